@@ -148,10 +148,10 @@ impl Sheet {
     pub(crate) fn of(parts: Vec<(u64, Option<wire::ExportSpendResponse>)>) -> Sheet {
         let (mut rows, mut whole) = (Vec::new(), wire::ReadSpendResponse::default());
         for (node, part) in parts {
-            let Some(mut part) = part.filter(|it| it.trouble.is_empty()) else {
+            if part.as_ref().is_none_or(|it| !it.trouble.is_empty()) {
                 whole.missing_nodes.push(node);
-                continue;
-            };
+            }
+            let mut part = part.unwrap_or_default();
             let oldest = [whole.oldest_day, part.oldest_day].into_iter();
             whole.oldest_day = oldest.filter(|it| !it.is_empty()).min().unwrap_or_default();
             rows.append(&mut part.rows);
@@ -242,6 +242,14 @@ mod tests {
             oldest_day: rows[0].0.into(),
             ..Default::default()
         })
+    }
+
+    #[test]
+    fn a_node_that_lacks_some_days_is_named_and_its_other_days_count() {
+        let mut lacking = part(&[("2026-03-30", "a", 5)]).unwrap();
+        lacking.trouble = "removed".into();
+        let whole = Sheet::of(vec![(1, Some(lacking))]).whole;
+        assert_eq!((whole.micro_usd, whole.missing_nodes), (5, vec![1]));
     }
 
     #[test]

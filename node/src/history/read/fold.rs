@@ -71,7 +71,7 @@ impl Fold<'_> {
                 return Ok(());
             }
             let counts = series::decode_counts(value)?;
-            self.vouch(at_s..at_s + length_s);
+            self.vouch(at_s..at_s + length_s, &counts);
             // In the minute of an upgrade, the older program's part shows as grants without waits.
             if counts.admitted > counts.waits.calls() {
                 self.known.insert(at_s..at_s + length_s);
@@ -96,7 +96,9 @@ impl Fold<'_> {
             let mut names = row::Names::after(4, key);
             let (_target, priority, tenant) = (names.take()?, names.take()?, names.take()?);
             let at_s = u64::from(row::minute_of(key)?) * 60;
-            self.vouch(at_s..at_s + 60);
+            if !self.known.overlaps(&(at_s..at_s + 60)) {
+                self.vouch(at_s..at_s + 60, &row::decode_counts(value)?);
+            }
             let only = read.tenant.as_ref().map(|it| it.as_str());
             if !self.wants(priority) || (only.is_some() && tenant.is_none()) {
                 return Ok(());
@@ -120,9 +122,10 @@ impl Fold<'_> {
         Ok(())
     }
 
-    /// Older programs did not note when they led, so a row of theirs stands for its whole time.
-    fn vouch(&mut self, time: Range<u64>) {
-        if !self.known.overlaps(&time) {
+    /// Older programs did not note when they led, so a row of theirs stands for its whole time. A branch's row has only
+    /// starts, and tells nothing of what the leader decided.
+    fn vouch(&mut self, time: Range<u64>, counts: &Counts) {
+        if asks(counts) > 0 && !self.known.overlaps(&time) {
             self.known.insert(time);
         }
     }

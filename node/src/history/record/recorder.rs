@@ -184,6 +184,8 @@ impl Shared {
             waiting: waiting.entry(shard).or_default(),
             stamp: committed.stamp.as_micros(),
         };
+        // A new leader decides before `leading` has noticed it. Its row would pass for an older program's, and hide a gap.
+        entry.minute.lead(shard, now_s);
         entry.waiting.sweep(entry.stamp);
         let (index, none) = (committed.index, Terms::default());
         let (mut settlements, mut terms) = (committed.settlements.iter(), terms.iter());
@@ -290,11 +292,8 @@ impl Entry<'_> {
         }
         if let Some((_, change)) = settlement.change.iter().find(|it| is_money(&it.0)) {
             let charged = settlement.charged.iter().find(|it| is_money(&it.0));
-            let is_refund = charged.is_some_and(|it| it.1.checked_add_signed(*change) == Some(0));
-            let amount = Amount {
-                micro_usd: *change,
-                calls: -i64::from(is_refund && !is_billed(operation)),
-            };
+            let charged = charged.map_or(0, |it| it.1);
+            let amount = Amount::correction(charged, *change, is_billed(operation));
             self.spend(target, &settlement.tenant, &settlement.priced, amount);
         }
     }

@@ -54,6 +54,16 @@ impl Amount {
         }
     }
 
+    /// A change to what a call was `charged`, in micro-USD. A call counts from its first money, and no longer once all is
+    /// refunded, unless it `is_billed`.
+    pub(super) fn correction(charged: u64, change: i64, is_billed: bool) -> Amount {
+        let is_refund = charged.checked_add_signed(change) == Some(0);
+        Amount {
+            micro_usd: change,
+            calls: i64::from(charged == 0) - i64::from(is_refund && !is_billed),
+        }
+    }
+
     pub(super) fn add(&mut self, more: Amount) {
         self.micro_usd = self.micro_usd.saturating_add(more.micro_usd);
         self.calls = self.calls.saturating_add(more.calls);

@@ -5,7 +5,7 @@ use crate::access::Caller;
 use crate::history::OTHER;
 use crate::history::read::Failure;
 use crate::history::store::spend::{Book, Holder, SpendTree};
-use crate::limits::{SPEND_ROWS_BYTES_MAX, SPEND_ROWS_MAX};
+use crate::limits::{RECENT_ROWS_MIN, SPEND_ROWS_BYTES_MAX, SPEND_ROWS_MAX};
 use std::collections::BTreeMap;
 use weir_admission::{LabelValue, TargetName, TenantName};
 use weir_proto::v1::{self as wire, SpendBy};
@@ -137,7 +137,8 @@ pub(in crate::history) fn export(
         rows: 0,
         bytes: 0,
     };
-    let (range, (book, names), mut rows_read) = (read.from.max(first)..=read.to, read.plan(), 0);
+    let (from, kept_from) = (read.from.max(first), tree.kept_from());
+    let (range, (book, names), mut rows_read) = (from.max(kept_from)..=read.to, read.plan(), 0u64);
     tree.scan(book, &range, &names, |holder, days| {
         rows_read += 1;
         if !read.wants(holder) {
@@ -154,11 +155,20 @@ pub(in crate::history) fn export(
         }
         Ok(())
     })?;
-    let oldest = tree.oldest().map(|it| it.max(first).to_string());
+    let oldest = tree.oldest().map(|it| it.max(first).max(kept_from));
+    let lacks_days = from < kept_from && from <= read.to;
+    let trouble = lacks_days.then(|| {
+        format!("the spend before {kept_from} was removed to stay within history.spend_max_mib")
+    });
+    if read.confined.is_some() {
+        // The exact number would tell how many accounts the others have.
+        let is_costly = rows_read >= RECENT_ROWS_MIN;
+        rows_read = u64::from(is_costly) * rows_read.next_power_of_two();
+    }
     Ok(wire::ExportSpendResponse {
         rows: groups.into_rows(),
-        oldest_day: oldest.unwrap_or_default(),
-        trouble: String::new(),
+        oldest_day: oldest.map(|it| it.to_string()).unwrap_or_default(),
+        trouble: trouble.unwrap_or_default(),
         rows_read,
     })
 }

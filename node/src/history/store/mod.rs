@@ -315,11 +315,23 @@ fn size(key: &[u8], value: &[u8]) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::time::Duration;
+
+    /// A thread of sled may hold the lock for a while after the store was dropped.
+    fn open(dir: &Path) -> Result<Store, StoreError> {
+        for _ in 0..1_000 {
+            match Store::open(dir) {
+                Err(StoreError::InUse) => std::thread::sleep(Duration::from_millis(20)),
+                opened => return opened,
+            }
+        }
+        Err(StoreError::InUse)
+    }
 
     #[test]
     fn the_store_is_synced_no_more_often_than_it_is_written() {
         let dir = tempfile::tempdir().unwrap();
-        let store = Store::open(dir.path()).unwrap();
+        let store = open(dir.path()).unwrap();
         let every_ms = store.db.context.flush_every_ms.unwrap();
         assert!(u128::from(every_ms) >= crate::limits::HISTORY_INTERVAL.as_millis());
     }
@@ -332,7 +344,7 @@ mod tests {
         };
         // The second round is a rollback and another upgrade.
         for (minute, expected) in [(11, vec![(660, 6)]), (12, vec![(660, 6), (720, 6)])] {
-            let store = Store::open(dir.path()).unwrap();
+            let store = open(dir.path()).unwrap();
             for tenant in *b"tu" {
                 store
                     .db
@@ -340,7 +352,7 @@ mod tests {
                     .unwrap();
             }
             drop(store);
-            let (store, mut found) = (Store::open(dir.path()).unwrap(), Vec::new());
+            let (store, mut found) = (open(dir.path()).unwrap(), Vec::new());
             let note = |key: &[u8], value: &[u8]| {
                 found.push((
                     series::decode_key(key)?.0,
@@ -362,10 +374,10 @@ mod tests {
     fn an_undecodable_row_is_reported_as_damage() {
         for (key, value) in [(&b"\0\0"[..], &b""[..]), (b"\0\0\0\x01\0\0\0", b"\x01\x02")] {
             let dir = tempfile::tempdir().unwrap();
-            let store = Store::open(dir.path()).unwrap();
+            let store = open(dir.path()).unwrap();
             store.db.insert(key, value).unwrap();
             drop(store);
-            let Err(StoreError::Damaged(_)) = Store::open(dir.path()) else {
+            let Err(StoreError::Damaged(_)) = open(dir.path()) else {
                 panic!("{key:?} was read");
             };
         }

@@ -509,6 +509,19 @@ async fn a_wait_lasts_from_the_first_ask_to_the_start_unless_the_call_is_cancell
     }
 }
 
+#[tokio::test]
+async fn the_first_decision_of_a_leader_does_not_claim_its_whole_minute() {
+    let dir = tempfile::tempdir().unwrap();
+    let fixture = Fixture::start(&dir.path().join("history"), HistoryConfig::default(), START);
+    let mut world = World::new();
+    let ask = world.ask(0, 1, false);
+    fixture.shared().count(SHARD, &world.apply(ask), &[]);
+    let known = Spans::from_iter(Some(START * 60 + 59..START * 60 + 60));
+    let answer = fixture.read(HistoryBy::Nothing).await;
+    assert_eq!(answer.recorded, known.to_wire());
+    fixture.close().await;
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 24, failure_persistence: None, ..ProptestConfig::default() })]
 

@@ -95,6 +95,28 @@ async fn a_node_claims_neither_a_freeze_nor_what_it_has_trimmed() {
 }
 
 #[tokio::test]
+async fn a_branch_does_not_claim_the_time_of_its_leader() {
+    let dir = tempfile::tempdir().unwrap();
+    let fixture = Fixture::start(&dir.path().join("history"), HistoryConfig::default(), START);
+    let key = Key::of(&target(), &TenantName::new("ann").unwrap(), &priority(0));
+    (fixture.shared().recorded().minutes.at(START_S).row(key))
+        .starts
+        .block += 1;
+    for (step_s, by) in [
+        (5, HistoryBy::Nothing),
+        (60, HistoryBy::Nothing),
+        (60, HistoryBy::Tenant),
+    ] {
+        let read = ReadHistory {
+            by,
+            ..steps(0..60, step_s)
+        };
+        assert_eq!(fixture.seen(read).await, (vec![(0, 0)], vec![]));
+    }
+    fixture.close().await;
+}
+
+#[tokio::test]
 async fn a_successor_knows_what_it_was_handed_also_by_an_older_program() {
     let dir = tempfile::tempdir().unwrap();
     let start = |name| Fixture::start(&dir.path().join(name), HistoryConfig::default(), START);

@@ -1,8 +1,10 @@
 //! The spend agrees with a plain list of charges, wherever it is stored.
 
 use super::*;
+use crate::access::{Caller, Credential};
 use crate::history::spend::{Account, Amount, Day};
 use crate::history::store::Store;
+use crate::net::tls::Presented;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 use weir_admission::LabelValue;
@@ -51,7 +53,7 @@ impl Fixture {
         spend.add(account(names), Amount { micro_usd, calls });
     }
 
-    /// Posts one batch. False if there was none.
+    /// Posts one batch. False if it was the last.
     async fn post(&self, bytes_max: u64) -> bool {
         let post = move |store: &mut Store| store.spend.post(bytes_max);
         let posted = self.history.ask(move |it| it.change(post));
@@ -217,4 +219,60 @@ async fn full_books_keep_the_totals_and_old_days_are_removed() {
     let answer = fixture.history.read_spend(read(SpendBy::Day)).await;
     assert_eq!(answer, Ok(wire::ExportSpendResponse::default()));
     fixture.close().await;
+}
+
+#[tokio::test]
+async fn a_node_tells_that_it_has_removed_a_month_to_make_room() {
+    let dir = tempfile::tempdir().unwrap();
+    let (dir, config) = (dir.path().join("history"), HistoryConfig::default());
+    let fixture = Fixture::open(&dir, config, START).await;
+    fixture.charge(["2026-01-31", "a/x", "t", "m"], 1);
+    fixture.charge(["2026-02-01", "a/x", "t", "m"], 2);
+    fixture.post(u64::MAX).await;
+    let trim = |store: &mut Store| store.spend.trim(Day(0), day("2026-02-01"), 1);
+    for _ in 0..2 {
+        let trimmed = fixture.history.ask(move |it| it.change(trim));
+        assert_eq!(trimmed.await, Ok(Some(())));
+    }
+    fixture.close().await;
+    let fixture = Fixture::open(&dir, config, START).await;
+    for (from, is_whole) in [("2026-01-31", false), ("2026-02-01", true)] {
+        let read = ReadSpend {
+            from: day(from),
+            ..read(SpendBy::Tenant)
+        };
+        let answer = fixture.history.read_spend(read).await.unwrap();
+        assert_eq!(answer.trouble.is_empty(), is_whole, "{answer:?}");
+        let rows = Vec::from_iter(answer.rows.iter().map(|it| it.micro_usd));
+        assert_eq!((rows, &*answer.oldest_day), (vec![2], "2026-02-01"));
+    }
+    fixture.close().await;
+}
+
+#[tokio::test]
+async fn a_confined_caller_cannot_count_the_accounts_of_others() {
+    let dir = tempfile::tempdir().unwrap();
+    let fixture = Fixture::start(&dir.path().join("history"), HistoryConfig::default(), START);
+    fixture.charge(["2026-01-31", "a/x", "t", "m"], 1);
+    let read = ReadSpend {
+        confined: Some(Caller::without_rights(Credential::new(None, Presented::Plain)).unwrap()),
+        ..read(SpendBy::Tenant)
+    };
+    let answer = fixture.history.read_spend(read).await.unwrap();
+    assert_eq!((answer.rows, answer.rows_read), (vec![], 0));
+    fixture.close().await;
+}
+
+#[test]
+fn a_call_counts_from_its_first_money_until_an_unbilled_refund() {
+    for (charged, change, is_billed, calls) in [
+        (0, 7, true, 1),
+        (5, 2, true, 0),
+        (5, -2, false, 0),
+        (5, -5, true, 0),
+        (5, -5, false, -1),
+    ] {
+        let found = Amount::correction(charged, change, is_billed);
+        assert_eq!((found.micro_usd, found.calls), (change, calls));
+    }
 }

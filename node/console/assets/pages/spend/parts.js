@@ -55,14 +55,14 @@ export function readSpend(page, query, splits) {
   });
 }
 
-/** Names the nodes that have not answered. @param {Record<string, Spend> | undefined} splits */
+/** Names the nodes whose part is missing. @param {Record<string, Spend> | undefined} splits */
 export function missingNodes(splits = {}) {
   const nodes = [...new Set(Object.values(splits).flatMap((it) => it.missing_nodes))];
   if (nodes.length === 0) return undefined;
   const [who, they] = nodes.length > 1 ? [`Nodes ${list(nodes)} have`, "they"] : [`Node ${list(nodes)} has`, "it"];
   return notice(
     { tone: "warn", title: "The spend shown is incomplete", role: "status" },
-    `${who} not answered. What ${they} recorded is missing from these figures.`,
+    `${who} not answered, or ${they} did not keep all of these days. That part is missing from these figures.`,
   );
 }
 

@@ -168,7 +168,7 @@ impl Operators {
         let sheet = self.sheet(caller, request).await?;
         if let (Some(node), false) = (sheet.whole.missing_nodes.first(), may_lack) {
             let message = format!(
-                "the spend that node {node} has recorded is not available; try again later, or pass partial=true to do without"
+                "the spend that node {node} has recorded is not available for all these days; try again later, begin at a later day, or pass partial=true to do without"
             );
             return Err(WireError::new(Reason::NoQuorum, message));
         }
@@ -235,9 +235,10 @@ fn shares_of(
 fn sheet_of(answers: Vec<(u64, Option<wire::ExportSpendResponse>)>) -> Made<Sheet> {
     let read = answers.iter().flat_map(|it| &it.1).map(|it| it.rows_read);
     let rows_read = read.fold(0, u64::saturating_add);
+    // One that lacks a node is only kept for those who have asked at the same time. Days that were removed do not come back.
+    let has_read = |it: &wire::ExportSpendResponse| it.trouble.is_empty() || it.rows_read > 0;
+    let is_whole = (answers.iter()).all(|it| it.1.as_ref().is_some_and(has_read));
     let answer = Sheet::of(answers);
-    // One that lacks a node is only kept for those who have asked at the same time.
-    let is_whole = answer.whole.missing_nodes.is_empty();
     let rows_read = rows_read.max(answer.whole.matching);
     Made {
         rows: answer.whole.matching,

@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | journal | 0, a number (8 bytes) | entries: tenant, target, model, day, micro-USD, calls |
 //! | book | its number, first day of the month (4 bytes), its names | for each day: days since the first, micro-USD, calls |
+//! | kept from | 4 | the day before which months were removed to make room (4 bytes) |
 
 use crate::history::spend::{Account, Amount, Day, Entry};
 use crate::history::store::row::{Names, RowError, put};
@@ -12,6 +13,9 @@ use weir_proto::stored::{Kind, decode_versioned, encode_versioned};
 
 /// The first byte of the journal's keys.
 pub(super) const JOURNAL: u8 = 0;
+
+/// The key of the day before which months were removed to make room.
+pub(super) const KEPT_FROM: [u8; 1] = [4];
 
 const ENTRIES: Kind = Kind {
     name: "entries of spend",

@@ -3,13 +3,15 @@
 //! Changing the books for 100,000 tenants takes seconds, which is too long for every write and for a node that stops. So
 //! entries are only appended to the journal, and their sums stay in memory, where reads find them. Every few minutes those are
 //! *posted* to the books, a batch at a time. The same batch appends their negation to the journal, so the books and the
-//! journal add up to the truth wherever the process ends. Once all is posted, the journal adds up to nothing and is removed.
+//! journal add up to the truth wherever the process ends. The last batch removes the journal instead.
 
 mod codec;
 
 pub(in crate::history) use self::codec::{Book, Holder, decode_entries};
 
-use self::codec::{JOURNAL, decode_days, decode_key, encode_days, encode_entries, journal_key};
+use self::codec::{
+    JOURNAL, KEPT_FROM, decode_days, decode_key, encode_days, encode_entries, journal_key,
+};
 use super::row::Names;
 use super::{StoreError, scan, size};
 use crate::history::spend::{Account, Amount, Day, Entry};
@@ -38,6 +40,8 @@ pub(in crate::history) struct SpendTree {
     empty_s: u64,
     /// The first day with any spend.
     oldest: Option<Day>,
+    /// See [`SpendTree::kept_from`].
+    kept_from: Day,
 }
 
 impl SpendTree {
@@ -51,12 +55,15 @@ impl SpendTree {
             journaled: 0,
             empty_s: 0,
             oldest: None,
+            kept_from: Day(0),
         };
         for row in it.tree.clone().iter() {
             let (key, value) = row?;
             if key.first() == Some(&JOURNAL) {
                 it.next = u64::from_be_bytes(Names::after(1, &key).bytes()?).saturating_add(1);
                 it.note(&decode_entries(&value)?);
+            } else if *key == KEPT_FROM {
+                it.kept_from = Day(u32::from_be_bytes(Names::after(0, &value).bytes()?));
             } else {
                 decode_days(decode_key(&key)?.0, &value)?;
                 it.bytes += size(&key, &value);
@@ -74,6 +81,11 @@ impl SpendTree {
     /// The first day with any spend.
     pub(in crate::history) fn oldest(&self) -> Option<Day> {
         self.oldest
+    }
+
+    /// The day before which months were removed to make room. Other nodes may still have their parts of them.
+    pub(in crate::history) fn kept_from(&self) -> Day {
+        self.kept_from
     }
 
     /// Adds entries, all or none.
@@ -119,8 +131,7 @@ impl SpendTree {
             || self.unposted.len() >= SPEND_UNPOSTED_MAX;
         if is_due && self.journaled > 0 {
             self.empty_s = 0;
-            // Reads wait only if entries come faster than they can be posted between them.
-            while self.post(bytes_max)? && self.unposted.len() >= 2 * SPEND_UNPOSTED_MAX {}
+            while self.post(bytes_max)? && self.is_behind() {}
         }
         if self.journaled == 0 {
             self.empty_s = now_s;
@@ -128,16 +139,16 @@ impl SpendTree {
         Ok(is_due && self.journaled > 0)
     }
 
-    /// Posts a batch, or removes the journal if nothing is left. Returns true in the first case. While the books have more than
-    /// `bytes_max`, accounts without a row are posted among the others.
+    /// True if entries come faster than they can be posted between reads, which must then wait. The journal shrinks only when
+    /// all is posted.
+    fn is_behind(&self) -> bool {
+        self.unposted.len() >= 2 * SPEND_UNPOSTED_MAX || self.journaled >= 2 * SPEND_JOURNAL_MAX
+    }
+
+    /// Posts a batch, and returns true if more is left. While the books have more than `bytes_max`, accounts without a row are
+    /// posted among the others.
     pub(in crate::history) fn post(&mut self, bytes_max: u64) -> Result<bool, StoreError> {
         let mut batch = sled::Batch::default();
-        if self.unposted.is_empty() {
-            (0..self.next).for_each(|number| batch.remove(journal_key(number)));
-            (self.next, self.journaled) = (0, 0);
-            self.tree.apply_batch(batch)?;
-            return Ok(false);
-        }
         let (mut posted, mut negated) = (Vec::new(), Vec::new());
         for (account, amount) in self.unposted.iter().take(HISTORY_BATCH_MAX) {
             negated.push((account.clone(), amount.negated()));
@@ -148,9 +159,16 @@ impl SpendTree {
             }
         }
         self.book(&mut batch, &posted)?;
-        self.journal(&mut batch, &negated)?;
+        let is_last = posted.len() == self.unposted.len();
+        if is_last {
+            (0..self.next).for_each(|number| batch.remove(journal_key(number)));
+            self.unposted.clear();
+            (self.next, self.journaled) = (0, 0);
+        } else {
+            self.journal(&mut batch, &negated)?;
+        }
         self.tree.apply_batch(batch)?;
-        Ok(true)
+        Ok(!is_last)
     }
 
     /// Adds entries to all books. A row without any day is removed.
@@ -238,9 +256,14 @@ impl SpendTree {
         };
         // Room is made early, since accounts that find the books full lose their names.
         let is_full = self.bytes > bytes_max / 10 * 9;
-        let keeps_none = first > today;
-        if !(keeps_none || month.next_month() <= first || (is_full && month < today.month())) {
-            return Ok(());
+        let (keeps_none, end) = (first > today, month.next_month());
+        if !keeps_none && end > first.max(self.kept_from) {
+            if !is_full || month >= today.month() {
+                return Ok(());
+            }
+            // Noted first, so that no crash leaves a month in some books and not in others for reads to find.
+            self.tree.insert(KEPT_FROM, &end.0.to_be_bytes())?;
+            self.kept_from = end;
         }
         for book in Book::ALL {
             for row in self.tree.scan_prefix(book.prefix(month, &[])) {
@@ -281,5 +304,30 @@ impl SpendTree {
         self.tree.apply_batch(batch)?;
         let rows = entries.chunks(SPEND_JOURNAL_ROW_MAX).map(encode_entries);
         Ok(rows.collect::<Result<_, _>>()?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_journal_is_removed_although_entries_come_between_all_batches() {
+        let db = sled::Config::default().temporary(true).open().unwrap();
+        let mut spend = SpendTree::open(&db).unwrap();
+        let entry = |tenant: usize| {
+            let holder = Holder {
+                tenant: &tenant.to_string(),
+                target: "a/x",
+                model: "m",
+            };
+            (holder.account(Day(0)).unwrap(), Amount::call(1))
+        };
+        for (tenants, journaled) in [(1, 0), (HISTORY_BATCH_MAX + 1, 2 * SPEND_JOURNAL_MAX)] {
+            spend.add(&Vec::from_iter((0..tenants).map(entry))).unwrap();
+            spend.journaled += journaled;
+            assert!(!spend.post_if_due(SPEND_POST_EVERY_S, u64::MAX).unwrap());
+            assert_eq!(spend.tree.scan_prefix([JOURNAL]).count(), 0);
+        }
     }
 }
