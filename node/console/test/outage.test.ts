@@ -8,6 +8,7 @@ import { launch, Servers, Tab, until } from "./support/index.ts";
 
 const browser = await launch({ after });
 const target = "outage/chat";
+const STEP_MS = 5000;
 const POLICY = `[[target]]
 name = "${target}"
 priority = [{ name = "normal", weight = 1 }]
@@ -47,8 +48,11 @@ test("a chart goes on across leaders and marks what is missing, and old figures 
   const ledByTwo = await newest();
   await lead(3);
   // Node 3 has to lead for a whole step, since a shorter gap may not be reported.
+  // The page lags, so the next two steps that it shows may be that of the transfer and one that has just begun.
+  const wholeStepEnds = (Math.floor(Date.now() / STEP_MS) + 2) * STEP_MS;
   await nextStep();
   await nextStep();
+  await until(() => Promise.resolve(Date.now() > wholeStepEnds), "the end of a whole step");
   assert.equal(await withCalls.filter({ hasText: ledByTwo }).count(), 1, "the first leader's step is still there");
 
   await servers.kill(3);
