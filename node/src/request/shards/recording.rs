@@ -41,8 +41,8 @@ impl Recordings {
                     outcomes: &committed.outcomes,
                 }),
                 // It may be applied all the same, and the recording would lack it.
-                (Some((recorder, _)), Err(_)) => lock(&recorder).forget(shard),
-                (None, _) => {}
+                (Some((recorder, _)), Err(ProposeError::Unknown)) => lock(&recorder).forget(shard),
+                (Some(_), Err(_)) | (None, _) => {}
             }
             result
         }
