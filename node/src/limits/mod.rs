@@ -257,6 +257,8 @@ pub const LEADERLESS_MAX: Duration = Duration::from_secs(2);
 pub const FRESH_MEMBERS_WAIT: Duration = Duration::from_millis(300);
 /// Timeout for another node to return its status.
 pub const STATUS_WAIT: Duration = Duration::from_millis(500);
+/// The same for a node in another region. With TLS its answer takes three round trips, of up to 400 ms each.
+pub const STATUS_WAIT_DISTANT: Duration = Duration::from_millis(1500);
 /// Timeout for a drain to move all leaderships: several attempts per shard, all shards in parallel.
 pub const DRAIN_LEADS_WITHIN: Duration = Duration::from_secs(5);
 /// Maximum time from a stop signal to the end of the process.

@@ -48,6 +48,13 @@ fn explain_syntax(text: &str) -> Option<String> {
             "line {number}: a Markdown code fence is not TOML; remove the fences around the text"
         ));
     }
+    if let Some(mended) = without_digit_commas(line)
+        && first_wrong_line(&text.replacen(line, &mended, 1)) != Some(number)
+    {
+        return Some(format!(
+            "line {number}: a number has no commas in TOML; write 1200 or 1_200"
+        ));
+    }
     // Such characters are fine in strings and comments: they are the cause only if the line is right without them.
     let mended: String = text
         .chars()
@@ -63,6 +70,19 @@ fn explain_syntax(text: &str) -> Option<String> {
             "line {number}, column {column}: {name} (U+{code:04X}); {advice}"
         ))
     })
+}
+
+/// A line without the commas that stand between two digits; `None` if it has none.
+fn without_digit_commas(line: &str) -> Option<String> {
+    let is_digit = |at: Option<usize>| {
+        at.and_then(|at| line.as_bytes().get(at))
+            .is_some_and(u8::is_ascii_digit)
+    };
+    let is_kept = |&(at, character): &(usize, char)| {
+        character != ',' || !is_digit(at.checked_sub(1)) || !is_digit(Some(at + 1))
+    };
+    let mended = String::from_iter(line.char_indices().filter(is_kept).map(|it| it.1));
+    (mended != line).then_some(mended)
 }
 
 /// A character that looks like one of TOML's syntax, or like nothing.
@@ -99,7 +119,9 @@ mod tests {
     #[test]
     fn the_cause_is_named_with_its_place() {
         #[rustfmt::skip]
-        let cases: [(&[u8], &str); 10] = [
+        let cases: [(&[u8], &str); 12] = [
+            (b"a = 1\ncap = 1,200,000", "line 2: a number has no commas"),
+            (b"a = { cap = 1,200, b = 1 }", "line 1: a number has no commas"),
             ("a = 1\r\nb\u{a0}= 2".as_bytes(), "line 2, column 2: a no-break space (U+00A0)"),
             ("\u{feff}a =\u{a0}1".as_bytes(), "line 1, column 4: a no-break space"),
             ("a = 1\n\u{a0}\nb".as_bytes(), "line 2, column 1: a no-break space"),
@@ -122,6 +144,7 @@ mod tests {
         for text in [
             "a = \"b\u{a0}c\" # \u{201c}",
             "a = \"\"\"\n```\n\"\"\"",
+            "a = [1,200] b",
             "a = unquoted # b\u{a0}c",
         ] {
             assert_eq!(decode(text.as_bytes()), Ok(text));

@@ -214,3 +214,22 @@ async fn dev_with_regions_starts_distant_calls_on_a_block() {
         assert!(code == 2 && stderr.contains(named), "{wrong:?}: {stderr}");
     }
 }
+
+#[tokio::test]
+async fn a_node_that_is_far_away_is_not_taken_for_dead() {
+    let port = base_port();
+    let flags = ["--nodes", "1", "--regions", "2", "--delay", "300ms"];
+    let _dev = dev(&[&["--port", &port][..], &flags].concat()).await;
+    let server = format!("127.0.0.1:{port}");
+    let both_answer = async {
+        loop {
+            let (_, stdout, _) =
+                run(&["ctl", "--server", &server, "status", "--output", "json"]).await;
+            let status: serde_json::Value = serde_json::from_str(&stdout).unwrap();
+            if status["nodes"][1]["reachable"] == true {
+                break;
+            }
+        }
+    };
+    tokio::time::timeout(PATIENCE, both_answer).await.unwrap();
+}

@@ -3,10 +3,11 @@
 //! Each query opens a connection, because one that is kept could be dead without a sign and make a running node look down.
 //! To bound the connections there is one query to a node at a time, and all who waited for its end share the next.
 
-use crate::limits::STATUS_WAIT;
+use crate::limits::{STATUS_WAIT, STATUS_WAIT_DISTANT};
 use crate::request::shards::Shards;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 use tonic::transport::Endpoint;
@@ -38,10 +39,22 @@ impl PeerStatus {
         }
     }
 
-    /// The status of another node, from a query that began after this call. `None` if it does not answer within
-    /// [`STATUS_WAIT`], or if its address now belongs to another node.
+    /// The status of another node, from a query that began after this call. `None` if it does not answer in
+    /// time, or if its address now belongs to another node.
     pub(super) async fn of(&self, node: NodeId) -> Option<wire::NodeStatus> {
-        timeout(STATUS_WAIT, self.shared_query(node)).await.ok()?
+        timeout(self.patience_with(node), self.shared_query(node))
+            .await
+            .ok()?
+    }
+
+    fn patience_with(&self, node: NodeId) -> Duration {
+        let members = self.shards.members();
+        let region_of = |node| members.get(&node).map(|it| &it.region);
+        if region_of(node) == region_of(self.shards.identity().node) {
+            STATUS_WAIT
+        } else {
+            STATUS_WAIT_DISTANT
+        }
     }
 
     /// Forgets the queries to all nodes but these.
@@ -71,16 +84,14 @@ impl PeerStatus {
         let address = self.shards.client_address(node)?;
         let endpoint = Endpoint::from_shared(weir_proto::address::url(&address)).ok()?;
         let connect = &self.shards.groups().host().connector;
-        let channel = connect(endpoint.connect_timeout(STATUS_WAIT), Some(node));
+        let patience = self.patience_with(node);
+        let channel = connect(endpoint.connect_timeout(patience), Some(node));
         let mut client = ClusterServiceClient::new(channel);
         let request = self
             .shards
             .access()
             .as_node(wire::StatusRequest { local: true });
-        let answer = timeout(STATUS_WAIT, client.status(request))
-            .await
-            .ok()?
-            .ok()?;
+        let answer = timeout(patience, client.status(request)).await.ok()?.ok()?;
         let answer = answer.into_inner();
         // A node that has no catalog yet knows only the lineage.
         let same_cluster = answer.cluster_id == self.shards.groups().cluster_id()
