@@ -114,6 +114,24 @@ async function trial(servers: Servers, leader: number, plan: Plan, meanwhile: ()
   return { rate: operations / 2 / seconds, us: usedUs / (operations / 2), answers };
 }
 
+/** The part of a core, in percent, that the consoles add to the leader without callers, whose noise would hide it. */
+async function idleCost(servers: Servers, leader: number, consoles: Asked[][], plan: Plan): Promise<number[]> {
+  const percentDuring = async (work: () => Promise<unknown>) => {
+    const [before, began] = [processorUs(servers.pid(leader)), performance.now()];
+    await Promise.all([work(), sleep(plan.seconds * 1000)]);
+    return (processorUs(servers.pid(leader)) - before) / (performance.now() - began) / 10;
+  };
+  const watch = (round: number) => () => play(consoles, servers.address(leader), plan, round);
+  // The leader first forgets the calls of the last rounds, and stores what it has counted of them.
+  await watch(0)();
+  const added = [];
+  for (let round = 0; round < plan.rounds; round++) {
+    const without = await percentDuring(() => Promise.resolve());
+    added.push((await percentDuring(watch(round))) - without);
+  }
+  return added;
+}
+
 export async function measureCost(servers: Servers, consoles: Asked[][], plan: Plan): Promise<void> {
   const leader = await leaderOf(servers);
   const losses: [number[], number[]] = [[], []];
@@ -134,11 +152,13 @@ export async function measureCost(servers: Servers, consoles: Asked[][], plan: P
     losses[0].push(100 * (1 - rate / without.rate));
     losses[1].push(100 * (us / without.us - 1));
   }
+  const idle = await idleCost(servers, leader, consoles, plan);
   if ((await leaderOf(servers)) !== leader) throw new Error("the leader has changed, so the figures are void");
-  const [fewer, dearer] = losses.map(
+  const [fewer, dearer, alone] = [...losses, idle].map(
     (it) => `${median(it).toFixed(1)} % (${Math.min(...it).toFixed(1)} to ${Math.max(...it).toFixed(1)})`,
   );
   console.log(
     `\nAt the median, the consoles cost ${fewer ?? ""} of the admissions, and add ${dearer ?? ""} to the leader's time for each.`,
   );
+  console.log(`Without callers, they add ${alone ?? ""} of a core to the leader.`);
 }
