@@ -19,10 +19,13 @@ test("a chart goes on across leaders and marks what is missing, and old figures 
   const api = servers.api(1);
   await api.apply(POLICY);
   const shard = (await api.get<GetTargetResponse>("target", { target })).target?.shard ?? 0;
+  const route = async () => (await api.get<RoutesResponse>("routes")).routes.find((it) => it.shard === shard);
+  /** Returns the new leader's term. */
   const lead = (to: number) =>
     until(async () => {
       await api.post("transfer", { shard, to }).catch(() => undefined);
-      return (await api.get<RoutesResponse>("routes")).routes.some((it) => it.shard === shard && it.leader === to);
+      const now = await route();
+      return now?.leader === to ? now.term : undefined;
     }, `node ${to} to lead`);
   await lead(2);
   const traffic = new AbortController();
@@ -46,13 +49,14 @@ test("a chart goes on across leaders and marks what is missing, and old figures 
     return until(async () => ((await newest()) === before ? undefined : newest()), "another step with calls");
   };
   const ledByTwo = await newest();
-  await lead(3);
-  // Node 3 has to lead for a whole step, since a shorter gap may not be reported.
-  // The page lags, so the next two steps that it shows may be that of the transfer and one that has just begun.
-  const wholeStepEnds = (Math.floor(Date.now() / STEP_MS) + 2) * STEP_MS;
+  // Node 3 has to lead for a whole step, since a shorter gap may not be reported. An election can come in between.
+  await until(async () => {
+    const term = await lead(3);
+    const wholeStepEnds = (Math.floor(Date.now() / STEP_MS) + 2) * STEP_MS;
+    await until(() => Promise.resolve(Date.now() > wholeStepEnds), "the end of a whole step");
+    return (await route())?.term === term;
+  }, "node 3 to lead for a whole step");
   await nextStep();
-  await nextStep();
-  await until(() => Promise.resolve(Date.now() > wholeStepEnds), "the end of a whole step");
   assert.equal(await withCalls.filter({ hasText: ledByTwo }).count(), 1, "the first leader's step is still there");
 
   await servers.kill(3);
@@ -62,7 +66,9 @@ test("a chart goes on across leaders and marks what is missing, and old figures 
     const first = all.findIndex((it) => it.startsWith(ledByTwo));
     const gap = all.findIndex((it) => /not recorded/i.test(it));
     return gap > 0 && gap < first && all.slice(0, gap).some((it) => /[1-9][\d,.]* per minute/.test(it));
-  }, "a gap, and calls after it");
+  }, "a gap, and calls after it").catch(async (cause: unknown) => {
+    throw new Error(`since ${ledByTwo}:\n${(await rows.allInnerTexts()).join("\n")}`, { cause });
+  });
   assert.ok((await page.locator("rect.gap").count()) > 0);
 
   const overview = await Tab.open(t, browser, api.url);
