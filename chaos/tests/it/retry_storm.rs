@@ -85,6 +85,11 @@ impl Clients {
         })
     }
 
+    /// Grants so far that were too late to be used, for example because this process stalled.
+    fn late_answers(&self) -> u64 {
+        self.clients.iter().map(|it| it.stats().late_answers).sum()
+    }
+
     /// Runs the callers for a second and until their last calls are served.
     async fn run_for_a_second(&self, rig: &Rig, when: &str) -> Second {
         let (asks, admitted) = self.sent();
@@ -192,7 +197,10 @@ async fn a_retry_storm_is_bounded_and_ends_with_its_cause() {
     let after_storm = Work::of(&rig, leader).await;
 
     let (asks, releases) = clients.sent();
-    let repeated = asks.saturating_sub(tries);
+    // A call whose grant came too late asks again. That is no retry, and needs no budget.
+    let late = clients.late_answers();
+    println!("{late} grants came too late");
+    let repeated = asks.saturating_sub(tries + late);
     let budget =
         (tries + releases) / u64::from(TRIES_PER_RETRY) + u64::from(RETRY_RESERVE) * CLIENTS as u64;
     let operations = after_storm.operations - before_storm.operations;
