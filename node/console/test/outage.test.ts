@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { GetTargetResponse, RoutesResponse } from "../types/api.js";
-import { launch, Servers, Tab, until } from "./support/index.ts";
+import type { RoutesResponse } from "../types/api.js";
+import { launch, Servers, Tab, until, type Api } from "./support/index.ts";
 
 const browser = await launch({ after });
 const target = "outage/chat";
@@ -14,20 +14,33 @@ name = "${target}"
 priority = [{ name = "normal", weight = 1 }]
 limit = [{ name = "rpm", dimension = "requests", cap = 60000, per = "1m", initial_use = "empty" }]`;
 
+/** That of the only shard. */
+const route = async (api: Api) => (await api.get<RoutesResponse>("routes")).routes[0];
+
+/** Returns the new leader's term. */
+function lead(api: Api, to: number): Promise<number> {
+  return until(async () => {
+    await api.post("transfer", { shard: 0, to }).catch(() => undefined);
+    const now = await route(api);
+    return now?.leader === to ? now.term : undefined;
+  }, `node ${to} to lead`);
+}
+
+/** Begins anew if an election comes in between. */
+async function leadForAWholeStep(api: Api, node: number): Promise<void> {
+  await until(async () => {
+    const term = await lead(api, node);
+    const wholeStepEnds = (Math.floor(Date.now() / STEP_MS) + 2) * STEP_MS;
+    await until(() => Date.now() > wholeStepEnds, "the end of a whole step");
+    return (await route(api))?.term === term;
+  }, `node ${node} to lead for a whole step`);
+}
+
 test("a chart goes on across leaders and marks what is missing, and old figures tell their age", async (t) => {
   const servers = await Servers.start(t, { shards: 1 });
   const api = servers.api(1);
   await api.apply(POLICY);
-  const shard = (await api.get<GetTargetResponse>("target", { target })).target?.shard ?? 0;
-  const route = async () => (await api.get<RoutesResponse>("routes")).routes.find((it) => it.shard === shard);
-  /** Returns the new leader's term. */
-  const lead = (to: number) =>
-    until(async () => {
-      await api.post("transfer", { shard, to }).catch(() => undefined);
-      const now = await route();
-      return now?.leader === to ? now.term : undefined;
-    }, `node ${to} to lead`);
-  await lead(2);
+  await lead(api, 2);
   const traffic = new AbortController();
   t.after(() => traffic.abort());
   void (async () => {
@@ -49,13 +62,8 @@ test("a chart goes on across leaders and marks what is missing, and old figures 
     return until(async () => ((await newest()) === before ? undefined : newest()), "another step with calls");
   };
   const ledByTwo = await newest();
-  // Node 3 has to lead for a whole step, since a shorter gap may not be reported. An election can come in between.
-  await until(async () => {
-    const term = await lead(3);
-    const wholeStepEnds = (Math.floor(Date.now() / STEP_MS) + 2) * STEP_MS;
-    await until(() => Promise.resolve(Date.now() > wholeStepEnds), "the end of a whole step");
-    return (await route())?.term === term;
-  }, "node 3 to lead for a whole step");
+  // A shorter gap may not be reported.
+  await leadForAWholeStep(api, 3);
   await nextStep();
   assert.equal(await withCalls.filter({ hasText: ledByTwo }).count(), 1, "the first leader's step is still there");
 
