@@ -24,6 +24,7 @@ const FILES: &[&str] = &[
     "weir/v1/spend.proto",
     "weir/peer/v1/peer.proto",
     "weir/peer/v1/branch.proto",
+    "weir/peer/v1/delegate.proto",
     "weir/peer/v1/forward.proto",
     "weir/peer/v1/history.proto",
     "weir/peer/v1/operator.proto",
@@ -38,6 +39,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         // Ordered maps make the encoding deterministic.
         .btree_map(".")
         .bytes(".")
+        // Few releases have it, and it would nearly double the size of all.
+        .boxed(".weir.v1.ReleaseRequest.prepaid")
         .codec_path(CODEC)
         .emit_rerun_if_changed(false)
         .compile_fds(descriptors)?;

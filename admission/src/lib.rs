@@ -91,9 +91,9 @@ pub use encoding::codec::DecodeError;
 pub use operation::{
     AdminOperation, AdminOutcome, Admit, AdmitOutcome, Admitted, AskName, BranchId, Calendar,
     CalendarPeriod, CallOutcome, CancelOutcome, Certainty, Deferred, DeletePolicy, Extend,
-    ExtendOutcome, Extent, GrantId, LedgerRow, Lent, Operation, Outcome, PolicyOutcome, PutPolicy,
-    Reading, Refusal, Rejected, Release, ReleaseOutcome, Released, Renew, RenewOutcome, Report,
-    ReportOutcome, Response, SystemOperation, SystemOutcome, TakeLedger, TakeOutcome,
+    ExtendOutcome, Extent, GrantId, LedgerRow, Lent, Operation, Outcome, PolicyOutcome, PrepaidUse,
+    PutPolicy, Reading, Refusal, Rejected, Release, ReleaseOutcome, Released, Renew, RenewOutcome,
+    Report, ReportOutcome, Response, SystemOperation, SystemOutcome, TakeLedger, TakeOutcome,
     TenantOutcome, Terms, UpdateTenant, Verdict, WallTime, WorkerOperation, WorkerOutcome,
 };
 pub use policy::{

@@ -217,6 +217,14 @@ impl Rules {
     }
 }
 
+/// Version 4, for callers with more calls than can be decided one by one.
+impl Rules {
+    /// One grant can be for many calls, and is then released in steps. Before, each call had a grant of its own.
+    pub(crate) const fn prepays(self) -> bool {
+        self.includes(Rules::V4)
+    }
+}
+
 impl Default for Rules {
     /// The newest.
     fn default() -> Self {

@@ -179,6 +179,7 @@ impl Shard {
             wake: false,
             answer_within: 0,
             labels: Labels::new(vec![model()]).unwrap(),
+            calls: 0,
         };
         let (target, principal) = (template.target.clone(), template.principal.clone());
         let mut shard = Shard {
@@ -243,6 +244,7 @@ impl Shard {
             outcome: CallOutcome::Ok,
             sent_late: None,
             response: None,
+            prepaid: None,
         })
     }
 }

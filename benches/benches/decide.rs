@@ -154,6 +154,7 @@ impl Bench {
             wake: self.callers.woken,
             answer_within: 0,
             labels: weir_admission::Labels::NONE,
+            calls: 0,
         })
     }
 
@@ -247,6 +248,7 @@ fn release(grant: GrantId) -> Operation {
         outcome: CallOutcome::Ok,
         sent_late: None,
         response: None,
+        prepaid: None,
     })
 }
 

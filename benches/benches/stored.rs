@@ -42,6 +42,7 @@ fn admit(i: usize) -> Operation {
         wake: false,
         answer_within: 0,
         labels: weir_admission::Labels::NONE,
+        calls: 0,
     })
 }
 
@@ -57,6 +58,7 @@ fn release(i: usize) -> Operation {
         outcome: CallOutcome::Ok,
         sent_late: None,
         response: None,
+        prepaid: None,
     })
 }
 

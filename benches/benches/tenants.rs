@@ -130,6 +130,7 @@ impl Run {
             wake: false,
             answer_within: 0,
             labels: weir_admission::Labels::NONE,
+            calls: 0,
         }));
         match outcome {
             Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(admitted))) => {
@@ -141,6 +142,7 @@ impl Run {
                     outcome: CallOutcome::Ok,
                     sent_late: None,
                     response: None,
+                    prepaid: None,
                 }));
                 "admitted"
             }

@@ -178,6 +178,7 @@ fn asks(view: &TargetView) -> Vec<Admit> {
                 wake: false,
                 answer_within: 0,
                 labels: labels(&view.policy),
+                calls: 0,
             });
         }
     }
@@ -244,6 +245,7 @@ fn operations(state: &State, name: &TargetName) -> Vec<Operation> {
                     ..Response::default()
                 })
             }),
+            prepaid: None,
         }));
     }
     batch.extend(on_accounts(state, &view));

@@ -55,6 +55,7 @@ fn of_worker(operation: &WorkerOperation) -> Option<Wire> {
             dry_run: admit.dry_run,
             wake: admit.wake,
             answer_within_us: admit.answer_within,
+            calls: admit.calls,
         }),
         WorkerOperation::Release(release) => {
             let (outcome, retry_after_us) = outcome(release.outcome);
@@ -68,6 +69,10 @@ fn of_worker(operation: &WorkerOperation) -> Option<Wire> {
                 sent_late_us: release.sent_late.unwrap_or(0),
                 // An operation has it only as parsed.
                 response: None,
+                prepaid: release
+                    .prepaid
+                    .as_deref()
+                    .map(weir_proto::convert::prepaid::write),
             })
         }
         WorkerOperation::Cancel(cancel) => Wire::Cancel(v1::CancelRequest {

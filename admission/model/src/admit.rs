@@ -210,6 +210,8 @@ impl Target {
                 confirm_after: self.confirm_after(ask.window),
                 extend_every: 0,
                 would_hold: None,
+                calls: 0,
+                hold: 0,
             });
         }
         match self.too_late(ask, &outlook) {
@@ -448,6 +450,8 @@ impl Target {
             confirm_after: self.confirm_after(grant.window),
             extend_every: 0,
             would_hold: None,
+            calls: 0,
+            hold: 0,
         }
     }
 

@@ -161,6 +161,8 @@ impl Branch {
             confirm_after: 0,
             charged,
             policy_version: terms.policy_version(),
+            calls: 0,
+            hold: 0,
         };
         Some(Route::Block { debt, admitted })
     }

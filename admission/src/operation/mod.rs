@@ -6,7 +6,7 @@
 //!
 //! | audience | file | sends |
 //! |---|---|---|
-//! | workers | `worker.rs` | everything about one call: its asks, its release with the provider's response (`response.rs`), a cancel |
+//! | workers | `worker.rs` | everything about one call: its asks, its release with the provider's response (`response.rs`) or the use of a prepaid grant (`prepaid.rs`), a cancel |
 //! | operators | `admin.rs` | changes to a target, such as a new policy, a tenant's terms (`tenant.rs`) or a take of its ledger (`ledger.rs`) |
 //! | nodes | `system.rs` | what the cluster needs for itself: the secret, newer rules, loans (`renewal.rs`) and the wall time (`calendar.rs`) |
 //!
@@ -16,6 +16,7 @@
 mod admin;
 mod calendar;
 mod ledger;
+mod prepaid;
 mod renewal;
 mod response;
 mod restrict;
@@ -26,6 +27,7 @@ mod worker;
 pub use admin::{AdminOperation, AdminOutcome, DeletePolicy, PolicyOutcome, PutPolicy};
 pub use calendar::{Calendar, CalendarPeriod, WallTime};
 pub use ledger::{LedgerRow, TakeLedger, TakeOutcome};
+pub use prepaid::PrepaidUse;
 pub use renewal::{BranchId, Lent, Renew, RenewOutcome};
 pub use response::{Certainty, Reading, Response, Verdict};
 pub use system::{SystemOperation, SystemOutcome};

@@ -46,10 +46,12 @@ impl WorkerOperation {
             WorkerOperation::Admit(admit) => {
                 keep_if(windows, &mut admit.answer_within);
                 keep_if(labels, &mut admit.labels);
+                keep_if(rules.prepays(), &mut admit.calls);
             }
             WorkerOperation::Release(release) => {
                 keep_if(windows, &mut release.sent_late);
                 keep_if(rules.follows_providers(), &mut release.response);
+                keep_if(rules.prepays(), &mut release.prepaid);
             }
             WorkerOperation::Extend(extend) => keep_if(windows, &mut extend.sent_late),
             WorkerOperation::Report(report) => keep_if(labels, &mut report.labels),

@@ -1,8 +1,8 @@
 //! What workers send about their calls, and what they are told.
 
 use crate::{
-    Amounts, DimensionName, LabelName, Labels, LimitName, Micros, Principal, PriorityName,
-    Response, TargetName, TenantName,
+    Amounts, DimensionName, LabelName, Labels, LimitName, Micros, PrepaidUse, Principal,
+    PriorityName, Response, TargetName, TenantName,
 };
 
 /// An operation about one call.
@@ -100,6 +100,9 @@ pub struct Admit {
     pub answer_within: Micros,
     /// The labels that have a value. Ignored before [`Rules::V4`](crate::Rules::V4).
     pub labels: Labels,
+    /// From 2: asks for a prepaid grant for up to this many calls, each with the costs above. Asks of one admission may
+    /// differ in it. Ignored before [`Rules::V4`](crate::Rules::V4).
+    pub calls: u32,
 }
 
 /// The answer to an ask.
@@ -113,7 +116,7 @@ pub enum AdmitOutcome {
     Rejected(Rejected),
 }
 
-/// Permission to send once.
+/// Permission to send once, or as often as was prepaid.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Admitted {
     /// The grant's id. `None` in a dry run.
@@ -132,6 +135,11 @@ pub struct Admitted {
     pub charged: Amounts,
     /// Version of the policy used.
     pub policy_version: u64,
+    /// From 1: the grant is prepaid for this many calls, which may start until the reply window ends. The charge is
+    /// for all of them. 0: an ordinary grant.
+    pub calls: u32,
+    /// The part of the reply window that was added for starting prepaid calls; 0 in an ordinary grant.
+    pub hold: Micros,
 }
 
 /// A place in the queue and when to return.
@@ -240,6 +248,10 @@ pub struct Release {
     pub sent_late: Option<Micros>,
     /// What the provider answered. Ignored before [`Rules::V4`](crate::Rules::V4).
     pub response: Option<Box<Response>>,
+    /// What became of the calls of a prepaid grant. `actual` is then the total of those that have ended, in which a
+    /// missing dimension is 0, and `sent_late` that of the last start. `outcome` and `response` describe one of them.
+    /// Ignored before [`Rules::V4`](crate::Rules::V4).
+    pub prepaid: Option<Box<PrepaidUse>>,
 }
 
 /// How a call ended.

@@ -51,6 +51,7 @@ pub(crate) fn ask(id: u64, cost: u64) -> Admit {
         dry_run: false,
         wake: false,
         answer_within: 0,
+        calls: 0,
     }
 }
 
@@ -372,6 +373,7 @@ fn alone_a_branch_replaces_its_own_starts_and_reports_what_was_used_once() {
             outcome,
             sent_late: None,
             response: None,
+            prepaid: None,
         };
         branch
             .settle_alone(

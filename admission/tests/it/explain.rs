@@ -40,6 +40,7 @@ fn ask(id: usize, class: usize, of: usize, tokens: u64) -> Admit {
         dry_run: false,
         wake: false,
         answer_within: 0,
+        calls: 0,
     }
 }
 

@@ -48,6 +48,7 @@ fn ask(id: &str, (attempt, ask): (u64, u32), requests: u64, tokens: (u64, u64)) 
         dry_run: false,
         wake: false,
         answer_within: 0,
+        calls: 0,
     })
 }
 
@@ -60,6 +61,7 @@ fn release(index: u64, tokens: u64, outcome: CallOutcome) -> Operation {
         outcome,
         sent_late: None,
         response: None,
+        prepaid: None,
     })
 }
 

@@ -102,6 +102,7 @@ fn ask(number: usize, caller: Caller) -> Operation {
         dry_run: false,
         wake: true,
         answer_within: 0,
+        calls: 0,
     })
 }
 

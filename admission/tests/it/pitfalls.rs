@@ -78,6 +78,7 @@ fn admit(of: &str, id: &str, ask: u32, cost: u64) -> Operation {
         dry_run: false,
         wake: false,
         answer_within: 0,
+        calls: 0,
     })
 }
 
@@ -160,6 +161,7 @@ impl World {
             outcome: CallOutcome::Ok,
             sent_late: None,
             response: None,
+            prepaid: None,
         });
         match self.apply(release) {
             Outcome::Worker(WorkerOutcome::Release(released)) => released.outcome,

@@ -89,6 +89,7 @@ impl Fleet {
             dry_run: self.below(20) == 0,
             wake: self.below(4) == 0,
             answer_within: self.pick([0, 0, 50 * MS, SECOND]),
+            calls: 0,
         }
     }
 
@@ -148,6 +149,7 @@ impl Fleet {
             },
             sent_late: Some(self.below(50 * MS)),
             response: None,
+            prepaid: None,
         })
     }
 

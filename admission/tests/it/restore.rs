@@ -44,6 +44,7 @@ fn starts(state: &mut State, steps: std::ops::Range<u64>, cost: u64) -> Vec<u64>
             dry_run: false,
             wake: false,
             answer_within: 0,
+            calls: 0,
         };
         let outcomes = state.apply(step + 2, state.now().after(STEP), &[Operation::from(admit)]);
         let [Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(grant)))] = &outcomes[..]

@@ -481,6 +481,7 @@ fn admit(args: &[Argument]) -> Result<Operation, Failure> {
         dry_run: plain.get(1).is_some_and(|arg| arg.value == "dry"),
         wake: plain.get(1).is_some_and(|arg| arg.value == "wake"),
         answer_within: duration(args, "within")?.unwrap_or(0),
+        calls: 0,
     }))
 }
 
@@ -504,6 +505,7 @@ fn release(args: &[Argument]) -> Result<Operation, Failure> {
         outcome,
         sent_late: duration(args, "late")?,
         response: None,
+        prepaid: None,
     }))
 }
 

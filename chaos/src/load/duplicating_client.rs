@@ -260,6 +260,7 @@ impl DuplicatingClient {
             throttled_dimension: String::new(),
             sent_late_us,
             response: None,
+            prepaid: None,
         };
         let mut applied = 0_u32;
         let mut answers = 0_u32;

@@ -425,5 +425,6 @@ fn release(grant: wire::Grant) -> wire::ReleaseRequest {
         throttled_dimension: String::new(),
         sent_late_us: 0,
         response: None,
+        prepaid: None,
     }
 }

@@ -62,7 +62,6 @@ pub struct Exchange {
 /// A request of the gRPC API.
 #[derive(Clone, Debug, PartialEq)]
 #[expect(missing_docs, reason = "named after the methods")]
-#[expect(clippy::large_enum_variant, reason = "a run has a few thousand")]
 pub enum Request {
     Admit(v1::AdmitRequest),
     Release(v1::ReleaseRequest),

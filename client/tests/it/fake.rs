@@ -376,6 +376,8 @@ impl World {
             charged: ask.cost.clone(),
             extend_every_us: self.extend_every_us,
             would_hold: self.would_hold.clone(),
+            calls: 0,
+            hold_us: 0,
         })
     }
 }

@@ -270,6 +270,7 @@ impl Step {
             dry_run: self.has(Step::DRY_RUN),
             wake: self.has(Step::WAKE),
             answer_within: self.late().unwrap_or(0),
+            calls: 0,
         }
     }
 

@@ -156,6 +156,7 @@ impl<'a> World<'a> {
             wake: wish.wake,
             answer_within: wish.answer_within,
             labels: caller.labels.clone(),
+            calls: 0,
         }
     }
 
@@ -180,6 +181,7 @@ impl<'a> World<'a> {
             outcome: ending.outcome,
             sent_late: ending.sent_late,
             response: response.map(Box::new),
+            prepaid: None,
         });
     }
 

@@ -31,6 +31,7 @@ fn operation(number: u64) -> Operation {
         wake: false,
         answer_within: 0,
         labels: weir_admission::Labels::NONE,
+        calls: 0,
     })
 }
 

@@ -189,6 +189,7 @@ pub(crate) fn release(grant: wire::Grant) -> wire::ReleaseRequest {
         throttled_dimension: String::new(),
         sent_late_us: 0,
         response: None,
+        prepaid: None,
     }
 }
 

@@ -16,8 +16,8 @@ mod response;
 pub use self::answer::{Answer, Decision, Meaning, Receipt};
 pub use self::names::{Form, NameField, Named, Names, Unchecked, UnitsField, Valid};
 pub use self::request::{
-    Ask, Cancel, Ending, Extend, Grant, Numbered, ProviderResponse, Release, Request, Requested,
-    UngatedCall,
+    Ask, Cancel, Ending, Extend, Grant, Numbered, PrepaidUse, ProviderResponse, Release, Request,
+    Requested, UngatedCall,
 };
 pub use self::response::{Unparsed, implied_response};
 pub use crate::name_cache::NameCache;

@@ -28,6 +28,8 @@ pub struct Names<'a, F: Form = Unchecked> {
     pub units: Option<&'a mut F::Units>,
     /// The upper bounds of its cost.
     pub units_max: Option<&'a mut F::Units>,
+    /// The sums in the release of a prepaid grant.
+    pub sums: Option<[&'a mut F::Units; 4]>,
 }
 
 impl<'a, F: Form> Names<'a, F> {
@@ -40,6 +42,7 @@ impl<'a, F: Form> Names<'a, F> {
             dimension: None,
             units: None,
             units_max: None,
+            sums: None,
         }
     }
 
@@ -51,6 +54,7 @@ impl<'a, F: Form> Names<'a, F> {
             && self.priority.as_ref().is_none_or(|it| it.text().is_ascii())
             && self.dimension.as_ref().is_none_or(|it| it.is_ascii())
             && maps.all(|units| units.are_ascii())
+            && (self.sums.as_ref()).is_none_or(|sums| sums.iter().all(|it| it.are_ascii()))
     }
 }
 
@@ -187,6 +191,20 @@ macro_rules! names {
     };
 }
 
+/// The sums of a release, in either form.
+macro_rules! sums {
+    ($release:ident) => {
+        ($release.prepaid.as_deref_mut()).map(|it| {
+            [
+                &mut it.running,
+                &mut it.cost,
+                &mut it.cost_max,
+                &mut it.used,
+            ]
+        })
+    };
+}
+
 macro_rules! named {
     ($($request:path => $roles:tt)+) => {$(
         impl Named for $request {
@@ -201,7 +219,6 @@ macro_rules! named {
 
 named! {
     Ask => { tenant: tenant, priority: priority, units: cost, units_max: cost_max }
-    Release => { dimension: throttled_dimension, units: actual }
     Cancel => { tenant: tenant }
     Extend => {}
     UngatedCall => { tenant: tenant, priority: priority, units: actual }
@@ -214,6 +231,17 @@ named! {
     v1::TakeLedgerRequest => {}
     v1::PutTargetRequest => {}
     v1::GetTargetRequest => {}
+}
+
+impl Named for Release {
+    #[inline]
+    fn names(&mut self) -> Names<'_> {
+        let release = self;
+        Names {
+            sums: sums!(release),
+            ..names! { release { dimension: throttled_dimension, units: actual } }
+        }
+    }
 }
 
 impl Named for Request {
@@ -235,7 +263,10 @@ impl Named<Valid> for WorkerOperation {
             WorkerOperation::Admit(ask) => names! {
                 ask { tenant: tenant, priority: priority, units: cost, units_max: cost_max }
             },
-            WorkerOperation::Release(release) => names! { release { units: actual } },
+            WorkerOperation::Release(release) => Names {
+                sums: sums!(release),
+                ..names! { release { units: actual } }
+            },
             WorkerOperation::Cancel(ask) | WorkerOperation::Unwake(ask) => {
                 names! { ask { tenant: tenant } }
             }

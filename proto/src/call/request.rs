@@ -85,6 +85,8 @@ pub struct Ask {
     pub wake: bool,
     /// The reply window that the caller wants; 0 lets the cluster choose.
     pub answer_within_us: u64,
+    /// From 2: asks for a prepaid grant for up to this many calls, each with the costs above.
+    pub calls: u32,
 }
 
 /// Identifies a grant to the caller that owns it.
@@ -128,7 +130,7 @@ pub struct Release {
     pub grant: Option<Grant>,
     /// Units used, by dimension. A missing dimension keeps its estimate.
     pub actual: BTreeMap<String, u64>,
-    /// Required without a response.
+    /// Required without a response or `prepaid`.
     pub outcome: Option<Ending>,
     /// With [`Ending::Throttled`], the provider's Retry-After.
     pub retry_after_us: u64,
@@ -138,6 +140,34 @@ pub struct Release {
     pub sent_late_us: u64,
     /// What the provider answered. The other fields win over what it tells.
     pub response: Option<Box<ProviderResponse>>,
+    /// For a prepaid grant. `actual` is then the total of its ended calls, and the outcome that of one of them.
+    pub prepaid: Option<Box<PrepaidUse>>,
+}
+
+/// What has become of the calls of a prepaid grant, in totals since it began.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PrepaidUse {
+    /// The number of this report, from 1.
+    pub step: u32,
+    /// Calls started.
+    pub started: u32,
+    /// Those of them that have ended.
+    pub ended: u32,
+    /// What the calls that still run are charged meanwhile, by dimension.
+    pub running: BTreeMap<String, u64>,
+    /// Ended calls that the provider answered with 429.
+    pub throttled: u32,
+    /// Ended calls that failed in another way.
+    pub failed: u32,
+    /// The sum of the costs of the ended calls that were served and have reported their use.
+    pub cost: BTreeMap<String, u64>,
+    /// The sum of their upper bounds.
+    pub cost_max: BTreeMap<String, u64>,
+    /// The sum of their use.
+    pub used: BTreeMap<String, u64>,
+    /// Their number. With 0 and a sum of costs, it is that of all ended calls that were served.
+    pub reported: u32,
 }
 
 impl Release {

@@ -25,7 +25,8 @@ impl Unparsed {
     }
 
     /// Sets the outcome, the use and the response of a release from what was `parsed` and the `actual` use that it tells.
-    /// Whatever the caller has said wins. Nothing of an earlier call of this method remains.
+    /// Whatever the caller has said wins. Nothing of an earlier call of this method remains. The response in the release of
+    /// a prepaid grant is that of one call among many, so it leaves their use as it is.
     pub fn complete(&self, release: &mut Release, mut parsed: Response, actual: &Amounts) {
         // A refusal tells that nothing was used, which is wrong if the call was served after all.
         let keeps_zeros = self.outcome != Some(CallOutcome::Ok) || parsed.verdict == Verdict::Ok;
@@ -43,8 +44,10 @@ impl Unparsed {
             }
             parsed.dimension = self.dimension.clone().or(parsed.dimension);
         }
-        parsed.counted = filled_up(&self.actual, &parsed.counted, keeps_zeros);
-        release.actual = filled_up(&self.actual, actual, keeps_zeros);
+        if release.prepaid.is_none() {
+            parsed.counted = filled_up(&self.actual, &parsed.counted, keeps_zeros);
+            release.actual = filled_up(&self.actual, actual, keeps_zeros);
+        }
         release.outcome = parsed.outcome();
         release.response = Some(Box::new(parsed));
     }

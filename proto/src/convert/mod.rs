@@ -41,6 +41,7 @@ pub use call::admit;
 pub use call::cancel;
 pub use call::extend;
 pub use call::link;
+pub use call::prepaid;
 pub use call::release;
 pub use call::renew;
 pub use call::report;

@@ -50,6 +50,8 @@ impl Answers {
             would_hold,
             charged,
             policy_version,
+            calls,
+            hold,
         } = admitted;
         let decision = |admitted: &mut Writer| {
             admitted.number(1, *start_in);
@@ -69,6 +71,8 @@ impl Answers {
             if let Some(limit) = would_hold {
                 admitted.text(7, limit.as_str());
             }
+            admitted.number(8, *calls);
+            admitted.number(9, *hold);
         };
         self.count += 1;
         self.fields.nested(1, |answer| {

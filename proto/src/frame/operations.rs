@@ -74,6 +74,7 @@ impl Operation {
             cost_max,
             labels,
             dry_run,
+            calls,
             admission_id: _,
             attempt: _,
             ask: _,
@@ -105,6 +106,7 @@ impl Operation {
             ask.number(11, *dry_run);
             ask.number(12, numbers.wake);
             ask.number(13, numbers.answer_within_us);
+            ask.number(14, *calls);
         });
         Operation(operation)
     }

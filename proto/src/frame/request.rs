@@ -96,7 +96,7 @@ impl RequestReader<'_> {
         let [mut target, mut tenant, mut priority, mut admission_id] = [""; 4];
         let (mut cost, mut cost_max, mut labels) =
             (Entries::default(), Entries::default(), Entries::default());
-        let (mut numbers, mut dry_run) = (AskNumbers::default(), false);
+        let (mut numbers, mut dry_run, mut calls) = (AskNumbers::default(), false, 0);
         fields(ask, |field, value| {
             match (field, value) {
                 (1, Value::Bytes(bytes)) => target = text(bytes)?,
@@ -112,6 +112,7 @@ impl RequestReader<'_> {
                 (11, Value::Number(flag)) => dry_run = flag != 0,
                 (12, Value::Number(flag)) => numbers.wake = flag != 0,
                 (13, Value::Number(us)) => numbers.answer_within_us = us,
+                (14, Value::Number(number)) => calls = number.try_into().ok()?,
                 _ => return None,
             }
             Some(())
@@ -135,6 +136,7 @@ impl RequestReader<'_> {
             labels,
             numbers,
             dry_run,
+            calls,
         };
         read_fields(Some(self.names), &ask, self.context).ok()
     }

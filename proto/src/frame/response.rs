@@ -56,6 +56,8 @@ pub struct Admitted {
     pub confirm_after_us: u64,
     pub extend_every_us: u64,
     pub would_hold: String,
+    pub calls: u32,
+    pub hold_us: u64,
 }
 
 /// Units per dimension. Few callers look at them, so their map is built on first use.
@@ -106,6 +108,8 @@ impl From<v1::AdmitResponse> for AskAnswer {
                 confirm_after_us,
                 extend_every_us,
                 would_hold,
+                calls,
+                hold_us,
             }) => Decision::Admitted(Admitted {
                 start_in_us,
                 reply_window_us,
@@ -114,6 +118,8 @@ impl From<v1::AdmitResponse> for AskAnswer {
                 confirm_after_us,
                 extend_every_us,
                 would_hold,
+                calls,
+                hold_us,
             }),
             admit_response::Decision::Deferred(deferred) => Decision::Deferred(deferred),
             admit_response::Decision::Rejected(rejected) => Decision::Rejected(rejected),
@@ -217,6 +223,8 @@ fn admitted(message: &[u8]) -> Option<Admitted> {
             (5, Value::Number(us)) => admitted.confirm_after_us = us,
             (6, Value::Number(us)) => admitted.extend_every_us = us,
             (7, Value::Bytes(bytes)) => text(bytes)?.clone_into(&mut admitted.would_hold),
+            (8, Value::Number(calls)) => admitted.calls = calls.try_into().ok()?,
+            (9, Value::Number(us)) => admitted.hold_us = us,
             _ => return None,
         }
         Some(())

@@ -9,8 +9,8 @@ use super::values::{Stored, fields};
 use super::writer::{Output, Writer};
 use weir_admission::{
     AdminOperation, Admit, AskName, BranchId, Calendar, CalendarPeriod, DeletePolicy, Extend,
-    LedgerRow, Operation, Release, Renew, Report, Rules, SystemOperation, TakeLedger, UpdateTenant,
-    WorkerOperation,
+    LedgerRow, Operation, PrepaidUse, Release, Renew, Report, Rules, SystemOperation, TakeLedger,
+    UpdateTenant, WorkerOperation,
 };
 
 /// Defines `write` and `read` from rows of: number, first format, pattern. Errors call the value as the pattern does.
@@ -69,9 +69,11 @@ fields! {
         target, tenant, principal, priority, admission_id, attempt, ask, cost, cost_max, labels_digest, deadline,
         dry_run, wake;
         V2: answer_within;
-        V4: labels
+        V4: labels, calls
     }
-    Release { target, principal, grant, actual, outcome; V2: sent_late; V4: response }
+    Release { target, principal, grant, actual, outcome; V2: sent_late; V4: response, prepaid }
+    #[check(check_prepaid)]
+    PrepaidUse { step, started, ended, running, throttled, failed, cost, cost_max, used, reported }
     AskName { target, tenant, principal, admission_id, attempt, ask }
     Extend { target, principal, grant; V2: sent_late }
     Report { target, tenant, principal, priority, admission_id, attempt, actual, age; V4: labels }
@@ -85,6 +87,12 @@ fields! {
     #[check(check_calendar)]
     Calendar { wall, ends }
     CalendarPeriod { unit, zone }
+}
+
+fn check_prepaid(prepaid: &PrepaidUse) -> Result<(), Fault> {
+    prepaid
+        .violation()
+        .map_or(Ok(()), |(field, rule)| Err(Fault::invalid(field, rule)))
 }
 
 fn check_renew(renew: &Renew) -> Result<(), Fault> {

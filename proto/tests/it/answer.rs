@@ -42,6 +42,8 @@ fn admitted_is_converted() {
         confirm_after: 0,
         extend_every: 0,
         would_hold: None,
+        calls: 0,
+        hold: 0,
     };
     let expected = |grant| v1::AdmitResponse {
         home_within_us: 0,
@@ -54,6 +56,8 @@ fn admitted_is_converted() {
             confirm_after_us: 0,
             extend_every_us: 0,
             would_hold: String::new(),
+            calls: 0,
+            hold_us: 0,
         })),
     };
     let grant = GrantId {

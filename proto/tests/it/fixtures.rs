@@ -228,6 +228,7 @@ pub(crate) fn admit() -> Admit {
         wake: false,
         answer_within: 0,
         labels: weir_admission::Labels::NONE,
+        calls: 0,
     }
 }
 
@@ -249,6 +250,7 @@ fn admit_plain() -> Admit {
         wake: false,
         answer_within: 0,
         labels: weir_admission::Labels::NONE,
+        calls: 0,
     }
 }
 
@@ -264,6 +266,7 @@ fn release(outcome: CallOutcome) -> Release {
         outcome,
         sent_late: None,
         response: None,
+        prepaid: None,
     }
 }
 

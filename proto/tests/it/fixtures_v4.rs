@@ -33,7 +33,42 @@ pub(crate) fn batches_v4() -> Vec<Fixture> {
         batch("older", 6, older.chain([upgrade, tick]).collect()),
         batch("put_provider", 7, vec![put_provider().into()]),
         batch("release_response", 8, releases()),
+        batch("prepaid", 9, prepaid()),
     ]
+}
+
+/// An ask for many calls, and a step of its grant.
+fn prepaid() -> Vec<Operation> {
+    let ask = Admit {
+        calls: 1_000,
+        ..admit()
+    };
+    let prepaid = weir_admission::PrepaidUse {
+        step: 2,
+        started: 900,
+        ended: 800,
+        running: amounts(&[("tokens", 10_000)]),
+        throttled: 3,
+        failed: 4,
+        cost: amounts(&[("tokens", 50_000)]),
+        cost_max: amounts(&[("tokens", 90_000)]),
+        used: amounts(&[("tokens", 60_000)]),
+        reported: 790,
+    };
+    let step = Release {
+        target: name!(TargetName, "api"),
+        principal: name!(Principal, "worker"),
+        grant: GrantId {
+            index: 9,
+            offset: 2,
+        },
+        actual: amounts(&[("tokens", 61_000)]),
+        outcome: weir_admission::CallOutcome::Ok,
+        sent_late: Some(40_000),
+        response: None,
+        prepaid: Some(Box::new(prepaid)),
+    };
+    vec![ask.into(), step.into()]
 }
 
 fn put_provider() -> PutPolicy {
@@ -109,6 +144,7 @@ fn releases() -> Vec<Operation> {
             outcome: response.outcome(),
             sent_late: None,
             response: Some(Box::new(response)),
+            prepaid: None,
         })
     };
     VERDICTS.iter().map(release).collect()

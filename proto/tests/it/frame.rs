@@ -24,11 +24,12 @@ prop_compose! {
         (ask, dry_run, wake) in any::<(u32, bool, bool)>(),
         cost in btree_map(TEXT, number(), 0..3),
         cost_max in btree_map(TEXT, number(), 0..3),
+        calls in prop_oneof![Just(0), any::<u32>()],
         labels in btree_map(TEXT, TEXT, 0..3),
     ) -> v1::AdmitRequest {
         v1::AdmitRequest {
             target, tenant, priority, admission_id, attempt, ask, cost, cost_max, labels, deadline_us, dry_run, wake,
-            answer_within_us,
+            answer_within_us, calls,
         }
     }
 }
@@ -38,9 +39,10 @@ prop_compose! {
         [start_in, reply_window, confirm_after, policy_version] in [number(), number(), number(), number()],
         grant in proptest::option::of(grant()),
         charged in amounts(),
+        (calls, hold) in (prop_oneof![Just(0), any::<u32>()], number()),
         (extend_every, would_hold) in (number(), proptest::option::of(crate::generate::limit_name())),
     ) -> Admitted {
-        Admitted { grant, start_in, reply_window, confirm_after, charged, policy_version, extend_every, would_hold }
+        Admitted { grant, start_in, reply_window, confirm_after, charged, policy_version, extend_every, would_hold, calls, hold }
     }
 }
 

@@ -25,11 +25,12 @@ prop_compose! {
         (dry_run, wake) in select(&[(false, false), (false, true), (true, false)]),
         cost in btree_map(NAME, 1..1_000_u64, 1..=8),
         cost_max in btree_map(NAME, 1_000..1_u64 << 40, 0..=8),
+        calls in prop_oneof![Just(0), any::<u32>()],
         labels in btree_map(NAME, "[aé]{0,3}", 0..=8),
     ) -> v1::AdmitRequest {
         v1::AdmitRequest {
             target, tenant, priority, admission_id, attempt, ask, cost, cost_max, labels, deadline_us, dry_run, wake,
-            answer_within_us,
+            answer_within_us, calls,
         }
     }
 }

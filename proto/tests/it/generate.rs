@@ -139,6 +139,7 @@ pub(crate) fn admit() -> impl Strategy<Value = Admit> {
                 wake: wake && !dry_run,
                 answer_within: answer_within.unwrap_or(0),
                 labels,
+                calls: 0,
             }
         })
 }
@@ -171,6 +172,7 @@ pub(crate) fn release() -> impl Strategy<Value = Release> {
                 outcome,
                 sent_late,
                 response: None,
+                prepaid: None,
             },
         )
 }

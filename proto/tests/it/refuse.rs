@@ -78,6 +78,7 @@ fn admit() -> v1::AdmitRequest {
         dry_run: false,
         wake: false,
         answer_within_us: 0,
+        calls: 0,
     }
 }
 

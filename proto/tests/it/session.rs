@@ -295,6 +295,8 @@ fn outcomes() -> Vec<Outcome> {
         policy_version: 5,
         extend_every: 6,
         would_hold: Some(limit.clone()),
+        calls: 0,
+        hold: 0,
     };
     let deferred = Deferred {
         retry_in: 1,
@@ -378,6 +380,7 @@ fn a_release_is_converted() {
         outcome: CallOutcome::NotSent,
         sent_late: None,
         response: None,
+        prepaid: None,
     };
     let request = Some(Wire::Release(wire::release(&release, SHARDS)));
     let read = session::read_operation(&mut NameCache::default(), request, caller(&principal));

@@ -60,6 +60,7 @@ pub(crate) fn admit(admit: &Admit, labels: BTreeMap<String, String>) -> v1::Admi
         dry_run: admit.dry_run,
         wake: admit.wake,
         answer_within_us: admit.answer_within,
+        calls: admit.calls,
     }
 }
 
@@ -79,6 +80,7 @@ pub(crate) fn release(release: &Release, shards: u32) -> v1::ReleaseRequest {
         throttled_dimension: String::new(),
         sent_late_us: release.sent_late.unwrap_or(0),
         response: None,
+        prepaid: release.prepaid.as_deref().map(convert::prepaid::write),
     }
 }
 

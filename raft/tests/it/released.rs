@@ -81,6 +81,7 @@ async fn policies_use_places_and_grants_outlive_the_switch() {
             outcome: CallOutcome::Ok,
             sent_late: None,
             response: None,
+            prepaid: None,
         })
     });
     let first = eventually("a leader", async || {

@@ -52,6 +52,7 @@ fn with_hints(id: u64) -> Vec<Operation> {
         outcome: CallOutcome::Ok,
         sent_late: Some(7),
         response: None,
+        prepaid: None,
     };
     vec![
         Operation::Worker(WorkerOperation::Admit(ask)),

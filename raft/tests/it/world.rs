@@ -528,6 +528,7 @@ pub(crate) fn admit(name: &str, id: u64) -> Operation {
         wake: false,
         answer_within: 0,
         labels: weir_admission::Labels::NONE,
+        calls: 0,
     })
 }
 

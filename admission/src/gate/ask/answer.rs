@@ -74,6 +74,8 @@ impl Target {
             would_hold: None,
             charged: self.dimensions.amounts(&charge.units),
             policy_version: self.policies.version(),
+            calls: 0,
+            hold: 0,
         }
     }
 

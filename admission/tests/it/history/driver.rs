@@ -270,6 +270,7 @@ impl<'a> Driver<'a> {
             // Every third caller stays connected and can be woken.
             wake: ask % 3 == 0 && !*dry,
             answer_within: *within,
+            calls: 0,
         }))
     }
 
@@ -364,6 +365,7 @@ impl<'a> Driver<'a> {
             outcome,
             sent_late: end.late,
             response: None,
+            prepaid: None,
         }))
     }
 

@@ -291,6 +291,7 @@ fn every_call_gets_an_end(history: &History) -> Result<(), TestCaseError> {
                     outcome: CallOutcome::Ok,
                     sent_late: None,
                     response: None,
+                    prepaid: None,
                 };
                 due.insert((now + 4_000_000, number), release.into());
             }

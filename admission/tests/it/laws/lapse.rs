@@ -28,6 +28,7 @@ fn ask(view: &TargetView, tenant: &str, id: &str, priority: usize, parts: [u64; 
         dry_run: false,
         wake: false,
         answer_within: 0,
+        calls: 0,
     }
 }
 

@@ -68,6 +68,7 @@ fn ask(id: u64, input: u64) -> Operation {
         dry_run: false,
         wake: false,
         answer_within: 0,
+        calls: 0,
     })
 }
 
@@ -80,6 +81,7 @@ fn release(grant: GrantId, call: Call) -> Operation {
         outcome: CallOutcome::Ok,
         sent_late: None,
         response: None,
+        prepaid: None,
     })
 }
 

@@ -157,6 +157,7 @@ fn exact_release(
         outcome: CallOutcome::Ok,
         sent_late: None,
         response: None,
+        prepaid: None,
     };
     Some((Operation::from(release), |o| {
         matches!(o, Outcome::Worker(WorkerOutcome::Release(_)))

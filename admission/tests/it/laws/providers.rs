@@ -157,6 +157,7 @@ fn ask(id: u64, model: &str, (least, most): (u64, u64)) -> Admit {
         wake: false,
         answer_within: 0,
         labels: Labels::new(vec![label]).unwrap(),
+        calls: 0,
     }
 }
 
@@ -221,6 +222,7 @@ impl Pair {
             outcome: response.outcome(),
             sent_late: None,
             response: Some(Box::new(response)),
+            prepaid: None,
         }));
     }
 
@@ -334,6 +336,7 @@ fn misspelt_models_keep_new_ones_out_only_for_a_minute() {
             outcome: response.outcome(),
             sent_late: None,
             response: Some(Box::new(response)),
+            prepaid: None,
         };
         apply(index + 1, 0, release.into());
     }

@@ -33,6 +33,7 @@ fn ask(state: &State, place: usize, call: &Call, ask: u32) -> Operation {
         dry_run: false,
         wake: false,
         answer_within: 0,
+        calls: 0,
     })
 }
 

@@ -175,6 +175,7 @@ impl Run<'_> {
             },
             sent_late: None,
             response: None,
+            prepaid: None,
         });
         self.index = 2;
         let batch = [Operation::from(admit), throttled];
@@ -199,6 +200,7 @@ impl Run<'_> {
             dry_run: false,
             wake: false,
             answer_within: 0,
+            calls: 0,
         }
     }
 

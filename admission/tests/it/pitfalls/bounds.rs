@@ -56,6 +56,7 @@ impl Shard {
             dry_run: false,
             wake: false,
             answer_within: 0,
+            calls: 0,
         };
         match self.apply(now, &[ask.into()]).remove(0) {
             Outcome::Worker(WorkerOutcome::Admit(answer)) => answer,

@@ -100,6 +100,7 @@ fn respond(args: &[Argument]) -> Result<Operation, Failure> {
         outcome: response.outcome(),
         sent_late: None,
         response: Some(Box::new(response)),
+        prepaid: None,
     }))
 }
 

@@ -115,6 +115,7 @@ impl Shard {
             wake: false,
             answer_within: 0,
             labels: weir_admission::Labels::NONE,
+            calls: 0,
         };
         let put = PutPolicy {
             target: template.target.clone(),

@@ -188,6 +188,7 @@ impl Run<'_> {
             wake: true,
             answer_within: 10 * MS,
             labels: labels(Some(&call.model.to_string())),
+            calls: 0,
         };
         let Outcome::Worker(WorkerOutcome::Admit(outcome)) = self.apply(ask.into()) else {
             unreachable!("an ask was refused");
@@ -264,6 +265,7 @@ impl Run<'_> {
             outcome: response.outcome(),
             sent_late: Some(3 * MS),
             response: Some(Box::new(response)),
+            prepaid: None,
         };
         self.events
             .schedule(self.now + latency, Event::Release(Box::new(release)));

@@ -76,6 +76,7 @@ pub(super) fn call(number: usize, group: &Group, [least, most]: [u64; 2], window
         wake: true,
         answer_within: window,
         labels: weir_admission::Labels::NONE,
+        calls: 0,
     }
 }
 
@@ -99,5 +100,6 @@ pub(super) fn release(grant: GrantId, tokens: u64, late: Micros) -> Operation {
         outcome: CallOutcome::Ok,
         sent_late: Some(late),
         response: None,
+        prepaid: None,
     })
 }

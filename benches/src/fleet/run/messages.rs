@@ -77,6 +77,7 @@ pub(super) fn ask(load: &Load, caller: &Caller) -> Operation {
         wake: group.back == Back::Woken || caller.only_queues,
         answer_within: if group.name_windows { caller.window } else { 0 },
         labels: labels(group.model),
+        calls: 0,
     })
 }
 
@@ -104,5 +105,6 @@ pub(super) fn release(
         outcome,
         sent_late,
         response: None,
+        prepaid: None,
     })
 }

@@ -73,6 +73,7 @@ pub(super) fn release_request(
         throttled_dimension,
         sent_late_us: sent_late.map_or(0, given_us),
         response: None,
+        prepaid: None,
     }
 }
 

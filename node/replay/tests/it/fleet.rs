@@ -290,6 +290,7 @@ impl Fleet {
             outcome: CallOutcome::Ok,
             sent_late,
             response: response.map(Box::new),
+            prepaid: None,
         };
         self.schedule(start + call.lasts, Event::Apply(release.into()));
     }

@@ -105,6 +105,7 @@ pub(crate) fn ask(id: u64, tenant: &str, priority: &str, model: &str) -> Admit {
         wake: true,
         answer_within: 50 * MS,
         labels: Labels::new(vec![label]).unwrap(),
+        calls: 0,
     }
 }
 

@@ -96,6 +96,7 @@ fn a_hold_from_before_the_recording_draws_a_note() {
         },
         sent_late: None,
         response: None,
+        prepaid: None,
     }));
     fleet.term += 1;
     let comparison = fleet.run_until(20 * SECOND).what_if(&policy);

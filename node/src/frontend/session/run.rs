@@ -159,6 +159,7 @@ impl Session {
             principal: self.pipeline.caller().name().as_str().to_owned(),
             limits: Some(limits()),
             feature_level: self.context.groups.feature_level().0,
+            move_after_us: 0,
         });
         Ok(())
     }

@@ -312,6 +312,7 @@ impl World {
             wake: false,
             answer_within: 0,
             labels: weir_admission::Labels::NONE,
+            calls: 0,
         })
     }
 
@@ -343,6 +344,7 @@ impl World {
                     },
                     sent_late: None,
                     response: None,
+                    prepaid: None,
                 })
             }
             Act::Cancel { call } => {

@@ -142,6 +142,7 @@ fn admit(number: u64) -> Operation {
         wake: false,
         answer_within: 0,
         labels: weir_admission::Labels::NONE,
+        calls: 0,
     })
 }
 

@@ -114,7 +114,12 @@ fn follow_policy<F: Form>(names: Names<'_, F>, policy: &Policy) {
     }
     replace(names.priority, is_priority);
     replace(names.dimension, is_dimension);
-    for units in [names.units, names.units_max].into_iter().flatten() {
+    let sums = names.sums.into_iter().flatten();
+    for units in [names.units, names.units_max]
+        .into_iter()
+        .flatten()
+        .chain(sums)
+    {
         units.rename(|dimension| known_spelling(dimension, is_dimension));
     }
 }

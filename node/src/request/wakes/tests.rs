@@ -279,6 +279,8 @@ fn admitted() -> Outcome {
         confirm_after: 0,
         extend_every: 0,
         would_hold: None,
+        calls: 0,
+        hold: 0,
     })))
 }
 

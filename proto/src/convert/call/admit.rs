@@ -32,6 +32,7 @@ impl From<v1::AdmitRequest> for call::Ask {
             dry_run,
             wake,
             answer_within_us,
+            calls,
         } = message;
         call::Ask {
             target,
@@ -47,6 +48,7 @@ impl From<v1::AdmitRequest> for call::Ask {
             dry_run,
             wake,
             answer_within_us,
+            calls,
         }
     }
 }
@@ -80,6 +82,7 @@ pub(crate) fn check(
             answer_within_us: request.answer_within_us,
         },
         dry_run: request.dry_run,
+        calls: request.calls,
     };
     read_fields(names, &ask, context)
 }
@@ -95,6 +98,7 @@ pub(crate) struct AskFields<'a, Units, Labels> {
     pub(crate) labels: &'a Labels,
     pub(crate) numbers: AskNumbers,
     pub(crate) dry_run: bool,
+    pub(crate) calls: u32,
 }
 
 pub(crate) fn read_fields(
@@ -139,6 +143,7 @@ pub(crate) fn read_fields(
             dry_run,
             wake: numbers.wake,
             answer_within,
+            calls: request.calls,
         })
     };
     fields.finish(admit())
@@ -218,6 +223,8 @@ fn write_admitted(admitted: &Admitted, shard: ShardId) -> v1::Admitted {
         confirm_after_us: admitted.confirm_after,
         extend_every_us: admitted.extend_every,
         would_hold: text_of(admitted.would_hold.as_ref()),
+        calls: admitted.calls,
+        hold_us: admitted.hold,
     }
 }
 

@@ -64,6 +64,8 @@ fn read_decision(response: &v1::AdmitResponse) -> Option<AdmitOutcome> {
             extend_every: admitted.extend_every_us,
             would_hold: LimitName::new(&admitted.would_hold).ok(),
             charged: amounts::read(&mut Fields::new(), "charged", &admitted.charged)?,
+            calls: admitted.calls,
+            hold: admitted.hold_us,
             policy_version,
         }),
         Decision::Deferred(deferred) => AdmitOutcome::Deferred(Deferred {

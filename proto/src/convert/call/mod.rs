@@ -9,6 +9,7 @@ pub mod admit;
 pub mod cancel;
 pub mod extend;
 pub mod link;
+pub mod prepaid;
 pub mod release;
 pub mod renew;
 pub mod report;

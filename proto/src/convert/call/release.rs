@@ -1,5 +1,6 @@
 //! Conversion of releases.
 
+use super::prepaid;
 use crate::call::{self, Ending, Meaning, Receipt, Unparsed};
 use crate::convert::fields::Fields;
 use crate::convert::{RequestContext, Violations, amounts, grant, outcome};
@@ -24,6 +25,7 @@ impl From<v1::ReleaseRequest> for call::Release {
             throttled_dimension,
             sent_late_us,
             response,
+            prepaid,
         } = message;
         call::Release {
             target,
@@ -34,6 +36,7 @@ impl From<v1::ReleaseRequest> for call::Release {
             throttled_dimension,
             sent_late_us,
             response: response.map(|it| Box::new(it.into())),
+            prepaid: prepaid.map(|it| Box::new((*it).into())),
         }
     }
 }
@@ -83,6 +86,12 @@ pub(crate) fn check(
     let grant = grant::read(&mut fields, request.grant, target.as_ref(), context.shards);
     let end = read_end(&mut fields, &request);
     let sent_late = fields.optional_duration("sent_late_us", request.sent_late_us);
+    let prepaid = (request.prepaid.as_deref()).and_then(|it| prepaid::read(&mut fields, it));
+    let unsaid = match &prepaid {
+        Some(prepaid) if prepaid.started == 0 => CallOutcome::NotSent,
+        Some(_) if request.response.is_none() => CallOutcome::Ok,
+        Some(_) | None => CallOutcome::Failed,
+    };
     let release = || {
         let end = end?;
         let unparsed = request.response.and_then(|it| end.unparsed(*it));
@@ -91,9 +100,10 @@ pub(crate) fn check(
             principal: context.principal.clone(),
             grant: grant?,
             actual: end.actual,
-            outcome: end.outcome.unwrap_or(CallOutcome::Failed),
+            outcome: end.outcome.unwrap_or(unsaid),
             sent_late,
             response: None,
+            prepaid,
         };
         Some((release, unparsed))
     };
@@ -133,7 +143,7 @@ fn read_end(fields: &mut Fields<'_>, request: &call::Release) -> Option<End> {
         Ending::Failed => CallOutcome::Failed,
         Ending::NotSent => CallOutcome::NotSent,
     });
-    if outcome.is_none() && request.response.is_none() {
+    if outcome.is_none() && request.response.is_none() && request.prepaid.is_none() {
         fields.refuse("outcome", "must say how the call ended");
     }
     let may_be_throttled = matches!(outcome, None | Some(CallOutcome::Throttled { .. }));

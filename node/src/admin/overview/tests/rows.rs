@@ -84,6 +84,7 @@ impl Gate {
             wake: false,
             answer_within: 0,
             labels: Labels::new(vec![model]).unwrap(),
+            calls: 0,
         };
         let outcome = self.apply(ask.into());
         if let Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(it))) = &outcome {
@@ -111,6 +112,7 @@ impl Gate {
             outcome,
             sent_late: None,
             response: None,
+            prepaid: None,
         };
         self.apply(release.into());
     }

@@ -39,6 +39,7 @@ pub(in crate::ctl) async fn admit(
         dry_run: args.dry_run,
         wake: false,
         answer_within_us: 0,
+        calls: 0,
     };
     check_target(&request.target)?;
     if let Some(region) = &args.region {
@@ -187,6 +188,7 @@ pub(in crate::ctl) async fn release(
         throttled_dimension: args.dimension,
         sent_late_us: 0,
         response,
+        prepaid: None,
     };
     check_target(&request.target)?;
     let has_response = request.response.is_some();
