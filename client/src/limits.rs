@@ -164,6 +164,10 @@ pub const UNARY_FOR: Duration = Duration::from_secs(60);
 /// Calls that were waiting in a session when it ended ask again within this time, to spread the load on the
 /// next leader.
 pub const RESUME_SPREAD: Duration = Duration::from_millis(500);
+/// Longest wait that a crowded node can ask for before the client moves to another: no place in the queue expires meanwhile.
+pub const MOVE_AFTER_MAX: Duration = Duration::from_secs(8);
+/// How long after such a wait a node that still answers can cause another.
+pub const MOVE_AGAIN_AFTER: Duration = Duration::from_secs(10);
 /// Timeout for opening a connection.
 pub const CONNECT_MAX: Duration = Duration::from_secs(1);
 /// Tries of one request at nodes that are not trusted, before it is denied. Two of five nodes may have a bad
@@ -275,6 +279,7 @@ pub const UNGATED_AFTER_MAX: Duration = Duration::from_secs(3_600);
 
 const _: () = assert!(HELD_RETRY_MAX.as_micros() < EXPIRE_MIN as u128);
 const _: () = assert!(2 * HEARTBEAT_TIMEOUT_MIN.as_micros() < HEARTBEAT_EVERY_MIN.as_micros());
+const _: () = assert!(MOVE_AFTER_MAX.as_micros() < EXPIRE_MIN as u128);
 const _: () = assert!(CLIENT_RETRY_MAX < RELEASED_MEMORY);
 const _: () = assert!(ADMIN_FIRST_TIMEOUTS[2].as_micros() < ADMIN_TIMEOUT.as_micros());
 const _: () = assert!(LOCAL_RETRY_MIN.as_micros() < LOCAL_RETRY_MAX.as_micros());

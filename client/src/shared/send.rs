@@ -2,7 +2,8 @@
 
 use super::Shared;
 use crate::limits::{
-    FAIR_TRY_MIN, FULL_TRIES_OTHER_NODE, PENALTY_BROKEN, PENALTY_TIMEOUT, TRY_STRETCH_MAX,
+    FAIR_TRY_MIN, FULL_TRIES_OTHER_NODE, LOCAL_RETRY_MIN, PENALTY_BROKEN, PENALTY_TIMEOUT,
+    TRY_STRETCH_MAX,
 };
 use crate::lock::lock;
 use crate::options::Timeout;
@@ -89,7 +90,7 @@ impl Shared {
             .await;
         let failure = match sent {
             Ok(timed) => {
-                self.node_answered(address);
+                self.answered(address, R::COMMITS);
                 if R::COMMITS {
                     self.refusals.clear();
                 }
@@ -103,7 +104,7 @@ impl Shared {
             if let Cause::Unconfirmed(name) = &failure.cause {
                 self.refusals.set(name, &failure.message, Instant::now());
             }
-            return Err(self.learn_from(shard, address, failure));
+            return Err(self.failed::<R>(shard, address, failure));
         }
         // The time left of a decision is always a little less than all of it.
         let whole = self
@@ -119,13 +120,51 @@ impl Shared {
         if adapts && lock(&self.measurements).timed_out(address, shard, Instant::now()) {
             self.wake_background.notify_one();
         }
-        Err(self.learn_from(shard, address, Failure::timed_out(timeout)))
+        Err(self.failed::<R>(shard, address, Failure::timed_out(timeout)))
     }
 
     fn node_answered(&self, address: &Address) {
+        self.answered(address, false);
+    }
+
+    fn answered(&self, address: &Address, has_committed: bool) {
         lock(&self.routes).answered(address);
-        self.connections.answered(address);
+        self.connections.answered(address, has_committed);
         self.branch_answered(address);
+    }
+
+    /// What a failure means for its caller. While the client has to wait before it leaves a crowded node, the routes stay
+    /// as they are and the failure counts as overload: no other node has been tried, so it is no sign of an outage.
+    fn failed<R: Rpc>(
+        &self,
+        shard: Option<ShardId>,
+        address: &Address,
+        failure: Failure,
+    ) -> Failure {
+        let wait = if !R::AT_BRANCH || R::IS_URGENT {
+            None
+        } else if let Cause::NotLeader(hint) = &failure.cause {
+            let next = hint.as_ref().map(|it| &it.address);
+            self.connections.wait_to_leave(address, next)
+        } else if let Cause::Silent(_) = failure.cause {
+            self.connections.wait_to_leave(address, None)
+        } else {
+            None
+        };
+        let Some(wait) = wait else {
+            return self.learn_from(shard, address, failure);
+        };
+        // A node that took the request, or has not refused it, may be well, and is asked again after the usual pause.
+        let may_be_well = failure.may_have_happened
+            || matches!(
+                failure.cause,
+                Cause::Silent(Silence::Timeout | Silence::Session)
+            );
+        Failure {
+            cause: Cause::Overloaded,
+            retry_in: Some(if may_be_well { LOCAL_RETRY_MIN } else { wait }),
+            ..failure.at(address)
+        }
     }
 
     /// Updates the routes after a failure.

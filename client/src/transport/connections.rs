@@ -10,6 +10,7 @@ use crate::limits::{
 use crate::lock::lock;
 use crate::options::endpoint_of;
 use crate::rng::ClientRng;
+use crate::routing::departure::Departure;
 use crate::routing::leaders::Address;
 use crate::transport::credentials::{Channel, Dialer};
 use crate::transport::failure::Failure;
@@ -63,6 +64,8 @@ struct Connection {
     reopen_at: Instant,
     /// The node does not support sessions; they are not tried again before this.
     unary_until: Option<Instant>,
+    /// Shared with its sessions, and kept when it is replaced.
+    departure: Arc<Mutex<Departure>>,
 }
 
 /// How to send an operation.
@@ -240,7 +243,8 @@ impl Connections {
         *next_session += 1;
         let channel = Channel::clone(&connection.channel);
         let _inside = self.runtime.enter();
-        let session = Session::open(id, channel, self.hello.clone(), self.wakes.clone());
+        let (wakes, departure) = (self.wakes.clone(), connection.departure.clone());
+        let session = Session::open(id, channel, self.hello.clone(), wakes, departure);
         SendPath::Session(connection.session.insert(session).caller())
     }
 
@@ -259,12 +263,31 @@ impl Connections {
         }
     }
 
-    /// Records that the node answered.
-    pub(crate) fn answered(&self, address: &Address) {
+    /// Records that the node answered, and whether it had committed the request.
+    pub(crate) fn answered(&self, address: &Address, has_committed: bool) {
         if let Some(connection) = lock(&self.open).nodes.get_mut(address) {
             connection.unanswered = 0;
             connection.reconnects = 0;
+            if has_committed {
+                lock(&connection.departure).served(Instant::now);
+            }
         }
+    }
+
+    /// Records that the node has failed a worker's request. Returns how long the client has to wait before it tries another,
+    /// if at all. It need not wait if it has a session with the `next` one, or with any other while it knows of none.
+    pub(crate) fn wait_to_leave(
+        &self,
+        address: &Address,
+        next: Option<&Address>,
+    ) -> Option<Duration> {
+        let open = lock(&self.open);
+        let wait = lock(&open.nodes.get(address)?.departure).failed(Instant::now())?;
+        let is_next = |other: &Address| next.map_or(other != address, |next| other == next);
+        let mut sessions = (open.nodes.iter())
+            .filter(|(other, _)| is_next(other))
+            .filter_map(|(_, connection)| connection.session.as_ref());
+        (!sessions.any(|it| it.was_open() && it.end().is_none())).then_some(wait)
     }
 
     /// Records that the node did not answer in time what was asked at `asked_at`. After several such tries its
@@ -284,6 +307,7 @@ impl Connections {
             Ok(channel) => {
                 *connection = Connection {
                     reconnects,
+                    departure: connection.departure.clone(),
                     ..Connection::new(channel, now)
                 };
             }
@@ -339,6 +363,7 @@ impl Connection {
             failure: None,
             reopen_at: now,
             unary_until: None,
+            departure: Arc::default(),
         }
     }
 

@@ -24,6 +24,9 @@ pub(crate) trait Rpc: Clone + Send + Sync + 'static {
     /// True if it returns capacity or charges actual use: it is retried even without retry budget.
     const MUST_ARRIVE: bool = false;
 
+    /// True if it has to find the next leader at once, even in a crowd, because a grant expires without it.
+    const IS_URGENT: bool = false;
+
     /// Sends it once, as a unary call.
     fn send(
         request: Request<Self>,
@@ -126,11 +129,13 @@ macro_rules! rpc {
     ($($client:ident . $method:ident ( $request:ident ) -> $answer:ident, commits $commits:literal
         $(, on error $explain:expr)?
         $(, must arrive $must_arrive:literal)?
+        $(, urgent $is_urgent:literal)?
         $(, in sessions $kind:ident)?;)*) => {$(
         impl $crate::transport::rpc::Rpc for $crate::wire::$request {
             type Answer = $crate::wire::$answer;
             const COMMITS: bool = $commits;
             $(const MUST_ARRIVE: bool = $must_arrive;)?
+            $(const IS_URGENT: bool = $is_urgent;)?
 
             async fn send(
                 request: tonic::Request<Self>,
@@ -173,6 +178,6 @@ pub(crate) fn too_old(status: Status) -> Status {
 rpc! {
     AdmissionServiceClient.release(ReleaseRequest) -> ReleaseResponse, commits true, must arrive true, in sessions Release;
     AdmissionServiceClient.cancel(CancelRequest) -> CancelResponse, commits true, must arrive true, in sessions Cancel;
-    AdmissionServiceClient.extend(ExtendRequest) -> ExtendResponse, commits true, in sessions Extend;
+    AdmissionServiceClient.extend(ExtendRequest) -> ExtendResponse, commits true, urgent true, in sessions Extend;
     AdmissionServiceClient.report(ReportRequest) -> ReportResponse, commits true, must arrive true;
 }

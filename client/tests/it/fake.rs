@@ -114,6 +114,8 @@ pub(crate) struct World {
     pub(crate) supports_sessions: bool,
     /// The in-flight limit of a session.
     pub(crate) in_flight: u32,
+    /// What the hello of a session says.
+    pub(crate) move_after: Duration,
     /// Every session that was opened.
     pub(crate) sessions: Vec<Opened>,
     /// Of the members, from node 1.
@@ -199,6 +201,7 @@ impl Fake {
             used: BTreeMap::new(),
             supports_sessions: true,
             in_flight: 1_024,
+            move_after: Duration::ZERO,
             sessions: Vec::new(),
             addresses,
             next_index: 1,

@@ -114,6 +114,7 @@ impl Node {
                         node_id: self.id,
                         protocol_version: hello.protocol_version,
                         limits: Some(limits),
+                        move_after_us: self.world().move_after.as_micros() as u64,
                         ..ServerHello::default()
                     };
                     let _ = out.send(Ok(response(Message::Hello(hello)))).await;

@@ -27,6 +27,7 @@ mod session {
     over! { Session,
         admin;
         client_rule;
+        crowds;
         fake;
         fake_sessions;
         fleet;

@@ -8,7 +8,16 @@ use std::time::Duration;
 /// Over HTTP/1.1, each long poll needs one of its own.
 pub const CONNECTIONS_MAX: usize = 32 * 1024;
 /// Those of them that speak HTTP/2, with the same evictions among themselves. Each can hold a thousand calls and their buffers.
-pub const HTTP2_CONNECTIONS_MAX: usize = 4096;
+/// A fleet with more processes than this keeps evicting its own connections.
+pub const HTTP2_CONNECTIONS_MAX: usize = 16 * 1024;
+/// Client connections from which on a node counts as large: it keeps as many free of HTTP/1, and has room for all peers.
+pub const CONNECTIONS_MANY: usize = 4096;
+/// Clients that may move to another node at once when this one fails: as many as the others serve beside their election.
+pub const MOVE_AT_ONCE_MAX: usize = 1000;
+/// The next one waits for this long, which is when a new leader answers.
+pub const MOVE_FIRST_AFTER: Duration = Duration::from_secs(1);
+/// Each further one waits this much longer. A node then spends under half a core on their connections in plain text.
+pub const MOVE_EVERY: Duration = Duration::from_micros(450);
 /// Connections from other nodes, with the fewest file descriptors: two from each of a dozen, for replication and for its
 /// branch, and some that are broken but not detected yet ...
 pub const PEER_CONNECTIONS_MIN: usize = 32;
@@ -46,7 +55,7 @@ pub const GOAWAY_WITHIN: Duration = CLIENT_FIRST_CALL_GRACE;
 /// A client connection can be evicted once it has been idle for this long: short, because new connections wait for
 /// it, and longer than the gaps between the calls of a busy client.
 pub const EVICT_IDLE_AFTER: Duration = Duration::from_millis(250);
-/// How often connections are scanned for idle ones while new ones are refused, for each [`HTTP2_CONNECTIONS_MAX`] of them.
+/// How often connections are scanned for idle ones while new ones are refused, for each [`CONNECTIONS_MANY`] of them.
 pub const IDLE_SCAN_EVERY: Duration = Duration::from_millis(10);
 /// Length of the kernel's accept queue, if `net.core.somaxconn` allows it. Clients that do not fit retry after a
 /// second.

@@ -1,7 +1,7 @@
 //! File descriptors: their limit determines how many connections a node accepts.
 
 use crate::limits::{
-    ADMIN_CONNECTIONS_MAX, CONNECTIONS_MAX, CONNECTIONS_MIN, FILES_OWN, HTTP2_CONNECTIONS_MAX,
+    ADMIN_CONNECTIONS_MAX, CONNECTIONS_MANY, CONNECTIONS_MAX, CONNECTIONS_MIN, FILES_OWN,
     PEER_CONNECTIONS_MAX, PEER_CONNECTIONS_MIN,
 };
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -61,7 +61,7 @@ pub fn connections_max(limit: Option<usize>) -> Result<usize, TooFewFiles> {
 /// Maximum number of connections from peers. It grows with that of `clients`, so that a small cluster needs few descriptors.
 pub(crate) fn peer_connections_max(clients: usize) -> usize {
     let further = PEER_CONNECTIONS_MAX - PEER_CONNECTIONS_MIN;
-    PEER_CONNECTIONS_MIN + further * clients.min(HTTP2_CONNECTIONS_MAX) / HTTP2_CONNECTIONS_MAX
+    PEER_CONNECTIONS_MIN + further * clients.min(CONNECTIONS_MANY) / CONNECTIONS_MANY
 }
 
 fn files_needed(clients: usize) -> usize {

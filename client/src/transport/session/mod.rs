@@ -15,6 +15,7 @@ use crate::Channel;
 use crate::call::wake_registry::WakeRegistry;
 use crate::limits::FAIR_TRY_MIN;
 use crate::lock::lock;
+use crate::routing::departure::Departure;
 use crate::transport::failure::{Cause, Failure, Silence};
 use crate::transport::rpc::Rpc;
 use std::sync::{Arc, Mutex};
@@ -34,6 +35,7 @@ struct Shared {
     id: u64,
     queue: Mutex<OperationQueue>,
     wakes: Arc<WakeRegistry>,
+    departure: Arc<Mutex<Departure>>,
     /// Notified when a retired session has nothing left to do.
     finished: Notify,
 }
@@ -55,11 +57,13 @@ impl Session {
         channel: Channel,
         hello: ClientHello,
         wakes: Arc<WakeRegistry>,
+        departure: Arc<Mutex<Departure>>,
     ) -> Session {
         let shared = Arc::new(Shared {
             id,
             queue: Mutex::new(OperationQueue::new()),
             wakes,
+            departure,
             finished: Notify::new(),
         });
         tokio::spawn(run::run(shared.clone(), channel, hello));

@@ -32,6 +32,9 @@ pub(super) async fn run(shared: Arc<Shared>, channel: Channel, hello: ClientHell
     };
     let writer = {
         let mut queue = lock(&shared.queue);
+        if queue.was_open() && !matches!(ended, Ended::Retired) {
+            lock(&shared.departure).ended(Instant::now());
+        }
         match &ended {
             Ended::Unimplemented => queue.end(
                 CallFailure::Unimplemented,
@@ -93,6 +96,7 @@ async fn listen(shared: &Shared, channel: Channel, outgoing: Outgoing) -> Ended 
     loop {
         match next(&mut incoming).await {
             Ok(Some(Response::Hello(hello))) => {
+                lock(&shared.departure).opened(Duration::from_micros(hello.move_after_us));
                 let limits = hello.limits.unwrap_or_default();
                 let mut queue = lock(&shared.queue);
                 queue.opened(&limits, Instant::now());

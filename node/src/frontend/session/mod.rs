@@ -4,25 +4,27 @@
 //! to its [`Pipeline`](crate::request::Pipeline). Answers and wakes collect in the `outbox` while the previous frame is
 //! being written, so frames grow with the load and need no timer. The session stops reading while its pipeline is full, and
 //! for a moment after it was refused for overload (`read_throttle.rs`). It ends when its client leaves, loses its access or
-//! does not read, and says goodbye when it is idle or the node stops.
+//! does not read, and says goodbye when it is idle or the node stops. Its hello tells the client how long to wait before it moves
+//! to another node (`places.rs`).
 
 mod codec;
 mod outbox;
+mod places;
 mod read_throttle;
 mod run;
 
 use self::outbox::Outgoing;
+use self::places::{Place, Places};
 use self::read_throttle::ReadThrottle;
 use self::run::Session;
 use crate::access::{Access, Caller};
 use crate::frontend::metadata::region_of;
-use crate::limits::SESSIONS_MAX;
 use crate::net::listen::ConnectionHandle;
 use crate::request::Handler;
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::traceparent::TraceParent;
 use std::sync::Arc;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 use weir_proto::error::{Reason, WireError};
@@ -37,7 +39,7 @@ const LOG: &str = "weir_node::service::session";
 /// Serves `SessionService`.
 pub(crate) struct Sessions {
     context: Arc<Context>,
-    room: Arc<Semaphore>,
+    places: Arc<Places>,
 }
 
 /// State shared by all sessions of a node.
@@ -69,7 +71,7 @@ impl Sessions {
                 read_throttle: ReadThrottle::default(),
                 closing,
             }),
-            room: Arc::new(Semaphore::new(SESSIONS_MAX)),
+            places: Arc::default(),
         }
     }
 
@@ -78,16 +80,15 @@ impl Sessions {
     fn permits(
         &self,
         connection: Option<&ConnectionHandle>,
-    ) -> Result<(Option<OwnedSemaphorePermit>, OwnedSemaphorePermit), &'static str> {
+    ) -> Result<(Option<OwnedSemaphorePermit>, Place), &'static str> {
         let on_connection = connection.map(|connection| {
             let permit = connection.session();
             permit
                 .ok_or("too many sessions on this connection; one can carry all calls of a client")
         });
-        let on_node = self.room.clone().try_acquire_owned();
         Ok((
             on_connection.transpose()?,
-            on_node.map_err(|_| "too many sessions on this node")?,
+            self.places.take().ok_or("too many sessions on this node")?,
         ))
     }
 }
@@ -104,7 +105,7 @@ impl SessionService for Sessions {
         let region = region_of(request.metadata())?;
         let parent = TraceParent::of(request.metadata());
         let connection = request.extensions().get::<ConnectionHandle>().cloned();
-        let permits = self.permits(connection.as_ref()).map_err(|message| {
+        let (permit, place) = self.permits(connection.as_ref()).map_err(|message| {
             self.context.metrics.refused(Reason::Overloaded.as_str());
             WireError::new(Reason::Overloaded, message)
         })?;
@@ -118,7 +119,7 @@ impl SessionService for Sessions {
             connection.clone(),
         );
         tokio::spawn(async move {
-            session.run(request.into_inner()).await;
+            session.run(request.into_inner(), &place).await;
             // The last frames count towards the limits of sessions until they are read.
             if !outbox.drained().await {
                 tracing::warn!(
@@ -127,7 +128,7 @@ impl SessionService for Sessions {
                 );
                 connection.inspect(ConnectionHandle::cut);
             }
-            drop(permits);
+            drop((permit, place));
         });
         Ok(Response::new(outgoing))
     }

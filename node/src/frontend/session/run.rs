@@ -1,6 +1,7 @@
 //! The task that runs one session.
 
 use super::outbox::Outbox;
+use super::places::Place;
 use super::read_throttle::Pause;
 use super::{Context, codec};
 use crate::access::Caller;
@@ -100,9 +101,9 @@ impl Session {
     }
 
     /// Runs the session and tells the client why it ended.
-    pub(super) async fn run(mut self, mut incoming: Streaming<Message>) {
-        let end = match self.handshake(&mut incoming).await {
-            Ok(()) => self.serve(incoming).await,
+    pub(super) async fn run(mut self, mut incoming: Streaming<Message>, place: &Place) {
+        let end = match self.handshake(&mut incoming, place).await {
+            Ok(()) => self.serve(incoming, place).await,
             Err(end) => end,
         };
         match end {
@@ -124,7 +125,11 @@ impl Session {
     }
 
     /// Waits for the client's hello and answers it.
-    async fn handshake(&mut self, incoming: &mut Streaming<Message>) -> Result<(), End> {
+    async fn handshake(
+        &mut self,
+        incoming: &mut Streaming<Message>,
+        place: &Place,
+    ) -> Result<(), End> {
         let closing = self.context.closing.clone();
         let first = tokio::select! {
             biased;
@@ -159,12 +164,12 @@ impl Session {
             principal: self.pipeline.caller().name().as_str().to_owned(),
             limits: Some(limits()),
             feature_level: self.context.groups.feature_level().0,
-            move_after_us: 0,
+            move_after_us: u64::try_from(place.move_after().as_micros()).unwrap_or(u64::MAX),
         });
         Ok(())
     }
 
-    async fn serve(&mut self, mut incoming: Streaming<Message>) -> End {
+    async fn serve(&mut self, mut incoming: Streaming<Message>, place: &Place) -> End {
         let (outbox, closing) = (self.outbox.clone(), self.context.closing.clone());
         let mut gone = pin!(outbox.gone());
         let mut closing = pin!(closing.cancelled());
@@ -190,6 +195,10 @@ impl Session {
                 _ = read_check.tick() => {
                     if self.outbox.close_if_unread() {
                         return End::CutOff;
+                    }
+                    // Its client opens another session when it needs one, and gets an earlier place.
+                    if ending.is_none() && place.is_outdated() {
+                        ending = Some(End::Goodbye(wire::GoodbyeReason::Idle));
                     }
                 }
                 Some(answers) = self.pipeline.answers::<Answers>() => {

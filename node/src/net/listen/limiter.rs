@@ -3,8 +3,7 @@
 use super::handle::ConnectionState;
 use super::{ConnectionHandle, LogThrottle, Protocol};
 use crate::limits::{
-    CLIENT_FIRST_CALL_GRACE, EVICT_IDLE_AFTER, FIRST_CALL_GRACE, HTTP2_CONNECTIONS_MAX,
-    IDLE_SCAN_EVERY,
+    CLIENT_FIRST_CALL_GRACE, CONNECTIONS_MANY, EVICT_IDLE_AFTER, FIRST_CALL_GRACE, IDLE_SCAN_EVERY,
 };
 use crate::telemetry::metrics::{ClosedConnection, PortMetrics};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -73,7 +72,7 @@ impl Pool {
         let long_idle =
             |state: &ConnectionState| state.idle_for(now).filter(|it| *it >= EVICT_IDLE_AFTER);
         if self.idle.is_empty() && self.next_scan_at.is_none_or(|next| next <= now) {
-            let scans = self.used.len().div_ceil(HTTP2_CONNECTIONS_MAX);
+            let scans = self.used.len().div_ceil(CONNECTIONS_MANY);
             self.next_scan_at = Some(now + IDLE_SCAN_EVERY * u32::try_from(scans).unwrap_or(1));
             let idle = self
                 .used

@@ -1,6 +1,6 @@
 //! The protocols of the client port, and how many connections each may have.
 
-use crate::limits::{HTTP2_CONNECTIONS_MAX, HTTP2_RESERVE_DIVISOR};
+use crate::limits::{CONNECTIONS_MANY, HTTP2_CONNECTIONS_MAX, HTTP2_RESERVE_DIVISOR};
 
 /// How a connection over HTTP/2 begins (RFC 9113, 3.4).
 pub(crate) const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -24,7 +24,7 @@ impl Protocol {
 
     /// How many of a port's `connections_max` may speak it.
     pub(super) fn places(self, connections_max: usize) -> usize {
-        let reserve = HTTP2_CONNECTIONS_MAX.min(connections_max / HTTP2_RESERVE_DIVISOR);
+        let reserve = CONNECTIONS_MANY.min(connections_max / HTTP2_RESERVE_DIVISOR);
         match self {
             Protocol::Http1 => connections_max - reserve,
             Protocol::Http2 => connections_max.min(HTTP2_CONNECTIONS_MAX),

@@ -1,0 +1,84 @@
+//! A client of a crowded node waits for its time before it moves to the next leader.
+
+use super::fake::{Act, Fake, address, admit};
+use super::net::Link;
+use std::time::Duration;
+use tokio::time::Instant;
+use weir_client::{Call, Client, Guard, Mode, Outcome};
+
+/// Longer than it takes to detect an outage.
+const MOVE_AFTER: Duration = Duration::from_secs(5);
+
+fn call() -> Call {
+    Call::new("openai/gpt-5", "acme", "p1").cost("requests", 1)
+}
+
+/// A client in a crowd at node 1, with a running call.
+async fn in_a_crowd() -> (Fake, Client, Guard) {
+    let fake = Fake::start();
+    fake.world().move_after = MOVE_AFTER;
+    let client = Client::new(fake.options().mode(Mode::Open)).unwrap();
+    let guard = client.admit_wait(&call()).await.unwrap();
+    (fake, client, guard)
+}
+
+fn sessions_elsewhere(fake: &Fake) -> usize {
+    let world = fake.world();
+    world.sessions.iter().filter(|it| it.node != 1).count()
+}
+
+#[tokio::test(start_paused = true)]
+async fn it_connects_to_no_other_node_before_its_time_and_takes_the_wait_for_no_outage() {
+    let failures: [fn(&Fake); 3] = [
+        |fake| fake.net.set(address(1), Link::Dead),
+        |fake| fake.net.set(address(1), Link::Dropped),
+        |_| (),
+    ];
+    for fail in failures {
+        let (fake, client, running) = in_a_crowd().await;
+        fail(&fake);
+        fake.elect(3);
+        let begun = Instant::now();
+        let early = async {
+            tokio::time::sleep(MOVE_AFTER - Duration::from_millis(1)).await;
+            sessions_elsewhere(&fake)
+        };
+        let (call, settled) = (call(), running.settle(Outcome::Ok, [("requests", 1)]));
+        let (guard, settled, early) = tokio::join!(client.admit_wait(&call), settled, early);
+        assert_eq!(early, 0);
+        assert!(!guard.unwrap().is_ungated());
+        settled.unwrap();
+        let took = begun.elapsed();
+        assert!(took < MOVE_AFTER + Duration::from_secs(2), "{took:?}");
+        assert_eq!(fake.world().releases.len(), 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broken_session_at_a_living_leader_costs_no_wait() {
+    let (fake, client, _running) = in_a_crowd().await;
+    let broken = Act::Broken(Box::new(admit()));
+    fake.acts([broken]);
+    let begun = Instant::now();
+    assert!(!client.admit_wait(&call()).await.unwrap().is_ungated());
+    assert!(begun.elapsed() < Duration::from_secs(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_extension_does_not_wait_because_its_grant_would_expire() {
+    let (fake, _client, running) = in_a_crowd().await;
+    fake.elect(2);
+    let begun = Instant::now();
+    running.extend().await.unwrap();
+    assert!(begun.elapsed() < Duration::from_secs(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_real_outage_is_found_after_the_wait() {
+    let (fake, client, _running) = in_a_crowd().await;
+    fake.net.set_all(Link::Dead);
+    let begun = Instant::now();
+    assert!(client.admit_wait(&call()).await.unwrap().is_ungated());
+    let took = begun.elapsed();
+    assert!((MOVE_AFTER..2 * MOVE_AFTER).contains(&took), "{took:?}");
+}
