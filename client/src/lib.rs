@@ -47,6 +47,9 @@ pub mod limits;
 mod lock;
 mod options;
 mod outage;
+/// Shared with the node, like [`spent`]. No part of the stable interface.
+#[doc(hidden)]
+pub mod prepaid;
 pub mod provider;
 mod rng;
 mod routing;

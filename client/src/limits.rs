@@ -277,6 +277,49 @@ pub const TRY_TIMEOUT_MAX: Duration = RETRY_MAX;
 /// Largest `ungated_after`.
 pub const UNGATED_AFTER_MAX: Duration = Duration::from_secs(3_600);
 
+/// Keys that have a stock of prepaid calls. Each has a task and a few kilobytes. The calls of further ones ask singly.
+pub const PREPAID_KEYS_MAX: usize = 4_096;
+/// Counters of eight bytes that all other keys share. Hot keys stand out among 100 000 quiet calls a second.
+pub const PREPAID_COUNTERS: usize = 16_384;
+/// A key is hot after this many calls within [`PREPAID_HOT_WITHIN_US`]. Quiet keys hardly ever have them by chance.
+pub const PREPAID_HOT_CALLS: u16 = 16;
+/// See [`PREPAID_HOT_CALLS`].
+pub const PREPAID_HOT_WITHIN_US: u64 = 200_000;
+/// Calls in one hold from which a prepaid grant is worth more than its ask and its steps cost.
+pub const PREPAID_BUSY_CALLS: u64 = 8;
+/// The hold until a grant has named it: that of limits per minute.
+pub const PREPAID_HOLD_FIRST_US: u64 = 100_000;
+/// A key that has not been busy for this long is forgotten.
+pub const PREPAID_IDLE_US: u64 = 2_000_000;
+/// Calls that one ask is for. Larger grants would save nothing that can be measured.
+pub const PREPAID_CALLS_MAX: u32 = 1_000_000;
+/// While a limit binds, a key's demand is spread over at least so many asks, so that some stay in line when one is granted.
+pub const PREPAID_ASKS_MIN: u64 = 4;
+/// Asks of one key that are under way. If each brings a horizon of 30 ms, they cover a second of the cap.
+pub const PREPAID_ASKS_MAX: usize = 32;
+/// A limit is taken to bind for this long after an ask was last deferred or cut.
+pub const PREPAID_CONTENDED_US: u64 = 1_000_000;
+/// Added to the round trip when asking ahead: timers are a millisecond coarse.
+pub const PREPAID_LEAD_MIN_US: u64 = 2_000;
+/// Holds of demand that are asked for ahead, however slow answers are. What is not used is kept from others for a while.
+pub const PREPAID_HOLDS_AHEAD_MAX: u64 = 8;
+/// A call that needs more than one in so many parts of a grant, and more than two mean calls, asks singly.
+pub const PREPAID_OUTSIZE_PART: u64 = 4;
+/// Calls of one key that wait in this process. Further ones ask singly, so that the cluster's bounds apply to them.
+pub const PREPAID_WAITERS_MAX: usize = 16_384;
+/// How long a key asks singly after an ask that brought no prepaid grant.
+pub const PREPAID_PAUSE_US: u64 = 500_000;
+/// That pause doubles up to this while the answers are ordinary grants. A new policy is noticed within this time.
+pub const PREPAID_PAUSE_MAX_US: u64 = 8_000_000;
+/// How long a busy key asks singly after a response whose usage only the cluster can read exactly.
+pub const PREPAID_UNREADABLE_PAUSE_US: u64 = 86_400_000_000;
+/// How often the use of ended calls is reported while others of their grant still run.
+pub const PREPAID_STEP_EVERY_US: u64 = 1_000_000;
+/// How often a grant is extended by a step while none of its calls ends.
+pub const PREPAID_EXTEND_EVERY_US: u64 = EXTEND_EVERY.as_secs() * 1_000_000;
+/// Dimensions that a grant's calls may report beside those of their costs: as many as a release can have.
+pub const PREPAID_OTHER_DIMENSIONS_MAX: usize = weir_admission::limits::DIMENSIONS_MAX;
+
 const _: () = assert!(HELD_RETRY_MAX.as_micros() < EXPIRE_MIN as u128);
 const _: () = assert!(2 * HEARTBEAT_TIMEOUT_MIN.as_micros() < HEARTBEAT_EVERY_MIN.as_micros());
 const _: () = assert!(MOVE_AFTER_MAX.as_micros() < EXPIRE_MIN as u128);

@@ -16,6 +16,7 @@ use self::live_grant::GuardTask;
 pub(crate) use self::live_grant::LiveGrant;
 pub use self::outcome::{Outcome, Receipt, ResponseReceipt, Settlement};
 use self::release::End;
+pub(crate) use self::release::release_of;
 use crate::call::attempt::AttemptDriver;
 use crate::client::Owner;
 use crate::limits::RETRY_MAX;

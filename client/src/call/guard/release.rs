@@ -50,8 +50,25 @@ pub(super) fn release_request(
     actual: BTreeMap<String, u64>,
     sent_late: Option<Duration>,
 ) -> ReleaseRequest {
+    ReleaseRequest {
+        sent_late_us: sent_late.map_or(0, given_us),
+        ..release_of(target.as_str(), grant, outcome, actual, None)
+    }
+}
+
+/// A release that does not say when the call was sent. With a response, `outcome` is only this client's guess.
+pub(crate) fn release_of(
+    target: &str,
+    grant: v1::Grant,
+    outcome: Outcome,
+    actual: BTreeMap<String, u64>,
+    response: Option<Box<v1::ProviderResponse>>,
+) -> ReleaseRequest {
+    // An outcome would win over the node's verdict, so only a certain one is sent.
+    let is_guess = outcome != Outcome::Ok && response.as_ref().is_some_and(|it| it.status != 0);
     let mut throttled_dimension = String::new();
     let (outcome, retry_after) = match outcome {
+        _ if is_guess => (CallOutcome::Unspecified, Duration::ZERO),
         Outcome::Ok => (CallOutcome::Ok, Duration::ZERO),
         Outcome::Throttled {
             retry_after,
@@ -65,15 +82,14 @@ pub(super) fn release_request(
     };
     let retry_after_us = u64::try_from(retry_after.as_micros()).unwrap_or(u64::MAX);
     ReleaseRequest {
-        target: target.as_str().to_owned(),
+        target: target.to_owned(),
         grant: Some(grant),
         actual,
         outcome: outcome.into(),
         retry_after_us: retry_after_us.min(CALLER_DURATION_MAX),
         throttled_dimension,
-        sent_late_us: sent_late.map_or(0, given_us),
-        response: None,
-        prepaid: None,
+        response: response.map(|it| *it),
+        ..ReleaseRequest::default()
     }
 }
 
@@ -255,15 +271,8 @@ impl Guard {
             Right::Ungated { .. } => return None,
         };
         let (outcome, actual) = (end.outcome.clone(), end.actual.clone());
-        let mut request = release_request(&self.target, id, outcome, actual, sent_late);
-        if let Some(response) = &end.response {
-            // An outcome would win over the node's verdict, so only a certain one is sent.
-            if end.outcome != Outcome::Ok && response.status != 0 {
-                request.set_outcome(CallOutcome::Unspecified);
-                request.retry_after_us = 0;
-            }
-            request.response = Some(v1::ProviderResponse::clone(response));
-        }
+        let mut request = release_of(self.target.as_str(), id, outcome, actual, end.response.clone());
+        request.sent_late_us = sent_late.map_or(0, given_us);
         Some(request)
     }
 }

@@ -1,0 +1,184 @@
+//! What calls must share to start on the same grant, and their units by the dimensions of that key.
+
+use std::collections::BTreeMap;
+use weir_admission::limits::{DIMENSIONS_MAX, UNITS_MAX};
+use weir_proto::v1::AdmitRequest;
+
+/// Units in the order of a key's dimensions.
+pub(super) type Units = [u64; DIMENSIONS_MAX];
+
+/// Target, tenant, priority, labels, and the names of the dimensions in `cost` and in `cost_max`.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Key {
+    scope: String,
+    target: String,
+    tenant: String,
+    priority: String,
+    labels: Vec<(String, String)>,
+    /// Sorted by name.
+    dimensions: Vec<Dimension>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+struct Dimension {
+    name: String,
+    has_cost: bool,
+    has_cost_max: bool,
+}
+
+impl Key {
+    /// The key of a valid call. Calls with another `scope` never share its grants.
+    pub fn new(scope: &str, call: &AdmitRequest) -> Key {
+        let mut names: Vec<_> = call.cost.keys().chain(call.cost_max.keys()).collect();
+        names.sort();
+        names.dedup();
+        let dimension = |name: &String| Dimension {
+            name: name.clone(),
+            has_cost: call.cost.contains_key(name),
+            has_cost_max: call.cost_max.contains_key(name),
+        };
+        Key {
+            scope: scope.to_owned(),
+            target: call.target.clone(),
+            tenant: call.tenant.clone(),
+            priority: call.priority.clone(),
+            labels: call.labels.clone().into_iter().collect(),
+            dimensions: names.into_iter().map(dimension).collect(),
+        }
+    }
+
+    /// The name of the target.
+    pub fn target(&self) -> &str {
+        &self.target
+    }
+
+    /// The costs of a call. `None` if it has another key, or costs that the cluster would refuse.
+    pub fn costs_of(&self, scope: &str, call: &AdmitRequest) -> Option<Costs> {
+        let labels = self.labels.iter().map(|(name, value)| (name, value));
+        let is_same = self.tenant == call.tenant
+            && self.target == call.target
+            && self.priority == call.priority
+            && self.scope == scope
+            && labels.eq(&call.labels)
+            && self.dimensions.len() <= DIMENSIONS_MAX;
+        if !is_same {
+            return None;
+        }
+        let (mut given, mut given_max) = (call.cost.iter(), call.cost_max.iter());
+        let mut costs = Costs::default();
+        let slots = costs.cost.iter_mut().zip(&mut costs.max);
+        for (dimension, (cost, max)) in self.dimensions.iter().zip(slots) {
+            let named = |(name, units): (&String, &u64)| (*name == dimension.name).then_some(*units);
+            if dimension.has_cost {
+                *cost = named(given.next()?)?;
+            }
+            *max = if dimension.has_cost_max {
+                named(given_max.next()?)?
+            } else {
+                *cost
+            };
+            if *cost > *max || *max > UNITS_MAX {
+                return None;
+            }
+        }
+        let is_all = given.len() == 0 && given_max.len() == 0;
+        (is_all && costs.cost.iter().any(|units| *units > 0)).then_some(costs)
+    }
+
+    /// The ask for `calls` calls of these costs, without id and numbers.
+    pub(super) fn request(&self, calls: u32, costs: &Costs) -> AdmitRequest {
+        let given = |units: Units, is_given: fn(&Dimension) -> bool| {
+            let all = self.dimensions.iter().zip(units);
+            all.filter(|(it, _)| is_given(it))
+                .map(|(it, units)| (it.name.clone(), units))
+                .collect()
+        };
+        AdmitRequest {
+            target: self.target.clone(),
+            tenant: self.tenant.clone(),
+            priority: self.priority.clone(),
+            labels: self.labels.iter().cloned().collect(),
+            cost: given(costs.cost, |it| it.has_cost),
+            cost_max: given(costs.max, |it| it.has_cost_max),
+            calls,
+            ..AdmitRequest::default()
+        }
+    }
+
+    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+        self.dimensions.iter().map(|it| it.name.as_str())
+    }
+
+    /// True for each dimension in which calls give an upper bound.
+    pub(super) fn bounded(&self) -> impl Iterator<Item = bool> {
+        self.dimensions.iter().map(|it| it.has_cost_max)
+    }
+
+    pub(super) fn index_of(&self, dimension: &str) -> Option<usize> {
+        self.names().position(|it| it == dimension)
+    }
+}
+
+/// `cost` and `cost_max` of a call, or their sums over calls. Where a call has no `cost_max`, it is its `cost`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Costs {
+    pub(super) cost: Units,
+    pub(super) max: Units,
+}
+
+impl Costs {
+    /// Combines each number with its counterpart.
+    pub(super) fn update(&mut self, other: &Costs, by: impl Fn(u64, u64) -> u64) {
+        for (own, other) in [(&mut self.cost, &other.cost), (&mut self.max, &other.max)] {
+            for (own, other) in own.iter_mut().zip(other) {
+                *own = by(*own, *other);
+            }
+        }
+    }
+
+    pub(super) fn map(&self, by: impl Fn(u64) -> u64) -> Costs {
+        Costs {
+            cost: self.cost.map(&by),
+            max: self.max.map(&by),
+        }
+    }
+
+    pub(super) fn fits(&self, room: &Costs) -> bool {
+        let fits = |own: &Units, room: &Units| own.iter().zip(room).all(|(own, room)| own <= room);
+        fits(&self.cost, &room.cost) && fits(&self.max, &room.max)
+    }
+}
+
+/// What one call has reported as its use. The default reports nothing.
+#[derive(Debug, Default)]
+pub struct Used {
+    /// In the key's dimensions.
+    pub(super) known: [Option<u64>; DIMENSIONS_MAX],
+    pub(super) others: BTreeMap<String, u64>,
+}
+
+impl Used {
+    /// The use of a call with this key. Of a repeated dimension, the last counts.
+    pub fn new<N: AsRef<str>>(key: &Key, actual: impl IntoIterator<Item = (N, u64)>) -> Used {
+        let mut used = Used::default();
+        for (name, units) in actual {
+            let index = key.index_of(name.as_ref());
+            match index.and_then(|index| used.known.get_mut(index)) {
+                Some(known) => *known = Some(units),
+                None => _ = used.others.insert(name.as_ref().to_owned(), units),
+            }
+        }
+        used
+    }
+
+    /// True if it is certainly valid.
+    pub(crate) fn is_plain(&self) -> bool {
+        self.others.is_empty() && self.known.iter().flatten().all(|it| *it <= UNITS_MAX)
+    }
+
+    pub(crate) fn to_map(&self, key: &Key) -> BTreeMap<String, u64> {
+        let known = key.names().zip(self.known);
+        let known = known.filter_map(|(name, units)| Some((name.to_owned(), units?)));
+        known.chain(self.others.clone()).collect()
+    }
+}

@@ -1,0 +1,43 @@
+//! The bookkeeping of a caller that starts many calls on one prepaid grant. No socket, no clock, no randomness.
+//!
+//! Calls that limits cannot tell apart have the same [`Key`]. A [`Table`] notices the keys that are hot, and the owner keeps a
+//! [`Stock`] for each of them. All other calls ask singly.
+//!
+//! ```text
+//! call --> Table::find --> Stock::start --+--> Permit --> Stock::end
+//!                                         +--> Miss: ask singly, wait in the stock, or be its first ask
+//!
+//! Stock::poll --> Action: send an ask, cancel one, send a step, or answer a waiter
+//! ```
+//!
+//! | file | job |
+//! |---|---|
+//! | `key.rs` | What calls must share, and their units by the key's dimensions. |
+//! | `table.rs` | Finds the stock of a call, and counts the calls of keys that have none. |
+//! | `stock.rs` | Starts and ends the calls of one key, and says what to send. |
+//! | `demand.rs` | How many calls a key needs, and what they cost on average. |
+//! | `asks.rs` | The asks that are under way: when to send another, for how many calls, and when to pause. |
+//! | `waiters.rs` | The calls that wait for the next grant. |
+//! | `grants.rs` | The grants of a key, their windows, and when their steps are due. |
+//! | `sums.rs` | What the calls of one grant have used. |
+//!
+//! Times are microseconds since any origin, from a clock that never goes back and goes on while the machine is suspended.
+//! It may run a twelfth slow, as it does while NTP corrects it.
+
+mod asks;
+mod demand;
+mod grants;
+mod key;
+mod stock;
+mod sums;
+mod table;
+#[cfg(test)]
+mod tests;
+mod waiters;
+
+pub use self::asks::{Ask, AskId, Refusal};
+pub use self::grants::{End, Granted, Permit};
+pub use self::key::{Costs, Key, Used};
+pub use self::stock::{Action, Miss, Stock};
+pub use self::table::{Table, Unknown};
+pub use self::waiters::WaiterId;

@@ -1,0 +1,229 @@
+//! What the calls of one grant have used.
+
+use super::key::Units;
+use super::{Costs, Key, Used};
+use crate::Outcome;
+use crate::limits::PREPAID_OTHER_DIMENSIONS_MAX;
+use std::collections::BTreeMap;
+use weir_admission::limits::{DIMENSIONS_MAX, UNITS_MAX};
+use weir_proto::v1::PrepaidUse;
+
+pub(super) struct Sums {
+    calls: u32,
+    /// The costs of all calls that were granted, and what was charged for them.
+    granted: Costs,
+    charged: BTreeMap<String, u64>,
+    left: Costs,
+    started: u32,
+    ended: u32,
+    throttled: u32,
+    failed: u32,
+    /// Calls that were OK and have reported their use.
+    reported: u32,
+    running: Costs,
+    dimensions: [Ended; DIMENSIONS_MAX],
+    /// Dimensions that calls have reported, although their key has none of that name.
+    others: BTreeMap<String, Ended>,
+    /// True if a dimension was left out for lack of room.
+    has_overflowed: bool,
+}
+
+/// The ended calls in one dimension.
+#[derive(Clone, Copy, Default)]
+struct Ended {
+    /// The calls that have reported their use, and its sum.
+    reports: u32,
+    reported: u64,
+    /// `cost` and `cost_max` of the others.
+    silent: (u64, u64),
+    /// `cost`, `cost_max` and use of those that were OK and have reported.
+    learned: (u64, u64, u64),
+}
+
+impl Ended {
+    fn report(&mut self, units: u64) {
+        self.reports += 1;
+        self.reported = self.reported.saturating_add(units);
+    }
+}
+
+impl Sums {
+    /// Of a grant for `calls` calls that each cost `each`.
+    pub(super) fn new(calls: u32, each: &Costs, charged: BTreeMap<String, u64>) -> Sums {
+        let granted = each.map(|units| units.saturating_mul(calls.into()));
+        Sums {
+            calls,
+            granted,
+            charged,
+            left: granted,
+            started: 0,
+            ended: 0,
+            throttled: 0,
+            failed: 0,
+            reported: 0,
+            running: Costs::default(),
+            dimensions: Default::default(),
+            others: BTreeMap::new(),
+            has_overflowed: false,
+        }
+    }
+
+    pub(super) fn calls(&self) -> u64 {
+        self.calls.into()
+    }
+
+    pub(super) fn started(&self) -> u64 {
+        self.started.into()
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        self.ended < self.started
+    }
+
+    /// How many calls like the granted ones still fit.
+    pub(super) fn calls_left(&self) -> u64 {
+        let dimensions = self.left.max.iter().zip(self.granted.max);
+        let fitting = dimensions.filter_map(|(left, all)| left.checked_div(all / self.calls()));
+        fitting.fold(self.calls() - self.started(), u64::min)
+    }
+
+    /// Never more calls than were granted, even small ones: the policy may charge each in a dimension that it does not name.
+    pub(super) fn start(&mut self, costs: &Costs) -> bool {
+        let fits = self.started < self.calls && costs.fits(&self.left);
+        if fits {
+            self.started += 1;
+            self.left.update(costs, u64::wrapping_sub);
+            self.running.update(costs, u64::wrapping_add);
+        }
+        fits
+    }
+
+    pub(super) fn end(&mut self, costs: &Costs, outcome: &Outcome, mut used: Used) {
+        self.running.update(costs, u64::wrapping_sub);
+        match outcome {
+            Outcome::NotSent => {
+                self.started -= 1;
+                return self.left.update(costs, u64::wrapping_add);
+            }
+            Outcome::Ok => self.reported += u32::from(used.known.iter().any(Option::is_some)),
+            Outcome::Throttled { .. } => {
+                self.throttled += 1;
+                // The cluster takes such a call's part of the charge out of the bill, so that has to be in the total.
+                used = Used::default();
+            }
+            Outcome::Failed => self.failed += 1,
+        }
+        self.ended += 1;
+        let is_ok = matches!(outcome, Outcome::Ok);
+        let call = costs.cost.iter().zip(&costs.max).zip(used.known);
+        for (sum, ((cost, max), units)) in self.dimensions.iter_mut().zip(call) {
+            let Some(units) = units else {
+                sum.silent = (sum.silent.0 + cost, sum.silent.1 + max);
+                continue;
+            };
+            sum.report(units);
+            if is_ok {
+                let (costs, maxes, all) = sum.learned;
+                sum.learned = (costs + cost, maxes + max, all.saturating_add(units));
+            }
+        }
+        for (name, units) in used.others {
+            let is_known = self.others.contains_key(&name) || self.charged.contains_key(&name);
+            if is_known || self.others.len() < PREPAID_OTHER_DIMENSIONS_MAX {
+                self.others.entry(name).or_default().report(units);
+            } else {
+                self.has_overflowed = true;
+            }
+        }
+    }
+
+    /// The part of the charge that belongs to `calls` calls with these costs together.
+    pub(super) fn charge_of(&self, key: &Key, calls: u32, costs: &Costs) -> BTreeMap<String, u64> {
+        let part = |name: &String| {
+            let index = key.index_of(name);
+            let costs = (at(&costs.cost, index), at(&costs.max, index));
+            (name.clone(), self.part(name, index, calls, costs))
+        };
+        self.charged.keys().map(part).collect()
+    }
+
+    /// The cluster's estimate lies at some point between `cost` and `cost_max`, and each call is put at the same point
+    /// between its own. So the parts of calls that fit the grant never exceed its charge.
+    fn part(&self, name: &str, index: Option<usize>, calls: u32, (cost, max): (u64, u64)) -> u64 {
+        let charged = self.charged.get(name).copied().unwrap_or(0);
+        let (all_cost, all_max) = (at(&self.granted.cost, index), at(&self.granted.max, index));
+        if all_max == 0 {
+            scaled(charged, calls.into(), self.calls())
+        } else if charged >= all_max {
+            scaled(charged, max, all_max)
+        } else if charged <= all_cost {
+            scaled(charged, cost, all_cost)
+        } else {
+            cost + scaled(charged - all_cost, max - cost, all_max - all_cost)
+        }
+    }
+
+    /// The total of all ended calls. Charged dimensions come first, if there are more than a release can have.
+    fn actual(&mut self, key: &Key) -> BTreeMap<String, u64> {
+        let reported = key.names().chain(self.others.keys().map(String::as_str));
+        let uncharged = reported.filter(|it| !self.charged.contains_key(*it));
+        let total = |name: &str| {
+            let index = key.index_of(name);
+            let sum = index.map_or_else(|| self.others.get(name), |it| self.dimensions.get(it));
+            let sum = sum.copied().unwrap_or_default();
+            let silent = self.part(name, index, self.ended - sum.reports, sum.silent);
+            let total = sum.reported.saturating_add(silent).min(UNITS_MAX);
+            (total > 0).then(|| (name.to_owned(), total))
+        };
+        let names = self.charged.keys().map(String::as_str).chain(uncharged);
+        let totals: Vec<_> = names.filter_map(total).collect();
+        self.has_overflowed |= totals.len() > DIMENSIONS_MAX;
+        totals.into_iter().take(DIMENSIONS_MAX).collect()
+    }
+
+    /// The `actual` and `prepaid` of a release.
+    pub(super) fn report(&mut self, key: &Key, step: u32) -> (BTreeMap<String, u64>, PrepaidUse) {
+        let mut running = self.charge_of(key, self.started - self.ended, &self.running);
+        running.retain(|_, units| *units > 0);
+        let mut report = PrepaidUse {
+            step,
+            started: self.started,
+            ended: self.ended,
+            running,
+            throttled: self.throttled,
+            failed: self.failed,
+            ..PrepaidUse::default()
+        };
+        for ((name, is_bounded), sum) in key.names().zip(key.bounded()).zip(&self.dimensions) {
+            let (cost, max, used) = sum.learned;
+            if max > 0 {
+                let bound = is_bounded.then(|| (name.to_owned(), max.min(UNITS_MAX)));
+                report.cost_max.extend(bound);
+                report.cost.insert(name.to_owned(), cost.min(UNITS_MAX));
+                report.used.insert(name.to_owned(), used.min(UNITS_MAX));
+            }
+        }
+        if !report.cost.is_empty() {
+            report.reported = self.reported;
+        }
+        let actual = self.actual(key);
+        if self.has_overflowed && !self.is_running() {
+            tracing::warn!(
+                target_name = key.target(),
+                "the calls of a prepaid grant reported more than {DIMENSIONS_MAX} dimensions together, and the last were not \
+                 counted; report the same dimensions for all of them"
+            );
+        }
+        (actual, report)
+    }
+}
+
+fn at(units: &Units, index: Option<usize>) -> u64 {
+    index.and_then(|it| units.get(it)).copied().unwrap_or(0)
+}
+
+/// `units * part / whole`, rounded down.
+fn scaled(units: u64, part: u64, whole: u64) -> u64 {
+    let scaled = (u128::from(units) * u128::from(part)).checked_div(whole.into());
+    u64::try_from(scaled.unwrap_or(0)).unwrap_or(u64::MAX)
+}
