@@ -3,13 +3,14 @@
 use crate::background::{self, BackgroundJob, BackgroundJobKind};
 use crate::call::CheckedCall;
 use crate::call::attempt::AttemptDriver;
+use crate::call::prepaid::Prepaid;
 use crate::call::turn::Turn;
 use crate::limits::{DRAIN_MAX, JOBS_QUEUED_MAX, RETRY_MAX};
 use crate::lock::lock;
 use crate::rng::ClientRng;
 use crate::routing::leaders::Routes;
 use crate::shared::{Destination, Shared};
-use crate::stats::Stats;
+use crate::stats::{PrepaidStats, Stats};
 use crate::transport::credentials::{Channel, Dialer};
 use crate::{Answer, Call, Deferral, Error, Guard, Mode, Options, OptionsError, Ticket};
 use std::fmt;
@@ -18,6 +19,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
+use tokio::task::coop::consume_budget;
 use tokio::time::Instant;
 use tonic::transport::Endpoint;
 use weir_admission::TargetName;
@@ -30,6 +32,8 @@ use weir_proto::v1::{CancelRequest, CancelStatus, ReleaseRequest};
 #[derive(Clone)]
 pub struct Client {
     pub(crate) owner: Arc<Owner>,
+    /// `None` unless the options ask for it.
+    prepaid: Option<Arc<Prepaid>>,
 }
 
 /// Keeps the background task alive: dropping the last owner closes the task's queue, which ends it.
@@ -67,6 +71,7 @@ impl Client {
         let first = usize::try_from(rng.next_id()).unwrap_or(0) % seeds.len().max(1);
         seeds.rotate_left(first);
         let routes = Routes::new(&seeds).ok_or(OptionsError::Seeds { count: 0 })?;
+        let prepaid = options.prepaid.then(|| Arc::new(Prepaid::new()));
         let shared = Shared::new(
             runtime.clone(),
             options,
@@ -84,6 +89,7 @@ impl Client {
                 jobs,
                 background,
             }),
+            prepaid,
         })
     }
 
@@ -103,19 +109,45 @@ impl Client {
     ///
     /// Dropping the future of a new attempt cancels its place or grant. With a ticket the place is kept for the
     /// next try, but a call that was just admitted may be charged again: better wait for the answer.
+    ///
+    /// A call without a ticket starts on a [prepaid](Options::prepaid) grant if its key has stock, and otherwise asks.
     pub async fn try_admit(&self, call: &Call, ticket: Option<Ticket>) -> Result<Answer, Error> {
-        self.attempt(call, ticket)?.decide().await
+        let deadline_at = deadline_of(call);
+        if ticket.is_none()
+            && let Some(answer) = self.decide_prepaid(call, deadline_at).await?
+        {
+            return Ok(answer);
+        }
+        self.owner.attempt(call, ticket, deadline_at)?.decide().await
     }
 
-    fn attempt(&self, call: &Call, ticket: Option<Ticket>) -> Result<AttemptDriver, Error> {
-        let owner = self.owner.clone();
-        let checked = Arc::new(CheckedCall::new(call, &owner.shared.rng)?);
-        Ok(AttemptDriver::new(
-            owner,
-            checked,
-            ticket,
-            deadline_of(call),
-        ))
+    fn prepaid_for(&self, call: &Call) -> Option<&Arc<Prepaid>> {
+        self.prepaid.as_ref().filter(|_| call.may_be_prepaid())
+    }
+
+    /// `None` if the call has to ask singly.
+    pub(crate) async fn decide_prepaid(
+        &self,
+        call: &Call,
+        deadline_at: Option<Instant>,
+    ) -> Result<Option<Answer>, Error> {
+        let Some(prepaid) = self.prepaid_for(call) else {
+            return Ok(None);
+        };
+        consume_budget().await;
+        let missed = match prepaid.start(&self.owner, call, deadline_at) {
+            Ok(guard) => return Ok(Some(Answer::Admitted(guard))),
+            Err(None) => return Ok(None),
+            Err(Some(missed)) => missed,
+        };
+        Box::pin(missed.decide(call, deadline_at)).await
+    }
+
+    /// Starts the call if its key has prepaid stock, on any thread. Otherwise nothing happens, and [`Client::admit_wait`] or
+    /// [`Client::try_admit`] has to follow. For bindings, and no part of the stable interface.
+    #[doc(hidden)]
+    pub fn start_prepaid(&self, call: &Call) -> Option<Guard> {
+        self.prepaid_for(call)?.take(call, deadline_of(call))
     }
 
     /// Like [`Client::try_admit`], for callers that free their slot but can be notified when their turn is
@@ -149,15 +181,34 @@ impl Client {
     /// # Errors
     /// [`Error::Invalid`] if the call is malformed.
     pub fn turn(&self, call: &Call, ticket: Option<Ticket>) -> Result<Turn, Error> {
-        Ok(Turn::new(self.attempt(call, ticket)?))
+        let attempt = self.owner.attempt(call, ticket, deadline_of(call))?;
+        let may_be_prepaid = ticket.is_none() && self.prepaid_for(call).is_some();
+        let prepaid = may_be_prepaid.then(|| (self.clone(), call.clone()));
+        Ok(Turn::new(attempt, prepaid))
     }
 
     /// Waits until the call is admitted or rejected, or its deadline passes. Asks again after the time given by
     /// each deferral, or earlier if the cluster says that its turn is near.
     ///
     /// Dropping the future gives up its place in the queue.
+    ///
+    /// Calls on [prepaid](Options::prepaid) grants wait in this process instead, in the order in which they came.
     pub async fn admit_wait(&self, call: &Call) -> Result<Guard, Error> {
-        self.attempt(call, None)?.wait().await
+        let deadline_at = deadline_of(call);
+        if let Some(prepaid) = self.prepaid_for(call) {
+            // A loop that never has to wait would keep the runtime from asking ahead.
+            consume_budget().await;
+            let missed = match prepaid.start(&self.owner, call, deadline_at) {
+                Ok(guard) => return Ok(guard),
+                Err(missed) => missed,
+            };
+            if let Some(missed) = missed
+                && let Some(guard) = Box::pin(missed.wait(call, deadline_at)).await?
+            {
+                return Ok(guard);
+            }
+        }
+        self.owner.attempt(call, None, deadline_at)?.wait().await
     }
 
     /// Gives up a place in the queue or an unused grant. Anything newer than the ticket is left alone. Retried for
@@ -182,11 +233,28 @@ impl Client {
         self.owner.shared.stats()
     }
 
-    /// Delivers what is pending (releases, cancels, reports), for at most [`DRAIN_MAX`], and returns the final
+    /// Counters of the prepaid grants of this client and its clones.
+    pub fn prepaid_stats(&self) -> PrepaidStats {
+        let counters = &self.owner.shared.counters;
+        let mut stats = PrepaidStats {
+            calls: counters.prepaid_calls.get(),
+            grants: counters.prepaid_grants.get(),
+            ..PrepaidStats::default()
+        };
+        if let Some(prepaid) = &self.prepaid {
+            prepaid.measure(&mut stats);
+        }
+        stats
+    }
+
+    /// Returns prepaid stock, delivers what is pending (releases, cancels, reports), for at most [`DRAIN_MAX`], and returns the final
     /// counters. Other clones and guards continue to work; for them, [`Mode::Local`] finishes reading its policies too.
     pub async fn shutdown(self) -> Stats {
         let shared = self.owner.shared.clone();
         let until = Instant::now() + DRAIN_MAX;
+        if let Some(prepaid) = self.prepaid {
+            let _flushed = tokio::time::timeout_at(until, prepaid.flush()).await;
+        }
         match Arc::into_inner(self.owner) {
             Some(Owner {
                 jobs, background, ..
@@ -211,6 +279,16 @@ impl fmt::Debug for Client {
 }
 
 impl Owner {
+    pub(crate) fn attempt(
+        self: &Arc<Self>,
+        call: &Call,
+        ticket: Option<Ticket>,
+        deadline_at: Option<Instant>,
+    ) -> Result<AttemptDriver, Error> {
+        let call = Arc::new(CheckedCall::new(call, &self.shared.rng)?);
+        Ok(AttemptDriver::new(self.clone(), call, ticket, deadline_at))
+    }
+
     /// Queues the release of a grant; `again` if it was sent before.
     pub(crate) fn release_later(&self, target: TargetName, request: ReleaseRequest, again: bool) {
         self.queue_job(target, BackgroundJobKind::Release(request), again);

@@ -80,6 +80,27 @@ impl Moment {
     }
 }
 
+/// The time since its start, by one reading of a clock that goes on during suspension. NTP may still slow it.
+pub(crate) struct Stopwatch {
+    timer: Instant,
+    /// `None` if the timer's clock is the only one.
+    boot: Option<Duration>,
+}
+
+impl Stopwatch {
+    pub(crate) fn start() -> Stopwatch {
+        let Moment { timer, machine } = Moment::now();
+        let boot = machine.map(|it| it.boot);
+        Stopwatch { timer, boot }
+    }
+
+    pub(crate) fn elapsed_us(&self) -> u64 {
+        let boot = self.boot.and_then(|then| MachineClocks::boot()?.checked_sub(then));
+        let elapsed = boot.unwrap_or_else(|| self.timer.elapsed());
+        elapsed.as_secs() * 1_000_000 + u64::from(elapsed.subsec_micros())
+    }
+}
+
 #[cfg(test)]
 impl From<Instant> for Moment {
     fn from(timer: Instant) -> Moment {
@@ -91,27 +112,39 @@ impl From<Instant> for Moment {
 }
 
 impl MachineClocks {
-    #[cfg(target_os = "linux")]
     fn read() -> Option<MachineClocks> {
-        use rustix::time::{ClockId, clock_gettime};
         Some(MachineClocks {
-            raw: clock_gettime(ClockId::MonotonicRaw).try_into().ok(),
-            boot: clock_gettime(ClockId::Boottime).try_into().ok()?,
+            raw: MachineClocks::raw(),
+            boot: MachineClocks::boot()?,
         })
+    }
+
+    #[cfg(target_os = "linux")]
+    fn raw() -> Option<Duration> {
+        use rustix::time::{ClockId, clock_gettime};
+        clock_gettime(ClockId::MonotonicRaw).try_into().ok()
+    }
+
+    #[cfg(not(target_os = "linux"))]
+    fn raw() -> Option<Duration> {
+        None
+    }
+
+    #[cfg(target_os = "linux")]
+    fn boot() -> Option<Duration> {
+        use rustix::time::{ClockId, clock_gettime};
+        clock_gettime(ClockId::Boottime).try_into().ok()
     }
 
     /// Here timers run on `CLOCK_UPTIME_RAW`, and it is `CLOCK_MONOTONIC` that counts suspension.
     #[cfg(target_os = "macos")]
-    fn read() -> Option<MachineClocks> {
+    fn boot() -> Option<Duration> {
         use rustix::time::{ClockId, clock_gettime};
-        Some(MachineClocks {
-            raw: None,
-            boot: clock_gettime(ClockId::Monotonic).try_into().ok()?,
-        })
+        clock_gettime(ClockId::Monotonic).try_into().ok()
     }
 
     #[cfg(not(any(target_os = "linux", target_os = "macos")))]
-    fn read() -> Option<MachineClocks> {
+    fn boot() -> Option<Duration> {
         None
     }
 }

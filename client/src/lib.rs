@@ -26,6 +26,8 @@
 //! For HTTP calls, [`provider`] estimates the cost from the request and passes the response on, so that the cluster follows the
 //! provider's limits.
 //!
+//! A process that makes hundreds of calls a second or more can take many in one grant: see [`Options::prepaid`].
+//!
 //! **If the cluster does not answer**, calls are deferred locally for [`Options::ungated_after`]; after that
 //! [`Options::mode`] decides. Calls that go out without a decision are counted ([`Stats`]), and reported once,
 //! when the cluster answers again. A limit that we enforce ourselves stays spent for as long as the cluster last said.
@@ -74,7 +76,7 @@ pub use options::{Connector, Mode, Options, OptionsError, Transport};
 /// Shared with the node, which does a client's work for the callers of its HTTP API. No part of the stable interface.
 #[doc(hidden)]
 pub use outage::spent;
-pub use stats::Stats;
+pub use stats::{PrepaidStats, Stats};
 pub use transport::credentials::Channel;
 /// The generated wire types, for administrative requests.
 pub use weir_proto::v1 as wire;

@@ -77,6 +77,7 @@ pub struct Options {
     pub(crate) answer_within: Timeout,
     pub(crate) local_share_ppm: u32,
     pub(crate) transport: Transport,
+    pub(crate) prepaid: bool,
     pub(crate) connector: Option<Connector>,
     pub(crate) credentials: Credentials,
     pub(crate) random_seed: Option<u64>,
@@ -98,6 +99,7 @@ impl Options {
             answer_within: Timeout::AtLeast(Duration::from_millis(500)),
             local_share_ppm: 10_000,
             transport: Transport::Session,
+            prepaid: false,
             connector: None,
             credentials: Credentials::default(),
             random_seed: None,
@@ -151,6 +153,19 @@ impl Options {
     /// How asks, releases, cancels and extensions are sent. Default [`Transport::Session`].
     pub fn transport(mut self, transport: Transport) -> Options {
         self.transport = transport;
+        self
+    }
+
+    /// Lets frequent calls start on prepaid grants, without a round trip. Default false.
+    ///
+    /// Calls with the same target, tenant, priority, labels and dimensions have the same *key*. Once a key has about 80 calls a
+    /// second, the client asks for many at once, and returns what it has not started after 20 to 250 ms. Limits, shares and
+    /// the ledger hold as for single calls. A prepaid call has no place in line, no grant to detach and no price of its own.
+    ///
+    /// Calls with an [id](crate::Call::id) or a ticket, and those marked [`Call::singly`](crate::Call::singly), always ask by
+    /// themselves. So do those that the cluster does not prepay, such as calls that need a slot.
+    pub fn prepaid(mut self, prepaid: bool) -> Options {
+        self.prepaid = prepaid;
         self
     }
 
@@ -224,6 +239,7 @@ impl fmt::Debug for Options {
             .field("try_timeout", &self.try_timeout)
             .field("answer_within", &self.answer_within)
             .field("local_share_ppm", &self.local_share_ppm)
+            .field("prepaid", &self.prepaid)
             .field("transport", &self.transport)
             .field("credentials", &self.credentials)
             .finish_non_exhaustive()

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// Counts since the client was created. All are monotonic, except those marked as a level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
-    /// Calls that the cluster admitted.
+    /// Calls that the cluster admitted, singly or on a prepaid grant.
     pub admitted: u64,
     /// Deferrals, including those by the client itself.
     pub deferred: u64,
@@ -52,10 +52,27 @@ pub struct Stats {
     /// itself.
     pub releases_lost: u64,
 }
+
+/// Counts of [prepaid](crate::Options::prepaid) grants since the client was created, and their levels.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PrepaidStats {
+    /// Calls that started on a prepaid grant. They are among [`Stats::admitted`].
+    pub calls: u64,
+    /// Prepaid grants received.
+    pub grants: u64,
+    /// Level: keys that are busy, or were within the last seconds.
+    pub keys: u64,
+    /// Level: calls that wait in this process for the next grant of their key.
+    pub waiting: u64,
+}
+
 /// The live counters behind [`Stats`]; levels are computed on request.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
     pub(crate) admitted: Counter,
+    pub(crate) prepaid_calls: Counter,
+    pub(crate) prepaid_grants: Counter,
     pub(crate) deferred: Counter,
     pub(crate) deferred_locally: Counter,
     pub(crate) rejected: Counter,

@@ -47,7 +47,8 @@ impl Lateness {
         }
     }
 
-    fn at(&self, now: Moment) -> Duration {
+    /// How late a call would be that is sent at `now`.
+    pub(crate) fn at(&self, now: Moment) -> Duration {
         now.at_most_since(self.asked_at)
             .saturating_sub(self.start_in)
     }

@@ -10,6 +10,8 @@
 //!   attempt. A [`turn`] is that kind of waiting for callers that drive the loop themselves.
 //! - If it is **rejected**, asking again will not help.
 //!
+//! With [`prepaid`] grants, one attempt asks for many calls, and each of those gets its guard without asking.
+//!
 //! Three numbers make every message safe to repeat. The call's id stays the same through all retries of the work. Each run of
 //! the work is an attempt with a random id, and each ask of an attempt has the next number. The cluster acts only on the newest
 //! ask, so a duplicate, a straggler or a crash never charges a call twice.
@@ -19,17 +21,20 @@ pub(crate) mod attempt;
 pub(crate) mod grant;
 pub(crate) mod guard;
 pub(crate) mod lateness;
+pub(crate) mod prepaid;
+mod terms;
 pub(crate) mod ticket;
 pub(crate) mod turn;
 pub(crate) mod wake_registry;
 
+use self::terms::Terms;
 use crate::limits::TRACEPARENT_BYTES_MAX;
 use crate::outage::spent::Subject;
 use crate::rng::ClientRng;
 use crate::{Error, Ticket};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 use tonic::metadata::AsciiMetadataValue;
 use weir_admission::limits::DIMENSIONS_MAX;
@@ -44,13 +49,21 @@ use weir_proto::v1::{AdmitRequest, CancelRequest};
 ///
 /// Its id is its idempotency key and its place in the queue. It is random unless set. Keep the `Call` (or its id)
 /// over all retries of the same work, and create a new one for new work.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub struct Call {
-    /// Names, costs and labels in their wire form. Attempts share them instead of copying them.
-    terms: Arc<AdmitRequest>,
-    id: AdmissionId,
+    terms: Terms,
+    /// True if it must not start on a prepaid grant.
+    is_single: bool,
     pub(crate) deadline: Option<Duration>,
-    pub(crate) traceparent: Option<AsciiMetadataValue>,
+    pub(crate) traceparent: Option<Arc<AsciiMetadataValue>>,
+}
+
+impl PartialEq for Call {
+    fn eq(&self, other: &Call) -> bool {
+        self.terms == other.terms
+            && self.deadline == other.deadline
+            && self.traceparent == other.traceparent
+    }
 }
 
 impl Eq for Call {}
@@ -64,21 +77,34 @@ impl Call {
         priority: impl Into<String>,
     ) -> Call {
         Call {
-            terms: Arc::new(AdmitRequest {
+            terms: Terms::new(AdmitRequest {
                 target: target.into(),
                 tenant: tenant.into(),
                 priority: priority.into(),
                 ..AdmitRequest::default()
             }),
-            id: AdmissionId::default(),
+            is_single: false,
             deadline: None,
             traceparent: None,
         }
     }
 
-    /// Sets the call's id, 1-128 bytes: for work that another process may run again.
-    pub fn id(mut self, id: impl Into<String>) -> Call {
-        self.id = AdmissionId(Arc::new(OnceLock::from(id.into())));
+    /// Sets the call's id, 1-128 bytes: for work that another process may run again. Such a call asks [singly](Call::singly).
+    pub fn id(self, id: impl Into<String>) -> Call {
+        self.drawn_id(id).singly()
+    }
+
+    /// Sets a random id that a binding has drawn, and that is used only if the call asks. No part of the stable interface.
+    #[doc(hidden)]
+    pub fn drawn_id(mut self, id: impl Into<String>) -> Call {
+        self.terms.set_id(id.into());
+        self
+    }
+
+    /// Never starts the call on a [prepaid](crate::Options::prepaid) grant. It then has a grant of its own, which can be
+    /// detached, and whose receipt has a price.
+    pub fn singly(mut self) -> Call {
+        self.is_single = true;
         self
     }
 
@@ -114,13 +140,13 @@ impl Call {
     /// with [`crate::Transport::Unary`], since a session carries many callers' asks together. Ignored if malformed.
     pub fn traceparent(mut self, traceparent: &str) -> Call {
         let is_short = traceparent.len() <= TRACEPARENT_BYTES_MAX;
-        self.traceparent = traceparent.parse().ok().filter(|_| is_short);
+        self.traceparent = traceparent.parse().ok().filter(|_| is_short).map(Arc::new);
         self
     }
 
     /// The id, to be stored with a [`crate::Ticket`].
     pub fn admission_id(&self) -> &str {
-        self.id.get_or_draw(rand::random)
+        self.terms.id_or(rand::random)
     }
 
     /// The name of the target.
@@ -128,35 +154,17 @@ impl Call {
         &self.terms.target
     }
 
+    pub(crate) fn terms(&self) -> &AdmitRequest {
+        &self.terms
+    }
+
+    /// A call whose time is over gets the error of an ask.
+    pub(crate) fn may_be_prepaid(&self) -> bool {
+        !self.is_single && self.deadline != Some(Duration::ZERO)
+    }
+
     fn terms_mut(&mut self) -> &mut AdmitRequest {
-        Arc::make_mut(&mut self.terms)
-    }
-}
-
-/// A call's id. A random one is drawn on first use, so that a simulated client can draw it from its seed. Clones share
-/// it, also those made before that.
-#[derive(Clone, Debug, Default, Eq)]
-struct AdmissionId(Arc<OnceLock<String>>);
-
-impl AdmissionId {
-    fn get_or_draw(&self, draw: impl FnOnce() -> u128) -> &str {
-        self.0.get_or_init(|| hexadecimal(draw()))
-    }
-}
-
-/// All 32 digits, in a fraction of the time that `format!` takes.
-fn hexadecimal(number: u128) -> String {
-    let digit = |nibble: u8| nibble + if nibble < 10 { b'0' } else { b'a' - 10 };
-    let pairs = number
-        .to_be_bytes()
-        .map(|byte| [digit(byte >> 4), digit(byte & 15)]);
-    String::from_utf8(pairs.as_flattened().to_vec()).unwrap_or_default()
-}
-
-impl PartialEq for AdmissionId {
-    /// Draws nothing: an id that is yet to be drawn will equal only its clones.
-    fn eq(&self, other: &AdmissionId) -> bool {
-        Arc::ptr_eq(&self.0, &other.0) || (self.0.get().is_some() && self.0 == other.0)
+        self.terms.to_mut()
     }
 }
 
@@ -165,9 +173,8 @@ impl PartialEq for AdmissionId {
 #[derive(Clone, Debug)]
 pub(crate) struct CheckedCall {
     pub(crate) target: TargetName,
-    terms: Arc<AdmitRequest>,
-    id: AdmissionId,
-    pub(crate) traceparent: Option<AsciiMetadataValue>,
+    terms: Terms,
+    pub(crate) traceparent: Option<Arc<AsciiMetadataValue>>,
 }
 
 thread_local! {
@@ -178,12 +185,11 @@ thread_local! {
 impl CheckedCall {
     /// Checks every rule of the protocol that does not depend on a policy, as a node would.
     pub(crate) fn new(call: &Call, rng: &ClientRng) -> Result<CheckedCall, Error> {
-        let id = call.id.get_or_draw(|| rng.admission_id());
+        let id = call.terms.id_or(|| rng.admission_id());
         let target = NAMES.with_borrow_mut(|names| check_call(names, &call.terms, id));
         let checked = CheckedCall {
             target: target.map_err(|violations| invalid(&violations))?,
             terms: call.terms.clone(),
-            id: call.id.clone(),
             traceparent: call.traceparent.clone(),
         };
         // Together they may name too many dimensions for the report of an ungated call.
@@ -191,6 +197,29 @@ impl CheckedCall {
             check_amounts("cost and cost_max together", &checked.bound())?;
         }
         Ok(checked)
+    }
+
+    /// An ask of a stock, which makes only valid ones, with a new id.
+    pub(crate) fn for_stock(target: TargetName, ask: AdmitRequest, rng: &ClientRng) -> CheckedCall {
+        let terms = Terms::new(ask);
+        terms.id_or(|| rng.admission_id());
+        CheckedCall {
+            target,
+            terms,
+            traceparent: None,
+        }
+    }
+
+    /// True if it asks for a prepaid grant.
+    pub(crate) fn is_for_many(&self) -> bool {
+        self.terms.calls > 0
+    }
+
+    /// The same admission, for one call.
+    pub(crate) fn for_one(&self) -> CheckedCall {
+        let mut call = self.clone();
+        call.terms.to_mut().calls = 0;
+        call
     }
 
     /// An ask without attempt and number.
@@ -223,7 +252,7 @@ impl CheckedCall {
 
     /// The check has drawn it.
     fn admission_id(&self) -> &str {
-        self.id.0.get().map_or("", String::as_str)
+        self.terms.id().unwrap_or_default()
     }
 
     /// The request to cancel what the attempt got by asks up to the ticket's.
@@ -372,6 +401,9 @@ mod tests {
         assert_eq!(id_on_the_wire(&clone), original.admission_id());
         assert_eq!(call().id(original.admission_id()), original);
         assert_ne!(renamed, original);
+        let original = call();
+        let changed = original.clone().cost("tokens", 11).clone().label("a", "b");
+        assert_eq!(changed.admission_id(), original.admission_id());
     }
 
     #[tokio::test]

@@ -2,7 +2,7 @@
 
 use crate::call::attempt::AttemptDriver;
 use crate::client::pause_before;
-use crate::{Answer, Error, Guard};
+use crate::{Answer, Call, Client, Error, Guard};
 use std::fmt;
 use tokio::time::Instant;
 
@@ -11,14 +11,17 @@ pub struct Turn {
     attempt: AttemptDriver,
     /// When to ask again if no wake comes earlier.
     resume_at: Instant,
+    /// Set until the first decision, if that may be a start on a prepaid grant.
+    prepaid: Option<(Client, Call)>,
 }
 
 impl Turn {
-    pub(crate) fn new(mut attempt: AttemptDriver) -> Turn {
+    pub(crate) fn new(mut attempt: AttemptDriver, prepaid: Option<(Client, Call)>) -> Turn {
         attempt.enable_wakes();
         Turn {
             attempt,
             resume_at: Instant::now(),
+            prepaid,
         }
     }
 
@@ -27,10 +30,18 @@ impl Turn {
     /// # Errors
     /// The same as [`crate::Client::try_admit`].
     pub async fn try_admit(&mut self) -> Result<Answer, Error> {
-        let answer = self.attempt.decide().await?;
+        let deadline_at = self.attempt.deadline_at();
+        let in_time = |_: &_| deadline_at.is_none_or(|at| Instant::now() < at);
+        let prepaid = match self.prepaid.take().filter(in_time) {
+            Some((client, call)) => client.decide_prepaid(&call, deadline_at).await?,
+            None => None,
+        };
+        let answer = match prepaid {
+            Some(answer) => answer,
+            None => self.attempt.decide().await?,
+        };
         if let Answer::Deferred(deferral) = &answer {
-            let pause =
-                pause_before(deferral, self.attempt.deadline_at()).unwrap_or(deferral.retry_in);
+            let pause = pause_before(deferral, deadline_at).unwrap_or(deferral.retry_in);
             self.resume_at = Instant::now() + pause;
         }
         Ok(answer)

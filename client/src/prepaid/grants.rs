@@ -204,7 +204,7 @@ impl Grants {
     }
 
     /// Returns the serial number of the call's grant.
-    pub(super) fn end(&mut self, permit: Permit, end: End, now: Micros) -> u64 {
+    pub(super) fn end(&mut self, permit: Permit, end: End) -> u64 {
         let serial = permit.serial;
         let Some(live) = self.live.get_mut(&serial) else {
             return serial;
@@ -222,7 +222,7 @@ impl Grants {
             live.sample = Some((end.outcome, end.response));
         }
         if !live.is_open && !live.sums.is_running() {
-            self.due_by(serial, now);
+            self.due_by(serial, 0);
         } else if live.steps > 0 {
             let at = live.stepped_at + PREPAID_STEP_EVERY_US;
             self.due_by(serial, at);

@@ -122,7 +122,8 @@ impl<W> Stock<W> {
         Ok(permit)
     }
 
-    /// Lets a call wait after [`Miss::Dry`]. One whose permit came too late for it returns to its `place`.
+    /// Lets a call wait after [`Miss::Dry`]. One whose permit came too late for it returns to its `place`. `None` if the
+    /// stock is closed.
     ///
     /// The stock does not watch the deadline. It only sends the call away if the cluster expects no grant until then.
     pub fn wait(
@@ -131,9 +132,14 @@ impl<W> Stock<W> {
         costs: Costs,
         deadline_at: Option<Micros>,
         caller: W,
-    ) -> WaiterId {
+    ) -> Option<WaiterId> {
         self.has_news |= place.is_some() || deadline_at.is_some() || self.waiters.is_empty();
-        self.waiters.join(place, costs, deadline_at, caller)
+        (!self.is_closed).then(|| self.waiters.join(place, costs, deadline_at, caller))
+    }
+
+    /// How many calls wait.
+    pub fn waiting(&self) -> usize {
+        self.waiters.len()
     }
 
     /// Removes a waiter. `None` if an [`Action`] has it already.
@@ -160,18 +166,26 @@ impl<W> Stock<W> {
 
     /// Ends a call. After a 429, or a response that is an error, this returns a step to send at once. If the cluster reads
     /// a refusal in a response that did not look like one, call [`Stock::throttled`].
+    ///
+    /// Most ends need no time, so they do not call `now`.
     #[must_use = "the step has to be sent"]
-    pub fn end(&mut self, permit: Permit, end: End, now: Micros) -> Option<ReleaseRequest> {
+    pub fn end(
+        &mut self,
+        permit: Permit,
+        end: End,
+        now: impl FnOnce() -> Micros,
+    ) -> Option<ReleaseRequest> {
         let (is_throttled, is_urgent) = match end.outcome {
             Outcome::Throttled { .. } => (true, true),
             Outcome::Failed => (false, end.response.as_ref().is_some_and(|it| it.status > 0)),
             Outcome::Ok | Outcome::NotSent => (false, false),
         };
-        let serial = self.grants.end(permit, end, now);
+        let serial = self.grants.end(permit, end);
         if !is_urgent {
             return None;
         }
         self.has_news = true;
+        let now = now();
         let step = self.grants.step(&self.key, serial, now);
         if is_throttled {
             self.throttled(now);

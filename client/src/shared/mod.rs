@@ -179,7 +179,7 @@ impl Shared {
     pub(crate) fn stats(&self) -> Stats {
         let counters = &self.counters;
         Stats {
-            admitted: counters.admitted.get(),
+            admitted: counters.admitted.get() + counters.prepaid_calls.get(),
             deferred: counters.deferred.get(),
             deferred_locally: counters.deferred_locally.get(),
             rejected: counters.rejected.get(),

@@ -74,7 +74,7 @@ impl Rpc for Ask {
         mut request: Request<Self>,
         channel: Channel,
     ) -> impl Future<Output = Result<Response<AskAnswer>, Status>> + Send {
-        if let Some(traceparent) = request.get_ref().call.traceparent.clone() {
+        if let Some(traceparent) = request.get_ref().call.traceparent.as_deref().cloned() {
             request.metadata_mut().insert("traceparent", traceparent);
         }
         Rpc::send(

@@ -58,7 +58,7 @@ impl AttemptDriver {
         }
         let counters = &self.owner.shared.counters;
         match &answer {
-            Answer::Admitted(guard) if guard.is_ungated() => {}
+            Answer::Admitted(guard) if guard.is_ungated() || guard.is_for_stock() => {}
             Answer::Admitted(_) => counters.admitted.add(1),
             Answer::Deferred(deferral) => {
                 counters.deferred.add(1);
@@ -70,6 +70,8 @@ impl AttemptDriver {
                     Origin::LateAnswer | Origin::NoAnswer | Origin::LocalShare => NextTry::Repeated,
                 };
             }
+            // Its calls ask singly next.
+            Answer::Rejected(_) if self.call.is_for_many() => {}
             Answer::Rejected(_) => counters.rejected.add(1),
         }
         Ok(answer)

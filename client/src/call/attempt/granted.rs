@@ -52,7 +52,13 @@ impl Resumption {
 impl AttemptDriver {
     /// Continues an attempt whose guard missed its window. The next ask undoes the grant; dropping this cancels it.
     pub(crate) fn resume(owner: Arc<Owner>, from: &Resumption, missed: &Lateness) -> AttemptDriver {
-        let mut attempt = AttemptDriver::new(owner, from.call.clone(), None, from.deadline_at);
+        // The first ask of a hot key may have got an ordinary grant, and the guard's holder can use no other.
+        let call = if from.call.is_for_many() {
+            Arc::new(from.call.for_one())
+        } else {
+            from.call.clone()
+        };
+        let mut attempt = AttemptDriver::new(owner, call, None, from.deadline_at);
         attempt.ticket = from.ticket;
         attempt.next_try = NextTry::Repeated;
         attempt.note_late(missed);
@@ -111,6 +117,8 @@ impl AttemptDriver {
         let grant = LiveGrant {
             id,
             shard,
+            calls: admitted.calls,
+            hold_us: admitted.hold_us,
             resumption: Resumption {
                 call: self.call.clone(),
                 ticket: self.ticket,

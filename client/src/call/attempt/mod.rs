@@ -35,7 +35,7 @@ use crate::client::{Owner, pause_before};
 use crate::lock::lock;
 use crate::outage::local_share::LocalSlots;
 use crate::routing::shard_table::ShardKey;
-use crate::{Answer, Error, Ticket};
+use crate::{Answer, Deferral, Error, Ticket};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -58,6 +58,8 @@ pub(crate) struct AttemptDriver {
     state: AttemptState,
     paced_by: PacedBy,
     next_try: NextTry,
+    /// True if no call stands behind it, so that the mode has nothing to let through.
+    is_for_stock: bool,
     /// Set if the caller waits in this process and can be woken.
     waiting: Option<Waiting>,
     /// Set if the client chose the last pause itself, for lack of a usable answer.
@@ -126,6 +128,7 @@ impl AttemptDriver {
             state: AttemptState::new(start),
             paced_by: PacedBy::Caller,
             next_try,
+            is_for_stock: false,
             waiting: None,
             local_pause: None,
             shortage_since: None,
@@ -146,12 +149,28 @@ impl AttemptDriver {
         }
     }
 
+    /// For an ask that only refills a stock. It fails in an outage.
+    pub(crate) fn for_stock(mut self) -> AttemptDriver {
+        self.is_for_stock = true;
+        self
+    }
+
+    /// Gives up the place of a deferral whose ticket nobody gets.
+    pub(crate) fn abandon(mut self) {
+        self.state.cleaned_up_by(Cleanup::Driver);
+    }
+
     pub(crate) fn deadline_at(&self) -> Option<Instant> {
         self.deadline_at
     }
 
     /// Decides and sleeps in turn, until the call is admitted or cannot be. Dropping the future cancels the attempt.
-    pub(crate) async fn wait(mut self) -> Result<Guard, Error> {
+    pub(crate) fn wait(self) -> impl Future<Output = Result<Guard, Error>> {
+        self.wait_with(|_| {})
+    }
+
+    /// Like [`AttemptDriver::wait`], and shows each deferral to `deferred`.
+    pub(crate) async fn wait_with(mut self, deferred: impl Fn(&Deferral)) -> Result<Guard, Error> {
         self.enable_wakes();
         self.paced_by = PacedBy::Driver;
         loop {
@@ -161,9 +180,11 @@ impl AttemptDriver {
                 Answer::Deferred(deferral) => deferral,
             };
             self.state.cleaned_up_by(Cleanup::Driver);
+            deferred(&deferral);
             let pause = pause_before(&deferral, self.deadline_at).ok_or(Error::DeadlinePassed)?;
             self.sleep(pause).await;
             if Bug::WakeTakenForGrant.is_planted()
+                && !self.is_for_stock
                 && lock(&self.woken_until).is_some()
                 && let Answer::Admitted(guard) = self.go_ungated(
                     self.owner.shared.shard_of(&self.call.target),

@@ -162,6 +162,12 @@ impl AttemptDriver {
         since: Instant,
     ) -> Result<Answer, Error> {
         let shared = self.owner.shared.clone();
+        if self.is_for_stock {
+            return Err(Error::Unavailable {
+                message: "the mode decides each call".to_owned(),
+                may_have_happened: self.state.is_in_doubt(),
+            });
+        }
         shared.refusals.check(&self.call, Instant::now())?;
         if let Some(answer) = self.answer_if_held(shard) {
             return Ok(answer);
@@ -197,7 +203,8 @@ impl AttemptDriver {
     }
 
     fn refuse(&self, why: &str) -> Error {
-        self.owner.shared.counters.refused.add(1);
+        let refused = &self.owner.shared.counters.refused;
+        refused.add(u64::from(!self.is_for_stock));
         Error::Unavailable {
             message: why.to_owned(),
             may_have_happened: self.state.is_in_doubt(),

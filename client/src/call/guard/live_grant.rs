@@ -19,6 +19,9 @@ const LOG: &str = "weir_client::guard::held";
 pub(crate) struct LiveGrant {
     pub(crate) id: v1::Grant,
     pub(crate) shard: ShardKey,
+    /// Zero unless the grant is prepaid.
+    pub(crate) calls: u32,
+    pub(crate) hold_us: u64,
     pub(crate) resumption: Resumption,
     /// The clock is read under this lock, so that no check succeeds after the lateness was told.
     pub(crate) lateness: Mutex<Lateness>,

@@ -4,11 +4,13 @@
 //! reported later. The caller treats both alike: it sends, and then settles the guard with the call's [`outcome`] or response. A
 //! guard that is dropped sends its [`release`] in the background, so that an early return or a panic leaks no grant. While it
 //! exists, it keeps its call's slots by [`heartbeat`]s. A grant can be [`detached`], and resumed or settled elsewhere.
+//! The guard of a [`prepaid`] call has no release of its own, and ends into the sums of its grant.
 
 mod detached;
 pub(crate) mod heartbeat;
 mod live_grant;
 mod outcome;
+mod prepaid;
 mod release;
 
 use self::heartbeat::Schedule;
@@ -18,8 +20,9 @@ pub use self::outcome::{Outcome, Receipt, ResponseReceipt, Settlement};
 use self::release::End;
 pub(crate) use self::release::release_of;
 use crate::call::attempt::AttemptDriver;
+use crate::call::prepaid::PrepaidCall;
 use crate::client::Owner;
-use crate::limits::RETRY_MAX;
+use crate::limits::{EXTEND_EVERY, RETRY_MAX};
 use crate::lock::lock;
 use crate::outage::local_share::LocalSlots;
 use crate::outage::ungated::UngatedKey;
@@ -60,6 +63,7 @@ pub struct Guard {
 }
 
 /// What permits the call.
+#[expect(clippy::large_enum_variant, reason = "a prepaid call allocates nothing")]
 enum Right {
     Granted {
         grant: Arc<LiveGrant>,
@@ -71,6 +75,7 @@ enum Right {
         key: Box<UngatedKey>,
         _slots: LocalSlots,
     },
+    Prepaid(PrepaidCall),
 }
 
 /// The answer to [`Guard::extend`].
@@ -145,11 +150,18 @@ impl Guard {
 
     /// The first limit with `enforce = false` that would have held the call, if there is one.
     pub fn would_hold(&self) -> Option<&str> {
+        if let Right::Prepaid(call) = &self.right {
+            return call.would_hold();
+        }
         self.would_hold.as_deref()
     }
 
-    /// Units charged per dimension: the cluster's estimate, or the upper bound for an ungated call.
+    /// Units charged per dimension: the cluster's estimate, or the upper bound for an ungated call. A prepaid call has its
+    /// part of the estimate for its grant.
     pub fn charged(&self) -> &BTreeMap<String, u64> {
+        if let Right::Prepaid(call) = &self.right {
+            return call.charged();
+        }
         self.charged.get()
     }
 
@@ -157,7 +169,7 @@ impl Guard {
     pub fn is_ungated(&self) -> bool {
         match self.right {
             Right::Ungated { .. } => true,
-            Right::Granted { .. } | Right::Resumed { .. } => false,
+            Right::Granted { .. } | Right::Resumed { .. } | Right::Prepaid(_) => false,
         }
     }
 
@@ -186,6 +198,7 @@ impl Guard {
             Right::Granted { grant } => grant.check(&self.owner.shared),
             Right::Resumed { .. } => false,
             Right::Ungated { .. } => true,
+            Right::Prepaid(call) => call.is_current(),
         }
     }
 
@@ -198,6 +211,12 @@ impl Guard {
     /// # Errors
     /// The same as [`crate::Client::admit_wait`], and [`Error::Invalid`] for a guard from [`crate::Client::resume`].
     pub async fn renew(mut self) -> Result<Guard, Error> {
+        if let Right::Prepaid(call) = &mut self.right
+            && !call.is_current()
+            && let Some(guard) = Box::pin(Guard::renew_prepaid(call)).await?
+        {
+            return Ok(guard);
+        }
         match self.resume_if_late()? {
             Some(attempt) => attempt.wait().await,
             None => Ok(self),
@@ -218,8 +237,16 @@ impl Guard {
 
     /// Hands a grant that is no longer current back to its attempt, and leaves this guard nothing to do.
     pub(crate) fn resume_if_late(&mut self) -> Result<Option<AttemptDriver>, Error> {
-        let grant = match &self.right {
+        let grant = match &mut self.right {
             Right::Granted { grant } if !grant.check(&self.owner.shared) => grant,
+            Right::Prepaid(late) => {
+                if late.is_current() {
+                    return Ok(None);
+                }
+                late.not_sent();
+                let attempt = self.owner.attempt(&late.call, None, late.deadline_at)?;
+                return Ok(Some(attempt));
+            }
             Right::Granted { .. } | Right::Ungated { .. } => return Ok(None),
             Right::Resumed { .. } => {
                 return Err(Error::Invalid {
@@ -242,7 +269,8 @@ impl Guard {
 
     /// Takes the grant out of its guard, to be settled later with [`crate::Client::settle`], perhaps by another
     /// process. If that never happens, it expires and its estimate stays. `None` for an ungated call, whose
-    /// estimate is reported.
+    /// estimate is reported, and for a prepaid one, which ends here at its estimate: mark calls that are to be detached with
+    /// [`Call::singly`](crate::Call::singly) or give them an id.
     ///
     /// The call counts as sent at the end of its reply window, which takes a little more of the cap. Its
     /// heartbeats stop: unless [`crate::Client::resume`] takes them up, its slots are freed after their TTL.
@@ -251,11 +279,12 @@ impl Guard {
         match &self.right {
             Right::Granted { grant } => Some(Grant::from(grant.id)),
             Right::Resumed { id } => Some(Grant::from(*id)),
-            Right::Ungated { .. } => None,
+            Right::Ungated { .. } | Right::Prepaid(_) => None,
         }
     }
 
-    /// Extends the grant in the background for as long as the guard lives, for a call that may outlast ten minutes.
+    /// Extends the grant in the background for as long as the guard lives, for a call that may outlast ten minutes. A
+    /// prepaid grant is extended anyway.
     pub fn keep_alive(&mut self) {
         if let (Right::Granted { grant }, None) = (&self.right, &self.heartbeats) {
             let (grant, target) = (grant.clone(), self.target.clone());
@@ -272,6 +301,12 @@ impl Guard {
             Right::Granted { grant } => grant.extend_request(),
             Right::Resumed { id } => detached::extend_request(&self.target, *id),
             Right::Ungated { .. } => return Ok(Extension::Ungated),
+            // Its grant is extended at this interval for as long as a call runs on it.
+            Right::Prepaid(_) => {
+                return Ok(Extension::Extended {
+                    expires_in: EXTEND_EVERY,
+                });
+            }
         };
         let shared = &self.owner.shared;
         let destination = Destination::Target(self.target.clone());
@@ -292,6 +327,7 @@ impl fmt::Debug for Guard {
         f.debug_struct("Guard")
             .field("target", &self.target)
             .field("ungated", &self.is_ungated())
+            .field("prepaid", &self.is_prepaid())
             .field("charged", self.charged())
             .finish_non_exhaustive()
     }

@@ -4,6 +4,7 @@ use crate::Error;
 use crate::call::check_dimension;
 use crate::provider::Verdict;
 use std::time::Duration;
+use weir_admission::limits::CALLER_DURATION_MAX;
 use weir_proto::v1::{self, ReleaseStatus};
 
 /// How a call ended.
@@ -55,7 +56,8 @@ pub enum Settlement {
     Unknown,
     /// No answer yet: the background task retries for up to ten seconds from the first try.
     Pending,
-    /// The call went out ungated: its use is reported when the cluster answers again.
+    /// The call went out ungated: its use is reported when the cluster answers again. Or it was prepaid, and its use is
+    /// reported with that of the other calls on its grant.
     Recorded,
 }
 
@@ -66,7 +68,7 @@ pub struct Receipt {
     /// What became of the grant.
     pub settlement: Settlement,
     /// What the ledger has booked for the call, in 10^-12 USD. `None` if the policy has no prices, or the settlement is
-    /// unknown, pending or that of an ungated call.
+    /// unknown, pending or that of an ungated or prepaid call.
     pub price_pico_usd: Option<u64>,
 }
 
@@ -101,9 +103,26 @@ pub struct ResponseReceipt {
     pub verdict: Verdict,
     /// How long the provider asks to wait; zero if it does not say.
     pub retry_in: Duration,
-    /// True if no node has read the response, as in an outage. The verdict then follows from the status, and the wait from
+    /// True if no node has read the response, as in an outage or after a prepaid call that succeeded.
+    /// The verdict then follows from the status, and the wait from
     /// `Retry-After`. Nothing holds the next call back, so pause before a retry.
     pub is_local: bool,
+}
+
+impl ResponseReceipt {
+    /// `None` unless a node has read the response.
+    pub(super) fn read(
+        receipt: Receipt,
+        answer: Option<&v1::ReleaseResponse>,
+    ) -> Option<ResponseReceipt> {
+        let answer = answer?;
+        Some(ResponseReceipt {
+            receipt,
+            verdict: Verdict::of(answer.verdict())?,
+            retry_in: Duration::from_micros(answer.retry_in_us.min(CALLER_DURATION_MAX)),
+            is_local: false,
+        })
+    }
 }
 
 fn settlement_of(status: ReleaseStatus) -> Settlement {

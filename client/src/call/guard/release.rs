@@ -1,11 +1,12 @@
 //! Ending a guard: with an outcome, with the provider's response, or by dropping it.
 
-use super::{Guard, Outcome, Receipt, ResponseReceipt, Right, Settlement};
+use super::{Guard, Outcome, Receipt, ResponseReceipt, Right, Settlement, prepaid};
 use crate::Error;
 use crate::call::check_amounts;
 use crate::call::lateness::given_us;
 use crate::lock::lock;
-use crate::provider::{Response, Verdict, local};
+use crate::prepaid::Used;
+use crate::provider::{Response, local};
 use crate::shared::Destination;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -108,12 +109,14 @@ impl Guard {
     /// Returns within [`crate::Options::answer_within`]: without an answer by then the result is
     /// [`Settlement::Pending`] and the background task continues. Safe to repeat. Errors are invalid arguments
     /// or [`Error::Internal`].
+    ///
+    /// A prepaid call is added to the sums of its grant, and only a throttled one waits for the cluster.
     pub async fn settle<N: Into<String>>(
-        self,
+        mut self,
         outcome: Outcome,
         actual: impl IntoIterator<Item = (N, u64)>,
     ) -> Result<Settlement, Error> {
-        Ok(self.settle_with_receipt(outcome, actual).await?.settlement)
+        Ok(self.settle_once(outcome, actual).await?.settlement)
     }
 
     /// Like [`Guard::settle`], and also returns the call's price.
@@ -125,6 +128,25 @@ impl Guard {
         outcome: Outcome,
         actual: impl IntoIterator<Item = (N, u64)>,
     ) -> Result<Receipt, Error> {
+        self.settle_once(outcome, actual).await
+    }
+
+    /// Leaves the guard only to be dropped. It is borrowed, since each move would copy all of it.
+    async fn settle_once<N: Into<String>>(
+        &mut self,
+        outcome: Outcome,
+        actual: impl IntoIterator<Item = (N, u64)>,
+    ) -> Result<Receipt, Error> {
+        if let Right::Prepaid(call) = &mut self.right {
+            let receipt = prepaid::receipt(&outcome);
+            let actual = actual.into_iter().map(|(name, units)| (name.into(), units));
+            let used = Used::new::<String>(call.key(), actual);
+            let (step, checked) = prepaid::end(call, outcome, used, None);
+            if let Some(step) = step {
+                Box::pin(self.send_step(*step)).await;
+            }
+            return checked.map(|()| receipt);
+        }
         if let Some(receipt) = self.end_with(outcome, collected(actual), None)? {
             return Ok(receipt);
         }
@@ -136,6 +158,9 @@ impl Guard {
     ///
     /// Returns within [`crate::Options::answer_within`], with a verdict also in an outage. An ungated call is reported with
     /// the usage that OpenAI, Anthropic, Gemini or Bedrock would mean, and its headers are lost.
+    ///
+    /// Of prepaid calls, the cluster gets every error and the newest success. Only it can read usage exactly, so after a
+    /// response that has some, calls with the same key ask singly. Those that were running count as ungated ones do.
     ///
     /// # Errors
     /// The same as [`Guard::settle`].
@@ -153,19 +178,22 @@ impl Guard {
             is_local: true,
         };
         let outcome = local::outcome(&response);
+        if let Right::Prepaid(call) = &mut self.right {
+            let unread = unread(prepaid::receipt(&outcome));
+            let used = Used::new(call.key(), collected(actual));
+            let (step, checked) = prepaid::end(call, outcome, used, Some(Box::new(response)));
+            let read = match step {
+                Some(step) => Box::pin(self.send_error(*step, unread)).await,
+                None => unread,
+            };
+            return checked.map(|()| read);
+        }
         if let Some(receipt) = self.end_with(outcome, collected(actual), Some(response))? {
             return Ok(unread(receipt));
         }
         let answer = self.release().await?;
         let receipt = Receipt::of_release(answer.as_ref());
-        let read = answer.and_then(|it| {
-            Some(ResponseReceipt {
-                receipt,
-                verdict: Verdict::of(it.verdict())?,
-                retry_in: Duration::from_micros(it.retry_in_us.min(CALLER_DURATION_MAX)),
-                is_local: false,
-            })
-        });
+        let read = ResponseReceipt::read(receipt, answer.as_ref());
         Ok(read.unwrap_or_else(|| unread(receipt)))
     }
 
@@ -174,6 +202,13 @@ impl Guard {
     pub fn settle_response_later(mut self, response: Response) {
         let response = v1::ProviderResponse::from(response);
         let outcome = local::outcome(&response);
+        if let Right::Prepaid(call) = &mut self.right {
+            let response = Some(Box::new(response));
+            if let (Some(step), _) = prepaid::end(call, outcome, Used::default(), response) {
+                self.owner.release_later(self.target.clone(), *step, false);
+            }
+            return;
+        }
         // Only a caller's own amounts and dimensions can be invalid.
         let _valid = self.end_with(outcome, BTreeMap::new(), Some(response));
     }
@@ -185,7 +220,7 @@ impl Guard {
 
     /// Notes how the call ended, without what is invalid, so that dropping the guard releases it so. An ungated call has no
     /// release, and gets its receipt at once.
-    fn end_with(
+    pub(super) fn end_with(
         &mut self,
         outcome: Outcome,
         actual: BTreeMap<String, u64>,
@@ -224,7 +259,7 @@ impl Guard {
             Right::Granted { grant } if end.outcome == Outcome::NotSent => {
                 grant.count_last_check(&self.owner.shared);
             }
-            Right::Granted { .. } | Right::Resumed { .. } => {}
+            Right::Granted { .. } | Right::Resumed { .. } | Right::Prepaid(_) => {}
         }
         self.confirmation = None;
         self.heartbeats = None;
@@ -232,8 +267,8 @@ impl Guard {
         checked.map(|()| None)
     }
 
-    /// Releases the grant now. `None` if that is left to the background task, as it is if this future is dropped.
-    async fn release(mut self) -> Result<Option<v1::ReleaseResponse>, Error> {
+    /// Releases the grant now. `None` if that is left to the background task, which gets it when the guard is dropped.
+    async fn release(&mut self) -> Result<Option<v1::ReleaseResponse>, Error> {
         let shared = self.owner.shared.clone();
         let shard = shared.shard_of(&self.target);
         if shared.shard_table.is_out(shard) {
@@ -268,7 +303,7 @@ impl Guard {
         let (id, sent_late) = match &self.right {
             Right::Granted { grant } => (grant.id, Some(lock(&grant.lateness).late_by())),
             Right::Resumed { id } => (*id, None),
-            Right::Ungated { .. } => return None,
+            Right::Ungated { .. } | Right::Prepaid(_) => return None,
         };
         let (outcome, actual) = (end.outcome.clone(), end.actual.clone());
         let mut request = release_of(self.target.as_str(), id, outcome, actual, end.response.clone());

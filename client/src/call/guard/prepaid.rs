@@ -1,0 +1,172 @@
+//! Guards and prepaid grants: the guard of an ask for stock, and the end of a call that ran on such a grant.
+
+use super::{Guard, Outcome, Receipt, ResponseReceipt, Right, Settlement};
+use crate::Error;
+use crate::call::check_amounts;
+use crate::call::prepaid::{Missed, PrepaidCall};
+use crate::client::Owner;
+use crate::clock::Moment;
+use crate::lock::lock;
+use crate::prepaid::{End, Granted, Used};
+use crate::provider::{Verdict, local};
+use crate::shared::Destination;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+use weir_admission::TargetName;
+use weir_proto::v1::{ProviderResponse, ReleaseRequest, ReleaseResponse};
+
+impl Guard {
+    pub(crate) fn prepaid(owner: Arc<Owner>, target: TargetName, call: PrepaidCall) -> Guard {
+        Guard::new(owner, target, Right::Prepaid(call))
+    }
+
+    /// True if the call runs on a [prepaid](crate::Options::prepaid) grant, which it shares with others.
+    pub fn is_prepaid(&self) -> bool {
+        matches!(self.right, Right::Prepaid(_))
+    }
+
+    /// True if this is the guard of a whole prepaid grant. No caller gets one.
+    pub(crate) fn is_for_stock(&self) -> bool {
+        matches!(&self.right, Right::Granted { grant } if grant.calls > 0)
+    }
+
+    /// Its grant as of now, if it is [for the stock](Guard::is_for_stock).
+    pub(crate) fn as_granted(&self) -> Option<Granted> {
+        let Right::Granted { grant } = &self.right else {
+            return None;
+        };
+        let micros = |nanos: u128| u64::try_from(nanos.div_ceil(1_000)).unwrap_or(u64::MAX);
+        let lateness = *lock(&grant.lateness);
+        (grant.calls > 0).then(|| Granted {
+            grant: grant.id,
+            calls: grant.calls,
+            charged: self.charged.get().clone(),
+            reply_window_us: micros(lateness.window().as_nanos()),
+            hold_us: grant.hold_us,
+            would_hold: self.would_hold.as_deref().map(Arc::from),
+            late_us: micros(lateness.at(Moment::now()).as_nanos()),
+        })
+    }
+
+    /// Leaves the release to a stock.
+    pub(crate) fn hand_over(&mut self) {
+        self.end = None;
+    }
+
+    /// Like [`Guard::not_sent`], in the background.
+    pub(crate) fn refund_later(mut self) {
+        let _valid = self.end_with(Outcome::NotSent, BTreeMap::new(), None);
+    }
+
+    /// Replaces a prepaid call's permit, which is no longer current. `None` if the call has to ask singly.
+    pub(super) async fn renew_prepaid(late: &mut PrepaidCall) -> Result<Option<Guard>, Error> {
+        late.not_sent();
+        let Some(costs) = late.key().costs_of("", late.call.terms()) else {
+            return Ok(None);
+        };
+        let missed = Missed::again(late.hot_key().clone(), costs);
+        missed.wait(&late.call, late.deadline_at).await
+    }
+}
+
+/// Adds a call to the sums of its grant, without what is invalid. Returns a step to send at once, and what was invalid.
+pub(super) fn end(
+    call: &mut PrepaidCall,
+    mut outcome: Outcome,
+    mut used: Used,
+    response: Option<Box<ProviderResponse>>,
+) -> (Option<Box<ReleaseRequest>>, Result<(), Error>) {
+    let mut checked = outcome.check();
+    if checked.is_err() {
+        outcome.forget_dimension();
+    }
+    if !used.is_plain()
+        && let Err(error) = check_amounts("actual", &used.to_map(call.key()))
+    {
+        (used, checked) = (Used::default(), Err(error));
+    }
+    if let Some(response) = &response {
+        let mut actual = used.to_map(call.key());
+        if !response.usage.is_empty() {
+            call.hot_key().cannot_read_usage();
+            local::add_usage(response, call.charged(), &mut actual);
+        }
+        local::add_status(response, call.charged(), &mut actual);
+        used = Used::new(call.key(), actual);
+    }
+    let step = call.end(End {
+        outcome,
+        used,
+        response,
+    });
+    (step.map(Box::new), checked)
+}
+
+/// What a call's own end is answered with. Only its whole grant has a price.
+pub(super) fn receipt(outcome: &Outcome) -> Receipt {
+    Receipt::without_price(match outcome {
+        Outcome::NotSent => Settlement::Applied,
+        Outcome::Ok | Outcome::Throttled { .. } | Outcome::Failed => Settlement::Recorded,
+    })
+}
+
+/// A step that reports an error. Dropping it leaves it to the background task.
+struct Urgent<'a> {
+    guard: &'a Guard,
+    step: Option<ReleaseRequest>,
+    was_sent: bool,
+}
+
+impl Drop for Urgent<'_> {
+    fn drop(&mut self) {
+        if let Some(step) = self.step.take() {
+            let Guard { owner, target, .. } = self.guard;
+            owner.release_later(target.clone(), step, self.was_sent);
+        }
+    }
+}
+
+impl Guard {
+    /// Sends a step now, as a release is. `None` if that is left to the background task.
+    pub(super) async fn send_step(&self, step: ReleaseRequest) -> Option<ReleaseResponse> {
+        let mut urgent = Urgent {
+            guard: self,
+            step: Some(step.clone()),
+            was_sent: false,
+        };
+        let shared = &self.owner.shared;
+        let shard = shared.shard_of(&self.target);
+        if shared.shard_table.is_out(shard) {
+            return None;
+        }
+        let destination = Destination::Target(self.target.clone());
+        let until = Instant::now() + shared.answer_within(shard);
+        urgent.was_sent = true;
+        let answer = shared.deliver(&destination, step, until).await.ok()?;
+        urgent.step = None;
+        Some(answer)
+    }
+
+    /// Sends the step of a response that is an error, and corrects this client's reading by the cluster's.
+    pub(super) async fn send_error(
+        &self,
+        step: ReleaseRequest,
+        unread: ResponseReceipt,
+    ) -> ResponseReceipt {
+        let answer = self.send_step(step).await;
+        let read = ResponseReceipt::read(unread.receipt, answer.as_ref()).unwrap_or(unread);
+        let is_refusal = |it: &ResponseReceipt| {
+            matches!(it.verdict, Verdict::Throttled | Verdict::Exhausted)
+        };
+        let has_to_wait = is_refusal(&read) || read.retry_in > Duration::ZERO;
+        if let Right::Prepaid(call) = &self.right
+            && has_to_wait
+            && !is_refusal(&unread)
+        {
+            call.hot_key().throttled();
+        }
+        read
+    }
+}

@@ -1,0 +1,192 @@
+//! The stock of one key with its clock, and the calls that run on it.
+
+use crate::client::Owner;
+use crate::clock::Stopwatch;
+use crate::limits::PREPAID_UNREADABLE_PAUSE_US;
+use crate::lock::lock;
+use crate::prepaid::{AskId, End, Key, Permit, Stock};
+use crate::{Call, Guard, Outcome};
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, OnceLock};
+use tokio::sync::{Notify, oneshot};
+use tokio::time::Instant;
+use weir_admission::{Micros, TargetName};
+use weir_proto::v1::ReleaseRequest;
+
+/// Dropping it tells the waiting call to ask singly.
+pub(super) type Waiter = oneshot::Sender<Permit>;
+
+/// Shared by the table, the key's keeper and its running calls.
+pub(crate) struct HotKey {
+    pub(super) owner: Arc<Owner>,
+    pub(super) target: TargetName,
+    key: Arc<Key>,
+    clock: Stopwatch,
+    stock: Mutex<Stock<Waiter>>,
+    pub(super) wake_keeper: Notify,
+    /// The keeper drops these when it has done all that is due.
+    pub(super) flushes: Mutex<Vec<oneshot::Sender<()>>>,
+    is_unreadable: AtomicBool,
+}
+
+impl HotKey {
+    /// With a stock whose time begins now.
+    pub(super) fn new(
+        owner: Arc<Owner>,
+        target: TargetName,
+        key: Arc<Key>,
+        stock: Stock<Waiter>,
+    ) -> HotKey {
+        HotKey {
+            owner,
+            target,
+            key,
+            clock: Stopwatch::start(),
+            stock: Mutex::new(stock),
+            wake_keeper: Notify::new(),
+            flushes: Mutex::default(),
+            is_unreadable: AtomicBool::new(false),
+        }
+    }
+
+    /// Works on the stock. The clock is read under its lock, so that no call starts after a step has told the last start.
+    pub(super) fn with<T>(&self, work: impl FnOnce(&mut Stock<Waiter>, Micros) -> T) -> T {
+        self.with_clock(|stock, clock| work(stock, clock.elapsed_us()))
+    }
+
+    fn with_clock<T>(&self, work: impl FnOnce(&mut Stock<Waiter>, &Stopwatch) -> T) -> T {
+        let mut stock = lock(&self.stock);
+        let result = work(&mut stock, &self.clock);
+        let wants_poll = stock.wants_poll();
+        drop(stock);
+        if wants_poll {
+            self.wake_keeper.notify_one();
+        }
+        result
+    }
+
+    pub(super) fn guard(
+        self: Arc<Self>,
+        permit: Permit,
+        call: &Call,
+        deadline_at: Option<Instant>,
+    ) -> Guard {
+        let (owner, target) = (self.owner.clone(), self.target.clone());
+        owner.shared.counters.prepaid_calls.add(1);
+        let call = PrepaidCall {
+            key: self,
+            permit: Some(permit),
+            call: call.clone(),
+            deadline_at,
+            charged: OnceLock::new(),
+        };
+        Guard::prepaid(owner, target, call)
+    }
+
+    /// Returns a step that has to be sent at once.
+    fn end(&self, permit: Permit, end: End) -> Option<ReleaseRequest> {
+        self.with_clock(|stock, clock| stock.end(permit, end, || clock.elapsed_us()))
+    }
+
+    pub(super) fn give_back(&self, permit: Permit) {
+        let _never_urgent = self.end(permit, Outcome::NotSent.into());
+    }
+
+    /// Puts the guard that an ask has got into the stock.
+    ///
+    /// Returns the guard if its grant is an ordinary one, or nobody wants it any more.
+    pub(super) fn stock_up(&self, ask: AskId, mut guard: Guard) -> Option<Guard> {
+        let is_taken = self.with(|stock, now| {
+            let granted = guard.as_granted();
+            granted.is_some_and(|granted| stock.granted(ask, granted, now).is_ok())
+        });
+        if !is_taken {
+            return Some(guard);
+        }
+        guard.hand_over();
+        self.owner.shared.counters.prepaid_grants.add(1);
+        None
+    }
+
+    /// The result resolves when the keeper has done its part.
+    pub(super) fn flush(&self) -> oneshot::Receiver<()> {
+        let (sender, flushed) = oneshot::channel();
+        self.with(Stock::flush);
+        lock(&self.flushes).push(sender);
+        self.wake_keeper.notify_one();
+        flushed
+    }
+
+    /// The cluster has read a refusal in a response.
+    pub(crate) fn throttled(&self) {
+        self.with(Stock::throttled);
+    }
+
+    /// A response had a usage object. What that counts for depends on the provider's profile and the policy.
+    pub(crate) fn cannot_read_usage(&self) {
+        self.with(|stock, now| stock.pause(PREPAID_UNREADABLE_PAUSE_US, now));
+        if !self.is_unreadable.swap(true, Ordering::Relaxed) {
+            tracing::warn!(
+                target_name = %self.target,
+                "a prepaid call was settled with a response whose usage only the cluster reads exactly, so such calls ask \
+                 singly from now on; mark them with `Call::singly`, or settle them with their use"
+            );
+        }
+    }
+}
+
+/// A call that runs on a prepaid grant. Dropping it ends the call at its estimate.
+pub(crate) struct PrepaidCall {
+    key: Arc<HotKey>,
+    /// `None` once the call has ended.
+    permit: Option<Permit>,
+    pub(crate) call: Call,
+    pub(crate) deadline_at: Option<Instant>,
+    charged: OnceLock<BTreeMap<String, u64>>,
+}
+
+impl PrepaidCall {
+    pub(crate) fn hot_key(&self) -> &Arc<HotKey> {
+        &self.key
+    }
+
+    pub(crate) fn key(&self) -> &Key {
+        &self.key.key
+    }
+
+    pub(crate) fn would_hold(&self) -> Option<&str> {
+        self.permit.as_ref()?.would_hold()
+    }
+
+    pub(crate) fn charged(&self) -> &BTreeMap<String, u64> {
+        let charged = |permit| lock(&self.key.stock).charged(permit);
+        self.charged
+            .get_or_init(|| self.permit.as_ref().map(charged).unwrap_or_default())
+    }
+
+    pub(crate) fn is_current(&self) -> bool {
+        let check = |permit| self.key.with(|stock, now| stock.check(permit, now));
+        self.permit.as_ref().is_some_and(check)
+    }
+
+    /// Returns a step that has to be sent at once.
+    pub(crate) fn end(&mut self, end: End) -> Option<ReleaseRequest> {
+        self.key.end(self.permit.take()?, end)
+    }
+
+    /// Gives the call's units back.
+    pub(crate) fn not_sent(&mut self) {
+        if let Some(permit) = self.permit.take() {
+            self.key.give_back(permit);
+        }
+    }
+}
+
+impl Drop for PrepaidCall {
+    fn drop(&mut self) {
+        if let Some(permit) = self.permit.take() {
+            let _never_urgent = self.key.end(permit, Outcome::Failed.into());
+        }
+    }
+}

@@ -1,0 +1,188 @@
+//! A call of a hot key that has found no stock: it waits for the next grant, or sends the key's first ask.
+
+use super::HotKey;
+use super::keeper::note;
+use crate::call::CheckedCall;
+use crate::call::attempt::AttemptDriver;
+use crate::prepaid::{Ask, AskId, Costs, Miss, Permit, Refusal, WaiterId};
+use crate::{Answer, Call, Deferral, Error, Guard, Ticket};
+use std::sync::Arc;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout_at};
+
+/// Each way on gives `None` if the call has to ask singly after all.
+pub(crate) struct Missed(Box<Unserved>);
+
+struct Unserved {
+    key: Arc<HotKey>,
+    costs: Costs,
+    /// Set if the call is to send the key's first ask, and until that has ended.
+    first: Option<Box<Ask>>,
+    /// Set while it waits in the stock.
+    place: Option<(WaiterId, oneshot::Receiver<Permit>)>,
+}
+
+impl Missed {
+    pub(super) fn of(key: Arc<HotKey>, costs: Costs, miss: Miss) -> Option<Missed> {
+        match miss {
+            Miss::Single => None,
+            Miss::Dry => Some(Missed::new(key, costs, None)),
+            Miss::First(ask) => Some(Missed::new(key, costs, Some(ask))),
+        }
+    }
+
+    /// For a call whose permit came too late.
+    pub(crate) fn again(key: Arc<HotKey>, costs: Costs) -> Missed {
+        Missed::new(key, costs, None)
+    }
+
+    fn new(key: Arc<HotKey>, costs: Costs, first: Option<Box<Ask>>) -> Missed {
+        Missed(Box::new(Unserved {
+            key,
+            costs,
+            first,
+            place: None,
+        }))
+    }
+
+    /// Waits as [`crate::Client::admit_wait`] does.
+    pub(crate) async fn wait(
+        mut self,
+        call: &Call,
+        deadline_at: Option<Instant>,
+    ) -> Result<Option<Guard>, Error> {
+        let unserved = &mut *self.0;
+        if unserved.first.is_none() {
+            let permit = match deadline_at {
+                Some(at) if at <= Instant::now() => return Err(Error::DeadlinePassed),
+                Some(at) => timeout_at(at, unserved.permit(Some(at))).await,
+                None => Ok(unserved.permit(None).await),
+            };
+            if let Some(permit) = permit.map_err(|_| Error::DeadlinePassed)? {
+                return Ok(Some(unserved.key.clone().guard(permit, call, deadline_at)));
+            }
+        }
+        let Some((ask, attempt)) = unserved.first_attempt(call, deadline_at) else {
+            return Ok(None);
+        };
+        match attempt.wait_with(|it| note(&unserved.key, ask, it)).await {
+            Ok(guard) => Ok(unserved.granted(ask, guard, call, deadline_at)),
+            // It may be about the size of the ask.
+            Err(Error::Rejected(_)) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Decides as [`crate::Client::try_admit`] does. Only an ask of its own can give a call a place in line.
+    pub(crate) async fn decide(
+        mut self,
+        call: &Call,
+        deadline_at: Option<Instant>,
+    ) -> Result<Option<Answer>, Error> {
+        let unserved = &mut *self.0;
+        let Some((ask, mut attempt)) = unserved.first_attempt(call, deadline_at) else {
+            return Ok(None);
+        };
+        Ok(match attempt.decide().await? {
+            Answer::Admitted(guard) => {
+                let guard = unserved.granted(ask, guard, call, deadline_at);
+                guard.map(Answer::Admitted)
+            }
+            Answer::Rejected(_) => None,
+            Answer::Deferred(deferral) => {
+                attempt.abandon();
+                // Without an answer, the time for one decision is used up.
+                let ticket = Ticket::new(&unserved.key.owner.shared.rng);
+                let is_local = deferral.is_local();
+                is_local.then_some(Answer::Deferred(Deferral { ticket, ..deferral }))
+            }
+        })
+    }
+}
+
+impl Unserved {
+    /// `None` if the call has to ask, singly or as the first.
+    async fn permit(&mut self, deadline_at: Option<Instant>) -> Option<Permit> {
+        let mut place = None;
+        loop {
+            let (sender, receiver) = oneshot::channel();
+            let left = deadline_at.map(|at| at.saturating_duration_since(Instant::now()));
+            let left = left.and_then(|it| u64::try_from(it.as_micros()).ok());
+            let joined = self.key.with(|stock, now| {
+                let deadline_at = left.map(|left| now.saturating_add(left));
+                stock.wait(place, self.costs, deadline_at, sender)
+            });
+            // Only a stock that has ended takes no waiter.
+            let (id, receiver) = self.place.insert((joined?, receiver));
+            place = Some(*id);
+            let permit = receiver.await;
+            self.place = None;
+            let permit = permit.ok()?;
+            // This task may have waited long for its turn to run.
+            if self.key.with(|stock, now| stock.check(&permit, now)) {
+                return Some(permit);
+            }
+            self.key.owner.shared.counters.late_answers.add(1);
+            self.key.give_back(permit);
+        }
+    }
+
+    fn first_attempt(
+        &self,
+        call: &Call,
+        deadline_at: Option<Instant>,
+    ) -> Option<(AskId, AttemptDriver)> {
+        let (ask, owner) = (self.first.as_ref()?, self.key.owner.clone());
+        // With the call's own id, its next attempt would end the grant of all.
+        let (target, request) = (self.key.target.clone(), ask.request.clone());
+        let mut checked = CheckedCall::for_stock(target, request, &owner.shared.rng);
+        checked.traceparent = call.traceparent.clone();
+        let attempt = AttemptDriver::new(owner, Arc::new(checked), None, deadline_at);
+        Some((ask.id, attempt))
+    }
+
+    /// The call's guard, after the first ask has got one.
+    fn granted(
+        &mut self,
+        ask: AskId,
+        guard: Guard,
+        call: &Call,
+        deadline_at: Option<Instant>,
+    ) -> Option<Guard> {
+        match self.key.stock_up(ask, guard) {
+            None => {
+                self.first = None;
+                let permit = self.key.with(|stock, now| stock.take(&self.costs, now))?;
+                Some(self.key.clone().guard(permit, call, deadline_at))
+            }
+            Some(guard) if guard.is_for_stock() => {
+                guard.refund_later();
+                None
+            }
+            Some(guard) => {
+                if !guard.is_ungated() {
+                    self.key
+                        .with(|stock, now| stock.refused(ask, Refusal::Ordinary, now));
+                }
+                Some(guard)
+            }
+        }
+    }
+}
+
+impl Drop for Unserved {
+    fn drop(&mut self) {
+        if let Some(ask) = self.first.take() {
+            self.key
+                .with(|stock, now| stock.refused(ask.id, Refusal::Failed, now));
+        }
+        if let Some((place, mut receiver)) = self.place.take() {
+            self.key.with(|stock, _| stock.leave(place));
+            // From here on, the keeper gives back a permit that it cannot send.
+            receiver.close();
+            if let Ok(permit) = receiver.try_recv() {
+                self.key.give_back(permit);
+            }
+        }
+    }
+}

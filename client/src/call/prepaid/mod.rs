@@ -1,0 +1,110 @@
+//! Calls that start on prepaid grants, without an ask of their own.
+//!
+//! [`crate::prepaid`] keeps the books, and this is its I/O. [`Prepaid`] finds a call's [`hot_key`], on whose stock the call
+//! starts in the caller's own task. If there is no stock, the call has [`missed`]: it waits, or asks by itself. Each hot key
+//! has one task, its [`keeper`], which sends the asks and steps.
+
+mod hot_key;
+mod keeper;
+mod missed;
+
+use self::hot_key::HotKey;
+pub(crate) use self::hot_key::PrepaidCall;
+pub(crate) use self::missed::Missed;
+use crate::call::CheckedCall;
+use crate::client::Owner;
+use crate::lock::lock;
+use crate::prepaid::{Costs, Key, Stock, Table};
+use crate::{Call, Guard, PrepaidStats};
+use std::sync::{Arc, Mutex};
+use tokio::time::Instant;
+
+/// The hot keys of a client and its clones. Dropping it returns their stock.
+pub(crate) struct Prepaid {
+    table: Mutex<Table<Arc<HotKey>>>,
+    origin: Instant,
+}
+
+impl Prepaid {
+    pub(crate) fn new() -> Prepaid {
+        Prepaid {
+            table: Mutex::default(),
+            origin: Instant::now(),
+        }
+    }
+
+    /// Starts a call on the stock of its key. The error is `None` if it has to ask singly.
+    pub(crate) fn start(
+        self: &Arc<Self>,
+        owner: &Arc<Owner>,
+        call: &Call,
+        deadline_at: Option<Instant>,
+    ) -> Result<Guard, Option<Missed>> {
+        let (key, costs) = self.hot_key(owner, call).ok_or(None)?;
+        match key.with(|stock, now| stock.start(&costs, now)) {
+            Ok(permit) => Ok(key.guard(permit, call, deadline_at)),
+            Err(miss) => Err(Missed::of(key, costs, miss)),
+        }
+    }
+
+    /// Like [`Prepaid::start`], but a call that finds no stock leaves no trace.
+    pub(crate) fn take(&self, call: &Call, deadline_at: Option<Instant>) -> Option<Guard> {
+        let found = |(key, costs): (&Arc<HotKey>, Costs)| (key.clone(), costs);
+        let (key, costs) = lock(&self.table).find("", call.terms()).ok().map(found)?;
+        let permit = key.with(|stock, now| stock.take(&costs, now))?;
+        Some(key.guard(permit, call, deadline_at))
+    }
+
+    fn hot_key(self: &Arc<Self>, owner: &Arc<Owner>, call: &Call) -> Option<(Arc<HotKey>, Costs)> {
+        let mut table = lock(&self.table);
+        let unknown = match table.find("", call.terms()) {
+            Ok((key, costs)) => return Some((key.clone(), costs)),
+            Err(unknown) => unknown,
+        };
+        let now = u64::try_from(self.origin.elapsed().as_micros()).ok()?;
+        if !table.count(unknown, now) {
+            return None;
+        }
+        // Later calls with the same names need no check.
+        let target = CheckedCall::new(call, &owner.shared.rng).ok()?.target;
+        let key = Arc::new(Key::new("", call.terms()));
+        let costs = key.costs_of("", call.terms())?;
+        let stock = Stock::new(key.clone(), &costs, 0, 0);
+        let hot = Arc::new(HotKey::new(owner.clone(), target, key.clone(), stock));
+        table.insert(unknown, key, hot.clone());
+        // A runtime that has ended drops the keeper at once, which takes this lock.
+        drop(table);
+        keeper::spawn(hot.clone(), Arc::downgrade(self), unknown);
+        Some((hot, costs))
+    }
+
+    fn keys(&self) -> Vec<Arc<HotKey>> {
+        lock(&self.table).entries().cloned().collect()
+    }
+
+    /// Returns all stock and reports all ended calls. Resolves when that is left to the background task.
+    pub(crate) async fn flush(self: Arc<Self>) {
+        let keys = self.keys();
+        // The last clone closes the stocks, so that their keepers end.
+        drop(self);
+        let flushed: Vec<_> = keys.into_iter().map(|key| key.flush()).collect();
+        for key in flushed {
+            let _dropped = key.await;
+        }
+    }
+
+    /// Fills in the levels.
+    pub(crate) fn measure(&self, stats: &mut PrepaidStats) {
+        let keys = self.keys();
+        let waiting = keys.iter().map(|it| it.with(|stock, _| stock.waiting()));
+        (stats.keys, stats.waiting) = (keys.len() as u64, waiting.sum::<usize>() as u64);
+    }
+}
+
+impl Drop for Prepaid {
+    fn drop(&mut self) {
+        for key in self.keys() {
+            key.with(Stock::close);
+        }
+    }
+}
