@@ -118,7 +118,10 @@ impl Client {
         {
             return Ok(answer);
         }
-        self.owner.attempt(call, ticket, deadline_at)?.decide().await
+        self.owner
+            .attempt(call, ticket, deadline_at)?
+            .decide()
+            .await
     }
 
     fn prepaid_for(&self, call: &Call) -> Option<&Arc<Prepaid>> {

@@ -95,7 +95,9 @@ impl Stopwatch {
     }
 
     pub(crate) fn elapsed_us(&self) -> u64 {
-        let boot = self.boot.and_then(|then| MachineClocks::boot()?.checked_sub(then));
+        let boot = self
+            .boot
+            .and_then(|then| MachineClocks::boot()?.checked_sub(then));
         let elapsed = boot.unwrap_or_else(|| self.timer.elapsed());
         elapsed.as_secs() * 1_000_000 + u64::from(elapsed.subsec_micros())
     }

@@ -55,7 +55,8 @@ impl Terms {
     /// `None` if it is yet to be drawn.
     pub(super) fn id(&self) -> Option<&str> {
         let id = self.given_id.as_deref();
-        id.or_else(|| self.original().drawn_id.get()).map(String::as_str)
+        id.or_else(|| self.original().drawn_id.get())
+            .map(String::as_str)
     }
 
     pub(super) fn id_or(&self, draw: impl FnOnce() -> u128) -> &str {

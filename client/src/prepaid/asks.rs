@@ -99,7 +99,10 @@ impl Asks {
             return (wanted, wanted.div_ceil(PREPAID_ASKS_MIN));
         }
         (self.cut_to, self.places) = (None, None);
-        ((calls / 5).max(during_lead).max(1) + waiting, calls + waiting)
+        (
+            (calls / 5).max(during_lead).max(1) + waiting,
+            calls + waiting,
+        )
     }
 
     /// The calls that the pending asks will probably bring.

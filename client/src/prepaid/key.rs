@@ -68,7 +68,8 @@ impl Key {
         let mut costs = Costs::default();
         let slots = costs.cost.iter_mut().zip(&mut costs.max);
         for (dimension, (cost, max)) in self.dimensions.iter().zip(slots) {
-            let named = |(name, units): (&String, &u64)| (*name == dimension.name).then_some(*units);
+            let named =
+                |(name, units): (&String, &u64)| (*name == dimension.name).then_some(*units);
             if dimension.has_cost {
                 *cost = named(given.next()?)?;
             }

@@ -285,7 +285,11 @@ impl<W> Stock<W> {
             self.is_closed = true;
             return None;
         }
-        let idle_at = if now < idle_at { idle_at } else { now + PREPAID_IDLE_US };
+        let idle_at = if now < idle_at {
+            idle_at
+        } else {
+            now + PREPAID_IDLE_US
+        };
         let times = [ask_at, self.grants.due_at()].into_iter().flatten();
         Some(times.fold(idle_at, Micros::min))
     }

@@ -227,3 +227,32 @@ fn scaled(units: u64, part: u64, whole: u64) -> u64 {
     let scaled = (u128::from(units) * u128::from(part)).checked_div(whole.into());
     u64::try_from(scaled.unwrap_or(0)).unwrap_or(u64::MAX)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use weir_proto::v1::AdmitRequest;
+
+    #[test]
+    fn a_call_is_charged_at_the_same_point_between_its_bounds_as_its_grant() {
+        let call = |cost, max| AdmitRequest {
+            cost: [("tokens".into(), cost)].into(),
+            cost_max: [("tokens".into(), max)].into(),
+            ..AdmitRequest::default()
+        };
+        let key = Key::new("", &call(1, 1));
+        let costs = |cost, max| key.costs_of("", &call(cost, max)).unwrap();
+        for (charge, part) in [
+            (500, 5),
+            (1_000, 10),
+            (1_500, 20),
+            (3_000, 50),
+            (6_000, 100),
+        ] {
+            let charged = [("tokens".into(), charge), ("requests".into(), 10)];
+            let sums = Sums::new(10, &costs(100, 300), charged.into());
+            let parts = sums.charge_of(&key, 1, &costs(10, 50));
+            assert_eq!((parts["tokens"], parts["requests"]), (part, 1), "{charge}");
+        }
+    }
+}

@@ -76,6 +76,8 @@ pub(crate) struct World {
     pub(crate) reply_window_us: u64,
     /// Whether asks get the reply window that they name instead.
     pub(crate) grants_wishes: bool,
+    /// The most calls in a prepaid grant; 0 if there are none.
+    pub(crate) prepays: u32,
     pub(crate) confirm_after_us: u64,
     pub(crate) extend_every_us: u64,
     pub(crate) would_hold: String,
@@ -176,6 +178,7 @@ impl Fake {
             cluster_id: "fake".into(),
             reply_window_us: 100_000,
             grants_wishes: false,
+            prepays: 0,
             confirm_after_us: 0,
             extend_every_us: 0,
             would_hold: String::new(),
@@ -371,16 +374,21 @@ impl World {
             reply_window_us,
         };
         self.granted.insert(grant.index, granted);
+        let calls = ask.calls.min(self.prepays);
+        let mut charged = ask.cost.clone();
+        for units in charged.values_mut() {
+            *units *= u64::from(calls.max(1));
+        }
         Decision::Admitted(Admitted {
             start_in_us,
             reply_window_us,
             confirm_after_us: self.confirm_after_us,
             grant: Some(grant),
-            charged: ask.cost.clone(),
+            charged,
             extend_every_us: self.extend_every_us,
             would_hold: self.would_hold.clone(),
-            calls: 0,
-            hold_us: 0,
+            calls,
+            hold_us: if calls > 0 { 90_000 } else { 0 },
         })
     }
 }

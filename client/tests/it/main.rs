@@ -36,6 +36,7 @@ mod session {
         logs;
         net;
         outage;
+        prepaid;
         property;
         replay;
         replies;
@@ -64,6 +65,7 @@ mod unary {
         local_share;
         net;
         outage;
+        prepaid;
         property;
         replay;
         replies;

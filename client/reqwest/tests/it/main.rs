@@ -18,5 +18,6 @@ mod cluster {
 
 mod asks;
 mod bodies;
+mod prepaid;
 mod retries;
 mod rig;

@@ -22,6 +22,7 @@ use weir_proto::region::next_stride;
 use weir_proto::v1;
 
 /// The result of one try.
+#[expect(clippy::large_enum_variant, reason = "most tries end with a guard")]
 pub(super) enum Step {
     Done(Answer),
     Failed(Failure),

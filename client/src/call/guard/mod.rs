@@ -63,7 +63,10 @@ pub struct Guard {
 }
 
 /// What permits the call.
-#[expect(clippy::large_enum_variant, reason = "a prepaid call allocates nothing")]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "a prepaid call allocates nothing"
+)]
 enum Right {
     Granted {
         grant: Arc<LiveGrant>,

@@ -157,9 +157,8 @@ impl Guard {
     ) -> ResponseReceipt {
         let answer = self.send_step(step).await;
         let read = ResponseReceipt::read(unread.receipt, answer.as_ref()).unwrap_or(unread);
-        let is_refusal = |it: &ResponseReceipt| {
-            matches!(it.verdict, Verdict::Throttled | Verdict::Exhausted)
-        };
+        let is_refusal =
+            |it: &ResponseReceipt| matches!(it.verdict, Verdict::Throttled | Verdict::Exhausted);
         let has_to_wait = is_refusal(&read) || read.retry_in > Duration::ZERO;
         if let Right::Prepaid(call) = &self.right
             && has_to_wait

@@ -306,7 +306,13 @@ impl Guard {
             Right::Ungated { .. } | Right::Prepaid(_) => return None,
         };
         let (outcome, actual) = (end.outcome.clone(), end.actual.clone());
-        let mut request = release_of(self.target.as_str(), id, outcome, actual, end.response.clone());
+        let mut request = release_of(
+            self.target.as_str(),
+            id,
+            outcome,
+            actual,
+            end.response.clone(),
+        );
         request.sent_late_us = sent_late.map_or(0, given_us);
         Some(request)
     }

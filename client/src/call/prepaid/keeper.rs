@@ -72,7 +72,8 @@ impl Keeper {
         for action in actions.drain(..) {
             match action {
                 Action::Ask(ask) => {
-                    self.asks.insert(ask.id, self.tasks.spawn(send(key.clone(), ask)));
+                    self.asks
+                        .insert(ask.id, self.tasks.spawn(send(key.clone(), ask)));
                 }
                 Action::Cancel(ask) => self.asks.remove(&ask).iter().for_each(AbortHandle::abort),
                 Action::Step(step) => key.owner.release_later(key.target.clone(), step, false),
@@ -108,7 +109,10 @@ async fn send(key: Arc<HotKey>, Ask { id, request }: Ask) -> AskId {
     let attempt = AttemptDriver::new(owner, Arc::new(call), None, None).for_stock();
     let refusal = match attempt.wait_with(|it| note(&key, id, it)).await {
         // The policy has changed since the first ask. No call has exactly these costs.
-        Ok(guard) => key.stock_up(id, guard).map(Guard::refund_later).map(|()| Refusal::Ordinary),
+        Ok(guard) => key
+            .stock_up(id, guard)
+            .map(Guard::refund_later)
+            .map(|()| Refusal::Ordinary),
         Err(error) => {
             tracing::debug!(target_name = %key.target, %error, "no prepaid grant, so calls ask singly");
             Some(Refusal::Failed)
