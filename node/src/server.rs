@@ -142,6 +142,7 @@ impl Server {
         let mut replication = parts.config.raft();
         replication.retention = parts.retention;
         let groups = Groups::start(replication, parts.host.clone()).await?;
+        parts.config.threads.warn_of_idle(groups.identity().shards);
         let metrics = Metrics::new(parts.spans);
         transport.register(&metrics);
         let dir = parts.config.data_dir.join(HISTORY_DIR);
@@ -174,7 +175,7 @@ impl Server {
         let access = AccessLayer::new(&shards, &metrics);
         let grpc = Grpc::new(routes, CLIENT_SERVICES, &access);
         let port = ClientPort::new(grpc, api, &closing);
-        let client = spawn(port.serve(client.for_clients()));
+        let client = spawn(port.serve(client, parts.host.threads.of_clients()));
         let counters = metrics.port_metrics("peer");
         let peer = transport.secure(Port::Peer, parts.peer);
         let peers_max = peer_connections_max(parts.connections_max);
@@ -182,7 +183,7 @@ impl Server {
         let routes = peer_routes(&shards, handler.clone(), &history, &operators);
         let peer = spawn(serve_peers(routes, peer, closing_peer.clone()));
         let counters = metrics.port_metrics("admin");
-        let router = admin_port::router(metrics, health.readiness(), shards.identity().shards);
+        let router = admin_port::router(metrics, health.readiness(), &groups);
         let admin = spawn(serve_admin(parts.admin, router, counters, cut.clone()));
         Ok(Server {
             _background: background_tasks(&shards, &health, &wakes, &parts.config),

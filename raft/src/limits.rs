@@ -270,6 +270,9 @@ pub const AUDITS_AT_ONCE: usize = 64;
 /// Bytes that decoding a snapshot of group 0 may claim.
 pub const LEDGER_BYTES: usize = 4 * (TRAIL_BYTES + CATALOG_BYTES);
 
+/// How long a node that ends waits for its other threads to pause. Only one that is stuck on its disk takes longer.
+pub const THREADS_PAUSE_WITHIN: Duration = Duration::from_secs(1);
+
 const AUDIT_BYTES: usize = 2 * (AUDIT_NAME_BYTES + AUDIT_VALUE_BYTES);
 const _: () = assert!(AUDIT_BYTES <= TRAIL_PAGE_BYTES);
 const _: () = assert!(

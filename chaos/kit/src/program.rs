@@ -38,10 +38,10 @@ impl Program {
         wrapper
     }
 
-    /// Runs it with at most this many file descriptors.
+    /// Runs it with at most this many file descriptors, and as many threads as a node chooses for them.
     #[must_use]
     pub fn with_file_limit(self, files: u32) -> Program {
-        let script = format!("ulimit -n {files} && exec \"$0\" \"$@\"");
+        let script = format!("unset WEIR__THREADS__COUNT; ulimit -n {files} && exec \"$0\" \"$@\"");
         self.under(Program::from("sh").arg("-c").arg(script))
     }
 

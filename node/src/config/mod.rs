@@ -34,6 +34,7 @@ mod provenance;
 mod settings;
 #[cfg(test)]
 mod tests;
+mod threads;
 pub mod tilde;
 mod tls;
 mod values;
@@ -43,6 +44,7 @@ pub use self::http::{HttpConfig, OutageMode};
 pub use self::membership::MembershipConfig;
 pub use self::overlay::{ConfigError, Overlay, env_overlay, file_overlay};
 pub use self::provenance::Provenance;
+pub use self::threads::ThreadsConfig;
 pub use self::tls::{TlsConfig, TlsMode};
 pub(crate) use self::values::Values;
 
@@ -96,6 +98,8 @@ pub struct Config {
     pub election_min_ms: u64,
     /// Longest election timeout, in milliseconds.
     pub election_max_ms: u64,
+    /// How many threads serve. Whoever makes the node's host starts them.
+    pub threads: ThreadsConfig,
     /// Retention of the usage history.
     pub history: HistoryConfig,
     /// The recording of calls for replays.
@@ -209,6 +213,7 @@ impl Config {
         self.check_cluster()?;
         self.check_membership()?;
         self.check_raft()?;
+        self.threads.check()?;
         self.history.check()?;
         self.replay.check()?;
         self.http.check()?;

@@ -7,8 +7,8 @@ use super::address::Addresses;
 use super::founding::{self, Purpose};
 use super::membership::MembershipConfig;
 use super::{
-    Config, DEFAULT_CONFIG, HistoryConfig, HttpConfig, LogConfig, Member, ReplayConfig, TlsConfig,
-    TraceConfig, rule, tilde,
+    Config, DEFAULT_CONFIG, HistoryConfig, HttpConfig, LogConfig, Member, ReplayConfig,
+    ThreadsConfig, TlsConfig, TraceConfig, rule, tilde,
 };
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -23,6 +23,7 @@ pub(super) struct Settings {
     cluster: ClusterSection,
     listen: Member,
     raft: RaftSection,
+    threads: ThreadsConfig,
     history: HistoryConfig,
     replay: ReplayConfig,
     http: HttpConfig,
@@ -115,6 +116,7 @@ impl Settings {
             heartbeat_ms: self.raft.heartbeat_ms,
             election_min_ms: self.raft.election_min_ms,
             election_max_ms: self.raft.election_max_ms,
+            threads: self.threads,
             history: self.history,
             replay: self.replay,
             http: self.http,

@@ -166,6 +166,7 @@ impl Cluster {
                     heartbeat_ms: options.timing.heartbeat_ms,
                     election_min_ms: options.timing.election_min_ms,
                     election_max_ms: options.timing.election_max_ms,
+                    threads: crate::config::ThreadsConfig::in_one_process(),
                     history: HistoryConfig::default(),
                     replay: crate::config::ReplayConfig::default(),
                     http: crate::config::HttpConfig::default(),

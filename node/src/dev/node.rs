@@ -1,11 +1,11 @@
 //! One node of an in-process cluster.
 //!
-//! Each node has its own thread and runtime, so that a busy node does not delay the others or their clients, as if
+//! Each node has its own thread and runtime, or several if its configuration says so, so that a busy node does not delay the others or their clients, as if
 //! they were separate processes.
 
 use crate::config::{Config, Member};
 use crate::limits::{CONNECTIONS_MAX, STOP_WITHIN};
-use crate::net::listen::{BindError, bind, tcp};
+use crate::net::listen::{BindError, bind, movable_tcp, tcp};
 use crate::request::Handler;
 use crate::request::shards::Shards;
 use crate::server::{Ended, Parts, Server};
@@ -18,6 +18,7 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
+use weir_raft::host::ThreadPool;
 use weir_raft::{Host, NodeId, Retention, StartError};
 
 /// How long a restart waits for its ports: longer than a busy machine takes to start a program.
@@ -210,13 +211,22 @@ impl Drop for Running {
 fn node_thread(
     runtime: tokio::runtime::Runtime,
     config: Config,
-    host: Host,
+    mut host: Host,
     sockets: Sockets<std::net::TcpListener>,
     serves: oneshot::Sender<Started>,
     signalled: oneshot::Receiver<Signal>,
 ) -> Ended {
+    let pool = match ThreadPool::start(&mut host.threads, config.threads.plan(None), STOP_WITHIN) {
+        Ok(pool) => pool,
+        Err(error) => {
+            // The receiver may be gone.
+            let _sent = serves.send(Err(error.into()));
+            return Ended::Stopped;
+        }
+    };
     let ended = runtime.block_on(run_node(config, host, sockets, serves, signalled));
     // Cancels all remaining tasks, as the end of a process would.
+    drop(pool);
     runtime.shutdown_timeout(STOP_WITHIN);
     ended
 }
@@ -280,7 +290,7 @@ async fn open(
     let sockets = sockets.attached()?;
     Server::start(Parts {
         config,
-        client: tcp(sockets.client),
+        client: movable_tcp(sockets.client),
         connections_max: CONNECTIONS_MAX,
         peer: tcp(sockets.peer),
         admin: Some(sockets.admin),

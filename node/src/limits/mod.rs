@@ -14,6 +14,7 @@ mod http;
 mod operators;
 mod overview;
 mod replay;
+mod threads;
 
 pub use self::branch::*;
 pub use self::connections::*;
@@ -24,6 +25,7 @@ pub use self::http::*;
 pub use self::operators::*;
 pub use self::overview::*;
 pub use self::replay::*;
+pub use self::threads::*;
 
 use std::time::Duration;
 use weir_admission::limits::{BATCH_OPERATIONS_MAX, RETRY_IN_MAX};

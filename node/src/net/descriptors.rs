@@ -2,7 +2,7 @@
 
 use crate::limits::{
     ADMIN_CONNECTIONS_MAX, CONNECTIONS_MANY, CONNECTIONS_MAX, CONNECTIONS_MIN, FILES_OWN,
-    PEER_CONNECTIONS_MAX, PEER_CONNECTIONS_MIN,
+    FILES_PER_THREAD, PEER_CONNECTIONS_MAX, PEER_CONNECTIONS_MIN, THREADS_MAX,
 };
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -28,7 +28,7 @@ pub struct TooFewFiles {
 /// Raises this process's soft limit up to what a node can use, and returns the limit; `None` means unlimited. Raising
 /// it within the hard limit needs no privileges.
 pub fn raise_limit() -> Option<usize> {
-    let enough = u64::try_from(files_needed(CONNECTIONS_MAX)).unwrap_or(u64::MAX);
+    let enough = u64::try_from(files_needed(CONNECTIONS_MAX, THREADS_MAX)).unwrap_or(u64::MAX);
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let wanted = maximum.map_or(enough, |maximum| maximum.min(enough));
     let mut limit = current;
@@ -47,14 +47,15 @@ pub fn raise_limit() -> Option<usize> {
     limit.map(|limit| usize::try_from(limit).unwrap_or(usize::MAX))
 }
 
-/// Maximum number of client connections for a limit of file descriptors. Log, peers and probes keep theirs reserved.
-/// Running out would end the node, or cost it its quorum.
-pub fn connections_max(limit: Option<usize>) -> Result<usize, TooFewFiles> {
+/// Maximum number of client connections for a limit of file descriptors. Log, peers, probes and the `threads` besides the
+/// main one keep theirs reserved. Running out would end the node, or cost it its quorum.
+pub fn connections_max(limit: Option<usize>, threads: usize) -> Result<usize, TooFewFiles> {
     let Some(limit) = limit else {
         return Ok(CONNECTIONS_MAX);
     };
-    let needed = files_needed(CONNECTIONS_MIN);
-    let most = (CONNECTIONS_MIN..=CONNECTIONS_MAX).rfind(|clients| files_needed(*clients) <= limit);
+    let needed = files_needed(CONNECTIONS_MIN, threads);
+    let most = (CONNECTIONS_MIN..=CONNECTIONS_MAX)
+        .rfind(|clients| files_needed(*clients, threads) <= limit);
     most.ok_or(TooFewFiles { needed, limit })
 }
 
@@ -64,9 +65,9 @@ pub(crate) fn peer_connections_max(clients: usize) -> usize {
     PEER_CONNECTIONS_MIN + further * clients.min(CONNECTIONS_MANY) / CONNECTIONS_MANY
 }
 
-fn files_needed(clients: usize) -> usize {
+fn files_needed(clients: usize, threads: usize) -> usize {
     let further = peer_connections_max(clients) - PEER_CONNECTIONS_MIN;
-    FILES_RESERVED + clients + further * FILES_PER_PEER_CONNECTION
+    FILES_RESERVED + threads * FILES_PER_THREAD + clients + further * FILES_PER_PEER_CONNECTION
 }
 
 #[cfg(test)]
@@ -76,6 +77,9 @@ mod tests {
     #[test]
     fn clients_get_the_descriptors_that_the_node_does_not_need() {
         let least = FILES_RESERVED + CONNECTIONS_MIN;
+        let with_threads = connections_max(Some(least + 2 * FILES_PER_THREAD), 2);
+        assert_eq!(with_threads, Ok(CONNECTIONS_MIN));
+        let connections_max = |limit| connections_max(limit, 0);
         assert_eq!(connections_max(None), Ok(CONNECTIONS_MAX));
         assert_eq!(connections_max(Some(usize::MAX)), Ok(CONNECTIONS_MAX));
         assert_eq!(connections_max(Some(least)), Ok(CONNECTIONS_MIN));
@@ -87,7 +91,7 @@ mod tests {
 
     #[test]
     fn peers_get_more_connections_along_with_clients() {
-        let peers = |limit| peer_connections_max(connections_max(Some(limit)).unwrap());
+        let peers = |limit| peer_connections_max(connections_max(Some(limit), 0).unwrap());
         assert_eq!(
             [176, 1024, 4640].map(peers),
             [PEER_CONNECTIONS_MIN, 56, PEER_CONNECTIONS_MAX]

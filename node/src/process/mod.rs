@@ -14,7 +14,8 @@
 //! 5. At a stop signal the server hands over its leaderships and answers what it has accepted. A node that has failed exits at
 //!    once instead. The [`exit`] code tells a supervisor whether a restart can help.
 //!
-//! All of a node's decisions are made on one thread. Nothing here may block that thread once the node serves.
+//! All of this runs on the main thread, which also runs shards and talks to the peers. Nothing here may block it once the node
+//! serves.
 
 pub mod cli;
 pub mod exit;

@@ -5,6 +5,7 @@ use crate::telemetry::health::Readiness;
 use sd_notify::NotifyState;
 use tokio::sync::watch;
 use tokio::time::sleep;
+use weir_raft::host::Threads;
 
 /// The released name of this module in log filters.
 const LOG: &str = "weir_node::systemd";
@@ -16,6 +17,7 @@ const LOG: &str = "weir_node::systemd";
 pub(crate) async fn report_until(
     stop: impl Future<Output = ()>,
     readiness: watch::Receiver<Readiness>,
+    threads: Threads,
 ) {
     if let Err(error) = sd_notify::notify(&[NotifyState::Ready]) {
         tracing::warn!(target: LOG, %error, "cannot reach systemd at NOTIFY_SOCKET");
@@ -23,7 +25,7 @@ pub(crate) async fn report_until(
     tokio::select! {
         biased;
         () = stop => notify(NotifyState::Stopping, &Readiness::Stopping),
-        () = keep_alive(readiness) => {}
+        () = keep_alive(readiness, threads) => {}
     }
 }
 
@@ -32,12 +34,13 @@ pub(crate) fn report_starting(status: &str) {
     send(&[NotifyState::Status(status)]);
 }
 
-/// Feeds the watchdog from the thread that decides, so that a node that hangs is restarted. Never returns.
-async fn keep_alive(readiness: watch::Receiver<Readiness>) {
+/// Feeds the watchdog while all `threads` run, so that a node that hangs is restarted. Never returns.
+async fn keep_alive(readiness: watch::Receiver<Readiness>, threads: Threads) {
     let every = sd_notify::watchdog_enabled().map_or(SYSTEMD_STATUS_EVERY, |timeout| {
         SYSTEMD_STATUS_EVERY.min(timeout / 2)
     });
     loop {
+        threads.roll_call().await;
         notify(NotifyState::Watchdog, &readiness.borrow());
         sleep(every).await;
     }

@@ -97,8 +97,9 @@ pub struct Handler {
     pub(super) own_waiters: Waiters,
     pub(super) branches: Arc<Branches>,
     pub(super) forwarder: Forwarder,
-    /// Shared by all callers, since many send one operation at a time.
-    pub(super) names: Mutex<NameCache>,
+    /// One for each thread that serves clients, since a frame is decoded under its lock. Its callers share it, since many send
+    /// one operation at a time.
+    pub(super) names: Vec<Mutex<NameCache>>,
 }
 
 impl Handler {
@@ -112,6 +113,7 @@ impl Handler {
         cut: &CancellationToken,
     ) -> Handler {
         let sleepers = Arc::<Sleepers>::default();
+        let threads = shards.groups().host().threads.of_clients();
         Handler {
             own_waiters: wakes.shared_session(sleepers.clone()),
             shards: shards.clone(),
@@ -120,7 +122,7 @@ impl Handler {
             branches: branches.clone(),
             forwarder: Forwarder::new(branches.peers().clone(), sleepers.clone(), cut.clone()),
             sleepers,
-            names: Mutex::default(),
+            names: Vec::from_iter(threads.iter().map(|_| Mutex::default())),
         }
     }
 

@@ -14,6 +14,7 @@ use weir_proto::call::{Form, NameCache, Named, Request, Requested, UngatedCall};
 use weir_proto::convert::session::unknown_operation;
 use weir_proto::convert::{RequestContext, report};
 use weir_proto::error::{Reason, WireError};
+use weir_raft::host::Spawner;
 
 /// Where an operation goes from this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -216,7 +217,8 @@ impl Handler {
     }
 
     pub(super) fn names(&self) -> MutexGuard<'_, NameCache> {
-        self.names.lock().unwrap_or_else(PoisonError::into_inner)
+        let own = &self.names[Spawner::client_thread_number() % self.names.len()];
+        own.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -17,6 +17,8 @@ use std::net::SocketAddr;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
+use weir_raft::Groups;
+use weir_raft::host::Threads;
 
 /// The media type of [`Metrics::render`].
 const OPEN_METRICS: HeaderValue =
@@ -85,24 +87,31 @@ struct Parts {
     metrics: Metrics,
     readiness: watch::Receiver<Readiness>,
     shards: u32,
+    threads: Threads,
 }
 
-/// `/metrics` for Prometheus; `/livez`: the process runs; `/readyz`: every shard has a known leader;
-/// `/readyz?shards=any`: one of the cluster's `shards` has.
+/// `/metrics` for Prometheus; `/livez`: no thread that serves hangs; `/readyz`: every shard has a known leader;
+/// `/readyz?shards=any`: one of the cluster's shards has.
 pub(crate) fn router(
     metrics: Metrics,
     readiness: watch::Receiver<Readiness>,
-    shards: u32,
+    groups: &Groups,
 ) -> Router {
     Router::new()
         .route("/metrics", get(serve_metrics))
-        .route("/livez", get(async || "alive\n"))
+        .route("/livez", get(serve_liveness))
         .route("/readyz", get(serve_readiness))
         .with_state(Parts {
             metrics,
             readiness,
-            shards,
+            shards: groups.identity().shards,
+            threads: groups.host().threads.clone(),
         })
+}
+
+async fn serve_liveness(State(parts): State<Parts>) -> &'static str {
+    parts.threads.roll_call().await;
+    "alive\n"
 }
 
 async fn serve_metrics(State(parts): State<Parts>, headers: HeaderMap) -> Response {

@@ -42,4 +42,5 @@ mod start;
 mod stop;
 mod support;
 mod targets;
+mod threads;
 mod tls;

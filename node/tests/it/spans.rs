@@ -143,6 +143,7 @@ async fn node(dir: &std::path::Path) -> (Server, String) {
         heartbeat_ms: options.timing.heartbeat_ms,
         election_min_ms: options.timing.election_min_ms,
         election_max_ms: options.timing.election_max_ms,
+        threads: Default::default(),
         history: HistoryConfig::default(),
         replay: Default::default(),
         http: weir_node::config::HttpConfig::default(),

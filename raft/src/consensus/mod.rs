@@ -42,7 +42,7 @@ use crate::types::{ForwardToLeader, Metrics, Raft, StoredMembership};
 use crate::{Config, Leadership, NodeId, ProposeError};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::ForwardReason;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -61,6 +61,8 @@ struct Inner {
     gate: LeadershipGate,
     leadership: watch::Receiver<Leadership>,
     contact: LeaderContact,
+    /// Held from judging whether the core may campaign until it is told, or an older judgment of another thread could win.
+    campaigning: Mutex<()>,
 }
 
 impl Consensus {
@@ -80,6 +82,7 @@ impl Consensus {
             gate,
             leadership,
             contact: LeaderContact::default(),
+            campaigning: Mutex::default(),
         };
         Consensus {
             inner: Arc::new(inner),
@@ -207,6 +210,7 @@ impl Consensus {
 
     /// Lets the core campaign, or not, as is right now.
     pub(crate) fn update_campaigning(&self) {
+        let _turn = self.inner.campaigning.lock();
         self.raft().runtime_config().elect(self.may_campaign());
     }
 

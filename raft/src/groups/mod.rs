@@ -9,7 +9,8 @@
 //! 1. The configuration is checked, and `identify.rs` decides which cluster the directory belongs to. Nothing has been
 //!    written yet, so a mistake leaves nothing behind.
 //! 2. `start.rs` locks the directory and opens the log. A node that is to join does so now.
-//! 3. Group 0 starts, and then each shard. Each loads its newest snapshot, and openraft applies the log after it.
+//! 3. Group 0 starts, and then each shard, on the thread that the host has for it. Each loads its newest snapshot, and
+//!    openraft applies the log after it.
 //! 4. The tasks start: gossip, the founding if that is still to do, the scheduling of moves, and the upkeep of this
 //!    node's own entry in the catalog.
 //!
@@ -23,11 +24,12 @@
 //! stop when [`Groups::failed`] or [`Groups::removed`] resolves.
 
 mod cluster;
+mod error;
 mod full_disk;
 mod identify;
 mod start;
 
-pub use self::start::StartError;
+pub use self::error::StartError;
 
 use crate::consensus::Consensus;
 use crate::consensus::leadership_gate::LeadershipGate;

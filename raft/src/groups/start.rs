@@ -7,6 +7,7 @@ use crate::consensus::state_machine::{Machine, ShardMachine};
 use crate::consensus::supervisor::Supervisor;
 use crate::groups::identify::identify;
 use crate::groups::{Groups, Inner};
+use crate::host::Spawner;
 use crate::limits::{SNAPSHOT_GROUP_BYTES_MAX, SNAPSHOT_GROUP_BYTES_MIN};
 use crate::membership::bootstrap;
 use crate::membership::catalog::{CatalogCopy, CatalogHandle, CatalogMachine, GroupId};
@@ -22,12 +23,12 @@ use crate::membership::placement::schedule;
 use crate::shard::Group;
 use crate::shard::maintenance::ReplicaMaintenance;
 use crate::shard::replica::{Replica, SnapshotInterval};
-use crate::storage::identity::{DataDir, DirectoryId, Identity, IdentityError};
-use crate::storage::log::{GroupLog, LogOptions, LogStore, OpenError};
-use crate::storage::snapshot::{Loaded, SnapshotError, SnapshotStore};
+use crate::storage::identity::{DataDir, DirectoryId, Identity};
+use crate::storage::log::{GroupLog, LogOptions, LogStore};
+use crate::storage::snapshot::{Loaded, SnapshotStore};
 use crate::transport::{Connections, ForcedPurge, PeerIdentity, endpoint};
 use crate::types::Raft;
-use crate::{Config, Failure, FeatureLevel, Host, JoinError, Leadership};
+use crate::{Config, Failure, FeatureLevel, Host, Leadership, StartError};
 use std::sync::{Arc, Mutex};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -35,41 +36,6 @@ use weir_admission::ShardId;
 
 /// The released name of this module in log filters.
 pub(super) const LOG: &str = "weir_raft::start";
-
-/// Why a node's groups did not start.
-#[derive(Debug, thiserror::Error)]
-pub enum StartError {
-    /// The configuration is invalid.
-    #[error("configuration: {0}")]
-    Config(String),
-    /// A peer's address is invalid.
-    #[error("address of a peer: {0}")]
-    Address(#[from] tonic::transport::Error),
-    /// The node could not join the cluster.
-    #[error("joining: {0}")]
-    Join(#[from] JoinError),
-    /// The data directory belongs to another node or cluster. Without a catalog, other members or peer addresses also make
-    /// it another cluster.
-    #[error("data directory: {0}")]
-    Identity(#[from] IdentityError),
-    /// The log cannot be opened.
-    #[error("log: {0}")]
-    Log(#[from] OpenError),
-    /// A snapshot is damaged, and the log does not reach back far enough to do without it.
-    #[error("snapshot: {0}")]
-    Snapshot(#[from] SnapshotError),
-    /// A snapshot is intact, but its state cannot be decoded.
-    #[error("state: {0}")]
-    State(#[from] std::io::Error),
-    /// A group's core did not start.
-    #[error("group of {group}: {why}")]
-    Group {
-        /// The group.
-        group: GroupId,
-        /// openraft's message.
-        why: String,
-    },
-}
 
 /// Starts every group, or none.
 pub(crate) async fn start(config: Config, host: Host) -> Result<Groups, StartError> {
@@ -267,15 +233,12 @@ impl Starter {
             log.clone(),
             alive,
         );
-        let raft = self
-            .cores
-            .start(
-                id,
-                log.clone(),
-                Machine::Shard(machine),
-                forced_purge.clone(),
-            )
-            .await?;
+        let thread = (self.cores.host.threads).of_shard(shard, self.identity.shards);
+        let core = {
+            let (cores, log, purge) = (self.cores.clone(), log.clone(), forced_purge.clone());
+            async move { cores.start(id, log, Machine::Shard(machine), purge).await }
+        };
+        let raft = thread.run(futures::FutureExt::boxed(core)).await??;
         let (consensus, leadership) = self.add(id, raft);
         let group = Group::new(replica, consensus.clone());
         let maintenance = ReplicaMaintenance {
@@ -292,7 +255,8 @@ impl Starter {
             forced_purge,
             machines,
         };
-        self.spawn(maintenance.run());
+        // It starts the next core, if the replica is deleted.
+        self.spawn_on(&thread, maintenance.run());
         Ok(group)
     }
 
@@ -350,12 +314,12 @@ impl Starter {
     }
 
     fn spawn(&mut self, task: impl Future<Output = ()> + Send + 'static) {
-        self.tasks.spawn(
-            self.cores
-                .host
-                .threads
-                .scheduled(futures::FutureExt::boxed(task)),
-        );
+        self.spawn_on(&Spawner::default(), task);
+    }
+
+    fn spawn_on(&mut self, thread: &Spawner, task: impl Future<Output = ()> + Send + 'static) {
+        let task = (self.cores.host.threads).scheduled(futures::FutureExt::boxed(task));
+        thread.spawn_in(&mut self.tasks, task);
     }
 
     /// Stops what was started.

@@ -9,7 +9,7 @@
 //! | [`Host::disk`] | files | memory, with synced and unsynced parts |
 //! | [`Host::clock`], [`Host::wall`] | the raw monotonic clock and the wall clock | clocks that drift and jump |
 //! | [`Host::random`], also for openraft | seeded by the system | seeded by the run |
-//! | [`Host::threads`] | for the log's writer, snapshots and the history of use | none: tasks that a [`Scheduler`] delays |
+//! | [`Host::threads`] | a [`ThreadPool`] for shards and clients, and others for what blocks | none: tasks that a [`Scheduler`] delays |
 //! | [`Host::connector`] | TCP | a simulated network |
 //!
 //! With all of these in its hands, a simulation repeats a failure from its seed. [`HostRuntime`] puts openraft on the same
@@ -17,12 +17,14 @@
 
 mod clock;
 mod observer;
+mod pool;
 mod random;
 mod runtime;
 mod threads;
 
 pub use clock::{Clock, MonotonicClock, WallClock};
 pub use observer::{AppliedEntry, Observer};
+pub use pool::{Spawner, Spawners, ThreadPlan, ThreadPool};
 pub use random::Random;
 pub use runtime::HostRuntime;
 pub use threads::{Scheduler, SchedulerWait, Threads, Work};
@@ -52,7 +54,7 @@ pub struct Host {
     pub wall: WallClock,
     /// The source of secrets, ids and election timeouts.
     pub random: Random,
-    /// Runs what blocks.
+    /// Runs what blocks, and says where shards and the connections of clients run.
     pub threads: Threads,
     /// Reaches other nodes.
     pub connector: Connector,

@@ -1,5 +1,6 @@
 //! Where blocking work runs, and when a simulated node gets to run at all.
 
+use super::Spawners;
 use std::future::poll_fn;
 use std::io;
 use std::pin::{Pin, pin};
@@ -12,8 +13,10 @@ use tokio::time::{Sleep, sleep};
 /// A host's threads.
 #[derive(Clone)]
 pub enum Threads {
-    /// Those of the operating system.
+    /// Those of the operating system, for what blocks. All tasks run on the thread that starts the node.
     Real,
+    /// The same, and those of a [`ThreadPool`](super::ThreadPool) for shards and clients.
+    Pooled(Arc<Spawners>),
     /// None, since their order cannot be replayed. Everything runs on the node's runtime, and takes as long as the
     /// scheduler says.
     Simulated(Arc<dyn Scheduler>),
@@ -48,7 +51,9 @@ impl Threads {
         run: impl FnOnce() + Send + 'static,
     ) -> io::Result<JoinHandle<()>> {
         match self {
-            Threads::Real => std::thread::Builder::new().name(name.to_owned()).spawn(run),
+            Threads::Real | Threads::Pooled(_) => {
+                std::thread::Builder::new().name(name.to_owned()).spawn(run)
+            }
             Threads::Simulated(_) => Err(io::Error::new(
                 io::ErrorKind::Unsupported,
                 "a simulated host has no threads",
@@ -63,7 +68,7 @@ impl Threads {
         work: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
         match self {
-            Threads::Real => tokio::task::spawn_blocking(work)
+            Threads::Real | Threads::Pooled(_) => tokio::task::spawn_blocking(work)
                 .await
                 .map_err(io::Error::other)?,
             Threads::Simulated(_) => {

@@ -40,6 +40,9 @@ pub(crate) struct Replica {
     shard: ShardId,
     host: Host,
     inner: Mutex<Inner>,
+    /// Held while waiting for `inner`. A mutex is not fair, so a thread that reads a large state piece by piece would otherwise
+    /// take it again before the one that applies entries has woken up.
+    next_in_line: Mutex<()>,
     proposals: Proposals,
     /// Held while entries are applied and while a part of a snapshot is copied. Being async, it makes applying
     /// yield instead of blocking all other groups on the thread.
@@ -119,6 +122,7 @@ impl Replica {
                 checkpoint: None,
                 retry_at: None,
             }),
+            next_in_line: Mutex::default(),
             proposals: Proposals::default(),
             apply_lock: Arc::new(tokio::sync::Mutex::new(())),
             anchor: watch::Sender::new(None),
@@ -325,6 +329,7 @@ impl Replica {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
+        let _next = self.next_in_line.lock();
         // A panic while the lock is held leaves the state consistent, unless it is in the rules, and those do not
         // panic.
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)

@@ -88,8 +88,12 @@ impl Admin {
         let group = group.ok_or_else(|| internal("a leader without its group"))?;
         let (term, now) = (group.positions().term, group.now());
         let wall = (self.groups().host().wall)().as_micros();
-        let time = (now, u64::try_from(wall).unwrap_or(0));
-        let present = group.peek(|state| Present::read(state, target, time, zones::ends));
+        let (now, present) = group.peek(|state| {
+            // The shard's thread may have applied an entry since.
+            let now = now.max(state.now());
+            let time = (now, u64::try_from(wall).unwrap_or(0));
+            (now, Present::read(state, target, time, zones::ends))
+        });
         Ok((
             present,
             self.shards.recordings().of((group, term), target, now),

@@ -143,6 +143,7 @@ impl Delegate {
         let used = release.actual.iter();
         let used = used.map(|(name, units)| (name.to_string(), units));
         let was_sent = release.outcome != CallOutcome::NotSent;
+        let _turn = super::lock(&watch.releasing);
         let was_released = watch.unreported().has_released(&ungated);
         let outcome = if was_released {
             ungated.call.actual.clear();

@@ -15,6 +15,9 @@ pub(in crate::delegate) struct Watch {
     pub(in crate::delegate) shard: ShardId,
     state: Mutex<State>,
     unreported: Mutex<Unreported>,
+    /// Held during the release of an ungated call. A repetition on another thread would find its report neither running nor
+    /// released, and charge it again.
+    pub(super) releasing: Mutex<()>,
 }
 
 #[derive(Default)]
@@ -54,6 +57,7 @@ impl Watch {
             shard,
             state: Mutex::default(),
             unreported: Mutex::default(),
+            releasing: Mutex::default(),
         })
     }
 

@@ -170,7 +170,8 @@ impl Session {
     }
 
     async fn serve(&mut self, mut incoming: Streaming<Message>, place: &Place) -> End {
-        let (outbox, closing) = (self.outbox.clone(), self.context.closing.clone());
+        // A token of its own, since each poll locks it.
+        let (outbox, closing) = (self.outbox.clone(), self.context.closing.child_token());
         let mut gone = pin!(outbox.gone());
         let mut closing = pin!(closing.cancelled());
         let mut callers = pin!(self.context.access.follow(self.pipeline.caller()).fuse());

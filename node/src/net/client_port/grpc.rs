@@ -18,6 +18,7 @@ use tower::{Layer, ServiceExt};
 const HEADER_OVERHEAD_BYTES: usize = 32;
 
 /// The services, behind access control.
+#[derive(Clone)]
 pub(crate) struct Grpc {
     services: Checked<TrackCalls<Routes>>,
     own: &'static [&'static str],

@@ -4,6 +4,8 @@
 //! a place among the connections of its protocol, and `http1` or `http2` serves it. Only HTTP/2 carries gRPC, and there each
 //! request is sorted by itself, because a proxy sends both kinds over one connection.
 //!
+//! A new connection goes to the thread that has the fewest, and stays there with its handshake, its requests and its sessions.
+//!
 //! This drives hyper without tonic's server, which would apply the timeout of a gRPC call to long polls, and keep the state of
 //! HTTP/2 for each of them.
 
@@ -16,7 +18,7 @@ pub(crate) use self::grpc::Grpc;
 
 use self::opening::Opened;
 use crate::frontend::http::{Api, Failure, Request};
-use crate::net::listen::{Connection, ConnectionHandle, Protocol, tell_no_room};
+use crate::net::listen::{Connection, ConnectionHandle, Incoming, Protocol, tell_no_room};
 use crate::net::tls::{Accepted, present};
 use futures::{Stream, StreamExt};
 use std::io;
@@ -26,9 +28,11 @@ use tokio_util::task::TaskTracker;
 use tonic::body::Body;
 use tonic::transport::server::Connected;
 use weir_proto::error::{Reason, WireError};
+use weir_raft::host::Spawner;
 
 type Response = http::Response<Body>;
-type Secured = Connection<weir_tls::Stream<Accepted>>;
+type Io = weir_tls::Stream<Accepted>;
+type Secured = Connection<Io>;
 
 /// What the client port serves.
 pub(crate) struct ClientPort {
@@ -36,6 +40,22 @@ pub(crate) struct ClientPort {
     api: Arc<Api>,
     /// Cancelled when no more connections are to be accepted, and open ones are to end after their requests.
     closing: CancellationToken,
+}
+
+/// One of the threads that serve the port.
+struct ClientThread {
+    spawner: Spawner,
+    /// A copy of its own, since its connections lock the token whenever they are polled.
+    port: Arc<ClientPort>,
+    connections: TaskTracker,
+}
+
+impl ClientThread {
+    fn serve(&self, io: Secured) {
+        let connection = serve_connection(self.port.clone(), Box::new(io));
+        self.spawner
+            .spawn(self.connections.track_future(connection));
+    }
 }
 
 /// What the requests of one connection have in common.
@@ -51,25 +71,41 @@ impl ClientPort {
         ClientPort { grpc, api, closing }
     }
 
-    /// Resolves when the port is closing and its last connection has ended.
+    /// Serves connections on `threads`. Resolves when the port is closing and its last connection has ended.
     pub(crate) async fn serve(
         self,
-        mut connections: impl Stream<Item = io::Result<Secured>> + Unpin,
+        connections: Incoming<impl Stream<Item = io::Result<Io>> + Unpin, Io>,
+        threads: Vec<Spawner>,
     ) {
-        let (port, tasks) = (Arc::new(self), TaskTracker::new());
+        // The last is the last to get a connection.
+        let refuser = threads.last().cloned().unwrap_or_default();
+        let mut connections = connections.for_clients().refusing_on(refuser);
+        let threads = Vec::from_iter(threads.into_iter().map(|spawner| {
+            let closing = self.closing.child_token();
+            let port = ClientPort::new(self.grpc.clone(), self.api.clone(), &closing);
+            ClientThread {
+                spawner,
+                port: Arc::new(port),
+                connections: TaskTracker::new(),
+            }
+        }));
         let accept = async {
             while let Some(connection) = connections.next().await {
-                match connection {
-                    Ok(io) => drop(tasks.spawn(serve_connection(port.clone(), Box::new(io)))),
-                    Err(error) => tracing::debug!(%error, "a new connection was lost"),
+                let thread = threads.iter().min_by_key(|it| it.connections.len());
+                match (connection, thread) {
+                    (Ok(io), Some(thread)) => thread.serve(io),
+                    (Ok(_), None) => tracing::error!("no thread serves clients"),
+                    (Err(error), _) => tracing::debug!(%error, "a new connection was lost"),
                 }
             }
         };
-        port.closing.run_until_cancelled(accept).await;
+        self.closing.run_until_cancelled(accept).await;
         // While the socket is open, new callers would wait in its queue instead of trying another node.
         drop(connections);
-        tasks.close();
-        tasks.wait().await;
+        for thread in &threads {
+            thread.connections.close();
+            thread.connections.wait().await;
+        }
     }
 }
 

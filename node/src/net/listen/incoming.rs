@@ -28,6 +28,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Sleep;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tonic::transport::server::Connected;
+use weir_raft::host::Spawner;
 
 /// A stream of connections, at most so many at once, all of which end with one token.
 ///
@@ -41,6 +42,8 @@ pub struct Incoming<S, IO> {
     waiting: Option<IO>,
     /// Limits how many clients are sent a GOAWAY at once; `None` sends none.
     goaways: Option<Arc<Semaphore>>,
+    /// Where they are sent, which may take a TLS handshake.
+    refuser: Spawner,
 }
 
 impl<S, IO> Incoming<S, IO> {
@@ -58,6 +61,7 @@ impl<S, IO> Incoming<S, IO> {
             cut,
             waiting: None,
             goaways: None,
+            refuser: Spawner::default(),
         }
     }
 }
@@ -70,6 +74,11 @@ impl<S, IO> Incoming<S, IO> {
         }
         self.goaways = Some(Arc::new(Semaphore::new(GOAWAYS_MAX)));
         self
+    }
+
+    /// Tells refused clients so on another thread.
+    pub(crate) fn refusing_on(self, refuser: Spawner) -> Incoming<S, IO> {
+        Incoming { refuser, ..self }
     }
 
     fn accept(&self, io: IO, permit: ConnectionPermit) -> Connection<IO> {
@@ -90,7 +99,7 @@ impl<S, IO> Incoming<S, IO> {
     {
         let goaways = self.goaways.clone();
         if let Some(permit) = goaways.and_then(|it| it.try_acquire_owned().ok()) {
-            tokio::spawn(async move {
+            self.refuser.spawn(async move {
                 goaway::tell_no_room(io).await;
                 drop(permit);
             });

@@ -3,13 +3,15 @@
 //! [`bind`] opens a port, and checks that plain text stays on this machine. [`Incoming`] wraps the stream of its connections
 //! and keeps their number under a limit, as well as that of each `protocol`. To choose which one to evict, its `limiter` has to know
 //! which are in use, and `track_calls` tells it through their `handle`. A client that is refused gets a `goaway`, or the `problem`
-//! that the HTTP API has for it. Anyone can cause a refusal, so the log of them is throttled (`log_throttle`).
+//! that the HTTP API has for it. Anyone can cause a refusal, so the log of them is throttled (`log_throttle`). The main thread
+//! accepts all connections, and those of clients are `movable` to the thread that serves them.
 
 mod goaway;
 mod handle;
 mod incoming;
 mod limiter;
 mod log_throttle;
+mod movable;
 mod problem;
 mod protocol;
 mod track_calls;
@@ -20,6 +22,7 @@ pub use self::track_calls::TrackCallsLayer;
 
 pub(crate) use self::goaway::tell_no_room;
 pub(crate) use self::log_throttle::LogThrottle;
+pub(crate) use self::movable::movable_tcp;
 pub(crate) use self::problem::{last_words, no_room};
 pub(crate) use self::protocol::{HTTP2_PREFACE, Protocol};
 pub(crate) use self::track_calls::TrackCalls;

@@ -11,7 +11,7 @@ use crate::config::{
     Config, ConfigError, LogFormat, Overlay, Stated, TlsMode, env_overlay, file_overlay,
 };
 use crate::net::descriptors::{TooFewFiles, connections_max, raise_limit};
-use crate::net::listen::{BindError, bind, tcp};
+use crate::net::listen::{BindError, bind, movable_tcp, tcp};
 use crate::net::tls::Transport;
 use crate::process::exit::Exit;
 use crate::process::full_disk::FullDisk;
@@ -25,7 +25,9 @@ use crate::telemetry::otlp::Exporter;
 use clap::ValueEnum as _;
 use futures::FutureExt as _;
 use std::path::PathBuf;
+use std::time::Duration;
 use tokio::net::TcpListener;
+use weir_raft::host::{ThreadPlan, ThreadPool};
 use weir_raft::log::OpenError;
 use weir_raft::{Host, IdentityError, JoinError, Retention, StartError};
 
@@ -83,8 +85,7 @@ pub fn serve_on(args: ServerArgs, host: Host, retention: Retention) -> Exit {
 
 /// Runs a command on a new runtime, and abandons the tasks that it leaves.
 pub fn block_on(command: impl Future<Output = Exit>) -> Exit {
-    // One thread for raft, peers and clients measured faster than several on two cores; the log has its own
-    // writer thread.
+    // This is a node's main thread. It starts the others once it has read its configuration.
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
@@ -196,8 +197,8 @@ async fn try_serve(
     };
     let spans = SpanMetrics::default();
     let exporter = start_tracing(&config, &spans).await;
-    let connections_max = connections_max(raise_limit())?;
-    log_start(&config, connections_max);
+    // Dropped last, when this thread polls no task any more.
+    let (_pool, connections_max) = start_threads(&config, &mut host)?;
     provenance.log();
     tokio::spawn(user_signals);
     tokio::spawn(Reloader::new(args.config.clone(), overlays).run(hangups));
@@ -213,7 +214,7 @@ async fn try_serve(
     let stated = Stated::new(&config, &provenance);
     let parts = Parts {
         config,
-        client: tcp(client),
+        client: movable_tcp(client),
         connections_max,
         peer: tcp(peer),
         admin: Some(admin),
@@ -229,7 +230,8 @@ async fn try_serve(
     };
     tokio::spawn(reload::profiles(server.shards().profiles().clone()));
     tokio::spawn(stated.warn_of_overruled(server.shards().groups().clone()));
-    let stop = systemd::report_until(stop, server.readiness());
+    let threads = server.shards().groups().host().threads.clone();
+    let stop = systemd::report_until(stop, server.readiness(), threads);
     let ended = server.run(stop).await;
     if let Some(exporter) = exporter {
         exporter.close().await;
@@ -237,7 +239,18 @@ async fn try_serve(
     Ok(ended)
 }
 
-fn log_start(config: &Config, connections_max: usize) {
+/// Starts the threads besides this one, and returns them with the number of client connections that there are files for.
+fn start_threads(config: &Config, host: &mut Host) -> Result<(ThreadPool, usize), ServeError> {
+    let files = raise_limit();
+    let plan = config.threads.plan(files);
+    let connections_max = connections_max(files, plan.further())?;
+    log_start(config, connections_max, plan);
+    // As in `block_on`, a process that ends does not wait for blocking work.
+    let pool = ThreadPool::start(&mut host.threads, plan, Duration::ZERO)?;
+    Ok((pool, connections_max))
+}
+
+fn log_start(config: &Config, connections_max: usize, threads: ThreadPlan) {
     let listen = &config.listen;
     let data_dir = std::path::absolute(&config.data_dir);
     tracing::info!(
@@ -251,6 +264,8 @@ fn log_start(config: &Config, connections_max: usize) {
         version = VERSION,
         commit = COMMIT,
         connections_max,
+        shard_threads = threads.shards,
+        client_threads = threads.clients,
         otlp_endpoint = config.trace.otlp_endpoint,
         "starting node"
     );

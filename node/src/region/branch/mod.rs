@@ -219,11 +219,12 @@ impl Branches {
     /// Hands a request to the branch task of its target, which is started if necessary.
     fn deliver(self: &Arc<Self>, request: WorkerRequest) -> Result<(), WireError> {
         let operation = &request.checked.operation;
+        let target = request.checked.target()?.clone();
+        let mut tasks = self.tasks();
+        // Under the lock, or `close` could miss a task that another thread is starting.
         if self.closing.is_cancelled() && !Branches::must_serve(operation) {
             return Err(wire_error(SubmitError::Stopped, &self.shards));
         }
-        let target = request.checked.target()?.clone();
-        let mut tasks = self.tasks();
         if let Some(task) = tasks.get(&target) {
             return task.try_send(request).map_err(|_| self.overloaded());
         }

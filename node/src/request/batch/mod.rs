@@ -4,6 +4,9 @@
 //! fills. The queue is bounded in operations and bytes, with a part reserved for operations that free capacity. What
 //! does not fit is refused at once.
 //!
+//! Callers may be on other threads than the `pump`. They wake it only when it can propose, and get their answers in one
+//! `delivery` for each thread and entry.
+//!
 //! Guarantees, whatever happens to the shard:
 //! - Every submission gets exactly one answer: an ask within [`QUEUE_WAIT_MAX`] plus [`COMMIT_WAIT_MAX`]; an operation
 //!   that frees capacity within the same time after the last entry committed.
@@ -13,6 +16,7 @@
 //! [`QUEUE_WAIT_MAX`]: crate::limits::QUEUE_WAIT_MAX
 //! [`COMMIT_WAIT_MAX`]: crate::limits::COMMIT_WAIT_MAX
 
+mod delivery;
 mod pump;
 mod queue;
 #[cfg(test)]
@@ -36,6 +40,7 @@ use tokio::sync::{Notify, Semaphore, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 use tracing::Instrument;
 use weir_admission::{Operation, Outcome, ShardId};
+use weir_raft::host::Spawner;
 use weir_raft::{Committed, NodeId, ProposeError};
 
 /// Where batches are proposed: a Raft group, or a fake in tests.
@@ -148,7 +153,7 @@ pub struct Batcher {
 #[derive(Debug)]
 struct Shared {
     queue: Mutex<Queue>,
-    /// Notified of each submission, and when the batcher is closed.
+    /// Notified of a submission that the pump waits for, and when the batcher is closed.
     changed: Notify,
     /// Notified when operations leave the queue, and when the batcher is closed.
     room: Notify,
@@ -166,6 +171,11 @@ impl Shared {
 impl Batcher {
     /// Starts a batcher that proposes to `proposer` until it is closed. Requires a tokio runtime.
     pub fn start(proposer: impl Propose, metrics: BatchMetrics) -> Batcher {
+        Batcher::start_on(&Spawner::default(), proposer, metrics)
+    }
+
+    /// Like [`Batcher::start`], on the thread of the proposer's group.
+    pub fn start_on(thread: &Spawner, proposer: impl Propose, metrics: BatchMetrics) -> Batcher {
         let shared = Arc::new(Shared {
             queue: Mutex::new(Queue::default()),
             changed: Notify::new(),
@@ -174,7 +184,7 @@ impl Batcher {
         });
         let (done, drained) = watch::channel(false);
         let pump = Pump::new(proposer, shared.clone(), metrics);
-        tokio::spawn(async move {
+        thread.spawn(async move {
             pump.run().await;
             done.send_replace(true);
         });
@@ -209,8 +219,10 @@ impl Batcher {
             return Ok(Completion(completion));
         }
         let submission = Queued::new(operations, deadline, answer, Instant::now());
-        self.shared.queue().push(submission)?;
-        self.shared.changed.notify_one();
+        let wakes_pump = self.shared.queue().push(submission)?;
+        if wakes_pump {
+            self.shared.changed.notify_one();
+        }
         Ok(Completion(completion))
     }
 

@@ -1,10 +1,11 @@
 //! The task that turns queued submissions into log entries, and outcomes into answers.
 
-use super::queue::{Queued, Waiter};
+use super::delivery::Delivery;
+use super::queue::{Awaited, Queued, Waiter};
 use super::{Propose, Shared, SubmitError};
 use crate::limits::{
-    ANSWERS_PER_TURN, COMMIT_WAIT_MAX, ENTRIES_IN_FLIGHT_MAX, PIPELINE_WAIT_MAX,
-    PIPELINED_OPERATIONS_MIN, QUEUE_WAIT_MAX, SWEEP_INTERVAL,
+    ANSWERS_PER_TURN, COMMIT_WAIT_MAX, ENTRIES_IN_FLIGHT_MAX, PIPELINE_WAIT_MAX, QUEUE_WAIT_MAX,
+    SWEEP_INTERVAL,
 };
 use crate::telemetry::metrics::BatchMetrics;
 use crate::telemetry::spans;
@@ -44,9 +45,11 @@ impl InFlightEntry {
     }
 
     fn refuse(self, error: &SubmitError) {
-        for mut waiter in self.waiters {
-            waiter.answer(Err(error.clone()));
+        let mut delivery = Delivery::default();
+        for waiter in self.waiters {
+            waiter.answer_by(&mut delivery, Err(error.clone()));
         }
+        delivery.send();
     }
 }
 
@@ -102,6 +105,7 @@ impl<P: Propose> Pump<P> {
             while self.can_propose(now) {
                 self.propose_next(now);
             }
+            // A submission from now on wakes the pump, or waits for an entry in flight, which keeps it `busy`.
             let (queued, closed) = {
                 let queue = self.shared.queue();
                 (!queue.is_empty(), queue.is_closed())
@@ -131,18 +135,15 @@ impl<P: Propose> Pump<P> {
 
     /// True if the next entry should be proposed now.
     fn can_propose(&self, now: Instant) -> bool {
-        let queue = self.shared.queue();
-        if queue.is_empty()
-            || self.proposing.is_some()
-            || self.in_flight.len() >= ENTRIES_IN_FLIGHT_MAX
-        {
-            return false;
-        }
-        let held_back = self
-            .in_flight
-            .values()
-            .any(|entry| now - entry.since < PIPELINE_WAIT_MAX);
-        !held_back || queue.operations() >= PIPELINED_OPERATIONS_MIN || queue.has_full_entry()
+        let newest = self.in_flight.values().next_back();
+        let awaited = match newest.map(|entry| entry.since + PIPELINE_WAIT_MAX) {
+            _ if self.proposing.is_some() || self.in_flight.len() >= ENTRIES_IN_FLIGHT_MAX => {
+                Awaited::Other
+            }
+            Some(until) => Awaited::Enough { until },
+            None => Awaited::Any,
+        };
+        self.shared.queue().offers(awaited, now)
     }
 
     /// Proposes the next entry.
@@ -225,13 +226,16 @@ impl<P: Propose> Pump<P> {
             return entry.refuse(&SubmitError::Unknown);
         }
         let mut decided = committed.operations.into_iter().zip(committed.outcomes);
-        for (at, mut waiter) in entry.waiters.into_iter().enumerate() {
-            if at > 0 && at % ANSWERS_PER_TURN == 0 {
+        let (mut delivery, mut in_turn) = (Delivery::default(), 0);
+        for waiter in entry.waiters {
+            if in_turn == ANSWERS_PER_TURN {
                 tokio::task::yield_now().await;
+                in_turn = 0;
             }
             let own = decided.by_ref().take(waiter.operations).collect();
-            waiter.answer(Ok(own));
+            in_turn += usize::from(waiter.answer_by(&mut delivery, Ok(own)));
         }
+        delivery.send();
     }
 
     /// Drops queued submissions that are past their deadline, abandoned by their caller, or stuck for too long.

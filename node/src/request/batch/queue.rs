@@ -1,9 +1,10 @@
 //! The bounded queue in front of the log.
 
+use super::delivery::Delivery;
 use super::{Answer, Refused, SubmitError};
 use crate::limits::{
-    ENTRY_BYTES_MAX, ENTRY_OPERATIONS_MAX, QUEUE_BYTES_MAX, QUEUE_BYTES_RESERVED,
-    QUEUE_CONGESTED_AFTER, QUEUE_CONGESTED_OPERATIONS, QUEUE_OPERATIONS_MAX,
+    ENTRY_BYTES_MAX, ENTRY_OPERATIONS_MAX, PIPELINED_OPERATIONS_MIN, QUEUE_BYTES_MAX,
+    QUEUE_BYTES_RESERVED, QUEUE_CONGESTED_AFTER, QUEUE_CONGESTED_OPERATIONS, QUEUE_OPERATIONS_MAX,
     QUEUE_OPERATIONS_RESERVED, QUEUE_WAIT_MAX, RETRY_HINT_MAX, RETRY_HINT_MIN,
 };
 use crate::telemetry::spans;
@@ -14,6 +15,7 @@ use tokio::time::Instant;
 use tracing::Span;
 use weir_admission::{Operation, SystemOperation, WorkerOperation};
 use weir_proto::stored::stored_bytes_max;
+use weir_raft::host::Spawner;
 
 /// Operations of one caller that belong to one entry and share one answer.
 #[derive(Debug)]
@@ -25,6 +27,8 @@ pub(super) struct Queued {
     /// True if every operation frees capacity.
     frees_capacity: bool,
     answer: oneshot::Sender<Answer>,
+    /// That of the caller, if it serves only clients.
+    thread: Option<Spawner>,
     /// The span in which it was received, and the span of its time in the queue.
     receive: Span,
     _batch: Span,
@@ -37,6 +41,7 @@ pub(super) struct Waiter {
     deadline: Option<Instant>,
     /// `None` once answered.
     answer: Option<oneshot::Sender<Answer>>,
+    thread: Option<Spawner>,
 }
 
 impl Waiter {
@@ -45,6 +50,18 @@ impl Waiter {
         if let Some(sender) = self.answer.take() {
             let _ = sender.send(answer);
         }
+    }
+
+    /// Like [`Waiter::answer`], but a caller on another thread gets it with `delivery`. True if it was answered here.
+    pub(super) fn answer_by(mut self, delivery: &mut Delivery, answer: Answer) -> bool {
+        let Some(thread) = &self.thread else {
+            self.answer(answer);
+            return true;
+        };
+        if let Some(sender) = self.answer {
+            delivery.add(thread, sender, answer);
+        }
+        false
     }
 
     pub(super) fn is_waiting(&self) -> bool {
@@ -73,6 +90,7 @@ impl Queued {
             bytes,
             frees_capacity,
             answer,
+            thread: Spawner::of_client_thread(),
             receive: Span::current(),
             _batch: batch,
         }
@@ -89,6 +107,7 @@ impl Queued {
             operations: self.operations.len(),
             deadline: self.deadline,
             answer: Some(self.answer),
+            thread: self.thread,
         };
         (self.operations, waiter, self.receive)
     }
@@ -135,6 +154,18 @@ pub(crate) fn frees_capacity(operation: &Operation) -> bool {
     }
 }
 
+/// What the pump needs to propose the next entry.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) enum Awaited {
+    /// Any submission.
+    #[default]
+    Any,
+    /// Enough operations for an entry beside those in flight, or any from this time on.
+    Enough { until: Instant },
+    /// Something else than a submission. The pump looks at the queue again by itself.
+    Other,
+}
+
 /// Submissions in order, within the bounds in [`crate::limits`].
 #[derive(Debug, Default)]
 pub(super) struct Queue {
@@ -142,6 +173,7 @@ pub(super) struct Queue {
     operations: usize,
     bytes: usize,
     closed: bool,
+    awaited: Awaited,
     /// Since when the queue has held more than the entries in flight can take, without draining in between.
     congested_since: Option<Instant>,
     /// Moving average of the time from proposing an entry to its commit.
@@ -152,8 +184,8 @@ pub(super) struct Queue {
 }
 
 impl Queue {
-    /// Queues a submission, or returns its operations if there is no room.
-    pub(super) fn push(&mut self, submission: Queued) -> Result<(), Refused> {
+    /// Queues a submission, or returns its operations if there is no room. True if the pump must be woken for it.
+    pub(super) fn push(&mut self, submission: Queued) -> Result<bool, Refused> {
         if self.closed {
             return Err(submission.into_refused(SubmitError::Stopped));
         }
@@ -184,8 +216,23 @@ impl Queue {
         self.accepted += more as u64;
         self.operations = operations;
         self.bytes = bytes;
+        let now = submission.since;
         self.waiting.push_back(submission);
-        Ok(())
+        Ok(self.offers(self.awaited, now))
+    }
+
+    /// True if the queue has what the pump awaits. Otherwise the submission that brings it wakes the pump.
+    pub(super) fn offers(&mut self, awaited: Awaited, now: Instant) -> bool {
+        let has_it = match awaited {
+            _ if self.is_empty() => false,
+            Awaited::Any => true,
+            Awaited::Enough { until } => {
+                until <= now || self.operations >= PIPELINED_OPERATIONS_MIN || self.has_full_entry()
+            }
+            Awaited::Other => false,
+        };
+        self.awaited = if has_it { Awaited::Other } else { awaited };
+        has_it
     }
 
     /// True if the queue is persistently long, not just in a burst: letting it grow would only add latency.
@@ -251,7 +298,7 @@ impl Queue {
     }
 
     /// True if the queue holds enough for a full entry.
-    pub(super) fn has_full_entry(&self) -> bool {
+    fn has_full_entry(&self) -> bool {
         self.operations >= ENTRY_OPERATIONS_MAX || self.bytes >= ENTRY_BYTES_MAX
     }
 

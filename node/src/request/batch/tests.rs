@@ -660,3 +660,39 @@ proptest! {
         }
     }
 }
+
+/// Real time and real threads. A wake-up that is lost leaves a caller waiting for ever, since an idle pump has no timer.
+#[tokio::test]
+async fn callers_on_other_threads_get_their_own_answers_and_keep_their_order() {
+    use weir_raft::host::{ThreadPlan, ThreadPool, Threads};
+    const PATIENCE: Duration = Duration::from_secs(60);
+    let (mut threads, shards, clients) = (Threads::Real, 2, 3);
+    let _pool = ThreadPool::start(&mut threads, ThreadPlan { shards, clients }, PATIENCE).unwrap();
+    let (log, thread) = (Log::default(), threads.of_shard(ShardId(1), 2));
+    let batcher = Batcher::start_on(&thread, log.clone(), BatchMetrics::default());
+    let callers = threads.of_clients().into_iter().map(|thread| {
+        let (batcher, mut unused) = (batcher.clone(), (thread.number() as u64 * 10_000)..);
+        thread.spawn(async move {
+            // Bursts below and above the size of a pipelined entry.
+            for burst in [1, 3, 2 * PIPELINED_OPERATIONS_MIN].repeat(10) {
+                let sent = Vec::from_iter(unused.by_ref().take(burst));
+                let answers = sent
+                    .iter()
+                    .map(|it| batcher.answer(vec![extend(*it)], None));
+                for (number, answer) in sent.iter().zip(Vec::from_iter(answers)) {
+                    // A machine that stands still makes the batcher give up.
+                    if let answer @ Ok(_) = answer.await {
+                        assert_eq!(numbers(&answer), [*number]);
+                    }
+                }
+            }
+        })
+    });
+    let all = tokio::time::timeout(PATIENCE, futures::future::try_join_all(callers));
+    all.await.unwrap().unwrap();
+    let logged = log.entries().concat();
+    for caller in 0..clients as u64 {
+        let own = Vec::from_iter(logged.iter().filter(|it| **it / 10_000 == caller));
+        assert!(!own.is_empty() && own.is_sorted(), "{own:?}");
+    }
+}

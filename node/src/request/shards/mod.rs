@@ -38,7 +38,7 @@ pub struct Shards {
 }
 
 impl Shards {
-    /// Starts a batcher for each group. Decisions are counted by `recorder` and kept in `recordings`, and responses are
+    /// Starts a batcher on the thread of each group. Decisions are counted by `recorder` and kept in `recordings`, and responses are
     /// parsed by `profiles`.
     pub fn start(
         groups: Groups,
@@ -56,7 +56,12 @@ impl Shards {
                     estimates: metrics.estimates(),
                     recordings: recordings.clone(),
                 };
-                (group.shard(), Batcher::start(counted, metrics.batch()))
+                let thread =
+                    (groups.host().threads).of_shard(group.shard(), groups.identity().shards);
+                (
+                    group.shard(),
+                    Batcher::start_on(&thread, counted, metrics.batch()),
+                )
             })
             .collect();
         Shards {

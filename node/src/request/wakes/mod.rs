@@ -76,10 +76,16 @@ pub(crate) fn ask_name(admit: &Admit) -> AskName {
     }
 }
 
+/// True if `ask` came before the one that waits, in the same attempt. Threads act on their outcomes in any order.
+fn is_overtaken(waits: &AskName, ask: &AskName) -> bool {
+    waits.attempt == ask.attempt && waits.ask > ask.ask
+}
+
 /// True if this outcome of an ask or cancel ends the wait of an earlier ask for the same admission: its place was
 /// granted, dropped or taken over.
 fn ends_wait(waits: &AskName, ask: &AskName, outcome: &Outcome) -> bool {
     match outcome {
+        Outcome::Worker(WorkerOutcome::Admit(_)) if is_overtaken(waits, ask) => false,
         // Repeating the same ask changes nothing.
         Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Deferred(_))) => {
             (waits.attempt, waits.ask) != (ask.attempt, ask.ask)

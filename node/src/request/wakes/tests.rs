@@ -336,6 +336,24 @@ async fn a_place_taken_over_by_another_attempt_is_not_woken() {
     }
 }
 
+/// A call asks again on another connection, and the thread of the first one is slower.
+#[tokio::test(start_paused = true)]
+async fn the_outcome_of_an_earlier_ask_does_not_take_the_wake_of_a_later_one() {
+    let wakes = Wakes::default();
+    let ((slow, _), (fast, waker)) = (session(&wakes), session(&wakes));
+    let later = AskName {
+        ask: 2,
+        ..*ask_of(7, 1)
+    };
+    fast.wait(place(10), Box::new(later));
+    slow.wait(place(10), ask_of(7, 1));
+    wakes.decided(&ask_of(7, 1), &deferred());
+    drop(slow);
+    turn(&wakes, &[10]).await;
+    assert_eq!(waker.take(), [(1, NOW)]);
+    assert_eq!(unreachable(&wakes), [0; 0]);
+}
+
 /// An admission that is cancelled and asked for again has a new ticket.
 #[test]
 fn an_admission_has_one_place() {

@@ -1,6 +1,6 @@
 //! The waiting calls of one session.
 
-use super::{AdmissionKey, TicketRef, Waiter, Wakes};
+use super::{AdmissionKey, TicketRef, Waiter, Wakes, is_overtaken};
 use crate::limits::{WAKE_DELAY_MAX, WAKE_DELAY_MIN, WAKES_MAX};
 use crate::request::shards::Shards;
 use tokio::time::Instant;
@@ -20,6 +20,10 @@ impl Waiters {
     /// at once.
     pub fn wait(&self, place: TicketRef, unwake: Box<AskName>) {
         let mut registry = self.wakes.registry();
+        let holder = registry.waiters.get(&place);
+        if holder.is_some_and(|waiter| is_overtaken(&waiter.unwake, &unwake)) {
+            return;
+        }
         // The latest ask for an admission replaces earlier ones.
         let name = AdmissionKey::of(&unwake);
         let before = registry.places.get(&name).cloned();

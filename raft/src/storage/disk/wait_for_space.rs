@@ -21,7 +21,7 @@ impl Space {
     pub(crate) fn waiting_disk(&self, host: &Host) -> Arc<dyn Disk> {
         let (inner, space) = (Arc::clone(&host.disk), self.clone());
         match host.threads {
-            Threads::Real => Arc::new(WaitForSpace { inner, space }),
+            Threads::Real | Threads::Pooled(_) => Arc::new(WaitForSpace { inner, space }),
             // Nothing may block there. The writer's task waits before it writes.
             Threads::Simulated(_) => inner,
         }

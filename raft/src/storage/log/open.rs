@@ -195,7 +195,9 @@ impl LogStore {
         let (sender, queue) = mpsc::channel(limits::LOG_QUEUE_COMMANDS);
         let cell = Arc::new(EngineCell(RwLock::new(Some(engine))));
         let ended = match options.threads {
-            Threads::Real => start_threads(writer, queue, cell.clone(), mark.clone(), options),
+            Threads::Real | Threads::Pooled(_) => {
+                start_threads(writer, queue, cell.clone(), mark.clone(), options)
+            }
             Threads::Simulated(_) => Ok(start_task(
                 writer,
                 queue,
