@@ -12,6 +12,7 @@
 //! | none, `targets` ([`speed`]) | throughput, latency and CPU time of each case, in rounds that run every case once |
 //! | [`failover`] | the gap after a `kill -9`, and the calls that were lost or charged twice in it |
 //! | [`scale`] | how CPU time depends on shards and nodes |
+//! | [`threads`] | the CPU time of each of a leader's threads, and so what more cores can gain |
 //! | [`counts`] | instructions, allocations and copied bytes per admission, which do not depend on the machine's load |
 //! | [`decision`] | a deferral in the rules alone, among few and many tenants |
 
@@ -24,6 +25,7 @@ mod load;
 mod report;
 mod scale;
 mod speed;
+mod threads;
 mod tools;
 mod valkey;
 mod weir;
@@ -58,6 +60,8 @@ enum Command {
     Failover(failover::Plan),
     /// Measures CPU time by shards and leaders, fits a model, and checks it on a larger cluster
     Scale(scale::Plan),
+    /// Measures the CPU time of each thread of a leader
+    Threads(threads::Plan),
     /// Counts instructions, allocations and copied bytes under Valgrind
     Counts(counts::Plan),
     /// The client's process of a trial
@@ -89,6 +93,7 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
         Some(Command::Decision(plan)) => decision::run(&plan),
         Some(Command::Failover(plan)) => failover::run(&plan).await,
         Some(Command::Scale(plan)) => scale::run(&plan).await,
+        Some(Command::Threads(plan)) => threads::run(&plan).await,
         Some(Command::Counts(plan)) => counts::run(&plan).await,
         Some(Command::Load { json }) => load::serve(&serde_json::from_str(&json)?).await,
         Some(Command::Decide { built, applied }) => decision::admit_batches(built, applied),
