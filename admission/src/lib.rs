@@ -21,6 +21,9 @@
 //! 4. The worker sends the call and ends the grant with a [`Release`], which corrects the charge to what the call has
 //!    really used. If the provider answered 429, the release also *holds* the target for the time that it asked for.
 //!
+//! A busy worker may ask for many calls at once. It gets one *prepaid* grant with a longer reply window, starts calls on it
+//! by itself, and releases it in steps (`gate/prepaid/`).
+//!
 //! Messages may be lost, repeated or late. Every call has an id and every ask a number, so each takes effect once. A
 //! worker may also die at any step, so every ticket and grant expires by itself.
 //!
@@ -113,6 +116,6 @@ pub use types::shard::{ShardId, pool_of, shard_of};
 pub use types::time::{Micros, Stamp};
 pub use view::{
     AccountsView, Bound, Explanation, FollowedLimit, HoldCause, Holds, KnownAdmission, LedgerPage,
-    LimitAhead, LimitLeft, LimitUse, LoanView, PolicyVersion, PriorityAhead, PriorityUse,
-    ProviderAccount, Quota, ScopedUse, Settlement, TargetView, TenantCalls,
+    LimitAhead, LimitLeft, LimitUse, LoanView, PolicyVersion, PrepaidCalls, PriorityAhead,
+    PriorityUse, ProviderAccount, Quota, ScopedUse, Settlement, TargetView, TenantCalls,
 };

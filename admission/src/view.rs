@@ -397,4 +397,21 @@ pub struct Settlement {
     pub charged: Vec<(DimensionName, u64)>,
     /// Change in units, in dimensions that change.
     pub change: Vec<(DimensionName, i64)>,
+    /// For a prepaid grant, the calls that no earlier settlement has counted.
+    pub prepaid: Option<PrepaidCalls>,
+}
+
+/// Numbers of calls on a prepaid grant.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PrepaidCalls {
+    /// Those that have started.
+    pub started: u32,
+    /// Those that have ended.
+    pub ended: u32,
+    /// Those that have ended with a 429.
+    pub throttled: u32,
+    /// Those that have failed in another way.
+    pub failed: u32,
+    /// Those that were served and have reported their use.
+    pub reported: u32,
 }

@@ -206,7 +206,7 @@ impl<'a> Plan<'a> {
                 outcome: step.response().map_or(step.outcome(), |it| it.outcome()),
                 sent_late: step.late(),
                 response: step.response().map(Box::new),
-                prepaid: None,
+                prepaid: step.prepaid(),
             }),
             Kind::Cancel => Operation::Worker(WorkerOperation::Cancel(Box::new(step.ask_name()))),
             Kind::Unwake => Operation::Worker(WorkerOperation::Unwake(Box::new(step.ask_name()))),

@@ -10,13 +10,15 @@ use weir_admission::{
 };
 
 /// An ask with its names resolved.
-struct Ask<'a> {
+pub(super) struct Ask<'a> {
     admit: &'a Admit,
-    call: CallName,
-    queue: QueueName,
+    pub(super) call: CallName,
+    pub(super) queue: QueueName,
     class: usize,
-    bounds: Bounds,
-    window: Option<u64>,
+    pub(super) bounds: Bounds,
+    pub(super) window: Option<u64>,
+    /// 0 unless it is prepaid.
+    pub(super) calls: u32,
 }
 
 type Answer = Result<Outcome, Refusal>;
@@ -36,7 +38,9 @@ impl Target {
             queue: (admit.tenant.clone(), admit.priority.clone()),
             class: self.class(&admit.priority).ok_or_else(unknown)?,
             bounds: self.bounds(&admit.cost, &admit.cost_max)?,
+            calls: 0,
         };
+        ask.calls = self.most_calls(admit, ask.class);
         if let Some(call) = self.calls.get(&ask.call)
             && !may_act(&admit.principal, &call.owner)
         {
@@ -46,7 +50,10 @@ impl Target {
             self.dry(&ask)
         } else {
             let answer = self.recognise(&mut ask);
-            let answer = answer.unwrap_or_else(|| self.decide(id, &ask));
+            let answer = answer.unwrap_or_else(|| {
+                self.size(&mut ask);
+                self.decide(id, &ask)
+            });
             let class = &mut self.classes[ask.class];
             class.rejected += u64::from(matches!(answer, AdmitOutcome::Rejected(_)));
             answer
@@ -98,9 +105,8 @@ impl Target {
             return None;
         };
         match self.grants.get(&id) {
-            Some(Record::Live(grant))
-                if grant.start >= self.now && ask.window.unwrap_or(0) <= self.window(grant) =>
-            {
+            Some(Record::Live(grant)) if grant.step.is_some() => stale(),
+            Some(Record::Live(grant)) if grant.start >= self.now && self.suits(ask, grant) => {
                 Some(AdmitOutcome::Admitted(self.admitted(id, grant)))
             }
             Some(Record::Live(grant)) => {
@@ -118,6 +124,19 @@ impl Target {
         }
     }
 
+    /// True if a grant is of the kind that an ask wants, with no more calls and no shorter window.
+    fn suits(&self, ask: &Ask<'_>, grant: &Grant) -> bool {
+        let (wanted, calls) = (
+            ask.window.map_or(0, |it| self.with_hold(ask, it)),
+            grant.charge.calls,
+        );
+        wanted <= self.window(grant) && calls <= ask.calls && (calls > 0) == (ask.calls > 0)
+    }
+
+    fn charge_of(&self, ask: &Ask<'_>) -> Charge {
+        self.estimate(&ask.queue, &ask.bounds).times(ask.calls)
+    }
+
     /// A duplicate gets the same answer as long as that can be used.
     fn repeat(&self, ask: &Ask<'_>) -> AdmitOutcome {
         match &self.calls[&ask.call].has {
@@ -132,7 +151,9 @@ impl Target {
                 AdmitOutcome::Deferred(self.deferred(outlook, back_in, Some(ticket.serial)))
             }
             Has::Grant(id) => match self.grants.get(id) {
-                Some(Record::Live(grant)) if self.now <= grant.start + self.window(grant) => {
+                Some(Record::Live(grant))
+                    if self.now <= grant.start + self.window(grant) && grant.step.is_none() =>
+                {
                     AdmitOutcome::Admitted(self.admitted(*id, grant))
                 }
                 Some(_) | None => AdmitOutcome::Rejected(Rejected::Stale),
@@ -191,13 +212,13 @@ impl Target {
         }))
     }
 
-    fn dry(&self, ask: &Ask<'_>) -> AdmitOutcome {
+    pub(super) fn dry(&self, ask: &Ask<'_>) -> AdmitOutcome {
         if let Some(refusal) = self.never_fits(ask) {
             return refusal;
         }
         let ticket = self.calls.get(&ask.call).and_then(Call::ticket).cloned();
         let ticket = ticket.unwrap_or_else(|| self.ticket_at_end(ask));
-        let charge = self.estimate(&ask.queue, &ask.bounds);
+        let charge = self.charge_of(ask);
         let outlook = self.outlook(ask.class, &ticket, &charge);
         if self.starts(ask, &outlook) {
             let earliest = self.earliest(ask.class, &charge, &Ahead::default());
@@ -259,7 +280,7 @@ impl Target {
 
     /// A ticket behind the tenant's other ones.
     fn ticket_at_end(&self, ask: &Ask<'_>) -> Ticket {
-        let units = self.estimate(&ask.queue, &ask.bounds).units;
+        let units = self.charge_of(ask).units;
         let finish = self.queues.get(&ask.queue).map(|queue| queue.finish);
         Ticket {
             tag: self.next_tag(ask.class, finish, self.waits(&ask.queue)),
@@ -311,12 +332,19 @@ impl Target {
         let fresh = waiting.is_none();
         let ticket = waiting.unwrap_or_else(|| self.new_ticket(ask));
 
-        let charge = self.estimate(&ask.queue, &ask.bounds);
-        self.classes[ask.class].last_ask = Some((self.now, charge.units.clone()));
+        let charge = self.charge_of(ask);
+        self.classes[ask.class].last_ask = Some((self.now, charge.of_one()));
         let outlook = self.outlook(ask.class, &ticket, &charge);
         let starts = self.starts(ask, &outlook);
         if !fresh {
             self.record_return(&ticket);
+        }
+        if !fresh && ask.calls > 0 && (starts || self.too_late(ask, &outlook).is_none()) {
+            let step = self.tenant_step(
+                self.queues[&ask.queue].weight,
+                self.share(&charge.units) - ticket.share,
+            );
+            self.queue_mut(&ask.queue).finish += step;
         }
         if starts {
             self.remove_ticket(&ask.call);
@@ -374,7 +402,7 @@ impl Target {
         self.queue_mut(&ask.queue).tag = tag + self.tenant_step(queue.weight, share);
         let class = &mut self.classes[ask.class];
         class.virtual_time = class.virtual_time.max(tag);
-        class.admitted += 1;
+        class.admitted += u64::from(ask.calls == 0);
         self.last_start = self.last_start.max(start);
         self.queue_mut(&ask.queue).grants += 1;
         let grant = Grant {
@@ -388,6 +416,8 @@ impl Target {
             tag: ticket.tag,
             serial: ticket.serial,
             expires: self.now + self.grant_memory(),
+            hold: if ask.calls > 0 { self.hold() } else { 0 },
+            step: None,
         };
         let answer = self.admitted(id, &grant);
         let entry = (grant.expires, id.index);
@@ -450,8 +480,8 @@ impl Target {
             confirm_after: self.confirm_after(grant.window),
             extend_every: 0,
             would_hold: None,
-            calls: 0,
-            hold: 0,
+            calls: grant.charge.calls,
+            hold: grant.hold,
         }
     }
 

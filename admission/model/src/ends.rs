@@ -65,7 +65,7 @@ impl Call {
 
 impl Grant {
     /// Its window once the caller has said how late it was.
-    fn sent(&self, late: Option<u64>) -> Option<u64> {
+    pub(super) fn sent(&self, late: Option<u64>) -> Option<u64> {
         match (self.window, late) {
             (Some(window), Some(late)) if late < window => Some(late),
             _ => self.window,
@@ -90,6 +90,14 @@ impl Target {
             Some(record) if !may_act(principal, record.owner()) => return Err(Refusal::NotOwner),
             Some(Record::Ended { expired: true, .. }) => ReleaseOutcome::Expired,
             Some(Record::Ended { expired: false, .. }) => ReleaseOutcome::Already,
+            Some(Record::Live(grant)) if release.prepaid.is_some() => {
+                let rule = "must be unset for a grant whose calls were 0";
+                super::rule(grant.charge.calls > 0, "prepaid", rule)?;
+                match self.step(release, release.prepaid.as_ref().unwrap(), grant.clone()) {
+                    true => ReleaseOutcome::Applied,
+                    false => ReleaseOutcome::Already,
+                }
+            }
             Some(Record::Live(_)) => {
                 let known = self.counted_units(&release.actual);
                 self.finish(id, &known, release.outcome, release.sent_late);
@@ -107,22 +115,36 @@ impl Target {
         counted.map(|(name, units)| (name.clone(), units)).collect()
     }
 
+    /// After a 429.
+    pub(super) fn hold_for(&mut self, retry_after: u64) {
+        let periods = self.meters.iter().map(|meter| meter.limit.per);
+        let usual = periods.max().unwrap_or(0).max(3_600 * super::SECOND);
+        let hold_max = self
+            .policy
+            .as_ref()
+            .and_then(|policy| policy.hold_max)
+            .unwrap_or(usual);
+        self.held_until = self.held_until.max(self.now + retry_after.min(hold_max));
+    }
+
     fn finish(&mut self, id: GrantId, known: &Units, outcome: CallOutcome, late: Option<u64>) {
+        if let Some(Record::Live(grant)) = self.grants.get(&id)
+            && grant.charge.calls > 0
+        {
+            return self.finish_all(id, grant.clone(), known, (outcome, late));
+        }
         let Some(grant) = self.end(id, false) else {
             return;
         };
         let policy = self.policy.as_ref();
         let rejected_counts = policy.is_none_or(|policy| policy.rejected_counts);
-        let periods = self.meters.iter().map(|meter| meter.limit.per);
-        let usual = periods.max().unwrap_or(0).max(3_600 * super::SECOND);
-        let hold_max = policy.and_then(|policy| policy.hold_max).unwrap_or(usual);
         let (mut units, mut counts) = (grant.charge.units.clone(), true);
         match outcome {
             CallOutcome::Ok | CallOutcome::Failed => {
                 units.extend(known.iter().map(|(name, units)| (name.clone(), *units)));
             }
             CallOutcome::Throttled { retry_after } => {
-                self.held_until = self.held_until.max(self.now + retry_after.min(hold_max));
+                self.hold_for(retry_after);
                 if let Some(class) = self.class(&grant.queue.1) {
                     self.classes[class].throttled += 1;
                 }
@@ -167,13 +189,18 @@ impl Target {
         self.leave_queue(grant, change, over);
     }
 
-    /// Removes an ended grant from its queue. Its priority's tag moves by the change of its share, and if the
-    /// call is over, its tenant's too.
+    /// Removes an ended grant from its queue.
     pub(super) fn leave_queue(&mut self, grant: &Grant, change: i128, over: bool) {
+        self.queue_mut(&grant.queue).grants -= 1;
+        self.move_tags(grant, change, over);
+        self.mark_idle(&grant.queue);
+    }
+
+    /// A grant's priority's tag moves by the change of its share, and if the call is over, its tenant's too.
+    pub(super) fn move_tags(&mut self, grant: &Grant, change: i128, over: bool) {
         let weight = self.queues[&grant.queue].weight;
         let step = self.tenant_step(weight, change);
         let queue = self.queue_mut(&grant.queue);
-        queue.grants -= 1;
         queue.tag += step;
         if over {
             queue.finish += step;
@@ -184,7 +211,6 @@ impl Target {
             class.tag += step;
             class.served_ns = (class.served_ns + change).max(0);
         }
-        self.mark_idle(&grant.queue);
     }
 
     /// Undoes a start. The call gets its ticket back, but is not in the queue until it is decided anew.
@@ -195,7 +221,7 @@ impl Target {
         let ticket = Ticket {
             tag: grant.tag,
             serial: grant.serial,
-            units: Units::new(),
+            units: grant.charge.units.clone(),
             share: grant.share,
             due: self.now,
             sleeps_until: None,
@@ -247,6 +273,9 @@ impl Target {
                 self.drop_ticket(name);
                 CancelOutcome::PlaceDropped
             }
+            Has::Grant(id) if matches!(self.grants.get(&id), Some(Record::Live(it)) if it.step.is_some()) => {
+                CancelOutcome::Nothing
+            }
             Has::Grant(id) => match self.end(id, false) {
                 None => CancelOutcome::Nothing,
                 Some(grant) => {
@@ -268,7 +297,10 @@ impl Target {
             Some(Record::Live(grant)) => {
                 grant.expires = grant.expires.max(now + memory);
                 let expires_in = grant.expires - now;
-                let windows = [grant.window, grant.sent(extend.sent_late)];
+                let windows = [
+                    grant.window,
+                    grant.sent(extend.sent_late.filter(|_| grant.step.is_none())),
+                ];
                 grant.window = windows[1];
                 let (start, charge) = (grant.start, grant.charge.clone());
                 for meter in self.all_meters() {

@@ -23,16 +23,50 @@ pub(super) struct Learned {
 }
 
 impl Learned {
-    fn learn(&mut self, sample: i128, weight: i128) {
-        let above = sample.clamp(0, 1 << 46);
+    fn learn_running(&mut self, above: i128, even: i128, weight: i128) {
         self.ended += 1;
-        self.even_mean += (above * 65_536 - self.even_mean) / self.ended.min(512);
+        self.even_mean += (even * 65_536 - self.even_mean) / self.ended.min(512);
         self.weights += weight - self.weights / 512;
         let before = above - self.long_mean / 65_536;
         self.long_mean += (above * 65_536 - self.long_mean) * weight / self.weights;
         let square = before * (above - self.long_mean / 65_536) * 256;
         self.long_variance += (square - self.long_variance) * weight / self.weights;
+    }
 
+    /// From a step with this many `calls` in its sums, of which some are `fresh`.
+    pub(super) fn learn_sums(
+        &mut self,
+        (calls, above, span): (u32, i128, u64),
+        (fresh, fresh_above): (u32, u64),
+        ran: u64,
+        is_last: bool,
+    ) {
+        let up = |value: i128, by: i128| (value + by - 1).div_euclid(by);
+        let (calls, fresh) = (i128::from(calls), i128::from(fresh));
+        let mean = up(above, calls);
+        if fresh > 0 {
+            self.learn_running(
+                up(fresh_above.into(), fresh),
+                mean.max(0),
+                i128::from(ran) * fresh.min(1 << 20),
+            );
+        }
+        if is_last || (fresh > 0 && self.seen < 16) {
+            let distance = mean - self.mean;
+            let times = if self.seen == 0 { 1 } else { calls.min(256) };
+            let widest = mean * (up(span.into(), calls) - mean);
+            let square = (times * distance * distance)
+                .min(widest)
+                .max(distance * distance);
+            self.seen = (self.seen + 1).min(32);
+            self.mean += up(distance.abs(), self.seen) * distance.signum();
+            self.variance += (square - self.variance) / self.seen;
+        }
+    }
+
+    fn learn(&mut self, sample: i128, weight: i128) {
+        let above = sample.clamp(0, 1 << 46);
+        self.learn_running(above, above, weight);
         self.seen = (self.seen + 1).min(32);
         let distance = sample - self.mean;
         self.mean += distance / self.seen;
@@ -68,7 +102,7 @@ impl Learned {
     ) -> (u64, u128) {
         let variance = self.variance.max(self.long_variance / 256).max(0);
         let error = variance.isqrt() * i128::from(sigmas_milli);
-        let unseen = (error * 16 * calls / self.ended.max(1)).min(3 * error);
+        let unseen = (error * 16 * calls / self.ended.max(self.seen).max(1)).min(3 * error);
         let error = (error + unseen) / 10_000;
         let mean = self.mean.max(self.long_mean / 65_536) + error;
         let needed = if i128::from(prior.0) > mean {
@@ -76,7 +110,7 @@ impl Learned {
         } else {
             16
         };
-        let known = self.ended.min(needed);
+        let known = self.ended.max(self.seen).min(needed);
         let mixed = |first, learned| (first * (needed - known) + learned * known) / needed;
         let mean = mixed(i128::from(prior.0), mean).min(span.into());
         let excess = ((self.long_mean - self.even_mean) / 65_536).max(0);
@@ -177,6 +211,7 @@ impl Target {
         Charge {
             units: without_zeros(units),
             guess: Some((bounds.lower.clone(), guessed)),
+            calls: 0,
         }
     }
 

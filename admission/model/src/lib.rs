@@ -19,7 +19,9 @@ mod loans;
 mod meter;
 mod order;
 mod policy;
+mod prepaid;
 mod time;
+mod totals;
 mod view;
 
 pub use accounts::Auditor;
@@ -27,8 +29,8 @@ use meter::Meter;
 use std::collections::{BTreeMap, BTreeSet};
 use weir_admission::{
     AdminOperation, AdminOutcome, Admit, Amounts, AskName, BranchId, DimensionName, GrantId,
-    Operation, Outcome, Policy, PolicyOutcome, Principal, PriorityName, Refusal, Renew, Stamp,
-    SystemOperation, SystemOutcome, TargetName, TargetView, TenantName, WorkerOperation,
+    Operation, Outcome, Policy, PolicyOutcome, PrepaidUse, Principal, PriorityName, Refusal, Renew,
+    Stamp, SystemOperation, SystemOutcome, TargetName, TargetView, TenantName, WorkerOperation,
     WorkerOutcome,
 };
 
@@ -164,6 +166,7 @@ struct Ticket {
     lapsed: Option<u64>,
 }
 
+#[expect(clippy::large_enum_variant, reason = "histories have few grants")]
 enum Record {
     Live(Grant),
     Ended {
@@ -186,6 +189,9 @@ struct Grant {
     tag: i128,
     serial: u64,
     expires: u64,
+    /// Of a prepaid grant.
+    hold: u64,
+    step: Option<prepaid::Step>,
 }
 
 /// A charge; part of it may be an estimate.
@@ -194,6 +200,8 @@ struct Charge {
     units: Units,
     /// Lower bounds, and the running cost of each estimated dimension with its variance.
     guess: Option<(Units, BTreeMap<DimensionName, Guessed>)>,
+    /// 0 unless it is prepaid.
+    calls: u32,
 }
 
 /// Units and their variance.
@@ -201,7 +209,11 @@ type Guessed = (u64, u128);
 
 impl Charge {
     fn exact(units: Units) -> Charge {
-        Charge { units, guess: None }
+        Charge {
+            units,
+            guess: None,
+            calls: 0,
+        }
     }
 
     /// What limits count until the call ends.
@@ -277,6 +289,9 @@ impl Model {
                 self.in_force(&admit.target)?.admit(id, admit)
             }
             Operation::Worker(WorkerOperation::Release(release)) => {
+                if let Some(told) = &release.prepaid {
+                    well_counted(told)?;
+                }
                 self.known(&release.target)?.release(release)
             }
             Operation::Worker(WorkerOperation::Cancel(cancel)) => self.cancel(cancel),
@@ -416,6 +431,28 @@ fn rule(holds: bool, field: &'static str, rule: &'static str) -> Result<(), Refu
 fn well_named(id: &[u8]) -> Result<(), Refusal> {
     let fits = !id.is_empty() && id.len() <= 128;
     rule(fits, "admission_id", "must be 1 to 128 bytes")
+}
+
+fn well_counted(told: &PrepaidUse) -> Result<(), Refusal> {
+    rule(told.step >= 1, "prepaid.step", "must be at least 1")?;
+    rule(
+        told.ended <= told.started,
+        "prepaid.ended",
+        "must be at most started",
+    )?;
+    let known = [told.throttled, told.failed, told.reported].map(u64::from);
+    let at_least = "must be at least the sum of throttled, failed and reported";
+    rule(
+        known.iter().sum::<u64>() <= told.ended.into(),
+        "prepaid.ended",
+        at_least,
+    )?;
+    let runs = told.ended < told.started || told.running.is_zero();
+    rule(
+        runs,
+        "prepaid.running",
+        "must be empty once all calls have ended",
+    )
 }
 
 fn well_formed(admit: &Admit) -> Result<(), Refusal> {

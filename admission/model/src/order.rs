@@ -234,6 +234,7 @@ impl Target {
             let need = Need {
                 cost,
                 ahead: of(&ahead.units, dimension),
+                passing: cost * u64::from(charge.calls > 1 && of(&ahead.units, dimension) > 0),
                 room: of(&room, dimension),
                 lent: self.lent(meter),
                 variance,
@@ -252,7 +253,7 @@ impl Target {
     /// Charges a start in all limits, also those of earlier policies.
     pub(super) fn charge(&mut self, start: u64, window: Option<u64>, charge: &Charge) {
         let waiting = self.any_active().then(|| self.policy().horizon);
-        for (dimension, units) in &charge.units {
+        for (dimension, units) in &charge.of_one() {
             let largest = self.largest.entry(dimension.clone()).or_default();
             *largest = (*largest).max(*units);
         }

@@ -101,6 +101,9 @@ impl Target {
         for record in self.grants.values_mut() {
             if let Record::Live(grant) = record {
                 cut(&mut grant.charge.units);
+                if let Some(step) = &mut grant.step {
+                    step.lines.retain(|dimension, _| named.contains(dimension));
+                }
                 if let Some((lower, guessed)) = &mut grant.charge.guess {
                     cut(lower);
                     guessed.retain(|dimension, _| named.contains(dimension));

@@ -99,6 +99,9 @@ impl Target {
         if let Some((id, grant)) = live.iter().find(|(_, grant)| grant.expires <= now) {
             // Its charge stays until it leaves the log.
             self.end(*id, true);
+            if let Some(class) = self.class(&grant.queue.1).filter(|_| grant.step.is_none()) {
+                self.classes[class].admitted += u64::from(grant.charge.calls);
+            }
             self.leave_queue(grant, 0, true);
             return;
         }

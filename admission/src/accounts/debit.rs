@@ -147,7 +147,7 @@ impl Accounts {
         let would_hold = !limit.enforce && self.holds(now, caller, stop, position, charge);
         let tracked = self.setup.limits.get_mut(position)?;
         if would_hold {
-            tracked.would_hold(caller.tenant);
+            tracked.would_hold(caller.tenant, charge.calls.max(1).into());
             debits.would_hold.get_or_insert_with(|| limit.name.clone());
         }
         let (units, mut mark) = (at(&charge.units, tracked.index), Default::default());
@@ -174,11 +174,16 @@ impl Accounts {
             refundable: 0,
             mark,
         };
-        if let Some(least) = granted.least
-            && limit.kind == ScopedKind::Fixed
-            && limit.provider_counts == ProviderCounts::Use
-        {
-            debit.refundable = units.saturating_sub(at(least, tracked.index));
+        let least = match granted.least {
+            // None of them may start.
+            _ if charge.calls > 0 => Some(0),
+            Some(least) if limit.provider_counts == ProviderCounts::Use => {
+                Some(at(least, tracked.index))
+            }
+            Some(_) | None => None,
+        };
+        if let Some(least) = least.filter(|_| limit.kind == ScopedKind::Fixed) {
+            debit.refundable = units.saturating_sub(least);
             let add = |sum: u64| sum.saturating_add(debit.refundable);
             self.table.change_refundable(&debit, add);
         }
@@ -363,6 +368,7 @@ impl Accounts {
                     start,
                     charge,
                     late,
+                    stands_for: 1,
                 },
             );
         }

@@ -217,17 +217,17 @@ impl Tracked {
         divided_up(product(units.min(cap), per.saturating_mul(1_000)), cap)
     }
 
-    /// Counts a call that it would have held.
-    pub(super) fn would_hold(&mut self, tenant: &TenantName) {
+    /// Counts some calls that it would have held.
+    pub(super) fn would_hold(&mut self, tenant: &TenantName, more: u64) {
         let Counts {
             would_hold,
             would_hold_tenants: tenants,
             ..
         } = &mut self.counts;
-        *would_hold = would_hold.saturating_add(1);
+        *would_hold = would_hold.saturating_add(more);
         let known = tenants.iter().position(|(known, _)| known == tenant);
         let calls = known.map_or(0, |index| tenants.remove(index).1);
-        tenants.insert(0, (tenant.clone(), calls.saturating_add(1)));
+        tenants.insert(0, (tenant.clone(), calls.saturating_add(more)));
         tenants.truncate(WOULD_HOLD_TENANTS_MAX);
     }
 

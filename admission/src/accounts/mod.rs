@@ -27,6 +27,7 @@
 //! | `wait.rs` | when a call fits |
 //! | `queues/`, `seat.rs` | who waits, and in which order |
 //! | `debit.rs`, `slots.rs` | what a grant has charged, and when its slots lapse |
+//! | `prepaid.rs` | how many calls one grant may have, and what its steps correct |
 //! | `provider.rs` | the stop for the limits that [follow the provider](crate::providers) |
 //! | `change.rs`, `view.rs` | new policies, and what operators see |
 //!
@@ -40,6 +41,7 @@ mod change;
 mod counter;
 mod debit;
 mod limit;
+mod prepaid;
 mod provider;
 mod queues;
 mod scope;

@@ -168,6 +168,7 @@ impl Debits {
             start,
             charge,
             late,
+            stands_for: 1,
         })
     }
 }

@@ -132,7 +132,8 @@ impl Accounts {
         } = *waiter;
         let mut seats = Vec::new();
         for &stop in stops {
-            if let Some(seat) = old.iter().find(|seat| seat.stop == stop) {
+            let kept = old.iter().find(|seat| seat.stop == stop);
+            if let Some(seat) = kept.filter(|_| waiter.charge.calls == 0) {
                 seats.push(*seat);
                 continue;
             }
@@ -143,6 +144,14 @@ impl Accounts {
                 waiter.share,
                 waiter.holding,
             );
+            if let Some(seat) = kept {
+                // A prepaid ask may have another size each time.
+                if let Some(order) = self.queues.order_mut(stop.queue) {
+                    order.resize_place(member.queue, seat.share, share);
+                }
+                seats.push(Seat { share, ..*seat });
+                continue;
+            }
             let credit_ns = self.slot_credit_ns(now, caller, stop);
             let order = self.queues.open(stop, caller.policy);
             if credit_ns > 0 {
@@ -153,7 +162,7 @@ impl Accounts {
             order.take_place(member, Place { tag, serial }, share, caller.policy);
             seats.push(Seat { stop, tag, share });
         }
-        let left = old.iter().filter(|seat| !seats.contains(seat));
+        let left = old.iter().filter(|seat| !stops.contains(&seat.stop));
         self.give_up(now, member.queue, left);
         seats
     }

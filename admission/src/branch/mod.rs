@@ -394,6 +394,7 @@ impl Branch {
         let (alone, terms) = self.alone.as_mut().zip(self.terms.as_ref())?;
         let admit = Admit {
             wake: false,
+            calls: 0,
             answer_within: window(terms, admit),
             ..admit.clone()
         };

@@ -1,8 +1,9 @@
 //! The statistics of one dimension: what calls use on average, and what those use that still run.
 
-use super::Cost;
+use super::{Cost, Sums};
 use crate::Micros;
 use crate::encoding::codec::canonical;
+use crate::limits::{PREPAID_CALLS_MAX, UNITS_MAX};
 
 /// Number of samples after which the prior no longer counts.
 const PRIOR_SAMPLES: u32 = 16;
@@ -25,6 +26,9 @@ const UNSEEN_MAX: u128 = 3;
 /// To make up for it, the variance grows by this many times the square of what running calls cost more than others.
 /// Measured on real traffic. Costs that do not follow durations keep their margin.
 const TAIL_FACTOR: u128 = 8;
+/// The mean of many calls strays far less than one of them, so its squared distance counts once for each, up to this many.
+/// Beyond that, rounding would pass for variance, and the margin for the error of the mean covers what is missed.
+const VARIANCE_CALLS_MAX: u64 = 256;
 /// Fixed points of the weighted mean and variance, whose steps are far below one unit.
 const MEAN_SCALE: i128 = 1 << 16;
 const VARIANCE_SCALE: i128 = 1 << 8;
@@ -98,7 +102,7 @@ impl Learned {
 
     /// Adds a sample to the running cost. Its `weight` is how long its call ran.
     pub(super) fn learn_running(&mut self, sample: u64, weight: Micros) {
-        self.weighted.learn(sample, weight);
+        self.weighted.learn((sample, sample), weight);
     }
 
     /// Adds a sample to the charge.
@@ -115,6 +119,53 @@ impl Learned {
             .checked_div(i128::from(weight));
         self.variance = self.variance.saturating_add(step.unwrap_or(0));
     }
+
+    /// Learns from a step of a prepaid grant, whose new calls have each counted as running for `ran`.
+    ///
+    /// Later steps have only the few long calls. So they weigh by their calls in the running cost, and the charge learns
+    /// from a grant once, when it is over, unless it is short of samples.
+    pub(super) fn learn_sums(&mut self, sums: Sums, ran: Micros, is_last: bool) {
+        let mean = divided_up(sums.above.into(), sums.calls);
+        if sums.new_calls > 0 {
+            let new = sums.new_above.div_ceil(sums.new_calls).min(UNITS_MAX);
+            let even = u64::try_from(mean).unwrap_or(0);
+            let weight = ran.saturating_mul(sums.new_calls.min(PREPAID_CALLS_MAX.into()));
+            self.weighted.learn((new, even), weight);
+        }
+        if is_last || (sums.new_calls > 0 && self.needs_prior()) {
+            self.learn_mean(mean, sums.calls, divided_up(sums.span.into(), sums.calls));
+        }
+    }
+
+    /// Adds the `mean` of some `calls` to the charge, as one sample.
+    fn learn_mean(&mut self, mean: i128, calls: u64, span: i128) {
+        let distance = mean.saturating_sub(self.mean.into());
+        let squared = distance.saturating_mul(distance);
+        // The first distance is that from nothing.
+        let times = if self.samples == 0 {
+            1
+        } else {
+            calls.min(VARIANCE_CALLS_MAX)
+        };
+        // No costs within a span vary more than this around their mean, however that has moved.
+        let most = mean.saturating_mul(span.saturating_sub(mean));
+        let squared = squared.saturating_mul(times.into()).min(most).max(squared);
+        self.samples = self.samples.saturating_add(1).min(WINDOW_SAMPLES);
+        // Rounded away from 0: means have too little noise to move it the last units.
+        let step = divided_up(distance.saturating_abs(), self.samples.into());
+        let step = i64::try_from(step.saturating_mul(distance.signum())).unwrap_or(0);
+        self.mean = self.mean.saturating_add(step);
+        let step = squared
+            .saturating_sub(self.variance)
+            .checked_div(self.samples.into());
+        self.variance = self.variance.saturating_add(step.unwrap_or(0));
+    }
+}
+
+/// The quotient, rounded towards the higher number; 0 without a divisor.
+fn divided_up(value: i128, by: u64) -> i128 {
+    let negated = value.saturating_neg().checked_div_euclid(by.into());
+    negated.unwrap_or(0).saturating_neg()
 }
 
 /// A cost up to `span` between a `prior` and what was learned, which alone counts once the `needed` samples are there.
@@ -173,7 +224,8 @@ impl Weighted {
         u128::try_from(excess / MEAN_SCALE).unwrap_or(0)
     }
 
-    fn learn(&mut self, sample: u64, weight: Micros) {
+    /// The two samples differ only for a step of a prepaid grant: `unweighted` is the mean of all its ended calls.
+    fn learn(&mut self, (sample, unweighted): (u64, u64), weight: Micros) {
         self.samples = self.samples.saturating_add(1);
         let kept = self.weight.saturating_sub(self.weight / RUNNING_SAMPLES);
         self.weight = kept.saturating_add(weight);
@@ -190,7 +242,9 @@ impl Weighted {
         self.mean = i64::try_from(new).unwrap_or(i64::MAX);
         let even = i128::from(self.even_mean);
         let among = i128::from(u64::from(self.samples).min(RUNNING_SAMPLES));
-        let step = sample.saturating_mul(MEAN_SCALE).saturating_sub(even);
+        let step = i128::from(unweighted)
+            .saturating_mul(MEAN_SCALE)
+            .saturating_sub(even);
         let even = even.saturating_add(step.checked_div(among).unwrap_or(0));
         self.even_mean = i64::try_from(even).unwrap_or(i64::MAX);
     }

@@ -4,11 +4,15 @@
 //! if the real use never becomes known. But a limit's use is the real use of the calls that have ended plus a guess for
 //! those that still run, and those are mostly the long ones, which cost more. So limits count a *running cost* instead,
 //! which is learned with each call weighted by how long it ran.
+//!
+//! A prepaid grant is charged both for each of its calls, and reports only sums of them (`prepaid.rs`).
 
 mod holding;
 mod learned;
+mod prepaid;
 
 pub(crate) use holding::Holding;
+pub(crate) use prepaid::{Revision, Sums, Tab};
 
 use crate::encoding::codec::{canonical, canonical_newtype};
 use crate::limits::{DIMENSIONS_MAX, UNITS_MAX};
@@ -100,12 +104,14 @@ pub(crate) struct Experience<'a> {
     pub(crate) running: u64,
 }
 
-/// The charge for a call.
+/// The charge for a call, or for all calls of a prepaid grant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Charge {
     pub(crate) units: Units,
     /// The estimated part, if any.
     pub(crate) uncertain: Option<Box<Uncertain>>,
+    /// The number of prepaid calls; 0 for an ordinary one.
+    pub(crate) calls: u32,
 }
 
 /// The estimated part of a charge.
@@ -127,6 +133,7 @@ impl Charge {
         Charge {
             units,
             uncertain: None,
+            calls: 0,
         }
     }
 
@@ -180,6 +187,7 @@ impl Charge {
         Charge {
             units,
             uncertain: Some(uncertain),
+            calls: 0,
         }
     }
 

@@ -1,10 +1,10 @@
 //! Reports how operations change earlier charges, for those who record use.
 
 use super::Target;
-use crate::Settlement;
 use crate::grants::Grant;
 use crate::ledger::Bill;
 use crate::types::units::{Units, at};
+use crate::{PrepaidCalls, Settlement};
 
 /// Where one operation leaves its settlement; `None` if nobody reads it. No decision depends on it.
 pub(crate) type Journal<'a> = Option<&'a mut Option<Settlement>>;
@@ -13,11 +13,17 @@ impl Target {
     /// Records that the charge of a grant becomes `used`. Call it while the grant still counts in its tenant's queue.
     pub(super) fn record(&self, journal: Journal<'_>, grant: &Grant, used: &Units) {
         if let Some(settlement) = journal {
-            *settlement = self.settlement(grant, used);
+            *settlement = self.settlement(grant, &grant.charge.units, used);
         }
     }
 
-    fn settlement(&self, grant: &Grant, used: &Units) -> Option<Settlement> {
+    /// That of a grant whose charge was `charged` so far. It counts no prepaid calls.
+    pub(super) fn settlement(
+        &self,
+        grant: &Grant,
+        charged: &Units,
+        used: &Units,
+    ) -> Option<Settlement> {
         let queue = self.fair_queue.tenant(grant.queue)?;
         let bill = grant.debits.as_ref().and_then(|it| it.bill.as_ref());
         let mut settlement = Settlement {
@@ -26,10 +32,11 @@ impl Target {
             priced: bill.and_then(Bill::value).cloned(),
             charged: Vec::new(),
             change: Vec::new(),
+            prepaid: (grant.charge.calls > 0).then(PrepaidCalls::default),
         };
         let signed = |units| i64::try_from(units).unwrap_or(i64::MAX);
         for (index, dimension) in self.dimensions.iter() {
-            let charged = at(&grant.charge.units, index);
+            let charged = at(charged, index);
             if charged > 0 {
                 settlement.charged.push((dimension.clone(), charged));
             }

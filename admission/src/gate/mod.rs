@@ -22,7 +22,8 @@
 //! caller returns, and [`near`] finds the tickets whose callers are worth waking. A grant is ended by a release, a
 //! cancel or a report ([`settle`]), which corrects the meters and the queue alike. Whatever nobody ends, [`sweep`]
 //! does. Operators change the policy under all this ([`put`]), and branches extend their loans ([`lend`]). Under a
-//! policy with scoped limits, prices or a bounded queue, [`scoped`] adds its steps to each of these.
+//! policy with scoped limits, prices or a bounded queue, [`scoped`] adds its steps to each of these. An ask for many calls is
+//! sized first, and its grant is released in steps ([`prepaid`]).
 //!
 //! # Invariants
 //!
@@ -42,6 +43,7 @@ mod journal;
 mod lend;
 mod near;
 mod prefetch;
+mod prepaid;
 mod put;
 mod scoped;
 mod settle;

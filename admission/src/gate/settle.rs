@@ -8,7 +8,7 @@ use crate::invariant::Certain;
 use crate::limits::{HOLD_MAX_DEFAULT, UNRELEASED_MEMORY_MIN};
 use crate::meters::Pace;
 use crate::queue::ticket::{Presence, Ticket};
-use crate::queue::{Ending, Event, Member, TenantQueue};
+use crate::queue::{Ending, Event, Member};
 use crate::types::owner::Owner;
 use crate::types::time::Time;
 use crate::types::units::{Known, Units, is_zero};
@@ -58,16 +58,13 @@ impl Target {
         end: CallEnd<'_>,
         journal: Journal<'_>,
     ) -> Result<Released, Refusal> {
-        let ended = |outcome, price| Ok(Released { outcome, price });
         let mut grant = match self.grants.release(now, id, owner) {
             Ok(grant) => grant,
-            Err(NotOwned::Released) => {
-                return ended(ReleaseOutcome::Already, self.grants.price(id));
-            }
-            Err(NotOwned::Expired) => return ended(ReleaseOutcome::Expired, self.grants.price(id)),
-            Err(NotOwned::Unknown) => return ended(ReleaseOutcome::Unknown, None),
-            Err(NotOwned::Foreign) => return Err(Refusal::NotOwner),
+            Err(why) => return self.not_released(id, why),
         };
+        if grant.prepaid.is_some() {
+            return Ok(self.release_all(now, id, &mut grant, end, journal));
+        }
         let is_partial = end.response.is_some_and(|it| it.is_partial);
         let beyond = is_partial.then(|| self.beyond_charge(&grant, &end));
         let (known, actual) = beyond
@@ -78,7 +75,9 @@ impl Target {
         } = end;
         self.follow_response(now, &mut grant, &end);
         if let CallOutcome::Throttled { retry_after } = outcome {
-            self.throttled(now, &grant, retry_after);
+            self.hold_after_429(now, &grant, retry_after);
+            self.fair_queue
+                .count_calls(grant.queue, Event::Throttled, 1);
         }
         let price = self.book_release(id, &grant, outcome, actual);
         if let (CallOutcome::Ok, Some(uncertain)) = (outcome, &grant.charge.uncertain)
@@ -101,11 +100,26 @@ impl Target {
             Some(used) => self.settle(now, &mut grant, &used, sent_late, journal),
             None => self.refund(now, &mut grant, Ending::Over, journal),
         }
-        ended(ReleaseOutcome::Applied, price.map(|price| price.pico_usd))
+        Ok(Released {
+            outcome: ReleaseOutcome::Applied,
+            price: price.map(|price| price.pico_usd),
+        })
+    }
+
+    /// The answer to the release of a grant that its caller does not have.
+    pub(super) fn not_released(&self, id: GrantId, why: NotOwned) -> Result<Released, Refusal> {
+        let outcome = match why {
+            NotOwned::Released => ReleaseOutcome::Already,
+            NotOwned::Expired => ReleaseOutcome::Expired,
+            NotOwned::Unknown => ReleaseOutcome::Unknown,
+            NotOwned::Foreign => return Err(Refusal::NotOwner),
+        };
+        let price = self.grants.price(id);
+        Ok(Released { outcome, price })
     }
 
     /// Holds the target after a 429, or only those of the provider's limits that count the call among some others.
-    fn throttled(&mut self, now: Time, grant: &Grant, retry_after: Micros) {
+    pub(super) fn hold_after_429(&mut self, now: Time, grant: &Grant, retry_after: Micros) {
         let policy = self.policies.settings();
         let scoped = policy
             .scoped_limits
@@ -130,13 +144,6 @@ impl Target {
             .is_some_and(|debits| self.accounts.hold(now, policy, debits, until))
         {
             self.traffic.hold(until);
-        }
-        if let Some(rank) = self
-            .fair_queue
-            .tenant(grant.queue)
-            .and_then(TenantQueue::rank)
-        {
-            self.fair_queue.count(rank, Event::Throttled);
         }
     }
 
@@ -240,7 +247,8 @@ impl Target {
                 return Ok(CancelOutcome::PlaceDropped);
             }
             Cancelled::Grant(grant) => {
-                if let Ok(mut grant) = self.grants.release(now, grant, id.owner) {
+                let is_used = self.grants.live(grant).and_then(Grant::last_step).is_some();
+                if !is_used && let Ok(mut grant) = self.grants.release(now, grant, id.owner) {
                     self.refund(now, &mut grant, Ending::Over, journal);
                     self.deactivate(now, id.key);
                     return Ok(CancelOutcome::GrantRefunded);
@@ -274,6 +282,7 @@ impl Target {
             Err(NotOwned::Unknown) => return Ok(ExtendOutcome::Unknown),
             Err(NotOwned::Foreign) => return Err(Refusal::NotOwner),
         };
+        let sent_late = sent_late.filter(|_| grant.start != start);
         self.meters.confirm(now, start, &grant.charge, sent_late);
         if let Some(debits) = &mut grant.debits {
             self.accounts

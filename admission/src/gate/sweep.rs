@@ -146,6 +146,7 @@ mod tests {
             deadline: None,
             wake: false,
             window: None,
+            calls: 0,
             scoped: None,
         };
         let id = GrantId {

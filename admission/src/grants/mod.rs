@@ -7,10 +7,13 @@
 //! nothing, since the call may have been sent. A small record stays for a while afterwards, so that a repeated release
 //! is told that it was applied, and changes nothing.
 //!
+//! A prepaid grant (`prepaid.rs`) is released in steps, and ends with the last of them.
+//!
 //! Grants are stored by the log entry that gave them (`table.rs`), and expire by entry too. The two schedules are plain
 //! FIFO queues, which costs no search per grant. In return an entry may be out of date when it reaches the front: it is
 //! then dropped or, if a grant was extended, queued again.
 
+mod prepaid;
 mod record;
 mod table;
 
@@ -28,6 +31,7 @@ use crate::{GrantId, Micros};
 use record::{Booked, GrantRecord};
 use table::Table;
 
+pub(crate) use prepaid::{ByName, Money, Prepaid, Step};
 pub(crate) use record::Grant;
 
 /// Live grants, and ended ones that are still remembered.
@@ -163,11 +167,18 @@ impl Grants {
         until: Time,
         late: Option<Micros>,
     ) -> Result<(&mut Grant, Start), NotOwned> {
-        let grant = owned_by(self.table.get_mut(id).ok_or(NotOwned::Unknown)?, owner)?;
+        let grant = self.owned(id, owner)?;
+        // A step has said it for all calls, and has changed what a later confirmation would move.
+        let late = late.filter(|_| grant.last_step().is_none());
         grant.expires = grant.expires.max(until);
         let start = grant.start;
         grant.start = start.sent(late);
         Ok((grant, start))
+    }
+
+    /// A live grant of `owner`, for writing.
+    pub(crate) fn owned(&mut self, id: GrantId, owner: Owner) -> Result<&mut Grant, NotOwned> {
+        owned_by(self.table.get_mut(id).ok_or(NotOwned::Unknown)?, owner)
     }
 
     /// Ends a grant for its `owner`.
@@ -299,6 +310,9 @@ impl Grants {
         self.table.change_each(|record| {
             if let GrantRecord::Live(grant) = record {
                 grant.charge.clear_dimensions(dimensions);
+                if let Some(step) = grant.prepaid.as_mut().and_then(|it| it.last.as_mut()) {
+                    step.clear_dimensions(dimensions);
+                }
             }
         });
     }

@@ -1,5 +1,6 @@
 //! The record of one grant.
 
+use super::{Prepaid, Step};
 use crate::accounts::Debits;
 use crate::calls::AdmissionKey;
 use crate::encoding::codec::{Canonical, DecodeError, Reader, Writer, canonical};
@@ -28,6 +29,25 @@ pub(crate) struct Grant {
     pub(crate) expires: Time,
     /// What it has charged to accounts, and its bill; `None` under a policy without either.
     pub(crate) debits: Option<Box<Debits>>,
+    /// `None` for a single call.
+    pub(crate) prepaid: Option<Box<Prepaid>>,
+}
+
+impl Grant {
+    /// The last step of a prepaid grant. From the first on, no call starts on it and it is never refunded whole.
+    pub(crate) fn last_step(&self) -> Option<&Step> {
+        self.prepaid.as_ref()?.last.as_ref()
+    }
+
+    /// Moves its parts into a new grant, for changing them beside the other parts of the target.
+    pub(crate) fn take_parts(&mut self) -> Grant {
+        Grant {
+            charge: self.charge.clone(),
+            debits: self.debits.take(),
+            prepaid: self.prepaid.take(),
+            ..*self
+        }
+    }
 }
 
 /// A grant, or what is remembered of it.
@@ -118,6 +138,10 @@ impl Canonical for Grant {
         if out.format().has_accounts() {
             self.debits.put(out);
         }
+        if out.format().prepays() {
+            self.charge.calls.put(out);
+            self.prepaid.iter().for_each(|prepaid| prepaid.put(out));
+        }
     }
     fn take(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
         let (admission, queue) = Canonical::take(from)?;
@@ -131,7 +155,20 @@ impl Canonical for Grant {
         } else {
             None
         };
-        let (charge, place) = (Charge { units, uncertain }, Place { tag, serial });
+        let calls = if from.format().prepays() {
+            Canonical::take(from)?
+        } else {
+            0
+        };
+        let prepaid = (calls > 0).then(|| Canonical::take(from)).transpose()?;
+        let (charge, place) = (
+            Charge {
+                units,
+                uncertain,
+                calls,
+            },
+            Place { tag, serial },
+        );
         Ok(Grant {
             admission,
             queue,
@@ -142,6 +179,7 @@ impl Canonical for Grant {
             place,
             expires,
             debits,
+            prepaid,
         })
     }
 }

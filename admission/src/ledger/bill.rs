@@ -133,6 +133,11 @@ impl Bill {
         }
     }
 
+    /// What the call was charged in each priced dimension, also if a later policy lacks that.
+    pub(crate) fn charged(&self) -> impl Iterator<Item = (&DimensionName, u64)> {
+        self.lines.iter().map(|line| (&line.dimension, line.units))
+    }
+
     /// The price of a use. Where that is unknown, the charge stands for it.
     pub(crate) fn price(&self, used: impl Fn(&DimensionName) -> Option<u64>) -> Price {
         let mut price = Price {

@@ -2,7 +2,8 @@
 //!
 //! Under a policy with prices, a grant gets a [`Bill`] with the prices of that moment (`bill.rs`). When the grant ends,
 //! its price is *booked* to the row of its tenant and priced value: as settled if the call has reported all that is
-//! priced, and otherwise as estimated. A grant ends once, so each call is booked once.
+//! priced, and otherwise as estimated. A grant ends once, so each call is booked once. A prepaid grant books
+//! in each step the calls that have ended since the one before.
 //!
 //! An operator reads the rows, bills them, and then *takes* them: they are subtracted, so that what was booked in between
 //! stays. Takes are numbered, which makes a repeated one harmless and lets only one of two concurrent ones succeed.
@@ -124,8 +125,14 @@ impl Ledger {
         self.rows.get(OVERFLOW).map_or(0, |row| row.sums.calls)
     }
 
-    /// Books one call.
-    pub(crate) fn book(&mut self, secret: u128, tenant: &TenantName, bill: &Bill, price: Price) {
+    /// Books some calls at this price for all.
+    pub(crate) fn book(
+        &mut self,
+        secret: u128,
+        tenant: &TenantName,
+        bill: &Bill,
+        (calls, price): (u32, Price),
+    ) {
         if price.is_estimate && Bug::EstimateNotBooked.is_planted() {
             return;
         }
@@ -146,7 +153,7 @@ impl Ledger {
                 epoch: Epoch::default(),
             }
         });
-        sums.calls = sums.calls.saturating_add(1);
+        sums.calls = sums.calls.saturating_add(calls.into());
         let sum = if price.is_estimate {
             &mut sums.estimated
         } else {

@@ -25,6 +25,9 @@
 //! An estimated cost counts at its [running cost](crate::estimate) until then. A provider may count it only as the
 //! answer is produced, so a sliding limit also keeps a second log, in which it counts from the call's end.
 //!
+//! A prepaid grant is one start with a long window. [`Supply`] says how large it may be, and [`MeterSet::revise`] corrects
+//! it in steps.
+//!
 //! # Why the provider never sees more than the cap
 //!
 //! The provider counts arrivals, while a meter can only count starts. A grant is valid for its reply window, the way to
@@ -43,6 +46,7 @@ mod change;
 mod dimensions;
 mod margin;
 mod meter;
+mod portion;
 pub(crate) mod set;
 mod shared;
 pub(crate) mod traffic;
@@ -50,6 +54,7 @@ pub(crate) mod traffic;
 pub(crate) use dimensions::Dimensions;
 pub(crate) use margin::Start;
 pub(crate) use meter::Pace;
+pub(crate) use portion::{Supply, freed_in};
 pub(crate) use set::{Demand, Earliest, MeterSet};
 pub(crate) use shared::SharedMeter;
 pub(crate) use traffic::Traffic;

@@ -12,7 +12,8 @@ use crate::planted::Bug;
 use crate::types::time::Time;
 use crate::types::units::{Share, Units, at};
 use crate::{
-    EnforcedBy, Extent, Kind, Limit, LimitAhead, LimitLeft, LimitUse, Micros, Rejected, ScopedKind,
+    EnforcedBy, Extent, Kind, Limit, LimitAhead, LimitLeft, LimitUse, Micros, ProviderCounts,
+    Rejected, ScopedKind,
 };
 
 /// Meters that count the same calls. A call has to fit into all that are in force.
@@ -54,10 +55,15 @@ pub(crate) struct Demand<'a> {
 impl Demand<'_> {
     fn of(&self, meter: &Meter) -> Need {
         let cost = self.charge.at(meter.dimension_index).cost;
+        let ahead = at(self.ahead, meter.dimension_index);
+        // A prepaid grant may spend a whole horizon. Unless those ahead could still be granted after that, one grant after
+        // another would pass a caller that is a little slower.
+        let is_passing = self.charge.calls > 1 && ahead > 0;
         Need {
+            passing: if is_passing { cost.units } else { 0 },
             cost: cost.units,
             variance: cost.variance,
-            ahead: at(self.ahead, meter.dimension_index),
+            ahead,
             room: at(&self.room, meter.dimension_index),
             sigmas_milli: self.sigmas_milli,
             skip_pacer: self.unpaced,
@@ -162,6 +168,21 @@ impl MeterSet {
             .map(Meter::largest_fitting)
             .min()
             .unwrap_or(UNITS_MAX)
+    }
+
+    /// The most calls with the charge `one` that a prepaid grant may have; `None` if no limit counts them.
+    pub(crate) fn portion(
+        &self,
+        now: Time,
+        horizon: Micros,
+        one: &Charge,
+        is_contended: bool,
+    ) -> Option<u64> {
+        let calls = |meter: &Meter| {
+            let supply = meter.supply(now, horizon);
+            supply.calls(one.most(meter.dimension_index), is_contended)
+        };
+        self.in_force.iter().filter_map(calls).min()
     }
 
     /// True if a call of this cost can ever start.
@@ -371,6 +392,20 @@ impl MeterSet {
         self.correct(now, start, charged, late, |meter| {
             charged.at(meter.dimension_index)
         });
+    }
+
+    /// Applies a step of a prepaid grant. `counted` is as [`Revision::counted`](crate::estimate::Revision::counted).
+    pub(crate) fn revise(
+        &mut self,
+        now: Time,
+        (start, late): (Start, Option<Micros>),
+        counted: impl Fn(usize, bool) -> (Counted, Counted),
+    ) {
+        for meter in self.counting() {
+            let reserves = meter.limit().provider_counts == ProviderCounts::Reservation;
+            let (old, new) = counted(meter.dimension_index, reserves);
+            meter.correct(now, (start, old), (start.sent(late), new));
+        }
     }
 
     fn correct(

@@ -49,7 +49,7 @@ impl SharedMeter {
         busy: Option<Micros>,
     ) {
         self.meters.expire(now);
-        self.traffic.record_grant(start.at, &charge.units);
+        self.traffic.record_grant(start.at, &charge.of_one());
         self.meters.charge(start, charge, pace(&self.traffic, busy));
     }
 

@@ -204,6 +204,13 @@ keys! {
             range: Tables { min: 0, max: SCOPED_LIMITS_MAX },
             default: Vec::new() => "none",
         }
+        /// Whether a busy caller may take one grant for many calls. If not, each of its calls gets a place in line and a
+        /// grant of its own.
+        prepaid: bool {
+            since: V4,
+            range: Flag,
+            default: true,
+        }
     }
 }
 

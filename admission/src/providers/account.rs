@@ -198,7 +198,8 @@ impl Account {
             limit.history.replace(now, per, start.at, 0, units);
         }
         self.hold.started(start.at);
-        self.backoff.started();
+        // Prepaid calls count once a step says how many have started.
+        self.backoff.started((charge.calls == 0).into());
         self.last_used = now;
         if is_wanted {
             self.note_binding(now, policy, charge);

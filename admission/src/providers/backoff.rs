@@ -83,12 +83,12 @@ impl Backoff {
         scaled(pace, self.factor.min(FULL), FULL)
     }
 
-    pub(super) fn started(&mut self) {
-        self.round.starts = self.round.starts.saturating_add(1);
+    pub(super) fn started(&mut self, calls: u32) {
+        self.round.starts = self.round.starts.saturating_add(calls.into());
     }
 
-    /// Counts an overloaded or slow response to a call with this start.
-    pub(super) fn count_bad(&mut self, reporter: u64, start: Time) {
+    /// Counts an overloaded or slow response to some calls with this start.
+    pub(super) fn count_bad(&mut self, reporter: u64, start: Time, calls: u32) {
         let Round { tallies, rest, .. } = &mut self.round;
         if tallies.len() < TALLIES_MAX && tallies.iter().all(|(it, _)| *it != reporter) {
             tallies.push((reporter, Tally::default()));
@@ -96,8 +96,10 @@ impl Backoff {
         let own = tallies.iter_mut().find(|(it, _)| *it == reporter);
         let tally = own.map_or(rest, |(_, tally)| tally);
         let is_fresh = self.lowered_at.is_none_or(|at| start > at);
-        tally.all = tally.all.saturating_add(1);
-        tally.fresh = tally.fresh.saturating_add(is_fresh.into());
+        tally.all = tally.all.saturating_add(calls.into());
+        if is_fresh {
+            tally.fresh = tally.fresh.saturating_add(calls.into());
+        }
     }
 
     /// Ends the round, if it is long enough. `several` is true unless there is only one reporter.

@@ -9,6 +9,7 @@
 //! |---|---|
 //! | `setup.rs` | what the policy says, and which account a call belongs to |
 //! | `account.rs`, `respond.rs` | when a call fits an account, and what a response changes in it |
+//! | `prepaid.rs` | how many calls one grant may have, and what its steps correct |
 //! | `reading.rs` | which limit a reading is about |
 //! | `reporters.rs` | what is believed: no single worker can stop or flood a fleet |
 //! | `limit.rs` | the cap and the pace of one limit, from the three sources below |
@@ -24,6 +25,7 @@ mod backoff;
 mod history;
 mod hold;
 mod limit;
+mod prepaid;
 mod reading;
 mod reported;
 mod reporters;

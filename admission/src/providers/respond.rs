@@ -29,6 +29,17 @@ pub(crate) struct Sent<'a> {
     pub(crate) charge: &'a Charge,
     /// How late it was sent, if that is known.
     pub(crate) late: Option<Micros>,
+    /// The calls that have fared like it: 1, unless it is the sample of a prepaid grant.
+    pub(crate) stands_for: u32,
+}
+
+impl Sent<'_> {
+    /// The moment with whose use its readings are compared. The sample of a prepaid grant is among its last calls, and by
+    /// then later grants have begun, which must not pass for the use of others.
+    fn read_at(&self) -> Time {
+        let within = self.start.within.filter(|_| self.charge.calls > 0);
+        self.start.at.after(within.unwrap_or(0))
+    }
 }
 
 impl Providers {
@@ -50,9 +61,12 @@ impl Providers {
             return Vec::new();
         };
         let was_unpaid = account.hold.is_unpaid(now);
-        account.settle(now, sent, counts.then_some(response));
-        if response.verdict != Verdict::Ok {
-            account.keep_pace(now, sent, counts.then_some(response));
+        // A prepaid grant is settled by the sums of its calls.
+        if sent.charge.calls == 0 {
+            account.settle(now, sent, counts.then_some(response));
+            if response.verdict != Verdict::Ok {
+                account.keep_pace(now, sent, counts.then_some(response));
+            }
         }
         account.hear(now, sent, response, setup);
         let (key, provider) = (account.key, account.name.provider.clone());
@@ -97,7 +111,7 @@ impl Providers {
 /// The use.
 impl Account {
     /// The limits that have counted a call.
-    fn debited(&mut self, debit: Debit) -> impl Iterator<Item = &mut Followed> {
+    pub(super) fn debited(&mut self, debit: Debit) -> impl Iterator<Item = &mut Followed> {
         let limits = self.limits.iter_mut();
         limits.filter(move |limit| limit.id < debit.limits_end)
     }
@@ -204,7 +218,8 @@ impl Account {
             .slow_after
             .is_some_and(|it| response.headers_after > it);
         if response.verdict == Verdict::Overloaded || is_slow {
-            self.backoff.count_bad(response.reporter, start);
+            self.backoff
+                .count_bad(response.reporter, start, sent.stands_for);
         }
         let report = self.report(now, sent, response, setup);
         if report.has_headers {
@@ -241,7 +256,12 @@ impl Account {
             };
             limit.read_as = (reading.window, reading.counts);
             let per = limit.known.per;
-            let outside = outside_use(reading, (per, limit.window()), &limit.history, start);
+            let outside = outside_use(
+                reading,
+                (per, limit.window()),
+                &limit.history,
+                sent.read_at(),
+            );
             readings.push(Seen {
                 id: limit.id,
                 limit: reading.limit,
@@ -251,7 +271,11 @@ impl Account {
             let named = response.dimension.as_ref();
             is_explained |= response.verdict == Verdict::Throttled
                 && named.is_none_or(|it| *it == reading.dimension)
-                && limit.is_spent(reading, start, at(&sent.charge.units, limit.index));
+                && limit.is_spent(
+                    reading,
+                    sent.read_at(),
+                    at(&sent.charge.of_one(), limit.index),
+                );
         }
         // A probe is expected to fail, and the hold has kept the use far below any limit.
         let is_probe = self.hold.is_tested_by(now, start);

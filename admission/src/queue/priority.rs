@@ -204,7 +204,7 @@ impl PriorityQueue {
         }
     }
 
-    pub(super) fn count(&mut self, event: Event) {
+    pub(super) fn count(&mut self, event: Event, calls: u64) {
         let count = match event {
             Event::Admitted => &mut self.counts.admitted,
             Event::Deferred => &mut self.counts.deferred,
@@ -213,7 +213,7 @@ impl PriorityQueue {
             Event::Late { named: true } => &mut self.counts.late_named,
             Event::Late { named: false } => &mut self.counts.late_unnamed,
         };
-        *count = count.saturating_add(1);
+        *count = count.saturating_add(calls);
     }
 
     pub(super) fn view(&self) -> PriorityUse {

@@ -4,7 +4,7 @@ use super::returns::Returns;
 use super::ticket::{Place, Presence, Ticket};
 use super::{Ending, Event, FairQueue, HAVE_A_QUEUE, Member, QueueKey, Rank, Tag, TenantQueue};
 use crate::Policy;
-use crate::estimate::{Holding, Uncertain, Weights};
+use crate::estimate::{Holding, Uncertain, Usage, Weights};
 use crate::invariant::Certain;
 use crate::types::time::Time;
 use crate::types::units::{Known, Share, Units};
@@ -215,6 +215,19 @@ impl FairQueue {
         }
     }
 
+    /// Lets a tenant's estimates, and those of all tenants, `learn` from a step of a prepaid grant.
+    pub(crate) fn learn_with(&mut self, key: QueueKey, learn: impl Fn(&mut Usage)) {
+        if let Some(queue) = self.tenants.get_mut(key).certain(HAVE_A_QUEUE) {
+            learn(&mut queue.usage);
+        }
+        learn(&mut self.usage);
+    }
+
+    /// Lets a place that was taken for an `old` share stand for a `new` one.
+    pub(crate) fn resize_place(&mut self, key: QueueKey, old: Share, new: Share) {
+        self.give_up_place(key, old.minus(new));
+    }
+
     pub(crate) fn returns_mut(&mut self) -> &mut Returns {
         &mut self.returns
     }
@@ -228,7 +241,15 @@ impl FairQueue {
 
     pub(crate) fn count(&mut self, rank: Rank, event: Event) {
         if let Some(priority) = self.priorities.get_mut(rank.0) {
-            priority.count(event);
+            priority.count(event, 1);
+        }
+    }
+
+    /// Counts an event for some calls of a tenant, unless its priority is gone.
+    pub(crate) fn count_calls(&mut self, key: QueueKey, event: Event, calls: u32) {
+        let rank = self.tenant(key).and_then(TenantQueue::rank);
+        if let Some(priority) = rank.and_then(|rank| self.priorities.get_mut(rank.0)) {
+            priority.count(event, calls.into());
         }
     }
 }

@@ -7,8 +7,8 @@ use crate::gate::{CallEnd, Journal, Target, Ungated};
 use crate::queue::Member;
 use crate::types::time::Time;
 use crate::{
-    Admit, AdmitOutcome, AskName, Extend, GrantId, Refusal, Release, Report, Response, Rules,
-    WorkerOperation, WorkerOutcome,
+    Admit, AdmitOutcome, AskName, Extend, GrantId, PrepaidUse, Refusal, Release, Report, Response,
+    Rules, WorkerOperation, WorkerOutcome,
 };
 
 /// A target, for operations that all name it.
@@ -105,6 +105,10 @@ impl<'a> Dispatch<'a> {
         if let Some((field, rule)) = response.and_then(Response::violation) {
             return Err(Refusal::Malformed { field, rule });
         }
+        let prepaid = release.prepaid.as_deref().filter(|_| self.rules.prepays());
+        if let Some((field, rule)) = prepaid.and_then(PrepaidUse::violation) {
+            return Err(Refusal::Malformed { field, rule });
+        }
         let now = self.now;
         let target = self.any_target()?;
         let end = CallEnd {
@@ -114,9 +118,12 @@ impl<'a> Dispatch<'a> {
             sent_late: release.sent_late,
             response,
         };
-        target
-            .release(now, release.grant, digests.owner, end, journal)
-            .map(WorkerOutcome::Release)
+        let (id, owner) = (release.grant, digests.owner);
+        let released = match prepaid {
+            None => target.release(now, id, owner, end, journal),
+            Some(prepaid) => target.step(now, id, owner, (end, prepaid), journal),
+        };
+        released.map(WorkerOutcome::Release)
     }
 
     fn cancel(

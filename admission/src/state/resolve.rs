@@ -77,6 +77,10 @@ pub(super) fn ask_of<'a>(
         deadline: admit.deadline,
         wake: admit.wake,
         window: target.own_window(admit.answer_within),
+        calls: match admit.calls {
+            0 | 1 => 0,
+            2.. => target.calls_to_prepay(admit, &bounds, scoped),
+        },
         scoped,
     })
 }

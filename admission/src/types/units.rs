@@ -19,6 +19,17 @@ pub(crate) fn is_zero(units: &Units) -> bool {
     units.iter().all(|units| *units == 0)
 }
 
+/// The part of a value that falls to `some` of `all` calls or units, rounded up; 0 if there are none.
+pub(crate) fn part_of(value: u64, some: u64, all: u64) -> u64 {
+    if all == 0 {
+        return 0;
+    }
+    let part = u128::from(value)
+        .saturating_mul(some.into())
+        .div_ceil(all.into());
+    u64::try_from(part).unwrap_or(u64::MAX)
+}
+
 /// A set of dimensions, by their indices.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct DimensionSet(u8);

@@ -1,6 +1,6 @@
 //! Compares the rules with the model: all answers, all operator views, and the invariants.
 
-use crate::history::{Driver, Entry, History, Scope, cases, describe, history};
+use crate::history::{Driver, Entry, History, Scope, cases, describe, history, prepaid_history};
 use proptest::prelude::*;
 use proptest::test_runner::TestCaseError;
 use weir_admission::{Operation, Principal, Stamp, State, TargetName, WorkerOperation};
@@ -99,6 +99,11 @@ proptest! {
 
     #[test]
     fn answers_match_the_model(history in history(Scope::Everything, 120)) {
+        compare(&history)?;
+    }
+
+    #[test]
+    fn they_match_with_prepaid_grants(history in prepaid_history(Scope::Everything, 80)) {
         compare(&history)?;
     }
 

@@ -9,12 +9,14 @@ mod accounts;
 mod describe;
 mod driver;
 mod policies;
+mod prepaid;
 mod renewals;
 
 pub(crate) use accounts::{LABELLED_IDS, labels};
 pub(crate) use describe::describe;
 pub(crate) use driver::{Driver, Entry, target};
 pub(crate) use policies::{Scope, policy, tenant};
+pub(crate) use prepaid::prepaid_history;
 
 use proptest::prelude::*;
 use std::fmt;
@@ -140,6 +142,14 @@ pub(crate) enum Act {
         end: End,
         stranger: bool,
     },
+    /// An ask for this many calls. If its call is new, that is a small one.
+    Prepay(u32, Box<Act>),
+    Step {
+        /// Counted backwards from the newest grant of such an ask.
+        grant: usize,
+        progress: prepaid::Progress,
+        end: End,
+    },
     Cancel {
         call: CallRef,
         which: Which,
@@ -220,11 +230,13 @@ pub(crate) fn cases(usual: u32) -> ProptestConfig {
     }
 }
 
-/// A history with or without accounts.
+/// A history with or without accounts and prepaid grants.
 pub(crate) fn any_history(steps: usize) -> impl Strategy<Value = History> {
     prop_oneof![
         history(Scope::Everything, steps),
-        history(Scope::Accounts, steps / 2)
+        history(Scope::Accounts, steps / 2),
+        prepaid_history(Scope::Everything, steps / 2),
+        prepaid_history(Scope::Accounts, steps / 3),
     ]
 }
 

@@ -7,6 +7,7 @@ mod lapse;
 mod late;
 mod loans;
 mod no_effect;
+mod prepaid;
 mod providers;
 mod replay;
 mod restrict;

@@ -4,6 +4,7 @@
 //! answers: review the diff.
 
 mod accounts;
+mod prepaid;
 mod providers;
 
 use goldenscript::{Argument, Command};
@@ -70,6 +71,7 @@ impl goldenscript::Runner for Script {
             }
             "admit" => self.apply(admit(args)?),
             "release" => self.apply(release(args)?),
+            "counts" => self.counts(),
             "extend" => self.apply(Operation::from(Extend {
                 target: target(),
                 principal: principal(args)?,
@@ -197,6 +199,7 @@ fn describe(outcome: &Outcome) -> String {
                     text += &format!(", {what} {}", span(us));
                 }
             }
+            text += &prepaid::describe(admitted);
             text.extend(
                 admitted
                     .would_hold
@@ -343,10 +346,49 @@ fn principal(args: &[Argument]) -> Result<Principal, Failure> {
 
 /// Arguments that are not dimensions.
 const WORDS: &[&str] = &[
-    "hold_max", "within", "late", "window", "spread", "tenant", "priority", "attempt", "ask",
-    "deadline", "by", "outcome", "after", "age", "burst", "expect", "blocks", "alone", "node",
-    "start", "answered", "holds", "used", "aged", "horizon", "estimate", "model", "user",
-    "provider", "from", "named", "took", "read", "cached",
+    "hold_max",
+    "within",
+    "late",
+    "window",
+    "spread",
+    "tenant",
+    "priority",
+    "attempt",
+    "ask",
+    "deadline",
+    "by",
+    "outcome",
+    "after",
+    "age",
+    "burst",
+    "expect",
+    "blocks",
+    "alone",
+    "node",
+    "start",
+    "answered",
+    "holds",
+    "used",
+    "aged",
+    "horizon",
+    "estimate",
+    "model",
+    "user",
+    "provider",
+    "from",
+    "named",
+    "took",
+    "read",
+    "cached",
+    "prepay",
+    "step",
+    "started",
+    "ended",
+    "throttled",
+    "failed",
+    "running",
+    "sums",
+    "prepaid",
 ];
 
 /// All other named arguments are dimensions, with the prefix `max_` for upper bounds.
@@ -396,6 +438,7 @@ fn put(args: &[Argument], draft: Policy) -> Result<Operation, Failure> {
             Some("reserve") => Estimate::Reserve,
             _ => Estimate::Learned,
         },
+        prepaid: number(args, "prepaid", true)?,
         ..draft
     };
     let burst = duration(args, "burst")?;
@@ -461,7 +504,7 @@ fn priority(text: &str) -> Result<Priority, Failure> {
     })
 }
 
-/// `admit ID req=1 max_req=2 tenant=t priority=p1 attempt=1 ask=1 deadline=… within=… by=…`, with an optional second
+/// `admit ID req=1 max_req=2 tenant=t priority=p1 attempt=1 ask=1 deadline=… within=… prepay=… by=…`, with an optional second
 /// word `dry` or `wake`.
 fn admit(args: &[Argument]) -> Result<Operation, Failure> {
     let plain: Vec<_> = args.iter().filter(|arg| arg.key.is_none()).collect();
@@ -481,11 +524,11 @@ fn admit(args: &[Argument]) -> Result<Operation, Failure> {
         dry_run: plain.get(1).is_some_and(|arg| arg.value == "dry"),
         wake: plain.get(1).is_some_and(|arg| arg.value == "wake"),
         answer_within: duration(args, "within")?.unwrap_or(0),
-        calls: 0,
+        calls: number(args, "prepay", 0)?,
     }))
 }
 
-/// `release GRANT req=1 outcome=ok|failed|throttled|not_sent after=… late=…`
+/// `release GRANT req=1 outcome=ok|failed|throttled|not_sent after=… late=…`, and for a step the arguments in `prepaid.rs`
 fn release(args: &[Argument]) -> Result<Operation, Failure> {
     let plain: Vec<_> = args.iter().filter(|arg| arg.key.is_none()).collect();
     let outcome = match find(args, "outcome").unwrap_or("ok") {
@@ -505,7 +548,7 @@ fn release(args: &[Argument]) -> Result<Operation, Failure> {
         outcome,
         sent_late: duration(args, "late")?,
         response: None,
-        prepaid: None,
+        prepaid: prepaid::step(args)?,
     }))
 }
 

@@ -7,8 +7,8 @@ use crate::wire;
 use arbitrary::Arbitrary;
 use weir_admission::limits::UNITS_MAX;
 use weir_admission::{
-    Admit, Amounts, AskName, BranchId, CallOutcome, LabelName, LabelValue, Labels, Principal,
-    PriorityName, RegionName, Renew, Report, TargetName, TenantName,
+    Admit, Amounts, AskName, BranchId, CallOutcome, LabelName, LabelValue, Labels, PrepaidUse,
+    Principal, PriorityName, RegionName, Renew, Report, TargetName, TenantName,
 };
 use weir_proto::convert::labels_digest;
 
@@ -119,6 +119,10 @@ impl Step {
     pub const SCOPED: u8 = 0x08;
     /// For puts: the policy has a provider.
     pub const FOLLOWS: u8 = 0x10;
+    /// For releases: it is a step of a prepaid grant.
+    pub const STEPS: u8 = 0x08;
+    /// Among [`Step::KINDS`], the ask for many calls.
+    pub const PREPAY: u8 = 9;
     /// For releases: there is a response.
     pub const RESPONDS: u8 = 0x04;
     /// For [`Kind::Account`] and [`Kind::Time`]: the second of their operations.
@@ -270,8 +274,39 @@ impl Step {
             dry_run: self.has(Step::DRY_RUN),
             wake: self.has(Step::WAKE),
             answer_within: self.late().unwrap_or(0),
-            calls: 0,
+            calls: if self.what & 0xf == Step::PREPAY {
+                Step::count(self.cost_max[1])
+            } else {
+                0
+            },
         }
+    }
+
+    fn count(number: Number) -> u32 {
+        u32::try_from(number.span()).unwrap_or(u32::MAX)
+    }
+
+    /// What a release says of prepaid calls, if it is a step.
+    pub(super) fn prepaid(&self) -> Option<Box<PrepaidUse>> {
+        let [started, other] = self.cost_max.map(Step::count);
+        let ended = started.min(other);
+        let step = PrepaidUse {
+            step: 1 + u32::from(self.who >> 4),
+            started,
+            ended,
+            running: if ended < started {
+                self.amounts(self.cost_max)
+            } else {
+                Amounts::default()
+            },
+            throttled: ended / 3 * u32::from(self.flags & 1),
+            failed: ended / 5,
+            cost: self.amounts([self.wait, self.span]),
+            cost_max: self.amounts(self.cost_max),
+            used: self.amounts(self.cost),
+            reported: 0,
+        };
+        self.has(Step::STEPS).then(|| Box::new(step))
     }
 
     /// The bits of tenant and id name the branch, those of ask and attempt the renewal and the one answered, and those of

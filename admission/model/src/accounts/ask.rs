@@ -27,9 +27,12 @@ impl Auditor {
         if !ask.dry_run {
             self.asks_again(&call, ask.attempt);
         }
-        let is_alone = self.waiting.is_empty();
+        // An ask is held for no more calls than the answer shows, unless a pace holds it.
+        let (is_alone, may_be_larger) = (self.waiting.is_empty(), ask.calls > 1);
+        let ask = &self.sized(ask, answer)?;
         match answer {
             AdmitOutcome::Admitted(admitted) => self.admitted(ask, &caller, admitted)?,
+            AdmitOutcome::Deferred(it) if may_be_larger && !self.is_quota(it.limit.as_ref()) => {}
             AdmitOutcome::Deferred(deferred) if is_alone => {
                 self.held(
                     ask,
@@ -79,6 +82,42 @@ impl Auditor {
         Ok(())
     }
 
+    /// The ask for the calls that it got, or for one.
+    fn sized(&self, ask: &Admit, answer: &AdmitOutcome) -> Result<Admit, String> {
+        let mut sized = Admit {
+            calls: 0,
+            ..ask.clone()
+        };
+        if let AdmitOutcome::Admitted(Admitted {
+            calls,
+            extend_every,
+            ..
+        }) = *answer
+        {
+            let mut above = self
+                .policy
+                .priorities
+                .iter()
+                .take_while(|it| it.name != ask.priority);
+            let is_allowed = self.policy.prepaid && extend_every == 0 && !above.any(|it| it.strict);
+            same(
+                "that it is prepaid",
+                calls > 0,
+                is_allowed && ask.calls > 1 && !ask.dry_run,
+            )?;
+            holds(calls <= ask.calls, || {
+                "it has more calls than were asked for".into()
+            })?;
+            sized.calls = calls;
+        }
+        Ok(sized)
+    }
+
+    fn is_quota(&self, name: Option<&LimitName>) -> bool {
+        let mut limits = self.policy.scoped_limits.iter();
+        limits.any(|it| Some(&it.name) == name && it.kind == ScopedKind::Fixed)
+    }
+
     /// An attempt that asks again has not used its grant. Those of other attempts can only be released from now on.
     fn asks_again(&mut self, call: &CallName, attempt: u64) {
         if let Some(unused) = self.live_grant(call, attempt) {
@@ -93,7 +132,7 @@ impl Auditor {
     fn cost(&self, ask: &Admit, dimension: &DimensionName) -> u64 {
         let most =
             |dimension: &DimensionName| ask.cost_max.get(dimension).or(ask.cost.get(dimension));
-        match self
+        let one = match self
             .prices_of(&ask.labels)
             .filter(|_| dimension.as_str() == MICRO_USD)
         {
@@ -102,7 +141,8 @@ impl Auditor {
                 .div_ceil(1_000_000)
                 .max(u64::from(!prices.are_zero())),
             None => most(dimension).unwrap_or(0),
-        }
+        };
+        one * u64::from(ask.calls.max(1))
     }
 
     /// The most that an account can have free.
@@ -231,7 +271,9 @@ impl Auditor {
             is_superseded: false,
             caller: caller.clone(),
             charged: admitted.charged.clone(),
-            is_bounded: ask.cost_max.iter().next().is_some(),
+            is_bounded: ask.calls > 0 || !ask.cost_max.is_empty(),
+            calls: ask.calls,
+            steps: None,
             prices: self.prices_of(&ask.labels),
             price: None,
             expires: Some(self.now + periods.fold(600 * SECOND, u64::max)),
@@ -266,7 +308,10 @@ impl Auditor {
             let start = Start {
                 grant,
                 at: if is_late { at.max(self.now) } else { at },
+                beyond: None,
                 charged: units,
+                reported: units,
+                is_reset: false,
                 units,
                 peak: units,
                 cap: self.cap(&limit, caller),
@@ -282,37 +327,54 @@ impl Auditor {
     pub(super) fn end(&mut self, id: GrantId, used: Option<&Amounts>) {
         let grant = self.grants.get_mut(&id).unwrap();
         (grant.expires, grant.lapses) = (None, None);
-        let caller = grant.caller.clone();
+        self.correct(id, |dimension, reserves, charged| {
+            let least = charged * u64::from(reserves);
+            used.map_or(0, |used| used.get(dimension).unwrap_or(charged).max(least))
+        });
+    }
+
+    /// Lets a grant count for the `units` that follow from a limit's dimension, whether it counts reservations, and the
+    /// charge.
+    pub(super) fn correct(
+        &mut self,
+        id: GrantId,
+        units: impl Fn(&DimensionName, bool, u64) -> u64,
+    ) {
+        let caller = self.grants[&id].caller.clone();
         for place in 0..self.starts.len() {
             let start = self.starts[place].clone();
             let limit = &self.policy.scoped_limits[start.account.0];
-            let least = if limit.provider_counts == ProviderCounts::Reservation {
-                start.charged
-            } else {
-                0
-            };
-            let units = used.map_or(0, |used| {
-                used.get(&limit.dimension)
-                    .unwrap_or(start.charged)
-                    .max(least)
-            });
-            let more = units.saturating_sub(start.charged);
             if start.grant != Some(id) {
                 continue;
-            } else if more == 0 {
-                self.starts[place].units = start.units.min(units);
-                continue;
+            }
+            let units = units(
+                &limit.dimension,
+                limit.provider_counts == ProviderCounts::Reservation,
+                start.charged,
+            );
+            self.starts[place].reported = units;
+            let (more, mut less) = (
+                units.saturating_sub(start.reported),
+                start.reported.saturating_sub(units),
+            );
+            let is_its =
+                |it: &&mut Start| it.account == start.account && it.grant.or(it.beyond) == Some(id);
+            for part in self.starts.iter_mut().rev().filter(is_its) {
+                let back = less.min(part.units) * u64::from(!start.is_reset);
+                (part.units, less) = (part.units - back, less - back);
             }
             let is_late = limit.kind == ScopedKind::Bucket && !is_paced(limit);
-            self.starts.push(Start {
+            let beyond = Start {
                 grant: None,
+                beyond: Some(id),
                 at: if is_late { self.now } else { start.at },
                 charged: more,
                 units: more,
                 peak: more,
                 cap: self.cap(limit, &caller),
                 ..start
-            });
+            };
+            self.starts.extend((more > 0).then_some(beyond));
         }
     }
 }

@@ -10,8 +10,13 @@ pub(super) struct Start {
     pub(super) account: Account,
     pub(super) grant: Option<GrantId>,
     pub(super) at: u64,
+    /// For use beyond a charge, the grant that has reported it, as long as that can take it back.
+    pub(super) beyond: Option<GrantId>,
     /// What it was charged.
     pub(super) charged: u64,
+    /// What its grant has last reported, with the use beyond.
+    pub(super) reported: u64,
+    pub(super) is_reset: bool,
     /// What it counts for, after its release or a reset.
     pub(super) units: u64,
     /// The most that it has counted for since the last reset.
@@ -24,7 +29,7 @@ pub(super) struct Start {
 
 impl Start {
     pub(super) fn reset(&mut self) {
-        (self.units, self.peak) = (0, 0);
+        (self.units, self.peak, self.is_reset) = (0, 0, true);
     }
 }
 

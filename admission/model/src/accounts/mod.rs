@@ -18,6 +18,7 @@
 mod ask;
 mod counting;
 mod money;
+mod steps;
 
 use crate::{CallName, SECOND};
 use counting::{Resets, Start};
@@ -95,6 +96,9 @@ struct Grant {
     ttl: Option<u64>,
     /// `None` while it holds none.
     lapses: Option<u64>,
+    /// 0 unless it is prepaid.
+    calls: u32,
+    steps: Option<steps::Steps>,
 }
 
 impl Caller {

@@ -12,7 +12,7 @@ pub(super) const MICRO_USD: &str = "micro_usd";
 /// The prices of one call, in pico-USD for each unit.
 #[derive(Clone)]
 pub(super) struct Prices {
-    value: Option<LabelValue>,
+    pub(super) value: Option<LabelValue>,
     each: BTreeMap<DimensionName, u64>,
 }
 
@@ -58,11 +58,17 @@ impl Auditor {
         })
     }
 
-    fn book(&mut self, tenant: &TenantName, prices: &Prices, price: u64, is_estimate: bool) {
+    fn book(
+        &mut self,
+        tenant: &TenantName,
+        prices: &Prices,
+        (calls, price): (u32, u64),
+        is_estimate: bool,
+    ) {
         self.booked.push(LedgerRow {
             tenant: Some(tenant.clone()),
             value: prices.value.clone(),
-            calls: 1,
+            calls: calls.max(1).into(),
             settled: if is_estimate { 0 } else { price.into() },
             estimated: if is_estimate { price.into() } else { 0 },
         });
@@ -76,16 +82,23 @@ impl Auditor {
         let price = prices.of(|dimension| told(dimension).or(grant.charged.get(dimension)));
         let is_estimate = actual.is_none() || price != prices.of(told);
         grant.price = Some(price);
-        self.book(&tenant, &prices, price, is_estimate);
+        let calls = grant.calls;
+        self.book(&tenant, &prices, (calls, price), is_estimate);
         Some(price)
     }
 
     pub(super) fn expire(&mut self, id: GrantId) {
+        if let Some(steps) = self.grants[&id].steps.clone() {
+            return self.expire_rest(id, &steps);
+        }
         self.book_grant(id, None);
         self.end(id, Some(&Amounts::default()));
     }
 
     fn served(&mut self, id: GrantId, actual: &Amounts) {
+        if self.grants[&id].calls > 0 {
+            return self.end_all(id, CallOutcome::Ok, actual);
+        }
         let price = self.book_grant(id, Some(actual));
         self.end(id, Some(&with_price(actual, price)));
     }
@@ -98,6 +111,9 @@ impl Auditor {
         let Some(grant) = self.grants.get_mut(&id) else {
             return same("the answer", told, ReleaseOutcome::Unknown.into());
         };
+        if let Some(step) = release.prepaid.as_ref().filter(|_| grant.expires.is_some()) {
+            return self.step(release, step, told);
+        }
         same(
             "that it is live",
             told.outcome == ReleaseOutcome::Applied,
@@ -106,6 +122,9 @@ impl Auditor {
         match (told.outcome, release.outcome) {
             (ReleaseOutcome::Unknown, _) => return same("the price", told.price, None),
             (ReleaseOutcome::Already | ReleaseOutcome::Expired, _) => {}
+            (ReleaseOutcome::Applied, outcome) if grant.calls > 0 => {
+                self.end_all(id, outcome, &release.actual)
+            }
             (ReleaseOutcome::Applied, CallOutcome::Ok | CallOutcome::Failed) => {
                 self.served(id, &release.actual)
             }
@@ -135,7 +154,7 @@ impl Auditor {
         });
         let prices = self.prices_of(&report.labels).or(all.max_by_key(price));
         if let Some(prices) = &prices {
-            self.book(&report.tenant, prices, price(prices), false);
+            self.book(&report.tenant, prices, (1, price(prices)), false);
         }
         let caller = Caller {
             tenant: report.tenant.clone(),
@@ -158,7 +177,7 @@ impl Auditor {
             };
             let row = rows.entry((&call.tenant, &call.value)).or_insert(empty);
             (row.calls, row.settled, row.estimated) = (
-                row.calls + 1,
+                row.calls + call.calls,
                 row.settled + call.settled,
                 row.estimated + call.estimated,
             );

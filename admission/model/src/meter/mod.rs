@@ -53,6 +53,7 @@ pub(super) struct Counted {
 pub(super) struct Need {
     pub(super) cost: u64,
     pub(super) ahead: u64,
+    pub(super) passing: u64,
     pub(super) room: u64,
     pub(super) lent: u64,
     pub(super) variance: u128,
@@ -142,6 +143,34 @@ impl Meter {
             (Kind::Bucket, Some(burst)) => cap * u128::from(burst) / u128::from(self.limit.per),
         };
         depth.min(cap) as u64
+    }
+
+    /// The units that a prepaid grant may take for calls of this `cost`.
+    pub(super) fn portion(
+        &self,
+        now: u64,
+        (horizon, lent): (u64, u64),
+        cost: u64,
+        is_contended: bool,
+    ) -> u64 {
+        let freed = |time: u64| {
+            (u128::from(time) * u128::from(self.limit.cap) / u128::from(self.period())) as u64
+        };
+        let slice = freed(horizon).min(self.largest() / 2);
+        let left = self.largest().saturating_sub(self.used(now) + lent);
+        let is_sliding = self.limit.kind == Kind::Sliding;
+        let saved = ((ns(now) - self.spent) / 1_000)
+            .clamp(0, self.limit.burst.unwrap_or(self.limit.per).into());
+        let mut spare = left / 16;
+        if is_sliding {
+            spare = spare.min(freed(saved as u64).max(slice));
+        }
+        match () {
+            () if self.limit.per > 3_600 * super::SECOND => spare,
+            () if is_contended => slice,
+            () if is_sliding && cost <= left && left < slice => left,
+            () => spare.max(slice),
+        }
     }
 
     /// True if branches get blocks of it.

@@ -105,7 +105,7 @@ impl Ledger {
 
 impl Meter {
     pub(super) fn earliest_sliding(&self, now: u64, need: &Need, ledger: &Ledger) -> u64 {
-        let paced = us(self.spent + self.cap_time(need.ahead));
+        let paced = us(self.spent + self.cap_time(need.ahead + need.passing));
         let paced = if need.newcomer { now } else { paced };
         now.max(paced).max(self.logged(now, need, ledger))
     }

@@ -54,6 +54,9 @@ impl Target {
         if let Some(debits) = &grant.debits {
             debits.tell(&mut admitted);
         }
+        if let Some(prepaid) = &grant.prepaid {
+            admitted.hold = prepaid.hold;
+        }
         admitted
     }
 
@@ -74,7 +77,7 @@ impl Target {
             would_hold: None,
             charged: self.dimensions.amounts(&charge.units),
             policy_version: self.policies.version(),
-            calls: 0,
+            calls: charge.calls,
             hold: 0,
         }
     }

@@ -54,7 +54,7 @@ impl Target {
         if let Some(ticket) = admission.ticket() {
             if let Some(answer) = ask
                 .scoped
-                .and_then(|scoped| self.repeat_scoped(now, ask, scoped, ticket))
+                .and_then(|scoped| self.repeat_scoped(now, &self.sized(now, ask), scoped, ticket))
             {
                 return Some(answer);
             }
@@ -70,22 +70,20 @@ impl Target {
             )));
         }
         let id = admission.grant()?;
-        let grant = self.grants.live(id)?;
+        let grant = self.grants.live(id).filter(|it| it.last_step().is_none())?;
         let usable = now <= grant.start.at.after(self.window_of(grant.start));
         usable.then(|| AdmitOutcome::Admitted(self.granted(now, id, grant)))
     }
 
-    /// Gives an unused grant again if its start is still ahead and its window long enough. Otherwise it is undone.
+    /// Gives an unused grant again if its start is still ahead and it is still what the ask wants. Otherwise it is undone.
     fn retry(&mut self, now: Time, ask: &Ask<'_>, id: GrantId, journal: Journal<'_>) -> Recognised {
-        let Some(grant) = self.grants.live(id) else {
+        let Some(grant) = self.grants.live(id).filter(|it| it.last_step().is_none()) else {
             return Recognised::Answered(STALE);
         };
         let start = grant.start;
-        if start.at >= now
-            && ask
-                .window
-                .is_none_or(|wanted| wanted <= self.window_of(start))
-        {
+        let wanted = ask.window.map(|window| self.with_hold(window, ask.calls));
+        let is_as_asked = (ask.calls.min(1)..=ask.calls).contains(&grant.charge.calls);
+        if start.at >= now && is_as_asked && wanted.is_none_or(|it| it <= self.window_of(start)) {
             let again = self.granted(now, id, grant);
             return Recognised::Answered(AdmitOutcome::Admitted(again));
         }

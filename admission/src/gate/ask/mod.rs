@@ -50,6 +50,8 @@ pub(crate) struct Ask<'a> {
     pub(crate) wake: bool,
     /// The reply window of its grant; `None` for the policy's.
     pub(crate) window: Option<Micros>,
+    /// The number of calls to prepay, each within `bounds`; 0 for an ordinary grant.
+    pub(crate) calls: u32,
     /// Its accounts and prices; `None` under a policy without either.
     pub(crate) scoped: Option<&'a Scoped>,
 }
@@ -75,8 +77,11 @@ impl Target {
     ) -> AdmitOutcome {
         let answer = match self.recognise(now, ask, journal) {
             Recognised::Answered(answer) => Ok(answer),
-            Recognised::Open => self.decide(now, id, ask),
-            Recognised::Late { window } => self.decide(now, id, &Ask { window, ..*ask }),
+            Recognised::Open if ask.calls == 0 => self.decide(now, id, ask),
+            Recognised::Open => self.decide(now, id, &self.sized(now, ask)),
+            Recognised::Late { window } => {
+                self.decide(now, id, &self.sized(now, &Ask { window, ..*ask }))
+            }
         };
         let answer = answer.unwrap_or_else(AdmitOutcome::Rejected);
         if let AdmitOutcome::Rejected(_) = answer {
@@ -101,6 +106,11 @@ impl Target {
             && let Some(ticket) = self.calls.ticket(ask.id.key)
         {
             self.fair_queue.returns_mut().returned(now, ticket);
+            // An ask that gives up takes back what its ticket has.
+            if ask.calls > 0 && !matches!(earliest_start, EarliestStart::AfterDeadline(_)) {
+                self.fair_queue
+                    .resize_place(ask.member.queue, ticket.share, claim.share);
+            }
         }
         match earliest_start {
             EarliestStart::WithinReach(start) => Ok(AdmitOutcome::Admitted(
@@ -138,7 +148,7 @@ impl Target {
 
     /// The call's charge, at the place that it has or would get.
     pub(super) fn claim(&self, ask: &Ask<'_>) -> Claim {
-        let charge = if ask.bounds.lower == ask.bounds.upper {
+        let mut charge = if ask.bounds.lower == ask.bounds.upper {
             Charge::exact(ask.bounds.upper)
         } else {
             let usage = self.fair_queue.usage(ask.member.queue);
@@ -153,6 +163,9 @@ impl Target {
                 |index| self.largest_fitting(ask, index),
             )
         };
+        if ask.calls > 0 {
+            charge = charge.times(ask.calls);
+        }
         let ticket = self.calls.ticket(ask.id.key);
         Claim {
             place: self.place_of(ask.member, ticket),
@@ -195,7 +208,7 @@ impl Target {
             self.calls.open(ask.id, ask.member.queue, ask.body);
         }
         self.fair_queue
-            .note_ask(now, ask.member.rank, &claim.charge.units);
+            .note_ask(now, ask.member.rank, &claim.charge.of_one());
         Ok(claim)
     }
 
@@ -214,7 +227,11 @@ impl Target {
         self.set_state(now, ask.id.key, AdmissionState::Granted(id));
         self.charge(start, &claim.charge);
         self.fair_queue.serve(ask.member, claim.place, claim.share);
-        self.fair_queue.count(ask.member.rank, Event::Admitted);
+        // Prepaid calls are counted once a step says how many have started.
+        let prepaid = (ask.calls > 0).then(|| self.new_prepaid());
+        if prepaid.is_none() {
+            self.fair_queue.count(ask.member.rank, Event::Admitted);
+        }
         let grant = Grant {
             admission: ask.id.key,
             queue: ask.member.queue,
@@ -225,6 +242,7 @@ impl Target {
             place: claim.place,
             expires: self.grant_expiry(now),
             debits,
+            prepaid,
         };
         let answer = self.granted(now, id, &grant);
         self.grants.add(id, grant);
@@ -235,7 +253,7 @@ impl Target {
     /// Counts a granted start against the limits.
     #[inline(always)]
     fn charge(&mut self, start: Start, charge: &Charge) {
-        self.traffic.record_grant(start.at, &charge.units);
+        self.traffic.record_grant(start.at, &charge.of_one());
         let pace = Pace {
             largest: self.traffic.largest(),
             busy: self.busy(),

@@ -60,7 +60,7 @@ impl Target {
             }
             None => self
                 .fair_queue
-                .note_ask(now, ask.member.rank, &claim.charge.units),
+                .note_ask(now, ask.member.rank, &claim.charge.of_one()),
         }
         match plan {
             Plan::Grant(start) => Ok(AdmitOutcome::Admitted(self.grant_scoped(

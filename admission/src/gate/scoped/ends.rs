@@ -59,13 +59,16 @@ impl Target {
             .certain("grants have a queue")?
             .tenant();
         self.ledger
-            .book(self.accounts.secret(), tenant, bill, price);
+            .book(self.accounts.secret(), tenant, bill, (1, price));
         self.grants.note_price(id, price.pico_usd);
         Some(price)
     }
 
     /// Ends a grant that was never released. Its call may have been sent, so its charges stay and are booked.
     pub(in crate::gate) fn abandon(&mut self, now: Time, id: GrantId, grant: &mut Grant) {
+        if grant.prepaid.is_some() {
+            return self.abandon_prepaid(now, id, grant);
+        }
         let Some(debits) = &mut grant.debits else {
             return;
         };
@@ -123,7 +126,7 @@ impl Target {
     }
 
     /// Corrects the order of a grant's account queues by what its call has `used`, and for how long.
-    fn end_turns(
+    pub(in crate::gate) fn end_turns(
         &mut self,
         now: Time,
         grant: &Grant,
@@ -172,6 +175,7 @@ impl Target {
         let grant = Grant {
             charge: live.charge.clone(),
             debits: None,
+            prepaid: None,
             ..*live
         };
         self.end_turns(
@@ -210,13 +214,16 @@ impl Target {
             let Some(record) = self.fair_queue.tenant(grant.queue) else {
                 continue;
             };
+            let running = grant
+                .last_step()
+                .map_or(grant.charge.units, |it| it.tab.running);
             let debits = grant.debits.get_or_insert_default();
             let route = self
                 .accounts
                 .route(record.tenant(), record.priority(), &debits.labels);
             (debits.digest, debits.seats) = (route.digest, Vec::new());
             self.accounts
-                .adopt(now, policy, &route, (id, &grant.charge.units), debits);
+                .adopt(now, policy, &route, (id, &running), debits);
         }
     }
 
@@ -231,7 +238,7 @@ impl Target {
         if let Some(bill) = &scoped.bill {
             let price = bill.price(|dimension| call.actual.get(dimension));
             self.ledger
-                .book(self.accounts.secret(), call.member.tenant, bill, price);
+                .book(self.accounts.secret(), call.member.tenant, bill, (1, price));
             units = self.with_money(&units, price.micro_usd());
         }
         let caller = scoped

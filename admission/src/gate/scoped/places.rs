@@ -145,6 +145,10 @@ impl Target {
             .as_ref()
             .filter(|ticket| !ticket.is_blocked())
             .map(|ticket| ticket.share);
+        if let Some(share) = share.filter(|_| in_line && call.claim.charge.calls > 0) {
+            self.fair_queue
+                .resize_place(call.member.queue, share, call.claim.share);
+        }
         // A new call that is blocked takes a place too, for its serial number and its tenant's record.
         if share.is_none() && (in_line || old.is_none()) {
             self.fair_queue.take_place(

@@ -2,6 +2,7 @@
 
 use crate::gate::{CallEnd, Target};
 use crate::grants::Grant;
+use crate::providers::Sent;
 use crate::types::time::Time;
 use crate::types::units::{Known, Units, at};
 use crate::{Amounts, CallOutcome, DimensionName, Response, Verdict};
@@ -76,14 +77,25 @@ impl Target {
         let Some(debits) = &mut grant.debits else {
             return;
         };
+        if end.outcome != CallOutcome::NotSent
+            && let Some(sent) = debits.take_sent(grant.start, &grant.charge, end.sent_late)
+        {
+            self.respond(now, (sent, grant.owner), end);
+        }
+    }
+
+    /// Lets a provider account follow the response to a call of this owner, or what its release says instead.
+    pub(in crate::gate) fn respond(
+        &mut self,
+        now: Time,
+        (sent, owner): (Sent<'_>, u64),
+        end: &CallEnd<'_>,
+    ) {
         let (verdict, wait) = match end.outcome {
             CallOutcome::Ok => (Verdict::Ok, 0),
             CallOutcome::Failed => (Verdict::Failed, 0),
             CallOutcome::Throttled { retry_after } => (Verdict::Throttled, retry_after),
             CallOutcome::NotSent => return,
-        };
-        let Some(sent) = debits.take_sent(grant.start, &grant.charge, end.sent_late) else {
-            return;
         };
         let counts = verdict != Verdict::Throttled || self.policies.settings().rejected_counts;
         let told;
@@ -91,7 +103,7 @@ impl Target {
             Some(response) => response,
             None => {
                 told = Response {
-                    reporter: grant.owner,
+                    reporter: owner,
                     verdict,
                     wait,
                     counted: end.actual.clone(),

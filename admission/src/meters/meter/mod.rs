@@ -23,11 +23,12 @@ mod stored;
 mod window;
 
 use super::margin::{Margin, Start};
+use super::{Supply, freed_in};
 use crate::estimate::Counted;
 use crate::loans::Metered;
 use crate::types::time::Time;
 use crate::types::units::Units;
-use crate::{Kind, Limit, Micros, Policy, Rules};
+use crate::{Kind, Limit, Micros, Policy, Rules, ScopedKind};
 use bucket::Bucket;
 use sliding::Sliding;
 use spec::Spec;
@@ -62,6 +63,8 @@ pub(super) struct Need {
     pub(super) cost: u64,
     /// Cost of the calls ahead of it.
     pub(super) ahead: u64,
+    /// What it would add to their wait for the pacer by passing them, if it has to allow for that.
+    pub(super) passing: u64,
     /// Headroom for a higher priority.
     pub(super) room: u64,
     /// Variance of the estimated cost.
@@ -145,6 +148,36 @@ impl Meter {
         match &self.counter {
             Counter::Sliding(sliding) => sliding.earliest(&self.spec, now, need, self.lent),
             Counter::Bucket(bucket) => bucket.earliest(&self.spec, now, need),
+        }
+    }
+
+    /// What it has to give to a prepaid grant.
+    pub(super) fn supply(&self, now: Time, horizon: Micros) -> Supply {
+        let (limit, largest) = (self.limit(), self.largest_fitting());
+        let freed = |time| freed_in(time, self.spec.pace, self.spec.period);
+        let (kind, credit) = match &self.counter {
+            Counter::Sliding(sliding) => {
+                let saved = now
+                    .as_nanos()
+                    .saturating_sub(sliding.pacer.spent_until())
+                    .max(0);
+                let saved = Micros::try_from(saved / 1_000).unwrap_or(Micros::MAX);
+                (
+                    ScopedKind::Sliding,
+                    freed(saved.min(limit.burst.unwrap_or(limit.per))),
+                )
+            }
+            Counter::Bucket(_) => (ScopedKind::Bucket, u64::MAX),
+        };
+        Supply {
+            kind,
+            per: limit.per,
+            largest,
+            left: largest
+                .saturating_sub(self.used(now))
+                .saturating_sub(self.lent),
+            slice: freed(horizon),
+            credit,
         }
     }
 

@@ -73,7 +73,7 @@ impl Sliding {
             Time::from_nanos(
                 self.pacer
                     .spent_until()
-                    .saturating_add(spec.cap_time(need.ahead)),
+                    .saturating_add(spec.cap_time(need.ahead.saturating_add(need.passing))),
             )
         };
         let quarter = cap.checked_div(4).unwrap_or(0);

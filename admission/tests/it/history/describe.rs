@@ -37,13 +37,14 @@ fn operation_text(operation: &Operation) -> String {
     match operation {
         Operation::Worker(WorkerOperation::Admit(admit)) => ask(admit),
         Operation::Worker(WorkerOperation::Release(release)) => format!(
-            "release {} {:?} by {} {:?} late {:?} used{}",
+            "release {} {:?} by {} {:?} late {:?} used{} {:?}",
             release.target,
             release.grant,
             release.principal,
             release.outcome,
             release.sent_late,
-            units(&release.actual)
+            units(&release.actual),
+            release.prepaid
         ),
         Operation::Worker(WorkerOperation::Cancel(ask)) => format!("cancel {}", ask_name(ask)),
         Operation::Worker(WorkerOperation::Unwake(ask)) => format!("unwake {}", ask_name(ask)),
@@ -107,6 +108,9 @@ fn ask(admit: &Admit) -> String {
     }
     for (name, value) in admit.labels.as_slice() {
         text += &format!(" {name}:{value}");
+    }
+    if admit.calls > 0 {
+        text += &format!(" for {} calls", admit.calls);
     }
     if admit.dry_run {
         text += " (dry)";

@@ -1,6 +1,7 @@
 //! Turns a history into log entries.
 
 use super::policies::{DIMENSIONS, dimension, tenant};
+use super::prepaid::{FINER, Progress, Stock};
 use super::{Act, CallRef, Cost, End, History, How, Step, Wait, Which, labels};
 use std::collections::{BTreeMap, BTreeSet};
 use weir_admission::{
@@ -38,6 +39,9 @@ pub(crate) struct Driver<'a> {
     moments: BTreeSet<u64>,
     books: BTreeMap<CallRef, Book>,
     grants: Vec<(TargetName, GrantId, Amounts)>,
+    stocks: Vec<(TargetName, GrantId, Stock)>,
+    /// The part of a cap in which new costs are given.
+    cost_parts: u64,
     renewals: BTreeMap<BranchId, u64>,
     /// The last ask of each call that was deferred by it, with the time at which its caller is due.
     deferred: Vec<(u64, Admit)>,
@@ -64,6 +68,8 @@ impl<'a> Driver<'a> {
             moments: BTreeSet::new(),
             books: BTreeMap::new(),
             grants: Vec::new(),
+            stocks: Vec::new(),
+            cost_parts: 16,
             renewals: BTreeMap::new(),
             deferred: Vec::new(),
             skew: 0,
@@ -113,7 +119,13 @@ impl<'a> Driver<'a> {
 
     fn operation(&mut self, act: &Act) -> Option<Operation> {
         Some(match act {
-            Act::Ask { .. } => return self.ask(act),
+            Act::Ask { .. } => self.ask(act)?.into(),
+            Act::Prepay(calls, ask) => self.prepay(*calls, ask)?.into(),
+            Act::Step {
+                grant,
+                progress,
+                end,
+            } => self.report_step(*grant, *progress, *end)?.into(),
             Act::Release {
                 grant,
                 end,
@@ -238,7 +250,29 @@ impl<'a> Driver<'a> {
         })
     }
 
-    fn ask(&mut self, act: &Act) -> Option<Operation> {
+    fn prepay(&mut self, calls: u32, ask: &Act) -> Option<Admit> {
+        self.cost_parts *= FINER;
+        let ask = self.ask(ask);
+        self.cost_parts /= FINER;
+        Some(Admit { calls, ..ask? })
+    }
+
+    fn report_step(&mut self, back: usize, progress: Progress, end: End) -> Option<Release> {
+        let (target, grant, stock) = self.stocks.iter_mut().nth_back(back)?;
+        let (prepaid, actual) = stock.step(progress, end);
+        Some(Release {
+            target: target.clone(),
+            principal: principal(false),
+            grant: *grant,
+            actual,
+            outcome: end.how.outcome(),
+            sent_late: end.late,
+            response: None,
+            prepaid: Some(Box::new(prepaid)),
+        })
+    }
+
+    fn ask(&mut self, act: &Act) -> Option<Admit> {
         let Act::Ask {
             call,
             which,
@@ -253,7 +287,7 @@ impl<'a> Driver<'a> {
         };
         let (attempt, ask) = self.number(*call, *which);
         let (priority, cost, cost_max) = self.body(*call, *cost);
-        Some(Operation::from(Admit {
+        Some(Admit {
             target: target(call.target),
             tenant: tenant(call.tenant),
             principal: principal(*stranger),
@@ -271,7 +305,7 @@ impl<'a> Driver<'a> {
             wake: ask % 3 == 0 && !*dry,
             answer_within: *within,
             calls: 0,
-        }))
+        })
     }
 
     fn number(&mut self, call: CallRef, which: Which) -> (u64, u32) {
@@ -320,10 +354,10 @@ impl<'a> Driver<'a> {
             let Some(cap) = caps.min().or(is_priced.then_some(8)) else {
                 continue;
             };
-            let units = (cap * cost.sixteenths[place]).div_ceil(16);
+            let units = (cap * cost.sixteenths[place]).div_ceil(self.cost_parts);
             least.push((name.clone(), units));
             if cost.span > 0 {
-                most.push((name, units + cap * cost.span / 32));
+                most.push((name, units + cap * cost.span / (2 * self.cost_parts)));
             }
         }
         if least.iter().all(|(_, units)| *units == 0) {
@@ -349,20 +383,12 @@ impl<'a> Driver<'a> {
             Some((name.clone(), units * quarters / 4))
         });
         let actual = Amounts::new(used.collect()).unwrap();
-        let outcome = match end.how {
-            How::Ok => CallOutcome::Ok,
-            How::Failed => CallOutcome::Failed,
-            How::NotSent => CallOutcome::NotSent,
-            How::Throttled(ms) => CallOutcome::Throttled {
-                retry_after: ms * 1_000,
-            },
-        };
         Some(Operation::from(Release {
             target,
             principal: principal(stranger),
             grant,
             actual,
-            outcome,
+            outcome: end.how.outcome(),
             sent_late: end.late,
             response: None,
             prepaid: None,
@@ -420,6 +446,9 @@ impl<'a> Driver<'a> {
                     if new {
                         let charged = admitted.charged.clone();
                         self.grants.push((admit.target.clone(), grant, charged));
+                        let stock = (admit.calls > 1).then(|| Stock::new(admit, admitted));
+                        self.stocks
+                            .extend(stock.map(|it| (admit.target.clone(), grant, it)));
                     }
                 }
             }
@@ -437,6 +466,19 @@ impl<'a> Driver<'a> {
             Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Rejected(_)))
             | Outcome::Refused(_) => {}
             other => panic!("an ask was answered {other:?}"),
+        }
+    }
+}
+
+impl How {
+    fn outcome(self) -> CallOutcome {
+        match self {
+            How::Ok => CallOutcome::Ok,
+            How::Failed => CallOutcome::Failed,
+            How::NotSent => CallOutcome::NotSent,
+            How::Throttled(ms) => CallOutcome::Throttled {
+                retry_after: ms * 1_000,
+            },
         }
     }
 }

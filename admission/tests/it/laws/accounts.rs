@@ -2,7 +2,8 @@
 
 use super::sweep;
 use crate::history::{
-    Entry, History, Scope, TARGETS, TENANTS, cases, describe, history, labels, target, tenant,
+    Entry, History, Scope, TARGETS, TENANTS, cases, describe, history, labels, prepaid_history,
+    target, tenant,
 };
 use crate::make::principal;
 use proptest::prelude::*;
@@ -365,16 +366,20 @@ fn audit(history: &History) -> Result<(), TestCaseError> {
     })
 }
 
+fn either(scope: Scope, steps: usize) -> impl Strategy<Value = History> {
+    prop_oneof![history(scope, steps), prepaid_history(scope, steps)]
+}
+
 proptest! {
     #![proptest_config(cases(256))]
 
     #[test]
-    fn answers_pass_the_audit(history in history(Scope::SteadyAccounts, 60)) {
+    fn answers_pass_the_audit(history in either(Scope::SteadyAccounts, 60)) {
         audit(&history)?;
     }
 
     #[test]
-    fn they_pass_it_where_no_call_may_wait(mut history in history(Scope::SteadyAccounts, 60)) {
+    fn they_pass_it_where_no_call_may_wait(mut history in either(Scope::SteadyAccounts, 60)) {
         for policy in history.policies.iter_mut().filter(|it| !it.scoped_limits.is_empty()) {
             policy.limits.clear();
             policy.scoped_limits.iter_mut().for_each(|limit| limit.queue_max = Some(0));
@@ -387,7 +392,7 @@ proptest! {
     #![proptest_config(cases(96))]
 
     #[test]
-    fn a_replica_that_restarts_after_each_entry_stays_equal(history in history(Scope::Accounts, 60)) {
+    fn a_replica_that_restarts_after_each_entry_stays_equal(history in either(Scope::Accounts, 60)) {
         let (mut running, mut restarting) = (State::default(), State::default());
         judged(&history, |entry| {
             let stamp = Stamp::from_micros(entry.now);
@@ -406,7 +411,7 @@ proptest! {
     }
 
     #[test]
-    fn account_queues_come_to_rest_and_eligible_calls_then_fit(history in history(Scope::Accounts, 60)) {
+    fn account_queues_come_to_rest_and_eligible_calls_then_fit(history in either(Scope::Accounts, 60)) {
         let mut state = State::default();
         judged(&history, |entry| {
             state.apply(entry.index, Stamp::from_micros(entry.now), &entry.batch);
@@ -424,7 +429,7 @@ proptest! {
     }
 
     #[test]
-    fn no_new_policy_frees_use(history in history(Scope::Accounts, 60)) {
+    fn no_new_policy_frees_use(history in either(Scope::Accounts, 60)) {
         let mut state = State::default();
         let is_put = |it: &Operation| matches!(it, Operation::Admin(AdminOperation::PutPolicy(_)));
         judged(&history, |entry| at_first(&mut state, entry, is_put, put_frees_nothing))?;
@@ -443,7 +448,7 @@ proptest! {
     }
 
     #[test]
-    fn calls_that_keep_asking_are_admitted_or_rejected(mut history in history(Scope::Accounts, 30)) {
+    fn calls_that_keep_asking_are_admitted_or_rejected(mut history in either(Scope::Accounts, 30)) {
         for policy in &mut history.policies {
             policy.hold_max = Some(MINUTE);
             for limit in policy.limits.iter_mut().filter(|limit| limit.per > MINUTE) {

@@ -2,6 +2,7 @@
 
 use crate::history::{
     Act, CallRef, Cost, Entry, History, Scope, Step, Wait, Which, cases, describe, history,
+    prepaid_history,
 };
 use crate::make;
 use proptest::prelude::*;
@@ -29,6 +30,8 @@ struct Sent {
     send_spread: Option<u64>,
     reserved: Amounts,
     units: Amounts,
+    /// Its charge and its number of calls, if it is prepaid. They may arrive anywhere in its window.
+    prepaid: Option<(Amounts, u32)>,
     /// The provider certainly did not count the call.
     void: bool,
 }
@@ -120,6 +123,8 @@ impl Fleet {
                     reply_window: admitted.reply_window,
                     reserved: admitted.charged.clone(),
                     units: admitted.charged.clone(),
+                    prepaid: (admitted.calls > 0)
+                        .then(|| (admitted.charged.clone(), admitted.calls)),
                     send_spread,
                     void: false,
                 });
@@ -169,6 +174,26 @@ impl Fleet {
             return;
         }
         let sent = self.sent(release.grant, release.sent_late);
+        if let Some((step, (charged, calls))) = release.prepaid.as_ref().zip(sent.prepaid.as_ref())
+        {
+            let refunded = u64::from(if rejected_counts { 0 } else { step.throttled });
+            let each = |name| charged.get(name).unwrap() / u64::from(*calls);
+            let used = sent.units.iter().map(|(name, units)| {
+                let told = release.actual.get(name).unwrap() + step.running.get(name).unwrap();
+                (name.clone(), units.min(told - refunded * each(name)))
+            });
+            let reserved = sent.reserved.iter().map(|(name, units)| {
+                (
+                    name.clone(),
+                    units.min(each(name) * (u64::from(step.started) - refunded)),
+                )
+            });
+            (sent.units, sent.reserved) = (
+                Amounts::new(used.collect()).unwrap(),
+                Amounts::new(reserved.collect()).unwrap(),
+            );
+            return;
+        }
         match release.outcome {
             // Use above the estimate could not be foreseen.
             CallOutcome::Ok | CallOutcome::Failed => {
@@ -324,6 +349,11 @@ proptest! {
 
     #[test]
     fn no_window_holds_more_than_the_cap(history in history(Scope::Exact, 160)) {
+        judge(&history)?;
+    }
+
+    #[test]
+    fn nor_does_it_with_prepaid_grants(history in prepaid_history(Scope::Exact, 120)) {
         judge(&history)?;
     }
 }

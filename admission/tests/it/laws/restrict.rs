@@ -1,6 +1,6 @@
 //! Restricting an operation to older rules changes nothing that they decide, and lets nothing through that they do not know.
 
-use crate::history::{Scope, cases, history};
+use crate::history::{Scope, cases, history, prepaid_history};
 use proptest::prelude::*;
 use weir_admission::{Operation, Refusal, Rules, Stamp, State, SystemOperation, WorkerOperation};
 
@@ -18,12 +18,18 @@ fn has_hint(operation: &Operation) -> bool {
     }
 }
 
+fn is_prepaid(operation: &Operation) -> bool {
+    let worker = operation.as_worker();
+    matches!(worker, Some(WorkerOperation::Admit(it)) if it.calls > 0)
+        || matches!(worker, Some(WorkerOperation::Release(it)) if it.prepaid.is_some())
+}
+
 proptest! {
     #![proptest_config(cases(48))]
 
     #[test]
     fn restricted_operations_are_decided_alike(
-        history in history(Scope::Everything, 60),
+        history in prop_oneof![history(Scope::Everything, 60), prepaid_history(Scope::Everything, 40)],
         rules in prop::sample::select(all_rules()),
     ) {
         let [mut whole, mut restricted] = [rules; 2].map(State::with_rules);
@@ -36,6 +42,8 @@ proptest! {
                     prop_assert!(!has_hint(operation), "{:?}", operation);
                 } else if is_known && rules < Rules::V4 && let Operation::System(SystemOperation::Renew(renew)) = operation {
                     prop_assert!(renew.used_by_age.is_empty());
+                } else if rules < Rules::V4 && is_prepaid(before) {
+                    prop_assert!(!is_prepaid(operation), "{:?}", operation);
                 } else {
                     prop_assert_eq!(&*operation, before);
                 }

@@ -98,9 +98,9 @@ fn respond(args: &[Argument]) -> Result<Operation, Failure> {
         grant: grant(&plain[0].value)?,
         actual: Amounts::new(used.collect())?,
         outcome: response.outcome(),
-        sent_late: None,
+        sent_late: duration(args, "late")?,
         response: Some(Box::new(response)),
-        prepaid: None,
+        prepaid: super::prepaid::step(args)?,
     }))
 }
 

@@ -84,6 +84,7 @@ fn a_new_target_distinguishes_written_fields_from_defaults() {
             "(default) home: - -> default",
             "(default) queue_max: - -> default",
             "(default) when_full: - -> refuse",
+            "(default) prepaid: - -> true",
         ]
     );
 }

@@ -110,6 +110,7 @@ const EDGES: &[(&str, &str, &[&str], &[&str])] = &[
     ("[[target.limit]]", "only", &["{ m = 'v' }"], &["{}", "{ m = 'v', n = 'v' }"]),
     ("[[target.limit]]", "caps", &["{}"], &["{ a = -1 }"]),
     ("[[target.limit]]", "cap_usd", &["0", "70368744.177664"], &["70368744.177665"]),
+    ("[[target]]", "prepaid", &["true", "false"], &["\"no\"", "0"]),
     ("[[target]]", "share", &["1", "100"], &["0", "101"]),
     ("[[target]]", "slow_after", &["\"1ms\"", "\"10m\""], &["\"999us\"", "\"601s\""]),
     ("[[target.limit]]", "start_cap", &["1", "600"], &["0", "601"]),
@@ -217,7 +218,7 @@ fn writing_out_a_default_changes_nothing() {
         assert_eq!(accepts(key, &value).ok(), left_out, "{key:?}");
         written.push(key.name);
     }
-    assert_eq!(written.len(), 18, "{written:?}");
+    assert_eq!(written.len(), 19, "{written:?}");
 }
 
 #[test]

@@ -40,6 +40,7 @@ message! {
         share => share,
         slow_after => slow_after_us,
         provider_limits => provider_limits,
+        prepaid => prepaid,
     }
     fields [strict_priorities]
 }

@@ -1,0 +1,131 @@
+//! What accounts allow a prepaid grant, and how its steps correct them.
+
+use super::{Accounts, Caller, Debits, Route};
+use crate::estimate::{Charge, Revision};
+use crate::meters::{Start, Supply, freed_in};
+use crate::providers::Sent;
+use crate::types::time::Time;
+use crate::types::units::{Units, at};
+use crate::{Micros, Policy, ProviderCounts, ScopedKind};
+
+impl Accounts {
+    /// True if a call of this cost takes a slot on its route.
+    pub(crate) fn takes_slots(&self, policy: &Policy, route: &Route, units: &Units) -> bool {
+        let mut limits = route
+            .stops
+            .iter()
+            .flat_map(|stop| self.limits_at(policy, *stop));
+        limits.any(|(_, tracked, limit)| {
+            limit.kind == ScopedKind::Slots && at(units, tracked.index) > 0
+        })
+    }
+
+    /// The most calls with the charge `one` that a prepaid grant may have; `None` if no account holds them.
+    /// `is_contended` says whether it has to leave room for others in the limits that are paced.
+    pub(crate) fn portion(
+        &self,
+        now: Time,
+        (caller, route): (Caller<'_>, &Route),
+        one: &Charge,
+        is_contended: bool,
+    ) -> Option<u64> {
+        let horizon = caller.policy.horizon;
+        let of_stops = route.stops.iter().flat_map(|&stop| {
+            let is_wanted = self.queues.blocked_at(stop) > 0;
+            self.enforced(caller.policy, stop)
+                .filter_map(move |(_, tracked, limit)| {
+                    if let Some(shared) = &tracked.meter {
+                        return shared
+                            .meters
+                            .portion(now, horizon, one, is_contended || is_wanted);
+                    }
+                    let (cap, per) = (self.cap(limit, caller), tracked.shape.per);
+                    let largest = tracked.largest_fitting(cap);
+                    let used = tracked.used(now, self.table.get(stop.account));
+                    let supply = Supply {
+                        kind: limit.kind,
+                        per,
+                        largest,
+                        left: largest.saturating_sub(used),
+                        slice: freed_in(horizon, cap, per),
+                        credit: u64::MAX,
+                    };
+                    supply.calls(one.most(tracked.index), is_wanted)
+                })
+        });
+        let is_wanted = route
+            .provider_stop()
+            .is_some_and(|stop| self.queues.blocked_at(stop) > 0);
+        let of_provider = self.ask_provider(route, |account| {
+            account.portion(now, horizon, one, is_contended || is_wanted)
+        });
+        of_stops.chain(of_provider.flatten()).min()
+    }
+
+    /// Applies a step to all accounts that the grant was charged to. `started` of its calls are new.
+    pub(crate) fn revise(
+        &mut self,
+        now: Time,
+        (caller, debits): (Caller<'_>, &mut Debits),
+        (start, late): (Start, Option<Micros>),
+        revision: Revision<'_>,
+        started: u32,
+    ) {
+        if let Some(debit) = debits.provider
+            && let Some(account) = self.providers.debited(debit)
+        {
+            let key = account.revise(now, debit, (start, late), revision, started);
+            self.queues.account_changed(now, key);
+        }
+        for debit in &mut debits.list {
+            let position = self.setup.limits.iter().position(|it| it.id == debit.limit);
+            let limit = position.and_then(|it| Some((it, caller.policy.scoped_limits.get(it)?)));
+            let Some((position, limit)) = limit.filter(|it| it.1.kind != ScopedKind::Slots) else {
+                continue;
+            };
+            let cap = self.cap(limit, caller);
+            let Some(tracked) = self.setup.limits.get_mut(position) else {
+                continue;
+            };
+            let reserves = limit.provider_counts == ProviderCounts::Reservation;
+            let (old, new) = revision.counted(tracked.index, reserves);
+            let kept = debit
+                .refundable
+                .min(at(&revision.new.running, tracked.index));
+            let unexpected = std::mem::replace(&mut debit.refundable, kept).saturating_sub(kept);
+            self.table
+                .change_refundable(debit, |sum| sum.saturating_sub(unexpected));
+            // The two differ if a new policy counts the dimension in another way. The charge then stays as it is.
+            if old.paced != debit.units {
+                continue;
+            }
+            match &mut tracked.meter {
+                Some(shared) => shared.meters.revise(now, (start, late), |_, _| (old, new)),
+                None if new.paced == old.paced => continue,
+                None => self
+                    .table
+                    .correct(now, (tracked, cap), debit, start.at, new.paced),
+            }
+            debit.units = new.paced;
+            self.queues.account_changed(now, debit.account);
+        }
+    }
+}
+
+impl Debits {
+    /// The call of a prepaid grant whose response `stands_for` this many, if the grant was charged to a provider account.
+    pub(crate) fn sample<'a>(
+        &self,
+        start: Start,
+        charge: &'a Charge,
+        stands_for: u32,
+    ) -> Option<Sent<'a>> {
+        Some(Sent {
+            debit: self.provider?,
+            start,
+            charge,
+            late: None,
+            stands_for,
+        })
+    }
+}

@@ -1,0 +1,149 @@
+//! Which asks are prepaid, for how many calls, and for how long.
+
+use crate::estimate::{Bounds, Charge};
+use crate::gate::{Ask, Scoped, Target};
+use crate::grants::Prepaid;
+use crate::limits::{
+    PREPAID_CALLS_MAX, PREPAID_HOLD_MAX, PREPAID_HOLD_MIN, PREPAID_HOLD_PART, PREPAID_UNITS_MAX,
+    PROVIDER_USUAL_PERIOD,
+};
+use crate::types::time::Time;
+use crate::{Admit, AdmitOutcome, Micros, Rejected, ScopedLimit};
+
+impl Target {
+    /// The most calls that an ask for several can have prepaid, whatever the limits have left; 0 if it gets an ordinary
+    /// grant.
+    ///
+    /// A slot belongs to one call until that ends. Below a strict priority, calls that were prepaid would start while
+    /// strict ones wait.
+    #[inline(never)]
+    pub(crate) fn calls_to_prepay(
+        &self,
+        admit: &Admit,
+        bounds: &Bounds,
+        scoped: Option<&Scoped>,
+    ) -> u32 {
+        let policy = self.policies.settings();
+        let first = policy.priorities.first();
+        let is_below_strict = first.is_some_and(|it| it.strict && it.name != admit.priority);
+        let takes_slots =
+            scoped.is_some_and(|it| self.accounts.takes_slots(policy, &it.route, &bounds.upper));
+        if !self.rules.prepays()
+            || !policy.prepaid
+            || admit.dry_run
+            || is_below_strict
+            || takes_slots
+        {
+            return 0;
+        }
+        // Dimensions whose limits were removed are in the caller's sums too.
+        let named = admit.cost.iter().chain(admit.cost_max.iter());
+        let largest = named.map(|it| it.1).chain(bounds.upper).max();
+        let most = largest.and_then(|units| PREPAID_UNITS_MAX.checked_div(units));
+        at_most(admit.calls.min(PREPAID_CALLS_MAX), most)
+    }
+
+    fn hold(&self) -> Micros {
+        let policy = self.policies.settings();
+        let plain = policy.limits.iter().map(|limit| limit.per);
+        let scoped = policy
+            .scoped_limits
+            .iter()
+            .filter_map(ScopedLimit::nominal_period);
+        let followed = policy.provider_limits.iter().map(|limit| limit.per);
+        let usual = policy.provider.as_ref().map(|_| PROVIDER_USUAL_PERIOD);
+        let shortest = plain.chain(scoped).chain(followed).chain(usual).min();
+        (shortest.unwrap_or(Micros::MAX) / PREPAID_HOLD_PART)
+            .clamp(PREPAID_HOLD_MIN, PREPAID_HOLD_MAX)
+    }
+
+    /// The reply window of a grant for this many prepaid calls, whose answer takes up to `window`.
+    pub(in crate::gate) fn with_hold(&self, window: Micros, calls: u32) -> Micros {
+        match calls {
+            0 => window,
+            1.. => window
+                .saturating_add(self.hold())
+                .min(self.reply_window_max()),
+        }
+    }
+
+    #[inline(never)]
+    pub(in crate::gate) fn new_prepaid(&self) -> Box<Prepaid> {
+        Box::new(Prepaid {
+            hold: self.hold(),
+            last: None,
+        })
+    }
+
+    /// The ask with the number of calls and the window that it is decided for now. An ordinary one stays as it is.
+    #[inline(never)]
+    pub(in crate::gate) fn sized<'a>(&self, now: Time, ask: &Ask<'a>) -> Ask<'a> {
+        if ask.calls == 0 {
+            return Ask { ..*ask };
+        }
+        let window = ask.window.unwrap_or_else(|| self.reply_window());
+        let window = Some(self.with_hold(window, ask.calls));
+        let of = |calls| Ask {
+            calls,
+            window,
+            ..*ask
+        };
+        let one = self.claim(&of(0)).charge;
+        let is_contended = self.fair_queue.is_anyone_waiting();
+        let mut calls = at_most(ask.calls, self.calls_in_line(ask, &one));
+        calls = at_most(calls, self.portion(now, ask, &one, is_contended));
+        if !is_contended {
+            match self.ask_dry(now, &of(calls)) {
+                AdmitOutcome::Admitted(it) if it.start_in == 0 => return of(calls),
+                AdmitOutcome::Admitted(_)
+                | AdmitOutcome::Deferred(_)
+                | AdmitOutcome::Rejected(_) => {
+                    calls = at_most(calls, self.portion(now, ask, &one, true));
+                }
+            }
+        }
+        let has_to_start = ask.deadline.is_some() || ask.scoped.is_some();
+        while has_to_start && calls > 1 && cannot_wait(&self.ask_dry(now, &of(calls))) {
+            calls /= 2;
+        }
+        of(calls)
+    }
+
+    /// The calls that an ask's ticket has room for, unless it may grow. Its tenant's later tickets keep their places, so
+    /// many small ones that all grew would pass everybody else.
+    fn calls_in_line(&self, ask: &Ask<'_>, one: &Charge) -> Option<u64> {
+        let ticket = self.calls.ticket(ask.id.key)?;
+        self.fair_queue
+            .tenant(ask.member.queue)
+            .filter(|it| it.tickets() > 1)?;
+        let dimensions = ticket.units.iter().zip(one.units);
+        dimensions
+            .filter_map(|(all, one)| all.checked_div(one))
+            .min()
+    }
+
+    /// The most calls that all limits of an ask allow one grant.
+    fn portion(&self, now: Time, ask: &Ask<'_>, one: &Charge, is_contended: bool) -> Option<u64> {
+        let of_accounts = ask.scoped.and_then(|Scoped { route, .. }| {
+            let caller = route.caller(self.policies.settings(), ask.member.tenant);
+            self.accounts
+                .portion(now, (caller, route), one, is_contended)
+        });
+        let of_target = self.meters.portion(now, self.horizon(), one, is_contended);
+        of_target.into_iter().chain(of_accounts).min()
+    }
+}
+
+/// The `calls`, or fewer if there is a `most`, but at least one.
+fn at_most(calls: u32, most: Option<u64>) -> u32 {
+    let most = most.and_then(|most| u32::try_from(most).ok());
+    calls.min(most.unwrap_or(calls)).max(1)
+}
+
+/// True for a rejection that fewer calls might not get.
+fn cannot_wait(answer: &AdmitOutcome) -> bool {
+    matches!(
+        answer,
+        AdmitOutcome::Rejected(Rejected::Deadline { .. } | Rejected::QueueMax { .. })
+    )
+}

@@ -1,0 +1,291 @@
+//! Releases a prepaid grant in steps, and ends it in the other ways.
+
+use super::totals::{Totals, by_name};
+use crate::accounts::Caller;
+use crate::estimate::{Revision, Tab, Weights};
+use crate::gate::{CallEnd, Journal, Target};
+use crate::grants::{ByName, Grant, Money, Step};
+use crate::invariant::Certain;
+use crate::ledger::Price;
+use crate::queue::{Ending, Event};
+use crate::types::owner::Owner;
+use crate::types::time::Time;
+use crate::types::units::{Share, is_zero};
+use crate::{
+    CallOutcome, GrantId, Micros, PrepaidCalls, PrepaidUse, Refusal, ReleaseOutcome, Released,
+    Settlement, Verdict,
+};
+
+impl Target {
+    /// Applies a step. The grant ends if no call still runs, and is extended otherwise.
+    #[inline(never)]
+    pub(crate) fn step(
+        &mut self,
+        now: Time,
+        id: GrantId,
+        owner: Owner,
+        (end, told): (CallEnd<'_>, &PrepaidUse),
+        journal: Journal<'_>,
+    ) -> Result<Released, Refusal> {
+        let expiry = self.grant_expiry(now);
+        let live = match self.grants.owned(id, owner) {
+            Ok(live) => live,
+            Err(why) => return self.not_released(id, why),
+        };
+        if live.prepaid.is_none() {
+            let (field, rule) = ("prepaid", "must be unset for a grant whose calls were 0");
+            return Err(Refusal::Malformed { field, rule });
+        }
+        if live
+            .last_step()
+            .is_some_and(|last| last.number >= told.step)
+        {
+            return Ok(answer(ReleaseOutcome::Already, live));
+        }
+        let mut grant = live.take_parts();
+        self.apply_step(now, &mut grant, (end, told, &by_name(end.actual)), journal);
+        let applied = answer(ReleaseOutcome::Applied, &grant);
+        if told.is_last() {
+            self.grants
+                .release(now, id, owner)
+                .ok()
+                .certain("it was live");
+            self.note_price(id, applied.price);
+        } else if let Some(live) = self.grants.live_mut(id) {
+            grant.expires = grant.expires.max(expiry);
+            *live = grant;
+        }
+        Ok(applied)
+    }
+
+    /// Ends a prepaid grant by a release without a step, whose outcome is that of all calls that have not ended.
+    #[inline(never)]
+    pub(in crate::gate) fn release_all(
+        &mut self,
+        now: Time,
+        id: GrantId,
+        grant: &mut Grant,
+        end: CallEnd<'_>,
+        journal: Journal<'_>,
+    ) -> Released {
+        let (calls, running, mut units) = match grant.last_step() {
+            Some(step) => (step.calls, step.running, step.units.clone()),
+            None if end.outcome == CallOutcome::NotSent => Default::default(),
+            None => (
+                PrepaidCalls::default(),
+                grant.charge.calls,
+                self.granted_by_name(grant),
+            ),
+        };
+        let all = calls.ended.saturating_add(running);
+        let mut told = PrepaidUse {
+            step: u32::MAX,
+            started: all,
+            ended: all,
+            throttled: calls.throttled,
+            failed: calls.failed,
+            ..PrepaidUse::default()
+        };
+        match end.outcome {
+            CallOutcome::Throttled { .. } => {
+                told.throttled = told.throttled.saturating_add(running)
+            }
+            CallOutcome::Failed => told.failed = told.failed.saturating_add(running),
+            CallOutcome::Ok | CallOutcome::NotSent => {}
+        }
+        if let CallOutcome::Ok | CallOutcome::Failed = end.outcome {
+            told.used = end.actual.clone();
+            units.extend(by_name(end.actual));
+        }
+        self.apply_step(now, grant, (end, &told, &units), journal);
+        let applied = answer(ReleaseOutcome::Applied, grant);
+        self.note_price(id, applied.price);
+        applied
+    }
+
+    /// Ends a prepaid grant that has expired. The calls that no step has ended are booked as they were charged.
+    pub(in crate::gate) fn abandon_prepaid(&mut self, now: Time, id: GrantId, grant: &mut Grant) {
+        if let Some(debits) = &mut grant.debits {
+            self.accounts.end(now, debits);
+        }
+        let bill = grant.debits.as_ref().and_then(|it| it.bill.as_ref());
+        let (calls, Money { booked, owed, .. }) = match grant.last_step() {
+            Some(step) => (step.running, step.money),
+            None => {
+                self.fair_queue
+                    .count_calls(grant.queue, Event::Admitted, grant.charge.calls);
+                let owed = bill.map_or(0, |bill| bill.price(|_| None).pico_usd);
+                (
+                    grant.charge.calls,
+                    Money {
+                        owed,
+                        ..Money::default()
+                    },
+                )
+            }
+        };
+        self.book_calls(grant, calls, (0, owed));
+        self.note_price(id, bill.map(|_| booked.saturating_add(owed)));
+    }
+
+    fn note_price(&mut self, id: GrantId, price: Option<u64>) {
+        if let Some(price) = price {
+            self.grants.note_price(id, price);
+        }
+    }
+
+    /// Changes all parts of the target but its grants. `actual` stands for that of the `end`.
+    fn apply_step(
+        &mut self,
+        now: Time,
+        grant: &mut Grant,
+        (end, told, actual): (CallEnd<'_>, &PrepaidUse, &ByName),
+        journal: Journal<'_>,
+    ) {
+        let last = grant.prepaid.as_mut().and_then(|it| it.last.take());
+        let none = Step::default();
+        let (old, old_tab) = (
+            last.as_ref().unwrap_or(&none),
+            last.as_ref().map(|it| &it.tab),
+        );
+        let (step, sums) = Totals::new(self, grant, told, actual).after(old);
+        let new = step.calls.zip(old.calls, u32::saturating_sub);
+        if let Some(settlement) = journal {
+            let charged = old_tab.map_or(grant.charge.units, Tab::units);
+            *settlement = self
+                .settlement(grant, &charged, &step.tab.units())
+                .map(|it| Settlement {
+                    prepaid: Some(new),
+                    ..it
+                });
+        }
+        self.revise(now, grant, (old_tab, &step.tab), end.sent_late, new.started);
+        self.fair_queue
+            .count_calls(grant.queue, Event::Admitted, new.started);
+        self.fair_queue
+            .count_calls(grant.queue, Event::Throttled, new.throttled);
+        let settled = step.money.settled.saturating_sub(old.money.settled);
+        let booked = step.money.booked.saturating_sub(old.money.booked);
+        self.book_calls(
+            grant,
+            new.billed(),
+            (settled, booked.saturating_sub(settled)),
+        );
+        if let Some(uncertain) = &grant.charge.uncertain {
+            let weights = Weights::of(grant.start.at, now, |index| self.meters.period_of(index));
+            self.fair_queue.learn_with(grant.queue, |usage| {
+                usage.learn_sums(uncertain, &sums, &weights, told.is_last());
+            });
+        }
+        // Otherwise the sample is that of an earlier step.
+        if new.ended > 0 {
+            self.follow_sample(now, grant, &end, new);
+        }
+        if told.is_last() {
+            if let Some(debits) = &mut grant.debits {
+                self.accounts.end(now, debits);
+            }
+            self.fair_queue
+                .end_grant(now, grant.queue, Share::NONE, Ending::Over);
+        }
+        if let Some(prepaid) = &mut grant.prepaid {
+            prepaid.last = Some(step);
+        }
+    }
+
+    /// Replaces the `old` charge of a grant by the `new` one, in the limits and in the tags.
+    fn revise(
+        &mut self,
+        now: Time,
+        grant: &mut Grant,
+        (old, new): (Option<&Tab>, &Tab),
+        late: Option<Micros>,
+        started: u32,
+    ) {
+        let (charge, sent) = (&grant.charge, (grant.start, late));
+        let revision = Revision { charge, old, new };
+        self.meters.revise(now, sent, |index, reserves| {
+            revision.counted(index, reserves)
+        });
+        if let Some(mut debits) = grant.debits.take() {
+            let units = new.units();
+            let used = Some(&units).filter(|units| !is_zero(units));
+            self.end_turns(now, grant, &mut debits, used, Ending::Over);
+            if let Some(record) = self
+                .fair_queue
+                .tenant(grant.queue)
+                .certain("grants have a queue")
+            {
+                let labels = debits.labels.clone();
+                let caller = Caller {
+                    policy: self.policies.settings(),
+                    tenant: record.tenant(),
+                    digest: debits.digest,
+                    labels: &labels,
+                };
+                self.accounts
+                    .revise(now, (caller, &mut debits), sent, revision, started);
+            }
+            grant.debits = Some(debits);
+        }
+        let counted = |tab: &Tab| self.meters.with_reservations(&tab.units(), &tab.reserved);
+        let (before, after) = (old.map_or(charge.units, counted), counted(new));
+        // Both shares are computed with the current caps, so a changed cap alone does not move the tags.
+        let change = if is_zero(&after) {
+            grant.share.refunded()
+        } else {
+            self.meters.share(&after).minus(self.meters.share(&before))
+        };
+        if after != before {
+            self.fair_queue.returns_mut().starts_changed();
+        }
+        self.fair_queue.correct(grant.queue, change, Ending::Over);
+        grant.share = grant.share.minus(change.refunded());
+        grant.start = grant.start.sent(late);
+    }
+
+    /// Books some calls of a grant that has prices, with the pico-USD that are settled and those that are estimated.
+    fn book_calls(&mut self, grant: &Grant, mut calls: u32, (settled, estimated): (u64, u64)) {
+        let bill = grant.debits.as_ref().and_then(|it| it.bill.as_ref());
+        let Some((bill, record)) = bill.zip(self.fair_queue.tenant(grant.queue)) else {
+            return;
+        };
+        for (pico_usd, is_estimate) in [(settled, false), (estimated, true)] {
+            if calls > 0 || pico_usd > 0 {
+                let booking = (
+                    std::mem::take(&mut calls),
+                    Price {
+                        pico_usd,
+                        is_estimate,
+                    },
+                );
+                self.ledger
+                    .book(self.accounts.secret(), record.tenant(), bill, booking);
+            }
+        }
+    }
+
+    /// Follows the one call that a step describes, among the `new` ones that have ended.
+    fn follow_sample(&mut self, now: Time, grant: &Grant, end: &CallEnd<'_>, new: PrepaidCalls) {
+        // Callers prefer errors as samples, so an error stands only for the calls that had one.
+        let stands_for = match end.response.map(|it| it.verdict) {
+            None | Some(Verdict::Ok) => new.ended,
+            Some(_) => new.throttled.saturating_add(new.failed).max(1),
+        };
+        let debits = grant.debits.as_ref();
+        if let Some(sent) = debits.and_then(|it| it.sample(grant.start, &grant.charge, stands_for))
+        {
+            self.respond(now, (sent, grant.owner), end);
+        }
+        if let CallOutcome::Throttled { retry_after } = end.outcome {
+            self.hold_after_429(now, grant, retry_after);
+        }
+    }
+}
+
+/// With what the ledger has for the grant's calls so far, if they have prices.
+fn answer(outcome: ReleaseOutcome, grant: &Grant) -> Released {
+    let bill = grant.debits.as_ref().and_then(|it| it.bill.as_ref());
+    let price = bill.and(grant.last_step()).map(|step| step.money.booked);
+    Released { outcome, price }
+}

@@ -1,0 +1,260 @@
+//! What the totals in a step mean for the charge, the bill and the estimates.
+
+use crate::estimate::{Sums, Tab};
+use crate::gate::Target;
+use crate::grants::{ByName, Grant, Money, Step};
+use crate::ledger::{Bill, Price};
+use crate::limits::DIMENSIONS_MAX;
+use crate::types::units::{Known, Units, at, part_of};
+use crate::{Amounts, DimensionName, PrepaidCalls, PrepaidUse};
+
+/// The same units in a map.
+pub(super) fn by_name(amounts: &Amounts) -> ByName {
+    amounts
+        .iter()
+        .map(|(name, units)| (name.clone(), units))
+        .collect()
+}
+
+impl Target {
+    /// What a grant was charged in the dimensions that the policy or its bill has.
+    pub(super) fn granted_by_name(&self, grant: &Grant) -> ByName {
+        let mut granted = by_name(&self.dimensions.amounts(&grant.charge.units));
+        let bill = grant.debits.as_ref().and_then(|it| it.bill.as_ref());
+        let priced = bill.into_iter().flat_map(Bill::charged);
+        granted.extend(priced.map(|(name, units)| (name.clone(), units)));
+        granted
+    }
+}
+
+/// A step of a grant, by dimension.
+pub(super) struct Totals<'a> {
+    target: &'a Target,
+    grant: &'a Grant,
+    told: &'a PrepaidUse,
+    actual: &'a ByName,
+    granted: ByName,
+    calls: PrepaidCalls,
+}
+
+impl<'a> Totals<'a> {
+    pub(super) fn new(
+        target: &'a Target,
+        grant: &'a Grant,
+        told: &'a PrepaidUse,
+        actual: &'a ByName,
+    ) -> Totals<'a> {
+        let served = told
+            .ended
+            .saturating_sub(told.throttled)
+            .saturating_sub(told.failed);
+        let calls = PrepaidCalls {
+            started: told.started,
+            ended: told.ended,
+            throttled: told.throttled,
+            failed: told.failed,
+            reported: match told.reported {
+                // Every call has a cost, so these are no sums of any.
+                _ if told.cost.is_zero() => 0,
+                0 => served,
+                reported => reported,
+            },
+        };
+        Totals {
+            target,
+            grant,
+            told,
+            actual,
+            granted: target.granted_by_name(grant),
+            calls,
+        }
+    }
+
+    /// The record of the grant after this step, and what its estimates can learn.
+    pub(super) fn after(&self, old: &Step) -> (Step, [Option<Sums>; DIMENSIONS_MAX]) {
+        let (told, calls) = (self.told, self.calls.zip(old.calls, u32::max));
+        let used = self.known(|it| told.used.get(it));
+        let lower = self.units(|it| told.cost.get(it));
+        let upper = self.units(|it| told.cost_max.get(it).or(told.cost.get(it)));
+        let (mut above, mut sums) = (old.above, [None; DIMENSIONS_MAX]);
+        for (index, (above, sums)) in above.iter_mut().zip(&mut sums).enumerate() {
+            let used = used.get(index).copied().flatten();
+            let Some(used) = used.filter(|_| self.calls.reported > 0) else {
+                continue;
+            };
+            let (lower, signed) = (at(&lower, index), |it| {
+                i64::try_from(it).unwrap_or(i64::MAX)
+            });
+            let before = std::mem::replace(above, used.saturating_sub(lower));
+            *sums = Some(Sums {
+                calls: self.calls.reported.into(),
+                above: signed(used).saturating_sub(signed(lower)),
+                span: at(&upper, index).saturating_sub(lower),
+                new_calls: calls.reported.saturating_sub(old.calls.reported).into(),
+                new_above: above.saturating_sub(before),
+            });
+        }
+        let mut tab = self.tab();
+        let unsummed = |index: usize| {
+            let summed = used
+                .get(index)
+                .copied()
+                .flatten()
+                .filter(|_| self.calls.reported > 0);
+            summed.map(|summed| tab.used(index).saturating_sub(summed))
+        };
+        let late = std::array::from_fn(|index| {
+            let rest = unsummed(index).unwrap_or(tab.used(index));
+            self.late(index, at(&above, index), rest)
+                .min(tab.used(index))
+                .max(at(&old.tab.late, index))
+        });
+        let reserved = std::array::from_fn(|index| {
+            self.reserved(index, &tab, at(&upper, index), unsummed(index).unwrap_or(0))
+        });
+        (tab.late, tab.reserved) = (late, reserved);
+        let money = self.money(old.money);
+        let mut units = self.actual.clone();
+        for (dimension, running) in told.running.iter() {
+            let sum = units.entry(dimension.clone()).or_default();
+            *sum = sum.saturating_add(running);
+        }
+        let running = told.started.saturating_sub(told.ended);
+        (
+            Step {
+                number: told.step,
+                calls,
+                running,
+                units,
+                tab,
+                above,
+                money,
+            },
+            sums,
+        )
+    }
+
+    fn bill(&self) -> Option<&'a Bill> {
+        self.grant.debits.as_ref()?.bill.as_ref()
+    }
+
+    /// The price of a use, in which a missing dimension is 0.
+    fn price(&self, units: impl Fn(&DimensionName) -> Option<u64>) -> Option<Price> {
+        Some(self.bill()?.price(|it| units(it).or(Some(0))))
+    }
+
+    /// Units by index. Money follows from the prices, if there are any and all that is priced is known.
+    fn known(&self, units: impl Fn(&DimensionName) -> Option<u64>) -> Known {
+        let mut known = [None; DIMENSIONS_MAX];
+        for (index, dimension) in self.target.dimensions.iter() {
+            if let Some(known) = known.get_mut(index) {
+                *known = units(dimension);
+            }
+        }
+        self.bill().map_or(known, |bill| {
+            let price = bill.price(units);
+            self.target
+                .with_money(&known, (!price.is_estimate).then(|| price.micro_usd()))
+        })
+    }
+
+    /// The same where a missing dimension is 0.
+    fn units(&self, units: impl Fn(&DimensionName) -> Option<u64>) -> Units {
+        self.known(|it| units(it).or(Some(0)))
+            .map(Option::unwrap_or_default)
+    }
+
+    /// What this many calls were granted on average.
+    fn granted_to(&self, calls: u32, granted: u64) -> u64 {
+        let all = self.grant.charge.calls.max(self.calls.started);
+        part_of(granted, calls.into(), all.into())
+    }
+
+    /// The part of `actual` that falls to calls which the provider has refused. Only their number is known, so it is
+    /// their share of what was granted, or of the calls outside the sums if that is less.
+    fn refused(&self, dimension: &DimensionName) -> u64 {
+        let PrepaidCalls {
+            ended,
+            throttled,
+            reported,
+            ..
+        } = self.calls;
+        let total = self.actual.get(dimension).copied().unwrap_or(0);
+        let (rest, among) = match self.told.used.get(dimension) {
+            Some(used) => (total.saturating_sub(used), ended.saturating_sub(reported)),
+            None => (total, ended),
+        };
+        let granted = self.granted.get(dimension).copied().unwrap_or(0);
+        part_of(rest, throttled.into(), among.into()).min(self.granted_to(throttled, granted))
+    }
+
+    /// What the provider bills of the calls that have ended.
+    fn billed(&self, dimension: &DimensionName) -> Option<u64> {
+        Some(
+            self.actual
+                .get(dimension)?
+                .saturating_sub(self.refused(dimension)),
+        )
+    }
+
+    /// Without what is late or reserved.
+    fn tab(&self) -> Tab {
+        let mut ended = self.units(|it| self.actual.get(it).copied());
+        let mut refused = self.units(|it| Some(self.refused(it)));
+        if let Some(price) = self.price(|it| self.billed(it)) {
+            ended = self.target.with_money(&ended, price.micro_usd());
+            refused = self.target.with_money(&refused, 0);
+        }
+        Tab {
+            ended,
+            refused,
+            refused_counts: self.target.policies.settings().rejected_counts,
+            running: self.units(|it| self.told.running.get(it)),
+            ..Tab::default()
+        }
+    }
+
+    /// The use above the lower bounds: as reported, and for the `rest` as it was estimated.
+    fn late(&self, index: usize, above: u64, rest: u64) -> u64 {
+        let charge = &self.grant.charge;
+        if !charge.is_open(index) {
+            return 0;
+        }
+        let granted = at(&charge.units, index);
+        let estimated = granted.saturating_sub(at(charge.certain(), index));
+        above.saturating_add(part_of(rest, estimated, granted))
+    }
+
+    /// What the started calls have reserved: the sum of the `upper` bounds that is known, and the mean for the others,
+    /// unless they have used more than that (`unsummed`).
+    fn reserved(&self, index: usize, tab: &Tab, upper: u64, unsummed: u64) -> u64 {
+        let granted = at(&self.grant.charge.units, index);
+        let refunded = if tab.refused_counts {
+            0
+        } else {
+            self.calls.throttled
+        };
+        let others = self
+            .calls
+            .ended
+            .saturating_sub(self.calls.reported)
+            .saturating_sub(refunded);
+        let ended = upper.saturating_add(self.granted_to(others, granted).max(unsummed));
+        ended.saturating_add(at(&tab.running, index)).min(granted)
+    }
+
+    /// Nothing that was booked is taken back.
+    fn money(&self, old: Money) -> Money {
+        let pico_usd = |price: Option<Price>| price.map_or(0, |it| it.pico_usd);
+        let booked = pico_usd(self.price(|it| self.billed(it))).max(old.booked);
+        let settled = pico_usd(self.price(|it| self.told.used.get(it).min(self.billed(it))));
+        let most = old
+            .settled
+            .saturating_add(booked.saturating_sub(old.booked));
+        Money {
+            booked,
+            settled: settled.min(most).max(old.settled),
+            owed: pico_usd(self.price(|it| self.told.running.get(it))),
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! What a grant for many calls has besides.
+
+use crate::encoding::codec::canonical;
+use crate::estimate::Tab;
+use crate::types::units::{DimensionSet, Units};
+use crate::{DimensionName, Micros, PrepaidCalls};
+use std::collections::BTreeMap;
+
+/// Units by dimension, whether or not the policy has it.
+pub(crate) type ByName = BTreeMap<DimensionName, u64>;
+
+/// The record of a prepaid grant. Its charge stays as it was granted, with the number of its calls.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Prepaid {
+    /// The part of its reply window that was added for starting them.
+    pub(crate) hold: Micros,
+    /// `None` while calls may still start.
+    pub(crate) last: Option<Step>,
+}
+
+/// What the steps so far have said.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Step {
+    pub(crate) number: u32,
+    /// The highest counts that were reported.
+    pub(crate) calls: PrepaidCalls,
+    /// The calls that still run. One that turns out not to have been sent leaves them without having ended.
+    pub(crate) running: u32,
+    /// The use of those that have ended and the charge of the others. Prices need it by name.
+    pub(crate) units: ByName,
+    pub(crate) tab: Tab,
+    /// What the reported calls have used above their lower bounds.
+    pub(crate) above: Units,
+    pub(crate) money: Money,
+}
+
+/// In pico-USD.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Money {
+    /// What the ledger has for the calls that have ended.
+    pub(crate) booked: u64,
+    /// The part of that which is no estimate.
+    pub(crate) settled: u64,
+    /// What the others cost if the grant expires.
+    pub(crate) owed: u64,
+}
+
+canonical!(Prepaid { hold, last });
+canonical!(Step {
+    number,
+    calls,
+    running,
+    units,
+    tab,
+    above,
+    money
+});
+canonical!(Money {
+    booked,
+    settled,
+    owed
+});
+canonical!(PrepaidCalls {
+    started,
+    ended,
+    throttled,
+    failed,
+    reported
+});
+
+impl Step {
+    pub(super) fn clear_dimensions(&mut self, dimensions: DimensionSet) {
+        self.tab.clear_dimensions(dimensions);
+        dimensions.clear(&mut self.above);
+    }
+}
+
+impl PrepaidCalls {
+    /// Combines each count with that of `other`.
+    pub(crate) fn zip(self, other: PrepaidCalls, combine: fn(u32, u32) -> u32) -> PrepaidCalls {
+        PrepaidCalls {
+            started: combine(self.started, other.started),
+            ended: combine(self.ended, other.ended),
+            throttled: combine(self.throttled, other.throttled),
+            failed: combine(self.failed, other.failed),
+            reported: combine(self.reported, other.reported),
+        }
+    }
+
+    /// The ended calls that a provider bills: all that it has not refused.
+    pub fn billed(self) -> u32 {
+        self.ended.saturating_sub(self.throttled)
+    }
+}

@@ -1,0 +1,50 @@
+//! How much of a limit one prepaid grant may take.
+//!
+//! Its calls start together and cannot be overtaken. So where others wait, it gets what the pace frees in one horizon,
+//! which is how far ahead single calls are granted too. Where nobody does, it may also use saved credit, but only a part
+//! of what is left, so that the next caller finds room. A quota has no pace worth the name, and only that part applies.
+
+use crate::limits::{PACED_PERIOD_MAX, PREPAID_LEFT_PART};
+use crate::{Micros, ScopedKind};
+
+/// What a limit has to give now, in units.
+#[derive(Clone, Copy)]
+pub(crate) struct Supply {
+    pub(crate) kind: ScopedKind,
+    pub(crate) per: Micros,
+    /// The largest cost that it can ever admit.
+    pub(crate) largest: u64,
+    /// The part of that which is not in use.
+    pub(crate) left: u64,
+    /// What it frees in one horizon at an even pace.
+    pub(crate) slice: u64,
+    /// What its pacer has saved up; `u64::MAX` without one.
+    pub(crate) credit: u64,
+}
+
+impl Supply {
+    /// The calls of this `cost` that one grant may have; `None` if they cost nothing.
+    pub(crate) fn calls(self, cost: u64, is_contended: bool) -> Option<u64> {
+        let slice = self.slice.min(self.largest / 2);
+        let spare = (self.left / PREPAID_LEFT_PART).min(self.credit.max(slice));
+        let units = if self.kind == ScopedKind::Fixed || self.per > PACED_PERIOD_MAX {
+            spare
+        } else if is_contended {
+            slice
+        } else if self.kind == ScopedKind::Sliding && (cost..slice).contains(&self.left) {
+            // More may take most of a period to leave the log.
+            self.left
+        } else {
+            spare.max(slice)
+        };
+        units.checked_div(cost)
+    }
+}
+
+/// The units that a `time` frees at a `pace` for each `period`, rounded down.
+pub(crate) fn freed_in(time: Micros, pace: u64, period: Micros) -> u64 {
+    let units = u128::from(time)
+        .saturating_mul(pace.into())
+        .checked_div(period.into());
+    u64::try_from(units.unwrap_or(0)).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,53 @@
+//! What a provider account allows a prepaid grant, and how its steps correct the account.
+
+use super::{Account, AccountKey, Debit};
+use crate::Micros;
+use crate::estimate::{Charge, Revision};
+use crate::meters::Start;
+use crate::types::time::Time;
+
+impl Account {
+    /// The most calls with the charge `one` that a prepaid grant may have; `None` if nothing bounds them.
+    pub(crate) fn portion(
+        &self,
+        now: Time,
+        horizon: Micros,
+        one: &Charge,
+        is_contended: bool,
+    ) -> Option<u64> {
+        // A probe is one call.
+        let held = self.hold.cause(now).map(|_| 1);
+        let limits = self
+            .bounded()
+            .filter_map(|it| it.meter.meters.portion(now, horizon, one, is_contended));
+        limits.chain(held).min()
+    }
+
+    /// Applies a step, in which `started` calls are new, and returns the account's key.
+    pub(crate) fn revise(
+        &mut self,
+        now: Time,
+        debit: Debit,
+        (start, late): (Start, Option<Micros>),
+        revision: Revision<'_>,
+        started: u32,
+    ) -> AccountKey {
+        self.backoff.started(started);
+        for limit in self.debited(debit) {
+            let (old, new) = revision.counted(limit.index, limit.counts_reservations());
+            limit
+                .meter
+                .meters
+                .revise(now, (start, late), |_, _| (old, new));
+            // As with a single call, a refusal costs its time in the pace, and is not among what was served.
+            limit.meter.delay(now, revision.refunds(limit.index));
+            let (was_refused, refused) = revision.refused(limit.index);
+            let was_served = old.cost.units.saturating_sub(was_refused);
+            let served = new.cost.units.saturating_sub(refused);
+            limit
+                .history
+                .replace(now, limit.known.per, start.at, was_served, served);
+        }
+        self.key
+    }
+}
