@@ -93,7 +93,11 @@ pub fn compare(
     let tenants = scope.most_changed(&old.fates, &new.fates);
     let mut comparison = Comparison {
         version: present.version,
-        calls: scope.calls.len() as u64,
+        calls: scope
+            .calls
+            .iter()
+            .map(|it| u64::from(demand.calls[*it].count()))
+            .sum(),
         span: end - demand.compared_from,
         observed: scope.summary((&demand.observed, None), &present.policy, &tenants),
         current: scope.summary((&old.fates, Some(old.peaks)), &present.policy, &tenants),

@@ -4,6 +4,7 @@ use crate::limits::{CALLERS_READ_MAX, ORIGIN};
 use crate::record::event::{Caller, Ending, Wish};
 use crate::record::{Cut, Marks};
 use std::collections::BTreeMap;
+use weir_admission::limits::UNITS_MAX;
 use weir_admission::{Amounts, CallOutcome, DimensionName, LimitName, Micros, Policy};
 
 /// What a target's callers wanted during a recording, and what became of it.
@@ -49,8 +50,11 @@ impl Demand {
     }
 }
 
+/// A call, or those of a prepaid grant, which are all taken to be like their mean.
 #[derive(Debug)]
 pub(crate) struct Call {
+    /// The number of prepaid calls: those that started, as far as that is known. `None` for a single one.
+    pub(crate) prepaid: Option<u32>,
     pub(crate) arrival: Micros,
     /// A position in [`Demand::callers`].
     pub(crate) caller: usize,
@@ -66,6 +70,23 @@ pub(crate) struct Call {
     pub(crate) is_refused: bool,
     /// True if it really arrived before the recording began.
     pub(crate) is_early: bool,
+}
+
+impl Call {
+    /// The calls that it stands for.
+    pub(crate) fn count(&self) -> u32 {
+        self.prepaid.unwrap_or(1)
+    }
+}
+
+/// The units times a fraction, rounded to the nearest.
+pub(crate) fn scaled(amounts: &Amounts, times: u32, parts: u32) -> Amounts {
+    let parts = u128::from(parts.max(1));
+    let list = amounts.iter().map(|(name, units)| {
+        let units = (u128::from(units) * u128::from(times) + parts / 2) / parts;
+        (name.clone(), units.min(UNITS_MAX.into()) as u64)
+    });
+    Amounts::new(list.collect()).unwrap_or_default()
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,6 +115,8 @@ pub(crate) struct Fate {
     /// When and how its wait ended.
     pub(crate) decided: Option<(Micros, Decision)>,
     pub(crate) released: Option<Micros>,
+    /// In a replay, the prepaid calls that have got grants so far. They may need several.
+    pub(crate) granted: u32,
 }
 
 #[derive(Clone, Debug)]
@@ -140,14 +163,17 @@ impl Fate {
         let Some(ending) = call.ending.as_ref().filter(|_| is_released) else {
             return charged.clone();
         };
-        let is_throttled = matches!(ending.outcome, CallOutcome::Throttled { .. });
+        // The outcome of prepaid calls is that of one among them.
+        let is_throttled =
+            call.prepaid.is_none() && matches!(ending.outcome, CallOutcome::Throttled { .. });
         if ending.outcome == CallOutcome::NotSent || (is_throttled && !policy.rejected_counts) {
             return Amounts::default();
         }
         if is_throttled && policy.provider.is_none() {
             return charged.clone();
         }
-        let units: BTreeMap<_, _> = charged.iter().chain(ending.actual.iter()).collect();
+        let actual = scaled(&ending.actual, call.count(), 1);
+        let units: BTreeMap<_, _> = charged.iter().chain(actual.iter()).collect();
         let units = units.into_iter().map(|(name, units)| (name.clone(), units));
         let units = Amounts::new(units.collect()).unwrap_or_else(|_| charged.clone());
         priced(units, caller, policy)

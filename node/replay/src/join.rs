@@ -1,7 +1,7 @@
 //! Joins the events of a recording into calls.
 
 use crate::borrow;
-use crate::demand::{Call, Decision, Demand, Fate, Leaving, Ungated};
+use crate::demand::{Call, Decision, Demand, Fate, Leaving, Ungated, scaled};
 use crate::limits::{LEAD_IN_MAX, LEAD_IN_PART, ORIGIN};
 use crate::record::event::{Answer, Ask, CallKey, Caller, Deferral, Ending, Event};
 use crate::record::{Cut, Recording};
@@ -33,6 +33,8 @@ struct Join {
     ungated: Vec<Ungated>,
     by_key: BTreeMap<CallKey, usize>,
     by_grant: BTreeMap<GrantId, usize>,
+    /// The calls of each caller's last grant on an ask for several; 0 if that was an ordinary one.
+    last_prepaid: BTreeMap<usize, u32>,
     first_repeats: BTreeMap<CallKey, Micros>,
     /// A call that has waited since before the recording shows in it before this time.
     earlier_calls_seen_by: Micros,
@@ -108,6 +110,7 @@ impl Join {
             Event::Release(grant, ending) => {
                 self.end(at, self.by_grant.get(&grant).copied(), ending)
             }
+            Event::Step(grant, started, ending) => self.step(at, grant, started, ending),
             Event::Cancel(key) => self.cancel(at, key),
             Event::Report {
                 key,
@@ -186,6 +189,11 @@ impl Join {
                 presence.silent_for =
                     (extend_every > 0).then_some(extend_every * HEARTBEATS_PER_TTL);
                 self.by_grant.insert(grant, call);
+                let call = &mut self.calls[call];
+                if call.prepaid.is_some() || ask.calls > 0 {
+                    self.last_prepaid.insert(call.caller, ask.calls);
+                }
+                call.prepaid = Some(ask.calls).filter(|calls| *calls > 0);
             }
             Answer::Deferred(deferral) => {
                 fate.was_deferred = true;
@@ -213,7 +221,10 @@ impl Join {
             is_unseen && (seen < at || !ask.may_be_first) && seen < self.earlier_calls_seen_by;
         self.has_earlier_calls |= is_early;
         let caller = self.position_of(ask.caller.clone());
+        // An ask names only a most, which may be far more than any grant has.
+        let usual = self.last_prepaid.get(&caller).copied().unwrap_or(1);
         self.calls.push(Call {
+            prepaid: (ask.calls > 1 && usual > 0).then(|| ask.calls.min(usual)),
             arrival: if is_early { start.min(at) } else { seen },
             caller,
             wish: ask.wish.clone(),
@@ -236,7 +247,23 @@ impl Join {
         self.calls.len() - 1
     }
 
-    fn end(&mut self, at: Micros, call: Option<usize>, ending: Ending) {
+    fn step(&mut self, at: Micros, grant: GrantId, started: u32, mut ending: Ending) {
+        let position = self.by_grant.get(&grant).copied();
+        if let Some(call) = position.map(|it| &mut self.calls[it]) {
+            call.prepaid = Some(started);
+            let earlier = call.ending.as_ref().map(|it| it.outcome);
+            ending.outcome = match (started, earlier, ending.outcome) {
+                (0, ..) => CallOutcome::NotSent,
+                // A 429 holds the target, whichever step has it.
+                (_, _, it @ CallOutcome::Throttled { .. })
+                | (_, Some(it @ CallOutcome::Throttled { .. }), _) => it,
+                _ => CallOutcome::Ok,
+            };
+        }
+        self.end(at, position, ending);
+    }
+
+    fn end(&mut self, at: Micros, call: Option<usize>, mut ending: Ending) {
         let Some(call) = call else {
             self.has_earlier_calls = true;
             return;
@@ -244,6 +271,10 @@ impl Join {
         if let Some(start) = self.fates[call].start() {
             self.fates[call].released = Some(at);
             let call = &mut self.calls[call];
+            if let Some(calls) = &mut call.prepaid {
+                *calls *= u32::from(ending.outcome != CallOutcome::NotSent);
+                (ending.actual, ending.counted) = (scaled(&ending.actual, 1, *calls), None);
+            }
             (call.lasts, call.ending) = (at.saturating_sub(start), Some(ending));
         }
     }

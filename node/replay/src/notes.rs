@@ -213,6 +213,13 @@ pub(crate) fn of_callers(demand: &Demand, comparison: &Comparison) -> Vec<String
             "The limits also count {count} that went out ungated, whatever the policy."
         ));
     }
+    if demand.calls.iter().any(|it| it.prepaid.is_some()) {
+        notes.push(
+            "Some calls were prepaid. Those of one grant are replayed as if they had all arrived with its ask, and had \
+             their mean use."
+                .into(),
+        );
+    }
     if demand.spans(demand.marks.lent) {
         notes.push(
             "Branches had blocks during the recording. A call that started on one is replayed from when it reached the \

@@ -1,7 +1,7 @@
 //! One replay: simulated callers ask the rules, wait as clients do, run for their durations and release their use.
 
 use crate::ReplayError;
-use crate::demand::{Decision, Demand, Fate, Leaving};
+use crate::demand::{Decision, Demand, Fate, Leaving, scaled};
 use crate::peaks::Peaks;
 use crate::record::event::limit_of;
 use crate::start::{Provider, touch};
@@ -30,7 +30,8 @@ enum Event {
     Leave(usize),
     /// A call that runs sends a heartbeat, and the next one after this time unless that is 0.
     Extend(usize, GrantId, Micros),
-    Release(usize, GrantId),
+    /// With the number of calls that were prepaid.
+    Release(usize, GrantId, u32),
     Report(usize),
     Wake,
     Tick,
@@ -121,7 +122,7 @@ impl<'a> Run<'a> {
             Event::Leave(call) if self.waits(call) => self.leave(call),
             Event::Ask(..) | Event::Leave(_) => {}
             Event::Extend(call, grant, every) => self.extend(call, grant, every),
-            Event::Release(call, grant) => self.release(call, grant),
+            Event::Release(call, grant, calls) => self.release(call, grant, calls),
             Event::Report(position) => {
                 let ungated = &self.demand.ungated[position];
                 let caller = &self.demand.callers[ungated.caller];
@@ -155,6 +156,15 @@ impl<'a> Run<'a> {
         self.fates[call].decided.is_none()
     }
 
+    /// The id of a call, and the number of its last ask. Each grant of prepaid calls has an id of its own.
+    fn id_of(&self, position: usize) -> (u64, u32) {
+        let granted = u64::from(self.fates[position].granted);
+        (
+            position as u64 | granted << u32::BITS,
+            self.waiters[position].asks,
+        )
+    }
+
     fn stop_listening(&mut self, call: usize) {
         if let Some(ticket) = self.waiters[call].ticket.take() {
             self.to_wake.remove(&ticket);
@@ -172,10 +182,14 @@ impl<'a> Run<'a> {
         let (call, now) = (&self.demand.calls[position], self.world.now);
         self.stop_listening(position);
         self.waiters[position].asks += 1;
-        let id = (position as u64, self.waiters[position].asks);
-        let mut ask = self
-            .world
-            .ask_of(id, &self.demand.callers[call.caller], &call.wish);
+        let mut ask = self.world.ask_of(
+            self.id_of(position),
+            &self.demand.callers[call.caller],
+            &call.wish,
+        );
+        ask.calls = call
+            .prepaid
+            .map_or(0, |calls| calls - self.fates[position].granted);
         ask.deadline = call.deadline.map(|it| it.saturating_sub(now));
         match self.world.apply(ask) {
             Some(Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(admitted)))) => {
@@ -246,21 +260,28 @@ impl<'a> Run<'a> {
         self.stop_listening(position);
         self.fates[position].decided = Some((self.world.now, Decision::GivenUp));
         if let Some((_, Leaving::Cancels)) = call.leaves {
-            let id = (position as u64, self.waiters[position].asks);
-            self.world.cancel(id, &self.demand.callers[call.caller]);
+            self.world
+                .cancel(self.id_of(position), &self.demand.callers[call.caller]);
         }
     }
 
     fn send(&mut self, position: usize, admitted: Admitted) {
         let (call, now) = (&self.demand.calls[position], self.world.now);
-        let (start, charged) = (now + admitted.start_in, admitted.charged);
-        self.fates[position].decided = Some((now, Decision::Admitted { start, charged }));
+        let (start, calls) = (now + admitted.start_in, admitted.calls.max(1));
+        let fate = &mut self.fates[position];
+        fate.granted += calls;
+        if fate.granted < call.count() {
+            self.schedule(now, Event::Ask(position, self.waiters[position].asks));
+        } else {
+            let charged = scaled(&admitted.charged, fate.granted, calls);
+            fate.decided = Some((now, Decision::Admitted { start, charged }));
+        }
         self.look(position, start);
         let Some(grant) = admitted.grant else { return };
         if call.ending.is_some() {
             self.schedule(
                 start.saturating_add(call.lasts),
-                Event::Release(position, grant),
+                Event::Release(position, grant, admitted.calls),
             );
         }
         if (1..call.lasts).contains(&admitted.confirm_after) {
@@ -289,11 +310,16 @@ impl<'a> Run<'a> {
         }
     }
 
-    fn release(&mut self, position: usize, grant: GrantId) {
+    fn release(&mut self, position: usize, grant: GrantId, calls: u32) {
         let (call, now) = (&self.demand.calls[position], self.world.now);
         if let Some(ending) = &call.ending {
-            self.world
-                .release(grant, ending, self.provider.response(call.caller, ending));
+            let response = self.provider.response(call.caller, ending);
+            match calls {
+                0 => self.world.release(grant, ending, response),
+                1.. => self
+                    .world
+                    .release_prepaid((grant, calls), &call.wish, ending, response),
+            }
             self.fates[position].released = Some(now);
             self.look(position, now);
         }

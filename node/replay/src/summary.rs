@@ -1,7 +1,7 @@
 //! Counts what became of calls, in the same way for a replay and for what was observed.
 
 use crate::LimitResult;
-use crate::demand::{Call, Decision, Demand, Fate};
+use crate::demand::{Decision, Demand, Fate};
 use crate::limits::TENANTS_MAX;
 use crate::peaks::Peaks;
 use std::cmp::Reverse;
@@ -123,7 +123,7 @@ impl<'a> Scope<'a> {
         };
         let of_tenant =
             |it: &&TenantName| Some(self.count(it.as_str(), self.by_tenant.get(it)?, fates));
-        let held = held(&self.calls, fates);
+        let held = self.held(&self.calls, fates);
         Summary {
             all: self.count("", &self.calls, fates),
             priorities: names.map(of_priority).collect(),
@@ -141,28 +141,39 @@ impl<'a> Scope<'a> {
     fn count(&self, name: &str, positions: &[usize], fates: &[Fate]) -> Calls {
         let mut calls = Calls {
             name: name.to_owned(),
-            calls: positions.len() as u64,
             ..Calls::default()
         };
         let mut waits = Vec::new();
         for &position in positions {
-            let (fate, Call { arrival, .. }) = (&fates[position], &self.demand.calls[position]);
+            let (fate, call) = (&fates[position], &self.demand.calls[position]);
+            let all = u64::from(call.count());
+            // Prepaid calls may have got a grant for only some of them.
+            let granted = u64::from(fate.granted).min(all) * u64::from(fate.start().is_none());
+            (calls.calls, calls.admitted) = (calls.calls + all, calls.admitted + granted);
             let (count, until) = match self.decision(fate) {
                 Some(Decision::Admitted { start, .. }) => (&mut calls.admitted, Some(*start)),
                 Some(Decision::Rejected) => (&mut calls.rejected, None),
                 Some(Decision::GivenUp) => (&mut calls.given_up, None),
                 None => (&mut calls.waiting, Some(self.end)),
             };
-            *count += 1;
-            calls.deferred += u64::from(fate.was_deferred);
-            waits.extend(until.map(|it| it.saturating_sub(*arrival)));
+            *count += all - granted;
+            calls.deferred += all * u64::from(fate.was_deferred);
+            waits.extend(until.map(|it| (it.saturating_sub(call.arrival), all - granted)));
         }
         waits.sort_unstable();
-        let percentile = |percent: usize| {
-            let rank = (waits.len() * percent).div_ceil(100);
-            waits.get(rank.saturating_sub(1)).copied().unwrap_or(0)
+        let percentile = |percent: u64| {
+            let (rank, mut seen) = (
+                (waits.iter().map(|it| it.1).sum::<u64>() * percent).div_ceil(100),
+                0,
+            );
+            let found = waits.iter().find(|(_, calls)| {
+                seen += calls;
+                seen >= rank
+            });
+            found.map_or(0, |it| it.0)
         };
-        let most = held(positions, fates)
+        let most = self
+            .held(positions, fates)
             .into_iter()
             .rev()
             .max_by_key(|it| it.1);
@@ -191,13 +202,15 @@ impl<'a> Scope<'a> {
         }
         used
     }
-}
 
-/// The number of these calls that each limit has held.
-fn held<'f>(positions: &[usize], fates: &'f [Fate]) -> BTreeMap<&'f LimitName, u64> {
-    let mut held = BTreeMap::new();
-    for limit in positions.iter().filter_map(|it| fates[*it].limit()) {
-        *held.entry(limit).or_default() += 1;
+    /// The number of these calls that each limit has held.
+    fn held<'f>(&self, positions: &[usize], fates: &'f [Fate]) -> BTreeMap<&'f LimitName, u64> {
+        let mut held = BTreeMap::new();
+        for &position in positions {
+            if let Some(limit) = fates[position].limit() {
+                *held.entry(limit).or_default() += u64::from(self.demand.calls[position].count());
+            }
+        }
+        held
     }
-    held
 }

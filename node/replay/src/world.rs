@@ -1,12 +1,15 @@
 //! A state with one target and its own time.
 
+use crate::demand::scaled;
 use crate::record::event::{Caller, Ending, Wish};
 use crate::{Present, ReplayError};
+use std::collections::BTreeMap;
 use weir_admission::limits::CALENDAR_EVERY;
 use weir_admission::{
-    AdminOutcome, Admit, Amounts, AskName, Calendar, CalendarPeriod, GrantId, LimitName, Micros,
-    Operation, Outcome, Policy, PolicyOutcome, Principal, PutPolicy, Release, Report, Response,
-    ScopedKind, Stamp, State, SystemOperation, TargetName, UpdateTenant, WallTime, WorkerOperation,
+    AdminOutcome, Admit, Amounts, AskName, Calendar, CalendarPeriod, CallOutcome, GrantId,
+    LimitName, Micros, Operation, Outcome, Policy, PolicyOutcome, PrepaidUse, Principal, PutPolicy,
+    Release, Report, Response, ScopedKind, Stamp, State, SystemOperation, TargetName, UpdateTenant,
+    WallTime, WorkerOperation,
 };
 
 pub(crate) struct World<'a> {
@@ -173,7 +176,40 @@ impl<'a> World<'a> {
     }
 
     pub(crate) fn release(&mut self, grant: GrantId, ending: &Ending, response: Option<Response>) {
+        self.apply(self.release_of(grant, ending, response));
+    }
+
+    /// Ends a grant for this many prepaid `calls`, each of which had this wish and this ending.
+    pub(crate) fn release_prepaid(
+        &mut self,
+        (grant, calls): (GrantId, u32),
+        wish: &Wish,
+        ending: &Ending,
+        response: Option<Response>,
+    ) {
+        let calls = calls * u32::from(ending.outcome != CallOutcome::NotSent);
+        // A dimension that a step leaves out counts as unused.
+        let each: BTreeMap<_, _> = wish.cost.iter().chain(ending.actual.iter()).collect();
+        let each = each.into_iter().map(|(name, units)| (name.clone(), units));
+        let each = Amounts::new(each.collect()).unwrap_or_else(|_| ending.actual.clone());
+        let step = PrepaidUse {
+            step: 1,
+            started: calls,
+            ended: calls,
+            cost: scaled(&wish.cost, calls, 1),
+            cost_max: scaled(&wish.cost_max, calls, 1),
+            used: scaled(&ending.actual, calls, 1),
+            ..PrepaidUse::default()
+        };
         self.apply(Release {
+            actual: scaled(&each, calls, 1),
+            prepaid: Some(Box::new(step)),
+            ..self.release_of(grant, ending, response)
+        });
+    }
+
+    fn release_of(&self, grant: GrantId, ending: &Ending, response: Option<Response>) -> Release {
+        Release {
             target: self.target().clone(),
             principal: self.principal.clone(),
             grant,
@@ -182,7 +218,7 @@ impl<'a> World<'a> {
             sent_late: ending.sent_late,
             response: response.map(Box::new),
             prepaid: None,
-        });
+        }
     }
 
     /// Charges a call that was sent `age` ago.

@@ -28,6 +28,7 @@ const PARTS: [(&str, &[&str]); 11] = [
             "admit_",
             "defer_",
             "envoy_",
+            "prepaid_",
             "estimate_",
             "long_polls",
             "proxy_",
@@ -119,8 +120,8 @@ fn label_names(sample: &str) -> Vec<String> {
     names.collect()
 }
 
-/// A call through the branch in `eu`, and at the leader an error, a call that succeeds, one that gets a 429 and one that a
-/// scoped limit rejects.
+/// A call through the branch in `eu`, and at the leader an error, a call that succeeds, one that gets a 429, a prepaid
+/// grant, and a call that a scoped limit rejects.
 async fn make_calls(cluster: &Cluster) {
     let patient = Options::new(cluster.client_addresses())
         .try_timeout(Duration::from_secs(10))
@@ -146,6 +147,15 @@ async fn make_calls(cluster: &Cluster) {
         settled.response = Some(crate::responses::served());
         raw.release(settled).await.unwrap();
     }
+
+    let many = weir_proto::v1::AdmitRequest {
+        calls: 2,
+        ..ask("many")
+    };
+    let answer = raw.admit(many).await.unwrap().into_inner();
+    raw.release(release(admitted(&answer).grant.unwrap()))
+        .await
+        .unwrap();
 
     let (_, node) = cluster.nodes().next().unwrap();
     let check = format!("http://{}/v1/check", node.listen.client);

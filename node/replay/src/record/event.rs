@@ -2,7 +2,9 @@
 
 use super::tape::{Reader, Tape};
 use crate::limits::{CLOCK_ASKS_FROM, FIRST_ASK_IN_STRIDES};
+use std::collections::BTreeMap;
 use std::hash::BuildHasher;
+use weir_admission::limits::UNITS_MAX;
 use weir_admission::{
     Admit, AdmitOutcome, Amounts, AskName, CallOutcome, DimensionName, GrantId, LabelName,
     LabelValue, Labels, LimitName, Micros, PriorityName, ProviderCounts, Rejected, Release, Report,
@@ -15,6 +17,7 @@ const CANCEL: u8 = 3;
 const REPORT: u8 = 4;
 const REPEAT: u8 = 5;
 const HEARTBEAT: u8 = 6;
+const STEP: u8 = 7;
 
 /// Stands for a tenant and the id of one of its calls.
 pub(crate) type CallKey = u64;
@@ -49,6 +52,8 @@ pub(crate) struct Ask {
     pub(crate) may_be_first: bool,
     pub(crate) caller: Caller,
     pub(crate) wish: Wish,
+    /// The calls that were prepaid, or without a grant those that it wanted; 0 for an ordinary one.
+    pub(crate) calls: u32,
     pub(crate) deadline: Option<Micros>,
     pub(crate) answer: Answer,
 }
@@ -89,6 +94,8 @@ pub(crate) struct Ending {
 pub(crate) enum Event {
     Ask(Ask),
     Release(GrantId, Ending),
+    /// A step of a prepaid grant on which this many calls have started. Its use includes the charge of those that run.
+    Step(GrantId, u32, Ending),
     Cancel(CallKey),
     Report {
         key: CallKey,
@@ -130,7 +137,14 @@ impl Tape {
         self.bytes(key_of(&ask.tenant, &ask.admission_id).to_le_bytes());
         self.bytes((ask.attempt as u16).to_le_bytes());
         let may_be_first = matches!(ask.ask, 1 | FIRST_ASK_IN_STRIDES | CLOCK_ASKS_FROM..);
-        self.byte(u8::from(may_be_first) | u8::from(ask.wake) << 1);
+        let calls = match outcome {
+            Some(AdmitOutcome::Admitted(admitted)) => admitted.calls,
+            Some(AdmitOutcome::Deferred(_) | AdmitOutcome::Rejected(_)) | None => ask.calls,
+        };
+        self.byte(u8::from(may_be_first) | u8::from(ask.wake) << 1 | u8::from(calls > 0) << 2);
+        if calls > 0 {
+            self.number(calls.into());
+        }
         self.caller(&ask.tenant, &ask.priority, &ask.labels);
         self.amounts(&ask.cost);
         self.amounts(&ask.cost_max);
@@ -158,8 +172,16 @@ impl Tape {
     }
 
     pub(super) fn release(&mut self, release: &Release) {
-        self.byte(RELEASE);
+        self.byte(if release.prepaid.is_some() {
+            STEP
+        } else {
+            RELEASE
+        });
         self.grant(release.grant);
+        if let Some(prepaid) = &release.prepaid {
+            self.number(prepaid.started.into());
+            self.amounts(&prepaid.running);
+        }
         self.number(match release.outcome {
             CallOutcome::Ok => 0,
             CallOutcome::Failed => 1,
@@ -245,6 +267,7 @@ impl Reader<'_> {
         Some(match tag {
             ASK => Event::Ask(self.ask()?),
             RELEASE => Event::Release(self.grant()?, self.ending()?),
+            STEP => self.step()?,
             CANCEL => Event::Cancel(self.key()?),
             REPORT => Event::Report {
                 key: self.key()?,
@@ -266,6 +289,11 @@ impl Reader<'_> {
             key,
             attempt,
             may_be_first: flags & 1 != 0,
+            calls: if flags & 4 == 0 {
+                0
+            } else {
+                self.number()?.try_into().ok()?
+            },
             caller: self.caller()?,
             wish: Wish {
                 cost: self.amounts()?,
@@ -276,6 +304,27 @@ impl Reader<'_> {
             deadline: self.number()?.checked_sub(1),
             answer: self.answer()?,
         })
+    }
+
+    fn step(&mut self) -> Option<Event> {
+        let (grant, started) = (self.grant()?, self.number()?.try_into().ok()?);
+        let (running, ending) = (self.amounts()?, self.ending()?);
+        let mut sums = BTreeMap::<_, u64>::new();
+        for (name, units) in ending.actual.iter().chain(running.iter()) {
+            let sum = sums.entry(name.clone()).or_default();
+            *sum = (*sum + units).min(UNITS_MAX);
+        }
+        let actual = Amounts::new(sums.into_iter().collect()).unwrap_or(running);
+        // What the provider has counted is only known of one call.
+        Some(Event::Step(
+            grant,
+            started,
+            Ending {
+                actual,
+                counted: None,
+                ..ending
+            },
+        ))
     }
 
     fn answer(&mut self) -> Option<Answer> {

@@ -136,3 +136,63 @@ fn a_use_near_the_largest_number_overflows_nothing() {
     let rejected = [comparison.observed, comparison.current].map(|it| it.all.rejected);
     assert_eq!(rejected, [2, 2]);
 }
+
+/// Ten grants for 50 calls each, of which 40 start and use 30 tokens.
+fn with_prepaid_calls(policy: &Policy) -> Fleet {
+    let mut fleet = Fleet::new(policy, &[]);
+    for id in 1..=10 {
+        let many = Admit {
+            calls: 50,
+            ..ask(id, "busy", "high", "small")
+        };
+        let outcome = fleet.run_until(id * SECOND).apply(many.clone().into());
+        let Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(admitted))) = outcome
+        else {
+            panic!("{outcome:?}");
+        };
+        assert_eq!(admitted.calls, 50);
+        let step = PrepaidUse {
+            step: 1,
+            started: 40,
+            ended: 40,
+            ..PrepaidUse::default()
+        };
+        fleet.apply(Operation::from(Release {
+            target: many.target,
+            principal: many.principal,
+            grant: admitted.grant.unwrap(),
+            actual: amounts(&[("requests", 40), ("tokens", 1_200)]),
+            outcome: CallOutcome::Ok,
+            sent_late: None,
+            response: None,
+            prepaid: Some(Box::new(step)),
+        }));
+    }
+    fleet
+}
+
+#[test]
+fn prepaid_calls_count_one_by_one_whether_or_not_a_policy_prepays_them() {
+    let roomy = policy(60_000, 60_000_000);
+    let mut fleet = with_prepaid_calls(&roomy);
+    let singly = Policy {
+        prepaid: false,
+        ..roomy
+    };
+    let comparison = fleet.run_until(20 * SECOND).what_if(&singly);
+    assert_eq!(comparison.calls, 400);
+    for summary in [
+        &comparison.observed,
+        &comparison.current,
+        &comparison.proposed,
+    ] {
+        assert_eq!((summary.all.calls, summary.all.admitted), (400, 400));
+        assert_eq!(summary.used[&dimension("tokens")], 12_000);
+    }
+    assert_noted(&comparison, "Some calls were prepaid");
+    let tight = fleet.what_if(&with_daily("requests", 25)).proposed.all;
+    assert!(
+        tight.admitted <= 25 && tight.admitted + tight.waiting == 400,
+        "{tight:?}"
+    );
+}

@@ -10,9 +10,10 @@ use crate::limits::SHARES_BACKLOG_FROM_US;
 use crate::region::branch::Source;
 use crate::request::batch::Propose;
 use crate::request::shards::Recordings;
-use crate::telemetry::metrics::{EstimateMetrics, Measured};
+use crate::telemetry::metrics::{EstimateMetrics, Measured, PrepaidMetrics};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use std::sync::Arc;
 use weir_admission::{
     Admit, AdmitOutcome, Amounts, CallOutcome, CancelOutcome, Deferred, DimensionName, GrantId,
     LabelValue, Labels, Micros, Operation, Outcome, Policy, ReportOutcome, Settlement, ShardId,
@@ -27,6 +28,8 @@ pub(crate) struct Counted {
     pub(crate) recorder: Recorder,
     /// Accuracy of estimates, counted even if no history is kept.
     pub(crate) estimates: EstimateMetrics,
+    /// Prepaid grants and their calls, likewise.
+    pub(crate) prepaid: Arc<PrepaidMetrics>,
     /// The calls for replays, likewise.
     pub(crate) recordings: Recordings,
 }
@@ -42,7 +45,7 @@ impl Propose for Counted {
         let pending = self.group.submit(batch).await?;
         let pending = self.recordings.record(&self.group, pending);
         let (history, estimates) = (self.recorder.0.clone(), self.estimates.clone());
-        let group = self.group.clone();
+        let (group, prepaid) = (self.group.clone(), self.prepaid.clone());
         let counted = async move {
             let committed = pending.await?;
             if let Some(history) = history {
@@ -54,6 +57,7 @@ impl Propose for Counted {
                 history.count(group.shard(), &committed, &terms);
             }
             estimates.settled(measured(&committed));
+            count_prepaid(&prepaid, &committed);
             Ok(committed)
         };
         Ok(counted.boxed())
@@ -127,12 +131,12 @@ fn money(units: &Amounts) -> u64 {
 }
 
 /// Charge and reported use of the calls that an entry released. Only of successful calls: the use of failed ones says
-/// nothing about the quality of the estimate.
+/// nothing about the quality of the estimate. Nor does that of a prepaid grant, of whose calls only some start.
 fn measured(committed: &Committed) -> impl Iterator<Item = Measured<'_>> {
     let settled = committed.operations.iter().zip(&committed.settlements);
     let successful = settled.filter_map(|settled| match settled {
         (Operation::Worker(WorkerOperation::Release(release)), Some(settlement))
-            if release.outcome == CallOutcome::Ok =>
+            if release.outcome == CallOutcome::Ok && settlement.prepaid.is_none() =>
         {
             Some((release, settlement))
         }
@@ -151,6 +155,32 @@ fn measured(committed: &Committed) -> impl Iterator<Item = Measured<'_>> {
                 })
             })
     })
+}
+
+/// Counts the prepaid grants and steps of an entry.
+fn count_prepaid(metrics: &PrepaidMetrics, committed: &Committed) {
+    let (index, decided) = (
+        committed.index,
+        committed.operations.iter().zip(&committed.outcomes),
+    );
+    for (offset, (operation, outcome)) in (0..).zip(decided) {
+        match (operation.as_worker(), outcome) {
+            (
+                Some(WorkerOperation::Admit(ask)),
+                Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(it))),
+            ) if it.calls > 0 && it.grant == Some(GrantId { index, offset }) => {
+                metrics.granted(&ask.target, it.calls);
+            }
+            (Some(WorkerOperation::Release(release)), _) => {
+                if let Some(Some(settlement)) = committed.settlements.get(offset as usize)
+                    && let Some(new) = settlement.prepaid
+                {
+                    metrics.stepped(release, &settlement.priority, new);
+                }
+            }
+            _ => {}
+        }
+    }
 }
 
 impl Recorder {
@@ -250,12 +280,18 @@ impl Entry<'_> {
         match decided {
             AdmitOutcome::Admitted(admitted) if admitted.grant == Some(own) => {
                 let row = self.minute.row(key);
-                row.admitted += 1;
-                row.would_hold += u64::from(admitted.would_hold.is_some());
+                // Prepaid calls count as admitted once a step says how many have started.
+                let (is_single, calls) = (admitted.calls == 0, u64::from(admitted.calls.max(1)));
+                row.admitted += u64::from(is_single);
+                row.would_hold += calls * u64::from(admitted.would_hold.is_some());
                 let waited = self.waiting.end(call, self.stamp);
-                row.waits.count(waited.saturating_add(admitted.start_in), 1);
+                row.waits
+                    .count(waited.saturating_add(admitted.start_in), calls);
                 charge(row, &admitted.charged);
-                let amount = Amount::call(money(&admitted.charged));
+                let amount = Amount {
+                    calls: is_single.into(),
+                    ..Amount::call(money(&admitted.charged))
+                };
                 self.spend(&ask.target, &ask.tenant, &terms.model, amount);
             }
             // A different grant id belongs to an earlier grant, which is already counted.
@@ -285,19 +321,41 @@ impl Entry<'_> {
                 row.count(dimension, 0, *change);
             }
         }
-        if let Operation::Worker(WorkerOperation::Release(release)) = operation
+        if let Some(new) = settlement.prepaid {
+            let row = self.minute.row(key());
+            row.admitted += u64::from(new.started);
+            row.throttled += u64::from(new.throttled);
+        } else if let Operation::Worker(WorkerOperation::Release(release)) = operation
             && let CallOutcome::Throttled { .. } = release.outcome
         {
             self.minute.row(key()).throttled += 1;
         }
-        if let Some((_, change)) = settlement.change.iter().find(|it| is_money(&it.0)) {
-            let charged = settlement.charged.iter().find(|it| is_money(&it.0));
-            let charged = charged.map_or(0, |it| it.1);
-            let amount = Amount::correction(charged, *change, is_billed(operation));
-            self.spend(target, &settlement.tenant, &settlement.priced, amount);
-        }
+        let change = settlement
+            .change
+            .iter()
+            .find(|it| is_money(&it.0))
+            .map(|it| it.1);
+        let charged = || {
+            settlement
+                .charged
+                .iter()
+                .find(|it| is_money(&it.0))
+                .map(|it| it.1)
+        };
+        let amount = match (settlement.prepaid, change) {
+            (Some(new), _) if change.is_some() || charged().is_some() => Amount {
+                micro_usd: change.unwrap_or(0),
+                calls: new.billed().into(),
+            },
+            (None, Some(change)) => {
+                Amount::correction(charged().unwrap_or(0), change, is_billed(operation))
+            }
+            (Some(_), _) | (None, None) => return,
+        };
+        self.add_spend(target, &settlement.tenant, &settlement.priced, amount);
     }
 
+    /// Adds the charge of a new call or grant, unless it is free.
     fn spend(
         &mut self,
         target: &TargetName,
@@ -305,8 +363,20 @@ impl Entry<'_> {
         model: &Option<LabelValue>,
         amount: Amount,
     ) {
+        if amount.micro_usd != 0 {
+            self.add_spend(target, tenant, model, amount);
+        }
+    }
+
+    fn add_spend(
+        &mut self,
+        target: &TargetName,
+        tenant: &TenantName,
+        model: &Option<LabelValue>,
+        amount: Amount,
+    ) {
         if let Some(spend) = &mut self.spend
-            && amount.micro_usd != 0
+            && !amount.is_zero()
         {
             let account = Account {
                 tenant: Some(tenant.clone()),

@@ -54,6 +54,7 @@ impl Shards {
                     group: group.clone(),
                     recorder: recorder.clone(),
                     estimates: metrics.estimates(),
+                    prepaid: Arc::new(metrics.prepaid()),
                     recordings: recordings.clone(),
                 };
                 let thread =

@@ -140,6 +140,8 @@ impl DecisionMetrics {
         for (target, priority, decided) in decisions {
             series.with(target, priority, |counters, own| {
                 let (counter, outcome) = match decided {
+                    // Its calls count once a step says how many have started.
+                    AdmitOutcome::Admitted(it) if it.calls > 0 => return,
                     AdmitOutcome::Admitted(_) => (&mut counters.admitted, "admitted"),
                     AdmitOutcome::Deferred(deferred) => {
                         self.defer_delay.observe(seconds(deferred.retry_in));
@@ -150,17 +152,37 @@ impl DecisionMetrics {
                         (&mut counters.rejected, "rejected")
                     }
                 };
-                let create = || {
-                    self.decisions.get_or_create_owned(&DecisionLabels {
-                        target: value_if(own, target.as_str()),
-                        priority: value_if(own, priority.as_str()),
-                        outcome,
-                    })
-                };
+                let create = || self.counter_of(own, target, priority, outcome);
                 counter.get_or_insert_with(create).inc();
             });
             self.duration.observe(after);
         }
+    }
+
+    /// Counts calls that have started on a prepaid grant.
+    pub(super) fn admitted(&self, target: &TargetName, priority: &PriorityName, calls: u32) {
+        let mut series = self.decision_series.lock();
+        series.with(target, priority, |counters, own| {
+            let create = || self.counter_of(own, target, priority, "admitted");
+            counters
+                .admitted
+                .get_or_insert_with(create)
+                .inc_by(calls.into());
+        });
+    }
+
+    fn counter_of(
+        &self,
+        own: bool,
+        target: &TargetName,
+        priority: &PriorityName,
+        outcome: &'static str,
+    ) -> Counter {
+        self.decisions.get_or_create_owned(&DecisionLabels {
+            target: value_if(own, target.as_str()),
+            priority: value_if(own, priority.as_str()),
+            outcome,
+        })
     }
 
     fn rejected(&self, target: &TargetName, rejected: &Rejected) {
@@ -198,6 +220,10 @@ impl DecisionMetrics {
                 if known { dimension.as_str() } else { OTHER }
             }
         };
+        self.count_429(target, dimension, 1);
+    }
+
+    pub(super) fn count_429(&self, target: &TargetName, dimension: &str, calls: u32) {
         let mut series = self.upstream_series.lock();
         series.with(target, &dimension.to_owned(), |counter, own| {
             let create = || {
@@ -206,7 +232,7 @@ impl DecisionMetrics {
                     dimension: value_if(own, dimension),
                 })
             };
-            counter.get_or_insert_with(create).inc();
+            counter.get_or_insert_with(create).inc_by(calls.into());
         });
     }
 

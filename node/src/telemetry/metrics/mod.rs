@@ -14,6 +14,7 @@ mod delegate;
 mod dimensions;
 mod estimates;
 mod history;
+mod prepaid;
 mod proxies;
 mod series;
 mod sessions;
@@ -26,6 +27,7 @@ pub(crate) use self::delegate::DelegateMetrics;
 pub use self::estimates::EstimateMetrics;
 pub(crate) use self::estimates::Measured;
 pub use self::history::HistoryMetrics;
+pub(crate) use self::prepaid::PrepaidMetrics;
 pub(crate) use self::proxies::{Protocol, ProxyMetrics, ProxyOutcome};
 pub(crate) use self::series::label_value;
 pub use self::sessions::OpenSession;
@@ -49,6 +51,7 @@ pub struct Metrics {
     registry: Arc<Mutex<Registry>>,
     decisions: DecisionMetrics,
     estimates: EstimateMetrics,
+    prepaid: PrepaidMetrics,
     batch: BatchMetrics,
     branch: BranchMetrics,
     connections: ConnectionMetrics,
@@ -67,9 +70,11 @@ impl Default for Metrics {
 impl Metrics {
     /// Registers all metrics of a node. They start at zero, except those for spans, which belong to the process.
     pub fn new(spans: SpanMetrics) -> Metrics {
+        let decisions = DecisionMetrics::default();
         let metrics = Metrics {
             registry: Arc::new(Mutex::new(Registry::with_prefix("weir"))),
-            decisions: DecisionMetrics::default(),
+            prepaid: PrepaidMetrics::new(decisions.clone()),
+            decisions,
             estimates: EstimateMetrics::default(),
             batch: BatchMetrics::default(),
             branch: BranchMetrics::default(),
@@ -92,6 +97,7 @@ impl Metrics {
         );
         self.decisions.register(&mut registry);
         self.estimates.register(&mut registry);
+        self.prepaid.register(&mut registry);
         self.batch.register(&mut registry);
         self.branch.register(&mut registry);
         self.connections.register(&mut registry);
@@ -118,6 +124,11 @@ impl Metrics {
     /// Metrics on the accuracy of estimates.
     pub fn estimates(&self) -> EstimateMetrics {
         self.estimates.clone()
+    }
+
+    /// Metrics of prepaid grants.
+    pub(crate) fn prepaid(&self) -> PrepaidMetrics {
+        self.prepaid.clone()
     }
 
     /// Metrics for the connections of a port.

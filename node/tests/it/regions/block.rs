@@ -40,6 +40,23 @@ impl Fleet {
 }
 
 #[tokio::test]
+async fn a_branch_answers_an_ask_for_many_calls_with_an_ordinary_grant() {
+    let fleet = Fleet::start(1, policy()).await;
+    // A small call starts on the block, and the leader decides one that is too large for it.
+    for (id, requests) in [("small", 1), ("large", 10)] {
+        let many = wire::AdmitRequest {
+            calls: 100,
+            cost: units(&[("requests", requests)]),
+            ..nth_ask(id, 1)
+        };
+        let answer = fleet.ask(many).await.unwrap();
+        let granted = admitted(&answer);
+        assert_eq!((granted.calls, granted.charged["requests"]), (0, requests));
+    }
+    fleet.cluster.shutdown().await;
+}
+
+#[tokio::test]
 async fn before_home_knows_of_them() {
     use wire::{CancelStatus, ExtendStatus, RejectReason, ReleaseStatus};
     let fleet = Fleet::start(1, policy()).await;
