@@ -73,6 +73,16 @@ impl Config {
         crate::membership::bootstrap::cluster_id(self)
     }
 
+    /// The interval of this node's heartbeats and pulses. openraft gives up on a heartbeat when the next is due, so it is
+    /// also the longest round trip to a follower.
+    pub(crate) fn heartbeat_ms(&self) -> u64 {
+        if self.profile().region.is_empty() {
+            self.timing.heartbeat_ms
+        } else {
+            self.timing.election_min_ms / 2
+        }
+    }
+
     /// What this node says about itself.
     pub(crate) fn profile(&self) -> Profile {
         self.members.get(&self.node).cloned().unwrap_or_default()
@@ -107,8 +117,8 @@ impl Default for Timing {
 pub struct Retention {
     /// A snapshot is taken after this many entries, or more if the state is large ...
     pub snapshot_entries: u64,
-    /// ... or after this many bytes of batches, summed over all groups. Each group gets an equal share, or the size
-    /// of its last snapshot if that is larger.
+    /// ... or after this many bytes of batches, summed over all groups. Each group gets an equal share, or more if
+    /// its state is large: see [`limits::SNAPSHOT_SPACING`].
     pub snapshot_bytes: u64,
     /// Entries kept although a snapshot covers them, for peers that were briefly away. At least
     /// [`limits::TAIL_ENTRIES_MIN`], so that purging stays far behind applying.

@@ -143,7 +143,9 @@ pub use storage::snapshot;
 #[doc(hidden)]
 pub mod seam {
     pub use crate::membership::feature_level::feature_levels;
-    pub use crate::shard::seam::{current_vote, durable_vote, purge_log, take_snapshot};
+    pub use crate::shard::seam::{
+        ask_for_votes, current_vote, durable_vote, is_resting, purge_log, take_snapshot,
+    };
     pub use crate::storage::log::seam::{
         LogWrite, hard_state, read_log_write, record_of, rewrite_hard_state, rewrite_record,
     };

@@ -125,16 +125,20 @@ pub const IN_FLIGHT_ENTRIES: usize = 64;
 /// Bytes of such entries. A batch of maximum size always fits.
 pub const IN_FLIGHT_BYTES: usize = 16 * MIB;
 
-/// Entries after which a group takes a snapshot: every 10 s at 1 000 entries/s, replayed in about one. If the last
-/// snapshot was larger than [`SNAPSHOT_GROUP_BYTES_MAX`], in proportion more.
+/// Entries after which a group takes a snapshot: every 10 s at 1 000 entries/s, replayed in about one. If the size of the
+/// state allows more log than [`SNAPSHOT_GROUP_BYTES_MAX`], in proportion more.
 pub const SNAPSHOT_ENTRIES: u64 = 10_000;
 /// Bytes of batches of all groups after which snapshots are taken; each group has an equal share.
 pub const SNAPSHOT_ALL_BYTES: u64 = 256 * MIB as u64;
 /// Smallest share of one group: a snapshot costs two fsyncs and an encoding of the state.
 pub const SNAPSHOT_GROUP_BYTES_MIN: u64 = MIB as u64;
-/// Largest share of one group: about what is replayed in a second. If the last snapshot was larger, the next one is
-/// taken after as many bytes as it had.
+/// Largest share of one group: about what is replayed in a second.
 pub const SNAPSHOT_GROUP_BYTES_MAX: u64 = 32 * MIB as u64;
+/// Whatever its share, a group writes this many times the size of its last snapshot to the log before it takes the next, so
+/// that snapshots are a small and constant part of its work ...
+pub const SNAPSHOT_SPACING: u64 = 4;
+/// ... but at most this many bytes more than that size: about what is replayed in eight seconds.
+pub const SNAPSHOT_SPACING_BYTES_MAX: u64 = 256 * MIB as u64;
 /// Time from a failed snapshot to the next. Encoding a large state takes seconds, and a full disk or a state above
 /// [`SNAPSHOT_BYTES`] rarely changes sooner; each failure is one line in the log.
 pub const SNAPSHOT_RETRY_AFTER: Duration = Duration::from_secs(60);
@@ -143,9 +147,10 @@ pub const SNAPSHOT_RETRY_AFTER: Duration = Duration::from_secs(60);
 pub const TAIL_ENTRIES: u64 = 2_000;
 /// Entries kept although a snapshot covers them, even when the log has grown too long in bytes.
 pub const TAIL_ENTRIES_MIN: u64 = 256;
-/// Limits the log bytes of one group, in multiples of the bytes after which a snapshot is due. Above it the tail is
-/// purged down to [`TAIL_ENTRIES_MIN`], and peers that lag further get a snapshot.
-pub const LOG_BYTES_SHARES_MAX: u64 = 4;
+/// Limits the log bytes of one group beyond those after which a snapshot is due, in multiples of its share or of its last
+/// snapshot, whichever is larger. Above it the tail is purged down to [`TAIL_ENTRIES_MIN`], and peers that lag further get a
+/// snapshot.
+pub const LOG_TAIL_SHARES_MAX: u64 = 3;
 /// Entries purged at once.
 pub const PURGE_ENTRIES: u64 = 256;
 /// Entries per append request.
@@ -173,6 +178,14 @@ pub const PEER_SNAPSHOTS_AT_ONCE: usize = 2;
 pub const ANSWER_LEASES: u32 = 4;
 /// Leases of silence after which a leader is no longer reported: it is down or unreachable.
 pub const SILENCE_LEASES: u32 = 2;
+/// Leases for which a leader without a quorum sends no heartbeats, and then as many for which it tries again: enough for the
+/// others to elect a successor.
+pub const QUORUM_PROBE_LEASES: u32 = 2;
+/// Time without a new entry after which a group rests. The next entry costs a round trip more, so this is longer than the
+/// pause between the ticks of a shard that holds slots.
+pub const REST_AFTER: Duration = Duration::from_secs(2);
+/// Pause before a peer gets another pulse after it did not answer one. An older program never does.
+pub const PULSE_RETRY_AFTER: Duration = Duration::from_secs(1);
 /// Leases that a transfer of leadership may take: enough for a third node to win an election if the chosen one dies.
 pub const TRANSFER_LEASES: u32 = 2;
 /// Time from the start of a transfer for which requests wait for its end: what callers would pause otherwise.
@@ -196,10 +209,10 @@ pub const PEER_CHUNK_WITHIN: Duration = Duration::from_secs(5);
 /// the node meanwhile. By the size of a remembered call (docs/performance.md) this many take about 6 MB.
 pub const DIGEST_RECORDS_MAX: usize = 16_384;
 
-/// How often a group's log size and leader are checked, and whether a snapshot is due.
+/// How often a group's log size and leader are checked, and whether a snapshot or newer rules are due.
 pub const SUPERVISE_EVERY: Duration = Duration::from_secs(1);
-/// How often the leader of a shard with older rules asks its voters for theirs: a tenth of its heartbeats.
-pub const UPGRADE_CHECK_EVERY: Duration = Duration::from_secs(1);
+/// The moments in that time among which the groups are divided. At the default timing, pulses wake the node then anyway.
+pub const SUPERVISE_PHASES: u32 = 10;
 /// Pause before a leader tries again to tell its shard the wall time: a small part of the shortest fixed window.
 pub const CALENDAR_RETRY_AFTER: Duration = Duration::from_millis(250);
 /// Once a majority of wall clocks are this close, a leader waits for no more. NTP keeps clocks closer than that.
@@ -267,6 +280,8 @@ pub const AUDIT_NAME_BYTES: usize = 1024;
 pub const AUDIT_VALUE_BYTES: usize = 16 * 1024;
 /// Audit records in one log entry.
 pub const AUDITS_AT_ONCE: usize = 64;
+/// Callers whose records are queued for the next entries. Further ones wait for room, within their time.
+pub const AUDITS_WAITING: usize = 4 * AUDITS_AT_ONCE;
 /// Bytes that decoding a snapshot of group 0 may claim.
 pub const LEDGER_BYTES: usize = 4 * (TRAIL_BYTES + CATALOG_BYTES);
 

@@ -240,8 +240,8 @@ pub const AUDIT_INTENT_WITHIN: Duration = Duration::from_secs(3);
 pub const AUDIT_OUTCOME_WAIT: Duration = Duration::from_millis(300);
 /// Records in a page of the audit trail, so that the whole takes a few calls.
 pub const AUDIT_PAGE_RECORDS_MAX: usize = 1_000;
-/// Changes of targets that a node makes at once: enough to share log entries.
-pub const TARGET_CHANGES_MAX: usize = 64;
+/// Changes of targets that a node makes at once: enough that those of `weir ctl apply` rarely wait for the same lock.
+pub const TARGET_CHANGES_MAX: usize = 512;
 /// Updates of tenants in a row that a node audits singly: what a person does by hand ...
 pub const TENANT_RECORDS_BURST: u32 = 20;
 /// ... and the time after which it audits one more so. Such records then take 200 days to fill the trail.

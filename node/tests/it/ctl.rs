@@ -37,6 +37,41 @@ fn cap_of(target: &Value) -> u64 {
 }
 
 #[tokio::test]
+async fn many_targets_are_applied_together_and_listed_in_the_order_of_their_file() {
+    const TARGETS: usize = 150;
+    let cluster = start(1).await;
+    let names = Vec::from_iter((0..TARGETS).map(|pool| format!("pool{pool}/chat")));
+    let policy = "priority = [{ name = 'p', weight = 1 }]\n\
+                  limit = [{ dimension = 'requests', cap = 600, per = '60s' }]";
+    let texts = names
+        .iter()
+        .map(|name| format!("[[target]]\nname = '{name}'\n{policy}\n"));
+    let dir = tempfile::tempdir().unwrap();
+    let file = file(dir.path(), "many.toml", &String::from_iter(texts));
+
+    let applied = ctl_json(&cluster, &["apply", "-f", &file]).await;
+    let applied = applied["targets"].as_array().unwrap();
+    assert!(applied.iter().all(|it| it["version"] == 1), "{applied:?}");
+    assert_eq!(
+        Vec::from_iter(applied.iter().map(|it| it["target"].as_str().unwrap())),
+        names
+    );
+
+    let shards = cluster.shards(NodeId(1)).unwrap();
+    let mut trail = shards
+        .groups()
+        .catalog()
+        .trail(u64::MAX, 10 * TARGETS)
+        .await
+        .unwrap();
+    trail.retain(|record| record.audit.what.starts_with("begin target put"));
+    assert!(trail.len() >= TARGETS);
+    // The records of an entry have the same time.
+    trail.dedup_by_key(|record| record.at_us);
+    assert!(trail.len() < TARGETS, "each record took an entry");
+}
+
+#[tokio::test]
 async fn a_policy_is_applied_as_shown_and_rolled_back() {
     let cluster = start(3).await;
     let dir = tempfile::tempdir().unwrap();

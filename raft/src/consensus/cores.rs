@@ -52,10 +52,13 @@ impl Cores {
             machine,
         );
         let raft = HostRuntime::enter(self.host.clone(), raft).await;
-        raft.map_err(|error| StartError::Group {
+        let raft = raft.map_err(|error| StartError::Group {
             group,
             why: error.to_string(),
-        })
+        })?;
+        let rest = self.connections.rest(group);
+        rest.attach(&raft, self.config.timing);
+        Ok(raft)
     }
 }
 
@@ -63,12 +66,7 @@ pub(crate) fn raft_config(config: &Config) -> Result<openraft::Config, StartErro
     let Config {
         timing, retention, ..
     } = config;
-    // openraft gives up on a heartbeat when the next is due, so the interval is also the longest round trip to a follower.
-    let heartbeat_ms = if config.profile().region.is_empty() {
-        timing.heartbeat_ms
-    } else {
-        timing.election_min_ms / 2
-    };
+    let heartbeat_ms = config.heartbeat_ms();
     let raft = openraft::Config {
         cluster_name: config.cluster.clone(),
         heartbeat_interval: heartbeat_ms,
@@ -80,8 +78,8 @@ pub(crate) fn raft_config(config: &Config) -> Result<openraft::Config, StartErro
             .then_some(heartbeat_ms),
         // A restarted node must not disrupt a working leader.
         enable_pre_vote: Some(true),
-        // A leader without a quorum stops sending heartbeats, so that nodes that still hear it can elect another.
-        quorum_loss_probe_interval: Some(2 * timing.election_max_ms),
+        // `Rest::allows_heartbeat` takes its place.
+        quorum_loss_probe_interval: None,
         // Lets a peer whose log was lost be replicated to again, instead of ending the leader with an error. Only a
         // peer that deleted its replica, or lost its directory before any contact, gets this far.
         allow_log_reversion: Some(true),

@@ -5,13 +5,14 @@
 //! ended. They take turns, so that they do not split the vote, and begin with a pre-vote, so that one who is merely cut
 //! off disturbs nobody.
 
+use super::checks::next_multiple;
 use super::{Consensus, voters};
 use crate::NodeId;
 use crate::limits::{SUCCESSION_ROUNDS, SUCCESSOR_WITHIN};
 use openraft::async_runtime::WatchReceiver;
 use openraft::vote::RaftLeaderId;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
 impl Consensus {
     /// Campaigns early whenever the leader is gone. Never returns.
@@ -26,9 +27,18 @@ impl Consensus {
                         self.campaign_in_turn(lease_end).await;
                     }
                 }
-                None => sleep(self.lease() / 2).await,
+                None => self.await_leader().await,
             }
         }
+    }
+
+    /// Returns when another leader may have been heard, and before the end of its lease.
+    async fn await_leader(&self) {
+        let mut server = self.raft().server_metrics();
+        // An error means that the core has ended.
+        while !server.borrow_watched().state.is_follower() && server.changed().await.is_ok() {}
+        let began = self.connections().began();
+        sleep_until(next_multiple(began, Duration::ZERO, self.lease() / 2)).await;
     }
 
     async fn campaign_in_turn(&self, lease_end: Instant) {

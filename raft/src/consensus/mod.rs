@@ -21,20 +21,26 @@
 //! A node campaigns only while its [`leadership_gate`] is open, which it is not when the node is stopping, drained or out
 //! of disk space, and only if its log reaches the group's vote fence. The gate does not keep it from voting.
 //!
+//! An idle group neither ticks nor sends heartbeats of its own ([`rest`]), and the periodic [`checks`] of all groups share
+//! a few moments of each second.
+//!
 //! Apart from the vote fence, none of this bears on safety. A wrong guess here costs an election, never an entry.
 
+mod checks;
 pub(crate) mod cores;
 mod failover;
 pub(crate) mod leader_balance;
 pub(crate) mod leader_contact;
 pub(crate) mod leadership_gate;
 pub(crate) mod reply;
+pub(crate) mod rest;
 pub(crate) mod state_machine;
 pub(crate) mod supervisor;
 mod transfer;
 
 use crate::consensus::leader_contact::LeaderContact;
 use crate::consensus::leadership_gate::LeadershipGate;
+use crate::consensus::rest::Rest;
 use crate::membership::bootstrap;
 use crate::membership::catalog::{GroupId, LogPosition, VoteFence};
 use crate::transport::Connections;
@@ -57,6 +63,7 @@ struct Inner {
     /// Replaced by an empty one when the replica is deleted.
     raft: RwLock<Raft>,
     config: Arc<Config>,
+    rest: Rest,
     connections: Connections,
     gate: LeadershipGate,
     leadership: watch::Receiver<Leadership>,
@@ -78,6 +85,7 @@ impl Consensus {
             id,
             raft: RwLock::new(raft),
             config,
+            rest: connections.rest(id),
             connections,
             gate,
             leadership,
@@ -142,6 +150,11 @@ impl Consensus {
     /// The leader, as in [`Leadership`].
     pub(crate) fn leader(&self) -> Option<NodeId> {
         self.inner.leadership.borrow().leader
+    }
+
+    /// True until the core has ended.
+    pub(crate) fn is_running(&self) -> bool {
+        self.raft().metrics().borrow_watched().running_state.is_ok()
     }
 
     /// True while this node leads.

@@ -9,9 +9,8 @@ use crate::{Failure, Leadership, NodeId};
 use openraft::Instant;
 use openraft::async_runtime::WatchReceiver;
 use openraft::vote::RaftLeaderId;
-use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::{Interval, MissedTickBehavior, sleep};
+use tokio::time::{sleep, sleep_until};
 
 /// The released name of this module in log filters.
 const LOG: &str = "weir_raft::supervisor";
@@ -50,6 +49,7 @@ impl Supervisor {
     async fn publish_leaders(&self) {
         let mut server = self.group.raft().server_metrics();
         loop {
+            self.group.follow_core();
             let is_unconfirmed = server.borrow_watched().current_leader.is_some()
                 && self.group.is_voter()
                 && !self.has_met_leader();
@@ -85,9 +85,8 @@ impl Supervisor {
 
     /// Checks the group periodically, until its core has ended.
     async fn check_periodically(&self) {
-        let mut ticks = ticks(SUPERVISE_EVERY);
         let (mut balance, mut preferred, mut available) = (Balance::new(), None, None);
-        while self.group.metrics().running_state.is_ok() {
+        while self.group.is_running() {
             self.publish(self.in_contact().await);
             self.group.update_campaigning();
             let now = self.group.preferred_leader();
@@ -101,7 +100,7 @@ impl Supervisor {
             }
             let is_deliberate = self.take_deliberate_transfer(preferred) && !is_new_plan;
             self.rebalance(&mut balance, preferred, is_deliberate).await;
-            ticks.tick().await;
+            sleep_until(self.group.next_check()).await;
         }
     }
 
@@ -109,6 +108,9 @@ impl Supervisor {
     /// from the leader.
     async fn in_contact(&self) -> bool {
         let silence_max = SILENCE_LEASES * self.group.lease();
+        if self.group.pulsed_within(silence_max) {
+            return true;
+        }
         let metrics = self.group.metrics();
         if self.group.leads() {
             let alone = metrics.membership_config.voter_ids().nth(1).is_none();
@@ -216,11 +218,4 @@ impl Supervisor {
             first
         });
     }
-}
-
-/// Ticks from one period on, and does not make up for those that it misses.
-pub(crate) fn ticks(period: Duration) -> Interval {
-    let mut ticks = tokio::time::interval_at(tokio::time::Instant::now() + period, period);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    ticks
 }

@@ -4,8 +4,8 @@ use super::{Consensus, voters};
 use crate::limits::{READY_LAG_ENTRIES, TRANSFER_LEASES};
 use crate::types::{Metrics, Vote, VoteRequest};
 use crate::{NodeId, TransferError};
+use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
-use openraft::{Instant, ServerState};
 
 impl Consensus {
     /// See [`Group::transfer`](crate::Group::transfer).
@@ -149,20 +149,12 @@ impl Consensus {
 
     /// Whether a peer answered recently and has nearly all of the log.
     pub(crate) fn is_ready(&self, metrics: &Metrics, peer: NodeId) -> bool {
-        let heard_within = self.election_min();
-        let heard = metrics
-            .heartbeat
-            .as_ref()
-            .and_then(|by_node| by_node.get(&peer.0));
-        let heard = heard
-            .and_then(Option::as_ref)
-            .is_some_and(|at| at.elapsed() < heard_within);
         let stored = metrics
             .replication
             .as_ref()
             .and_then(|by_node| by_node.get(&peer.0));
         let stored = stored.and_then(Option::as_ref).map(|id| id.index);
-        heard
+        self.hears_follower(peer)
             && stored.is_some_and(|stored| {
                 metrics.last_log_index.unwrap_or(0) <= stored.saturating_add(READY_LAG_ENTRIES)
             })

@@ -120,8 +120,8 @@ impl Groups {
             catalog,
             ..
         } = self.inner.context.clone();
-        let (groups, wall) = (self.inner.consensus.clone(), Arc::clone(&self.host().wall));
-        let handler = PeerHandler::new(connections, gossip, catalog, groups, wall);
+        let (groups, host) = (self.inner.consensus.clone(), self.host().clone());
+        let handler = PeerHandler::new(connections, gossip, catalog, groups, host);
         tonic::service::Routes::new(handler.into_service())
     }
 

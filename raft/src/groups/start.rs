@@ -3,6 +3,7 @@
 use crate::consensus::Consensus;
 use crate::consensus::cores::{Cores, raft_config};
 use crate::consensus::leadership_gate::LeadershipGate;
+use crate::consensus::rest::pulse::Pacemaker;
 use crate::consensus::state_machine::{Machine, ShardMachine};
 use crate::consensus::supervisor::Supervisor;
 use crate::groups::identify::identify;
@@ -347,6 +348,8 @@ impl Starter {
         tokio::spawn(forward(self.log.failure(), self.failure.clone()));
         self.spawn(gossip.clone().run());
         self.spawn(catalog.clone().follow());
+        self.spawn(catalog.clone().write_records());
+        self.spawn(Pacemaker::new(&context, self.started.clone()).run());
         let founder = Founder {
             context: context.clone(),
         };

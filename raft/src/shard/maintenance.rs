@@ -3,14 +3,15 @@
 
 use crate::consensus::cores::Cores;
 use crate::consensus::state_machine::{Machine, ShardMachine};
-use crate::consensus::supervisor::{Supervisor, ticks};
-use crate::limits::{LOG_BYTES_SHARES_MAX, SUPERVISE_EVERY, TAIL_ENTRIES_MIN};
+use crate::consensus::supervisor::Supervisor;
+use crate::limits::TAIL_ENTRIES_MIN;
 use crate::storage::log::GroupLog;
 use crate::storage::snapshot::SnapshotStore;
 use crate::transport::ForcedPurge;
 use crate::{Group, StartError};
 use std::sync::Arc;
 use tokio::sync::watch;
+use tokio::time::sleep_until;
 
 /// The released name of this module in log filters.
 const LOG: &str = "weir_raft::keeper";
@@ -51,12 +52,11 @@ impl ReplicaMaintenance {
     }
 
     async fn maintain_until_moved(&self) {
-        let mut ticks = ticks(SUPERVISE_EVERY);
         while self.group.is_replica() || self.log.range().end == 0 {
             self.group.note_first_commit();
             self.snapshot_if_due().await;
             self.bound_log().await;
-            ticks.tick().await;
+            sleep_until(self.group.consensus().next_check()).await;
         }
     }
 
@@ -110,12 +110,13 @@ impl ReplicaMaintenance {
 
     /// Purges a log that is too long because a peer lags behind the snapshots.
     async fn bound_log(&self) {
-        let due_after = self.group.replica().snapshot_due_after();
-        let too_long = self.log.bytes() > due_after.saturating_mul(LOG_BYTES_SHARES_MAX);
+        if self.log.bytes() <= self.group.replica().log_bytes_max() {
+            return self.forced_purge.set(0);
+        }
         let metrics = self.group.consensus().metrics();
         let snapshot = metrics.snapshot.map_or(0, |id| id.index);
         let upto = snapshot.saturating_sub(TAIL_ENTRIES_MIN);
-        let due = too_long && upto > metrics.purged.map_or(0, |id| id.index);
+        let due = upto > metrics.purged.map_or(0, |id| id.index);
         self.forced_purge.set(if due { upto } else { 0 });
         if due {
             tracing::warn!(

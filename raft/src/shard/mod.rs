@@ -142,7 +142,7 @@ impl Group {
         if Bug::DeposedLeaderAnswers.is_planted() && self.consensus().leads() {
             return Ok(self.peek(f));
         }
-        let raft = self.raft();
+        let (raft, _awake) = (self.raft(), self.consensus().keep_awake());
         let confirm = raft.ensure_linearizable(ReadPolicy::ReadIndex);
         match tokio::time::timeout(self.lease(), confirm).await {
             Ok(Ok(_)) => Ok(self.peek(f)),
@@ -310,6 +310,7 @@ impl Group {
     /// applied, which sets the anchor.
     async fn leader_term(&self) -> Result<LeaderTerm, ProposeError> {
         self.consensus().await_transfer().await;
+        self.consensus().renew_lease().await;
         let leader = self
             .raft()
             .as_leader()

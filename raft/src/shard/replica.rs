@@ -1,7 +1,10 @@
 //! This node's replica of one shard: its state, log position and view of cluster time.
 
 use crate::host::{AppliedEntry, Host};
-use crate::limits::{SNAPSHOT_GROUP_BYTES_MAX, SNAPSHOT_RETRY_AFTER};
+use crate::limits::{
+    LOG_TAIL_SHARES_MAX, SNAPSHOT_GROUP_BYTES_MAX, SNAPSHOT_RETRY_AFTER, SNAPSHOT_SPACING,
+    SNAPSHOT_SPACING_BYTES_MAX,
+};
 use crate::shard::cluster_time::{Anchor, ClusterTime};
 use crate::shard::proposals::Proposals;
 use crate::types::{Applied, Batch, Entry, LogId, Payload, SnapshotMeta, StoredMembership};
@@ -23,10 +26,10 @@ const CHECKPOINT_RECORDS: usize = 512;
 /// How much is applied between two snapshots; whichever comes first makes one due.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SnapshotInterval {
-    /// Entries, in proportion more after a snapshot larger than [`SNAPSHOT_GROUP_BYTES_MAX`]: a peer must be able to
+    /// Entries, in proportion more if the [`spacing`] is above [`SNAPSHOT_GROUP_BYTES_MAX`]: a peer must be able to
     /// install one before the next one purges the entries that follow it.
     pub(crate) entries: u64,
-    /// Bytes of batches, or of the last snapshot if that was larger, so that snapshots never write more than the log.
+    /// Bytes of batches, or the [`spacing`] if that is larger.
     pub(crate) bytes: u64,
 }
 
@@ -173,7 +176,7 @@ impl Replica {
     pub(crate) fn snapshot_is_due(&self) -> bool {
         let bytes_max = self.snapshot_due_after();
         let inner = self.lock();
-        let size = inner.snapshot_bytes.max(SNAPSHOT_GROUP_BYTES_MAX);
+        let size = spacing(inner.snapshot_bytes).max(SNAPSHOT_GROUP_BYTES_MAX);
         let entries_max = self.interval.entries.saturating_mul(size) / SNAPSHOT_GROUP_BYTES_MAX;
         let grown = inner.unsaved.entries >= entries_max || inner.unsaved.bytes >= bytes_max;
         grown && inner.retry_at.is_none_or(|at| self.now() >= at)
@@ -181,7 +184,14 @@ impl Replica {
 
     /// Bytes of batches after which a snapshot is due.
     pub(crate) fn snapshot_due_after(&self) -> u64 {
-        self.lock().snapshot_bytes.max(self.interval.bytes)
+        spacing(self.lock().snapshot_bytes).max(self.interval.bytes)
+    }
+
+    /// Bytes of log above which it is purged although a peer lags.
+    pub(crate) fn log_bytes_max(&self) -> u64 {
+        let share = self.lock().snapshot_bytes.max(self.interval.bytes);
+        let tail = share.saturating_mul(LOG_TAIL_SHARES_MAX);
+        self.snapshot_due_after().saturating_add(tail)
     }
 
     /// Records that a snapshot failed; the next one is due after [`SNAPSHOT_RETRY_AFTER`].
@@ -334,6 +344,12 @@ impl Replica {
         // panic.
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// The least bytes of batches between a snapshot of this size and the next.
+fn spacing(snapshot_bytes: u64) -> u64 {
+    let most = snapshot_bytes.saturating_add(SNAPSHOT_SPACING_BYTES_MAX);
+    snapshot_bytes.saturating_mul(SNAPSHOT_SPACING).min(most)
 }
 
 fn decode_state(shard: ShardId, state: &[u8]) -> io::Result<State> {

@@ -15,6 +15,16 @@ pub async fn purge_log(group: &Group) {
     drop(group.raft().trigger().purge_log(upto).await);
 }
 
+/// Asks for pre-votes, and campaigns if they are granted, unless the group has ended.
+pub async fn ask_for_votes(group: &Group) {
+    drop(group.raft().trigger().elect(true).await);
+}
+
+/// True while the group's core does not tick.
+pub fn is_resting(group: &Group) -> bool {
+    group.consensus().is_resting()
+}
+
 /// Term and candidate of the last vote that the log called durable.
 pub fn durable_vote(group: &Group) -> (u64, NodeId) {
     term_and_candidate(&group.metrics().vote)

@@ -8,7 +8,7 @@ use crate::ProposeError;
 use crate::limits::CALENDAR_RETRY_AFTER;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use weir_admission::limits::{CALENDAR_EVERY, TICK_EVERY, WALL_SKEW};
 use weir_admission::{
     Calendar, CalendarPeriod, Operation, State, SystemOperation, WallTime, ZoneName,
@@ -107,15 +107,16 @@ impl Group {
                 sleep(Duration::from_micros(TICK_EVERY - silent)).await;
                 continue;
             }
-            let pause = sleep(every);
             if idle_at != Some(applied) && self.peek(State::holds_slots) {
+                let pause = sleep(every);
                 // The next tick makes up for one that fails.
                 let tick = vec![Operation::System(SystemOperation::Tick)];
                 drop(self.submit(tick).await);
+                pause.await;
             } else {
                 idle_at = Some(applied);
+                sleep_until(self.consensus().next_check().min(Instant::now() + every)).await;
             }
-            pause.await;
         }
     }
 }

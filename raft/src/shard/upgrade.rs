@@ -8,7 +8,6 @@
 //! between its answer and the entry, it cannot decode the entry and exits, so it never diverges.
 
 use super::{Group, LeaderTerm};
-use crate::limits::UPGRADE_CHECK_EVERY;
 use crate::{FeatureLevel, NodeId, ProposeError};
 use futures::future::join_all;
 use weir_admission::{Operation, Rules, State, SystemOperation};
@@ -58,9 +57,12 @@ impl Group {
     pub(crate) async fn upgrade_when_possible(&self) {
         let mut leadership = self.leadership();
         while self.rules() < self.inner.replica.host().levels.newest_rules() {
-            // Errors are normal: on followers, and while nodes are upgraded one by one.
-            drop(self.upgrade().await);
-            let changed = tokio::time::timeout(UPGRADE_CHECK_EVERY, leadership.changed());
+            if self.rules() < self.rules_wanted() {
+                // Errors are normal: on followers, and while nodes are upgraded one by one.
+                drop(self.upgrade().await);
+            }
+            let next_check = self.consensus().next_check();
+            let changed = tokio::time::timeout_at(next_check, leadership.changed());
             if let Ok(Err(_stopped)) = changed.await {
                 return;
             }

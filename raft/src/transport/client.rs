@@ -6,6 +6,7 @@ use super::snapshot;
 use super::throttle::throttled;
 use super::{Connection, Connections, Method};
 use crate::NodeId;
+use crate::consensus::rest::Rest;
 use crate::limits::{
     CONTACT_WITHIN, PEER_CONNECT_WITHIN, PEER_RETRY_AFTER, PEER_SNAPSHOT_WITHIN,
     PEER_SNAPSHOTS_AT_ONCE,
@@ -98,7 +99,10 @@ impl RaftNetworkFactory<TypeConfig> for PeerFactory {
 
     async fn new_heartbeat_client(&mut self, target: u64, _node: &BasicNode) -> PeerClient {
         // Heartbeats continue for a peer whose replication has ended.
-        self.client(target, ForcedPurge::default())
+        PeerClient {
+            heartbeats: Some(self.connections.rest(self.group)),
+            ..self.client(target, ForcedPurge::default())
+        }
     }
 }
 
@@ -114,6 +118,8 @@ pub(crate) struct PeerClient {
     snapshot_failure: Option<Code>,
     /// Taken before openraft reads the snapshot again.
     permit: Option<OwnedSemaphorePermit>,
+    /// If this client sends heartbeats, what says whether it may.
+    heartbeats: Option<Rest>,
 }
 
 /// Wraps a failed call in an error after which openraft backs off.
@@ -148,6 +154,7 @@ impl PeerClient {
             forced_purge,
             snapshot_failure: None,
             permit: None,
+            heartbeats: None,
         }
     }
 
@@ -240,6 +247,9 @@ impl NetStreamAppend<TypeConfig> for PeerClient {
             forced_purge: self.forced_purge.clone(),
         };
         Box::pin(async move {
+            if !self.heartbeats.as_ref().is_none_or(Rest::allows_heartbeat) {
+                return Err(unreachable(&Status::unavailable("no quorum answers")));
+            }
             let connection = match self.connections.to(self.to) {
                 Ok(connection) => connection,
                 Err(status) => {

@@ -2,8 +2,9 @@
 
 use super::body;
 use super::client::within;
-use super::envelope::{OTHER_NODE, PeerIdentity};
+use super::envelope::{OTHER_NODE, PULSE_GROUP, PeerIdentity};
 use crate::NodeId;
+use crate::consensus::rest::pulse::Pulse;
 use crate::limits::{
     PEER_CONNECT_WITHIN, PEER_CONNECTION_WINDOW_BYTES, PEER_KEEP_ALIVE_EVERY,
     PEER_KEEP_ALIVE_WITHIN, PEER_MESSAGE_BYTES, PEER_STREAM_WINDOW_BYTES,
@@ -112,6 +113,29 @@ impl Connection {
     pub(crate) async fn wall_clock(&self, timeout: Duration) -> Result<Duration, Status> {
         let call = self.call(Method::WallClock, ANY_GROUP, &(), timeout);
         call.await.map(Duration::from_micros)
+    }
+
+    /// Sends a pulse, and returns for each of its groups whether the peer confirms it.
+    pub(crate) async fn pulse(
+        &self,
+        pulse: &Pulse,
+        timeout: Duration,
+    ) -> Result<Vec<bool>, Status> {
+        let body = body::encode(pulse, SMALL_BYTES)?;
+        let request = self.sender.envelope(self.to, PULSE_GROUP, 1, body);
+        let exchange = async {
+            let opened = self.client().append(futures::stream::iter([request])).await;
+            let mut answers = opened?.into_inner();
+            let answer = answers.message().await?;
+            // Dropping a stream before its end would reset it.
+            answers.message().await?;
+            answer.ok_or_else(|| Status::aborted("a pulse got no answer"))
+        };
+        let answer = within(timeout, Box::pin(exchange)).await;
+        self.heard(&answer);
+        let answer = answer?;
+        self.sender.check_answer(&answer, self.to)?;
+        body::decode(answer.version, &answer.body)
     }
 
     /// Calls the peer. It succeeds only if each side accepts the other's directory.

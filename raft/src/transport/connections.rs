@@ -3,6 +3,7 @@
 use super::connection::{Connection, endpoint};
 use super::envelope::{ANY_NODE, PeerIdentity};
 use super::throttle::Throttle;
+use crate::consensus::rest::Rest;
 use crate::limits::{DISCOVER_EVERY, PEER_SNAPSHOTS_AT_ONCE};
 use crate::membership::catalog::{CatalogCopy, GroupId};
 use crate::membership::peer_view::PeerView;
@@ -10,6 +11,7 @@ use crate::{Connector, NodeId};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 use tonic::Status;
 
 /// The released name of this module in log filters.
@@ -30,6 +32,8 @@ struct Inner {
     by_node: Mutex<BTreeMap<NodeId, Connection>>,
     snapshots: Arc<Semaphore>,
     throttle: Throttle,
+    rests: Mutex<BTreeMap<GroupId, Rest>>,
+    began: Instant,
 }
 
 impl Connections {
@@ -42,6 +46,8 @@ impl Connections {
             catalog,
             connector,
             by_node: Mutex::default(),
+            rests: Mutex::default(),
+            began: Instant::now(),
             snapshots: Arc::new(Semaphore::new(PEER_SNAPSHOTS_AT_ONCE)),
         };
         Connections {
@@ -59,6 +65,18 @@ impl Connections {
 
     pub(crate) fn peer_view(&self) -> &PeerView {
         &self.inner.peer_view
+    }
+
+    /// What a group knows of pulses.
+    pub(crate) fn rest(&self, group: GroupId) -> Rest {
+        let rests = self.inner.rests.lock();
+        let mut rests = rests.unwrap_or_else(PoisonError::into_inner);
+        rests.entry(group).or_default().clone()
+    }
+
+    /// When the node started. Its periodic work is timed from there, so that it falls together.
+    pub(crate) fn began(&self) -> Instant {
+        self.inner.began
     }
 
     /// Permits to send snapshots.

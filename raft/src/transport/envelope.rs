@@ -19,6 +19,10 @@ pub(crate) const BODY_VERSION: u32 = 1;
 /// The receiver of a gossip message that is for whichever member has an address.
 pub(crate) const ANY_NODE: NodeId = NodeId(0);
 
+/// The group of a pulse, which is for many. It travels as a replication session of one message, and a program that knows no
+/// pulses answers that it has no such group.
+pub(crate) const PULSE_GROUP: u32 = u32::MAX;
+
 /// The words by which a node knows that it has reached another node than it meant, also one of an older version.
 pub(crate) const OTHER_NODE: &str = "this is node ";
 

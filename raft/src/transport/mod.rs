@@ -16,7 +16,8 @@
 //! [`Connections`] has one [`Connection`] per member, and gossip keeps their addresses current. [`client`] is the network
 //! that openraft sees for one group and peer. It sends votes and transfers as single calls, a [`snapshot`] in chunks, and
 //! entries on an [`append`] stream. On that stream, [`coalesce`] merges the appends that no commit waits for, and
-//! [`throttle`] slows those to a replica that is catching up after a move.
+//! [`throttle`] slows those to a replica that is catching up after a move. Idle groups share one message in place of
+//! their heartbeats, the [pulse](crate::consensus::rest).
 //!
 //! # Receiving
 //!

@@ -1,19 +1,22 @@
 //! The server side of the peer protocol.
 
-use super::{Connection, Connections, append, body, check_certificate, snapshot};
+mod session;
+
+use self::session::append_session;
+use super::{Connection, Connections, body, check_certificate, snapshot};
 use crate::consensus::Consensus;
-use crate::host::WallClock;
+use crate::consensus::rest::pulse;
 use crate::limits::{CONTACT_WITHIN, PEER_MESSAGE_BYTES, PEER_SNAPSHOTS_AT_ONCE};
 use crate::membership::catalog::{CatalogHandle, LogPosition};
 use crate::membership::gossip::Gossip;
 use crate::membership::join;
 use crate::storage::disk::Room;
-use crate::types::{AppendRequest, TransferRequest, Vote, VoteRequest};
-use crate::{FeatureLevel, NodeId};
+use crate::types::{TransferRequest, Vote, VoteRequest};
+use crate::{FeatureLevel, Host, NodeId};
 use futures::{Stream, StreamExt, stream};
 use serde::de::DeserializeOwned;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status, Streaming};
 use weir_proto::peer::v1::Envelope;
@@ -35,7 +38,7 @@ struct Inner {
     /// In order of their numbers.
     groups: Vec<Consensus>,
     snapshots: Semaphore,
-    wall: WallClock,
+    host: Host,
 }
 
 type Answer = Result<Response<Envelope>, Status>;
@@ -47,7 +50,7 @@ impl PeerHandler {
         gossip: Gossip,
         catalog: CatalogHandle,
         groups: Vec<Consensus>,
-        wall: WallClock,
+        host: Host,
     ) -> Self {
         let snapshots = Semaphore::new(PEER_SNAPSHOTS_AT_ONCE);
         Self {
@@ -57,7 +60,7 @@ impl PeerHandler {
                 catalog,
                 groups,
                 snapshots,
-                wall,
+                host,
             }),
         }
     }
@@ -93,20 +96,25 @@ impl PeerHandler {
         ))
     }
 
-    /// Checks the first message of a stream, and returns it with the rest.
-    async fn open_stream(
-        &self,
-        request: Request<Streaming<Envelope>>,
-    ) -> Result<(Envelope, Streaming<Envelope>), Status> {
-        let (_, extensions, mut rest) = request.into_parts();
-        let first = rest
-            .message()
-            .await?
-            .ok_or_else(|| Status::invalid_argument("the stream is empty"))?;
-        check_certificate(&extensions, &first)?;
-        self.group(&first)?;
-        self.await_vote_fences(&first).await?;
-        Ok((first, rest))
+    /// Checks the first message of a stream, and finds its group.
+    async fn open_stream(&self, first: &Envelope) -> Result<&Consensus, Status> {
+        let group = self.group(first)?;
+        self.await_vote_fences(first).await?;
+        Ok(group)
+    }
+
+    /// Answers a pulse.
+    fn pulse(&self, envelope: &Envelope) -> Result<Envelope, Status> {
+        let Inner { groups, host, .. } = &*self.inner;
+        // It is checked like a message for group 0, which every node has.
+        let group = 0;
+        self.group(&Envelope {
+            group,
+            ..envelope.clone()
+        })?;
+        let pulse = body::decode(envelope.version, &envelope.body)?;
+        let answer = pulse::answer(groups, &pulse, &host.random);
+        self.answer(envelope, &answer).map(Response::into_inner)
     }
 
     /// Checks a later message of a stream.
@@ -166,6 +174,17 @@ fn certified(request: &Request<Envelope>) -> Result<&Envelope, Status> {
     Ok(request.get_ref())
 }
 
+/// The first message of a stream, and the rest.
+async fn certified_stream(
+    request: Request<Streaming<Envelope>>,
+) -> Result<(Envelope, Streaming<Envelope>), Status> {
+    let (_, extensions, mut rest) = request.into_parts();
+    let first = rest.message().await?;
+    let first = first.ok_or_else(|| Status::invalid_argument("the stream is empty"))?;
+    check_certificate(&extensions, &first)?;
+    Ok((first, rest))
+}
+
 /// Refuses a leader from before the group's [`VoteFence`](crate::catalog::VoteFence).
 fn check_leader(group: &Consensus, vote: &Vote) -> Result<(), Status> {
     if vote.leader_id.term < group.vote_fence().term {
@@ -187,13 +206,22 @@ fn stopped(error: impl std::fmt::Display) -> Status {
 impl PeerService for PeerHandler {
     async fn vote(&self, request: Request<Envelope>) -> Answer {
         let (group, vote) = self.open_vote(&request).await?;
-        let answer = group.raft().vote(vote).await.map_err(stopped)?;
+        let answer = match group
+            .refusal_at_rest()
+            .filter(|_| !vote.leadership_transfer)
+        {
+            Some(refusal) => refusal,
+            None => group.raft().vote(vote).await.map_err(stopped)?,
+        };
         self.answer(request.get_ref(), &answer)
     }
 
     async fn pre_vote(&self, request: Request<Envelope>) -> Answer {
         let (group, vote) = self.open_vote(&request).await?;
-        let answer = group.raft().pre_vote(vote).await.map_err(stopped)?;
+        let answer = match group.refusal_at_rest() {
+            Some(refusal) => refusal,
+            None => group.raft().pre_vote(vote).await.map_err(stopped)?,
+        };
         self.answer(request.get_ref(), &answer)
     }
 
@@ -214,7 +242,7 @@ impl PeerService for PeerHandler {
 
     async fn wall_clock(&self, request: Request<Envelope>) -> Answer {
         let (_, ()) = self.open(&request)?;
-        let us = u64::try_from((self.inner.wall)().as_micros()).unwrap_or(u64::MAX);
+        let us = u64::try_from((self.inner.host.wall)().as_micros()).unwrap_or(u64::MAX);
         self.answer(request.get_ref(), &us)
     }
 
@@ -283,8 +311,8 @@ impl PeerService for PeerHandler {
         &self,
         request: Request<Streaming<Envelope>>,
     ) -> Result<Response<Envelope>, Status> {
-        let (first, chunks) = self.open_stream(request).await?;
-        let group = self.group(&first)?;
+        let (first, chunks) = certified_stream(request).await?;
+        let group = self.open_stream(&first).await?;
         let _room = self.inner.snapshots.acquire().await.map_err(stopped)?;
         let check = |chunk: &Envelope| self.check_next((first.from, first.group), chunk).map(drop);
         let (vote, snapshot) = snapshot::receive(&first, chunks, check).await?;
@@ -295,88 +323,5 @@ impl PeerService for PeerHandler {
             .await
             .map_err(stopped)?;
         self.answer(&first, &answer)
-    }
-}
-
-/// Runs one replication session. The first envelope names the group.
-async fn append_session(
-    handler: PeerHandler,
-    request: Request<Streaming<Envelope>>,
-) -> Result<Answers, Status> {
-    let (first, requests) = handler.open_stream(request).await?;
-    let (raft, from, id) = (
-        handler.group(&first)?.raft(),
-        NodeId(first.from),
-        first.group,
-    );
-    let refused = Refused::default();
-    let appends = appends(handler.clone(), first, requests, refused.clone());
-    let answers = raft
-        .stream_append(appends)
-        .enumerate()
-        .map(move |(number, answer)| {
-            let answer = answer.map_err(stopped)?;
-            let body = body::encode(&answer, ANSWER_BYTES)?;
-            Ok(handler
-                .inner
-                .connections
-                .me()
-                .envelope(from, id, number as u64 + 1, body))
-        });
-    let end = stream::iter([()]).filter_map(move |()| std::future::ready(refused.take().map(Err)));
-    Ok(answers.chain(end).boxed())
-}
-
-/// The requests of a session, up to the first invalid one.
-fn appends(
-    handler: PeerHandler,
-    first: Envelope,
-    rest: Streaming<Envelope>,
-    refused: Refused,
-) -> impl Stream<Item = AppendRequest> + Send + 'static {
-    let session = (first.from, first.group);
-    stream::iter([Ok(first)])
-        .chain(rest)
-        .enumerate()
-        .map(move |(number, envelope)| {
-            let envelope = envelope?;
-            let group = handler.check_next(session, &envelope)?;
-            if envelope.sequence != number as u64 + 1 {
-                return Err(Status::invalid_argument("out of order"));
-            }
-            let request = body::decode(envelope.version, &envelope.body)?;
-            append::check(&request)?;
-            check_leader(group, &request.vote)?;
-            group.contact().heard();
-            Ok(request)
-        })
-        .scan((), move |(), request| {
-            let request = match request {
-                Ok(request) => Some(request),
-                Err(status) => {
-                    refused.set(status);
-                    None
-                }
-            };
-            std::future::ready(request)
-        })
-}
-
-/// Why a session was ended before its requests ended.
-#[derive(Clone, Default)]
-struct Refused {
-    status: Arc<Mutex<Option<Status>>>,
-}
-
-impl Refused {
-    fn set(&self, status: Status) {
-        *self.status.lock().unwrap_or_else(PoisonError::into_inner) = Some(status);
-    }
-
-    fn take(&self) -> Option<Status> {
-        self.status
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take()
     }
 }

@@ -22,6 +22,7 @@ mod membership;
 mod network;
 mod orphans;
 mod released;
+mod rest;
 mod simulated;
 mod snapshots;
 mod store;

@@ -192,10 +192,11 @@ async fn a_slow_peer_gets_snapshots_and_does_not_hold_up_purging() {
     world.disks[&slow].delay(delay);
     let quick = world.others(slow);
     // However far the slow peer lags, the leader keeps only part of the log for it. The leader notices the lag with
-    // the peer's next answer; until then the log may grow.
+    // the peer's next answer; until then the log may grow. It may hold seven times the size of the state anyway, so
+    // the entries must be many times that.
     let begun = Instant::now();
     let (mut entries, mut kept_max) = (0, 0);
-    while entries < 2_000 || begun.elapsed() < 6 * delay {
+    while entries < 3_500 || begun.elapsed() < 6 * delay {
         world.fill(&quick, 0, 50, 64).await;
         entries += 50;
         let leader = world.leader_among(&quick, 0).await;

@@ -6,6 +6,7 @@ use crate::gate::Gate;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
@@ -18,7 +19,7 @@ use weir_admission::{
 };
 use weir_raft::Host;
 use weir_raft::catalog::Profile;
-use weir_raft::host::WallClock;
+use weir_raft::host::{Threads, WallClock};
 use weir_raft::{
     Clock, Committed, Config, FeatureLevels, Group, Groups, MonotonicClock, NodeId, ProposeError,
     StartError, peer_server,
@@ -42,6 +43,10 @@ pub(crate) struct World {
     pub(crate) levels: FeatureLevels,
     /// How many addresses of others a node that has joined is started with.
     pub(crate) seeds: usize,
+    /// The threads of the nodes that are started from now on.
+    pub(crate) threads: Threads,
+    /// Replication sessions that nodes have been asked to open. Each heartbeat and each pulse is one.
+    pub(crate) sessions: Arc<AtomicU64>,
     /// The nodes of the configuration that are no founders.
     joined: BTreeSet<NodeId>,
     nodes: BTreeMap<NodeId, Node>,
@@ -84,6 +89,8 @@ impl World {
             config: Config::founder("".into(), NodeId(1), members, shards),
             levels: FeatureLevels::KNOWN,
             seeds: 1,
+            threads: Host::real().threads,
+            sessions: Arc::default(),
             joined: BTreeSet::new(),
             walls: BTreeMap::new(),
             disks,
@@ -146,10 +153,23 @@ impl World {
             .insert(node, Profile::at(address.unwrap().to_string()));
     }
 
+    fn host(&self, node: NodeId) -> Host {
+        let wall = self.walls.get(&node).cloned();
+        Host {
+            disk: Arc::new(FaultyDisk(Arc::clone(&self.disks[&node]))),
+            clock: Arc::clone(&self.clocks[&node]),
+            wall: wall.unwrap_or(Host::real().wall),
+            connector: self.gate.connector(node),
+            levels: self.levels,
+            threads: self.threads.clone(),
+            ..Host::real()
+        }
+    }
+
     /// Starts a node on its directory.
     pub(crate) async fn try_start(&mut self, node: NodeId) -> Result<(), StartError> {
         let mut config = Config {
-            data_dir: self.directory.path().join(node.to_string()),
+            data_dir: self.data_dir(node),
             node,
             ..self.config.clone()
         };
@@ -164,12 +184,9 @@ impl World {
                 .members
                 .retain(|other, _| !self.joined.contains(other));
         }
-        let connector = self.gate.connector(node);
         let address: SocketAddr = config.members[&node].peer.parse().unwrap();
-        let clock = Arc::clone(&self.clocks[&node]);
-        let wall = self.walls.get(&node).cloned();
-        let disk = Arc::new(FaultyDisk(Arc::clone(&self.disks[&node])));
-        let (older, levels) = (self.older.contains(&node), self.levels);
+        let (host, older) = (self.host(node), self.older.contains(&node));
+        let sessions = Arc::clone(&self.sessions);
         let (started, starting) = oneshot::channel();
         let (kill, killed) = oneshot::channel();
         let thread = std::thread::spawn(move || {
@@ -178,17 +195,9 @@ impl World {
                 .build()
                 .unwrap();
             runtime.block_on(async {
-                let host = Host {
-                    disk,
-                    clock,
-                    wall: wall.unwrap_or(Host::real().wall),
-                    connector,
-                    levels,
-                    ..Host::real()
-                };
                 match Groups::start(config, host).await {
                     Ok(groups) => {
-                        let serving = serve(groups.clone(), address, older);
+                        let serving = serve(groups.clone(), address, older, sessions);
                         drop(started.send(Ok(groups)));
                         tokio::select! {
                             _ = killed => {}
@@ -427,13 +436,16 @@ impl Drop for World {
     }
 }
 
-async fn serve(groups: Groups, address: SocketAddr, older: bool) {
+async fn serve(groups: Groups, address: SocketAddr, older: bool, sessions: Arc<AtomicU64>) {
     // A connection of the node's previous run may still hold the port.
     let listener = eventually("the peer port", async || {
         TcpListener::bind(address).await.ok()
     })
     .await;
     let hide = MapRequestLayer::new(move |mut request: http::Request<tonic::body::Body>| {
+        if request.uri().path().ends_with("/Append") {
+            sessions.fetch_add(1, Ordering::Relaxed);
+        }
         if older
             && ["/NewestRules", "/Greet"]
                 .iter()

@@ -13,6 +13,7 @@
 //! | [`failover`] | the gap after a `kill -9`, and the calls that were lost or charged twice in it |
 //! | [`scale`] | how CPU time depends on shards and nodes |
 //! | [`threads`] | the CPU time of each of a leader's threads, and so what more cores can gain |
+//! | [`quiet`] | the CPU time of idle nodes, and the time to apply many targets |
 //! | [`counts`] | instructions, allocations and copied bytes per admission, which do not depend on the machine's load |
 //! | [`decision`] | a deferral in the rules alone, among few and many tenants |
 
@@ -22,6 +23,7 @@ mod decision;
 mod failover;
 mod http;
 mod load;
+mod quiet;
 mod report;
 mod scale;
 mod speed;
@@ -62,6 +64,8 @@ enum Command {
     Scale(scale::Plan),
     /// Measures the CPU time of each thread of a leader
     Threads(threads::Plan),
+    /// Measures idle nodes, and `weir ctl apply` of many targets
+    Quiet(quiet::Plan),
     /// Counts instructions, allocations and copied bytes under Valgrind
     Counts(counts::Plan),
     /// The client's process of a trial
@@ -94,6 +98,7 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
         Some(Command::Failover(plan)) => failover::run(&plan).await,
         Some(Command::Scale(plan)) => scale::run(&plan).await,
         Some(Command::Threads(plan)) => threads::run(&plan).await,
+        Some(Command::Quiet(plan)) => quiet::run(&plan).await,
         Some(Command::Counts(plan)) => counts::run(&plan).await,
         Some(Command::Load { json }) => load::serve(&serde_json::from_str(&json)?).await,
         Some(Command::Decide { built, applied }) => decision::admit_batches(built, applied),

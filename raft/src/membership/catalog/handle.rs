@@ -1,6 +1,7 @@
 //! Reads and changes the catalog from any node.
 
 use super::ledger::Change;
+use super::recorder::Recorder;
 use super::{Answer, Audit, AuditRecord, Catalog, CatalogCopy, CatalogMachine, Request, codec};
 use crate::consensus::Consensus;
 use crate::limits::{
@@ -8,6 +9,7 @@ use crate::limits::{
 };
 use crate::transport::{Connections, Method};
 use crate::{Host, Leadership};
+use futures::TryFutureExt;
 use futures::future::BoxFuture;
 use std::sync::Arc;
 use tokio::sync::{Mutex, watch};
@@ -43,6 +45,7 @@ struct Inner {
     host: Host,
     /// Held during an update, so that those of one node do not conflict with each other.
     updating: Mutex<()>,
+    recorder: Recorder,
 }
 
 impl CatalogHandle {
@@ -60,6 +63,7 @@ impl CatalogHandle {
                 connections,
                 host,
                 updating,
+                recorder: Recorder::new(),
             }),
         }
     }
@@ -130,14 +134,15 @@ impl CatalogHandle {
         }
     }
 
-    /// Adds to the trail what was done outside the catalog, [`AUDITS_AT_ONCE`] to a log entry.
+    /// Adds to the trail what was done outside the catalog, [`AUDITS_AT_ONCE`] to a log entry, which concurrent callers share.
     ///
     /// # Errors
     /// `Absent` or `Unknown`.
     pub async fn record(&self, audits: Vec<Audit>) -> Result<(), CatalogError> {
         self.present(deadline()).await?;
         for audits in audits.chunks(AUDITS_AT_ONCE) {
-            self.write(None, audits.to_vec(), deadline()).await?;
+            let recorded = timeout_at(deadline(), self.inner.recorder.record(audits.to_vec()));
+            recorded.await.map_err(|_| CatalogError::Unknown)??;
         }
         Ok(())
     }
@@ -171,6 +176,7 @@ impl CatalogHandle {
         let Inner {
             consensus, machine, ..
         } = &*self.inner;
+        let _awake = consensus.keep_awake();
         let answer = timeout(
             consensus.lease(),
             request.perform(&consensus.raft(), machine),
@@ -190,6 +196,12 @@ impl CatalogHandle {
                 self.inner.connections.peer_view().announce();
             }
         }
+    }
+
+    /// Writes what is [recorded](CatalogHandle::record), for as long as the node runs.
+    pub(crate) async fn write_records(self) {
+        let write = |audits| self.write(None, audits, deadline()).map_ok(drop);
+        self.inner.recorder.run(write).await;
     }
 
     pub(crate) fn consensus(&self) -> &Consensus {

@@ -18,6 +18,8 @@
 //!    group 0 hear of it by gossip, and fetch it.
 //!
 //! So [`CatalogHandle::get`] is cheap and may lag, while [`CatalogHandle::read`] is linearizable and needs a quorum.
+//!
+//! Audit records of what happens outside the catalog take steps 2 and 3 without a value, many at a time (`recorder.rs`).
 
 mod audit;
 pub(crate) mod codec;
@@ -26,6 +28,7 @@ mod handle;
 mod ledger;
 mod machine;
 mod member;
+mod recorder;
 mod request;
 #[cfg(test)]
 mod tests;

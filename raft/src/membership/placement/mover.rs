@@ -105,6 +105,7 @@ impl Mover<'_> {
         if self.move_in(&*self.catalog.read().await.ok()?) != Some(moving) {
             return None;
         }
+        let _awake = self.consensus.keep_awake();
         raft.ensure_linearizable(ReadPolicy::ReadIndex).await.ok()?;
         let metrics = self.consensus.metrics();
         let step = next_step(&self.now(&metrics)?, &moving.to)?;

@@ -167,11 +167,32 @@ fn a_snapshot_that_falls_due_while_another_is_taken_is_taken_afterwards() {
 fn the_snapshot_interval_grows_with_the_state() {
     let size = batch(0).len();
     let replica = replica(1);
+    let mut written = 0;
     replica.snapshot_taken(3 * size);
-    assert_eq!(replica.snapshot_due_after(), 3 * size as u64);
-    for (index, due) in [(1, false), (2, false), (3, true)] {
+    for index in 1..=120 {
         replica.apply(entry(index, batch(0))).unwrap();
-        assert_eq!(replica.snapshot_is_due(), due);
+        if replica.snapshot_is_due() {
+            replica.begin_checkpoint();
+            replica.snapshot_taken(3 * size);
+            written += 3 * size;
+        }
+    }
+    assert_eq!(written, 120 * size / 4, "a quarter of the log");
+}
+
+#[test]
+fn the_log_to_replay_and_to_keep_is_bounded() {
+    const MIB: u64 = 1 << 20;
+    let replica = replica(16 * MIB);
+    for (state, replayed, kept) in [
+        (1, 16, 64),
+        (10, 40, 88),
+        (64, 256, 448),
+        (1024, 1280, 4352),
+    ] {
+        replica.snapshot_taken((state * MIB) as usize);
+        assert_eq!(replica.snapshot_due_after(), replayed * MIB);
+        assert_eq!(replica.log_bytes_max(), kept * MIB);
     }
 }
 
@@ -179,7 +200,7 @@ fn the_snapshot_interval_grows_with_the_state() {
 fn after_a_large_snapshot_more_entries_are_applied_before_the_next() {
     let mut replica = replica(u64::MAX);
     replica.interval.entries = 2;
-    replica.snapshot_taken(3 * SNAPSHOT_GROUP_BYTES_MAX as usize / 2);
+    replica.snapshot_taken(3 * SNAPSHOT_GROUP_BYTES_MAX as usize / 8);
     for (index, due) in [(1, false), (2, false), (3, true)] {
         replica.apply(entry(index, batch(0))).unwrap();
         assert_eq!(replica.snapshot_is_due(), due);

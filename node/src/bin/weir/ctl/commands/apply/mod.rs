@@ -1,15 +1,17 @@
 //! `apply` and `rollback`: show the changes of a policy, then replace only the version they were shown against.
 //!
 //! `prices.rs` changes only the prices of a policy, in the same way. `export` prints what `apply` reads.
+//! `batch.rs` makes the requests for the targets of a file.
 
+mod batch;
 pub(in crate::ctl) mod prices;
 
+use self::batch::request_each;
 use crate::ctl::progress::Progress;
 use crate::ctl::show;
 use crate::ctl::unknown::{self, Reference};
 use crate::ctl::{CtlError, Form, confirm};
 use clap::Args;
-use futures::{StreamExt, stream};
 use std::path::{Path, PathBuf};
 use weir_admission::Rules;
 use weir_client::{Client, Error};
@@ -24,9 +26,6 @@ use weir_policy::diff::changes;
 use weir_policy::{FileTarget, Mistake};
 use weir_proto::convert;
 use weir_proto::v1 as wire;
-
-/// Puts in flight. Each waits for three commits, two of them for the audit trail; together they share the syncs.
-const PUTS_AT_ONCE: usize = 16;
 
 #[derive(Clone, Debug, Args)]
 pub(in crate::ctl) struct ApplyArgs {
@@ -132,23 +131,25 @@ pub(in crate::ctl) async fn apply(
             "--expect-version needs a file with exactly one target",
         ));
     }
-    let mut planned = Vec::new();
-    {
-        let _progress = Progress::start("the current policies");
-        for target in targets {
-            let in_force = match client.get_target(&target.name).await {
-                Ok(in_force) => Some(in_force),
-                Err(Error::TargetUnknown { .. }) => None,
-                Err(error) => return Err(error.into()),
-            };
-            let policy = target.spelt_out().unwrap_or(target.policy);
-            let old = in_force.unwrap_or_default();
-            let plan = plan(target.name, old.version, old.policy.as_ref(), policy);
-            for warning in warnings_of_state(&old, &plan) {
-                eprintln!("warning: {}: {warning}", plan.target);
-            }
-            planned.push(plan);
+    let read = |target: FileTarget| async move {
+        match client.get_target(&target.name).await {
+            Ok(in_force) => Ok((target, in_force)),
+            Err(Error::TargetUnknown { .. }) => Ok((target, wire::Target::default())),
+            Err(error) => Err(error.into()),
         }
+    };
+    let current = {
+        let _progress = Progress::start("the current policies");
+        request_each(client, targets, |it| &it.name, read).await?
+    };
+    let mut planned = Vec::new();
+    for (target, old) in current {
+        let policy = target.spelt_out().unwrap_or(target.policy);
+        let plan = plan(target.name, old.version, old.policy.as_ref(), policy);
+        for warning in warnings_of_state(&old, &plan) {
+            eprintln!("warning: {}: {warning}", plan.target);
+        }
+        planned.push(plan);
     }
     if args.what_if {
         return what_if(client, &planned, args.change.defaults, form).await;
@@ -278,12 +279,11 @@ async fn carry_out(
     let _progress = Progress::start("the cluster to apply the policies");
     let mut applied = Vec::new();
     let mut exit = Exit::Success;
-    let puts = stream::iter(planned).map(|planned| async move {
+    let put = |planned: Planned| async move {
         let expected = args.expect_version.unwrap_or(planned.in_force);
-        (put(client, &planned, expected).await, planned)
-    });
-    let mut puts = puts.buffered(PUTS_AT_ONCE);
-    while let Some((result, planned)) = puts.next().await {
+        Ok((put(client, &planned, expected).await, planned))
+    };
+    for (result, planned) in request_each(client, planned, |it| &it.target, put).await? {
         let result = result.map_err(|error| {
             exit = error.exit();
             error.to_string()

@@ -1,0 +1,165 @@
+//! Sends and answers pulses, for all groups of a node.
+
+use crate::consensus::Consensus;
+use crate::consensus::checks::next_multiple;
+use crate::host::Random;
+use crate::limits::PULSE_RETRY_AFTER;
+use crate::membership::catalog::Profile;
+use crate::membership::context::MemberContext;
+use crate::transport::Connections;
+use crate::types::{LogId, Vote};
+use crate::{Config, NodeId};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep_until};
+
+/// Where an idle group stands. Its fields, in their order, are on the wire.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Position {
+    pub(super) vote: Vote,
+    pub(super) last_log: LogId,
+}
+
+/// The idle groups that the sender leads, by number. The answer says for each whether the receiver confirms it.
+pub(crate) type Pulse = Vec<(u32, Position)>;
+
+/// Answers a peer's pulse. `groups` are in order of their numbers.
+pub(crate) fn answer(groups: &[Consensus], pulse: &Pulse, random: &Random) -> Vec<bool> {
+    let confirms = |(number, position): &(u32, Position)| {
+        let group = groups.get(*number as usize);
+        group.is_some_and(|group| group.confirm(*position, random))
+    };
+    pulse.iter().map(confirms).collect()
+}
+
+impl Consensus {
+    fn confirm(&self, position: Position, random: &Random) -> bool {
+        let timeout = || {
+            let spread = self.lease().saturating_sub(self.election_min());
+            self.election_min() + spread * u32::from(random.draw::<u16>()) / (1 << u16::BITS)
+        };
+        let is_confirmed = position.vote.leader_id.term >= self.vote_fence().term
+            && self.with_rest(|rest| rest.confirm(position, timeout));
+        if is_confirmed {
+            self.contact().heard();
+        }
+        is_confirmed
+    }
+}
+
+/// Sends this node's pulses, and wakes the followers that miss those of others.
+pub(crate) struct Pacemaker {
+    config: Arc<Config>,
+    connections: Connections,
+    groups: Vec<Consensus>,
+}
+
+/// A pulse, and what came of it.
+struct Exchange {
+    peer: NodeId,
+    pulse: Pulse,
+    sent: Instant,
+    answer: Option<Vec<bool>>,
+}
+
+impl Pacemaker {
+    /// `groups` are in order of their numbers.
+    pub(crate) fn new(context: &MemberContext, groups: Vec<Consensus>) -> Pacemaker {
+        Pacemaker {
+            config: Arc::clone(&context.config),
+            connections: context.connections.clone(),
+            groups,
+        }
+    }
+
+    /// Runs for as long as the node does.
+    pub(crate) async fn run(self) {
+        let every = Duration::from_millis(self.config.heartbeat_ms());
+        let mut exchanges = FuturesUnordered::new();
+        // Peers whose last pulse failed, and when they get the next.
+        let mut paused = BTreeMap::<NodeId, Instant>::new();
+        let (mut pulse_at, mut look_at) = (Instant::now(), Instant::now());
+        loop {
+            tokio::select! {
+                biased;
+                Some(exchange) = exchanges.next() => {
+                    self.note(&exchange);
+                    if exchange.answer.is_none() {
+                        paused.insert(exchange.peer, Instant::now() + PULSE_RETRY_AFTER);
+                    }
+                }
+                () = sleep_until(look_at) => {
+                    let now = Instant::now();
+                    if now >= pulse_at {
+                        pulse_at = next_multiple(self.connections.began(), Duration::ZERO, every);
+                        paused.retain(|_, until| now < *until);
+                        let due = self.pulses().into_iter().filter(|(peer, _)| !paused.contains_key(peer));
+                        exchanges.extend(due.map(|(peer, pulse)| self.exchange(peer, pulse)));
+                    }
+                    let ends = self.groups.iter().filter_map(|it| it.with_rest(|rest| rest.watch_silence()));
+                    look_at = ends.fold(pulse_at, Instant::min);
+                }
+            }
+        }
+    }
+
+    /// Lets the groups that this node leads rest or wake, and returns the pulse for each peer that follows an idle one.
+    fn pulses(&self) -> BTreeMap<NodeId, Pulse> {
+        let (far, mut pulses) = (self.in_other_regions(), BTreeMap::<_, Pulse>::new());
+        for group in &self.groups {
+            let idle = group.with_rest(|rest| rest.review(|peer| !far.contains(&peer)));
+            let Some((position, peers)) = idle else {
+                continue;
+            };
+            for peer in peers {
+                let pulse = pulses.entry(peer).or_default();
+                pulse.push((group.id().number(), position));
+            }
+        }
+        pulses
+    }
+
+    fn in_other_regions(&self) -> BTreeSet<NodeId> {
+        let own = self.config.members.get(&self.config.node);
+        let own = own.map_or("", |own| own.region.as_str());
+        let far = |(node, profile): (&NodeId, &Profile)| (profile.region != own).then_some(*node);
+        match self.connections.catalog().get() {
+            Some(catalog) => {
+                let members = catalog.members.iter();
+                let profiles = members.map(|(node, member)| (node, &member.profile));
+                profiles.filter_map(far).collect()
+            }
+            None => self.config.members.iter().filter_map(far).collect(),
+        }
+    }
+
+    /// Its timeout also bounds the exchanges that are under way. A later answer would count for nothing.
+    async fn exchange(&self, peer: NodeId, pulse: Pulse) -> Exchange {
+        let within = Duration::from_millis(self.config.timing.election_min_ms);
+        let sent = Instant::now();
+        let answer = match self.connections.to(peer) {
+            Ok(connection) => connection.pulse(&pulse, within).await.ok(),
+            Err(_no_member) => None,
+        };
+        Exchange {
+            peer,
+            pulse,
+            sent,
+            answer,
+        }
+    }
+
+    fn note(&self, exchange: &Exchange) {
+        let mut answers = exchange.answer.iter().flatten();
+        for (number, position) in &exchange.pulse {
+            let confirmed = (answers.next() == Some(&true)).then_some(exchange.sent);
+            if let Some(group) = self.groups.get(*number as usize) {
+                group.with_rest(|rest| rest.answered(position.vote, exchange.peer, confirmed));
+            }
+        }
+    }
+}

@@ -1,0 +1,301 @@
+//! What one group knows of pulses, and what follows from that for its core.
+
+use super::pulse::Position;
+use crate::limits::{QUORUM_PROBE_LEASES, REST_AFTER};
+use crate::types::{LogId, Raft, TypeConfig, Vote, VoteResponse};
+use crate::{NodeId, Timing};
+use openraft::async_runtime::WatchReceiver;
+use openraft::metrics::{RaftDataMetrics, RaftServerMetrics};
+use openraft::type_config::alias::WatchReceiverOf;
+use openraft::{Instant as _, ServerState};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The [`State`] of one group. Shared with its heartbeat clients, which exist before the group's handle does.
+#[derive(Clone, Default)]
+pub(crate) struct Rest(Arc<Mutex<State>>);
+
+#[derive(Default)]
+pub(super) struct State {
+    core: Option<Core>,
+    /// `None` until there is a core.
+    period: Option<Period>,
+    /// Whether the core was last told to tick.
+    ticks: Option<bool>,
+    /// How many [`Awake`](super::Awake) there are.
+    holders: usize,
+    /// The term of the last transfer. Every transfer ends its term.
+    transfer: Option<u64>,
+    timing: Timing,
+}
+
+struct Core {
+    data: WatchReceiverOf<TypeConfig, RaftDataMetrics<TypeConfig>>,
+    server: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
+}
+
+/// The time for which the core keeps its vote, role and membership. No pulse counts beyond it.
+struct Period {
+    vote: Vote,
+    role: ServerState,
+    membership: Option<LogId>,
+    began: Instant,
+    /// The other voters.
+    peers: Vec<NodeId>,
+    /// False in an empty core.
+    has_voters: bool,
+    is_resting: bool,
+    /// When this follower last confirmed a pulse, or this leader sent the last one that a quorum confirmed.
+    pulsed_at: Option<Instant>,
+    /// A follower's election timeout.
+    timeout: Duration,
+    /// A leader's last entry, and since when it is known to be the last.
+    last_log: (Option<LogId>, Instant),
+    /// When a leader sent the last pulse that each follower confirmed.
+    confirmed: BTreeMap<NodeId, Instant>,
+}
+
+impl Rest {
+    /// Follows a new core.
+    pub(crate) fn attach(&self, raft: &Raft, timing: Timing) {
+        let mut state = self.lock();
+        state.core = Some(Core {
+            data: raft.data_metrics(),
+            server: raft.server_metrics(),
+        });
+        (state.period, state.ticks, state.timing) = (None, None, timing);
+    }
+
+    /// False while a leader without a quorum has to be silent, so that nodes that still hear it can elect another. It takes
+    /// turns at that and at trying again. openraft can do the same, but would take a rest for the loss of the quorum.
+    pub(crate) fn allows_heartbeat(&self) -> bool {
+        let state = self.lock();
+        let Some(period) = state.leading().filter(|it| !it.peers.is_empty()) else {
+            return true;
+        };
+        let since = period.pulsed_at.unwrap_or(period.began).elapsed();
+        let silence = state.core_silence().map_or(since, |core| core.min(since));
+        let turn = (QUORUM_PROBE_LEASES * state.lease()).as_nanos().max(1);
+        let overdue = silence.checked_sub(state.lease());
+        overdue.is_none_or(|overdue| overdue.as_nanos() / turn % 2 == 1)
+    }
+
+    /// The state, brought up to date with the core.
+    pub(super) fn lock(&self) -> MutexGuard<'_, State> {
+        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        state.follow_core();
+        state
+    }
+}
+
+impl State {
+    fn follow_core(&mut self) {
+        let Some(core) = &self.core else { return };
+        let server = core.server.borrow_watched();
+        let membership = &server.membership_config;
+        let now = (server.vote, server.state, *membership.log_id());
+        let is_current = |it: &Period| (it.vote, it.role, it.membership) == now;
+        if self.period.as_ref().is_some_and(is_current) {
+            return;
+        }
+        let peers = membership.voter_ids().filter(|voter| *voter != server.id);
+        self.period = Some(Period {
+            vote: server.vote,
+            role: server.state,
+            membership: *membership.log_id(),
+            began: Instant::now(),
+            peers: peers.map(NodeId).collect(),
+            has_voters: membership.voter_ids().next().is_some(),
+            is_resting: false,
+            pulsed_at: None,
+            timeout: Duration::ZERO,
+            last_log: (None, Instant::now()),
+            confirmed: BTreeMap::new(),
+        });
+    }
+
+    pub(super) fn note_transfer(&mut self, term: Option<u64>) {
+        self.transfer = term;
+    }
+
+    pub(super) fn hold(&mut self) {
+        self.holders += 1;
+    }
+
+    pub(super) fn release(&mut self) {
+        self.holders -= 1;
+    }
+
+    pub(super) fn forget_ticks(&mut self) {
+        self.ticks = None;
+    }
+
+    /// Nothing but silence lets a resting follower tick, because its core would campaign at once.
+    pub(super) fn needs_ticks(&self) -> bool {
+        self.period.as_ref().is_none_or(|period| {
+            let is_held = period.role.is_leader() && self.holders > 0;
+            period.has_voters && (is_held || !period.is_resting)
+        })
+    }
+
+    /// What the core has to be told about its ticks, if anything.
+    pub(super) fn change_of_ticks(&mut self) -> Option<bool> {
+        let needed = self.needs_ticks();
+        (self.ticks.replace(needed) != Some(needed)).then_some(needed)
+    }
+
+    pub(super) fn pulsed_within(&self, silence: Duration) -> bool {
+        let at = self.period.as_ref().and_then(|period| period.pulsed_at);
+        at.is_some_and(|at| at.elapsed() < silence)
+    }
+
+    pub(super) fn refusal(&self) -> Option<VoteResponse> {
+        if !self.pulsed_within(self.lease()) || self.is_transferring() {
+            return None;
+        }
+        let last_log = self.core.as_ref()?.data.borrow_watched().last_log;
+        let vote = self.period.as_ref()?.vote;
+        Some(VoteResponse::new(vote, last_log, false))
+    }
+
+    /// True if pulses keep this leader's lease, while that of its core has ended or may end before an entry reaches it.
+    pub(super) fn needs_renewal(&self) -> bool {
+        let is_stale = |silence| silence >= self.election_min() / 2;
+        self.leading().is_some()
+            && self.pulsed_within(self.lease())
+            && self.core_silence().is_none_or(is_stale)
+    }
+
+    pub(super) fn hears(&self, peer: NodeId) -> bool {
+        let by_heartbeat = || {
+            let data = self.core.as_ref()?.data.borrow_watched();
+            Some(data.heartbeat.as_ref()?.get(&peer.0)?.as_ref()?.elapsed())
+        };
+        self.confirms(peer) || by_heartbeat().is_some_and(|ago| ago < self.election_min())
+    }
+
+    /// Decides whether a leader rests until the next pulse. Returns what that is to say and to whom, if the group is idle.
+    ///
+    /// A group whose quorum is not `near` stays awake: the round trip that ends a rest would double the time of a call.
+    pub(super) fn review(
+        &mut self,
+        is_near: impl Fn(NodeId) -> bool,
+    ) -> Option<(Position, Vec<NodeId>)> {
+        self.leading()?;
+        let last_log = self.core.as_ref()?.data.borrow_watched().last_log;
+        let period = self.period.as_mut()?;
+        period.is_resting = false;
+        if period.last_log.0 != last_log {
+            period.last_log = (last_log, Instant::now());
+        }
+        let (vote, last_log) = (period.vote, last_log?);
+        if period.last_log.1.elapsed() < REST_AFTER {
+            return None;
+        }
+        let peers = period.peers.clone();
+        let near = peers.iter().filter(|peer| is_near(**peer)).count();
+        let is_idle = near >= peers.len().div_ceil(2)
+            && !self.is_transferring()
+            && self.has_applied(last_log)
+            && self.is_everywhere(last_log, &peers)
+            && peers.iter().all(|peer| self.hears(*peer));
+        let is_resting = is_idle && peers.iter().all(|peer| self.confirms(*peer));
+        self.period.as_mut()?.is_resting = is_resting;
+        is_idle.then_some((Position { vote, last_log }, peers))
+    }
+
+    /// Notes whether a follower has confirmed a pulse that was sent under this vote. If not, it gets heartbeats again.
+    pub(super) fn answered(&mut self, vote: Vote, peer: NodeId, sent: Option<Instant>) {
+        let is_current = |it: &&mut Period| it.role.is_leader() && it.vote == vote;
+        let Some(period) = self.period.as_mut().filter(is_current) else {
+            return;
+        };
+        let Some(sent) = sent else {
+            period.confirmed.remove(&peer);
+            period.is_resting = false;
+            return;
+        };
+        period.confirmed.insert(peer, sent);
+        let as_recent = period.confirmed.values().filter(|at| **at >= sent).count();
+        if as_recent >= period.peers.len().div_ceil(2) {
+            period.pulsed_at = period.pulsed_at.max(Some(sent));
+        }
+    }
+
+    /// Takes a pulse. True if this node follows its sender and has nothing left to learn from it. It rests then.
+    pub(super) fn confirm(&mut self, at: Position, timeout: impl FnOnce() -> Duration) -> bool {
+        if self.is_transferring() || !self.has_applied(at.last_log) {
+            return false;
+        }
+        let follows = |it: &&mut Period| it.role.is_follower() && it.vote == at.vote;
+        let Some(period) = self.period.as_mut().filter(follows) else {
+            return false;
+        };
+        if !std::mem::replace(&mut period.is_resting, true) {
+            period.timeout = timeout();
+        }
+        period.pulsed_at = Some(Instant::now());
+        true
+    }
+
+    /// Ends a follower's rest when its core would campaign, had pulses been heartbeats. Otherwise returns when that will be.
+    pub(super) fn watch_silence(&mut self) -> Option<Instant> {
+        // A transfer ends the lease.
+        let lease = (!self.is_transferring()).then(|| self.lease());
+        let period = self.period.as_mut()?;
+        if !period.is_resting || period.role.is_leader() {
+            return None;
+        }
+        let until = period.pulsed_at? + lease.unwrap_or_default() + period.timeout;
+        period.is_resting = Instant::now() < until;
+        period.is_resting.then_some(until)
+    }
+
+    fn leading(&self) -> Option<&Period> {
+        self.period.as_ref().filter(|it| it.role.is_leader())
+    }
+
+    fn is_transferring(&self) -> bool {
+        let term = self.period.as_ref().map(|it| it.vote.leader_id.term);
+        self.transfer == term
+    }
+
+    fn confirms(&self, peer: NodeId) -> bool {
+        let sent = self.leading().and_then(|it| it.confirmed.get(&peer));
+        sent.is_some_and(|sent| sent.elapsed() < self.election_min())
+    }
+
+    /// True if this is the last entry, and it is applied. A node that has restarted must also have heard of its commit.
+    fn has_applied(&self, last: LogId) -> bool {
+        self.core.as_ref().is_some_and(|core| {
+            let data = core.data.borrow_watched();
+            [data.last_log, data.cluster_committed, data.last_applied] == [Some(last); 3]
+        })
+    }
+
+    /// True if these peers have stored the entry, and there are no learners beside them.
+    fn is_everywhere(&self, last: LogId, peers: &[NodeId]) -> bool {
+        self.core.as_ref().is_some_and(|core| {
+            let data = core.data.borrow_watched();
+            data.replication.as_ref().is_some_and(|stored| {
+                stored.len() == peers.len() + 1 && stored.values().all(|it| *it == Some(last))
+            })
+        })
+    }
+
+    /// The age of the last heartbeat or append that a quorum has answered.
+    fn core_silence(&self) -> Option<Duration> {
+        let data = self.core.as_ref()?.data.borrow_watched();
+        data.last_quorum_acked.map(|at| at.elapsed())
+    }
+
+    fn lease(&self) -> Duration {
+        Duration::from_millis(self.timing.election_max_ms)
+    }
+
+    fn election_min(&self) -> Duration {
+        Duration::from_millis(self.timing.election_min_ms)
+    }
+}
