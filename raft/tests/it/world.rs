@@ -350,10 +350,11 @@ impl World {
         asks: u64,
     ) -> Committed {
         const AT_ONCE: usize = 32;
-        let leader = self.leader_among(nodes, shard).await;
-        let mut last = self
-            .commit_through(leader, shard, vec![put("filler", 1)])
-            .await;
+        let mut last = eventually("a committed batch", async || {
+            let group = self.group(self.leader_among(nodes, shard).await, shard);
+            propose(group, vec![put("filler", 1)]).await.ok()
+        })
+        .await;
         let mut sent = 0;
         while sent < entries {
             let leader = self.leader_among(nodes, shard).await;
