@@ -25,6 +25,8 @@ Admission = Callable[[], Awaitable[None]]
 
 ROUNDS = 3
 CALLS_BY_TASKS = {1: 500, 64: 9_600, 1_000: 10_000}
+# Prepaid calls are so fast that a round needs more of them, to last for many grants.
+PREPAID_CALLS = 256_000
 
 
 async def run(admission: Admission, tasks: int, calls: int) -> tuple[float, float]:
@@ -44,13 +46,17 @@ def resident_mib() -> float:
 
 
 async def measure(seeds: list[str], target: str, valkey_url: str) -> None:
-    client = Client(seeds, mode="closed")
+    client, ahead = Client(seeds, mode="closed"), Client(seeds, mode="closed", prepaid=True)
     store = redis.asyncio.Redis.from_url(valkey_url, max_connections=max(CALLS_BY_TASKS))
     gate = store.register_script((PACKAGE / "examples/temporal/paper_gate.lua").read_text())
     policy = json.dumps({"rates": [1e9, 1e12], "weights": [1], "burst_s": 1, "idle_s": 5})
 
     async def weir() -> None:
         async with client.admit(target, priority="batch", cost={"requests": 1, "tokens": 800}) as grant:
+            grant.settle(tokens=640)
+
+    async def prepaid() -> None:
+        async with ahead.admit(target, priority="batch", cost={"requests": 1, "tokens": 800}) as grant:
             grant.settle(tokens=640)
 
     async def lua_ask() -> None:
@@ -66,18 +72,23 @@ async def measure(seeds: list[str], target: str, valkey_url: str) -> None:
         await run(weir, 50, 20_000)
         print(f" {resident_mib():.1f}", end="", flush=True)
 
-    print(f"\n\nMedians of {ROUNDS} rounds\n| tasks | gate | per second | CPU, us |\n|---|---|---|---|")
-    gates = {"Weir, ask and release": weir, "Lua, ask and release": lua, "Lua, ask only": lua_ask}
+    gates = {"Weir": weir, "Weir, prepaid": prepaid, "Lua gate": lua, "Lua gate, without release": lua_ask}
+    print(f"\n\nAdmissions per second, and CPU time for each. Medians of {ROUNDS} rounds.\n")
+    print(f"| tasks | {' | '.join(gates)} |\n|--:|{'---|' * len(gates)}")
     for tasks, calls in CALLS_BY_TASKS.items():
-        for name, admission in gates.items():
+        print(f"| {tasks:,} |", end="")
+        for admission in gates.values():
             # Opens the connections.
             await run(admission, tasks, tasks)
-            rounds = [await run(admission, tasks, calls) for _ in range(ROUNDS)]
+            count = PREPAID_CALLS if admission is prepaid else calls
+            rounds = [await run(admission, tasks, count) for _ in range(ROUNDS)]
             rate, cpu = map(statistics.median, zip(*rounds, strict=True))
-            print(f"| {tasks:,} | {name} | {rate:,.0f} | {cpu:.0f} |", flush=True)
+            print(f" {rate:,.0f}, {cpu:.1f} \N{MICRO SIGN}s |", end="", flush=True)
+        print()
     await store.aclose()
-    await client.flush()
-    print(f"\n{client.stats()}")
+    for it in (client, ahead):
+        await it.flush()
+        print(f"\n{it.stats()}")
 
 
 def main() -> None:

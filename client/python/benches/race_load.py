@@ -28,6 +28,8 @@ WAITS: dict[str, list[tuple[str | int, ...]]] = {
 class Weir:
     def __init__(self, gate: dict[str, Any]) -> None:
         self.target = gate["targets"][0]
+        # A prepaid call has no grant of its own to detach.
+        self.is_prepaid = gate["path"] == "prepaid"
         ca, cert, key = gate["tls"] or (None, None, None)
         self.client = Client(
             gate["seeds"],
@@ -37,6 +39,7 @@ class Weir:
             cert=cert,
             key=key,
             transport="unary" if gate["path"] == "unary" else "session",
+            prepaid=self.is_prepaid,
             try_timeout=TIMEOUT_S,
             answer_within=TIMEOUT_S,
         )
@@ -46,7 +49,7 @@ class Weir:
         cost = {"requests": 1, "tokens": TOKENS_ESTIMATED}
         async with self.client.admit(self.target, tenant=tenant, priority="p1", cost=cost) as grant:
             admitted_at = time.perf_counter()
-            if release:
+            if release or self.is_prepaid:
                 grant.settle(tokens=TOKENS_USED)
             else:
                 grant.detach()

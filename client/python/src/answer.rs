@@ -4,7 +4,7 @@ use crate::guard::Guard;
 use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
 use pyo3::types::{PyString, PyType};
-use weir_client::{Cancellation, Deferral, Origin, Settlement, Stats};
+use weir_client::{Cancellation, Deferral, Origin, PrepaidStats, Settlement, Stats};
 
 /// Keeps a deferred call's place in line. As text, or pickled, it serves in any process.
 #[pyclass(frozen, eq, hash, module = "weir_client")]
@@ -93,19 +93,29 @@ fn deferral(py: Python<'_>, deferral: Deferral) -> PyResult<Instance<'_>> {
         .with("limit", deferral.limit)
 }
 
-pub(crate) fn stats(py: Python<'_>, stats: Stats) -> PyResult<Bound<'_, PyAny>> {
+pub(crate) fn stats(
+    py: Python<'_>,
+    stats: Stats,
+    prepaid: PrepaidStats,
+) -> PyResult<Bound<'_, PyAny>> {
     // Does not compile if a counter is missing.
     macro_rules! copy {
         ($($field:ident)*) => {{
             let Stats { $($field),* } = stats;
-            Ok(Instance::of(py, "Stats")?$(.with(stringify!($field), $field)?)*.0)
+            Instance::of(py, "Stats")?$(.with(stringify!($field), $field)?)*
         }};
     }
-    copy! {
+    let counts = copy! {
         admitted deferred deferred_locally rejected woken asks retries retries_withheld late_answers stale_answers
         ungated_open ungated_local refused outages shards_out reports_pending reports_done reports_lost
         releases_pending releases_lost
-    }
+    };
+    let all = counts
+        .with("prepaid_calls", prepaid.calls)?
+        .with("prepaid_grants", prepaid.grants)?
+        .with("prepaid_keys", prepaid.keys)?
+        .with("prepaid_waiting", prepaid.waiting)?;
+    Ok(all.0)
 }
 
 pub(crate) fn cancellation(cancellation: Cancellation) -> &'static str {

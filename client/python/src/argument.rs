@@ -87,6 +87,10 @@ impl<'py> Argument<'py> {
         })
     }
 
+    pub(crate) fn flag(&self) -> PyResult<bool> {
+        self.value.extract().map_err(|_| self.wrong_type("a bool"))
+    }
+
     pub(crate) fn units(&self) -> PyResult<u64> {
         match self.value.extract::<u64>() {
             Ok(units) if !self.value.is_instance_of::<PyBool>() => Ok(units),

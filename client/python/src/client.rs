@@ -5,8 +5,9 @@ use crate::argument::Argument;
 use crate::guard::Guard;
 use crate::operation::Operation;
 use crate::runtime::{ProcessLocal, Runtime, spare_descriptors, tracker};
-use crate::{error, request, tenant};
+use crate::{error, plain, request, tenant};
 use pyo3::prelude::*;
+use pyo3::types::PyDict;
 use std::sync::Arc;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
@@ -112,6 +113,17 @@ impl Client {
             checks: tracker(),
         };
         Ok(Client(ProcessLocal::new(*runtime, owner)))
+    }
+
+    /// Runs on the caller's thread alone, and without a future.
+    fn start_prepaid(
+        &self,
+        call: &Bound<'_, PyAny>,
+        fields: Option<&Bound<'_, PyDict>>,
+    ) -> Option<Guard> {
+        let (call, owner) = (plain::call(call, fields)?, self.0.get().ok()?);
+        let guard = owner.runtime.enter(|| owner.client.start_prepaid(&call))?;
+        Some(Guard::new(owner.clone(), guard))
     }
 
     fn admit(&self, call: Bound<'_, PyAny>, traceparent: Option<String>) -> PyResult<Operation> {
@@ -236,7 +248,7 @@ impl Client {
         let owner = self.0.get()?;
         let mut stats = owner.client.stats();
         stats.releases_pending += owner.releases.len() as u64;
-        answer::stats(py, stats)
+        answer::stats(py, stats, owner.client.prepaid_stats())
     }
 
     fn flush(&self) -> PyResult<Operation> {

@@ -4,9 +4,10 @@ use crate::client::Owner;
 use crate::operation::Operation;
 use crate::provider::Response;
 use crate::runtime::ProcessLocal;
-use crate::{error, request};
+use crate::{error, plain, request};
 use pyo3::exceptions::PyRuntimeError;
 use pyo3::prelude::*;
+use pyo3::types::PyDict;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -14,7 +15,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use tokio::sync::RwLock;
 use weir_client::provider::Verdict;
-use weir_client::{Error, Extension, Receipt};
+use weir_client::{Error, Extension, Outcome, Receipt};
 
 /// The Rust client's guard, behind `weir_client.Grant`.
 #[pyclass(frozen, module = "weir_client._native")]
@@ -25,6 +26,8 @@ pub(crate) struct Guard {
     charged: BTreeMap<String, u64>,
     #[pyo3(get)]
     ungated: bool,
+    #[pyo3(get)]
+    prepaid: bool,
     #[pyo3(get)]
     would_hold: Option<String>,
 }
@@ -42,6 +45,7 @@ type Released = (Receipt, Option<(Verdict, Duration)>);
 impl Guard {
     pub(crate) fn new(owner: Owner, guard: weir_client::Guard) -> Guard {
         let (charged, ungated) = (guard.charged().clone(), guard.is_ungated());
+        let prepaid = guard.is_prepaid();
         let would_hold = guard.would_hold().map(str::to_owned);
         let held = Held {
             owner,
@@ -53,6 +57,7 @@ impl Guard {
             released: AtomicBool::new(false),
             charged,
             ungated,
+            prepaid,
             would_hold,
         }
     }
@@ -116,6 +121,18 @@ impl Guard {
         self.end(py, |guard| async move {
             Ok((guard.settle_with_receipt(outcome, actual).await?, None))
         })
+    }
+
+    /// The usual release, which needs none of the package's checks. False leaves the call to those.
+    fn settle_plain(&self, actual: &Bound<'_, PyDict>) -> PyResult<bool> {
+        let used = plain::used(actual, &self.charged).filter(|_| !self.released());
+        let Some(used) = used else {
+            return Ok(false);
+        };
+        self.end(actual.py(), |guard| async move {
+            Ok((guard.settle_with_receipt(Outcome::Ok, used).await?, None))
+        })?;
+        Ok(true)
     }
 
     /// Does not wait either.

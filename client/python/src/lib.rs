@@ -14,6 +14,7 @@ mod guard;
 mod limits;
 mod log;
 mod operation;
+mod plain;
 mod provider;
 mod request;
 mod runtime;

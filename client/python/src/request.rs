@@ -1,7 +1,7 @@
 //! Python's options, calls, tickets and outcomes as those of the Rust client, which checks their ranges.
 
-use crate::answer;
 use crate::argument::Argument;
+use crate::{answer, plain};
 use pyo3::prelude::*;
 use std::time::Duration;
 use weir_client::{Call, Grant, Mode, Options, Outcome, Ticket, Transport};
@@ -16,7 +16,8 @@ pub(crate) fn options(seeds: &[String], given: &Bound<'_, PyAny>) -> PyResult<Op
     let transports = [("session", Transport::Session), ("unary", Transport::Unary)];
     let mut options = Options::new(seeds)
         .mode(option("mode")?.choice(&modes)?)
-        .transport(option("transport")?.choice(&transports)?);
+        .transport(option("transport")?.choice(&transports)?)
+        .prepaid(option("prepaid")?.flag()?);
     if let Some(region) = option("region")?.given() {
         options = options.region(region.text()?);
     }
@@ -56,7 +57,11 @@ pub(crate) fn call(
     let (target, tenant) = (field("target")?.text()?, field("tenant")?.name()?);
     // The cluster takes an empty name for the target's only priority.
     let priority = field("priority")?.given().map(|it| it.text()).transpose()?;
-    let mut call = Call::new(target, tenant, priority.unwrap_or_default()).id(field("id")?.name()?);
+    let call = Call::new(target, tenant, priority.unwrap_or_default());
+    let mut call = match plain::has_drawn_id(&given.value) {
+        true => call.drawn_id(field("id")?.name()?),
+        false => call.id(field("id")?.name()?),
+    };
     for (dimension, units) in field("cost")?.items(Argument::units)? {
         call = call.cost(dimension, units);
     }

@@ -80,3 +80,11 @@ class Stats:
     """Level: releases and cancels still to be delivered."""
     releases_lost: int
     """Releases and cancels given up. Their charge expires by itself."""
+    prepaid_calls: int = 0
+    """Calls that started on a prepaid grant. They are among `admitted`."""
+    prepaid_grants: int = 0
+    """Prepaid grants received."""
+    prepaid_keys: int = 0
+    """Level: kinds of call that are frequent enough for prepaid grants, or were within the last seconds."""
+    prepaid_waiting: int = 0
+    """Level: calls that wait in this process for their next prepaid grant."""

@@ -50,7 +50,7 @@ class Client(BaseClient):
         Raises:
             WeirError: The call is malformed or rejected, its deadline passed, or the mode refuses it in an outage.
         """
-        return self._admit(call_of(call, fields))
+        return _PrepaidBlock(self, call, fields) if self._prepaid else self._admit(call_of(call, fields))
 
     @asynccontextmanager
     async def _admit(self, call: Call) -> AsyncIterator[Grant]:
@@ -58,6 +58,8 @@ class Client(BaseClient):
             yield grant
 
     async def _grant(self, call: Call) -> Grant:
+        if self._prepaid and (grant := self._start_prepaid(Grant, call)) is not None:
+            return grant
         with AskSpan(call) as span:
             for pause in self._pauses_until_started(call):
                 await asyncio.sleep(pause)
@@ -180,6 +182,23 @@ class Grant(BaseGrant):
     async def extend(self) -> float | None:
         """Keeps the grant of a long call. Returns the seconds until it expires; `None` if ended or ungated."""
         return await in_task(self._guard.extend())
+
+
+class _PrepaidBlock:
+    """As `Client._admit`, without the generator and the `Call`, which cost more than all the rest of a prepaid call."""
+
+    __slots__ = ("_call", "_client", "_fields", "_grant")
+
+    def __init__(self, client: Client, call: Call | str, fields: dict[str, Any]) -> None:
+        self._client, self._call, self._fields = client, call, fields
+
+    async def __aenter__(self) -> Grant:
+        client, call, fields = self._client, self._call, self._fields
+        grant = self._grant = client._start_prepaid(Grant, call, fields) or await client._grant(call_of(call, fields))
+        return grant
+
+    async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        self._grant.__exit__(kind, error, traceback)
 
 
 class Turn:

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import timedelta
 from os import PathLike
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
 from . import _native, _process
 from ._answers import Deferral, Settlement, Stats
@@ -15,7 +15,7 @@ from ._call import Call
 from ._limits import SHORTAGE_PAUSE_S, SHORTAGE_WAIT_S
 from ._outcome import THROTTLED_STATUSES, Outcome, outcome_of
 from ._response import response_of, status_of
-from ._trace import AskSpan
+from ._trace import AskSpan, current_span
 from ._use import Use, sendable, use_of
 from .errors import WrongType
 
@@ -27,6 +27,8 @@ Mode = Literal["open", "local", "closed"]
 
 Transport = Literal["session", "unary"]
 """One stream per node for all callers, or one gRPC call per operation, which costs more and gets no wakes."""
+
+G = TypeVar("G", bound="BaseGrant")
 
 OK = Outcome("ok")
 FAILED = Outcome("failed")
@@ -50,6 +52,7 @@ class BaseClient:
         cert: str | PathLike[str] | None = None,
         key: str | PathLike[str] | None = None,
         token: str | None = None,
+        prepaid: bool = False,
     ) -> None:
         """Checks the options. Starts and sends nothing, so a client can be made at import time.
 
@@ -67,6 +70,8 @@ class BaseClient:
             cert: The PEM file of this client's certificate.
             key: The PEM file of its private key.
             token: Identifies this client in place of a certificate. Without `ca` it is sent only to loopback.
+            prepaid: Frequent calls without an `id` start on grants that the client takes ahead for many calls. They
+                then need no answer from the cluster, but have no place in line of their own.
 
         Raises:
             Invalid: An option is out of range, or names a file that cannot be used.
@@ -81,6 +86,7 @@ class BaseClient:
             "answer_within": answer_within,
             "transport": transport,
             "token": token,
+            "prepaid": prepaid,
             **files,
         }
         _native.check_options(seeds, self._options)
@@ -90,6 +96,7 @@ class BaseClient:
             raise WrongType(f"classify must be a function, not {type(classify).__name__}", field="classify")
         self._seeds = list(seeds)
         self._classify = classify
+        self._prepaid = prepaid
 
     def __repr__(self) -> str:
         return f"{type(self).__name__}({self._seeds!r}, mode={self._options['mode']!r})"
@@ -97,6 +104,17 @@ class BaseClient:
     @property
     def _rust(self) -> _native.Client:
         return _process.client_of(self, self._seeds, self._options)
+
+    def _start_prepaid(self, kind: type[G], call: Call | str, fields: dict[str, Any] | None = None) -> G | None:
+        """Starts a call on a prepaid grant that is at hand. `None` leaves it to an ask, which also reports mistakes.
+
+        A call within a sampled trace is left to that too, for its span.
+        """
+        try:
+            guard = self._rust.start_prepaid(call, fields) if current_span() is None else None
+        except _process.Shortage:
+            return None
+        return None if guard is None else kind(self, call if isinstance(call, str) else call.target, guard, None)
 
     def _pauses_until_started(self, call: Call) -> Iterator[float]:
         """Seconds to sleep, for as long as the Rust client cannot be started. Raises if that goes on for too long."""
@@ -148,12 +166,16 @@ class BaseGrant:
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         try:
             if not self._guard.released:
-                self.release(OK if error is None else self._client._classify(error))
+                if error is None:
+                    self.settle()
+                else:
+                    self.release(self._client._classify(error))
         except BaseException:
             self.release(FAILED)
             raise
         finally:
-            self._ended()
+            if self._end_span is not None:
+                self._ended()
 
     @property
     def charged(self) -> dict[str, int]:
@@ -164,6 +186,11 @@ class BaseGrant:
     def ungated(self) -> bool:
         """True if the call goes out in an outage, without a decision by the cluster."""
         return self._guard.ungated
+
+    @property
+    def prepaid(self) -> bool:
+        """True if the call runs on a grant that the client has taken for many calls."""
+        return self._guard.prepaid
 
     @property
     def would_hold(self) -> str | None:
@@ -185,7 +212,12 @@ class BaseGrant:
         be a number of units, the estimate stays. A dimension that no limit counts is ignored. Each mistake is logged
         once for each target.
         """
-        self.release(OK, actual)
+        if not self._guard.settle_plain(actual):
+            self.release(OK, actual)
+            return
+        self.outcome = OK
+        if self._end_span is not None:
+            self._ended()
 
     def not_sent(self) -> None:
         """The call was certainly not sent: its whole charge is refunded."""

@@ -11,8 +11,20 @@ from ._names import Name, name_of
 from .errors import Invalid, WrongType
 
 
+class _Drawn(str):
+    """A random id, on its way from the field's factory to `Call.__post_init__`."""
+
+    __slots__ = ()
+
+
+class _Marked:
+    """What a call knows beside its fields. A copy lacks it, and so has an id of its own: someone has kept that id."""
+
+    __slots__ = ("_has_drawn_id",)
+
+
 @dataclass(frozen=True, slots=True)
-class Call:
+class Call(_Marked):
     """One logical call. Keep it, or its id, over all retries of the same work; make a new one for new work.
 
     Names are 1 to 128 bytes without control characters. A tenant or an id may also be given as an integer or a UUID,
@@ -35,8 +47,8 @@ class Call:
     deadline: float | timedelta | None = None
     """Give up after this many seconds, counted from each `admit`, `try_admit` or `turn`."""
     # From the system, because a generator in the process would repeat itself in forked workers.
-    id: str = field(default_factory=lambda: os.urandom(16).hex())
-    """The call's idempotency key and its place in line. Random unless given."""
+    id: str = field(default_factory=lambda: _Drawn(os.urandom(16).hex()))
+    """The call's idempotency key and its place in line. Random unless given, which rules out prepaid grants."""
 
     if TYPE_CHECKING:
         # It takes more types than the fields have afterwards.
@@ -54,6 +66,9 @@ class Call:
         ) -> None: ...
 
     def __post_init__(self) -> None:
+        if type(self.id) is _Drawn:
+            object.__setattr__(self, "id", str(self.id))
+            object.__setattr__(self, "_has_drawn_id", True)
         for name in ("tenant", "id"):
             if not isinstance(value := getattr(self, name), str):
                 with suppress(Invalid):
@@ -73,6 +88,12 @@ class CallFields(_RequiredFields, total=False):
     labels: Mapping[str, str] | None
     deadline: float | timedelta | None
     id: Name
+
+
+def singly(call: Call) -> Call:
+    """The same call, which is now never prepaid."""
+    object.__setattr__(call, "_has_drawn_id", False)
+    return call
 
 
 def call_of(call: Call | str, fields: Mapping[str, Any]) -> Call:
