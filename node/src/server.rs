@@ -181,6 +181,7 @@ impl Server {
         let peers_max = peer_connections_max(parts.connections_max);
         let peer = Incoming::new(peer, peers_max, counters, cut.clone());
         let routes = peer_routes(&shards, handler.clone(), &history, &operators);
+        let routes = routes.add_service(crate::frontend::passed_on::service(&delegate, &groups));
         let peer = spawn(serve_peers(routes, peer, closing_peer.clone()));
         let counters = metrics.port_metrics("admin");
         let router = admin_port::router(metrics, health.readiness(), &groups);
@@ -251,11 +252,22 @@ impl Server {
             // The leader goes on counting what the branch does not hand in.
             let handed_in = timeout(HAND_OVER_WITHIN, self.branches.close());
             let audited = timeout(HAND_OVER_WITHIN, self.operators.close());
-            let _ = tokio::join!(groups.hand_over(HAND_OVER_WITHIN), handed_in, audited);
+            let returned = || self.delegate.prepaid_returned();
+            let prepaid = timeout(HAND_OVER_WITHIN, returned());
+            let _ = tokio::join!(
+                groups.hand_over(HAND_OVER_WITHIN),
+                handed_in,
+                audited,
+                prepaid
+            );
             // A branch whose leader has just moved needs longer.
             let handed_in = timeout(DRAIN_WITHIN, self.branches.close());
             let drained = timeout(DRAIN_WITHIN, self.shards.drain());
-            let (drained, handed_in) = tokio::join!(drained, handed_in);
+            let prepaid = timeout(DRAIN_WITHIN, returned());
+            let (drained, handed_in, prepaid) = tokio::join!(drained, handed_in, prepaid);
+            if prepaid.is_err() {
+                tracing::warn!("not every prepaid grant was given back in time; it stays charged");
+            }
             if handed_in.is_err() {
                 tracing::warn!("not every loan was given back in time; the next start does that");
             }

@@ -16,6 +16,8 @@ pub struct HttpConfig {
     pub ungated_after_ms: u64,
     /// Further names under which an open cluster may be called without TLS. One may begin with `*.`, and `*` stands for all.
     pub hosts: Vec<String>,
+    /// True to start frequent calls without an id on prepaid grants.
+    pub prepaid: bool,
 }
 
 /// What a node does with calls while their shard has no quorum.
@@ -37,6 +39,7 @@ impl Default for HttpConfig {
             outage: OutageMode::Open,
             ungated_after_ms: 3000,
             hosts: Vec::new(),
+            prepaid: false,
         }
     }
 }

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `admit/` | Asks for one call until it may be sent, must wait longer than its caller, or cannot be. |
 //! | `identity.rs` | Derives attempts and ask numbers from what the caller names. |
+//! | `prepaid/` | Starts frequent calls without an id on grants that this node takes for many. |
 //! | `proxied.rs` | Names the calls of proxies, and settles them in the background. |
 //! | `seal.rs` | Writes grants and tickets as signed text. |
 //! | `settle.rs` | Releases, extends, cancels and reports. |
@@ -16,12 +17,13 @@
 //! # No state between requests
 //!
 //! A caller may send each request to another node, and any node may die. So all that a later request needs is either in the
-//! replicated state or in the text of a grant or ticket. The exception is what a node learns for an outage, which it loses when it
-//! stops, as a client does.
+//! replicated state or in the text of a grant or ticket. The exceptions are what a node learns for an outage, and its prepaid
+//! calls. It loses both when it dies, as a client does.
 
 mod admit;
 mod identity;
 mod outage;
+mod prepaid;
 mod proxied;
 mod seal;
 mod settle;
@@ -30,6 +32,7 @@ pub(crate) use self::admit::{Admission, Call, Permit};
 pub(crate) use self::identity::Naming;
 
 use self::outage::Outages;
+use self::prepaid::Prepaid;
 use self::proxied::Warned;
 use self::seal::Seal;
 use crate::access::Caller;
@@ -38,7 +41,7 @@ use crate::limits::{LONG_POLLS_MAX, SETTLE_LATER_MAX};
 use crate::request::shards::Shards;
 use crate::request::{Context, Handler, Routing};
 use crate::telemetry::metrics::{DelegateMetrics, Metrics};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -59,6 +62,8 @@ pub(crate) struct Delegate {
     config: HttpConfig,
     seal: Seal,
     outages: Outages,
+    /// `None` unless `http.prepaid` is set.
+    prepaid: Option<Arc<Prepaid>>,
     metrics: DelegateMetrics,
     warned: Warned,
     /// Room for long polls, and for what is settled in the background.
@@ -84,6 +89,7 @@ impl Delegate {
             config: config.clone(),
             seal: Seal::new(shards.clone()),
             outages: Outages::new(shards.identity().shards),
+            prepaid: (config.prepaid).then(|| Prepaid::new(shards.groups().host().random.draw())),
             metrics: metrics.delegate(),
             warned: Warned::default(),
             polls: Semaphore::new(LONG_POLLS_MAX),
@@ -101,12 +107,16 @@ impl Delegate {
                 }
             });
         }
+        if config.prepaid {
+            delegate.spawn(delegate.clone().expire_prepaid());
+        }
         delegate
     }
 
-    /// Answers all long polls with `STOPPING`, which leaves their calls in the queue.
+    /// Answers all long polls with `STOPPING`, which leaves their calls in the queue, and begins to return prepaid grants.
     pub(crate) fn stop(&self) {
         self.stopping.cancel();
+        self.close_prepaid();
         let calls = self.metrics.unreported.get();
         if calls > 0 {
             tracing::warn!(calls, "stopping before all ungated calls were reported");
@@ -162,4 +172,9 @@ impl Delegate {
 
 fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    // What is behind these locks is only ever a hint, or changes in one step.
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

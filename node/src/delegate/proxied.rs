@@ -1,12 +1,12 @@
 //! What differs for the calls of a proxy: its users choose parts of them, and it never comes back for an answer.
 
 use super::settle::may_succeed_later;
-use super::{Call, Delegate, Naming, Permit};
+use super::{Call, Delegate, Naming, Permit, lock};
 use crate::access::Caller;
 use crate::limits::PROXY_WARNING_EVERY;
 use crate::telemetry::metrics::{Protocol, ProxyOutcome};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::Instant;
 use weir_proto::call::{Release, UngatedCall};
@@ -17,6 +17,18 @@ use weir_proto::v1;
 #[derive(Default)]
 pub(super) struct Warned(Mutex<BTreeMap<&'static str, Instant>>);
 
+impl Warned {
+    /// True if a warning of this kind is to be logged now.
+    pub(super) fn is_due(&self, kind: &'static str) -> bool {
+        let mut warned = lock(&self.0);
+        let is_due = (warned.get(kind)).is_none_or(|at| at.elapsed() >= PROXY_WARNING_EVERY);
+        if is_due {
+            warned.insert(kind, Instant::now());
+        }
+        is_due
+    }
+}
+
 impl Permit {
     /// For a peek, which charges nothing.
     pub(super) fn of_peek(is_ungated: bool) -> Permit {
@@ -26,6 +38,7 @@ impl Permit {
             send_within: Duration::ZERO,
             admitted: v1::Admitted::default(),
             is_ungated,
+            is_prepaid: false,
         }
     }
 }
@@ -92,11 +105,7 @@ impl Delegate {
 
     /// Tells the operator what only the proxy's user would see otherwise, or nobody.
     pub(crate) fn warn_of_proxy(&self, kind: &'static str, detail: &str) {
-        let mut warned = self.warned.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let last = warned.get(kind);
-        if last.is_none_or(|at| at.elapsed() >= PROXY_WARNING_EVERY) {
-            warned.insert(kind, Instant::now());
-            drop(warned);
+        if self.warned.is_due(kind) {
             tracing::warn!(kind, detail, "a proxy's request needs attention");
         }
     }

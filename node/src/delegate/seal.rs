@@ -31,7 +31,8 @@ const SECRET_KEY: u8 = 1;
 pub(super) struct Grant {
     #[prost(string, tag = "1")]
     pub(super) target: String,
-    /// The grant of the rules; `None` for an ungated call.
+    /// The grant of the rules; `None` for an ungated call, and for a prepaid one, so that an older node cannot take the grant of
+    /// many calls for that of this one.
     #[prost(message, optional, tag = "2")]
     pub(super) id: Option<v1::Grant>,
     /// How much of the reply window had passed when the node answered.
@@ -42,6 +43,26 @@ pub(super) struct Grant {
     pub(super) send_within_us: u64,
     #[prost(message, optional, boxed, tag = "5")]
     pub(super) ungated: Option<Box<Ungated>>,
+    #[prost(message, optional, boxed, tag = "6")]
+    pub(super) prepaid: Option<Box<PrepaidCall>>,
+}
+
+/// A call that a node has started on a prepaid grant.
+#[derive(Clone, PartialEq, Message)]
+pub(super) struct PrepaidCall {
+    #[prost(uint64, tag = "1")]
+    pub(super) node: u64,
+    /// Drawn when that node started.
+    #[prost(fixed64, tag = "2")]
+    pub(super) run: u64,
+    /// Among the calls of that run.
+    #[prost(uint64, tag = "3")]
+    pub(super) number: u64,
+    #[prost(string, tag = "4")]
+    pub(super) owner: String,
+    /// By which a replica finds the call's provider.
+    #[prost(message, optional, tag = "5")]
+    pub(super) grant: Option<v1::Grant>,
 }
 
 /// A call that the rules know nothing of.
@@ -86,16 +107,14 @@ impl Sealed for Ticket {
     const FIELD: &'static str = "ticket";
 }
 
-impl Ungated {
-    /// The check that the rules make for other grants.
-    pub(super) fn check_owner(&self, caller: &Caller) -> Result<(), WireError> {
-        let names = [&*self.owner, caller.owner().as_str()];
-        if names[0] == names[1] || names.contains(&Principal::ANONYMOUS) {
-            return Ok(());
-        }
-        let message = "the grant belongs to another principal";
-        Err(WireError::new(Reason::NotOwner, message))
+/// For an ungated or a prepaid call, the check that the rules make for other grants.
+pub(super) fn check_owner(owner: &str, caller: &Caller) -> Result<(), WireError> {
+    let names = [owner, caller.owner().as_str()];
+    if names[0] == names[1] || names.contains(&Principal::ANONYMOUS) {
+        return Ok(());
     }
+    let message = "the grant belongs to another principal";
+    Err(WireError::new(Reason::NotOwner, message))
 }
 
 /// Signs and verifies with the keys of this node's catalog.

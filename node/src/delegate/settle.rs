@@ -2,7 +2,7 @@
 
 use super::identity::{Identity, Naming, asks_of, attempt_of};
 use super::outage::is_silence;
-use super::seal::{Grant, Ticket};
+use super::seal::{Grant, Ticket, check_owner};
 use super::{Delegate, micros};
 use crate::access::Caller;
 use crate::limits::{ASK_PAUSE_MAX, SETTLE_LATER_FOR, SETTLE_WITHIN};
@@ -46,6 +46,9 @@ impl Delegate {
         if let Some(ungated) = grant.ungated {
             return self.release_ungated(caller, *ungated, release);
         }
+        if let Some(call) = grant.prepaid {
+            return self.release_prepaid(caller, *call, release).await;
+        }
         let context = self.context(caller, SETTLE_WITHIN);
         self.handler.release_with_price(&context, release).await
     }
@@ -59,13 +62,16 @@ impl Delegate {
     ) -> Result<ExtendOutcome, WireError> {
         let grant: Grant = self.seal.read(grant)?;
         if let Some(ungated) = grant.ungated {
-            ungated.check_owner(caller)?;
+            check_owner(&ungated.owner, caller)?;
             // It holds nothing that could expire.
             return Ok(ExtendOutcome::Unknown);
         }
         let mut extend = Extend::default();
         extend.sent_late_us = grant.sent_late_us(sent_late);
         (extend.target, extend.grant) = (grant.target, grant.id.map(Into::into));
+        if let Some(call) = grant.prepaid {
+            return self.extend_prepaid(caller, *call, extend).await;
+        }
         let context = self.context(caller, SETTLE_WITHIN);
         self.handler.extend(&context, extend).await
     }

@@ -9,6 +9,7 @@
 //! | [`admin`] | client | operators |
 //! | [`peer`] | peer | the branches of other nodes |
 //! | [`forward`] | peer | nodes that forward for their callers |
+//! | [`passed_on`] | peer | nodes that have got the release of a prepaid call which this one started |
 //!
 //! # Adding a frontend for workers
 //!
@@ -34,6 +35,7 @@ pub(crate) mod envoy;
 pub(crate) mod forward;
 pub(crate) mod http;
 pub(crate) mod metadata;
+pub(crate) mod passed_on;
 pub(crate) mod peer;
 pub(crate) mod session;
 mod texts;

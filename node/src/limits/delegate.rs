@@ -58,6 +58,15 @@ pub const UNREPORTED_MAX: usize = 128 * 1024;
 /// When a call that a spent limit holds during an outage is to ask again, at the latest: the cluster may be back by then.
 pub const HELD_RETRY: Duration = Duration::from_secs(1);
 
+/// Prepaid calls that have started on this node and are not yet released, of about 300 bytes each. Further calls ask singly.
+pub const PREPAID_RUNNING_MAX: usize = 128 * 1024;
+/// How long such a call waits for its release or its next extension, and how long a step is repeated: as long as any grant lives.
+pub const PREPAID_CALL_FOR: Duration = Duration::from_secs(600);
+/// How often the node looks for those whose time is over. Looking at all of them takes about a millisecond.
+pub const PREPAID_SWEEP_EVERY: Duration = Duration::from_secs(10);
+/// The longest pause before a step is sent again. In an outage, thousands may wait.
+pub const PREPAID_STEP_PAUSE_MAX: Duration = Duration::from_secs(5);
+
 /// An answer to Envoy leaves when this part of its timeout is left, for the request's way here and the answer's way back.
 pub const ENVOY_MARGIN_PART: u32 = 4;
 /// But never earlier than this before the timeout: a way around the world.

@@ -61,7 +61,7 @@ impl Handler {
         self.vet(caller, Request::Report(call)).map(drop)
     }
 
-    /// The release of a call that has no grant, completed from its response, and what that means.
+    /// The release of a call that has no grant of its own, completed from its response, and what that means.
     pub(crate) fn vet_release(
         &self,
         caller: &Caller,
@@ -70,7 +70,7 @@ impl Handler {
         let target = TargetName::new(&release.target).map_err(|_| internal("no target"))?;
         let (index, offset) = (1, 0);
         let any = Grant::new(self.shards.shard_of(&target), GrantId { index, offset });
-        release.grant = Some(any);
+        release.grant.get_or_insert(any);
         let context = self.check_context(caller, false);
         let (mut operation, unparsed) = release.check(&mut self.names(), context)?;
         let release = release_of(&mut operation).ok_or_else(|| internal("no release"))?;

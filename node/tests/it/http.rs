@@ -8,6 +8,7 @@ mod input;
 mod operators;
 mod outage;
 mod polls;
+mod prepaid;
 mod what_if;
 
 use crate::accounts::parsed;

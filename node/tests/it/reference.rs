@@ -30,6 +30,7 @@ const PARTS: [(&str, &[&str]); 11] = [
             "envoy_",
             "prepaid_",
             "estimate_",
+            "http_prepaid_",
             "long_polls",
             "proxy_",
             "ungated_",

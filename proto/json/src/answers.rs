@@ -29,6 +29,9 @@ pub struct Admitted {
     /// True if there is an outage, and nothing has decided this call.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ungated: Option<bool>,
+    /// True if the call runs on a grant that the node has taken for many calls.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub prepaid: Option<bool>,
 }
 
 /// What became of a grant at its release.

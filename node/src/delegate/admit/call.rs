@@ -32,6 +32,8 @@ pub(crate) struct Call {
     pub(crate) answer_by: Option<Instant>,
     /// True to learn only whether the call would be admitted. Its permit has no grant.
     pub(crate) is_peek: bool,
+    /// True if its caller never tells how it ends. If it is prepaid, it ends at once, and its permit has no grant.
+    pub(crate) is_never_released: bool,
 }
 
 /// What becomes of a call.
@@ -54,9 +56,10 @@ pub(crate) struct Permit {
     pub(crate) at: Instant,
     /// The time from then within which the call must be sent.
     pub(crate) send_within: Duration,
-    /// What the rules have said; only the charge for an ungated call.
+    /// What the rules have said; only the charge for an ungated call, and its part for a prepaid one.
     pub(crate) admitted: v1::Admitted,
     pub(crate) is_ungated: bool,
+    pub(crate) is_prepaid: bool,
 }
 
 /// Refuses a call whose times are out of their bounds.

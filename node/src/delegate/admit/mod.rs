@@ -81,7 +81,11 @@ impl Delegate {
         caller: &Caller,
         call: Call,
     ) -> Result<Admission, WireError> {
+        let is_never_released = call.is_never_released;
         let mut admitting = Admitting::begin(self, caller, call)?;
+        if let Some(permit) = admitting.start_prepaid(is_never_released) {
+            return Ok(Admission::Granted(permit));
+        }
         let answer_by = admitting.answer_by;
         let admission = tokio::select! {
             biased;

@@ -43,7 +43,7 @@ impl Admitting<'_> {
                 id: admitted.grant,
                 late_us: micros(late),
                 send_within_us: micros(left),
-                ungated: None,
+                ..Grant::default()
             };
             return Ok(Some(Permit {
                 grant: self.delegate.seal.write(&grant),
@@ -51,6 +51,7 @@ impl Admitting<'_> {
                 send_within: left,
                 admitted,
                 is_ungated: false,
+                is_prepaid: false,
             }));
         }
         self.late_grants += 1;

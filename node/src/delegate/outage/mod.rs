@@ -11,11 +11,11 @@ mod watch;
 
 pub(super) use self::watch::Watch;
 
-use super::Delegate;
+use super::{Delegate, lock};
 use crate::limits::BRANCH_TARGETS_MAX;
 use crate::request::error::internal;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use tokio::time::Instant;
 use weir_admission::{ShardId, TargetName};
 use weir_client::spent::{Shown, Spent, Subject};
@@ -90,9 +90,4 @@ pub(super) fn is_silence(error: &WireError) -> bool {
         Reason::DeadlineExceeded,
     ];
     reasons.contains(&error.reason) && error.unconfirmed_name().is_none()
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // What is behind these locks is only ever a hint, or changes in one step.
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

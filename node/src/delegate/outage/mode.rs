@@ -108,6 +108,7 @@ impl Admitting<'_> {
                 ..v1::Admitted::default()
             },
             is_ungated: true,
+            is_prepaid: false,
         }
     }
 }

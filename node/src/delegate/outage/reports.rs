@@ -7,7 +7,7 @@
 use super::Watch;
 use crate::access::Caller;
 use crate::delegate::identity::attempt_of;
-use crate::delegate::seal::Ungated;
+use crate::delegate::seal::{Ungated, check_owner};
 use crate::delegate::settle::may_succeed_later;
 use crate::delegate::{Delegate, micros};
 use crate::limits::{PROBE_EVERY, SETTLE_WITHIN, UNREPORTED_MAX};
@@ -137,7 +137,7 @@ impl Delegate {
         mut ungated: Ungated,
         release: Release,
     ) -> Result<Receipt, WireError> {
-        ungated.check_owner(caller)?;
+        check_owner(&ungated.owner, caller)?;
         let (release, meaning) = self.handler.vet_release(caller, release)?;
         let watch = self.watch_of(&release.target)?;
         let used = release.actual.iter();

@@ -88,6 +88,7 @@ impl Api {
         let (mut call, id) = call_of(request.headers())?;
         drop(request);
         self.delegate.name_proxied(&mut call, id);
+        call.is_never_released = true;
         let target = call.target.clone();
         let admission = self.delegate.admit(&worker.caller, call).await?;
         let permit = admission.permit(&self.delegate, &target)?;
@@ -97,7 +98,7 @@ impl Api {
                 "a check never learns when a call ends, so each call to {target:?} has its slots for a whole ttl"
             );
             self.delegate.warn_of_proxy("slots", &detail);
-        } else if !permit.is_ungated {
+        } else if !permit.is_ungated && !permit.is_prepaid {
             // Nobody else will. Its charge stays, and the cluster need not remember it for ten minutes.
             let grant = permit.grant.clone();
             (self.delegate).release_later(&worker.caller, grant, Release::default());

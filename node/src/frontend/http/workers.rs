@@ -64,6 +64,7 @@ impl Api {
             confirm_after_ms: unless_zero(admitted.confirm_after_us),
             would_hold: Some(admitted.would_hold).filter(|it| !it.is_empty()),
             ungated: permit.is_ungated.then_some(true),
+            prepaid: permit.is_prepaid.then_some(true),
         }))
     }
 

@@ -2,9 +2,10 @@
 //!
 //! [`Peers`] keeps one HTTP/2 connection to each node's peer port, apart from those of Raft. On it, each branch task has a
 //! [`Link`], a stream to the leader of its target, and the [`Forwarder`] has one stream for all requests that it forwards.
-//! [`message`] has what both put on their streams. The call of an `operator` is a request of its own. Nothing is retried here:
-//! only the sender knows whether that is safe.
+//! [`message`] has what both put on their streams. The call of an `operator` is a request of its own, and so is one for
+//! another node's `delegate`. Nothing is retried here: only the sender knows whether that is safe.
 
+mod delegate;
 mod forward;
 pub(crate) mod message;
 mod operator;

@@ -12,6 +12,59 @@ pub(crate) struct DelegateMetrics {
     pub(crate) unreported: Gauge,
     pub(crate) lost_reports: Counter,
     pub(crate) proxies: ProxyMetrics,
+    pub(crate) prepaid: NodePrepaidMetrics,
+}
+
+/// Of the calls that this node starts on prepaid grants.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct NodePrepaidMetrics {
+    pub(crate) calls: Counter,
+    pub(crate) grants: Counter,
+    pub(crate) keys: Gauge,
+    pub(crate) running: Gauge,
+    pub(crate) unreleased: Counter,
+    pub(crate) passed_on: Counter,
+    pub(crate) lost_steps: Counter,
+}
+
+impl NodePrepaidMetrics {
+    fn register(&self, registry: &mut Registry) {
+        registry.register(
+            "http_prepaid_calls",
+            "Calls of the HTTP API and of proxies that this node started on prepaid grants",
+            self.calls.clone(),
+        );
+        registry.register(
+            "http_prepaid_grants",
+            "Prepaid grants that this node took for such calls",
+            self.grants.clone(),
+        );
+        registry.register(
+            "http_prepaid_keys",
+            "Kinds of call that are frequent enough for this node to ask for prepaid grants",
+            self.keys.clone(),
+        );
+        registry.register(
+            "http_prepaid_running",
+            "Prepaid calls of this node that are not yet released",
+            self.running.clone(),
+        );
+        registry.register(
+            "http_prepaid_unreleased",
+            "Prepaid calls that this node ended at their estimate, because no release came in time",
+            self.unreleased.clone(),
+        );
+        registry.register(
+            "http_prepaid_passed_on",
+            "Releases and extensions that this node passed on to the node that started their prepaid call",
+            self.passed_on.clone(),
+        );
+        registry.register(
+            "http_prepaid_reports_lost",
+            "Reports on prepaid grants that this node gave up, which leaves their estimates charged",
+            self.lost_steps.clone(),
+        );
+    }
 }
 
 impl DelegateMetrics {
@@ -37,5 +90,6 @@ impl DelegateMetrics {
             self.lost_reports.clone(),
         );
         self.proxies.register(registry);
+        self.prepaid.register(registry);
     }
 }

@@ -1,0 +1,231 @@
+//! Starts the calls that have no id on prepaid grants which this node holds, if `http.prepaid` is set.
+//!
+//! The clients' own bookkeeping says which keys are hot, what to ask for and what to report. A key here also has the principal, who
+//! owns its grants, and the time that its callers need from the answer until they send. No call starts unless that much of the
+//! grant's reply window is left, and each counts as sent at the end of that time.
+//!
+//! | file | job |
+//! |---|---|
+//! | `supply.rs` | The task of a hot key, which sends its asks and steps. |
+//! | `running.rs` | The calls that have started and are not yet released. |
+//! | `settle.rs` | Takes a release or an extension to the node that has the call, and applies it there. |
+//!
+//! # Only what is free
+//!
+//! No ask for a prepaid grant takes a place in the queue, and no call waits for one. A call that finds no stock asks singly. So
+//! while a limit binds, calls have their places, their deadlines and the reasons of their refusals as without this module.
+//!
+//! # The cap is safe whatever is lost
+//!
+//! The rules count a whole grant until this node reports less. A release that is lost, a step that is lost and a node that dies
+//! therefore leave estimates charged, and never free what was used.
+
+mod running;
+mod settle;
+mod supply;
+
+use self::running::Running;
+use self::supply::Supply;
+use super::admit::{Admitting, Permit};
+use super::seal::{Grant, PrepaidCall};
+use super::{Delegate, lock, micros};
+use crate::limits::PREPAID_SWEEP_EVERY;
+use std::sync::{Arc, Mutex, Once};
+use tokio::time::{Instant, sleep};
+use tokio_util::task::TaskTracker;
+use weir_admission::Micros;
+use weir_client::Outcome;
+use weir_client::prepaid::{self as stock, Costs, Key, Miss, Table};
+use weir_proto::v1;
+
+/// What a node has for prepaid calls. Its locks are taken in this order: `keys`, that of a key, `running`.
+pub(super) struct Prepaid {
+    /// Tells this run of the node from its earlier ones, whose calls had the same numbers.
+    run: u64,
+    origin: Instant,
+    keys: Mutex<Table<Arc<Supply>>>,
+    running: Mutex<Running<Started>>,
+    /// What a graceful stop waits for.
+    tasks: TaskTracker,
+    /// Of the first call that cannot be prepaid here.
+    warned: Once,
+}
+
+/// A call, and the key on whose stock it has started.
+struct Started {
+    supply: Arc<Supply>,
+    permit: stock::Permit,
+}
+
+impl Prepaid {
+    pub(super) fn new(run: u64) -> Arc<Prepaid> {
+        let tasks = TaskTracker::new();
+        // It still takes tasks, and `wait` ends whenever it has none.
+        tasks.close();
+        Arc::new(Prepaid {
+            run,
+            origin: Instant::now(),
+            keys: Mutex::default(),
+            running: Mutex::default(),
+            tasks,
+            warned: Once::new(),
+        })
+    }
+
+    fn now(&self) -> Micros {
+        micros(self.origin.elapsed())
+    }
+}
+
+impl Admitting<'_> {
+    /// Starts the call on stock. `None` if it has to ask singly, which also tells it what may be wrong with it.
+    pub(super) fn start_prepaid(&self, is_never_released: bool) -> Option<Permit> {
+        let (delegate, terms) = (self.delegate, &self.terms);
+        let prepaid = delegate.prepaid.as_ref()?;
+        // The frontend has authenticated this very request.
+        let is_allowed = self.caller.allows(&terms.target, &terms.tenant);
+        if !is_allowed || self.identity.is_named() || terms.dry_run {
+            return None;
+        }
+        let (supply, costs) = self.supply(prepaid)?;
+        let mut state = supply.lock();
+        state.caller.clone_from(self.caller);
+        let mut running = lock(&prepaid.running);
+        if running.is_full() && !is_never_released {
+            return None;
+        }
+        let (at, now) = (Instant::now(), prepaid.now());
+        let permit = match state.stock.start(&costs, now) {
+            Ok(permit) => permit,
+            Err(Miss::Single | Miss::Dry) => return None,
+            Err(Miss::First(ask)) => {
+                supply.ask(*ask, true);
+                return None;
+            }
+        };
+        delegate.metrics.prepaid.calls.inc();
+        let admitted = v1::Admitted {
+            charged: state.stock.charged(&permit),
+            would_hold: permit.would_hold().unwrap_or_default().to_owned(),
+            ..v1::Admitted::default()
+        };
+        let grant = state.stock.grant_of(&permit);
+        let number = if is_never_released {
+            let _no_step = state.stock.end(permit, Outcome::Ok.into(), || now);
+            None
+        } else {
+            let supply = supply.clone();
+            delegate.metrics.prepaid.running.inc();
+            Some(running.add(Started { supply, permit }, now))
+        };
+        drop(running);
+        drop(state);
+        let sealed = number.map(|number| self.sealed(prepaid, number, grant));
+        Some(Permit {
+            grant: sealed.unwrap_or_default(),
+            at,
+            send_within: self.send_within,
+            admitted,
+            is_ungated: false,
+            is_prepaid: true,
+        })
+    }
+
+    /// The call's key, if that is hot or becomes so now, and its costs.
+    fn supply(&self, prepaid: &Arc<Prepaid>) -> Option<(Arc<Supply>, Costs)> {
+        let (delegate, terms) = (self.delegate, &self.terms);
+        let scope = format!("{} {}", micros(self.send_within), self.caller.owner());
+        let mut keys = lock(&prepaid.keys);
+        let unknown = match keys.find(&scope, terms) {
+            Ok((supply, costs)) => return Some((supply.clone(), costs)),
+            Err(unknown) => unknown,
+        };
+        // Looked at under the lock, so that a stop finds every key.
+        if !keys.count(unknown, prepaid.now()) || delegate.stopping.is_cancelled() {
+            return None;
+        }
+        if let Some(why) = self.obstacle() {
+            drop(keys);
+            prepaid.warned.call_once(|| {
+                let target_name = &terms.target;
+                tracing::warn!(target_name, why, "http.prepaid has no effect on some calls");
+            });
+            return None;
+        }
+        let ask = v1::AdmitRequest {
+            ask: 1,
+            ..terms.clone()
+        };
+        delegate.handler.vet_ask(self.caller, ask.into()).ok()?;
+        let key = Arc::new(Key::new(&scope, terms));
+        let costs = key.costs_of(&scope, terms)?;
+        let supply = Supply::start(self, prepaid, (unknown, key.clone()), &costs);
+        keys.insert(unknown, key, supply.clone());
+        Some((supply, costs))
+    }
+
+    /// Why this node cannot prepay calls like this one, whatever their policy.
+    fn obstacle(&self) -> Option<&'static str> {
+        let (delegate, terms) = (self.delegate, &self.terms);
+        let mut dimensions = terms.cost.keys().chain(terms.cost_max.keys());
+        if delegate.handler.branches().region().is_some() {
+            Some("this node is a branch, which gives only ordinary grants")
+        } else if delegate.shards.replica(self.watch.shard).is_none() {
+            Some("this node has no replica of the target's shard, by which to read responses")
+        } else if !dimensions.all(|it| it.is_ascii()) {
+            Some("the name of a dimension is not ASCII, and may be charged in another spelling")
+        } else {
+            None
+        }
+    }
+
+    fn sealed(&self, prepaid: &Prepaid, number: u64, grant: Option<v1::Grant>) -> String {
+        let call = PrepaidCall {
+            node: self.delegate.shards.identity().node.0,
+            run: prepaid.run,
+            number,
+            owner: self.caller.owner().to_string(),
+            grant,
+        };
+        self.delegate.seal.write(&Grant {
+            target: self.terms.target.clone(),
+            prepaid: Some(Box::new(call)),
+            ..Grant::default()
+        })
+    }
+}
+
+impl Delegate {
+    /// Ends the calls that nobody has released in time. Never resolves if calls are prepaid.
+    pub(super) async fn expire_prepaid(self: Arc<Self>) {
+        while let Some(prepaid) = &self.prepaid {
+            sleep(PREPAID_SWEEP_EVERY).await;
+            let expired = lock(&prepaid.running).expire(prepaid.now());
+            self.end_unreleased(expired);
+        }
+    }
+
+    /// Lets no further call start, and has all grants returned. The calls that still run keep their estimates.
+    pub(super) fn close_prepaid(&self) {
+        let Some(prepaid) = &self.prepaid else { return };
+        for supply in lock(&prepaid.keys).entries() {
+            supply.lock().stock.close(prepaid.now());
+        }
+        let running = lock(&prepaid.running).expire(Micros::MAX);
+        self.end_unreleased(running);
+    }
+
+    /// After [`Delegate::stop`], resolves when the cluster has taken back all that this node had not used.
+    pub(crate) async fn prepaid_returned(&self) {
+        if let Some(prepaid) = &self.prepaid {
+            prepaid.tasks.wait().await;
+        }
+    }
+
+    fn end_unreleased(&self, calls: Vec<Started>) {
+        for call in calls {
+            self.metrics.prepaid.unreleased.inc();
+            let _no_step = call.end(Outcome::Ok.into(), None);
+        }
+    }
+}

@@ -1,0 +1,311 @@
+//! The stock of one hot key, and its task, which sends the asks and steps that the stock calls for.
+
+use super::Prepaid;
+use crate::access::Caller;
+use crate::delegate::admit::Admitting;
+use crate::delegate::identity::Identity;
+use crate::delegate::outage::{Watch, is_silence};
+use crate::delegate::settle::may_succeed_later;
+use crate::delegate::{Delegate, lock, micros};
+use crate::limits::{ASK_PAUSE_MIN, PREPAID_CALL_FOR, PREPAID_STEP_PAUSE_MAX, SETTLE_WITHIN};
+use crate::request::Context;
+use std::convert::Infallible;
+use std::ops::{Deref, DerefMut};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep, timeout_at};
+use weir_client::prepaid::{Action, Ask, Costs, Granted, Key, Refusal, Stock, Unknown};
+use weir_proto::call::{Cancel, Release};
+use weir_proto::convert::admit;
+use weir_proto::error::WireError;
+use weir_proto::v1::{self, admit_response::Decision};
+
+/// A hot key.
+pub(super) struct Supply {
+    /// Weak, because the delegate has its keys.
+    delegate: Weak<Delegate>,
+    pub(super) key: Arc<Key>,
+    watch: Arc<Watch>,
+    /// The time that its callers need from an answer until they send.
+    margin: Duration,
+    state: Mutex<State>,
+    news: Notify,
+}
+
+pub(super) struct State {
+    /// No call waits in it.
+    pub(super) stock: Stock<Infallible>,
+    /// The newest, in whose name asks and steps are sent. So a token that is replaced loses no step.
+    pub(super) caller: Caller,
+}
+
+/// The state of a key. Wakes the key's task at its end, if the stock has work for that.
+pub(super) struct Locked<'a>(MutexGuard<'a, State>, &'a Notify);
+
+impl Deref for Locked<'_> {
+    type Target = State;
+
+    fn deref(&self) -> &State {
+        &self.0
+    }
+}
+
+impl DerefMut for Locked<'_> {
+    fn deref_mut(&mut self) -> &mut State {
+        &mut self.0
+    }
+}
+
+impl Drop for Locked<'_> {
+    fn drop(&mut self) {
+        if self.0.stock.wants_poll() {
+            self.1.notify_one();
+        }
+    }
+}
+
+/// What the tasks of a key work with.
+#[derive(Clone)]
+pub(super) struct Worker {
+    pub(super) delegate: Arc<Delegate>,
+    pub(super) prepaid: Arc<Prepaid>,
+    supply: Arc<Supply>,
+}
+
+impl Supply {
+    /// For the key of a call, which has the costs `first`. Its task removes it from the table in the end.
+    pub(super) fn start(
+        call: &Admitting<'_>,
+        prepaid: &Prepaid,
+        (entry, key): (Unknown, Arc<Key>),
+        first: &Costs,
+    ) -> Arc<Supply> {
+        let stock = Stock::new(key.clone(), first, micros(call.send_within), prepaid.now());
+        let caller = call.caller.clone();
+        let supply = Arc::new(Supply {
+            delegate: Arc::downgrade(call.delegate),
+            key,
+            watch: call.watch.clone(),
+            margin: call.send_within,
+            state: Mutex::new(State { stock, caller }),
+            news: Notify::new(),
+        });
+        if let Some(worker) = supply.worker() {
+            worker.spawn(worker.clone().keep(entry));
+        }
+        supply
+    }
+
+    pub(super) fn lock(&self) -> Locked<'_> {
+        Locked(lock(&self.state), &self.news)
+    }
+
+    /// `None` once the node has ended.
+    pub(super) fn worker(self: &Arc<Self>) -> Option<Worker> {
+        let delegate = self.delegate.upgrade()?;
+        Some(Worker {
+            prepaid: delegate.prepaid.clone()?,
+            delegate,
+            supply: self.clone(),
+        })
+    }
+
+    /// Sends an ask in the background. `is_first` if it is not known whether such calls are prepaid.
+    pub(super) fn ask(self: &Arc<Self>, ask: Ask, is_first: bool) {
+        if let Some(worker) = self.worker() {
+            worker.spawn(worker.clone().ask(ask, is_first));
+        }
+    }
+}
+
+impl Worker {
+    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<Option<()>> {
+        let task = self.delegate.cut.clone().run_until_cancelled_owned(task);
+        self.prepaid.tasks.spawn(task)
+    }
+
+    fn context(&self, within: Duration) -> Context {
+        self.delegate.context(&self.supply.lock().caller, within)
+    }
+
+    async fn keep(self, entry: Unknown) {
+        self.delegate.metrics.prepaid.keys.inc();
+        let mut actions = Vec::new();
+        loop {
+            let due_at = (self.supply.lock().stock).poll(self.prepaid.now(), &mut actions);
+            for action in actions.drain(..) {
+                match action {
+                    Action::Ask(ask) => self.supply.ask(ask, false),
+                    Action::Step(step) => drop(self.send(step)),
+                    // It has no place to give up, and its task gives back a grant that the stock no longer takes.
+                    Action::Cancel(_) => {}
+                    Action::Start(nobody, _) | Action::AskSingly(nobody) => match nobody {},
+                }
+            }
+            let Some(due_at) = due_at else { break };
+            let due_at = self.prepaid.origin + Duration::from_micros(due_at);
+            let _is_due = timeout_at(due_at, self.supply.news.notified()).await;
+        }
+        lock(&self.prepaid.keys).remove(entry);
+        self.delegate.metrics.prepaid.keys.dec();
+    }
+
+    async fn ask(self, Ask { id, request }: Ask, is_first: bool) {
+        let mut identity = Identity::fresh([self.delegate.draw(), self.delegate.draw()]);
+        let request = v1::AdmitRequest {
+            ask: identity.next_ask(),
+            attempt: identity.attempt,
+            admission_id: identity.id,
+            // It never gets a place in the queue.
+            deadline_us: 1,
+            answer_within_us: micros(self.least_window() + self.supply.watch.own_delay()),
+            ..request
+        };
+        let mut may_hold = false;
+        let obtained = self.obtain(&request, is_first, &mut may_hold).await;
+        let is_taken = match obtained {
+            Ok((mut granted, began_at)) => {
+                let (mut state, now) = (self.supply.lock(), self.prepaid.now());
+                granted.late_us = micros(began_at.elapsed());
+                state.stock.granted(id, granted, now).is_ok()
+            }
+            Err(refusal) => {
+                (self.supply.lock().stock).refused(id, refusal, self.prepaid.now());
+                false
+            }
+        };
+        if is_taken {
+            self.delegate.metrics.prepaid.grants.inc();
+        } else if may_hold {
+            self.cancel(request).await;
+        }
+    }
+
+    /// The reply window that leaves a caller its time. The stock allows for a clock that is a twelfth slow.
+    fn least_window(&self) -> Duration {
+        self.supply.margin * 12 / 11
+    }
+
+    /// A grant whose start has come, and the earliest time at which its reply window may have begun. Sets `may_hold` unless the
+    /// ask has certainly got nothing.
+    async fn obtain(
+        &self,
+        request: &v1::AdmitRequest,
+        is_first: bool,
+        may_hold: &mut bool,
+    ) -> Result<(Granted, Instant), Refusal> {
+        if is_first {
+            self.try_one(request).await?;
+        }
+        let asked_at = Instant::now();
+        let decided = self.decide(request.clone()).await;
+        *may_hold = match &decided {
+            Ok(decision) => !matches!(decision, Some(Decision::Rejected(_))),
+            Err(error) => is_silence(error),
+        };
+        if let Ok(Some(admitted @ Decision::Admitted(_))) = &decided {
+            self.delegate.outages.learn(request, admitted, asked_at);
+        }
+        let admitted = self.usable(decided)?;
+        let start_in = Duration::from_micros(admitted.start_in_us);
+        if !start_in.is_zero() {
+            sleep(start_in).await;
+        }
+        let would_hold = Some(admitted.would_hold).filter(|it| !it.is_empty());
+        let granted = Granted {
+            grant: admitted.grant.ok_or(Refusal::Failed)?,
+            calls: admitted.calls,
+            charged: admitted.charged,
+            reply_window_us: admitted.reply_window_us,
+            hold_us: admitted.hold_us,
+            would_hold: would_hold.map(Into::into),
+            late_us: 0,
+        };
+        Ok((granted, asked_at + start_in))
+    }
+
+    /// Finds out by a dry run whether one such call could start now, and without a slot. Otherwise an ask would be counted as a
+    /// rejection, or take a slot from the calls themselves.
+    async fn try_one(&self, request: &v1::AdmitRequest) -> Result<(), Refusal> {
+        let dry_run = v1::AdmitRequest {
+            dry_run: true,
+            calls: 0,
+            ..request.clone()
+        };
+        match self.decide(dry_run).await {
+            Ok(Some(Decision::Admitted(it))) if it.extend_every_us == 0 => Ok(()),
+            Ok(Some(Decision::Admitted(_))) => Err(Refusal::Ordinary),
+            _ => Err(Refusal::Failed),
+        }
+    }
+
+    async fn decide(&self, request: v1::AdmitRequest) -> Result<Option<Decision>, WireError> {
+        let (watch, asked_at) = (&self.supply.watch, Instant::now());
+        let context = self.context(watch.patience(false));
+        let decided = self.delegate.handler.admit(&context, request.into());
+        let response = admit::write(Box::pin(decided).await?);
+        let leader_within = Duration::from_micros(response.home_within_us);
+        watch.answered(asked_at.elapsed(), leader_within);
+        Ok(response.decision)
+    }
+
+    /// The prepaid grant in an answer, if calls can start on it. The policy may allow no window that is long enough for them.
+    fn usable(&self, it: Result<Option<Decision>, WireError>) -> Result<v1::Admitted, Refusal> {
+        let Ok(Some(Decision::Admitted(admitted))) = it else {
+            return Err(Refusal::Failed);
+        };
+        let is_usable =
+            admitted.calls > 0 && admitted.reply_window_us > micros(self.least_window());
+        is_usable.then_some(admitted).ok_or(Refusal::Ordinary)
+    }
+
+    async fn cancel(&self, request: v1::AdmitRequest) {
+        let mut cancel = Cancel::default();
+        (cancel.target, cancel.tenant) = (request.target, request.tenant);
+        cancel.admission_id = request.admission_id;
+        (cancel.attempt, cancel.ask) = (request.attempt, request.ask);
+        let (handler, cancel) = (&self.delegate.handler, &cancel);
+        self.deliver(
+            |context| async move { handler.cancel(&context, cancel.clone()).await.map(drop) },
+        )
+        .await;
+    }
+
+    /// Sends a step in the background.
+    pub(super) fn send(&self, step: v1::ReleaseRequest) -> JoinHandle<Option<()>> {
+        let worker = self.clone();
+        self.spawn(async move {
+            let (handler, step) = (&worker.delegate.handler, &Release::from(step));
+            let release =
+                |context| async move { handler.release(&context, step.clone()).await.map(drop) };
+            worker.deliver(release).await;
+        })
+    }
+
+    /// Repeats a request until it is answered, or its grant may have expired.
+    async fn deliver<F: Future<Output = Result<(), WireError>>>(
+        &self,
+        request: impl Fn(Context) -> F,
+    ) {
+        let lost = |why: &str| {
+            self.delegate.metrics.prepaid.lost_steps.inc();
+            let kind = "a prepaid grant cannot be settled, so its estimate stays charged";
+            if self.delegate.warned.is_due(kind) {
+                tracing::warn!(target_name = self.supply.key.target(), why, "{kind}");
+            }
+        };
+        let Ok(_room) = self.delegate.later.try_acquire() else {
+            return lost("too many releases are under way");
+        };
+        let (until, mut pause) = (Instant::now() + PREPAID_CALL_FOR, ASK_PAUSE_MIN);
+        while let Err(error) = Box::pin(request(self.context(SETTLE_WITHIN))).await {
+            if !may_succeed_later(&error) || Instant::now() >= until {
+                return lost(&error.message);
+            }
+            sleep(pause / 2 + self.delegate.part_of(pause / 2)).await;
+            pause = PREPAID_STEP_PAUSE_MAX.min(pause * 2);
+        }
+    }
+}
