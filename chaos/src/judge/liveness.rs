@@ -47,6 +47,7 @@ pub(super) fn check(run: &Run<'_>, registers: &Registers<'_>, found: &mut Findin
         let most: usize = registers
             .map(|(_, register)| records_max(register, last.stamp_us))
             .sum();
+        let most = most + super::prepaid::records_max(run, log);
         if last.records > most {
             found.add(
                 Check::StateBounded,

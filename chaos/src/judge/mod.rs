@@ -20,7 +20,8 @@
 //! 6. `windows` does the same for fixed windows, by the true wall time, and checks the calendars of the leaders.
 //! 7. `sends` checks that each call left under a grant and in time, or as the outage mode of its client allows.
 //! 8. `responses` checks that the log has the verdicts and the use that the providers meant.
-//! 9. `liveness` checks that, after the faults, calls are admitted again and tenants get their shares.
+//! 9. `prepaid` checks caps, windows and the ledger for the calls that the cluster knows only as sums.
+//! 10. `liveness` checks that, after the faults, calls are admitted again and tenants get their shares.
 //!
 //! Each promise is a [`Check`], and a broken one a [`Finding`]. A judge that finds nothing may be blind, so
 //! `tests/it/judge_simulated.rs` falsifies the record of a good run in one way after another, and expects the finding.
@@ -30,6 +31,7 @@ mod caps;
 mod check;
 mod liveness;
 pub mod logs;
+mod prepaid;
 mod promises;
 mod register;
 mod replicas;
@@ -71,6 +73,7 @@ pub fn simulated(setting: &Setting, record: &Record, logs: &Logs) -> Vec<Finding
     windows::check(&run, &registers, &mut found);
     sends::check(&run, &registers, &mut found);
     responses::check(&run, &registers, &mut found);
+    prepaid::check(&run, &mut found);
     liveness::check(&run, &registers, &mut found);
     found.into_vec()
 }

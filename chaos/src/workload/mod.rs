@@ -9,6 +9,7 @@
 //! | library callers | use [`weir_client::Client`] on sessions, woken or sleeping, in each outage mode |
 //! | slot holders | use it too, for calls that run for seconds, and some die in the middle |
 //! | reporters | use it in some runs, for a target that follows providers whose limits change, and pass on their responses |
+//! | prepayers | use it in some runs, for bursts of calls so dense that it prepays them |
 //! | probes | ask each shard for admissions that must pass, and flood one during overloads |
 //! | the operator | puts and changes policies, and reads targets from every node |
 //! | the accountant | sets the terms of tenants, and reads and takes the ledger |
@@ -35,8 +36,7 @@ mod raw;
 pub mod record;
 pub(crate) mod reporter;
 mod scene;
-mod scoped_policies;
-mod slot_holder;
+pub(crate) mod scoped_policies;
 pub(crate) mod targets;
 
 use nodes::Nodes;
@@ -82,6 +82,8 @@ pub struct Setting {
     pub clocks_are_right: bool,
     /// True for one more target, which follows its providers.
     pub follows_providers: bool,
+    /// True for one more target, whose calls are prepaid.
+    pub prepays: bool,
 }
 
 impl Setting {

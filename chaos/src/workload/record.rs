@@ -19,7 +19,22 @@ pub struct Record {
     pub reports_lost: u64,
     /// The responses that workers have passed on.
     pub responses: Vec<Responded>,
+    /// The calls that were sent to the target for prepaid calls. They have no ids, and are not in the history.
+    pub prepaid: Vec<Prepaid>,
     pub(super) counts: BTreeMap<&'static str, u64>,
+}
+
+/// A call of a client that prepays.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Prepaid {
+    /// Whose it is.
+    pub tenant: &'static str,
+    /// When it was sent.
+    pub sent_us: u64,
+    /// When it arrived, by the provider's clock.
+    pub at_us: u64,
+    /// The tokens that it has used.
+    pub tokens: u64,
 }
 
 /// A provider's response to a call.

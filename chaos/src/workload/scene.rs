@@ -2,7 +2,9 @@
 
 use super::changing_provider::ChangingProvider;
 use super::provider::Provider;
-use super::record::{Exchange, Expect, Moment, Record, Reply, Request, Responded, micros, now_us};
+use super::record::{
+    Exchange, Expect, Moment, Prepaid, Record, Reply, Request, Responded, micros, now_us,
+};
 use super::targets::{REQUESTS, Targets, Tenant};
 use super::{SCOPED_DRAIN, Setting};
 use rand::rngs::StdRng;
@@ -188,11 +190,19 @@ impl Scene {
         CallId(calls.len() - 1)
     }
 
+    /// What the provider's clock shows when a call arrives that is sent now.
+    pub(super) fn arrival_us(&self) -> u64 {
+        self.provider
+            .arrival_us(now_us(), &mut *self.rng.borrow_mut())
+    }
+
+    pub(super) fn prepaid(&self, call: Prepaid) {
+        self.record.borrow_mut().prepaid.push(call);
+    }
+
     /// Sends a call to the provider.
     pub(super) fn send(&self, id: CallId, attempt: u64, basis: Basis, costs: Costs) {
-        let at_us = self
-            .provider
-            .arrival_us(now_us(), &mut *self.rng.borrow_mut());
+        let at_us = self.arrival_us();
         let arrival = Arrival {
             attempt,
             sent_us: now_us(),

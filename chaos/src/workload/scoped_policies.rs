@@ -23,6 +23,17 @@ pub(super) const BUDGET: &str = "budget";
 
 const SECOND_US: u64 = 1_000_000;
 
+/// The period of all limits of the target for prepaid calls.
+pub(crate) const PREPAID_PERIOD_US: u64 = SECOND_US;
+/// Its cap of requests.
+pub(crate) const PREPAID_REQUESTS: u64 = 1_000;
+/// Its cap of tokens, which binds at about the same rate.
+pub(crate) const PREPAID_TOKENS: u64 = 10_000;
+/// Its cap of each tenant's requests, which binds for the large tenant.
+pub(crate) const PREPAID_QUOTA: u64 = 600;
+/// Its price of a token in pico-USD.
+pub(crate) const PREPAID_PRICE: u64 = 700_003;
+
 impl Targets {
     /// A version of the metered target's policy. A cap and a price change while calls run.
     pub(super) fn metered_policy(&self, version: u64) -> v1::Policy {
@@ -67,6 +78,24 @@ impl Targets {
             tiers: [(PREMIUM.into(), names(&[LARGE.name]))].into(),
             prices: prices(TOKENS, &by_model),
             ..self.policy(vec![limit(REQUESTS, LimitKind::Sliding, 2, 1)])
+        }
+    }
+
+    /// The policy of the target for prepaid calls. Its quota is the provider's, so that it holds for arrivals.
+    pub(super) fn prepaid_policy(&self) -> v1::Policy {
+        let quota = v1::ScopedLimit {
+            per_us: Some(PREPAID_PERIOD_US),
+            enforced_by: v1::EnforcedBy::Provider.into(),
+            ..for_each(LabelName::TENANT, QUOTA, ScopedKind::Sliding, PREPAID_QUOTA)
+        };
+        let caps = [(REQUESTS, PREPAID_REQUESTS), (TOKENS, PREPAID_TOKENS)];
+        let seconds = PREPAID_PERIOD_US / SECOND_US;
+        let limits =
+            caps.map(|(dimension, cap)| limit(dimension, LimitKind::Sliding, cap, seconds));
+        v1::Policy {
+            scoped_limits: vec![quota],
+            prices: prices(TOKENS, &[(LabelValue::OTHERS, PREPAID_PRICE)]),
+            ..self.policy(limits.into())
         }
     }
 

@@ -55,9 +55,12 @@ pub(crate) struct Targets {
     pub(crate) hosted: String,
     /// For reporters, if the run has any: limits that follow two providers and three models.
     pub(crate) followed: String,
+    /// For prepayers, if the run has any: high caps, a quota and prices.
+    pub(crate) prepaid: String,
     /// For probes, one on each shard: a budget that is never used up.
     pub(crate) roomy: Vec<String>,
     has_followed: bool,
+    has_prepaid: bool,
     shards: u32,
     spread_us: u64,
 }
@@ -79,6 +82,8 @@ impl Targets {
             hosted: name("hosted", 1),
             followed: name("followed", 2),
             has_followed: setting.follows_providers,
+            prepaid: name("prepaid", 1),
+            has_prepaid: setting.prepays,
             roomy: (0..shards).map(|shard| name("roomy", shard)).collect(),
             shards,
             spread_us: Provider::spread_us(setting.tick),
@@ -90,13 +95,19 @@ impl Targets {
     }
 
     /// The targets that only the library calls.
-    pub(crate) fn of_library(&self) -> [&str; 4] {
-        [&self.fair, &self.lenient, &self.hosted, &self.followed]
+    pub(crate) fn of_library(&self) -> [&str; 5] {
+        [
+            &self.fair,
+            &self.lenient,
+            &self.hosted,
+            &self.followed,
+            &self.prepaid,
+        ]
     }
 
     /// The targets with accounts.
-    pub(crate) fn scoped(&self) -> [&str; 3] {
-        [&self.metered, &self.hosted, &self.followed]
+    pub(crate) fn scoped(&self) -> [&str; 4] {
+        [&self.metered, &self.hosted, &self.followed, &self.prepaid]
     }
 
     /// The roomy target on the shard of the raw one.
@@ -120,6 +131,10 @@ impl Targets {
                 .map(|name| (name.as_str(), only(LimitKind::Sliding, 1_000_000, 86_400))),
         );
         policies.extend(self.followed_with_policy(1));
+        policies.extend(
+            self.has_prepaid
+                .then(|| (self.prepaid.as_str(), self.prepaid_policy())),
+        );
         policies
     }
 

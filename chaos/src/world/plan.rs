@@ -22,6 +22,8 @@ const KINDS: RangeInclusive<usize> = 3..=8;
 
 /// One seed in so many has the target that follows providers, which makes a run longer.
 const PROVIDERS_EVERY: u64 = 5;
+/// Likewise for the target whose calls are prepaid.
+const PREPAID_EVERY: u64 = 7;
 
 /// The shape of a run.
 #[derive(Clone)]
@@ -44,6 +46,8 @@ pub struct Plan {
     pub overlap: usize,
     /// True if a target follows providers whose limits change.
     pub follows_providers: bool,
+    /// True if a target has callers that prepay.
+    pub prepays: bool,
     /// Played beside the faults.
     pub scenario: Option<&'static Scenario>,
 }
@@ -73,6 +77,7 @@ impl Plan {
             overlap: rng.random_range(2..=3),
             // Not drawn, so that all other seeds mean the runs that they meant without it.
             follows_providers: seed % PROVIDERS_EVERY == 1,
+            prepays: seed % PREPAID_EVERY == 2,
             scenario: None,
         };
         if plan.changes_members() {
@@ -138,6 +143,9 @@ impl fmt::Display for Plan {
         )?;
         if self.follows_providers {
             writeln!(f, "a target follows providers whose limits change")?;
+        }
+        if self.prepays {
+            writeln!(f, "a target has callers that prepay")?;
         }
         if let Some(scenario) = self.scenario {
             return write!(f, "scenario {}: {}", scenario.name, scenario.about);

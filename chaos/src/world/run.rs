@@ -129,6 +129,7 @@ fn setting(plan: &Plan, cluster: &Cluster, rng: &mut StdRng) -> Setting {
             .collect(),
         clocks_are_right: plan.keeps_most_clocks_right(),
         follows_providers: plan.follows_providers,
+        prepays: plan.prepays,
     }
 }
 

@@ -59,6 +59,7 @@ static HEALTHY: LazyLock<Run> = LazyLock::new(|| {
         overloads: Vec::new(),
         clocks_are_right: true,
         follows_providers: true,
+        prepays: true,
     };
     let workload = Workload::in_turmoil(&mut sim, &setting);
     while sim.elapsed() < setting.end {
@@ -203,6 +204,7 @@ fn a_healthy_run_breaks_no_promise() {
         "queue-full",
         "provider-halved",
         "provider-unpaid",
+        "prepaid-call",
     ] {
         assert!(counts.contains_key(event), "no {event} in {counts:?}");
     }
@@ -563,4 +565,15 @@ fn a_ledger_that_does_not_add_up() {
             }
         }
     });
+}
+
+#[test]
+fn prepaid_calls_that_are_too_dense_too_late_or_not_booked() {
+    finds(Check::CapByArrivals, |run| {
+        run.record.prepaid.iter_mut().for_each(|it| it.at_us /= 2)
+    });
+    finds(Check::SentInTime, |run| {
+        run.record.prepaid.last_mut().unwrap().sent_us += 2_000_000
+    });
+    finds(Check::LedgerAddsUp, |run| _ = run.record.prepaid.pop());
 }

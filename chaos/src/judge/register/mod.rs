@@ -111,6 +111,12 @@ pub(super) fn keep<'a>(run: &Run<'a>, found: &mut Findings) -> Registers<'a> {
             let mut add =
                 |check, what| found.add(check, format!("shard {shard} entry {index}: {what}"));
             for (position, operation, outcome) in entry.decided(index) {
+                if operation
+                    .target()
+                    .is_some_and(|it| it.as_str() == run.targets.prepaid)
+                {
+                    continue;
+                }
                 let at = At { position, ..at };
                 if let Err((check, what)) = enter(&mut registers, at, operation, outcome) {
                     add(check, format!("{what}: {operation:?} -> {outcome:?}"));

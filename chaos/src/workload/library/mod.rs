@@ -1,8 +1,13 @@
 //! Callers that use the client library as workers do.
+//!
+//! Those here make short calls one at a time. A `slot_holder` makes long ones, and a `prepayer` very many.
 
+mod prepayer;
+mod slot_holder;
+
+use super::reporter;
 use super::scene::{CallId, Scene, until};
 use super::targets::{BATCH, LARGE, LOCAL_SHARE_PPM, REQUESTS, SMALL, Tenant, UNGATED_AFTER};
-use super::{reporter, slot_holder};
 use crate::sim::connector;
 use std::rc::Rc;
 use std::time::Duration;
@@ -55,6 +60,11 @@ pub(super) async fn run(scene: &Rc<Scene>, mode: Mode) -> turmoil::Result {
     if scene.setting.follows_providers {
         reporter::start(scene, &closed);
     }
+    let prepaying = scene
+        .setting
+        .prepays
+        .then(|| prepayer::start(scene))
+        .transpose()?;
     let clients = [
         closed,
         start(scene, mode, &scene.targets.lenient, &[(LARGE, waits)])?,
@@ -71,6 +81,9 @@ pub(super) async fn run(scene: &Rc<Scene>, mode: Mode) -> turmoil::Result {
         scene.add("ungated-open", stats.ungated_open);
         scene.add("ungated-local", stats.ungated_local);
         scene.add("refused-closed", stats.refused);
+    }
+    if let Some(client) = &prepaying {
+        scene.add("prepaid-call", client.prepaid_stats().calls);
     }
     std::future::pending().await
 }

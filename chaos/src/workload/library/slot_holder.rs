@@ -1,8 +1,8 @@
 //! Workers whose calls hold slots. The library sends their heartbeats.
 
-use super::library::{Waits, wait};
-use super::scene::Scene;
-use super::targets::{BATCH, LARGE, REQUESTS, SMALL, Tenant};
+use super::{Waits, wait};
+use crate::workload::scene::Scene;
+use crate::workload::targets::{BATCH, LARGE, REQUESTS, SMALL, Tenant};
 use std::ops::Range;
 use std::rc::Rc;
 use tokio::task::spawn_local;

@@ -120,6 +120,7 @@ impl Scenario {
             },
             faults: BTreeSet::new(),
             follows_providers: false,
+            prepays: false,
             scenario: Some(self),
             ..drawn
         }
