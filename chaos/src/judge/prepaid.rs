@@ -11,6 +11,7 @@ use crate::workload::scoped_policies::{
 };
 use crate::workload::targets::TENANTS;
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 use weir_admission::{Admit, AdmitOutcome, Operation, Outcome, WorkerOperation, WorkerOutcome};
 use weir_kit::stats::worst_window;
 
@@ -34,11 +35,7 @@ pub(super) fn check(run: &Run<'_>, found: &mut Findings) {
     );
     for tenant in TENANTS.map(|it| it.name) {
         let own = Vec::from_iter(all.iter().copied().filter(|it| it.tenant == tenant));
-        let requests = format!("requests of {tenant}");
-        add(
-            Check::AccountCaps,
-            excess(&own, &requests, PREPAID_QUOTA, |_| 1),
-        );
+        add(Check::AccountCaps, over_quota(run, log, tenant, &own));
         add(Check::SentInTime, outside_windows(run, log, tenant, &own));
         add(Check::LedgerAddsUp, unbooked(run, log, tenant, &own));
     }
@@ -84,17 +81,36 @@ fn excess(
         .then(|| format!("{units} {what} in the period from {from_us} us, of {cap} allowed"))
 }
 
-fn outside_windows(run: &Run<'_>, log: &Log, tenant: &str, calls: &[&Prepaid]) -> Option<String> {
+/// A quota counts a grant's calls at its start, so it holds for their sends in a period that is shorter by a reply window.
+fn over_quota(run: &Run<'_>, log: &Log, tenant: &str, calls: &[&Prepaid]) -> Option<String> {
+    let longest_us = windows(run, log, tenant)
+        .iter()
+        .map(|it| it.end() - it.start())
+        .max()?;
+    let sends = calls.iter().map(|it| (it.sent_us, 1));
+    let worst = worst_window(sends, PREPAID_PERIOD_US.checked_sub(longest_us)?);
+    let (units, from_us) = (worst.units, worst.from);
+    (units > PREPAID_QUOTA).then(|| {
+        format!("{tenant} sent {units} calls from {from_us} us, of {PREPAID_QUOTA} allowed")
+    })
+}
+
+/// When each grant of a tenant allowed sending.
+fn windows(run: &Run<'_>, log: &Log, tenant: &str) -> Vec<RangeInclusive<u64>> {
     // A tick between caller and leader, and one between that and the replica that applied first.
     let slack_us = 2 * micros(run.setting.tick);
     let own = asks(run, log).filter(|(_, ask, _)| ask.tenant.as_str() == tenant);
-    let windows = Vec::from_iter(own.filter_map(|(entry, _, outcome)| {
+    Vec::from_iter(own.filter_map(|(entry, _, outcome)| {
         let AdmitOutcome::Admitted(admitted) = outcome else {
             return None;
         };
         let start_us = entry.at_us + admitted.start_in;
         Some(start_us.saturating_sub(slack_us)..=start_us + admitted.reply_window + slack_us)
-    }));
+    }))
+}
+
+fn outside_windows(run: &Run<'_>, log: &Log, tenant: &str, calls: &[&Prepaid]) -> Option<String> {
+    let windows = windows(run, log, tenant);
     let is_outside = |call: &&&Prepaid| !windows.iter().any(|it| it.contains(&call.sent_us));
     let sent_us = calls.iter().find(is_outside)?.sent_us;
     Some(format!(

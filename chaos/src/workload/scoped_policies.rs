@@ -81,11 +81,10 @@ impl Targets {
         }
     }
 
-    /// The policy of the target for prepaid calls. Its quota is the provider's, so that it holds for arrivals.
+    /// The policy of the target for prepaid calls.
     pub(super) fn prepaid_policy(&self) -> v1::Policy {
         let quota = v1::ScopedLimit {
             per_us: Some(PREPAID_PERIOD_US),
-            enforced_by: v1::EnforcedBy::Provider.into(),
             ..for_each(LabelName::TENANT, QUOTA, ScopedKind::Sliding, PREPAID_QUOTA)
         };
         let caps = [(REQUESTS, PREPAID_REQUESTS), (TOKENS, PREPAID_TOKENS)];
