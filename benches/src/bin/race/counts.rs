@@ -5,7 +5,8 @@
 use crate::cluster::{Cluster, REPLICAS};
 use crate::decision::BATCH;
 use crate::load::{Load, PATIENCE, TENANTS, Work, up_to};
-use crate::report::table;
+use crate::report::Bound::AtMost;
+use crate::report::{self, Verdict, table};
 use crate::tools;
 use crate::weir::Path;
 use anyhow::{Context, ensure};
@@ -13,6 +14,8 @@ use tempfile::TempDir;
 use weir_kit::{Program, Signal};
 
 const SIDES: [&str; 4] = ["leader", "follower", "client", "the decision alone"];
+/// The targets of the first three, in thousands of instructions.
+const INSTRUCTIONS_MAX: [f64; 3] = [12.0, 7.5, 6.0];
 /// Calls of each caller in the brief run.
 const ROUNDS_BRIEF: u32 = 10;
 /// Valgrind is too slow for the default timeouts.
@@ -44,6 +47,7 @@ pub(crate) async fn run(plan: &Plan) -> anyhow::Result<()> {
     let (valgrind, weir) = (tools::valgrind()?, tools::weir()?);
     let long = ROUNDS_BRIEF + plan.rounds;
     let mut rows = SIDES.map(|side| format!("| {side} |"));
+    let mut verdicts = Vec::new();
     for tool in [Tool::Callgrind, Tool::Dhat] {
         let counter = Counter {
             valgrind: valgrind.clone(),
@@ -52,6 +56,16 @@ pub(crate) async fn run(plan: &Plan) -> anyhow::Result<()> {
         };
         let before = counter.count(&weir, ROUNDS_BRIEF, long).await?;
         let after = counter.count(&weir, long, long).await?;
+        if let Tool::Callgrind = tool {
+            let sides = SIDES.iter().zip(INSTRUCTIONS_MAX);
+            for ((side, most), (before, after)) in sides.zip(before.iter().zip(&after)) {
+                let spent = after.first().zip(before.first());
+                let spent = spent.map_or(f64::NAN, |(after, before)| after - before);
+                let each = spent / f64::from(plan.rounds * BATCH) / 1e3;
+                let what = format!("{side}, thousands of instructions");
+                verdicts.push(Verdict::new(what, each, AtMost(most)));
+            }
+        }
         for ((row, before), after) in rows.iter_mut().zip(before).zip(after) {
             for (before, after) in before.iter().zip(after) {
                 *row += &format!(
@@ -63,6 +77,7 @@ pub(crate) async fn run(plan: &Plan) -> anyhow::Result<()> {
     }
     table("per admission | instructions | allocations | bytes copied");
     println!("{}", rows.join("\n"));
+    report::verdicts(&verdicts);
     Ok(())
 }
 

@@ -88,9 +88,13 @@ pub(crate) struct Tenants {
 
 impl Tenants {
     pub(crate) fn take(&mut self) -> String {
+        tenant(self.take_number())
+    }
+
+    pub(crate) fn take_number(&mut self) -> u32 {
         let number = self.next % self.count;
         self.next = number + self.step;
-        tenant(number)
+        number
     }
 }
 
@@ -117,6 +121,11 @@ pub(crate) trait Caller: Send + 'static {
         work: Work,
         latencies: &mut Vec<Duration>,
     ) -> impl Future<Output = anyhow::Result<()>> + Send;
+
+    /// The calls that it has made without timing them, since it was last asked.
+    fn take_untimed(&mut self) -> usize {
+        0
+    }
 }
 
 /// The client's side of a trial.
@@ -156,15 +165,16 @@ async fn repeat(
     });
     let results = JoinSet::from_iter(tasks).join_all().await;
     let seconds = begun.elapsed().as_secs_f64();
-    let mut latencies_us = Vec::new();
+    let (mut latencies_us, mut untimed) = (Vec::new(), 0);
     for result in results {
-        let (caller, latencies) = result?;
+        let (mut caller, latencies) = result?;
+        untimed += caller.take_untimed();
         callers.push(caller);
         latencies_us.extend(latencies.iter().map(|it| it.as_secs_f64() * 1e6));
     }
     let per_call = if work == Work::Admit { 1.0 } else { 2.0 };
     Ok(Tally {
-        operations: latencies_us.len() as f64 * per_call,
+        operations: (latencies_us.len() + untimed) as f64 * per_call,
         seconds,
         p50_us: percentile(latencies_us.iter().copied(), 50),
         p99_us: percentile(latencies_us, 99),

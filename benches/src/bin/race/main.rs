@@ -10,6 +10,7 @@
 //! | command | measures |
 //! |---|---|
 //! | none, `targets` ([`speed`]) | throughput, latency and CPU time of each case, in rounds that run every case once |
+//! | [`binding`] | prepaid calls under a cap that binds: its fullest window, its use, and the shares |
 //! | [`failover`] | the gap after a `kill -9`, and the calls that were lost or charged twice in it |
 //! | [`scale`] | how CPU time depends on shards and nodes |
 //! | [`threads`] | the CPU time of each of a leader's threads, and so what more cores can gain |
@@ -17,6 +18,7 @@
 //! | [`counts`] | instructions, allocations and copied bytes per admission, which do not depend on the machine's load |
 //! | [`decision`] | a deferral in the rules alone, among few and many tenants |
 
+mod binding;
 mod cluster;
 mod counts;
 mod decision;
@@ -54,8 +56,15 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Measures just what the targets for speed compare, on an idle and on a busy machine
-    Targets(speed::Rounds),
+    /// Measures just what the targets for speed compare; then, unless the output is JSON, runs `binding`
+    Targets {
+        #[command(flatten)]
+        rounds: speed::Rounds,
+        #[command(flatten)]
+        binding: binding::Plan,
+    },
+    /// Floods a cap with prepaid calls of three tenants, and checks its windows and shares
+    Binding(binding::Plan),
     /// Times a deferral among few and many tenants, in this process
     Decision(decision::Plan),
     /// Kills Weir's leader and Valkey's primary under load
@@ -93,7 +102,14 @@ async fn main() -> anyhow::Result<()> {
 async fn run(arguments: Arguments) -> anyhow::Result<()> {
     match arguments.command {
         None => speed::run(arguments.speed.cases(), &arguments.speed.rounds).await,
-        Some(Command::Targets(rounds)) => speed::run(speed::targets::cases(), &rounds).await,
+        Some(Command::Targets { rounds, binding }) => {
+            speed::run(speed::targets::cases(), &rounds).await?;
+            if rounds.json {
+                return Ok(());
+            }
+            binding::run(&binding).await
+        }
+        Some(Command::Binding(plan)) => binding::run(&plan).await,
         Some(Command::Decision(plan)) => decision::run(&plan),
         Some(Command::Failover(plan)) => failover::run(&plan).await,
         Some(Command::Scale(plan)) => scale::run(&plan).await,

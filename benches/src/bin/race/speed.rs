@@ -71,7 +71,7 @@ pub(crate) struct Rounds {
     seconds: f64,
     /// Print an array of rows instead of Markdown
     #[arg(long)]
-    json: bool,
+    pub(crate) json: bool,
     /// Also run this throttlecrab-server, a rate limit service over HTTP, under each load
     #[arg(long, value_name = "PROGRAM")]
     throttlecrab: Option<PathBuf>,
@@ -170,7 +170,7 @@ pub(crate) async fn run(cases: BTreeSet<Case>, rounds: &Rounds) -> anyhow::Resul
             rounds.repeats, rounds.seconds
         );
         row::print(&rows);
-        report::verdicts(&targets::judge(&rows, baseline.us()));
+        report::verdicts(&targets::judge(&rows));
     }
     Ok(())
 }

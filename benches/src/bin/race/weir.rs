@@ -1,10 +1,11 @@
 //! Weir's side of a trial: its policy, and callers that use the public client.
 
 use crate::load::{self, Load, TOKENS_ESTIMATED, TOKENS_USED, Tenants, Work};
-use anyhow::{bail, ensure};
+use anyhow::{Context, bail, ensure};
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use weir_client::wire::{EnforcedBy, InitialUse, Limit, LimitKind, Policy, Priority};
 use weir_client::{Answer, Call, Client, Mode, Options, Outcome, Settlement, Transport};
@@ -13,6 +14,9 @@ use weir_client::{Answer, Call, Client, Mode, Options, Outcome, Settlement, Tran
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(10);
 /// The period of the limits: no charge leaves it while it is looked for.
 const PERIOD_US: u64 = 3_600_000_000;
+/// One in so many prepaid calls is timed, since the clock would take a tenth of their time. It is prime, so that the sample
+/// does not fall in step with the runtime's turns.
+const TIMED_EVERY: usize = 31;
 /// The priority of all calls.
 pub(crate) const PRIORITY: &str = "p1";
 
@@ -22,6 +26,8 @@ pub(crate) const PRIORITY: &str = "p1";
 pub(crate) enum Path {
     /// All callers share one client and its session
     Session,
+    /// The same with prepaid grants; it settles every call, whatever the work
+    Prepaid,
     /// Each caller has a client and a session of its own
     Sessions,
     /// All callers share one client, which makes unary calls
@@ -38,7 +44,7 @@ impl Path {
     /// For the HTTP API, the node that callers ask. The first one leads.
     pub(crate) fn http_node(self) -> Option<u64> {
         match self {
-            Path::Session | Path::Sessions | Path::Unary | Path::Branch => None,
+            Path::Session | Path::Prepaid | Path::Sessions | Path::Unary | Path::Branch => None,
             Path::Http => Some(1),
             Path::HttpFollower => Some(2),
         }
@@ -90,13 +96,14 @@ pub(crate) fn call(target: &str, tenant: String) -> Call {
 impl Gate {
     pub(crate) fn callers(&self, load: &Load) -> anyhow::Result<Vec<Caller>> {
         let transport = match self.path {
-            Path::Session | Path::Sessions | Path::Branch => Transport::Session,
+            Path::Session | Path::Prepaid | Path::Sessions | Path::Branch => Transport::Session,
             Path::Unary => Transport::Unary,
             Path::Http | Path::HttpFollower => bail!("the client does not speak HTTP"),
         };
         let mut options = Options::new(&self.seeds)
             .mode(Mode::Closed)
             .transport(transport)
+            .prepaid(self.path == Path::Prepaid)
             .try_timeout(TIMEOUT)
             .answer_within(TIMEOUT);
         if let Some(region) = &self.region {
@@ -106,6 +113,7 @@ impl Gate {
             options = options.ca(ca).cert(cert).key(key);
         }
         let shared = Client::new(options.clone())?;
+        let names: Arc<[String]> = (0..load.tenants).map(load::tenant).collect();
         let caller = |(number, target): (u32, &String)| {
             let client = if self.path == Path::Sessions {
                 Client::new(options.clone())?
@@ -116,6 +124,9 @@ impl Gate {
                 client,
                 target: target.clone(),
                 tenants: load.tenants_of(number),
+                names: names.clone(),
+                is_prepaid: self.path == Path::Prepaid,
+                untimed: 0,
             })
         };
         (0..load.outstanding)
@@ -129,12 +140,52 @@ pub(crate) struct Caller {
     client: Client,
     target: String,
     tenants: Tenants,
+    /// Of all tenants, by number.
+    names: Arc<[String]>,
+    is_prepaid: bool,
+    untimed: usize,
+}
+
+impl Caller {
+    fn next_call(&mut self) -> anyhow::Result<Call> {
+        let tenant = self.names.get(self.tenants.take_number() as usize);
+        Ok(call(&self.target, tenant.context("no tenant")?.clone()))
+    }
+
+    /// Ends early with a call that has asked singly.
+    async fn prepaid_round(&mut self, latencies: &mut Vec<Duration>) -> anyhow::Result<()> {
+        let mut asked_at = Some(Instant::now());
+        for _ in 0..TIMED_EVERY {
+            let call = self.next_call()?;
+            let guard = self.client.admit_wait(&call).await?;
+            match asked_at.take() {
+                Some(at) => latencies.push(at.elapsed()),
+                None => self.untimed += 1,
+            }
+            let used = [("tokens", TOKENS_USED.into())];
+            match guard.settle(Outcome::Ok, used).await? {
+                Settlement::Recorded => {}
+                Settlement::Applied | Settlement::Already => break,
+                other @ (Settlement::Expired | Settlement::Unknown | Settlement::Pending) => {
+                    bail!("not released: {other:?}")
+                }
+            }
+        }
+        Ok(())
+    }
 }
 
 impl load::Caller for Caller {
+    fn take_untimed(&mut self) -> usize {
+        std::mem::take(&mut self.untimed)
+    }
+
     async fn round(&mut self, work: Work, latencies: &mut Vec<Duration>) -> anyhow::Result<()> {
+        if self.is_prepaid {
+            return self.prepaid_round(latencies).await;
+        }
         let asked_at = Instant::now();
-        let call = call(&self.target, self.tenants.take());
+        let call = self.next_call()?;
         let mut ticket = None;
         let guard = loop {
             match self.client.try_admit(&call, ticket).await? {

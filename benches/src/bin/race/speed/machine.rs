@@ -38,11 +38,6 @@ impl Baseline {
         })
     }
 
-    /// One sync and one round trip.
-    pub(super) fn us(&self) -> f64 {
-        self.medians_us().iter().sum()
-    }
-
     fn medians_us(&self) -> [f64; 2] {
         [&self.syncs_us, &self.round_trips_us].map(|times| median(times.iter().copied()))
     }

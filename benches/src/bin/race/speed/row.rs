@@ -25,10 +25,10 @@ pub(super) struct Row {
     ops_s_min: f64,
     ops_s_max: f64,
     pub(super) p50_us: f64,
-    pub(super) p99_us: f64,
+    p99_us: f64,
     /// Per operation: of all processes, the leader or primary, each follower or the replica, the branch, and the client.
     cpu_us: f64,
-    pub(super) leader_cpu_us: Option<f64>,
+    leader_cpu_us: Option<f64>,
     follower_cpu_us: Option<f64>,
     branch_cpu_us: Option<f64>,
     client_cpu_us: f64,
@@ -107,8 +107,10 @@ pub(super) fn print(rows: &BTreeMap<Case, Row>) {
             .branch_cpu_us
             .map(|us| format!("; branch {us:.1}"))
             .unwrap_or_default();
+        // A prepaid call takes less than a microsecond.
+        let (ms, us) = if row.p50_us < 50.0 { (4, 3) } else { (2, 1) };
         println!(
-            "| {} | {} | {}{tls} | {:.0} ({:.0}-{:.0}) | {:.2} / {:.2} | {}{branch} | {} |",
+            "| {} | {} | {}{tls} | {:.0} ({:.0}-{:.0}) | {:.ms$} / {:.ms$} | {}{branch} | {} |",
             case.tenants,
             case.outstanding,
             case.system,
@@ -123,7 +125,7 @@ pub(super) fn print(rows: &BTreeMap<Case, Row>) {
                     row.follower_cpu_us,
                     Some(row.client_cpu_us)
                 ],
-                1
+                us
             ),
             list([row.ops_per_entry, row.entries_s, row.fdatasyncs_s], 0),
         );

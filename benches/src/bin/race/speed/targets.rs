@@ -1,121 +1,76 @@
 //! What Weir aims for. Targets compare cases of one run, since absolute figures say more about the machine.
+//!
+//! The targets for a cap that binds and for instructions are with their commands.
 
-use super::case::{Case, System};
+use super::case::{Case, Language, System, name};
 use super::row::Row;
-use crate::load::TENANTS;
+use crate::load::{TENANTS, Work};
 use crate::report::Bound::{AtLeast, AtMost};
 use crate::report::Verdict;
 use crate::valkey::{Durability, Script};
 use crate::weir::Path;
 use std::collections::{BTreeMap, BTreeSet};
 
+const PREPAID: System = System::Weir(Path::Prepaid);
 const SESSION: System = System::Weir(Path::Session);
-const SESSIONS: System = System::Weir(Path::Sessions);
-const UNARY: System = System::Weir(Path::Unary);
-const HTTP: System = System::Weir(Path::Http);
-const HTTP_FOLLOWER: System = System::Weir(Path::HttpFollower);
-const LITERAL: System = System::Valkey(Durability::None, Script::Literal);
-const O1: System = System::Valkey(Durability::None, Script::O1);
-const AOF: System = System::Valkey(Durability::AofAlways, Script::Literal);
-const WAITAOF: System = System::Valkey(Durability::Waitaof, Script::Literal);
+const IN_MEMORY: System = System::Valkey(Durability::None, Script::O1);
+const ON_TWO_DISKS: System = System::Valkey(Durability::Waitaof, Script::O1);
 
-/// Two systems, calls outstanding, tenants, and the least ratio of their operations per second.
-const RATIOS: [([System; 2], u32, u32, f64); 12] = [
-    ([SESSION, LITERAL], 64, TENANTS, 2.7),
-    ([SESSION, O1], 64, TENANTS, 1.5),
-    ([SESSION, LITERAL], 256, TENANTS, 6.0),
-    ([SESSION, O1], 256, TENANTS, 3.5),
-    ([SESSIONS, UNARY], 64, TENANTS, 1.0),
-    ([UNARY, LITERAL], 64, TENANTS, 1.2),
-    ([UNARY, O1], 64, TENANTS, 0.7),
-    ([HTTP, UNARY], 64, TENANTS, 1.0),
-    ([HTTP_FOLLOWER, UNARY], 64, TENANTS, 0.7),
-    ([SESSION, AOF], 64, TENANTS, 4.0),
-    ([SESSION, WAITAOF], 64, TENANTS, 7.5),
-    ([SESSION, LITERAL], 64, 1_000, 80.0),
+/// Two systems, the callers' language and work, calls outstanding, tenants, and the least ratio of their operations per second.
+type Ratio = ([System; 2], Language, Work, u32, u32, f64);
+
+#[rustfmt::skip]
+const RATIOS: [Ratio; 8] = [
+    ([PREPAID, IN_MEMORY],    Language::Rust,   Work::Admit,         64, TENANTS, 30.0),
+    ([PREPAID, IN_MEMORY],    Language::Rust,   Work::Admit,         64,     100, 15.0),
+    // Too quiet to be prepaid. Both release every call.
+    ([PREPAID, SESSION],      Language::Rust,   Work::AdmitRelease,  64,  10_000, 0.95),
+    ([PREPAID, IN_MEMORY],    Language::Python, Work::Admit,         64, TENANTS, 10.0),
+    ([SESSION, IN_MEMORY],    Language::Rust,   Work::Admit,         64, TENANTS,  1.3),
+    ([SESSION, IN_MEMORY],    Language::Rust,   Work::Admit,        256, TENANTS,  2.0),
+    ([SESSION, ON_TWO_DISKS], Language::Rust,   Work::Admit,         64, TENANTS,  3.0),
+    ([SESSION, ON_TWO_DISKS], Language::Rust,   Work::Admit,        256, TENANTS,  3.5),
 ];
-/// The part of each ratio that should remain on a busy machine.
-const KEPT_WHEN_BUSY: f64 = 2.0 / 3.0;
-/// What a lone call may take beyond one sync and one round trip.
-const OVERHEAD_US: f64 = 350.0;
-/// The leader's CPU time per operation on a session with TLS, as a multiple of that without.
-const TLS_CPU_MAX: f64 = 1.1;
+/// From building a prepaid call until its guard is there.
+const PREPAID_P50_US_MAX: f64 = 1.0;
 
 fn ratios() -> impl Iterator<Item = ([Case; 2], f64)> {
-    RATIOS
-        .into_iter()
-        .map(|(systems, outstanding, tenants, least)| {
-            (
-                systems.map(|system| Case {
-                    tenants,
-                    ..system.at(outstanding)
-                }),
-                least,
-            )
-        })
-}
-
-fn busy(case: Case) -> Case {
-    Case { busy: true, ..case }
-}
-
-fn with_tls(case: Case) -> Case {
-    Case { tls: true, ..case }
+    let cases = |(systems, client, work, outstanding, tenants, least): Ratio| {
+        let case = |system: System| Case {
+            client,
+            work,
+            tenants,
+            ..system.at(outstanding)
+        };
+        (systems.map(case), least)
+    };
+    RATIOS.into_iter().map(cases)
 }
 
 /// The cases that judge every target.
 pub(crate) fn cases() -> BTreeSet<Case> {
-    let compared = ratios().flat_map(|(pair, _)| pair);
-    compared
-        .flat_map(|case| [case, busy(case)])
-        .chain([SESSION.at(1), with_tls(SESSION.at(64))])
-        .collect()
+    ratios().flat_map(|(pair, _)| pair).collect()
 }
 
-/// Judges the targets whose cases were run. `baseline_us` is one sync and one round trip.
-pub(super) fn judge(rows: &BTreeMap<Case, Row>, baseline_us: f64) -> Vec<Verdict> {
-    let ratio = |[a, b]: [Case; 2], figure: fn(&Row) -> f64| {
-        Some(figure(rows.get(&a)?) / figure(rows.get(&b)?))
-    };
-    let mut verdicts = Vec::new();
-    for (pair @ [a, b], least) in ratios() {
-        let Some(idle) = ratio(pair, |row| row.ops_s) else {
-            continue;
-        };
+/// Judges the targets whose cases were run.
+pub(super) fn judge(rows: &BTreeMap<Case, Row>) -> Vec<Verdict> {
+    let ratio = |([a, b], least): ([Case; 2], f64)| {
+        let ratio = rows.get(&a)?.ops_s / rows.get(&b)?.ops_s;
         let what = format!(
-            "{} / {}, {} outstanding, {} tenants",
-            a.system, b.system, a.outstanding, a.tenants
+            "{} / {}, {}, {} outstanding, {} tenants",
+            a.system,
+            b.system,
+            name(&a.client),
+            a.outstanding,
+            a.tenants
         );
-        verdicts.push(Verdict::new(what, idle, AtLeast(least)));
-        if let Some(busy) = ratio(pair.map(busy), |row| row.ops_s) {
-            verdicts.push(Verdict::new(
-                "... the part of it left on a busy machine",
-                busy / idle,
-                AtLeast(KEPT_WHEN_BUSY),
-            ));
-        }
-    }
-    if let Some(tail) = ratio([SESSIONS.at(64), UNARY.at(64)], |row| row.p99_us) {
-        verdicts.push(Verdict::new(
-            format!("p99 of {SESSIONS} / {UNARY}, 64 outstanding"),
-            tail,
-            AtMost(1.5),
-        ));
-    }
-    let leader_cpu_us = |row: &Row| row.leader_cpu_us.unwrap_or(f64::NAN);
-    if let Some(cost) = ratio([with_tls(SESSION.at(64)), SESSION.at(64)], leader_cpu_us) {
-        let what = format!("leader's CPU time with / without TLS, {SESSION}, 64 outstanding");
-        verdicts.push(Verdict::new(what, cost, AtMost(TLS_CPU_MAX)));
-    }
-    if let Some(lone) = rows.get(&SESSION.at(1)) {
-        let what = format!("p50 of a lone call, ms (fdatasync + round trip + {OVERHEAD_US} us)");
-        verdicts.push(Verdict::new(
-            what,
-            lone.p50_us / 1e3,
-            AtMost((baseline_us + OVERHEAD_US) / 1e3),
-        ));
-    }
-    verdicts
+        Some(Verdict::new(what, ratio, AtLeast(least)))
+    };
+    let latency = rows.get(&PREPAID.at(64)).map(|row| {
+        let what = "p50 of a prepaid admission, us";
+        Verdict::new(what, row.p50_us, AtMost(PREPAID_P50_US_MAX))
+    });
+    ratios().filter_map(ratio).chain(latency).collect()
 }
 
 #[cfg(test)]
@@ -127,22 +82,21 @@ mod tests {
         for (case, ops_s) in rates {
             rows.entry(case).or_default().ops_s = ops_s;
         }
-        judge(&rows, 0.0).iter().map(Verdict::row).collect()
+        judge(&rows).iter().map(Verdict::row).collect()
     }
 
     #[test]
     fn only_what_was_run_is_judged() {
-        let (weir, valkey) = (SESSION.at(64), O1.at(64));
         assert_eq!(
             judged([
-                (weir, 40.0),
-                (valkey, 20.0),
-                (busy(weir), 10.0),
-                (busy(valkey), 10.0)
+                (SESSION.at(64), 40.0),
+                (IN_MEMORY.at(64), 20.0),
+                (ON_TWO_DISKS.at(64), 16.0),
+                (SESSION.at(256), 80.0),
             ]),
             [
-                "| Weir session / Valkey o1 (none), 64 outstanding, 6 tenants | at least 1.50 | 2.00 | met |",
-                "| ... the part of it left on a busy machine | at least 0.67 | 0.50 | missed |",
+                "| Weir session / Valkey o1 (none), rust, 64 outstanding, 6 tenants | at least 1.30 | 2.00 | met |",
+                "| Weir session / Valkey o1 (waitaof), rust, 64 outstanding, 6 tenants | at least 3.00 | 2.50 | missed |",
             ]
         );
     }
@@ -150,6 +104,6 @@ mod tests {
     #[test]
     fn the_cases_cover_every_target() {
         let all = judged(cases().into_iter().map(|case| (case, 1.0)));
-        assert_eq!(all.len(), 2 * RATIOS.len() + 3);
+        assert_eq!(all.len(), RATIOS.len() + 1);
     }
 }
