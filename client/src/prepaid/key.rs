@@ -65,7 +65,10 @@ impl Key {
             return None;
         }
         let (mut given, mut given_max) = (call.cost.iter(), call.cost_max.iter());
-        let mut costs = Costs::default();
+        let mut costs = Costs {
+            dimensions: self.dimensions.len(),
+            ..Costs::default()
+        };
         let slots = costs.cost.iter_mut().zip(&mut costs.max);
         for (dimension, (cost, max)) in self.dimensions.iter().zip(slots) {
             let named =
@@ -125,28 +128,37 @@ impl Key {
 pub struct Costs {
     pub(super) cost: Units,
     pub(super) max: Units,
+    /// How many are in use. Most keys have two, and each call goes through them several times.
+    dimensions: usize,
 }
 
 impl Costs {
     /// Combines each number with its counterpart.
     pub(super) fn update(&mut self, other: &Costs, by: impl Fn(u64, u64) -> u64) {
-        for (own, other) in [(&mut self.cost, &other.cost), (&mut self.max, &other.max)] {
-            for (own, other) in own.iter_mut().zip(other) {
-                *own = by(*own, *other);
-            }
+        self.dimensions = other.dimensions;
+        let own = self.cost.iter_mut().zip(&mut self.max);
+        for ((cost, max), other) in own.zip(other.pairs()) {
+            (*cost, *max) = (by(*cost, other.0), by(*max, other.1));
         }
+    }
+
+    /// `cost` and `cost_max` in each dimension.
+    pub(super) fn pairs(&self) -> impl Iterator<Item = (u64, u64)> {
+        let pairs = self.cost.iter().zip(&self.max).take(self.dimensions);
+        pairs.map(|(cost, max)| (*cost, *max))
     }
 
     pub(super) fn map(&self, by: impl Fn(u64) -> u64) -> Costs {
         Costs {
             cost: self.cost.map(&by),
             max: self.max.map(&by),
+            dimensions: self.dimensions,
         }
     }
 
     pub(super) fn fits(&self, room: &Costs) -> bool {
-        let fits = |own: &Units, room: &Units| own.iter().zip(room).all(|(own, room)| own <= room);
-        fits(&self.cost, &room.cost) && fits(&self.max, &room.max)
+        let mut both = self.pairs().zip(room.pairs());
+        both.all(|(own, room)| own.0 <= room.0 && own.1 <= room.1)
     }
 }
 

@@ -115,7 +115,7 @@ impl Sums {
         }
         self.ended += 1;
         let is_ok = matches!(outcome, Outcome::Ok);
-        let call = costs.cost.iter().zip(&costs.max).zip(used.known);
+        let call = costs.pairs().zip(used.known);
         for (sum, ((cost, max), units)) in self.dimensions.iter_mut().zip(call) {
             let Some(units) = units else {
                 sum.silent = (sum.silent.0 + cost, sum.silent.1 + max);
