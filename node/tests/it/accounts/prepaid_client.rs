@@ -3,7 +3,7 @@
 use super::*;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
-use weir_client::{Call, Error, Mode, Outcome};
+use weir_client::{Call, Error, Guard, Mode, Outcome};
 
 fn prepaying(cluster: &Cluster) -> Client {
     let options = Options::new(cluster.client_addresses())
@@ -118,30 +118,59 @@ async fn no_window_has_more_than_the_cap_and_the_heavier_tenant_gets_more() {
     cluster.shutdown().await;
 }
 
-#[tokio::test]
-async fn a_429_holds_the_target_at_once() {
-    let cluster = start(1).await;
-    let keys =
-        format!("{HIGH}\nlimit = [{{ dimension = 'requests', cap = 9_000_000, per = '60s' }}]");
-    let gate = Gate::with(&cluster, TARGET, &keys).await;
-    let client = prepaying(&cluster);
-    let first = async {
+/// Makes calls in bursts until one is prepaid.
+async fn first_prepaid(client: &Client) -> Guard {
+    let bursts = async {
         loop {
             let mut calls = JoinSet::new();
             for client in vec![client.clone(); 32] {
                 calls.spawn(async move { client.admit_wait(&request("acme")).await.unwrap() });
             }
             let guards = calls.join_all().await;
-            if let Some(guard) = guards.into_iter().find(|it| it.is_prepaid()) {
+            if let Some(guard) = guards.into_iter().find(Guard::is_prepaid) {
                 break guard;
             }
         }
     };
+    timeout(PATIENCE, bursts).await.unwrap()
+}
+
+fn roomy() -> String {
+    format!("{HIGH}\nlimit = [{{ dimension = 'requests', cap = 9_000_000, per = '60s' }}]")
+}
+
+#[tokio::test]
+async fn a_call_above_the_cap_and_a_deleted_target_get_their_own_errors() {
+    let cluster = start(1).await;
+    let gate = Gate::with(&cluster, TARGET, &roomy()).await;
+    let client = prepaying(&cluster);
+    drop(first_prepaid(&client).await);
+    let huge = request("acme").cost("requests", 9_000_001);
+    let refused = client.admit_wait(&huge).await;
+    assert!(matches!(refused, Err(Error::Rejected(it)) if it.cost == 9_000_001));
+    gate.client.delete_target(TARGET, None).await.unwrap();
+    let first_error = async {
+        loop {
+            if let Err(error) = client.admit_wait(&request("acme")).await {
+                break error;
+            }
+        }
+    };
+    let error = timeout(PATIENCE, first_error).await.unwrap();
+    assert!(matches!(error, Error::TargetUnknown { .. }), "{error}");
+    cluster.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_429_holds_the_target_at_once() {
+    let cluster = start(1).await;
+    let gate = Gate::with(&cluster, TARGET, &roomy()).await;
+    let client = prepaying(&cluster);
     let throttled = Outcome::Throttled {
         retry_after: Duration::from_secs(50),
         dimension: None,
     };
-    let guard = timeout(PATIENCE, first).await.unwrap();
+    let guard = first_prepaid(&client).await;
     guard.settle(throttled, [("requests", 1)]).await.unwrap();
     assert!(client.start_prepaid(&request("acme")).is_none());
     client.clone().shutdown().await;
