@@ -21,7 +21,7 @@ const WEIGHTS: [(&str, u32); 3] = [("light", 100), ("middle", 200), ("heavy", 30
 /// Of each of these tenants.
 const CALLERS: u32 = 16;
 /// Calls a second that the cap allows where they ask singly.
-const SINGLE_RATE: u32 = 1_000;
+const SINGLE_RATE: u32 = 500;
 const LONE_PAUSE: Duration = Duration::from_millis(50);
 /// The first begins with an empty window and is not judged, except that it must keep the cap.
 const PERIODS: u32 = 3;
