@@ -159,12 +159,26 @@ impl Totals {
     /// The upper bounds of the calls that have started.
     pub(crate) fn reserved(&self, dimension: &DimensionName, with_refused: bool) -> u64 {
         let (_, upper, summed) = self.sums(dimension);
-        let others = self.told.ended - self.reported();
-        let others = others.saturating_sub(self.told.throttled * u32::from(!with_refused));
         let theirs = summed.map_or(0, |it| {
             self.used(dimension, with_refused).saturating_sub(it)
         });
+        self.reserved_of(
+            dimension,
+            with_refused,
+            [upper, theirs, self.running(dimension)],
+        )
+    }
+
+    /// The same from the `upper` bounds in the sums, the use of the other ended calls, and the charge of those that run.
+    pub(crate) fn reserved_of(
+        &self,
+        dimension: &DimensionName,
+        with_refused: bool,
+        [upper, theirs, running]: [u64; 3],
+    ) -> u64 {
+        let others = self.told.ended - self.reported();
+        let others = others.saturating_sub(self.told.throttled * u32::from(!with_refused));
         let ended = upper + self.granted_to(others, dimension).max(theirs);
-        (ended + self.running(dimension)).min(of(&self.granted, dimension))
+        (ended + running).min(of(&self.granted, dimension))
     }
 }

@@ -2,6 +2,7 @@
 
 mod commands;
 mod ledger;
+mod prepaid;
 mod prepaid_client;
 mod provider_commands;
 mod restore;

@@ -3,7 +3,7 @@
 use super::money::MICRO_USD;
 use super::{Auditor, Verdict, same};
 use crate::totals::{Counts, Totals, units};
-use crate::{SECOND, Units};
+use crate::{SECOND, Units, of};
 use weir_admission::{
     Amounts, CallOutcome, DimensionName, GrantId, LedgerRow, PrepaidUse, Release, ReleaseOutcome,
     Released,
@@ -107,7 +107,15 @@ impl Auditor {
         let with_refused = self.policy.rejected_counts;
         self.correct(id, |dimension, reserves, _| {
             if dimension.as_str() == MICRO_USD && prices.is_some() {
-                return billed.div_ceil(1_000_000) + owed.div_ceil(1_000_000);
+                let [billed, owed] = [billed, owed].map(|it| it.div_ceil(1_000_000));
+                let upper = price(&|it| totals.sums(it).1).div_ceil(1_000_000);
+                let summed = price(&|it| totals.sums(it).2.unwrap_or(0));
+                let is_known = totals.reported() > 0
+                    && summed == price(&|it| totals.sums(it).2.unwrap_or(of(&totals.granted, it)));
+                let theirs =
+                    billed.saturating_sub(summed.div_ceil(1_000_000)) * u64::from(is_known);
+                let least = totals.reserved_of(dimension, with_refused, [upper, theirs, owed]);
+                return (billed + owed).max(least * u64::from(reserves));
             }
             let least = totals.reserved(dimension, with_refused) * u64::from(reserves);
             least.max(totals.used(dimension, with_refused) + totals.running(dimension))

@@ -74,7 +74,7 @@ impl Stock {
             cost_max: scaled(&self.ask.cost_max, reported.into(), 1),
             used: quarters.map(|_| charged(used)).unwrap_or_default(),
             // Callers may leave it out if it is all of them.
-            reported: if reported == served && ended % 2 == 0 {
+            reported: if reported == served && ended.is_multiple_of(2) {
                 0
             } else {
                 reported

@@ -5,14 +5,13 @@ use crate::history::{
     Entry, History, Scope, TARGETS, TENANTS, cases, describe, history, labels, prepaid_history,
     target, tenant,
 };
-use crate::make::principal;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 use weir_admission::{
     AdminOperation, AdminOutcome, Admit, AdmitOutcome, Calendar, CallOutcome, Extend,
-    ExtendOutcome, GrantId, Labels, LimitLeft, Operation, Outcome, Policy, PolicyOutcome, Release,
-    Rules, ScopedKind, ScopedLimit, Stamp, State, SystemOperation, TargetName, UpdateTenant,
-    WorkerOperation, WorkerOutcome,
+    ExtendOutcome, GrantId, Labels, LimitLeft, Operation, Outcome, Policy, PolicyOutcome,
+    Principal, Release, Rules, ScopedKind, ScopedLimit, Stamp, State, SystemOperation, TargetName,
+    UpdateTenant, WorkerOperation, WorkerOutcome,
 };
 use weir_model::Auditor;
 
@@ -326,7 +325,8 @@ fn explain_all<'a>(state: &State, operations: impl Iterator<Item = &'a Operation
 fn has_ended(state: &State, grant: GrantId) -> bool {
     let extend = Extend {
         target: target(0),
-        principal: principal(),
+        // It may act on the grants of strangers too.
+        principal: Principal::new(Principal::ANONYMOUS).unwrap(),
         grant,
         sent_late: None,
     };
