@@ -14,7 +14,6 @@ pub const SHARDS: u32 = 3;
 
 /// The message for an operation.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(clippy::large_enum_variant, reason = "only one exists at a time")]
 pub enum Request {
     /// A worker's request, in a session or as a unary call.
     Session(Wire),
