@@ -50,7 +50,10 @@ async fn it_connects_to_no_other_node_before_its_time_and_takes_the_wait_for_no_
         settled.unwrap();
         let took = begun.elapsed();
         assert!(took < MOVE_AFTER + Duration::from_secs(2), "{took:?}");
-        assert_eq!(fake.world().releases.len(), 1);
+        // The background task has the first call's release, and pauses by its own dice.
+        client.shutdown().await;
+        let world = fake.world();
+        assert!(world.releases.iter().any(|it| !it.actual.is_empty()));
     }
 }
 
