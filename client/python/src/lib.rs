@@ -19,7 +19,6 @@ mod provider;
 mod request;
 mod runtime;
 mod tenant;
-mod wakeups;
 
 #[pyo3::pymodule]
 mod _native {
@@ -28,10 +27,9 @@ mod _native {
         answer::Ticket,
         client::{Client, Turn, check_options},
         guard::Guard,
-        operation::Operation,
+        operation::{Operation, wakeups::Wakeups},
         provider::{Response, estimate},
         runtime::Runtime,
-        wakeups::Wakeups,
     };
 
     #[pymodule_export]

@@ -3,8 +3,10 @@
 //! They are not spawned, because the client's last check of a grant's lateness has to run in the task that will send
 //! the call, when that task has the interpreter lock.
 
+pub(crate) mod wakeups;
+
+use self::wakeups::Wakeups;
 use crate::runtime::{ProcessLocal, Runtime};
-use crate::wakeups::Wakeups;
 use crate::{error, lock};
 use pyo3::IntoPyObjectExt;
 use pyo3::exceptions::PyRuntimeError;

@@ -19,7 +19,7 @@
 //! members, and a key that the cluster decides differently draws a warning (`overruled`). For the same reason, checks that are
 //! newer than a release only warn on a node that has data: an upgrade must not keep it from starting.
 //!
-//! At a SIGHUP the file is read again. Only the log filter takes effect; `values` tells which other keys have changed and
+//! At a SIGHUP the file is read again. Only the log filter takes effect; `Values` tells which other keys have changed and
 //! wait for a restart.
 
 mod address;
@@ -37,16 +37,15 @@ mod tests;
 mod threads;
 pub mod tilde;
 mod tls;
-mod values;
 
 pub use self::history::{HistoryConfig, ReplayConfig};
 pub use self::http::{HttpConfig, OutageMode};
 pub use self::membership::MembershipConfig;
+pub(crate) use self::overlay::values::Values;
 pub use self::overlay::{ConfigError, Overlay, env_overlay, file_overlay};
 pub use self::provenance::Provenance;
 pub use self::threads::ThreadsConfig;
 pub use self::tls::{TlsConfig, TlsMode};
-pub(crate) use self::values::Values;
 
 pub(crate) use self::founding::Purpose;
 pub(crate) use self::overruled::Stated;

@@ -1,5 +1,7 @@
 //! The sources of a configuration. Each file, variable and flag becomes a TOML document; their tables are merged key by key.
 
+pub(super) mod values;
+
 use super::settings::Settings;
 use super::{Config, DEFAULT_CONFIG, Provenance, Purpose, otel};
 use crate::limits::TOML_FILE_BYTES_MAX;

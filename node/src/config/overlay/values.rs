@@ -1,7 +1,7 @@
 //! The value of each key, for telling what a reload has changed.
 
-use super::overlay::DEFAULTS;
-use super::{DEFAULT_CONFIG, Overlay};
+use super::{DEFAULTS, Overlay};
+use crate::config::DEFAULT_CONFIG;
 use std::collections::BTreeMap;
 use toml::de::{DeTable, DeValue};
 
