@@ -1,7 +1,7 @@
 //! The bookkeeping of a caller that starts many calls on one prepaid grant. No socket, no clock, no randomness.
 //!
-//! Calls that limits cannot tell apart have the same [`Key`]. A [`Table`] notices the keys that are hot, and the owner keeps a
-//! [`Stock`] for each of them. All other calls ask singly.
+//! Calls that limits cannot tell apart have the same `Key`. A `Table` notices the keys that are hot, and the owner keeps a
+//! `Stock` for each of them. All other calls ask singly.
 //!
 //! ```text
 //! call --> Table::find --> Stock::start --+--> Permit --> Stock::end

@@ -1,6 +1,6 @@
 //! The kit's cluster, with the targets of a race and what a trial asks of it.
 
-use crate::http;
+use crate::load::http;
 use crate::load::{Gate, Load, LogWrites, PATIENCE, Sample, Trial};
 use crate::weir::{self, Path};
 use anyhow::ensure;

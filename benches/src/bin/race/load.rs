@@ -4,7 +4,9 @@
 //! and ends with its input. So the servers are idle whenever their counters are read.
 //! `client/python/benches/race_load.py` does the same in Python.
 
-use crate::{http, valkey, weir};
+pub(crate) mod http;
+
+use crate::{valkey, weir};
 use anyhow::{Context, ensure};
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};

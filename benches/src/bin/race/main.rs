@@ -23,7 +23,6 @@ mod cluster;
 mod counts;
 mod decision;
 mod failover;
-mod http;
 mod load;
 mod quiet;
 mod report;

@@ -9,7 +9,7 @@ use self::case::{Case, Language, System};
 use self::machine::{Baseline, Spinners};
 use self::row::Row;
 use crate::cluster::Cluster;
-use crate::http::ThrottleCrab;
+use crate::load::http::ThrottleCrab;
 use crate::load::{self, Gate, Load, Sample, Trial, Work, up_to};
 use crate::valkey::{Durability, Script, Valkey, check_scripts};
 use crate::weir::Path;
