@@ -315,24 +315,24 @@ pub const LEDGER_PAGE_MAX: usize = 1_000;
 /// How long a deleted target is remembered after the last take of its ledger, whose answer may have been lost.
 pub const TAKE_MEMORY: Micros = 86_400 * SECOND;
 
-/// Calls of one prepaid grant: more than a process starts in the longest hold.
+/// Calls of one prepaid grant: more than a process starts in the longest validity.
 pub const PREPAID_CALLS_MAX: u32 = 1 << 20;
 /// Units of a prepaid grant in any dimension, at their upper bounds. Its calls can use four times as much and still report
 /// it, and as micro-USD it fits into 64 bits of pico-USD.
 pub const PREPAID_UNITS_MAX: u64 = UNITS_MAX / 4;
-/// The hold of a prepaid grant is this part of the shortest period, 1/600. It costs that part of a provider's cap.
-pub const PREPAID_HOLD_PART: u64 = 600;
-/// Shortest hold: several round trips, so that the next grant arrives in time.
-pub const PREPAID_HOLD_MIN: Micros = 20_000;
-/// Longest hold: what is not started is kept from others that long, and a 429 stops other processes that late.
-pub const PREPAID_HOLD_MAX: Micros = 250_000;
+/// The validity of a prepaid grant is this part of the shortest period, 1/600. It costs that part of a provider's cap.
+pub const PREPAID_VALIDITY_PART: u64 = 600;
+/// Shortest validity: several round trips, so that the next grant arrives in time.
+pub const PREPAID_VALIDITY_MIN: Micros = 20_000;
+/// Longest validity: what is not started is kept from others that long, and a 429 stops other processes that late.
+pub const PREPAID_VALIDITY_MAX: Micros = 250_000;
 /// A prepaid grant takes at most this part of what is left of a limit, 1/16, beyond what the pace frees in a horizon. The
 /// grants then shrink as a quota runs out, and its last calls go to whoever asks.
 pub const PREPAID_LEFT_PART: u64 = 16;
 
 const _: () = assert!(
-    PREPAID_HOLD_MAX < PERIOD_MIN,
-    "every window has room for a hold"
+    PREPAID_VALIDITY_MAX < PERIOD_MIN,
+    "every window has room for a validity"
 );
 const _: () = assert!(TTL_MAX < UNRELEASED_MEMORY_MIN);
 const _: () = assert!(2 * TICK_EVERY < TTL_MIN / 2, "ticks leave no gap");

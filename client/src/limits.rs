@@ -285,10 +285,10 @@ pub const PREPAID_COUNTERS: usize = 16_384;
 pub const PREPAID_HOT_CALLS: u16 = 16;
 /// See [`PREPAID_HOT_CALLS`].
 pub const PREPAID_HOT_WITHIN_US: u64 = 200_000;
-/// Calls in one hold from which a prepaid grant is worth more than its ask and its steps cost.
+/// Calls in one validity from which a prepaid grant is worth more than its ask and its steps cost.
 pub const PREPAID_BUSY_CALLS: u64 = 8;
-/// The hold until a grant has named it: that of limits per minute.
-pub const PREPAID_HOLD_FIRST_US: u64 = 100_000;
+/// The validity until a grant has named it: that of limits per minute.
+pub const PREPAID_VALIDITY_FIRST_US: u64 = 100_000;
 /// A key that has not been busy for this long is forgotten.
 pub const PREPAID_IDLE_US: u64 = 2_000_000;
 /// Calls that one ask is for. Larger grants would save nothing that can be measured.
@@ -301,8 +301,8 @@ pub const PREPAID_ASKS_MAX: usize = 32;
 pub const PREPAID_CONTENDED_US: u64 = 1_000_000;
 /// Added to the round trip when asking ahead: timers are a millisecond coarse.
 pub const PREPAID_LEAD_MIN_US: u64 = 2_000;
-/// Holds of demand that are asked for ahead, however slow answers are. What is not used is kept from others for a while.
-pub const PREPAID_HOLDS_AHEAD_MAX: u64 = 8;
+/// Validities of demand that are asked for ahead, however slow answers are. What is not used is kept from others for a while.
+pub const PREPAID_VALIDITIES_AHEAD_MAX: u64 = 8;
 /// A call that needs more than one in so many parts of a grant, and more than two mean calls, asks singly.
 pub const PREPAID_OUTSIZE_PART: u64 = 4;
 /// Calls of one key that wait in this process. Further ones ask singly, so that the cluster's bounds apply to them.

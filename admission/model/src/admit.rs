@@ -127,7 +127,7 @@ impl Target {
     /// True if a grant is of the kind that an ask wants, with no more calls and no shorter window.
     fn suits(&self, ask: &Ask<'_>, grant: &Grant) -> bool {
         let (wanted, calls) = (
-            ask.window.map_or(0, |it| self.with_hold(ask, it)),
+            ask.window.map_or(0, |it| self.with_validity(ask, it)),
             grant.charge.calls,
         );
         wanted <= self.window(grant) && calls <= ask.calls && (calls > 0) == (ask.calls > 0)
@@ -232,7 +232,7 @@ impl Target {
                 extend_every: 0,
                 would_hold: None,
                 calls: 0,
-                hold: 0,
+                validity: 0,
             });
         }
         match self.too_late(ask, &outlook) {
@@ -416,7 +416,7 @@ impl Target {
             tag: ticket.tag,
             serial: ticket.serial,
             expires: self.now + self.grant_memory(),
-            hold: if ask.calls > 0 { self.hold() } else { 0 },
+            validity: if ask.calls > 0 { self.validity() } else { 0 },
             step: None,
         };
         let answer = self.admitted(id, &grant);
@@ -481,7 +481,7 @@ impl Target {
             extend_every: 0,
             would_hold: None,
             calls: grant.charge.calls,
-            hold: grant.hold,
+            validity: grant.validity,
         }
     }
 

@@ -190,7 +190,7 @@ struct Grant {
     serial: u64,
     expires: u64,
     /// Of a prepaid grant.
-    hold: u64,
+    validity: u64,
     step: Option<prepaid::Step>,
 }
 

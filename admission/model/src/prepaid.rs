@@ -1,4 +1,4 @@
-//! Grants for many calls: their size, their hold and their steps.
+//! Grants for many calls: their size, their validity and their steps.
 
 use super::admit::Ask;
 use super::estimate::without_zeros;
@@ -90,7 +90,7 @@ impl Charge {
 
 /// Sizes.
 impl Target {
-    pub(super) fn hold(&self) -> u64 {
+    pub(super) fn validity(&self) -> u64 {
         let shortest = self.meters.iter().map(|it| it.limit.per).min().unwrap();
         (shortest / 600).clamp(20_000, 250_000)
     }
@@ -107,10 +107,10 @@ impl Target {
     }
 
     /// The window of an ask that wants this one.
-    pub(super) fn with_hold(&self, ask: &Ask<'_>, window: u64) -> u64 {
+    pub(super) fn with_validity(&self, ask: &Ask<'_>, window: u64) -> u64 {
         match ask.calls {
             0 => window,
-            _ => (window + self.hold()).min(self.longest_window()),
+            _ => (window + self.validity()).min(self.longest_window()),
         }
     }
 
@@ -119,7 +119,7 @@ impl Target {
         if ask.calls == 0 {
             return;
         }
-        ask.window = Some(self.with_hold(ask, ask.window.unwrap_or(self.reply_window())));
+        ask.window = Some(self.with_validity(ask, ask.window.unwrap_or(self.reply_window())));
         let one = self.estimate(&ask.queue, &ask.bounds);
         let shrink =
             |ask: &mut Ask<'_>, most: u64| ask.calls = most.min(ask.calls.into()).max(1) as u32;

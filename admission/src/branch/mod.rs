@@ -162,7 +162,7 @@ impl Branch {
             charged,
             policy_version: terms.policy_version(),
             calls: 0,
-            hold: 0,
+            validity: 0,
         };
         Some(Route::Block { debt, admitted })
     }

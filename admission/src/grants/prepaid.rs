@@ -13,7 +13,7 @@ pub(crate) type ByName = BTreeMap<DimensionName, u64>;
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Prepaid {
     /// The part of its reply window that was added for starting them.
-    pub(crate) hold: Micros,
+    pub(crate) validity: Micros,
     /// `None` while calls may still start.
     pub(crate) last: Option<Step>,
 }
@@ -45,7 +45,7 @@ pub(crate) struct Money {
     pub(crate) owed: u64,
 }
 
-canonical!(Prepaid { hold, last });
+canonical!(Prepaid { validity, last });
 canonical!(Step {
     number,
     calls,

@@ -139,7 +139,7 @@ pub struct Admitted {
     /// for all of them. 0: an ordinary grant.
     pub calls: u32,
     /// The part of the reply window that was added for starting prepaid calls; 0 in an ordinary grant.
-    pub hold: Micros,
+    pub validity: Micros,
 }
 
 /// A place in the queue and when to return.

@@ -1,6 +1,6 @@
 //! The asks of one key that are under way: when to send another, for how many calls, and when to pause.
 //!
-//! While no limit binds, one ask covers a hold, and is sent shortly before the stock ends. Once the cluster defers or cuts
+//! While no limit binds, one ask covers a validity, and is sent shortly before the stock ends. Once the cluster defers or cuts
 //! an ask, grants are small, and capacity goes to whoever stands in line when it comes. A tenant with two asks in line would
 //! get two grants for each round trip, whatever its weight. So the key then keeps its whole demand in line.
 
@@ -8,7 +8,7 @@ use super::demand::Demand;
 use super::{Costs, Key};
 use crate::limits::{
     PREPAID_ASKS_MAX, PREPAID_ASKS_MIN, PREPAID_CALLS_MAX, PREPAID_CONTENDED_US,
-    PREPAID_HOLDS_AHEAD_MAX, PREPAID_LEAD_MIN_US, PREPAID_PAUSE_MAX_US, PREPAID_PAUSE_US,
+    PREPAID_LEAD_MIN_US, PREPAID_PAUSE_MAX_US, PREPAID_PAUSE_US, PREPAID_VALIDITIES_AHEAD_MAX,
 };
 use std::collections::BTreeMap;
 use weir_admission::Micros;
@@ -92,8 +92,8 @@ impl Asks {
     /// The calls that stock and asks together should cover, and the size of a further ask.
     pub(super) fn plan(&mut self, demand: &Demand, waiting: u64, now: Micros) -> (u64, u64) {
         let calls = demand.calls();
-        let during_lead = calls.saturating_mul(self.lead()) / demand.hold();
-        let during_lead = during_lead.min(calls.saturating_mul(PREPAID_HOLDS_AHEAD_MAX));
+        let during_lead = calls.saturating_mul(self.lead()) / demand.validity();
+        let during_lead = during_lead.min(calls.saturating_mul(PREPAID_VALIDITIES_AHEAD_MAX));
         if self.is_contended(now) {
             let wanted = calls.max(during_lead) + waiting;
             return (wanted, wanted.div_ceil(PREPAID_ASKS_MIN));

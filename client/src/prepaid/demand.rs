@@ -6,18 +6,18 @@
 
 use super::Costs;
 use crate::limits::{
-    PREPAID_BUSY_CALLS, PREPAID_HOLD_FIRST_US, PREPAID_HOT_CALLS, PREPAID_OUTSIZE_PART,
+    PREPAID_BUSY_CALLS, PREPAID_HOT_CALLS, PREPAID_OUTSIZE_PART, PREPAID_VALIDITY_FIRST_US,
 };
 use weir_admission::Micros;
 use weir_admission::limits::UNITS_MAX;
 
 pub(super) struct Demand {
     /// The time for which calls start on one grant. Arrivals are counted in intervals of this length.
-    hold: Micros,
+    validity: Micros,
     interval_ends_at: Micros,
     arrivals: u64,
     last_arrivals: u64,
-    /// The calls that the key could start in one hold.
+    /// The calls that the key could start in one validity.
     calls: u64,
     /// Until then, the key has enough calls to be worth a grant.
     busy_until: Micros,
@@ -34,12 +34,12 @@ pub(super) struct Demand {
 impl Demand {
     pub(super) fn new(first: &Costs, now: Micros) -> Demand {
         let mut demand = Demand {
-            hold: PREPAID_HOLD_FIRST_US,
-            interval_ends_at: now + PREPAID_HOLD_FIRST_US,
+            validity: PREPAID_VALIDITY_FIRST_US,
+            interval_ends_at: now + PREPAID_VALIDITY_FIRST_US,
             arrivals: 0,
             last_arrivals: 0,
             calls: PREPAID_HOT_CALLS.into(),
-            busy_until: now + 2 * PREPAID_HOLD_FIRST_US,
+            busy_until: now + 2 * PREPAID_VALIDITY_FIRST_US,
             mean: *first,
             largest: *first,
             granted: PREPAID_HOT_CALLS.into(),
@@ -60,7 +60,7 @@ impl Demand {
         self.arrivals += 1;
         // Half as many keep a key busy, so that one near the threshold does not change back and forth.
         if self.arrivals >= PREPAID_BUSY_CALLS >> u8::from(self.is_busy(now)) {
-            self.busy_until = self.busy_until.max(self.interval_ends_at + self.hold);
+            self.busy_until = self.busy_until.max(self.interval_ends_at + self.validity);
         }
     }
 
@@ -68,10 +68,10 @@ impl Demand {
         if now < self.interval_ends_at {
             return;
         }
-        let is_next = now < self.interval_ends_at + self.hold;
+        let is_next = now < self.interval_ends_at + self.validity;
         self.last_arrivals = if is_next { self.arrivals } else { 0 };
         self.calls = self.calls.max(self.last_arrivals);
-        (self.arrivals, self.interval_ends_at) = (0, now + self.hold);
+        (self.arrivals, self.interval_ends_at) = (0, now + self.validity);
         if self.summed >= PREPAID_BUSY_CALLS {
             let summed = std::mem::take(&mut self.summed);
             let sum = std::mem::take(&mut self.sum);
@@ -111,10 +111,11 @@ impl Demand {
         self.calls = (self.calls / 2).max(PREPAID_BUSY_CALLS);
     }
 
-    pub(super) fn granted(&mut self, calls: u32, hold: Micros) {
-        if hold != self.hold {
-            self.calls = (self.calls.saturating_mul(hold) / self.hold).max(PREPAID_BUSY_CALLS);
-            self.hold = hold;
+    pub(super) fn granted(&mut self, calls: u32, validity: Micros) {
+        if validity != self.validity {
+            self.calls =
+                (self.calls.saturating_mul(validity) / self.validity).max(PREPAID_BUSY_CALLS);
+            self.validity = validity;
         }
         self.granted = calls.into();
         self.set_largest();
@@ -122,7 +123,7 @@ impl Demand {
 
     /// Callers were held back until now, so their arrivals say nothing.
     pub(super) fn was_held_back(&mut self, now: Micros) {
-        self.busy_until = self.busy_until.max(now + 2 * self.hold);
+        self.busy_until = self.busy_until.max(now + 2 * self.validity);
     }
 
     pub(super) fn is_outsize(&self, costs: &Costs) -> bool {
@@ -141,8 +142,8 @@ impl Demand {
         self.calls
     }
 
-    pub(super) fn hold(&self) -> Micros {
-        self.hold
+    pub(super) fn validity(&self) -> Micros {
+        self.validity
     }
 
     pub(super) fn mean(&self) -> &Costs {

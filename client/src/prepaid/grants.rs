@@ -25,7 +25,7 @@ pub struct Granted {
     /// As in the answer.
     pub reply_window_us: Micros,
     /// As in the answer.
-    pub hold_us: Micros,
+    pub validity_us: Micros,
     /// As in the answer.
     pub would_hold: Option<Arc<str>>,
     /// The time since the ask that it answers was sent, less `start_in_us`. Too small a value breaks the cap.
@@ -131,7 +131,7 @@ impl Grants {
         // Our clock may be slow.
         let left = granted.reply_window_us.saturating_sub(granted.late_us) / 12 * 11;
         // The last calls should still be current when they reach their socket.
-        let spare = self.margin.max(granted.hold_us.min(left) / 8);
+        let spare = self.margin.max(granted.validity_us.min(left) / 8);
         let closes_at = now + left.saturating_sub(spare);
         let live = Live {
             id: granted.grant,

@@ -215,7 +215,8 @@ impl<W> Stock<W> {
     pub fn granted(&mut self, ask: AskId, granted: Granted, now: Micros) -> Result<(), v1::Grant> {
         let ask = self.asks.granted(ask, granted.calls, now);
         let ask = ask.ok_or(granted.grant)?;
-        self.demand.granted(granted.calls, granted.hold_us.max(1));
+        self.demand
+            .granted(granted.calls, granted.validity_us.max(1));
         if ask.expected_at.is_some() {
             self.demand.was_held_back(now);
         }

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use weir_proto::v1::{self, AdmitRequest, ReleaseRequest};
 
-const HOLD: u64 = 100_000;
-const WINDOW: u64 = HOLD + 10_000;
+const VALIDITY: u64 = 100_000;
+const WINDOW: u64 = VALIDITY + 10_000;
 
 fn call(tenant: &str, tokens: u64) -> AdmitRequest {
     AdmitRequest {
@@ -125,7 +125,7 @@ impl World {
             calls,
             charged: [("requests".into(), calls.into()), ("tokens".into(), charge)].into(),
             reply_window_us: WINDOW,
-            hold_us: HOLD,
+            validity_us: VALIDITY,
             would_hold: None,
             late_us,
         };
@@ -348,9 +348,9 @@ fn a_lone_caller_keeps_its_demand_in_line_between_waves() {
         for id in world.asks.keys() {
             world.stock.deferred(*id, 9_000_000, world.now);
         }
-        world.pass(HOLD);
+        world.pass(VALIDITY);
     }
-    // A hold has 2,000 calls, and a grant 100.
+    // A validity has 2,000 calls, and a grant 100.
     assert!(world.asks.len() >= 20, "{}", world.asks.len());
 }
 

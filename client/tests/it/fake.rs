@@ -388,7 +388,7 @@ impl World {
             extend_every_us: self.extend_every_us,
             would_hold: self.would_hold.clone(),
             calls,
-            hold_us: if calls > 0 { 90_000 } else { 0 },
+            validity_us: if calls > 0 { 90_000 } else { 0 },
         })
     }
 }

@@ -51,7 +51,7 @@ impl Answers {
             charged,
             policy_version,
             calls,
-            hold,
+            validity,
         } = admitted;
         let decision = |admitted: &mut Writer| {
             admitted.number(1, *start_in);
@@ -72,7 +72,7 @@ impl Answers {
                 admitted.text(7, limit.as_str());
             }
             admitted.number(8, *calls);
-            admitted.number(9, *hold);
+            admitted.number(9, *validity);
         };
         self.count += 1;
         self.fields.nested(1, |answer| {

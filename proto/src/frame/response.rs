@@ -57,7 +57,7 @@ pub struct Admitted {
     pub extend_every_us: u64,
     pub would_hold: String,
     pub calls: u32,
-    pub hold_us: u64,
+    pub validity_us: u64,
 }
 
 /// Units per dimension. Few callers look at them, so their map is built on first use.
@@ -109,7 +109,7 @@ impl From<v1::AdmitResponse> for AskAnswer {
                 extend_every_us,
                 would_hold,
                 calls,
-                hold_us,
+                validity_us,
             }) => Decision::Admitted(Admitted {
                 start_in_us,
                 reply_window_us,
@@ -119,7 +119,7 @@ impl From<v1::AdmitResponse> for AskAnswer {
                 extend_every_us,
                 would_hold,
                 calls,
-                hold_us,
+                validity_us,
             }),
             admit_response::Decision::Deferred(deferred) => Decision::Deferred(deferred),
             admit_response::Decision::Rejected(rejected) => Decision::Rejected(rejected),
@@ -224,7 +224,7 @@ fn admitted(message: &[u8]) -> Option<Admitted> {
             (6, Value::Number(us)) => admitted.extend_every_us = us,
             (7, Value::Bytes(bytes)) => text(bytes)?.clone_into(&mut admitted.would_hold),
             (8, Value::Number(calls)) => admitted.calls = calls.try_into().ok()?,
-            (9, Value::Number(us)) => admitted.hold_us = us,
+            (9, Value::Number(us)) => admitted.validity_us = us,
             _ => return None,
         }
         Some(())

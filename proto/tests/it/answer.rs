@@ -43,7 +43,7 @@ fn admitted_is_converted() {
         extend_every: 0,
         would_hold: None,
         calls: 0,
-        hold: 0,
+        validity: 0,
     };
     let expected = |grant| v1::AdmitResponse {
         home_within_us: 0,
@@ -57,7 +57,7 @@ fn admitted_is_converted() {
             extend_every_us: 0,
             would_hold: String::new(),
             calls: 0,
-            hold_us: 0,
+            validity_us: 0,
         })),
     };
     let grant = GrantId {

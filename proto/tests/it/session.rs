@@ -296,7 +296,7 @@ fn outcomes() -> Vec<Outcome> {
         extend_every: 6,
         would_hold: Some(limit.clone()),
         calls: 0,
-        hold: 0,
+        validity: 0,
     };
     let deferred = Deferred {
         retry_in: 1,

@@ -55,7 +55,7 @@ impl Target {
             debits.tell(&mut admitted);
         }
         if let Some(prepaid) = &grant.prepaid {
-            admitted.hold = prepaid.hold;
+            admitted.validity = prepaid.validity;
         }
         admitted
     }
@@ -78,7 +78,7 @@ impl Target {
             charged: self.dimensions.amounts(&charge.units),
             policy_version: self.policies.version(),
             calls: charge.calls,
-            hold: 0,
+            validity: 0,
         }
     }
 

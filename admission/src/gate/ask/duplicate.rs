@@ -81,7 +81,9 @@ impl Target {
             return Recognised::Answered(STALE);
         };
         let start = grant.start;
-        let wanted = ask.window.map(|window| self.with_hold(window, ask.calls));
+        let wanted = ask
+            .window
+            .map(|window| self.with_validity(window, ask.calls));
         let is_as_asked = (ask.calls.min(1)..=ask.calls).contains(&grant.charge.calls);
         if start.at >= now && is_as_asked && wanted.is_none_or(|it| it <= self.window_of(start)) {
             let again = self.granted(now, id, grant);

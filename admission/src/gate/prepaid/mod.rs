@@ -4,7 +4,7 @@
 //! a longer window and a larger charge needs no new promise: its caller starts calls on it after a look at the clock. The
 //! ask waits in line, passes every limit and is charged to its tenant's share like any other. Only two things are new.
 //!
-//! - `size.rs` says which asks are prepaid, for how many calls, and how long their *hold* is, the part of the window in
+//! - `size.rs` says which asks are prepaid, for how many calls, and how long their *validity* is, the part of the window in
 //!   which those start. Callers only name a most, since they cannot know who else waits or what is left of a quota.
 //! - `step.rs` releases such a grant in *steps*. The first comes when no further call can start, and returns the rest.
 //!   Each has the totals of the calls that have ended, from which `totals.rs` computes the charge anew.

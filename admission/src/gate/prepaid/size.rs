@@ -4,8 +4,8 @@ use crate::estimate::{Bounds, Charge};
 use crate::gate::{Ask, Scoped, Target};
 use crate::grants::Prepaid;
 use crate::limits::{
-    PREPAID_CALLS_MAX, PREPAID_HOLD_MAX, PREPAID_HOLD_MIN, PREPAID_HOLD_PART, PREPAID_UNITS_MAX,
-    PROVIDER_USUAL_PERIOD,
+    PREPAID_CALLS_MAX, PREPAID_UNITS_MAX, PREPAID_VALIDITY_MAX, PREPAID_VALIDITY_MIN,
+    PREPAID_VALIDITY_PART, PROVIDER_USUAL_PERIOD,
 };
 use crate::types::time::Time;
 use crate::{Admit, AdmitOutcome, Micros, Rejected, ScopedLimit};
@@ -43,7 +43,7 @@ impl Target {
         at_most(admit.calls.min(PREPAID_CALLS_MAX), most)
     }
 
-    fn hold(&self) -> Micros {
+    fn validity(&self) -> Micros {
         let policy = self.policies.settings();
         let plain = policy.limits.iter().map(|limit| limit.per);
         let scoped = policy
@@ -53,16 +53,16 @@ impl Target {
         let followed = policy.provider_limits.iter().map(|limit| limit.per);
         let usual = policy.provider.as_ref().map(|_| PROVIDER_USUAL_PERIOD);
         let shortest = plain.chain(scoped).chain(followed).chain(usual).min();
-        (shortest.unwrap_or(Micros::MAX) / PREPAID_HOLD_PART)
-            .clamp(PREPAID_HOLD_MIN, PREPAID_HOLD_MAX)
+        (shortest.unwrap_or(Micros::MAX) / PREPAID_VALIDITY_PART)
+            .clamp(PREPAID_VALIDITY_MIN, PREPAID_VALIDITY_MAX)
     }
 
     /// The reply window of a grant for this many prepaid calls, whose answer takes up to `window`.
-    pub(in crate::gate) fn with_hold(&self, window: Micros, calls: u32) -> Micros {
+    pub(in crate::gate) fn with_validity(&self, window: Micros, calls: u32) -> Micros {
         match calls {
             0 => window,
             1.. => window
-                .saturating_add(self.hold())
+                .saturating_add(self.validity())
                 .min(self.reply_window_max()),
         }
     }
@@ -70,7 +70,7 @@ impl Target {
     #[inline(never)]
     pub(in crate::gate) fn new_prepaid(&self) -> Box<Prepaid> {
         Box::new(Prepaid {
-            hold: self.hold(),
+            validity: self.validity(),
             last: None,
         })
     }
@@ -82,7 +82,7 @@ impl Target {
             return Ask { ..*ask };
         }
         let window = ask.window.unwrap_or_else(|| self.reply_window());
-        let window = Some(self.with_hold(window, ask.calls));
+        let window = Some(self.with_validity(window, ask.calls));
         let of = |calls| Ask {
             calls,
             window,

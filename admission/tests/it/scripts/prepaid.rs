@@ -60,8 +60,8 @@ pub(super) fn describe(admitted: &Admitted) -> String {
         .iter()
         .map(|(name, units)| format!(" {name}={units}"));
     format!(
-        ", hold {}, {} calls for{}",
-        span(admitted.hold),
+        ", validity {}, {} calls for{}",
+        span(admitted.validity),
         admitted.calls,
         charged.collect::<String>()
     )

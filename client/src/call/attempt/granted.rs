@@ -118,7 +118,7 @@ impl AttemptDriver {
             id,
             shard,
             calls: admitted.calls,
-            hold_us: admitted.hold_us,
+            validity_us: admitted.validity_us,
             resumption: Resumption {
                 call: self.call.clone(),
                 ticket: self.ticket,

@@ -21,7 +21,7 @@ pub(crate) struct LiveGrant {
     pub(crate) shard: ShardKey,
     /// Zero unless the grant is prepaid.
     pub(crate) calls: u32,
-    pub(crate) hold_us: u64,
+    pub(crate) validity_us: u64,
     pub(crate) resumption: Resumption,
     /// The clock is read under this lock, so that no check succeeds after the lateness was told.
     pub(crate) lateness: Mutex<Lateness>,

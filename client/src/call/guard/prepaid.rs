@@ -44,7 +44,7 @@ impl Guard {
             calls: grant.calls,
             charged: self.charged.get().clone(),
             reply_window_us: micros(lateness.window().as_nanos()),
-            hold_us: grant.hold_us,
+            validity_us: grant.validity_us,
             would_hold: self.would_hold.as_deref().map(Arc::from),
             late_us: micros(lateness.at(Moment::now()).as_nanos()),
         })

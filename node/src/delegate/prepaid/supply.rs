@@ -219,7 +219,7 @@ impl Worker {
             calls: admitted.calls,
             charged: admitted.charged,
             reply_window_us: admitted.reply_window_us,
-            hold_us: admitted.hold_us,
+            validity_us: admitted.validity_us,
             would_hold: would_hold.map(Into::into),
             late_us: 0,
         };

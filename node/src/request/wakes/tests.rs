@@ -280,7 +280,7 @@ fn admitted() -> Outcome {
         extend_every: 0,
         would_hold: None,
         calls: 0,
-        hold: 0,
+        validity: 0,
     })))
 }
 

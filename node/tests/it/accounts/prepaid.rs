@@ -70,7 +70,11 @@ async fn the_ledger_the_history_and_the_metrics_count_calls() {
         .unwrap()
         .into_inner();
     let admitted = admitted(&answer);
-    let window = (admitted.calls, admitted.hold_us, admitted.reply_window_us);
+    let window = (
+        admitted.calls,
+        admitted.validity_us,
+        admitted.reply_window_us,
+    );
     assert_eq!(window, (100, 100_000, 5_100_000));
     assert_eq!(admitted.charged["tokens"], 1_000);
 
@@ -110,7 +114,7 @@ async fn the_ledger_the_history_and_the_metrics_count_calls() {
     gate.put(&format!("prepaid = false\n{HIGH}{PRICED}")).await;
     let single = gate.admitted(&mut for_calls(&gate, "forbidden", 100)).await;
     assert_eq!(
-        (single.calls, single.hold_us, single.charged["tokens"]),
+        (single.calls, single.validity_us, single.charged["tokens"]),
         (0, 0, 10)
     );
     cluster.shutdown().await;

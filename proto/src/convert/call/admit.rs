@@ -224,7 +224,7 @@ fn write_admitted(admitted: &Admitted, shard: ShardId) -> v1::Admitted {
         extend_every_us: admitted.extend_every,
         would_hold: text_of(admitted.would_hold.as_ref()),
         calls: admitted.calls,
-        hold_us: admitted.hold,
+        validity_us: admitted.validity,
     }
 }
 

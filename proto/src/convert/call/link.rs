@@ -65,7 +65,7 @@ fn read_decision(response: &v1::AdmitResponse) -> Option<AdmitOutcome> {
             would_hold: LimitName::new(&admitted.would_hold).ok(),
             charged: amounts::read(&mut Fields::new(), "charged", &admitted.charged)?,
             calls: admitted.calls,
-            hold: admitted.hold_us,
+            validity: admitted.validity_us,
             policy_version,
         }),
         Decision::Deferred(deferred) => AdmitOutcome::Deferred(Deferred {

@@ -131,7 +131,7 @@ impl BranchTask {
             crate::request::priority::resolve_by(policy, &mut request.checked.operation);
         }
         if let Operation::Worker(WorkerOperation::Admit(ask)) = &mut request.checked.operation {
-            // The hold of a prepaid grant would be over before it got here, and a block is for single calls.
+            // The validity of a prepaid grant would be over before it got here, and a block is for single calls.
             ask.calls = 0;
         }
         self.parse_for_own_call(&mut request.checked);

@@ -32,7 +32,7 @@ fn decisions_show_what_to_do_next() {
         extend_every_us: 0,
         would_hold: String::new(),
         calls: 0,
-        hold_us: 0,
+        validity_us: 0,
     }));
     check_both("admitted", |form| decision(&request(), &admitted, form));
     check("admitted.quiet", &grant_only(&admitted));
