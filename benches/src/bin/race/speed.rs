@@ -1,6 +1,7 @@
 //! The race itself. Every round runs each case once, so that all systems meet the same moods of the machine.
 
 mod case;
+mod chart;
 mod machine;
 mod row;
 pub(crate) mod targets;
@@ -72,6 +73,9 @@ pub(crate) struct Rounds {
     /// Print an array of rows instead of Markdown
     #[arg(long)]
     pub(crate) json: bool,
+    /// Also draw the rates, as multiples of the tuned script's in memory, into this SVG file
+    #[arg(long, value_name = "FILE")]
+    chart: Option<PathBuf>,
     /// Also run this throttlecrab-server, a rate limit service over HTTP, under each load
     #[arg(long, value_name = "PROGRAM")]
     throttlecrab: Option<PathBuf>,
@@ -171,6 +175,9 @@ pub(crate) async fn run(cases: BTreeSet<Case>, rounds: &Rounds) -> anyhow::Resul
         );
         row::print(&rows);
         report::verdicts(&targets::judge(&rows));
+    }
+    if let Some(file) = &rounds.chart {
+        std::fs::write(file, chart::svg(&rows)).with_context(|| file.display().to_string())?;
     }
     Ok(())
 }

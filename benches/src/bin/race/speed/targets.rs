@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const PREPAID: System = System::Weir(Path::Prepaid);
 const SESSION: System = System::Weir(Path::Session);
-const IN_MEMORY: System = System::Valkey(Durability::None, Script::O1);
+pub(super) const IN_MEMORY: System = System::Valkey(Durability::None, Script::O1);
 const ON_TWO_DISKS: System = System::Valkey(Durability::Waitaof, Script::O1);
 
 /// Two systems, the callers' language and work, calls outstanding, tenants, and the least ratio of their operations per second.
