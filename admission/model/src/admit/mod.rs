@@ -1,12 +1,17 @@
 //! Decides asks.
+//!
+//! `recognise.rs` answers those of a call that is already known, and `returns.rs` says when a deferred one comes back.
+
+mod recognise;
+mod returns;
 
 use super::estimate::Bounds;
 use super::order::{Ahead, Outlook};
 use super::{Call, CallName, Charge, Grant, Has, Queue, QueueName, Record, Target, Ticket, of};
 use crate::ends::may_act;
 use weir_admission::{
-    Admit, AdmitOutcome, Admitted, Amounts, AskName, Deferred, EnforcedBy, Estimate, Extent,
-    GrantId, Outcome, Policy, Refusal, Rejected, WorkerOutcome,
+    Admit, AdmitOutcome, Admitted, Amounts, EnforcedBy, Estimate, GrantId, Outcome, Policy,
+    Refusal, Rejected, WorkerOutcome,
 };
 
 /// An ask with its names resolved.
@@ -61,133 +66,8 @@ impl Target {
         Ok(Outcome::Worker(WorkerOutcome::Admit(answer)))
     }
 
-    /// The answer, if the admission's id, attempt and ask number determine it.
-    fn recognise(&mut self, ask: &mut Ask<'_>) -> Option<AdmitOutcome> {
-        let call = self.calls.get_mut(&ask.call)?;
-        let (attempt, number) = (ask.admit.attempt, ask.admit.ask);
-        let body = body(ask.admit);
-        let is_gone = |queue: &QueueName| {
-            self.queues.contains_key(queue)
-                && self.classes.iter().all(|class| class.name != queue.1)
-        };
-        let may_get_old_grant = matches!(call.has, Has::Grant(_))
-            && (call.attempt == attempt || call.was_closed(attempt).is_some());
-        if call.stands_for.is_none()
-            || (call.queue.as_ref().is_some_and(is_gone) && !may_get_old_grant)
-        {
-            call.stands_for = Some(body.clone());
-            call.queue = Some(ask.queue.clone());
-        }
-        if call.stands_for.as_ref() != Some(&body) {
-            return Some(AdmitOutcome::Rejected(Rejected::IdConflict));
-        }
-        if call.attempt != attempt {
-            if call.was_closed(attempt).is_some() {
-                return stale();
-            }
-            // The earlier attempt may have used its grant. A place in the queue is inherited.
-            if call.open(attempt, number) {
-                self.deactivate(&ask.call);
-            }
-            return None;
-        }
-        if number < call.ask {
-            return stale();
-        }
-        if number == call.ask {
-            return Some(self.repeat(ask));
-        }
-        match call.has {
-            Has::Report => return stale(),
-            Has::Nothing | Has::Ticket(_) | Has::Grant(_) => call.ask = number,
-        }
-        let Has::Grant(id) = call.has else {
-            return None;
-        };
-        match self.grants.get(&id) {
-            Some(Record::Live(grant)) if grant.step.is_some() => stale(),
-            Some(Record::Live(grant)) if grant.start >= self.now && self.suits(ask, grant) => {
-                Some(AdmitOutcome::Admitted(self.admitted(id, grant)))
-            }
-            Some(Record::Live(grant)) => {
-                let twice = self
-                    .longest_window()
-                    .min(2 * self.now.saturating_sub(grant.start));
-                self.classes[ask.class].late.push(ask.window.is_some());
-                if ask.window.is_none() && twice > self.reply_window() {
-                    ask.window = Some(twice);
-                }
-                self.undo(id);
-                None
-            }
-            Some(Record::Ended { .. }) | None => stale(),
-        }
-    }
-
-    /// True if a grant is of the kind that an ask wants, with no more calls and no shorter window.
-    fn suits(&self, ask: &Ask<'_>, grant: &Grant) -> bool {
-        let (wanted, calls) = (
-            ask.window.map_or(0, |it| self.with_validity(ask, it)),
-            grant.charge.calls,
-        );
-        wanted <= self.window(grant) && calls <= ask.calls && (calls > 0) == (ask.calls > 0)
-    }
-
     fn charge_of(&self, ask: &Ask<'_>) -> Charge {
         self.estimate(&ask.queue, &ask.bounds).times(ask.calls)
-    }
-
-    /// A duplicate gets the same answer as long as that can be used.
-    fn repeat(&self, ask: &Ask<'_>) -> AdmitOutcome {
-        match &self.calls[&ask.call].has {
-            Has::Nothing | Has::Report => AdmitOutcome::Rejected(Rejected::Stale),
-            Has::Ticket(ticket) => {
-                let charge = Charge::exact(ticket.units.clone());
-                let outlook = self.outlook(ask.class, ticket, &charge);
-                let back_in = match ticket.lapsed {
-                    Some(_) => self.sleep(&outlook, &charge),
-                    None => ticket.due.saturating_sub(self.now).max(1_000),
-                };
-                AdmitOutcome::Deferred(self.deferred(outlook, back_in, Some(ticket.serial)))
-            }
-            Has::Grant(id) => match self.grants.get(id) {
-                Some(Record::Live(grant))
-                    if self.now <= grant.start + self.window(grant) && grant.step.is_none() =>
-                {
-                    AdmitOutcome::Admitted(self.admitted(*id, grant))
-                }
-                Some(_) | None => AdmitOutcome::Rejected(Rejected::Stale),
-            },
-        }
-    }
-
-    /// Makes the caller of an ask return by timer, not by wake.
-    pub(super) fn unwake(&mut self, unwake: &AskName) {
-        let name = (unwake.tenant.clone(), unwake.admission_id.clone());
-        let Some(call) = self.calls.get(&name) else {
-            return;
-        };
-        let is_its_ask = may_act(&unwake.principal, &call.owner)
-            && (call.attempt, call.ask) == (unwake.attempt, unwake.ask);
-        let (Some(ticket), Some(queue)) = (call.ticket(), call.queue.clone()) else {
-            return;
-        };
-        let Some(class) = self.class(&queue.1) else {
-            return;
-        };
-        if !is_its_ask || ticket.lapsed.is_some() {
-            return;
-        }
-        let charge = Charge::exact(ticket.units.clone());
-        let outlook = self.outlook(class, ticket, &charge);
-        let due = self.now + self.sleep(&outlook, &charge);
-        let unexpected = self.unexpected_for(&outlook, &charge);
-        if let Some(call) = self.calls.get_mut(&name)
-            && let Has::Ticket(ticket) = &mut call.has
-        {
-            ticket.due = ticket.due.min(due);
-            ticket.sleeps_until = Some(ticket.due + unexpected).filter(|due| *due > self.now);
-        }
     }
 
     fn never_fits(&self, ask: &Ask<'_>) -> Option<AdmitOutcome> {
@@ -251,20 +131,6 @@ impl Target {
         wait <= self.policy().horizon
             || (wait <= outlook.reach && ask.admit.deadline.is_none_or(|most| wait <= most))
             || (outlook.shortest == 0 && self.punctual < 16)
-    }
-
-    /// How long before it is due a caller that has returned counts as active: the time of its certain cost, less a
-    /// lapse.
-    fn head_start(&self, charge: &Charge) -> u64 {
-        let certain = charge
-            .guess
-            .as_ref()
-            .map_or(&charge.units, |(lower, _)| lower);
-        let times = self
-            .meters
-            .iter()
-            .map(|meter| meter.cap_time(of(certain, meter.dimension())) / 1_000);
-        (times.max().unwrap() as u64).saturating_sub(self.lapse())
     }
 
     fn too_late(&self, ask: &Ask<'_>, outlook: &Outlook) -> Option<AdmitOutcome> {
@@ -484,69 +350,6 @@ impl Target {
             validity: grant.validity,
         }
     }
-
-    /// When a caller with wakes returns unprompted: after twice the wait plus 1 s, at most 60 s. `None` if
-    /// its earliest start is too near for a wake.
-    fn wake_patience(&self, ask: &Ask<'_>, outlook: &Outlook, charge: &Charge) -> Option<u64> {
-        let wait = outlook.longest;
-        let told = ask.admit.wake && wait > self.policy().horizon.max(outlook.reach) + 20_000;
-        told.then(|| (2 * wait + super::SECOND).min(self.longest_absence(outlook, charge)))
-    }
-
-    /// A minute; less behind sleepers that are in doubt, and with a guess of more than 1/16 of a cap.
-    fn longest_absence(&self, outlook: &Outlook, charge: &Charge) -> u64 {
-        let mut most = 60 * super::SECOND;
-        if outlook.doubted && outlook.shortest < outlook.longest {
-            most = most.min(super::SECOND.max(outlook.shortest * 3 / 2));
-        }
-        let is_large = |it: &super::Meter| 16 * of(&charge.units, it.dimension()) > it.limit.cap;
-        if self.is_guess(charge) && self.meters.iter().any(is_large) {
-            most = most.min((16 + outlook.ahead) * super::SECOND / 16);
-        }
-        most
-    }
-
-    /// A sleeper that has to return before its start is not expected while it is due.
-    fn unexpected_for(&self, outlook: &Outlook, charge: &Charge) -> u64 {
-        let is_early = self.expected(outlook, charge) > self.longest_absence(outlook, charge);
-        u64::from(is_early) * self.lapse()
-    }
-
-    /// A sleeper allows for the average lateness.
-    fn sleep(&self, outlook: &Outlook, charge: &Charge) -> u64 {
-        let sleep = self.expected(outlook, charge).saturating_sub(self.lateness);
-        sleep.clamp(1_000, self.longest_absence(outlook, charge))
-    }
-
-    /// It expects the usual share of the others to return.
-    fn expected(&self, outlook: &Outlook, charge: &Charge) -> u64 {
-        let sleeping = outlook.longest.saturating_sub(outlook.shortest);
-        let mut sleep = outlook.shortest + sleeping * outlook.returning.min(896) / 896;
-        if self.is_guess(charge) {
-            sleep = sleep.min((16 + outlook.ahead) * super::SECOND / 16);
-        }
-        sleep
-    }
-
-    fn deferred(&self, outlook: Outlook, retry_in: u64, ticket: Option<u64>) -> Deferred {
-        let is_ours = |it: &super::Meter| {
-            Some(&it.limit.name) == outlook.limit.as_ref() && it.limit.enforced_by == EnforcedBy::Us
-        };
-        Deferred {
-            own_limit: self.meters.iter().any(is_ours).then(Extent::default),
-            retry_in,
-            earliest_in: outlook.longest,
-            place: outlook.ahead,
-            limit: outlook.limit,
-            place_until: retry_in + self.lapse() + self.expire(),
-            ticket,
-            policy_version: self.version,
-        }
-    }
-}
-
-fn stale() -> Option<AdmitOutcome> {
-    Some(AdmitOutcome::Rejected(Rejected::Stale))
 }
 
 type Body = (weir_admission::PriorityName, Amounts, Amounts, u64);
