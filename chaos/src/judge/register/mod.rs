@@ -1,25 +1,25 @@
 //! Keeps a register of each target from the operations and outcomes in the log: what was charged, to which attempt,
 //! and how it ended. It takes every decision as given, and finds those that contradict earlier ones.
 //!
-//! A `charge` is one row of it. `accounts` adds up the rows of each scoped limit, and `money` their prices.
+//! A `charge` is one row of it. `asks` and `ends` enter the operations. `accounts` adds up the rows of each scoped limit,
+//! and `money` their prices.
 
 mod accounts;
+mod asks;
 mod charge;
+mod ends;
 mod money;
 
 use super::logs::{Accounts, Position};
 use super::{Check, Findings, Run};
 use crate::workload::record::Progress;
 pub(super) use accounts::Account;
-use accounts::{Caller, Terms};
+use accounts::Terms;
 pub(super) use charge::{Charge, Status};
 use std::collections::BTreeMap;
-use weir_admission::limits::{EXPIRE_MIN, RELEASED_MEMORY};
 use weir_admission::{
-    AdminOperation, AdminOutcome, Admit, AdmitOutcome, Admitted, AskName, CallOutcome,
-    CancelOutcome, Deferred, DimensionName, Extend, ExtendOutcome, Kind, LedgerPage, Operation,
-    Outcome, Policy, PolicyOutcome, Rejected, Release, ReleaseOutcome, Released, Report,
-    ReportOutcome, TakeLedger, TenantName, TenantOutcome, WhenFull, WorkerOperation, WorkerOutcome,
+    AdminOperation, AdminOutcome, Kind, LedgerPage, Operation, Outcome, Policy, PolicyOutcome,
+    TakeLedger, TenantName, TenantOutcome, WorkerOperation, WorkerOutcome,
 };
 
 /// A log that is silent for this long had no leader: probes ask more often.
@@ -270,261 +270,6 @@ impl<'a> Register<'a> {
             .or_default();
         let charge = attempt.charge.and_then(|it| self.charges.get_mut(&it));
         (attempt, charge)
-    }
-
-    /// Runs are too short for a grant to expire.
-    fn open_grant(&mut self, grant: Position) -> Option<&mut Charge<'a>> {
-        self.charges
-            .get_mut(&grant)
-            .filter(|it| it.status == Status::Open)
-    }
-
-    fn ask(&mut self, at: At, ask: &'a Admit, outcome: &'a AdmitOutcome) -> Entered {
-        match outcome {
-            AdmitOutcome::Admitted(admitted) if admitted.grant == Some(at.position) => {
-                self.decide(at, ask).and(self.grant(at, ask, admitted))
-            }
-            AdmitOutcome::Admitted(admitted) => self.grant_again(at, ask, admitted),
-            AdmitOutcome::Deferred(deferred) => self.defer(at, ask, deferred),
-            AdmitOutcome::Rejected(Rejected::Stale | Rejected::IdConflict) => Ok(()),
-            AdmitOutcome::Rejected(rejected) => self.reject(at, ask, rejected),
-        }
-    }
-
-    /// A rejected ask takes back the grant or the place of an earlier one.
-    fn reject(&mut self, at: At, ask: &'a Admit, rejected: &Rejected) -> Entered {
-        let admission = self.admission(at, &ask.admission_id);
-        (admission.place, admission.is_granted) = (None, false);
-        let (_, charge) = self.attempt(&ask.admission_id, ask.attempt);
-        if let Some(charge) = charge.filter(|it| it.status == Status::Open) {
-            charge.end(Status::Refunded, at.now_us);
-        }
-        let policy = self.policy;
-        let is_allowed = match rejected {
-            Rejected::QueueMax { limit: None, .. } => policy.queue_max.is_some(),
-            Rejected::QueueMax {
-                limit: Some(name), ..
-            } => (policy.scoped_limits.iter())
-                .any(|it| it.name == *name && it.enforce && it.queue_max.is_some()),
-            Rejected::Shed => match policy.when_full {
-                WhenFull::Refuse => false,
-                WhenFull::DropOldest => true,
-                WhenFull::ShedLowest => {
-                    (policy.priorities.first()).is_some_and(|it| it.name != ask.priority)
-                }
-            },
-            // Their callers know whether to expect these.
-            Rejected::NeverFits { .. } | Rejected::Stale | Rejected::IdConflict => true,
-            Rejected::QueueFull { .. }
-            | Rejected::AccountsFull
-            | Rejected::ModelsFull
-            | Rejected::Deadline { .. } => false,
-        };
-        require(
-            is_allowed,
-            Check::Expected,
-            "the policy gives no reason to reject",
-        )
-    }
-
-    /// An ask is decided anew, which takes back a grant that its attempt owns.
-    fn decide(&mut self, at: At, ask: &'a Admit) -> Entered {
-        let (attempt, charge) = self.attempt(&ask.admission_id, ask.attempt);
-        let (is_newest, may_be_forgotten) =
-            (ask.ask > attempt.ask, at.now_us >= attempt.known_until_us);
-        (attempt.ask, attempt.known_until_us) = (ask.ask, at.now_us + RELEASED_MEMORY);
-        let stays_charged = charge.is_some_and(|charge| {
-            if is_newest && charge.status == Status::Open {
-                charge.end(Status::Refunded, at.now_us);
-            }
-            charge.status != Status::Refunded
-        });
-        require(
-            may_be_forgotten || is_newest,
-            Check::OneEffect,
-            "an old ask is decided anew",
-        )?;
-        require(
-            may_be_forgotten || !stays_charged,
-            Check::OneEffect,
-            "an attempt that was sent is decided anew",
-        )
-    }
-
-    fn grant(&mut self, at: At, ask: &'a Admit, admitted: &'a Admitted) -> Entered {
-        let caller = Caller {
-            tenant: &ask.tenant,
-            priority: ask.priority.as_str(),
-            labels: &ask.labels,
-        };
-        let (mut charge, accounts) = (
-            Charge::granted(at, caller, admitted, self.policy),
-            self.accounts_of(caller),
-        );
-        charge.accounts.clone_from(&accounts);
-        let price = charge.price_of(|_| None);
-        self.charges.insert(at.position, charge);
-        self.attempt(&ask.admission_id, ask.attempt).0.charge = Some(at.position);
-        let admission = self.admission(at, &ask.admission_id);
-        admission.place = None;
-        admission.is_granted = true;
-        admission.grants.push((at.position, at.applied_us));
-        self.advance(at, |it| it.admitted += 1);
-        // Policies of the workload reserve the upper bound.
-        let mut cost: BTreeMap<_, _> = ask.cost.iter().chain(ask.cost_max.iter()).collect();
-        let money = DimensionName::new(DimensionName::MICRO_USD).ok();
-        cost.extend(money.as_ref().zip(price.map(|it| it.micro_usd())));
-        require(
-            admitted.charged.iter().eq(cost),
-            Check::AllOrNothing,
-            "the charge is not the cost",
-        )
-        .and(self.check_slots(at, &accounts))
-    }
-
-    fn grant_again(&mut self, at: At, ask: &'a Admit, admitted: &Admitted) -> Entered {
-        let (attempt, charge) = self.attempt(&ask.admission_id, ask.attempt);
-        let is_own = attempt.charge == admitted.grant && ask.ask >= attempt.ask;
-        let charge = charge.filter(|it| is_own && it.status == Status::Open);
-        let charge = charge.ok_or((
-            Check::OneEffect,
-            "an ask gets a grant that it does not hold",
-        ))?;
-        // An election in between may have held cluster time back.
-        charge.started_by_us = charge.started_by_us.max(at.applied_us + admitted.start_in);
-        attempt.ask = ask.ask;
-        Ok(())
-    }
-
-    fn defer(&mut self, at: At, ask: &'a Admit, deferred: &Deferred) -> Entered {
-        let mut unenforced = self.policy.scoped_limits.iter().filter(|it| !it.enforce);
-        require(
-            !unenforced.any(|it| deferred.limit.as_ref() == Some(&it.name)),
-            Check::Expected,
-            "a limit that is not enforced holds a call",
-        )?;
-        let is_duplicate = self.attempt(&ask.admission_id, ask.attempt).0.ask == ask.ask;
-        let admission = self.admission(at, &ask.admission_id);
-        admission.is_granted = false;
-        let is_same = |(ticket, _)| deferred.ticket == Some(ticket);
-        if is_duplicate && admission.place.is_some_and(is_same) {
-            return Ok(());
-        }
-        let kept = admission
-            .place
-            .filter(|(_, until_us)| at.now_us < *until_us);
-        // Not `place_until`: the end of a session shortens that.
-        admission.place = deferred
-            .ticket
-            .map(|ticket| (ticket, at.now_us + EXPIRE_MIN));
-        require(
-            kept.is_none_or(is_same),
-            Check::OnePlace,
-            "a waiting call gets another place",
-        )
-        .and(self.decide(at, ask))
-    }
-
-    fn release(&mut self, at: At, release: &'a Release, released: Released) -> Entered {
-        self.end_grant(at, release, released.outcome)?;
-        let charge = self.charges.get(&release.grant);
-        let charge = charge.filter(|_| released.outcome != ReleaseOutcome::Unknown);
-        require(
-            charge.is_none_or(|it| it.may_cost(released.price)),
-            Check::LedgerAddsUp,
-            "a release names a wrong price",
-        )
-    }
-
-    fn end_grant(&mut self, at: At, release: &'a Release, outcome: ReleaseOutcome) -> Entered {
-        let is_applied = outcome == ReleaseOutcome::Applied;
-        let Some(charge) = self.open_grant(release.grant) else {
-            return require(
-                !is_applied,
-                Check::GrantEndsOnce,
-                "a grant that is not held is released",
-            );
-        };
-        require(
-            is_applied,
-            Check::GrantEndsOnce,
-            "a grant has ended by itself",
-        )?;
-        charge.hear(at, release.sent_late);
-        charge.response = release.response.as_deref();
-        match release.outcome {
-            CallOutcome::Ok | CallOutcome::Failed => charge.settle(&release.actual, at.now_us),
-            CallOutcome::Throttled { .. } => charge.end(Status::Settled, at.now_us),
-            CallOutcome::NotSent => charge.end(Status::Refunded, at.now_us),
-        }
-        Ok(())
-    }
-
-    fn extend(&mut self, at: At, extend: &Extend, outcome: ExtendOutcome) -> Entered {
-        let was_held = self
-            .open_grant(extend.grant)
-            .map(|it| it.hear(at, extend.sent_late))
-            .is_some();
-        let is_extended = matches!(outcome, ExtendOutcome::Extended { .. });
-        require(
-            was_held == is_extended,
-            Check::GrantEndsOnce,
-            "exactly the grants that are held can be extended",
-        )
-    }
-
-    fn cancel(&mut self, at: At, name: &'a AskName, outcome: CancelOutcome) -> Entered {
-        let admission = self.admission(at, &name.admission_id);
-        if matches!(outcome, CancelOutcome::Nothing | CancelOutcome::Stale) {
-            return Ok(());
-        }
-        admission.place = None;
-        let (attempt, charge) = self.attempt(&name.admission_id, name.attempt);
-        let is_newest = name.ask >= attempt.ask;
-        attempt.ask = name.ask;
-        if outcome == CancelOutcome::PlaceDropped {
-            return require(
-                is_newest,
-                Check::OnePlace,
-                "a cancel drops the place of a later ask",
-            );
-        }
-        let charge = charge.filter(|it| it.status == Status::Open);
-        charge
-            .ok_or((Check::GrantEndsOnce, "a grant that is not held is refunded"))?
-            .end(Status::Refunded, at.now_us);
-        require(
-            is_newest,
-            Check::GrantEndsOnce,
-            "a cancel refunds the grant of a later ask",
-        )
-    }
-
-    fn report(&mut self, at: At, report: &'a Report, outcome: ReportOutcome) -> Entered {
-        let admission = self.admission(at, &report.admission_id);
-        admission.is_reported = true;
-        // The place is dropped, unless it is another attempt's.
-        admission.place = admission.place.map(|(ticket, _)| (ticket, at.now_us));
-        let (attempt, charge) = self.attempt(&report.admission_id, report.attempt);
-        let charge = charge.filter(|it| it.status != Status::Refunded);
-        if outcome != ReportOutcome::Charged {
-            let charge = charge.ok_or((Check::OneEffect, "a reported call is never charged"))?;
-            if charge.status == Status::Open {
-                charge.settle(&report.actual, at.now_us);
-            }
-            return Ok(());
-        }
-        let is_first = charge.is_none() || at.now_us >= attempt.known_until_us;
-        attempt.charge = Some(at.position);
-        attempt.known_until_us = at.now_us + RELEASED_MEMORY;
-        let mut charge = Charge::reported(at, report, self.policy);
-        charge.accounts = self.accounts_of(charge.caller);
-        self.charges.insert(at.position, charge);
-        require(
-            is_first,
-            Check::OneEffect,
-            "a reported call is charged twice",
-        )
     }
 
     /// Compares the units that each sliding limit counts with the charges that must, and those that may still count.
