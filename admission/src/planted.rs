@@ -48,6 +48,14 @@ pub enum Bug {
     ResetOnEveryCalendar,
     /// A call that does not report its use is missing from the ledger.
     EstimateNotBooked,
+    /// After a step, limits count prepaid calls as if all were sent at the start of their grant.
+    ValidityNotCounted,
+    /// A step books its totals as if no earlier one had.
+    StepCountedTwice,
+    /// A step refunds the prepaid calls that still run, with those that never started.
+    RunningCallsRefunded,
+    /// The client starts calls on a prepaid grant after its window.
+    StockOutlivesWindow,
 }
 
 #[cfg(not(feature = "planted-bugs"))]
@@ -67,7 +75,7 @@ thread_local! {
 #[cfg(feature = "planted-bugs")]
 impl Bug {
     /// Every bug.
-    pub const ALL: [Bug; 21] = [
+    pub const ALL: [Bug; 25] = [
         Bug::SyncSkipped,
         Bug::VoteNotSynced,
         Bug::WallTimeUsed,
@@ -89,6 +97,10 @@ impl Bug {
         Bug::HeartbeatIgnored,
         Bug::ResetOnEveryCalendar,
         Bug::EstimateNotBooked,
+        Bug::ValidityNotCounted,
+        Bug::StepCountedTwice,
+        Bug::RunningCallsRefunded,
+        Bug::StockOutlivesWindow,
     ];
 
     /// Plants this bug, and no other, in all that runs on this thread from now on. A simulation has one thread.

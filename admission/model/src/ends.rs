@@ -93,10 +93,7 @@ impl Target {
             Some(Record::Live(grant)) if release.prepaid.is_some() => {
                 let rule = "must be unset for a grant whose calls were 0";
                 super::rule(grant.charge.calls > 0, "prepaid", rule)?;
-                match self.step(release, release.prepaid.as_ref().unwrap(), grant.clone()) {
-                    true => ReleaseOutcome::Applied,
-                    false => ReleaseOutcome::Already,
-                }
+                self.step(release, release.prepaid.as_ref().unwrap(), grant.clone())?
             }
             Some(Record::Live(_)) => {
                 let known = self.counted_units(&release.actual);

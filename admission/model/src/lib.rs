@@ -452,7 +452,10 @@ fn well_counted(told: &PrepaidUse) -> Result<(), Refusal> {
         runs,
         "prepaid.running",
         "must be empty once all calls have ended",
-    )
+    )?;
+    let has_calls = told.throttled > 0 || told.refused.is_zero();
+    let empty = "must be empty without throttled calls";
+    rule(has_calls, "prepaid.refused", empty)
 }
 
 fn well_formed(admit: &Admit) -> Result<(), Refusal> {

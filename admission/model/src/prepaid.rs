@@ -4,11 +4,11 @@ use super::admit::Ask;
 use super::estimate::without_zeros;
 use super::meter::Counted;
 use super::totals::{Counts, Totals, part, units};
-use super::{Call, Charge, Grant, Record, SECOND, Target, Units, of};
+use super::{Call, Charge, Grant, Record, SECOND, Target, Units, of, rule};
 use std::collections::BTreeMap;
 use weir_admission::{
-    Admit, AdmitOutcome, Amounts, CallOutcome, DimensionName, GrantId, PrepaidUse, Rejected,
-    Release,
+    Admit, AdmitOutcome, Amounts, CallOutcome, DimensionName, GrantId, PrepaidUse, Refusal,
+    Rejected, Release, ReleaseOutcome,
 };
 
 /// What the last step of a grant has said.
@@ -166,28 +166,32 @@ impl Target {
 
 /// Steps.
 impl Target {
-    /// Applies a step to a live grant that is prepaid. False if it is not a new one.
-    pub(super) fn step(&mut self, release: &Release, told: &PrepaidUse, grant: Grant) -> bool {
-        if grant
-            .step
-            .as_ref()
-            .is_some_and(|it| it.counts.step >= told.step)
-        {
-            return false;
+    /// Applies a step to a live grant that is prepaid.
+    pub(super) fn step(
+        &mut self,
+        release: &Release,
+        told: &PrepaidUse,
+        grant: Grant,
+    ) -> Result<ReleaseOutcome, Refusal> {
+        let last = grant.step.as_ref().map(|it| it.counts).unwrap_or_default();
+        if last.step >= told.step {
+            return Ok(ReleaseOutcome::Already);
         }
-        let totals = Totals {
-            told: told.clone(),
-            actual: units(&release.actual),
-            calls: grant.charge.calls,
-            granted: grant.charge.units.clone(),
-        };
-        self.apply_totals(
-            release.grant,
-            grant,
-            &totals,
-            (release.outcome, release.sent_late),
-        );
-        true
+        let calls = grant.charge.calls;
+        let most = "must be at most the calls of the grant";
+        rule(told.started <= calls, "prepaid.started", most)?;
+        let totals = "must not fall: a step has the totals since the grant began";
+        rule(told.ended >= last.ended, "prepaid.ended", totals)?;
+        let (used, refused) = (units(&told.used), units(&told.refused));
+        for (dimension, total) in release.actual.iter() {
+            let parts = of(&used, dimension) + of(&refused, dimension);
+            let least = "must be at least the sum of prepaid.used and prepaid.refused";
+            rule(parts <= total, "actual", least)?;
+        }
+        let totals = Totals::of_step(release, told, (calls, grant.charge.units.clone()));
+        let end = (release.outcome, release.sent_late);
+        self.apply_totals(release.grant, grant, &totals, end);
+        Ok(ReleaseOutcome::Applied)
     }
 
     /// Ends a prepaid grant by a release that has no step.

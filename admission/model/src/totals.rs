@@ -1,13 +1,14 @@
 //! What the steps of a prepaid grant say, dimension by dimension.
 
 use super::{Units, of};
-use weir_admission::{Amounts, CallOutcome, DimensionName, PrepaidUse};
+use weir_admission::{Amounts, CallOutcome, DimensionName, PrepaidUse, Release};
 
 /// A step, with what was granted.
 pub(crate) struct Totals {
     pub(crate) told: PrepaidUse,
-    pub(crate) actual: Units,
-    pub(crate) calls: u32,
+    actual: Units,
+    running: Units,
+    calls: u32,
     pub(crate) granted: Units,
 }
 
@@ -39,6 +40,34 @@ pub(crate) fn part(value: u64, some: impl Into<u128>, all: impl Into<u128>) -> u
 }
 
 impl Totals {
+    /// A step of a grant for this many calls. Those of which it says nothing keep their part of what was granted.
+    pub(crate) fn of_step(
+        release: &Release,
+        told: &PrepaidUse,
+        (calls, granted): (u32, Units),
+    ) -> Totals {
+        let mut totals = Totals {
+            told: told.clone(),
+            actual: units(&release.actual),
+            running: units(&told.running),
+            calls,
+            granted: granted.clone(),
+        };
+        for dimension in granted.keys() {
+            let used = totals.sums(dimension).2;
+            let refused = told.refused.get(dimension);
+            let silent = told.ended
+                - used.map_or(0, |_| totals.reported())
+                - refused.map_or(0, |_| told.throttled);
+            let ended =
+                used.unwrap_or(0) + refused.unwrap_or(0) + totals.granted_to(silent, dimension);
+            let running = totals.granted_to(told.started - told.ended, dimension);
+            totals.actual.entry(dimension.clone()).or_insert(ended);
+            totals.running.entry(dimension.clone()).or_insert(running);
+        }
+        totals
+    }
+
     /// The last step that a plain release stands for. `so_far` is what the grant's steps have said, if it had any.
     pub(crate) fn of_release(
         (outcome, actual): (CallOutcome, &Amounts),
@@ -78,6 +107,7 @@ impl Totals {
         Totals {
             told,
             actual: all,
+            running: Units::new(),
             calls,
             granted,
         }
@@ -106,11 +136,7 @@ impl Totals {
     }
 
     fn granted_to(&self, calls: u32, dimension: &DimensionName) -> u64 {
-        part(
-            of(&self.granted, dimension),
-            calls,
-            self.calls.max(self.told.started),
-        )
+        part(of(&self.granted, dimension), calls, self.calls)
     }
 
     /// The use of the ended calls, with or without those that were refused.
@@ -124,21 +150,22 @@ impl Totals {
             ),
             None => part(total, told.throttled, told.ended),
         };
-        let refused = theirs.min(self.granted_to(told.throttled, dimension));
+        let guessed = theirs.min(self.granted_to(told.throttled, dimension));
+        let refused = told.refused.get(dimension).unwrap_or(guessed);
         total.saturating_sub(refused * u64::from(!with_refused))
     }
 
     /// The use of the ended calls and the charge of the others.
     pub(crate) fn all(&self) -> Units {
         let mut all = self.actual.clone();
-        for (dimension, units) in self.told.running.iter() {
+        for (dimension, units) in &self.running {
             *all.entry(dimension.clone()).or_default() += units;
         }
         all
     }
 
     pub(crate) fn running(&self, dimension: &DimensionName) -> u64 {
-        self.told.running.get(dimension).unwrap_or(0)
+        of(&self.running, dimension)
     }
 
     /// The sums of the lower bounds, of the upper ones and of the use, if the last is known.

@@ -2,7 +2,7 @@
 
 use super::{Accounts, Caller, Debits, Route};
 use crate::estimate::{Charge, Revision};
-use crate::meters::{Start, Supply, freed_in};
+use crate::meters::{Sizing, Start, Supply, freed_in};
 use crate::providers::Sent;
 use crate::types::time::Time;
 use crate::types::units::{Units, at};
@@ -20,24 +20,22 @@ impl Accounts {
         })
     }
 
-    /// The most calls with the charge `one` that a prepaid grant may have; `None` if no account holds them.
-    /// `is_contended` says whether it has to leave room for others in the limits that are paced.
+    /// The most calls that a prepaid grant may have; `None` if no account bounds them.
     pub(crate) fn portion(
         &self,
-        now: Time,
-        (caller, route): (Caller<'_>, &Route),
-        one: &Charge,
-        is_contended: bool,
+        caller: Caller<'_>,
+        route: &Route,
+        sizing: Sizing<'_>,
     ) -> Option<u64> {
-        let horizon = caller.policy.horizon;
+        let Sizing {
+            now, horizon, one, ..
+        } = sizing;
         let of_stops = route.stops.iter().flat_map(|&stop| {
             let is_wanted = self.queues.blocked_at(stop) > 0;
             self.enforced(caller.policy, stop)
                 .filter_map(move |(_, tracked, limit)| {
                     if let Some(shared) = &tracked.meter {
-                        return shared
-                            .meters
-                            .portion(now, horizon, one, is_contended || is_wanted);
+                        return shared.meters.portion(sizing.contended_if(is_wanted));
                     }
                     let (cap, per) = (self.cap(limit, caller), tracked.shape.per);
                     let largest = tracked.largest_fitting(cap);
@@ -57,7 +55,7 @@ impl Accounts {
             .provider_stop()
             .is_some_and(|stop| self.queues.blocked_at(stop) > 0);
         let of_provider = self.ask_provider(route, |account| {
-            account.portion(now, horizon, one, is_contended || is_wanted)
+            account.portion(sizing.contended_if(is_wanted))
         });
         of_stops.chain(of_provider.flatten()).min()
     }

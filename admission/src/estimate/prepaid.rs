@@ -10,7 +10,9 @@ use crate::types::units::{DimensionSet, Units, at, part_of};
 pub(crate) struct Tab {
     /// The use of the calls that have ended.
     pub(crate) ended: Units,
-    /// The part of that which falls to calls that the provider has refused.
+    /// The same as the limits that follow the provider count it, such as without cached prompts.
+    pub(crate) counted: Units,
+    /// The part of either that falls to calls which the provider has refused.
     pub(crate) refused: Units,
     /// False if that part is refunded.
     pub(crate) refused_counts: bool,
@@ -24,6 +26,7 @@ pub(crate) struct Tab {
 
 canonical!(Tab {
     ended,
+    counted,
     refused,
     refused_counts,
     late,
@@ -50,16 +53,28 @@ impl Tab {
         std::array::from_fn(|index| self.used(index).saturating_add(at(&self.running, index)))
     }
 
+    /// The same for the limits that follow the provider.
+    pub(crate) fn of_provider(&self) -> Tab {
+        let mut tab = Tab {
+            ended: self.counted,
+            ..self.clone()
+        };
+        tab.refused = std::array::from_fn(|it| at(&tab.refused, it).min(at(&tab.ended, it)));
+        tab.late = std::array::from_fn(|it| at(&tab.late, it).min(tab.used(it)));
+        tab
+    }
+
     pub(crate) fn clear_dimensions(&mut self, dimensions: DimensionSet) {
         let Tab {
             ended,
+            counted,
             refused,
             refused_counts: _,
             late,
             running,
             reserved,
         } = self;
-        for units in [ended, refused, late, running, reserved] {
+        for units in [ended, counted, refused, late, running, reserved] {
             dimensions.clear(units);
         }
     }

@@ -5,6 +5,7 @@ use crate::accounts::Debits;
 use crate::calls::AdmissionKey;
 use crate::encoding::codec::{Canonical, DecodeError, Reader, Writer, canonical};
 use crate::estimate::Charge;
+use crate::ledger::Bill;
 use crate::meters::Start;
 use crate::queue::QueueKey;
 use crate::queue::ticket::Place;
@@ -34,6 +35,11 @@ pub(crate) struct Grant {
 }
 
 impl Grant {
+    /// `None` if its calls have no prices.
+    pub(crate) fn bill(&self) -> Option<&Bill> {
+        self.debits.as_ref()?.bill.as_ref()
+    }
+
     /// The last step of a prepaid grant. From the first on, no call starts on it and it is never refunded whole.
     pub(crate) fn last_step(&self) -> Option<&Step> {
         self.prepaid.as_ref()?.last.as_ref()

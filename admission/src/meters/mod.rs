@@ -54,7 +54,7 @@ pub(crate) mod traffic;
 pub(crate) use dimensions::Dimensions;
 pub(crate) use margin::Start;
 pub(crate) use meter::Pace;
-pub(crate) use portion::{Supply, freed_in};
+pub(crate) use portion::{Sizing, Supply, freed_in};
 pub(crate) use set::{Demand, Earliest, MeterSet};
 pub(crate) use shared::SharedMeter;
 pub(crate) use traffic::Traffic;

@@ -4,8 +4,29 @@
 //! which is how far ahead single calls are granted too. Where nobody does, it may also use saved credit, but only a part
 //! of what is left, so that the next caller finds room. A quota has no pace worth the name, and only that part applies.
 
+use crate::estimate::Charge;
 use crate::limits::{PACED_PERIOD_MAX, PREPAID_LEFT_PART};
+use crate::types::time::Time;
 use crate::{Micros, ScopedKind};
+
+/// The question to each limit of a prepaid ask.
+#[derive(Clone, Copy)]
+pub(crate) struct Sizing<'a> {
+    pub(crate) now: Time,
+    pub(crate) horizon: Micros,
+    /// The charge of one of its calls.
+    pub(crate) one: &'a Charge,
+    /// True if it has to leave room for others in the limits that are paced.
+    pub(crate) is_contended: bool,
+}
+
+impl Sizing<'_> {
+    /// The same where others wait if `is_wanted`.
+    pub(crate) fn contended_if(mut self, is_wanted: bool) -> Self {
+        self.is_contended |= is_wanted;
+        self
+    }
+}
 
 /// What a limit has to give now, in units.
 #[derive(Clone, Copy)]

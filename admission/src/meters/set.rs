@@ -2,6 +2,7 @@
 
 use super::dimensions::NO_INDEX;
 use super::meter::{Meter, Need};
+use super::portion::Sizing;
 use super::{Dimensions, Pace, Start, Traffic};
 use crate::encoding::codec::{canonical, stored_fields};
 use crate::estimate::{Bounds, Charge, Counted};
@@ -170,17 +171,11 @@ impl MeterSet {
             .unwrap_or(UNITS_MAX)
     }
 
-    /// The most calls with the charge `one` that a prepaid grant may have; `None` if no limit counts them.
-    pub(crate) fn portion(
-        &self,
-        now: Time,
-        horizon: Micros,
-        one: &Charge,
-        is_contended: bool,
-    ) -> Option<u64> {
+    /// The most calls that a prepaid grant may have; `None` if no limit counts them.
+    pub(crate) fn portion(&self, sizing: Sizing<'_>) -> Option<u64> {
         let calls = |meter: &Meter| {
-            let supply = meter.supply(now, horizon);
-            supply.calls(one.most(meter.dimension_index), is_contended)
+            let supply = meter.supply(sizing.now, sizing.horizon);
+            supply.calls(sizing.one.most(meter.dimension_index), sizing.is_contended)
         };
         self.in_force.iter().filter_map(calls).min()
     }

@@ -8,11 +8,11 @@ use crate::Amounts;
 pub struct PrepaidUse {
     /// Its number, from 1. One that is not above the last applied one changes nothing.
     pub step: u32,
-    /// Calls started. There may be more than were granted, if they were smaller than asked for.
+    /// Calls started, at most those that were granted.
     pub started: u32,
-    /// Those of them that have ended. The grant ends with the last.
+    /// Those of them that have ended. It never falls, and the grant ends with the last.
     pub ended: u32,
-    /// What the calls that still run are charged meanwhile.
+    /// What the calls that still run are charged meanwhile. In a missing dimension, their part of the charge.
     pub running: Amounts,
     /// Ended calls that the provider answered with 429.
     pub throttled: u32,
@@ -26,6 +26,10 @@ pub struct PrepaidUse {
     pub used: Amounts,
     /// Their number. With 0 and a sum of costs, it is that of all ended calls that were served.
     pub reported: u32,
+    /// The part of the release's `actual` that falls to the throttled calls. In a missing dimension, they have the mean size.
+    pub refused: Amounts,
+    /// The release's `actual` as the limits that follow the provider count it, in the dimensions where that differs.
+    pub counted: Amounts,
 }
 
 impl PrepaidUse {
@@ -47,6 +51,33 @@ impl PrepaidUse {
             Some(("prepaid.ended", rule))
         } else if self.is_last() && !self.running.is_zero() {
             Some(("prepaid.running", "must be empty once all calls have ended"))
+        } else if self.throttled == 0 && !self.refused.is_zero() {
+            Some(("prepaid.refused", "must be empty without throttled calls"))
+        } else {
+            None
+        }
+    }
+
+    /// The same for what it says beside the `actual` of its release, on a grant for this many `calls`, of which earlier
+    /// steps have `ended` some.
+    pub(crate) fn contradiction(
+        &self,
+        actual: &Amounts,
+        calls: u32,
+        ended: u32,
+    ) -> Option<(&'static str, &'static str)> {
+        let lacks_parts = |(dimension, total)| {
+            let parts = [&self.used, &self.refused].map(|it| it.get(dimension).unwrap_or(0));
+            parts.into_iter().fold(0, u64::saturating_add) > total
+        };
+        if self.started > calls {
+            Some(("prepaid.started", "must be at most the calls of the grant"))
+        } else if self.ended < ended {
+            let rule = "must not fall: a step has the totals since the grant began";
+            Some(("prepaid.ended", rule))
+        } else if actual.iter().any(lacks_parts) {
+            let rule = "must be at least the sum of prepaid.used and prepaid.refused";
+            Some(("actual", rule))
         } else {
             None
         }

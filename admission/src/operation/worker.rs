@@ -248,8 +248,8 @@ pub struct Release {
     pub sent_late: Option<Micros>,
     /// What the provider answered. Ignored before [`Rules::V4`](crate::Rules::V4).
     pub response: Option<Box<Response>>,
-    /// What became of the calls of a prepaid grant. `actual` is then the total of those that have ended, in which a
-    /// missing dimension is 0, and `sent_late` that of the last start. `outcome` and `response` describe one of them.
+    /// What became of the calls of a prepaid grant. `actual` is then the total of those that have ended, and
+    /// `sent_late` that of the last start. `outcome` and `response` describe one of them.
     /// Ignored before [`Rules::V4`](crate::Rules::V4).
     pub prepaid: Option<Box<PrepaidUse>>,
 }

@@ -2,24 +2,16 @@
 
 use super::{Account, AccountKey, Debit};
 use crate::Micros;
-use crate::estimate::{Charge, Revision};
-use crate::meters::Start;
+use crate::estimate::{Revision, Tab};
+use crate::meters::{Sizing, Start};
 use crate::types::time::Time;
 
 impl Account {
-    /// The most calls with the charge `one` that a prepaid grant may have; `None` if nothing bounds them.
-    pub(crate) fn portion(
-        &self,
-        now: Time,
-        horizon: Micros,
-        one: &Charge,
-        is_contended: bool,
-    ) -> Option<u64> {
+    /// The most calls that a prepaid grant may have; `None` if nothing bounds them.
+    pub(crate) fn portion(&self, sizing: Sizing<'_>) -> Option<u64> {
         // A probe is one call.
-        let held = self.hold.cause(now).map(|_| 1);
-        let limits = self
-            .bounded()
-            .filter_map(|it| it.meter.meters.portion(now, horizon, one, is_contended));
+        let held = self.hold.cause(sizing.now).map(|_| 1);
+        let limits = (self.bounded()).filter_map(|it| it.meter.meters.portion(sizing));
         limits.chain(held).min()
     }
 
@@ -33,6 +25,15 @@ impl Account {
         started: u32,
     ) -> AccountKey {
         self.backoff.started(started);
+        let (old, new) = (
+            revision.old.map(Tab::of_provider),
+            revision.new.of_provider(),
+        );
+        let revision = Revision {
+            charge: revision.charge,
+            old: old.as_ref(),
+            new: &new,
+        };
         for limit in self.debited(debit) {
             let (old, new) = revision.counted(limit.index, limit.counts_reservations());
             limit

@@ -387,6 +387,8 @@ const WORDS: &[&str] = &[
     "throttled",
     "failed",
     "running",
+    "refused",
+    "provider_counts",
     "sums",
     "prepaid",
 ];

@@ -11,6 +11,7 @@ use crate::limits::{PREPAID_EXTEND_EVERY_US, PREPAID_STEP_EVERY_US};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use weir_admission::Micros;
+use weir_admission::planted::Bug;
 use weir_proto::v1::{self, ProviderResponse, ReleaseRequest};
 
 /// A prepaid grant whose start has come.
@@ -130,6 +131,7 @@ impl Grants {
     pub(super) fn add(&mut self, granted: Granted, each: &Costs, now: Micros) -> bool {
         // Our clock may be slow.
         let left = granted.reply_window_us.saturating_sub(granted.late_us) / 12 * 11;
+        let left = left << (3 * u8::from(Bug::StockOutlivesWindow.is_planted()));
         // The last calls should still be current when they reach their socket.
         let spare = self.margin.max(granted.validity_us.min(left) / 8);
         let closes_at = now + left.saturating_sub(spare);

@@ -173,7 +173,8 @@ impl Sums {
             let sum = sum.copied().unwrap_or_default();
             let silent = self.part(name, index, self.ended - sum.reports, sum.silent);
             let total = sum.reported.saturating_add(silent).min(UNITS_MAX);
-            (total > 0).then(|| (name.to_owned(), total))
+            // In a missing dimension, the calls would keep their part of the charge.
+            (sum.reports > 0 || self.charged.contains_key(name)).then(|| (name.to_owned(), total))
         };
         let names = self.charged.keys().map(String::as_str).chain(uncharged);
         let totals: Vec<_> = names.filter_map(total).collect();
@@ -184,7 +185,7 @@ impl Sums {
     /// The `actual` and `prepaid` of a release.
     pub(super) fn report(&mut self, key: &Key, step: u32) -> (BTreeMap<String, u64>, PrepaidUse) {
         let mut running = self.charge_of(key, self.started - self.ended, &self.running);
-        running.retain(|_, units| *units > 0);
+        running.retain(|_, _| self.is_running());
         let mut report = PrepaidUse {
             step,
             started: self.started,

@@ -305,6 +305,8 @@ impl Step {
             cost_max: self.amounts(self.cost_max),
             used: self.amounts(self.cost),
             reported: 0,
+            refused: Amounts::default(),
+            counted: self.amounts([self.span, self.wait]),
         };
         self.has(Step::STEPS).then(|| Box::new(step))
     }

@@ -55,6 +55,8 @@ impl Demand {
 pub(crate) struct Call {
     /// The number of prepaid calls: those that started, as far as that is known. `None` for a single one.
     pub(crate) prepaid: Option<u32>,
+    /// What those have used together, since their mean is rounded.
+    pub(crate) total: Option<Amounts>,
     pub(crate) arrival: Micros,
     /// A position in [`Demand::callers`].
     pub(crate) caller: usize,
@@ -76,6 +78,14 @@ impl Call {
     /// The calls that it stands for.
     pub(crate) fn count(&self) -> u32 {
         self.prepaid.unwrap_or(1)
+    }
+
+    /// What this many of its calls use, if that is its `ending`.
+    pub(crate) fn use_of(&self, calls: u32, ending: &Ending) -> Amounts {
+        match &self.total {
+            Some(total) => scaled(total, calls, self.count()),
+            None => scaled(&ending.actual, calls, 1),
+        }
     }
 }
 
@@ -172,7 +182,7 @@ impl Fate {
         if is_throttled && policy.provider.is_none() {
             return charged.clone();
         }
-        let actual = scaled(&ending.actual, call.count(), 1);
+        let actual = call.use_of(call.count(), ending);
         let units: BTreeMap<_, _> = charged.iter().chain(actual.iter()).collect();
         let units = units.into_iter().map(|(name, units)| (name.clone(), units));
         let units = Amounts::new(units.collect()).unwrap_or_else(|_| charged.clone());

@@ -221,10 +221,11 @@ impl Join {
             is_unseen && (seen < at || !ask.may_be_first) && seen < self.earlier_calls_seen_by;
         self.has_earlier_calls |= is_early;
         let caller = self.position_of(ask.caller.clone());
-        // An ask names only a most, which may be far more than any grant has.
+        // An ask names only the most that it wants, which may be far more than any grant has.
         let usual = self.last_prepaid.get(&caller).copied().unwrap_or(1);
         self.calls.push(Call {
             prepaid: (ask.calls > 1 && usual > 0).then(|| ask.calls.min(usual)),
+            total: None,
             arrival: if is_early { start.min(at) } else { seen },
             caller,
             wish: ask.wish.clone(),
@@ -249,7 +250,10 @@ impl Join {
 
     fn step(&mut self, at: Micros, grant: GrantId, started: u32, mut ending: Ending) {
         let position = self.by_grant.get(&grant).copied();
-        if let Some(call) = position.map(|it| &mut self.calls[it]) {
+        if let Some((call, fate)) = position.map(|it| (&mut self.calls[it], &mut self.fates[it])) {
+            if let Some((_, Decision::Admitted { charged, .. })) = &mut fate.decided {
+                *charged = scaled(charged, started, call.count());
+            }
             call.prepaid = Some(started);
             let earlier = call.ending.as_ref().map(|it| it.outcome);
             ending.outcome = match (started, earlier, ending.outcome) {
@@ -273,7 +277,9 @@ impl Join {
             let call = &mut self.calls[call];
             if let Some(calls) = &mut call.prepaid {
                 *calls *= u32::from(ending.outcome != CallOutcome::NotSent);
-                (ending.actual, ending.counted) = (scaled(&ending.actual, 1, *calls), None);
+                let mean = scaled(&ending.actual, 1, *calls);
+                call.total = Some(std::mem::replace(&mut ending.actual, mean));
+                ending.counted = ending.counted.map(|it| scaled(&it, 1, *calls));
             }
             (call.lasts, call.ending) = (at.saturating_sub(start), Some(ending));
         }

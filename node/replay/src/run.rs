@@ -318,7 +318,7 @@ impl<'a> Run<'a> {
                 0 => self.world.release(grant, ending, response),
                 1.. => self
                     .world
-                    .release_prepaid((grant, calls), &call.wish, ending, response),
+                    .release_prepaid((grant, calls), call, ending, response),
             }
             self.fates[position].released = Some(now);
             self.look(position, now);

@@ -1,9 +1,8 @@
 //! A state with one target and its own time.
 
-use crate::demand::scaled;
+use crate::demand::{Call, scaled};
 use crate::record::event::{Caller, Ending, Wish};
 use crate::{Present, ReplayError};
-use std::collections::BTreeMap;
 use weir_admission::limits::CALENDAR_EVERY;
 use weir_admission::{
     AdminOutcome, Admit, Amounts, AskName, Calendar, CalendarPeriod, CallOutcome, GrantId,
@@ -179,30 +178,29 @@ impl<'a> World<'a> {
         self.apply(self.release_of(grant, ending, response));
     }
 
-    /// Ends a grant for this many prepaid `calls`, each of which had this wish and this ending.
+    /// Ends a grant for this many of the prepaid calls that `call` stands for.
     pub(crate) fn release_prepaid(
         &mut self,
         (grant, calls): (GrantId, u32),
-        wish: &Wish,
+        call: &Call,
         ending: &Ending,
         response: Option<Response>,
     ) {
         let calls = calls * u32::from(ending.outcome != CallOutcome::NotSent);
-        // A dimension that a step leaves out counts as unused.
-        let each: BTreeMap<_, _> = wish.cost.iter().chain(ending.actual.iter()).collect();
-        let each = each.into_iter().map(|(name, units)| (name.clone(), units));
-        let each = Amounts::new(each.collect()).unwrap_or_else(|_| ending.actual.clone());
+        let (wish, actual) = (&call.wish, call.use_of(calls, ending));
+        let counted = ending.counted.as_ref().filter(|it| **it != ending.actual);
         let step = PrepaidUse {
             step: 1,
             started: calls,
             ended: calls,
             cost: scaled(&wish.cost, calls, 1),
             cost_max: scaled(&wish.cost_max, calls, 1),
-            used: scaled(&ending.actual, calls, 1),
+            used: actual.clone(),
+            counted: counted.map(|it| scaled(it, calls, 1)).unwrap_or_default(),
             ..PrepaidUse::default()
         };
         self.apply(Release {
-            actual: scaled(&each, calls, 1),
+            actual,
             prepaid: Some(Box::new(step)),
             ..self.release_of(grant, ending, response)
         });

@@ -29,7 +29,7 @@ pub struct Names<'a, F: Form = Unchecked> {
     /// The upper bounds of its cost.
     pub units_max: Option<&'a mut F::Units>,
     /// The sums in the release of a prepaid grant.
-    pub sums: Option<[&'a mut F::Units; 4]>,
+    pub sums: Option<[&'a mut F::Units; 6]>,
 }
 
 impl<'a, F: Form> Names<'a, F> {
@@ -200,6 +200,8 @@ macro_rules! sums {
                 &mut it.cost,
                 &mut it.cost_max,
                 &mut it.used,
+                &mut it.refused,
+                &mut it.counted,
             ]
         })
     };

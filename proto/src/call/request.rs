@@ -168,6 +168,10 @@ pub struct PrepaidUse {
     pub used: BTreeMap<String, u64>,
     /// Their number. With 0 and a sum of costs, it is that of all ended calls that were served.
     pub reported: u32,
+    /// The part of the release's `actual` that falls to the throttled calls.
+    pub refused: BTreeMap<String, u64>,
+    /// The release's `actual` as the limits that follow the provider count it, in the dimensions where that differs.
+    pub counted: BTreeMap<String, u64>,
 }
 
 impl Release {

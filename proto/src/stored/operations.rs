@@ -73,7 +73,7 @@ fields! {
     }
     Release { target, principal, grant, actual, outcome; V2: sent_late; V4: response, prepaid }
     #[check(check_prepaid)]
-    PrepaidUse { step, started, ended, running, throttled, failed, cost, cost_max, used, reported }
+    PrepaidUse { step, started, ended, running, throttled, failed, cost, cost_max, used, reported, refused, counted }
     AskName { target, tenant, principal, admission_id, attempt, ask }
     Extend { target, principal, grant; V2: sent_late }
     Report { target, tenant, principal, priority, admission_id, attempt, actual, age; V4: labels }

@@ -54,6 +54,8 @@ fn prepaid() -> Vec<Operation> {
         cost_max: amounts(&[("tokens", 90_000)]),
         used: amounts(&[("tokens", 60_000)]),
         reported: 790,
+        refused: amounts(&[("tokens", 400)]),
+        counted: amounts(&[("tokens", 7_000)]),
     };
     let step = Release {
         target: name!(TargetName, "api"),

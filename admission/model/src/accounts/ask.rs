@@ -27,7 +27,7 @@ impl Auditor {
         if !ask.dry_run {
             self.asks_again(&call, ask.attempt);
         }
-        // An ask is held for no more calls than the answer shows, unless a pace holds it.
+        // An ask waits for no more calls than the answer shows, unless a pace holds it.
         let (is_alone, may_be_larger) = (self.waiting.is_empty(), ask.calls > 1);
         let ask = &self.sized(ask, answer)?;
         match answer {

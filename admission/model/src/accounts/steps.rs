@@ -33,12 +33,7 @@ impl Auditor {
             is_new,
         )?;
         if is_new {
-            let totals = Totals {
-                told: step.clone(),
-                actual: units(&release.actual),
-                calls: grant.calls,
-                granted: units(&grant.charged),
-            };
+            let totals = Totals::of_step(release, step, (grant.calls, units(&grant.charged)));
             self.follow(release.grant, &totals);
         }
         same("the price", told.price, self.grants[&release.grant].price)

@@ -7,6 +7,7 @@ use crate::limits::{
     PREPAID_CALLS_MAX, PREPAID_UNITS_MAX, PREPAID_VALIDITY_MAX, PREPAID_VALIDITY_MIN,
     PREPAID_VALIDITY_PART, PROVIDER_USUAL_PERIOD,
 };
+use crate::meters::Sizing;
 use crate::types::time::Time;
 use crate::{Admit, AdmitOutcome, Micros, Rejected, ScopedLimit};
 
@@ -89,16 +90,21 @@ impl Target {
             ..*ask
         };
         let one = self.claim(&of(0)).charge;
-        let is_contended = self.fair_queue.is_anyone_waiting();
+        let sizing = Sizing {
+            now,
+            horizon: self.horizon(),
+            one: &one,
+            is_contended: self.fair_queue.is_anyone_waiting(),
+        };
         let mut calls = at_most(ask.calls, self.calls_in_line(ask, &one));
-        calls = at_most(calls, self.portion(now, ask, &one, is_contended));
-        if !is_contended {
+        calls = at_most(calls, self.portion(ask, sizing));
+        if !sizing.is_contended {
             match self.ask_dry(now, &of(calls)) {
                 AdmitOutcome::Admitted(it) if it.start_in == 0 => return of(calls),
                 AdmitOutcome::Admitted(_)
                 | AdmitOutcome::Deferred(_)
                 | AdmitOutcome::Rejected(_) => {
-                    calls = at_most(calls, self.portion(now, ask, &one, true));
+                    calls = at_most(calls, self.portion(ask, sizing.contended_if(true)));
                 }
             }
         }
@@ -123,13 +129,12 @@ impl Target {
     }
 
     /// The most calls that all limits of an ask allow one grant.
-    fn portion(&self, now: Time, ask: &Ask<'_>, one: &Charge, is_contended: bool) -> Option<u64> {
+    fn portion(&self, ask: &Ask<'_>, sizing: Sizing<'_>) -> Option<u64> {
         let of_accounts = ask.scoped.and_then(|Scoped { route, .. }| {
             let caller = route.caller(self.policies.settings(), ask.member.tenant);
-            self.accounts
-                .portion(now, (caller, route), one, is_contended)
+            self.accounts.portion(caller, route, sizing)
         });
-        let of_target = self.meters.portion(now, self.horizon(), one, is_contended);
+        let of_target = self.meters.portion(sizing);
         of_target.into_iter().chain(of_accounts).min()
     }
 }

@@ -1,12 +1,12 @@
 //! Releases a prepaid grant in steps, and ends it in the other ways.
 
 use super::totals::{Totals, by_name};
-use crate::accounts::Caller;
 use crate::estimate::{Revision, Tab, Weights};
 use crate::gate::{CallEnd, Journal, Target};
 use crate::grants::{ByName, Grant, Money, Step};
 use crate::invariant::Certain;
 use crate::ledger::Price;
+use crate::planted::Bug;
 use crate::queue::{Ending, Event};
 use crate::types::owner::Owner;
 use crate::types::time::Time;
@@ -36,14 +36,16 @@ impl Target {
             let (field, rule) = ("prepaid", "must be unset for a grant whose calls were 0");
             return Err(Refusal::Malformed { field, rule });
         }
-        if live
-            .last_step()
-            .is_some_and(|last| last.number >= told.step)
-        {
+        let last = live.last_step();
+        if last.is_some_and(|last| last.number >= told.step) {
             return Ok(answer(ReleaseOutcome::Already, live));
         }
+        let ended = last.map_or(0, |last| last.calls.ended);
+        if let Some((field, rule)) = told.contradiction(end.actual, live.charge.calls, ended) {
+            return Err(Refusal::Malformed { field, rule });
+        }
         let mut grant = live.take_parts();
-        self.apply_step(now, &mut grant, (end, told, &by_name(end.actual)), journal);
+        self.apply_step(now, &mut grant, (end, told, by_name(end.actual)), journal);
         let applied = answer(ReleaseOutcome::Applied, &grant);
         if told.is_last() {
             self.grants
@@ -97,7 +99,7 @@ impl Target {
             told.used = end.actual.clone();
             units.extend(by_name(end.actual));
         }
-        self.apply_step(now, grant, (end, &told, &units), journal);
+        self.apply_step(now, grant, (end, &told, units), journal);
         let applied = answer(ReleaseOutcome::Applied, grant);
         self.note_price(id, applied.price);
         applied
@@ -108,7 +110,7 @@ impl Target {
         if let Some(debits) = &mut grant.debits {
             self.accounts.end(now, debits);
         }
-        let bill = grant.debits.as_ref().and_then(|it| it.bill.as_ref());
+        let bill = grant.bill();
         let (calls, Money { booked, owed, .. }) = match grant.last_step() {
             Some(step) => (step.running, step.money),
             None => {
@@ -139,15 +141,15 @@ impl Target {
         &mut self,
         now: Time,
         grant: &mut Grant,
-        (end, told, actual): (CallEnd<'_>, &PrepaidUse, &ByName),
+        (end, told, actual): (CallEnd<'_>, &PrepaidUse, ByName),
         journal: Journal<'_>,
     ) {
         let last = grant.prepaid.as_mut().and_then(|it| it.last.take());
         let none = Step::default();
-        let (old, old_tab) = (
-            last.as_ref().unwrap_or(&none),
-            last.as_ref().map(|it| &it.tab),
-        );
+        let old_tab = last.as_ref().map(|it| &it.tab);
+        let old = (last.as_ref())
+            .filter(|_| !Bug::StepCountedTwice.is_planted())
+            .unwrap_or(&none);
         let (step, sums) = Totals::new(self, grant, told, actual).after(old);
         let new = step.calls.zip(old.calls, u32::saturating_sub);
         if let Some(settlement) = journal {
@@ -159,7 +161,9 @@ impl Target {
                     ..it
                 });
         }
-        self.revise(now, grant, (old_tab, &step.tab), end.sent_late, new.started);
+        let late = Bug::ValidityNotCounted.is_planted().then_some(0);
+        let late = late.or(end.sent_late);
+        self.revise(now, grant, (old_tab, &step.tab), late, new.started);
         self.fair_queue
             .count_calls(grant.queue, Event::Admitted, new.started);
         self.fair_queue
@@ -211,21 +215,9 @@ impl Target {
             let units = new.units();
             let used = Some(&units).filter(|units| !is_zero(units));
             self.end_turns(now, grant, &mut debits, used, Ending::Over);
-            if let Some(record) = self
-                .fair_queue
-                .tenant(grant.queue)
-                .certain("grants have a queue")
-            {
-                let labels = debits.labels.clone();
-                let caller = Caller {
-                    policy: self.policies.settings(),
-                    tenant: record.tenant(),
-                    digest: debits.digest,
-                    labels: &labels,
-                };
-                self.accounts
-                    .revise(now, (caller, &mut debits), sent, revision, started);
-            }
+            self.as_caller(grant.queue, &mut debits, |accounts, caller, debits| {
+                accounts.revise(now, (caller, debits), sent, revision, started);
+            });
             grant.debits = Some(debits);
         }
         let counted = |tab: &Tab| self.meters.with_reservations(&tab.units(), &tab.reserved);
@@ -246,8 +238,7 @@ impl Target {
 
     /// Books some calls of a grant that has prices, with the pico-USD that are settled and those that are estimated.
     fn book_calls(&mut self, grant: &Grant, mut calls: u32, (settled, estimated): (u64, u64)) {
-        let bill = grant.debits.as_ref().and_then(|it| it.bill.as_ref());
-        let Some((bill, record)) = bill.zip(self.fair_queue.tenant(grant.queue)) else {
+        let Some((bill, record)) = grant.bill().zip(self.fair_queue.tenant(grant.queue)) else {
             return;
         };
         for (pico_usd, is_estimate) in [(settled, false), (estimated, true)] {
@@ -285,7 +276,7 @@ impl Target {
 
 /// With what the ledger has for the grant's calls so far, if they have prices.
 fn answer(outcome: ReleaseOutcome, grant: &Grant) -> Released {
-    let bill = grant.debits.as_ref().and_then(|it| it.bill.as_ref());
-    let price = bill.and(grant.last_step()).map(|step| step.money.booked);
+    let step = grant.bill().and(grant.last_step());
+    let price = step.map(|step| step.money.booked);
     Released { outcome, price }
 }

@@ -5,6 +5,7 @@ use crate::gate::Target;
 use crate::grants::{ByName, Grant, Money, Step};
 use crate::ledger::{Bill, Price};
 use crate::limits::DIMENSIONS_MAX;
+use crate::planted::Bug;
 use crate::types::units::{Known, Units, at, part_of};
 use crate::{Amounts, DimensionName, PrepaidCalls, PrepaidUse};
 
@@ -20,8 +21,7 @@ impl Target {
     /// What a grant was charged in the dimensions that the policy or its bill has.
     pub(super) fn granted_by_name(&self, grant: &Grant) -> ByName {
         let mut granted = by_name(&self.dimensions.amounts(&grant.charge.units));
-        let bill = grant.debits.as_ref().and_then(|it| it.bill.as_ref());
-        let priced = bill.into_iter().flat_map(Bill::charged);
+        let priced = grant.bill().into_iter().flat_map(Bill::charged);
         granted.extend(priced.map(|(name, units)| (name.clone(), units)));
         granted
     }
@@ -32,7 +32,9 @@ pub(super) struct Totals<'a> {
     target: &'a Target,
     grant: &'a Grant,
     told: &'a PrepaidUse,
-    actual: &'a ByName,
+    /// What the ended calls have used and what the others are charged, in all dimensions of the grant.
+    actual: ByName,
+    running: ByName,
     granted: ByName,
     calls: PrepaidCalls,
 }
@@ -42,7 +44,7 @@ impl<'a> Totals<'a> {
         target: &'a Target,
         grant: &'a Grant,
         told: &'a PrepaidUse,
-        actual: &'a ByName,
+        actual: ByName,
     ) -> Totals<'a> {
         let served = told
             .ended
@@ -60,13 +62,39 @@ impl<'a> Totals<'a> {
                 reported => reported,
             },
         };
-        Totals {
+        let mut totals = Totals {
             target,
             grant,
             told,
             actual,
+            running: by_name(&told.running),
             granted: target.granted_by_name(grant),
             calls,
+        };
+        totals.fill_up();
+        if Bug::RunningCallsRefunded.is_planted() {
+            totals.running.clear();
+        }
+        totals
+    }
+
+    /// Where a step says nothing of some calls, they keep their part of the charge, as a single call keeps its estimate.
+    fn fill_up(&mut self) {
+        let (told, calls) = (self.told, self.calls);
+        for (dimension, &granted) in &self.granted {
+            let (mut known, mut others) = (0u64, calls.ended);
+            for (sums, among) in [
+                (&told.used, calls.reported),
+                (&told.refused, calls.throttled),
+            ] {
+                if let Some(units) = sums.get(dimension).filter(|_| among > 0) {
+                    (known, others) = (known.saturating_add(units), others.saturating_sub(among));
+                }
+            }
+            let ended = known.saturating_add(self.granted_to(others, granted));
+            let running = self.granted_to(calls.started.saturating_sub(calls.ended), granted);
+            self.actual.entry(dimension.clone()).or_insert(ended);
+            self.running.entry(dimension.clone()).or_insert(running);
         }
     }
 
@@ -113,11 +141,12 @@ impl<'a> Totals<'a> {
             self.reserved(index, &tab, at(&upper, index), unsummed(index).unwrap_or(0))
         });
         (tab.late, tab.reserved) = (late, reserved);
+        self.leave_out_uncounted(&mut sums, &old.tab, &tab);
         let money = self.money(old.money);
         let mut units = self.actual.clone();
-        for (dimension, running) in told.running.iter() {
+        for (dimension, running) in &self.running {
             let sum = units.entry(dimension.clone()).or_default();
-            *sum = sum.saturating_add(running);
+            *sum = sum.saturating_add(*running);
         }
         let running = told.started.saturating_sub(told.ended);
         (
@@ -134,13 +163,24 @@ impl<'a> Totals<'a> {
         )
     }
 
-    fn bill(&self) -> Option<&'a Bill> {
-        self.grant.debits.as_ref()?.bill.as_ref()
+    /// Lets estimates learn the provider's lower count wherever they do from a single call.
+    fn leave_out_uncounted(&self, sums: &mut [Option<Sums>], old: &Tab, new: &Tab) {
+        for (index, dimension) in self.target.dimensions.iter() {
+            let uncounted =
+                |tab: &Tab| at(&tab.ended, index).saturating_sub(at(&tab.counted, index));
+            if let Some(Some(sums)) = sums.get_mut(index)
+                && !self.target.learns_full_use(self.grant, dimension)
+            {
+                let more = uncounted(new).saturating_sub(uncounted(old));
+                sums.above = sums.above.saturating_sub_unsigned(uncounted(new));
+                sums.new_above = sums.new_above.saturating_sub(more);
+            }
+        }
     }
 
     /// The price of a use, in which a missing dimension is 0.
     fn price(&self, units: impl Fn(&DimensionName) -> Option<u64>) -> Option<Price> {
-        Some(self.bill()?.price(|it| units(it).or(Some(0))))
+        Some(self.grant.bill()?.price(|it| units(it).or(Some(0))))
     }
 
     /// Units by index. Money follows from the prices, if there are any and all that is priced is known.
@@ -151,7 +191,7 @@ impl<'a> Totals<'a> {
                 *known = units(dimension);
             }
         }
-        self.bill().map_or(known, |bill| {
+        self.grant.bill().map_or(known, |bill| {
             let price = bill.price(units);
             self.target
                 .with_money(&known, (!price.is_estimate).then(|| price.micro_usd()))
@@ -166,11 +206,10 @@ impl<'a> Totals<'a> {
 
     /// What this many calls were granted on average.
     fn granted_to(&self, calls: u32, granted: u64) -> u64 {
-        let all = self.grant.charge.calls.max(self.calls.started);
-        part_of(granted, calls.into(), all.into())
+        part_of(granted, calls.into(), self.grant.charge.calls.into())
     }
 
-    /// The part of `actual` that falls to calls which the provider has refused. Only their number is known, so it is
+    /// The part of `actual` that falls to calls which the provider has refused. Unless the step names it, it is
     /// their share of what was granted, or of the calls outside the sums if that is less.
     fn refused(&self, dimension: &DimensionName) -> u64 {
         let PrepaidCalls {
@@ -180,6 +219,9 @@ impl<'a> Totals<'a> {
             ..
         } = self.calls;
         let total = self.actual.get(dimension).copied().unwrap_or(0);
+        if let Some(refused) = self.told.refused.get(dimension) {
+            return refused.min(total);
+        }
         let (rest, among) = match self.told.used.get(dimension) {
             Some(used) => (total.saturating_sub(used), ended.saturating_sub(reported)),
             None => (total, ended),
@@ -205,11 +247,20 @@ impl<'a> Totals<'a> {
             ended = self.target.with_money(&ended, price.micro_usd());
             refused = self.target.with_money(&refused, 0);
         }
+        let mut counted = ended;
+        for (index, dimension) in self.target.dimensions.iter() {
+            if let Some((counted, told)) =
+                counted.get_mut(index).zip(self.told.counted.get(dimension))
+            {
+                *counted = told;
+            }
+        }
         Tab {
             ended,
+            counted,
             refused,
             refused_counts: self.target.policies.settings().rejected_counts,
-            running: self.units(|it| self.told.running.get(it)),
+            running: self.units(|it| self.running.get(it).copied()),
             ..Tab::default()
         }
     }
@@ -254,7 +305,7 @@ impl<'a> Totals<'a> {
         Money {
             booked,
             settled: settled.min(most).max(old.settled),
-            owed: pico_usd(self.price(|it| self.told.running.get(it))),
+            owed: pico_usd(self.price(|it| self.running.get(it).copied())),
         }
     }
 }

@@ -1,14 +1,14 @@
 //! What the end of a grant does to its accounts, its slots and the ledger.
 
 use super::Scoped;
-use crate::accounts::{Caller, Debits, Ended};
+use crate::accounts::{Accounts, Caller, Debits, Ended};
 use crate::estimate::Holding;
 use crate::gate::{Target, Ungated};
 use crate::grants::Grant;
 use crate::invariant::Certain;
 use crate::ledger::Price;
 use crate::limits::{DIMENSIONS_MAX, SLOT_LAPSES_PER_OPERATION_MAX};
-use crate::queue::Ending;
+use crate::queue::{Ending, QueueKey};
 use crate::types::time::Time;
 use crate::types::units::Units;
 use crate::{Amounts, CallOutcome, GrantId, Micros};
@@ -107,20 +107,9 @@ impl Target {
                     .learn_holding(&debits, Holding::of(now.since(grant.start.at)));
             }
             self.end_turns(now, grant, &mut debits, used, ending);
-            if let Some(record) = self
-                .fair_queue
-                .tenant(grant.queue)
-                .certain("grants have a queue")
-            {
-                let labels = debits.labels.clone();
-                let caller = Caller {
-                    policy: self.policies.settings(),
-                    tenant: record.tenant(),
-                    digest: debits.digest,
-                    labels: &labels,
-                };
-                self.accounts.settle(now, caller, &mut debits, ended);
-            }
+            self.as_caller(grant.queue, &mut debits, |accounts, caller, debits| {
+                accounts.settle(now, caller, debits, ended);
+            });
             grant.debits = Some(debits);
         }
     }
@@ -138,11 +127,23 @@ impl Target {
         if used.is_some() && debits.holds_slots() {
             self.fair_queue.learn_holding(grant.queue, held);
         }
-        if let Some(record) = self
-            .fair_queue
-            .tenant(grant.queue)
-            .filter(|_| !debits.seats.is_empty())
-        {
+        if !debits.seats.is_empty() {
+            let used = used.map(|used| (used, self.meters.share(used), held));
+            self.as_caller(grant.queue, debits, |accounts, caller, debits| {
+                accounts.correct_shares(caller, grant.queue, debits, used, ending);
+            });
+        }
+    }
+
+    /// Changes the accounts in the name of the caller whose grant has this `queue` and these `debits`.
+    #[inline]
+    pub(in crate::gate) fn as_caller(
+        &mut self,
+        queue: QueueKey,
+        debits: &mut Debits,
+        change: impl FnOnce(&mut Accounts, Caller<'_>, &mut Debits),
+    ) {
+        if let Some(record) = self.fair_queue.tenant(queue).certain("grants have a queue") {
             let labels = debits.labels.clone();
             let caller = Caller {
                 policy: self.policies.settings(),
@@ -150,9 +151,7 @@ impl Target {
                 digest: debits.digest,
                 labels: &labels,
             };
-            let used = used.map(|used| (used, self.meters.share(used), held));
-            self.accounts
-                .correct_shares(caller, grant.queue, debits, used, ending);
+            change(&mut self.accounts, caller, debits);
         }
     }
 

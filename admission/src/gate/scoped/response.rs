@@ -38,9 +38,22 @@ impl Target {
         (known, Amounts::from_sorted(actual.collect()))
     }
 
+    /// True where a limit of the policy counts a grant's full use, and where that has a price, since a call without usage
+    /// is billed for its estimate.
+    pub(in crate::gate) fn learns_full_use(
+        &self,
+        grant: &Grant,
+        dimension: &DimensionName,
+    ) -> bool {
+        let policy = self.policies.settings();
+        let plain = policy.limits.iter().map(|it| &it.dimension);
+        let scoped = policy.scoped_limits.iter().map(|it| &it.dimension);
+        plain.chain(scoped).any(|it| it == dimension)
+            || grant.bill().is_some_and(|it| it.has_price(dimension))
+    }
+
     /// The use that estimates learn from a call. If the provider has counted less, as some do of cached prompts, the full
-    /// use would let running calls take room that they do not need. It stays where a limit of the policy counts it,
-    /// and where it has a price, since a call without usage is billed for its estimate.
+    /// use would let running calls take room that they do not need.
     pub(in crate::gate) fn use_to_learn(
         &self,
         grant: &Grant,
@@ -48,13 +61,8 @@ impl Target {
         response: Option<&Response>,
     ) -> Known {
         let mut known = *known;
-        let policy = self.policies.settings();
-        let bill = grant.debits.as_ref().and_then(|it| it.bill.as_ref());
         for (dimension, counted) in response.iter().flat_map(|it| it.counted.iter()) {
-            let plain = policy.limits.iter().map(|it| &it.dimension);
-            let scoped = policy.scoped_limits.iter().map(|it| &it.dimension);
-            let is_limited = plain.chain(scoped).any(|it| it == dimension);
-            if is_limited || bill.is_some_and(|it| it.has_price(dimension)) {
+            if self.learns_full_use(grant, dimension) {
                 continue;
             }
             let index = self.dimensions.index_of(dimension);

@@ -20,6 +20,10 @@ pub(crate) struct Progress {
     advance: u32,
     /// True if it ignores what earlier steps have said.
     contradicts: bool,
+    /// True if it leaves out `actual`, and `running`.
+    omits: [bool; 2],
+    /// True if it names the part of the throttled calls.
+    names_refused: bool,
 }
 
 /// A prepaid grant, as its caller knows it.
@@ -67,7 +71,7 @@ impl Stock {
             step: self.number,
             started,
             ended,
-            running: charged(4 * u64::from(started - ended)),
+            running: unless(now.omits[1], charged(4 * u64::from(started - ended))),
             throttled,
             failed,
             cost: scaled(&self.ask.cost, reported.into(), 1),
@@ -79,8 +83,19 @@ impl Stock {
             } else {
                 reported
             },
+            refused: unless(!now.names_refused, charged(4 * u64::from(throttled))),
+            counted: Amounts::default(),
         };
-        (step, charged(used + 4 * u64::from(ended - reported)))
+        let actual = charged(used + 4 * u64::from(ended - reported));
+        (step, unless(now.omits[0], actual))
+    }
+}
+
+fn unless(is_left_out: bool, amounts: Amounts) -> Amounts {
+    if is_left_out {
+        Amounts::default()
+    } else {
+        amounts
     }
 }
 
@@ -95,15 +110,20 @@ fn progress(is_honest: bool) -> impl Strategy<Value = Progress> {
         prop_oneof![1 => Just(8), 2 => 0..8u32],
         [one_in.clone(), one_in.clone(), one_in],
         advance,
-        contradicts,
+        [contradicts; 3],
+        any::<bool>(),
     )
-        .prop_map(|(started, ended, one_in, advance, contradicts)| Progress {
-            started,
-            ended,
-            one_in,
-            advance,
-            contradicts,
-        })
+        .prop_map(
+            |(started, ended, one_in, advance, sloppy, names_refused)| Progress {
+                started,
+                ended,
+                one_in,
+                advance,
+                contradicts: sloppy[0],
+                omits: [sloppy[1], sloppy[2]],
+                names_refused,
+            },
+        )
 }
 
 /// A history in which most asks are for several small calls, and steps follow the other operations.

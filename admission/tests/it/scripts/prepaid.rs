@@ -21,8 +21,8 @@ impl Script {
     }
 }
 
-/// `step=… started=… ended=… throttled=… failed=… running=DIMENSION/UNITS sums=DIMENSION/COST/COST_MAX/USED`, where
-/// all calls have ended unless `ended` says otherwise. `None` without `started`.
+/// `step=… started=… ended=… throttled=… failed=… running=DIMENSION/UNITS sums=DIMENSION/COST/COST_MAX/USED`, and
+/// `refused` and `provider_counts` like `running`. All calls have ended unless `ended` says otherwise. `None` without `started`.
 pub(super) fn step(args: &[Argument]) -> Result<Option<Box<PrepaidUse>>, Failure> {
     let Some(started) = find(args, "started").map(str::parse).transpose()? else {
         return Ok(None);
@@ -47,6 +47,8 @@ pub(super) fn step(args: &[Argument]) -> Result<Option<Box<PrepaidUse>>, Failure
         cost_max: column("sums", 2)?,
         used: column("sums", 3)?,
         reported: 0,
+        refused: column("refused", 1)?,
+        counted: column("provider_counts", 1)?,
     })))
 }
 

@@ -30,9 +30,21 @@ fn faults_for(bug: Bug) -> &'static [Fault] {
         | Bug::CancelHitsLaterGrant
         | Bug::GuardTooSmall
         | Bug::WakeTakenForGrant
-        | Bug::LateGrantUsed => &[Fault::Delay],
+        | Bug::LateGrantUsed
+        | Bug::ValidityNotCounted
+        | Bug::StepCountedTwice
+        | Bug::RunningCallsRefunded
+        | Bug::StockOutlivesWindow => &[Fault::Delay],
     }
 }
+
+/// The bugs that only show in a run with callers that prepay.
+const OF_PREPAID_GRANTS: [Bug; 4] = [
+    Bug::ValidityNotCounted,
+    Bug::StepCountedTwice,
+    Bug::RunningCallsRefunded,
+    Bug::StockOutlivesWindow,
+];
 
 /// The last run of a search.
 struct Search {
@@ -94,6 +106,9 @@ fn search(bug: Bug, seeds: &Seeds) -> anyhow::Result<Search> {
     };
     for seed in seeds.iter() {
         search.case.seed = seed;
+        if OF_PREPAID_GRANTS.contains(&bug) && !search.case.plan().prepays {
+            continue;
+        }
         search.report = simulate(&search.case)?;
         search.runs += 1;
         if failed_checks(&search.report).is_empty() {

@@ -181,6 +181,7 @@ impl Tape {
         if let Some(prepaid) = &release.prepaid {
             self.number(prepaid.started.into());
             self.amounts(&prepaid.running);
+            self.amounts(&prepaid.counted);
         }
         self.number(match release.outcome {
             CallOutcome::Ok => 0,
@@ -308,23 +309,23 @@ impl Reader<'_> {
 
     fn step(&mut self) -> Option<Event> {
         let (grant, started) = (self.grant()?, self.number()?.try_into().ok()?);
-        let (running, ending) = (self.amounts()?, self.ending()?);
-        let mut sums = BTreeMap::<_, u64>::new();
-        for (name, units) in ending.actual.iter().chain(running.iter()) {
-            let sum = sums.entry(name.clone()).or_default();
-            *sum = (*sum + units).min(UNITS_MAX);
-        }
-        let actual = Amounts::new(sums.into_iter().collect()).unwrap_or(running);
-        // What the provider has counted is only known of one call.
-        Some(Event::Step(
-            grant,
-            started,
-            Ending {
-                actual,
-                counted: None,
-                ..ending
-            },
-        ))
+        let (running, counted, mut ending) = (self.amounts()?, self.amounts()?, self.ending()?);
+        let with_running = |mut sums: BTreeMap<_, u64>| {
+            for (name, units) in running.iter() {
+                let sum = sums.entry(name).or_default();
+                *sum = (*sum + units).min(UNITS_MAX);
+            }
+            let sums = sums
+                .into_iter()
+                .map(|(name, units)| (DimensionName::clone(name), units));
+            Amounts::new(sums.collect()).unwrap_or_else(|_| running.clone())
+        };
+        let actual = with_running(ending.actual.iter().collect());
+        // What its response has counted is that of one call.
+        ending.counted = Some(with_running(
+            ending.actual.iter().chain(counted.iter()).collect(),
+        ));
+        Some(Event::Step(grant, started, Ending { actual, ..ending }))
     }
 
     fn answer(&mut self) -> Option<Answer> {

@@ -34,7 +34,7 @@ impl Provider {
         for (call, fate) in demand.calls.iter().zip(&demand.observed) {
             if let Some((account, ending)) = accounts[call.caller].zip(call.ending.as_ref()) {
                 reserved.extend(ending.reserved.iter().map(|it| (account, it)));
-                counted[account].extend(fate.start().map(|_| counted_of(ending)));
+                counted[account].extend(fate.start().map(|_| (counted_of(ending), call.count())));
             }
         }
         let has_throttled = demand.has_throttled();
@@ -44,7 +44,10 @@ impl Provider {
                 has_throttled || account.limits.iter().all(|it| it.reported.is_none());
             let reading = |limit: &FollowedLimit| {
                 let counted = counted[position].iter();
-                let charged = counted.filter_map(|it| it.get(&limit.dimension)).sum();
+                let each =
+                    counted.filter_map(|(it, calls)| Some((it.get(&limit.dimension)?, *calls)));
+                let all = each.map(|(units, calls)| units.saturating_mul(calls.into()));
+                let charged = all.fold(0, u64::saturating_add);
                 let is_reserved = reserved.contains(&(position, &limit.dimension));
                 let size = size_of(limit, is_searched, present.policy.share, charged);
                 reading_of(limit, size, is_reserved)

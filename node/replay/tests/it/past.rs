@@ -137,7 +137,7 @@ fn a_use_near_the_largest_number_overflows_nothing() {
     assert_eq!(rejected, [2, 2]);
 }
 
-/// Ten grants for 50 calls each, of which 40 start and use 30 tokens.
+/// Ten grants for 50 calls each, of which 40 start. They use no whole number of tokens each, and do not report their requests.
 fn with_prepaid_calls(policy: &Policy) -> Fleet {
     let mut fleet = Fleet::new(policy, &[]);
     for id in 1..=10 {
@@ -161,7 +161,7 @@ fn with_prepaid_calls(policy: &Policy) -> Fleet {
             target: many.target,
             principal: many.principal,
             grant: admitted.grant.unwrap(),
-            actual: amounts(&[("requests", 40), ("tokens", 1_200)]),
+            actual: amounts(&[("tokens", 1_210)]),
             outcome: CallOutcome::Ok,
             sent_late: None,
             response: None,
@@ -187,7 +187,8 @@ fn prepaid_calls_count_one_by_one_whether_or_not_a_policy_prepays_them() {
         &comparison.proposed,
     ] {
         assert_eq!((summary.all.calls, summary.all.admitted), (400, 400));
-        assert_eq!(summary.used[&dimension("tokens")], 12_000);
+        assert_eq!(summary.used[&dimension("tokens")], 12_100);
+        assert_eq!(summary.used[&dimension("requests")], 400);
     }
     assert_noted(&comparison, "Some calls were prepaid");
     let tight = fleet.what_if(&with_daily("requests", 25)).proposed.all;

@@ -19,6 +19,8 @@ impl From<v1::PrepaidUse> for call::PrepaidUse {
             cost_max,
             used,
             reported,
+            refused,
+            counted,
         } = message;
         call::PrepaidUse {
             step,
@@ -31,6 +33,8 @@ impl From<v1::PrepaidUse> for call::PrepaidUse {
             cost_max,
             used,
             reported,
+            refused,
+            counted,
         }
     }
 }
@@ -41,6 +45,8 @@ pub(super) fn read(fields: &mut Fields<'_>, request: &call::PrepaidUse) -> Optio
     let cost = amounts::read(fields, "prepaid.cost", &request.cost);
     let cost_max = amounts::read(fields, "prepaid.cost_max", &request.cost_max);
     let used = amounts::read(fields, "prepaid.used", &request.used);
+    let refused = amounts::read(fields, "prepaid.refused", &request.refused);
+    let counted = amounts::read(fields, "prepaid.counted", &request.counted);
     let prepaid = PrepaidUse {
         step: request.step,
         started: request.started,
@@ -52,6 +58,8 @@ pub(super) fn read(fields: &mut Fields<'_>, request: &call::PrepaidUse) -> Optio
         cost_max: cost_max?,
         used: used?,
         reported: request.reported,
+        refused: refused?,
+        counted: counted?,
     };
     if let Some((field, rule)) = prepaid.violation() {
         fields.refuse(field, rule);
@@ -72,5 +80,7 @@ pub fn write(prepaid: &PrepaidUse) -> Box<v1::PrepaidUse> {
         cost_max: amounts::write(&prepaid.cost_max),
         used: amounts::write(&prepaid.used),
         reported: prepaid.reported,
+        refused: amounts::write(&prepaid.refused),
+        counted: amounts::write(&prepaid.counted),
     })
 }
