@@ -30,7 +30,7 @@ impl Started {
             state.caller.clone_from(caller);
         }
         let step = state.stock.end(self.permit, end, || worker.prepaid.now())?;
-        Some(worker.send(step))
+        Some(worker.send(step, &mut state))
     }
 }
 
@@ -138,9 +138,13 @@ impl Delegate {
                 }
             }
         };
-        let response = release.response.as_deref().map(response_of);
+        let mut response = release.response.as_deref().map(response_of);
         let named = Some(release.throttled_dimension.clone()).filter(|it| !it.is_empty());
         let (release, meaning) = self.handler.vet_release(&caller, release)?;
+        if let Some((response, parsed)) = response.as_mut().zip(release.response.as_deref()) {
+            // Only the parser sees that a stream has broken off, after which its usage is too low.
+            response.partial |= parsed.is_partial;
+        }
         let taken = lock(&prepaid.running).take(number);
         let mut receipt = Receipt::from(ReleaseOutcome::Applied);
         receipt.meaning = meaning;

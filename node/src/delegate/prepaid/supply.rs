@@ -16,6 +16,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout_at};
+use tokio_util::sync::CancellationToken;
 use weir_client::prepaid::{Action, Ask, Costs, Granted, Key, Refusal, Stock, Unknown};
 use weir_proto::call::{Cancel, Release};
 use weir_proto::convert::admit;
@@ -39,6 +40,8 @@ pub(super) struct State {
     pub(super) stock: Stock<Infallible>,
     /// The newest, in whose name asks and steps are sent. So a token that is replaced loses no step.
     pub(super) caller: Caller,
+    /// Cancelled once the step with the newest 429 has been delivered.
+    refusal_told: CancellationToken,
 }
 
 /// The state of a key. Wakes the key's task at its end, if the stock has work for that.
@@ -83,13 +86,18 @@ impl Supply {
         first: &Costs,
     ) -> Arc<Supply> {
         let stock = Stock::new(key.clone(), first, micros(call.send_within), prepaid.now());
-        let caller = call.caller.clone();
+        let (caller, refusal_told) = (call.caller.clone(), CancellationToken::new());
+        refusal_told.cancel();
         let supply = Arc::new(Supply {
             delegate: Arc::downgrade(call.delegate),
             key,
             watch: call.watch.clone(),
             margin: call.send_within,
-            state: Mutex::new(State { stock, caller }),
+            state: Mutex::new(State {
+                stock,
+                caller,
+                refusal_told,
+            }),
             news: Notify::new(),
         });
         if let Some(worker) = supply.worker() {
@@ -138,7 +146,7 @@ impl Worker {
             for action in actions.drain(..) {
                 match action {
                     Action::Ask(ask) => self.supply.ask(ask, false),
-                    Action::Step(step) => drop(self.send(step)),
+                    Action::Step(step) => drop(self.send(step, &mut self.supply.lock())),
                     // It has no place to give up, and its task gives back a grant that the stock no longer takes.
                     Action::Cancel(_) => {}
                     Action::Start(nobody, _) | Action::AskSingly(nobody) => match nobody {},
@@ -163,8 +171,8 @@ impl Worker {
             answer_within_us: micros(self.least_window() + self.supply.watch.own_delay()),
             ..request
         };
-        let mut may_hold = false;
-        let obtained = self.obtain(&request, is_first, &mut may_hold).await;
+        let mut may_have_grant = false;
+        let obtained = self.obtain(&request, is_first, &mut may_have_grant).await;
         let is_taken = match obtained {
             Ok((mut granted, began_at)) => {
                 let (mut state, now) = (self.supply.lock(), self.prepaid.now());
@@ -178,7 +186,7 @@ impl Worker {
         };
         if is_taken {
             self.delegate.metrics.prepaid.grants.inc();
-        } else if may_hold {
+        } else if may_have_grant {
             self.cancel(request).await;
         }
     }
@@ -188,20 +196,20 @@ impl Worker {
         self.supply.margin * 12 / 11
     }
 
-    /// A grant whose start has come, and the earliest time at which its reply window may have begun. Sets `may_hold` unless the
+    /// A grant whose start has come, and the earliest time at which its reply window may have begun. Sets `may_have_grant` unless the
     /// ask has certainly got nothing.
     async fn obtain(
         &self,
         request: &v1::AdmitRequest,
         is_first: bool,
-        may_hold: &mut bool,
+        may_have_grant: &mut bool,
     ) -> Result<(Granted, Instant), Refusal> {
         if is_first {
             self.try_one(request).await?;
         }
         let asked_at = Instant::now();
         let decided = self.decide(request.clone()).await;
-        *may_hold = match &decided {
+        *may_have_grant = match &decided {
             Ok(decision) => !matches!(decision, Some(Decision::Rejected(_))),
             Err(error) => is_silence(error),
         };
@@ -273,10 +281,26 @@ impl Worker {
         .await;
     }
 
-    /// Sends a step in the background.
-    pub(super) fn send(&self, step: v1::ReleaseRequest) -> JoinHandle<Option<()>> {
-        let worker = self.clone();
+    /// Sends a step in the background. It follows an earlier one with a 429, which another thread may still be sending:
+    /// a step that is overtaken has no effect, and only that one has the provider's Retry-After.
+    pub(super) fn send(
+        &self,
+        step: v1::ReleaseRequest,
+        state: &mut State,
+    ) -> JoinHandle<Option<()>> {
+        let (worker, mut earlier) = (self.clone(), None);
+        let told = if step.outcome() == v1::CallOutcome::Throttled {
+            state.refusal_told = CancellationToken::new();
+            Some(state.refusal_told.clone().drop_guard())
+        } else {
+            earlier = Some(state.refusal_told.clone());
+            None
+        };
         self.spawn(async move {
+            let _told = told;
+            if let Some(earlier) = earlier {
+                earlier.cancelled().await;
+            }
             let (handler, step) = (&worker.delegate.handler, &Release::from(step));
             let release =
                 |context| async move { handler.release(&context, step.clone()).await.map(drop) };
