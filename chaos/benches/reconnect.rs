@@ -2,7 +2,8 @@
 //! until each is served, and what it costs the next leader.
 //!
 //! `cargo bench -p weir-chaos --bench reconnect -- --clients 10000` measures `target/release/weir`, or `$WEIR_BIN`,
-//! on loopback; `--files 256` limits the nodes' file descriptors. Clients and nodes share the machine.
+//! on loopback; `--files 256` limits the nodes' file descriptors. Clients and nodes share the machine, and with `--busy` a
+//! thread spins for every core from the kill on.
 #![allow(
     clippy::print_stdout,
     reason = "a program that prints what it measured"
@@ -19,7 +20,11 @@ use weir_chaos::load::client_fleet::ClientFleet;
 use weir_chaos::load::overload::{TARGET, policy};
 use weir_chaos::release_program;
 use weir_kit::stats::percentile;
-use weir_kit::{Cluster, cpu_time};
+use weir_kit::{Cluster, Spinners, cpu_time};
+
+/// The clients share the machine with the nodes, so they should cost as little as they can.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Clients per process; each may have three connections.
 const CLIENTS_PER_PROCESS: usize = 5_000;
@@ -30,6 +35,7 @@ struct Plan {
     clients: usize,
     seconds: u64,
     files: Option<u32>,
+    busy: bool,
     /// Set in a process of clients: its number, and the addresses of the cluster.
     part: Option<(usize, Vec<String>)>,
 }
@@ -39,6 +45,7 @@ fn plan() -> anyhow::Result<Plan> {
         clients: 10_000,
         seconds: 60,
         files: None,
+        busy: false,
         part: None,
     };
     let mut args = std::env::args().skip(1);
@@ -48,6 +55,7 @@ fn plan() -> anyhow::Result<Plan> {
             "--clients" => plan.clients = value()?.parse()?,
             "--seconds" => plan.seconds = value()?.parse()?,
             "--files" => plan.files = Some(value()?.parse()?),
+            "--busy" => plan.busy = true,
             "--part" => {
                 let number = value()?.parse()?;
                 plan.part = Some((number, value()?.split(',').map(str::to_owned).collect()));
@@ -222,7 +230,7 @@ fn print_node(id: u64, was: &Usage, now: &Usage) {
     );
 }
 
-#[tokio::main]
+#[tokio::main(flavor = "current_thread")]
 async fn main() -> anyhow::Result<()> {
     let plan = plan()?;
     if let Some((number, addresses)) = &plan.part {
@@ -256,6 +264,7 @@ async fn main() -> anyhow::Result<()> {
         .filter(|id| *id != leader)
         .collect();
     let before = usage_of_all(&cluster, &others).await?;
+    let _spinners = plan.busy.then(Spinners::start);
     cluster.take(leader)?.kill().await?;
     for part in &mut parts {
         part.input.write_all(b"go\n").await?;

@@ -40,6 +40,7 @@ mod poll;
 mod process;
 mod program;
 mod recorder;
+mod spinners;
 pub mod stats;
 
 pub use cluster::{Cluster, Credentials};
@@ -49,3 +50,4 @@ pub use process::{Process, cpu_time, tail};
 pub use program::Program;
 pub use recorder::{Entry, Recorder};
 pub use rustix::process::Signal;
+pub use spinners::Spinners;

@@ -3,7 +3,7 @@
 //! A node with thousands of clients tells each, in the hello of its session, how long to wait before it connects to another
 //! one. They then reach the next leader one after another, at a rate that it can serve.
 
-use crate::limits::{MOVE_AFTER_MAX, MOVE_AGAIN_AFTER};
+use crate::limits::{CROWD_SETTLES_WITHIN, MOVE_AFTER_MAX, MOVE_AGAIN_AFTER};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -56,6 +56,22 @@ impl Departure {
         };
         self.state = State::Due(due);
         (now < due).then(|| due - now)
+    }
+
+    /// True if its last session has ended, and it has opened no other.
+    pub(crate) fn has_no_session(&self) -> bool {
+        self.ended_at.is_some()
+    }
+
+    /// True if the client is joining a crowd at this node.
+    pub(crate) fn is_joining_crowd(&self) -> bool {
+        matches!(self.state, State::Passing) && !self.move_after.is_zero()
+    }
+
+    /// True if the client has just left this node with a crowd.
+    pub(crate) fn has_left_with_crowd(&self, now: Instant) -> bool {
+        matches!(self.state, State::Due(at) if now < at + CROWD_SETTLES_WITHIN)
+            && !self.move_after.is_zero()
     }
 }
 

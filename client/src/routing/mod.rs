@@ -3,7 +3,7 @@
 //! A target's pool decides its shard, and only the shard's leader can decide an ask. [`leaders`] keeps what the client knows of
 //! them: the routes that it fetched, the hints in `NOT_LEADER` answers, and penalties for nodes that stay silent. A client with a
 //! region sends to a node of that region instead: [`branches`] chooses it, and [`distance`] says which round trips to measure.
-//! The clients of a crowded node leave it one by one, each at the time of its [`departure`].
+//! The clients of a crowded node leave it one by one, each at the time of its [`departure`], and have [`patience`] with the next.
 //!
 //! The [`shard_table`] holds what the client has learned about each shard. Its [`latency`] sets the timeouts and the reply window,
 //! so that a distant caller needs no setting, and [`shard_backoff`] spaces the callers of a shard that is overloaded.
@@ -16,5 +16,6 @@ pub(crate) mod departure;
 pub(crate) mod distance;
 pub(crate) mod latency;
 pub(crate) mod leaders;
+pub(crate) mod patience;
 pub(crate) mod shard_backoff;
 pub(crate) mod shard_table;

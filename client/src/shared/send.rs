@@ -115,6 +115,9 @@ impl Shared {
         if timeout < whole.min(FAIR_TRY_MIN).mul_f64(0.9) {
             return Err(Failure::cut_short(timeout));
         }
+        if !R::IS_URGENT && self.connections.is_slowed_by_crowd(address, Instant::now()) {
+            return Err(self.slowed_by_crowd(shard, timeout).at(address));
+        }
         self.connections.unanswered(address, sent_at);
         let adapts = matches!(self.options.try_timeout, Timeout::AtLeast(_));
         if adapts && lock(&self.measurements).timed_out(address, shard, Instant::now()) {
@@ -155,15 +158,25 @@ impl Shared {
             return self.learn_from(shard, address, failure);
         };
         // A node that took the request, or has not refused it, may be well, and is asked again after the usual pause.
-        let may_be_well = failure.may_have_happened
-            || matches!(
-                failure.cause,
-                Cause::Silent(Silence::Timeout | Silence::Session)
-            );
+        let may_be_well = if failure.cause == Cause::Silent(Silence::Timeout) {
+            // If it opens no new session either, further tries would only add to the crowd's work.
+            !self.connections.has_lost_session(address)
+        } else {
+            failure.may_have_happened || failure.cause == Cause::Silent(Silence::Session)
+        };
         Failure {
             cause: Cause::Overloaded,
             retry_in: Some(if may_be_well { LOCAL_RETRY_MIN } else { wait }),
             ..failure.at(address)
+        }
+    }
+
+    /// A timeout that counts as overload: the next try goes the same way, after a pause that grows, and gets more time.
+    fn slowed_by_crowd(&self, shard: Option<ShardId>, timeout: Duration) -> Failure {
+        self.shard_table.latency(shard, |it| it.timed_out(timeout));
+        Failure {
+            cause: Cause::Overloaded,
+            ..Failure::timed_out(timeout)
         }
     }
 

@@ -12,6 +12,7 @@ use crate::options::endpoint_of;
 use crate::rng::ClientRng;
 use crate::routing::departure::Departure;
 use crate::routing::leaders::Address;
+use crate::routing::patience::Patience;
 use crate::transport::credentials::{Channel, Dialer};
 use crate::transport::failure::Failure;
 use crate::transport::rpc::Rpc;
@@ -43,6 +44,7 @@ pub(crate) struct Connections {
 struct Open {
     nodes: BTreeMap<Address, Connection>,
     next_session: u64,
+    patience: Patience,
 }
 
 struct Connection {
@@ -108,6 +110,7 @@ impl Connections {
             open: Mutex::new(Open {
                 nodes: BTreeMap::new(),
                 next_session: 1,
+                patience: Patience::default(),
             }),
         }
     }
@@ -265,11 +268,13 @@ impl Connections {
 
     /// Records that the node answered, and whether it had committed the request.
     pub(crate) fn answered(&self, address: &Address, has_committed: bool) {
-        if let Some(connection) = lock(&self.open).nodes.get_mut(address) {
+        let open = &mut *lock(&self.open);
+        if let Some(connection) = open.nodes.get_mut(address) {
             connection.unanswered = 0;
             connection.reconnects = 0;
             if has_committed {
                 lock(&connection.departure).served(Instant::now);
+                open.patience.served(Instant::now);
             }
         }
     }
@@ -288,6 +293,28 @@ impl Connections {
             .filter(|(other, _)| is_next(other))
             .filter_map(|(_, connection)| connection.session.as_ref());
         (!sessions.any(|it| it.was_open() && it.end().is_none())).then_some(wait)
+    }
+
+    /// True if the node's last session has ended, and it has opened no other.
+    pub(crate) fn has_lost_session(&self, address: &Address) -> bool {
+        let open = lock(&self.open);
+        (open.nodes.get(address)).is_some_and(|it| lock(&it.departure).has_no_session())
+    }
+
+    /// True if a timeout at this node is taken for the work of a crowd, and so says nothing against the node or the connection.
+    pub(crate) fn is_slowed_by_crowd(&self, address: &Address, now: Instant) -> bool {
+        let open = &mut *lock(&self.open);
+        let is_in_crowd = open.nodes.iter().any(|(node, connection)| {
+            let departure = lock(&connection.departure);
+            if node == address {
+                departure.is_joining_crowd()
+            } else {
+                departure.has_left_with_crowd(now)
+            }
+        });
+        let session = open.nodes.get(address).and_then(|it| it.session.as_ref());
+        let heard_at = session.and_then(Session::received_at);
+        is_in_crowd && open.patience.timed_out(heard_at, now)
     }
 
     /// Records that the node did not answer in time what was asked at `asked_at`. After several such tries its
@@ -370,7 +397,7 @@ impl Connection {
     /// Counts an unanswered try. True if the connection should be replaced.
     fn should_replace(&mut self, asked_at: Instant, now: Instant) -> bool {
         let session = self.session.as_ref();
-        let has_answered = session.is_some_and(|it| it.received_after(self.silent_since));
+        let has_answered = session.and_then(Session::received_at) > Some(self.silent_since);
         if self.unanswered == 0 || has_answered {
             self.unanswered = 0;
             self.silent_since = asked_at;

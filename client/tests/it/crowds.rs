@@ -4,6 +4,7 @@ use super::fake::{Act, Fake, address, admit};
 use super::net::Link;
 use std::time::Duration;
 use tokio::time::Instant;
+use weir_client::limits::CROWD_SILENCE_MAX;
 use weir_client::{Call, Client, Guard, Mode, Outcome};
 
 /// Longer than it takes to detect an outage.
@@ -55,6 +56,39 @@ async fn it_connects_to_no_other_node_before_its_time_and_takes_the_wait_for_no_
         let world = fake.world();
         assert!(world.releases.iter().any(|it| !it.actual.is_empty()));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn it_waits_for_a_slow_next_node_on_one_connection_and_takes_that_for_no_outage() {
+    let (fake, client, _running) = in_a_crowd().await;
+    fake.net.set_all(Link::Hung);
+    fake.net.set(address(1), Link::Dead);
+    fake.elect(3);
+    let slow = async {
+        tokio::time::sleep(MOVE_AFTER - Duration::from_millis(1)).await;
+        let before = fake.net.connection_attempts();
+        tokio::time::sleep(CROWD_SILENCE_MAX).await;
+        for node in [2, 3] {
+            fake.net.set(address(node), Link::Up);
+        }
+        fake.net.connection_attempts() - before
+    };
+    let call = call();
+    let (guard, attempts) = tokio::join!(client.admit_wait(&call), slow);
+    assert!(!guard.unwrap().is_ungated());
+    // Each of the other nodes needs one, unless the client has asked it for the routes before.
+    assert!(attempts <= 2, "{attempts}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn next_nodes_that_stay_silent_are_an_outage() {
+    let (fake, client, _running) = in_a_crowd().await;
+    fake.net.set_all(Link::Hung);
+    fake.net.set(address(1), Link::Dead);
+    let begun = Instant::now();
+    assert!(client.admit_wait(&call()).await.unwrap().is_ungated());
+    let (took, least) = (begun.elapsed(), MOVE_AFTER + CROWD_SILENCE_MAX);
+    assert!((least..2 * least).contains(&took), "{took:?}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -7,7 +7,7 @@ mod row;
 pub(crate) mod targets;
 
 use self::case::{Case, Language, System};
-use self::machine::{Baseline, Spinners};
+use self::machine::Baseline;
 use self::row::Row;
 use crate::cluster::Cluster;
 use crate::load::http::ThrottleCrab;
@@ -19,7 +19,7 @@ use anyhow::Context;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use weir_kit::{Process, Program};
+use weir_kit::{Process, Program, Spinners};
 
 /// Seconds from a branch's first call until it has a block.
 const BLOCK_WITHIN_S: f64 = 1.2;

@@ -82,9 +82,9 @@ impl Session {
         lock(&self.shared.queue).was_open()
     }
 
-    /// True if the node has sent anything in it after `at`.
-    pub(crate) fn received_after(&self, at: Instant) -> bool {
-        lock(&self.shared.queue).received_after(at)
+    /// When the node has last sent anything in it.
+    pub(crate) fn received_at(&self) -> Option<Instant> {
+        lock(&self.shared.queue).received_at()
     }
 
     /// How it ended, if it has.

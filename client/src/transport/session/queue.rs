@@ -205,9 +205,9 @@ impl OperationQueue {
         self.limits.is_some()
     }
 
-    /// True if the node has sent anything after `at`.
-    pub(super) fn received_after(&self, at: Instant) -> bool {
-        self.received_at.is_some_and(|received_at| received_at > at)
+    /// When the node has last sent anything.
+    pub(super) fn received_at(&self) -> Option<Instant> {
+        self.received_at
     }
 
     /// The next frame, if operations are queued and the node has room for them.

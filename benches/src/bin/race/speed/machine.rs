@@ -1,10 +1,8 @@
-//! The machine under the race: what its disk and sockets allow, and other work for its cores.
+//! The machine under the race: what its disk and sockets allow.
 
 use std::fmt;
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 use weir_kit::stats::median;
 
@@ -65,30 +63,4 @@ fn time(times_us: &mut Vec<f64>, mut probe: impl FnMut() -> io::Result<()>) -> i
 
 fn cores() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
-}
-
-/// A thread for each core that never waits, until this is dropped.
-pub(super) struct Spinners {
-    stop: Arc<AtomicBool>,
-}
-
-impl Spinners {
-    pub(super) fn start() -> Spinners {
-        let stop = Arc::new(AtomicBool::new(false));
-        for stop in std::iter::repeat_n(stop.clone(), cores()) {
-            std::thread::spawn(move || {
-                while !stop.load(Ordering::Relaxed) {
-                    // Not `spin_loop`, which invites a hypervisor to take the core away.
-                    std::hint::black_box(());
-                }
-            });
-        }
-        Spinners { stop }
-    }
-}
-
-impl Drop for Spinners {
-    fn drop(&mut self) {
-        self.stop.store(true, Ordering::Relaxed);
-    }
 }

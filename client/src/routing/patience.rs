@@ -1,0 +1,62 @@
+//! How long a client in a crowd stays with a node that is slow. No socket, no clock.
+//!
+//! Alone, a client takes a timeout for a sign that the node or the connection is gone, and makes new connections. While a crowd
+//! moves, a timeout more likely means that the next leader is busy with the connections of the others. If all of them then made
+//! new ones, it would never catch up.
+
+use crate::limits::{CROWD_SETTLES_WITHIN, CROWD_SILENCE_MAX};
+use tokio::time::Instant;
+
+/// Shared by all connections of a client, so that several silent nodes delay it no longer than one.
+#[derive(Debug, Default)]
+pub(crate) struct Patience {
+    /// The first timeout in this crowd.
+    began_at: Option<Instant>,
+}
+
+impl Patience {
+    /// Records a timeout in a crowd, at a node that has last sent something at `heard_at`. True if the client stays with the
+    /// node and the connection.
+    pub(crate) fn timed_out(&mut self, heard_at: Option<Instant>, now: Instant) -> bool {
+        let began_at = *self.began_at.get_or_insert(now);
+        let silent_since = heard_at.map_or(began_at, |at| at.max(began_at));
+        now < silent_since + CROWD_SILENCE_MAX && now < began_at + CROWD_SETTLES_WITHIN
+    }
+
+    /// Records that a node has committed a request. A later crowd gets new patience.
+    pub(crate) fn served(&mut self, now: impl FnOnce() -> Instant) {
+        self.began_at
+            .take_if(|at| now() >= *at + CROWD_SETTLES_WITHIN);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Duration;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn silence_ends_it_soon_and_late_answers_only_in_the_end() {
+        let start = Instant::now();
+        let ends_after = |heard_at: fn(Instant) -> Option<Instant>| {
+            let mut patience = Patience::default();
+            let mut times = (0..100).map(|seconds| start + seconds * SECOND);
+            times.find(|now| !patience.timed_out(heard_at(*now), *now))
+        };
+        assert_eq!(ends_after(|_| None), Some(start + CROWD_SILENCE_MAX));
+        assert_eq!(ends_after(Some), Some(start + CROWD_SETTLES_WITHIN));
+    }
+
+    #[test]
+    fn only_a_commit_after_its_end_renews_it() {
+        let (mut patience, start) = (Patience::default(), Instant::now());
+        assert!(patience.timed_out(None, start));
+        patience.served(|| start + SECOND);
+        let later = start + CROWD_SETTLES_WITHIN;
+        assert!(!patience.timed_out(None, later));
+        patience.served(|| later);
+        assert!(patience.timed_out(None, later));
+    }
+}
