@@ -110,9 +110,10 @@ pub use types::amounts::{Amounts, AmountsError};
 pub use types::labels::Labels;
 pub use types::name::{
     DimensionName, LabelName, LabelValue, LimitName, NameError, Principal, PriorityName,
-    ProviderName, RegionName, TargetName, TenantName, TierName, ZoneName, first_control,
+    ProviderName, RegionName, TargetName, TenantName, TierName, ZoneName,
 };
 pub use types::shard::{ShardId, pool_of, shard_of};
+pub use types::text::{first_control, is_printable_ascii, same_bytes};
 pub use types::time::{Micros, Stamp};
 pub use view::{
     AccountsView, Bound, Explanation, FollowedLimit, HoldCause, Holds, KnownAdmission, LedgerPage,

@@ -75,6 +75,8 @@ pub const BATCH_OPERATIONS_MAX: usize = 512;
 /// Operations whose records are prefetched together: enough to overlap the reads, few enough for the records,
 /// about 1 KiB per operation, to stay in the cache until they are used.
 pub(crate) const PREFETCH_MAX: usize = 64;
+/// Queues whose digests are kept during such a run. Searching them all costs a sixth of computing one.
+pub(crate) const QUEUE_DIGESTS_MAX: usize = 8;
 /// Expired records of each kind that one operation sweeps. Bounds the cost of an operation.
 pub const SWEEP_PER_OPERATION_MAX: usize = 64;
 

@@ -68,31 +68,40 @@ impl Sip {
         }
     }
 
+    #[inline(always)]
     fn bytes(&mut self, bytes: &[u8]) {
         let (words, rest) = bytes.as_chunks::<8>();
         for word in words {
-            self.bits(u64::from_le_bytes(*word), u64::BITS);
+            self.overflow(u64::from_le_bytes(*word));
         }
         self.bits(word_of(rest), (rest.len() as u32).wrapping_mul(8));
         self.length = self.length.wrapping_add(bytes.len());
     }
 
+    #[inline(always)]
     fn byte(&mut self, byte: u8) {
         self.bits(u64::from(byte), 8);
         self.length = self.length.wrapping_add(1);
     }
 
-    /// Adds the lowest `count` bits of a word, at most 64. All others must be 0.
+    /// Adds the lowest `count` bits of a word, fewer than 64. All others must be 0.
+    #[inline(always)]
     fn bits(&mut self, word: u64, count: u32) {
-        let room = u64::BITS.wrapping_sub(self.filled);
-        self.word |= word.wrapping_shl(self.filled);
-        if count < room {
-            self.filled = self.filled.wrapping_add(count);
+        let filled = self.filled.wrapping_add(count);
+        if filled < u64::BITS {
+            self.word |= word.wrapping_shl(self.filled);
         } else {
-            absorb(&mut self.v, self.word);
-            self.word = word.checked_shr(room).unwrap_or(0);
-            self.filled = count.wrapping_sub(room);
+            self.overflow(word);
         }
+        self.filled = filled % u64::BITS;
+    }
+
+    /// Absorbs the waiting bits with as many of a word as fill them up, and keeps the rest.
+    #[inline(always)]
+    fn overflow(&mut self, word: u64) {
+        absorb(&mut self.v, self.word | word.wrapping_shl(self.filled));
+        // In two steps, because one shift cannot drop all 64 bits.
+        self.word = (word >> 1).wrapping_shr(63u32.wrapping_sub(self.filled));
     }
 
     fn finish(mut self) -> u128 {
@@ -146,12 +155,15 @@ fn long<const N: usize>(key: u128, tag: u8, parts: [&[u8]; N]) -> u128 {
 
 /// Up to eight bytes as a little-endian word. Assembled in a register: reading back a word that was written
 /// bytewise would stall on store forwarding.
+#[inline(always)]
 fn word_of(bytes: &[u8]) -> u64 {
-    let (fours, rest) = bytes.as_chunks::<4>();
-    let rest = rest.iter().rev();
-    let rest = rest.fold(0, |word: u64, byte| (word << 8) | u64::from(*byte));
-    let fours = fours.iter().rev().map(|four| u32::from_le_bytes(*four));
-    fours.fold(rest, |word, four| (word << 32) | u64::from(four))
+    if let (Some(first), Some(last)) = (bytes.first_chunk(), bytes.last_chunk()) {
+        // Where the two overlap, they have the same bits.
+        let [first, last] = [first, last].map(|four| u64::from(u32::from_le_bytes(*four)));
+        return first | last.wrapping_shl((bytes.len() as u32).wrapping_sub(4).wrapping_mul(8));
+    }
+    let at = |index| bytes.get(index).copied().map_or(0, u64::from);
+    at(0) | (at(1) << 8) | (at(2) << 16)
 }
 
 /// A fast unkeyed digest that tells the calls of one caller apart: by causing collisions callers can only
@@ -241,6 +253,15 @@ mod tests {
             text.push(second.len() as u8);
             text.extend_from_slice(&second);
             prop_assert_eq!(keyed(key, b'a', [&first, &second]), sip128(key, &text));
+        }
+    }
+
+    #[test]
+    fn a_word_has_its_bytes_lowest_first() {
+        for length in 0..=8 {
+            let mut bytes = [0xf1, 0xe2, 0xd3, 0xc4, 0xb5, 0xa6, 0x97, 0x88];
+            bytes[length..].fill(0);
+            assert_eq!(word_of(&bytes[..length]), u64::from_le_bytes(bytes));
         }
     }
 

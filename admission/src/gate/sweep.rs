@@ -148,6 +148,7 @@ mod tests {
             window: None,
             calls: 0,
             scoped: None,
+            is_heard: true,
         };
         let id = GrantId {
             index: 1,

@@ -148,13 +148,13 @@ impl Grants {
 
 /// The life of a grant.
 impl Grants {
-    pub(crate) fn add(&mut self, id: GrantId, grant: Grant) {
+    pub(crate) fn add(&mut self, id: GrantId, grant: Box<Grant>) {
         // All grants of a log entry expire together, unless the policy changes between them.
         let entry = (grant.expires, id.index);
         if self.expiring.back() != Some(&entry) {
             self.expiring.push_back(entry);
         }
-        self.table.insert(id, GrantRecord::Live(Box::new(grant)));
+        self.table.insert(id, GrantRecord::Live(grant));
         self.live = self.live.saturating_add(1);
     }
 

@@ -95,6 +95,11 @@ impl Table {
         if let Some(progress) = &mut self.progress {
             progress.copy_early(id.index, entry);
         }
+        if entry.back().is_none_or(|(last, _)| *last < id.offset) {
+            entry.push_back((id.offset, record));
+            self.count = self.count.saturating_add(1);
+            return;
+        }
         match find(entry, id.offset) {
             Ok(position) => {
                 if let Some((_, old)) = entry.get_mut(position) {

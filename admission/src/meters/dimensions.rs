@@ -34,6 +34,7 @@ impl Canonical for Dimensions {
 
 impl Dimensions {
     /// The index of a dimension that the policy names.
+    #[inline]
     pub(crate) fn index_of(&self, dimension: &DimensionName) -> Option<usize> {
         self.by_index
             .iter()

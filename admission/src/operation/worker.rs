@@ -117,7 +117,7 @@ pub enum AdmitOutcome {
 }
 
 /// Permission to send once, or as often as was prepaid.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Admitted {
     /// The grant's id. `None` in a dry run.
     pub grant: Option<GrantId>,

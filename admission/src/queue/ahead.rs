@@ -23,9 +23,12 @@ struct Cursor<'a, I: Iterator> {
 
 impl FairQueue {
     /// Sums over the tickets that are served before a place.
+    #[inline]
     pub(crate) fn ahead(&self, rank: Rank, place: Place, among: Among) -> Sums {
         let mut ahead = Sums::default();
-        self.visit_ahead(rank, place, among, |_, sums| ahead.add(sums));
+        if self.is_anyone_waiting() {
+            self.visit_ahead(rank, place, among, |_, sums| ahead.add(sums));
+        }
         ahead
     }
 

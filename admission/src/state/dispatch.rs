@@ -13,27 +13,15 @@ use crate::{
 
 /// A target, for operations that all name it.
 pub(super) struct Dispatch<'a> {
-    target: Option<&'a mut Target>,
-    now: Time,
-    secret: u128,
-    rules: Rules,
+    pub(super) target: Option<&'a mut Target>,
+    pub(super) now: Time,
+    pub(super) secret: u128,
+    pub(super) rules: Rules,
+    /// False if nobody reads the outcomes.
+    pub(super) is_heard: bool,
 }
 
-impl<'a> Dispatch<'a> {
-    pub(super) fn new(
-        target: Option<&'a mut Target>,
-        now: Time,
-        secret: u128,
-        rules: Rules,
-    ) -> Dispatch<'a> {
-        Dispatch {
-            target,
-            now,
-            secret,
-            rules,
-        }
-    }
-
+impl Dispatch<'_> {
     /// Applies an operation. A grant gets the id `id`.
     pub(super) fn apply(
         &mut self,
@@ -82,10 +70,11 @@ impl<'a> Dispatch<'a> {
         journal: Journal<'_>,
     ) -> Result<AdmitOutcome, Refusal> {
         check_admit(admit)?;
-        let (now, secret) = (self.now, self.secret);
+        let (now, secret, is_heard) = (self.now, self.secret, self.is_heard);
         let target = self.target()?;
         let scoped = scoped_of(target, admit, &admit.labels)?;
-        let ask = ask_of(target, secret, digests, admit, scoped.as_ref())?;
+        let mut ask = ask_of(target, secret, digests, admit, scoped.as_ref())?;
+        ask.is_heard = is_heard;
         if admit.dry_run {
             return Ok(target.ask_dry(now, &ask));
         }

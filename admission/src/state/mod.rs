@@ -98,7 +98,13 @@ impl State {
     /// Applies one log entry and returns one outcome per operation. `index` is its position in the log,
     /// `stamp` its cluster time, clamped so that it never goes back. Total: no input causes a panic.
     pub fn apply(&mut self, index: u64, stamp: Stamp, batch: &[Operation]) -> Vec<Outcome> {
-        self.apply_into(index, stamp, batch, &mut [])
+        self.apply_into(index, stamp, batch, Some(&mut []))
+    }
+
+    /// Like [`State::apply`], with the same effect, for a replica that answers nobody. It spares the work of describing
+    /// grants.
+    pub fn follow(&mut self, index: u64, stamp: Stamp, batch: &[Operation]) {
+        self.apply_into(index, stamp, batch, None);
     }
 
     /// Like [`State::apply`], with the same effect, and returns with each outcome its settlement: `Some` if the operation
@@ -112,18 +118,20 @@ impl State {
         batch: &[Operation],
     ) -> (Vec<Outcome>, Vec<Option<Settlement>>) {
         let mut settlements = vec![None; batch.len()];
-        let outcomes = self.apply_into(index, stamp, batch, &mut settlements);
+        let outcomes = self.apply_into(index, stamp, batch, Some(&mut settlements));
         (outcomes, settlements)
     }
 
-    /// `settlements` has a place for each operation, or is empty.
+    /// `settlements` has a place for each operation, or is empty. Without them, the outcomes are not fit to be read.
     fn apply_into(
         &mut self,
         index: u64,
         stamp: Stamp,
         batch: &[Operation],
-        settlements: &mut [Option<Settlement>],
+        settlements: Option<&mut [Option<Settlement>]>,
     ) -> Vec<Outcome> {
+        let is_heard = settlements.is_some();
+        let settlements = settlements.unwrap_or_default();
         self.advance(stamp);
         self.forget_deleted();
         self.sweep_next();
@@ -145,7 +153,7 @@ impl State {
             let groups: Vec<_> = groups.collect();
             let mut digests = self.prefetch(&groups).into_iter();
             for group in groups {
-                let mut dispatch = self.dispatch(group);
+                let mut dispatch = self.dispatch(group, is_heard);
                 for (operation, digests) in calls_of(group).zip(digests.by_ref()) {
                     let offset = u32::try_from(outcomes.len()).unwrap_or(u32::MAX);
                     let id = GrantId { index, offset };
@@ -172,7 +180,7 @@ impl State {
     }
 
     /// The target that all operations of a group name, swept up to now.
-    fn dispatch(&mut self, group: &[Operation]) -> Dispatch<'_> {
+    fn dispatch(&mut self, group: &[Operation], is_heard: bool) -> Dispatch<'_> {
         let (now, secret) = (Time::from(self.now), self.secret());
         let mut target = target_of(group).and_then(|name| self.targets.get_mut(name));
         if let Some(target) = &mut target {
@@ -183,7 +191,13 @@ impl State {
                 }
             }
         }
-        Dispatch::new(target, now, secret, self.rules)
+        Dispatch {
+            target,
+            now,
+            secret,
+            rules: self.rules,
+            is_heard,
+        }
     }
 
     /// Resolves the names of the next operations, grouped by target, and prefetches the records that they need:
@@ -208,7 +222,7 @@ impl State {
                 match operation {
                     WorkerOperation::Admit(_) | WorkerOperation::Report(_) => {
                         prefetch.admission(target, of.admission);
-                        if let Some(queue) = of.queue {
+                        if let Some(queue) = digester.take_new_queue() {
                             prefetch.queue(target, queue);
                         }
                     }

@@ -6,7 +6,9 @@ use crate::collections::hash::{Fold, keyed};
 use crate::estimate::Bounds;
 use crate::gate::{Ask, Scoped, Target};
 use crate::ledger::Bill;
-use crate::limits::{ADMISSION_ID_BYTES_MAX, CALLER_DURATION_MAX, DIMENSIONS_MAX};
+use crate::limits::{
+    ADMISSION_ID_BYTES_MAX, CALLER_DURATION_MAX, DIMENSIONS_MAX, QUEUE_DIGESTS_MAX,
+};
 use crate::queue::{Member, QueueKey, Rank};
 use crate::types::owner::Owner;
 use crate::types::units::{Known, Units};
@@ -14,6 +16,7 @@ use crate::{
     Admit, Amounts, DimensionName, Estimate, Labels, Principal, PriorityName, Refusal, Report,
     Rules, TenantName, WorkerOperation,
 };
+use std::ptr;
 
 /// Checks that need no target.
 pub(crate) fn check_admit(admit: &Admit) -> Result<(), Refusal> {
@@ -34,6 +37,7 @@ pub(crate) fn check_admit(admit: &Admit) -> Result<(), Refusal> {
 }
 
 /// Resolves an ask against a target's policy.
+#[inline(always)]
 pub(super) fn ask_of<'a>(
     target: &Target,
     secret: u128,
@@ -82,6 +86,7 @@ pub(super) fn ask_of<'a>(
             2.. => target.calls_to_prepay(admit, &bounds, scoped),
         },
         scoped,
+        is_heard: true,
     })
 }
 
@@ -160,6 +165,7 @@ pub(super) fn settled(target: &Target, actual: &Amounts) -> Known {
 }
 
 /// The bounds of a cost. Where the upper one is reserved, both are that.
+#[inline(always)]
 fn bounds(
     target: &Target,
     cost: &Amounts,
@@ -173,6 +179,9 @@ fn bounds(
         }
     }
     let mut upper = lower;
+    if cost_max.is_empty() && scoped.is_none() {
+        return Ok(Bounds { lower, upper });
+    }
     for (dimension, units) in cost_max.iter() {
         if let Some(most) = entry(target, &mut upper, dimension)? {
             ensure(units >= *most, "cost_max", "must not be below cost")?;
@@ -222,6 +231,7 @@ fn bounds(
 
 /// The entry of a dimension; `None` if its limits were removed. A name that never had one is probably misspelt, and
 /// must not pass for unlimited.
+#[inline(always)]
 fn entry<'a>(
     target: &Target,
     units: &'a mut Units,
@@ -260,11 +270,13 @@ impl Digests {
     }
 }
 
-/// Computes digests. It caches the last principal's: consecutive operations often share one.
+/// Computes digests. It caches those of the last principal and of a few queues, which the operations of a batch often share.
 pub(super) struct Digester<'a> {
     secret: u128,
     anonymous: u64,
     last: Option<(&'a Principal, u64)>,
+    queues: Vec<(&'a TenantName, &'a PriorityName, QueueKey)>,
+    new_queue: Option<QueueKey>,
 }
 
 impl<'a> Digester<'a> {
@@ -273,6 +285,8 @@ impl<'a> Digester<'a> {
             secret,
             anonymous: owner_key(secret, Principal::ANONYMOUS),
             last: None,
+            queues: Vec::new(),
+            new_queue: None,
         }
     }
 
@@ -283,7 +297,7 @@ impl<'a> Digester<'a> {
             WorkerOperation::Admit(ask) => self.of_ask(ask),
             WorkerOperation::Report(report) => Digests {
                 admission: admission_key(self.secret, &report.tenant, &report.admission_id),
-                queue: Some(queue_key(self.secret, &report.tenant, &report.priority)),
+                queue: Some(self.queue(&report.tenant, &report.priority)),
                 owner: self.owner(&report.principal),
             },
             WorkerOperation::Cancel(ask) | WorkerOperation::Unwake(ask) => Digests {
@@ -306,9 +320,29 @@ impl<'a> Digester<'a> {
         let first = ask.ask == 1;
         Digests {
             admission: admission_key(self.secret, &ask.tenant, &ask.admission_id),
-            queue: first.then(|| queue_key(self.secret, &ask.tenant, &ask.priority)),
+            queue: first.then(|| self.queue(&ask.tenant, &ask.priority)),
             owner: self.owner(&ask.principal),
         }
+    }
+
+    /// Names are recognised by their memory, so that a miss costs next to nothing.
+    fn queue(&mut self, tenant: &'a TenantName, priority: &'a PriorityName) -> QueueKey {
+        let mut known = self.queues.iter();
+        let known = known.find(|it| ptr::eq(it.0.as_str(), tenant.as_str()) && it.1 == priority);
+        if let Some((.., key)) = known {
+            return *key;
+        }
+        let key = queue_key(self.secret, tenant, priority);
+        self.new_queue = Some(key);
+        if self.queues.len() < QUEUE_DIGESTS_MAX {
+            self.queues.push((tenant, priority, key));
+        }
+        key
+    }
+
+    /// The queue that was computed since the last call, if one was.
+    pub(super) fn take_new_queue(&mut self) -> Option<QueueKey> {
+        self.new_queue.take()
     }
 
     fn owner(&mut self, principal: &'a Principal) -> Owner {

@@ -1,8 +1,11 @@
 //! Validated names.
 
+use super::text::{first_control, same_bytes};
 use crate::limits::NAME_BYTES_MAX;
 use std::borrow::Borrow;
+use std::cmp::Ordering;
 use std::fmt;
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 /// Why a text is not a valid name.
@@ -54,20 +57,40 @@ fn check(text: &str) -> Result<(), NameError> {
     }
 }
 
-/// Byte offset of the first control character of a text.
-pub fn first_control(text: &str) -> Option<usize> {
-    // Fast path: nearly all names are printable ASCII.
-    let is_plain = |byte: u8| (b' '..=b'~').contains(&byte);
-    if text
-        .bytes()
-        .fold(true, |plain, byte| plain & is_plain(byte))
-    {
-        return None;
+/// The text of a name. Those of a batch mostly share their memory, so equal ones are rarely compared byte by byte.
+#[derive(Clone, Eq)]
+struct Text(Arc<str>);
+
+impl PartialEq for Text {
+    #[inline(always)]
+    fn eq(&self, other: &Text) -> bool {
+        Arc::ptr_eq(&self.0, &other.0) || same_bytes(self.0.as_bytes(), other.0.as_bytes())
     }
-    let mut characters = text.char_indices();
-    characters
-        .find(|(_, character)| character.is_control())
-        .map(|(offset, _)| offset)
+}
+
+/// As that of `str`.
+impl Ord for Text {
+    #[inline]
+    fn cmp(&self, other: &Text) -> Ordering {
+        if Arc::ptr_eq(&self.0, &other.0) {
+            return Ordering::Equal;
+        }
+        let (one, other) = (self.0.as_bytes(), other.0.as_bytes());
+        one.first().cmp(&other.first()).then_with(|| one.cmp(other))
+    }
+}
+
+impl PartialOrd for Text {
+    #[inline]
+    fn partial_cmp(&self, other: &Text) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Hash for Text {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.0.hash(state);
+    }
 }
 
 macro_rules! name {
@@ -78,30 +101,30 @@ macro_rules! name {
         /// 1-128 bytes of UTF-8 without control characters, compared bytewise: texts that look alike but are
         /// encoded differently are different names.
         #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub struct $name(Arc<str>);
+        pub struct $name(Text);
 
         impl $name {
             /// Validates a text.
             pub fn new(text: &str) -> Result<Self, NameError> {
                 check(text)?;
-                Ok(Self(Arc::from(text)))
+                Ok(Self(Text(Arc::from(text))))
             }
 
             /// The name as text.
             pub fn as_str(&self) -> &str {
-                &self.0
+                &self.0.0
             }
         }
 
         impl fmt::Display for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str(&self.0)
+                f.write_str(self.as_str())
             }
         }
 
         impl fmt::Debug for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                fmt::Debug::fmt(&*self.0, f)
+                fmt::Debug::fmt(self.as_str(), f)
             }
         }
     };
@@ -180,7 +203,7 @@ impl LabelValue {
 /// Values are looked up by the names of tenants and priorities too.
 impl Borrow<str> for LabelValue {
     fn borrow(&self) -> &str {
-        &self.0
+        self.as_str()
     }
 }
 
@@ -217,9 +240,11 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_first_control_character_is_found(text in "[ -~\u{0}-\u{9f}é\u{2028}]{0,20}") {
-            let naive = text.char_indices().find(|(_, character)| character.is_control());
-            prop_assert_eq!(first_control(&text), naive.map(|(offset, _)| offset));
+        fn names_compare_as_their_texts(one in "[abé]{1,3}", other in "[abé]{1,3}") {
+            let [name, other_name] = [&one, &other].map(|it| TenantName::new(it).unwrap());
+            prop_assert_eq!(name.cmp(&other_name), one.cmp(&other));
+            prop_assert_eq!(name == other_name, one == other);
+            prop_assert_eq!(name.cmp(&name.clone()), Ordering::Equal);
         }
     }
 }

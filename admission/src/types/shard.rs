@@ -18,7 +18,7 @@ pub fn pool_of(target: &TargetName) -> &str {
 /// contract: clients in every language compute it.
 pub fn shard_of(target: &TargetName, shards: u32) -> ShardId {
     let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
-    for byte in pool_of(target).bytes() {
+    for byte in target.as_str().bytes().take_while(|byte| *byte != b'/') {
         hash = (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
     }
     let folded = hash ^ (hash >> 32);

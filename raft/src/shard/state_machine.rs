@@ -63,9 +63,9 @@ impl ShardMachine {
         let apply_lock = self.replica.apply_lock();
         let _guard = apply_lock.lock().await;
         while let Some((entry, responder)) = entries.try_next().await? {
-            let applied = self.replica.apply(entry)?;
-            if let Some(responder) = responder {
-                responder.send(applied);
+            match responder {
+                Some(responder) => responder.send(self.replica.apply(entry)?),
+                None => self.replica.follow(entry)?,
             }
         }
         Ok(())

@@ -54,6 +54,8 @@ pub(crate) struct Ask<'a> {
     pub(crate) calls: u32,
     /// Its accounts and prices; `None` under a policy without either.
     pub(crate) scoped: Option<&'a Scoped>,
+    /// False if nobody reads the answer. No decision depends on it.
+    pub(crate) is_heard: bool,
 }
 
 /// What a call wants, and where it stands.
@@ -232,7 +234,7 @@ impl Target {
         if prepaid.is_none() {
             self.fair_queue.count(ask.member.rank, Event::Admitted);
         }
-        let grant = Grant {
+        let grant = Box::new(Grant {
             admission: ask.id.key,
             queue: ask.member.queue,
             owner: ask.id.owner.digest,
@@ -243,8 +245,12 @@ impl Target {
             expires: self.grant_expiry(now),
             debits,
             prepaid,
+        });
+        let answer = if ask.is_heard {
+            self.granted(now, id, &grant)
+        } else {
+            Admitted::default()
         };
-        let answer = self.granted(now, id, &grant);
         self.grants.add(id, grant);
         self.enforce_id_bound(now);
         answer

@@ -58,7 +58,22 @@ impl Sliding {
 
     /// The first time at which the pacer lets a call through, and the log has room for it beside the units that are
     /// `lent`.
+    #[inline(always)]
     pub(super) fn earliest(&self, spec: &Spec, now: Time, need: Need, lent: u64) -> Time {
+        // Fast path: a limit that does not bind, with exact costs.
+        let is_plain = (need.ahead | need.passing | need.room | lent) == 0
+            && (need.variance | self.window.variance()) == 0
+            && self.by_ends.is_none();
+        if is_plain
+            && self.pacer.spent_until() <= now.as_nanos()
+            && self.window.units().saturating_add(need.cost) <= spec.limit.cap
+        {
+            return now;
+        }
+        self.earliest_in_general(spec, now, need, lent)
+    }
+
+    fn earliest_in_general(&self, spec: &Spec, now: Time, need: Need, lent: u64) -> Time {
         let whole = spec.limit.cap.max(1);
         let left = whole.saturating_sub(lent);
         let (cap, soonest) = if lent > 0 && need.cost.max(1) > left {

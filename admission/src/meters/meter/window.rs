@@ -98,6 +98,7 @@ impl Window {
 
     /// Index of a bin, or `Err` with its insertion index. Most starts belong to the newest bins, so
     /// these are checked first.
+    #[inline(always)]
     fn find(&self, number: u64) -> Result<usize, usize> {
         match self.bins.back() {
             None => Err(0),

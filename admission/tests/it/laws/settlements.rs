@@ -203,4 +203,16 @@ proptest! {
         }
         prop_assert_eq!(state.digest(), plain.digest());
     }
+
+    #[test]
+    fn a_replica_that_answers_nobody_has_the_same_state(
+        history in prop_oneof![history(Scope::Everything, 120), history(Scope::Accounts, 120)]
+    ) {
+        let (entries, plain) = history.run();
+        let mut state = State::default();
+        for entry in &entries {
+            state.follow(entry.index, Stamp::from_micros(entry.now), &entry.batch);
+        }
+        prop_assert_eq!(state.digest(), plain.digest());
+    }
 }
