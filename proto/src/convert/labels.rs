@@ -9,7 +9,7 @@ use weir_admission::{LabelName, LabelValue, Labels};
 
 /// Checks the labels, and returns those that have a value.
 #[inline]
-pub(super) fn read(fields: &mut Fields<'_>, labels: &impl Map<str>) -> Labels {
+pub(super) fn read(fields: &mut Fields<'_>, labels: &(impl Map<str> + ?Sized)) -> Labels {
     if labels.entries().len() == 0 {
         return Labels::NONE;
     }
@@ -19,13 +19,13 @@ pub(super) fn read(fields: &mut Fields<'_>, labels: &impl Map<str>) -> Labels {
 }
 
 /// Only checks the labels.
-pub(super) fn check(fields: &mut Fields<'_>, labels: &impl Map<str>) {
+pub(super) fn check(fields: &mut Fields<'_>, labels: &(impl Map<str> + ?Sized)) {
     visit(fields, labels, |_, _| {});
 }
 
 fn visit(
     fields: &mut Fields<'_>,
-    labels: &impl Map<str>,
+    labels: &(impl Map<str> + ?Sized),
     mut keep: impl FnMut(LabelName, LabelValue),
 ) {
     let count = labels.entries().len();
@@ -66,7 +66,7 @@ pub fn labels_digest(labels: &BTreeMap<String, String>) -> u64 {
     digest(labels)
 }
 
-pub(super) fn digest(labels: &impl Map<str>) -> u64 {
+pub(super) fn digest(labels: &(impl Map<str> + ?Sized)) -> u64 {
     if labels.entries().len() == 0 {
         return 0;
     }

@@ -20,3 +20,13 @@ impl<V: ?Sized, Held: Borrow<V>> Map<V> for BTreeMap<String, Held> {
             .map(|(key, value)| (key.as_str(), value.borrow()))
     }
 }
+
+/// A list that is in that order.
+impl Map<str> for [(&str, &str)] {
+    fn entries<'a>(&'a self) -> impl ExactSizeIterator<Item = (&'a str, &'a str)>
+    where
+        str: 'a,
+    {
+        self.iter().map(|(key, value)| (&**key, &**value))
+    }
+}

@@ -48,7 +48,7 @@ pub use call::report;
 pub use call::session;
 
 pub use labels::labels_digest;
-pub(crate) use map::Map;
+use map::Map;
 pub use violations::Violations;
 
 use weir_admission::Principal;

@@ -21,6 +21,7 @@
 //! fuzzer.
 
 mod answers;
+mod ask;
 mod operations;
 mod reader;
 mod request;

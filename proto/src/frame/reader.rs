@@ -2,15 +2,9 @@
 //! usual senders write them. `None` never means that bytes are invalid, only that prost has to read them.
 
 use super::writer::{DELIMITED, FIXED_64, MORE, VARINT};
-use crate::convert::Map;
-use std::borrow::Borrow;
-use weir_admission::limits::{DIMENSIONS_MAX, LABELS_MAX};
 
 /// Bytes of the longest varint.
 const VARINT_BYTES_MAX: usize = 10;
-/// Entries of a map that is read here.
-const ENTRIES_MAX: usize = DIMENSIONS_MAX;
-const _: () = assert!(LABELS_MAX <= ENTRIES_MAX);
 
 /// The value of a field, by its wire type.
 #[derive(Clone, Copy)]
@@ -21,7 +15,7 @@ pub(super) enum Value<'a> {
 }
 
 /// Visits the fields of a message in their order, each with its number, until a visit gives `None`.
-#[inline]
+#[inline(always)]
 pub(super) fn fields<'a>(
     mut message: &'a [u8],
     mut visit: impl FnMut(u8, Value<'a>) -> Option<()>,
@@ -57,7 +51,8 @@ pub(super) fn only(field: u8, message: &[u8]) -> Option<&[u8]> {
     content
 }
 
-/// Sets a field that holds a message. A second one would have to be merged with the first.
+/// Sets a field that holds a message or an unchecked text. A second one would have to be merged with the first, or would
+/// hide that the first is no UTF-8.
 pub(super) fn once<T>(field: &mut Option<T>, message: T) -> Option<()> {
     field.replace(message).is_none().then_some(())
 }
@@ -68,16 +63,23 @@ pub(super) fn text(bytes: &[u8]) -> Option<&str> {
 
 /// An entry of a `map<string, uint64>`.
 pub(super) fn units(entry: &[u8]) -> Option<(&str, u64)> {
-    let (mut dimension, mut units) = ("", 0);
+    let (dimension, units) = unchecked_units(entry)?;
+    Some((text(dimension)?, units))
+}
+
+/// The same with a key that may be no UTF-8.
+#[inline(always)]
+pub(super) fn unchecked_units(entry: &[u8]) -> Option<(&[u8], u64)> {
+    let (mut dimension, mut units) = (None, 0);
     fields(entry, |field, value| {
         match (field, value) {
-            (1, Value::Bytes(bytes)) => dimension = text(bytes)?,
+            (1, Value::Bytes(bytes)) => once(&mut dimension, bytes)?,
             (2, Value::Number(number)) => units = number,
             _ => return None,
         }
         Some(())
     })?;
-    Some((dimension, units))
+    Some((dimension.unwrap_or_default(), units))
 }
 
 /// An entry of a `map<string, string>`.
@@ -94,56 +96,29 @@ pub(super) fn label(entry: &[u8]) -> Option<(&str, &str)> {
     Some((name, content))
 }
 
-#[inline]
+#[inline(always)]
 fn varint(bytes: &[u8]) -> Option<(u64, &[u8])> {
-    if let Some((&small, rest)) = bytes.split_first()
-        && small < MORE
-    {
-        return Some((small.into(), rest));
+    match *bytes {
+        [low, ref rest @ ..] if low < MORE => Some((low.into(), rest)),
+        [low, high, ref rest @ ..] if high < MORE => {
+            Some((u64::from(low & !MORE) | u64::from(high) << 7, rest))
+        }
+        _ => {
+            let (number, length) = long_varint(bytes)?;
+            Some((number, bytes.get(length..)?))
+        }
     }
+}
+
+/// A number and its length in bytes.
+fn long_varint(bytes: &[u8]) -> Option<(u64, usize)> {
     let mut number = 0;
     for (at, &byte) in bytes.iter().take(VARINT_BYTES_MAX).enumerate() {
         number |= u64::from(byte & !MORE) << (7 * at);
         if byte < MORE {
             let fits = at + 1 < VARINT_BYTES_MAX || byte <= 1;
-            return fits.then_some((number, bytes.get(at + 1..)?));
+            return fits.then_some((number, at + 1));
         }
     }
     None
-}
-
-/// A small map that borrows its keys from a message.
-#[derive(Default)]
-pub(super) struct Entries<'a, V> {
-    /// The first `len`, in order of their keys.
-    list: [(&'a str, V); ENTRIES_MAX],
-    len: usize,
-}
-
-impl<'a, V> Entries<'a, V> {
-    /// Senders write entries in any order. `None` for a second one with the same key, and for one too many.
-    pub(super) fn insert(&mut self, entry: (&'a str, V)) -> Option<()> {
-        let before = self.list.get(..self.len)?;
-        let at = before.binary_search_by(|it| it.0.cmp(entry.0)).err()?;
-        *self.list.get_mut(self.len)? = entry;
-        if at < self.len {
-            self.list.get_mut(at..=self.len)?.rotate_right(1);
-        }
-        self.len += 1;
-        Some(())
-    }
-
-    pub(super) fn keys_are_ascii(&self) -> bool {
-        self.list.iter().take(self.len).all(|it| it.0.is_ascii())
-    }
-}
-
-impl<V: ?Sized, Held: Borrow<V>> Map<V> for Entries<'_, Held> {
-    fn entries<'a>(&'a self) -> impl ExactSizeIterator<Item = (&'a str, &'a V)>
-    where
-        V: 'a,
-    {
-        let entries = self.list.iter().take(self.len);
-        entries.map(|(key, value)| (*key, value.borrow()))
-    }
 }

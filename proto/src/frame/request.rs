@@ -1,14 +1,13 @@
 //! How a node reads what a client sends.
 
-use super::reader::{Entries, Value, fields, label, once, only, text, units};
-use super::{AskNumbers, Encoded};
+use super::Encoded;
+use super::ask::AskReader;
+use super::reader::{Value, fields, once, only};
 use crate::call::{Numbered, Requested};
 use crate::convert::RequestContext;
-use crate::convert::call::admit::{AskFields, read_fields};
 use crate::name_cache::NameCache;
 use crate::v1::{self, session_request};
 use prost::{DecodeError, Message};
-use weir_admission::Admit;
 
 /// A [`v1::SessionRequest`].
 #[derive(Debug, PartialEq)]
@@ -61,19 +60,19 @@ impl RequestReader<'_> {
     }
 
     fn frame(&mut self, frame: &[u8]) -> Option<Vec<Numbered>> {
-        let mut operations = Vec::new();
+        let (mut operations, mut asks) = (Vec::new(), AskReader::default());
         fields(frame, |field, value| {
             let (1, Value::Bytes(bytes)) = (field, value) else {
                 return None;
             };
             let decoded = || v1::SessionOperation::decode(bytes).ok().map(Numbered::from);
-            operations.push(self.numbered_ask(bytes).or_else(decoded)?);
+            operations.push(self.numbered_ask(&mut asks, bytes).or_else(decoded)?);
             Some(())
         })?;
         Some(operations)
     }
 
-    fn numbered_ask(&mut self, operation: &[u8]) -> Option<Numbered> {
+    fn numbered_ask(&mut self, asks: &mut AskReader, operation: &[u8]) -> Option<Numbered> {
         let (mut sequence, mut timeout_us, mut ask) = (0, 0, None);
         fields(operation, |field, value| {
             match (field, value) {
@@ -84,60 +83,11 @@ impl RequestReader<'_> {
             }
             Some(())
         })?;
-        let operation = Requested::Checked(Box::new(self.ask(ask?)?));
-        Some(Numbered {
+        let ask = asks.read(ask?, self.names, self.context)?;
+        (self.allows)(ask.target.as_str(), ask.tenant.as_str()).then_some(Numbered {
             sequence,
             timeout_us,
-            operation,
+            operation: Requested::Checked(ask),
         })
-    }
-
-    fn ask(&mut self, ask: &[u8]) -> Option<Admit> {
-        let [mut target, mut tenant, mut priority, mut admission_id] = [""; 4];
-        let (mut cost, mut cost_max, mut labels) =
-            (Entries::default(), Entries::default(), Entries::default());
-        let (mut numbers, mut dry_run, mut calls) = (AskNumbers::default(), false, 0);
-        fields(ask, |field, value| {
-            match (field, value) {
-                (1, Value::Bytes(bytes)) => target = text(bytes)?,
-                (2, Value::Bytes(bytes)) => tenant = text(bytes)?,
-                (3, Value::Bytes(bytes)) => priority = text(bytes)?,
-                (4, Value::Bytes(bytes)) => admission_id = text(bytes)?,
-                (5, Value::Fixed(attempt)) => numbers.attempt = attempt,
-                (6, Value::Number(ask)) => numbers.ask = ask.try_into().ok()?,
-                (7, Value::Bytes(entry)) => cost.insert(units(entry)?)?,
-                (8, Value::Bytes(entry)) => cost_max.insert(units(entry)?)?,
-                (9, Value::Bytes(entry)) => labels.insert(label(entry)?)?,
-                (10, Value::Number(us)) => numbers.deadline_us = us,
-                (11, Value::Number(flag)) => dry_run = flag != 0,
-                (12, Value::Number(flag)) => numbers.wake = flag != 0,
-                (13, Value::Number(us)) => numbers.answer_within_us = us,
-                (14, Value::Number(number)) => calls = number.try_into().ok()?,
-                _ => return None,
-            }
-            Some(())
-        })?;
-        let is_ascii = [target, tenant, priority]
-            .iter()
-            .all(|name| name.is_ascii())
-            && cost.keys_are_ascii()
-            && cost_max.keys_are_ascii();
-        if !is_ascii || !(self.allows)(target, tenant) {
-            return None;
-        }
-        let (cost, cost_max, labels) = (&cost, &cost_max, &labels);
-        let ask = AskFields {
-            target,
-            tenant,
-            priority,
-            admission_id,
-            cost,
-            cost_max,
-            labels,
-            numbers,
-            dry_run,
-            calls,
-        };
-        read_fields(Some(self.names), &ask, self.context).ok()
     }
 }

@@ -22,13 +22,12 @@ impl Writer {
     pub(super) fn number(&mut self, field: u8, value: impl Into<u64>) {
         let value = value.into();
         if value != 0 {
-            self.key(field, VARINT);
-            self.varint(value);
+            self.varint(key(field, VARINT), value);
         }
     }
 
     pub(super) fn fixed(&mut self, field: u8, value: u64) {
-        self.key(field, FIXED_64);
+        self.0.push(key(field, FIXED_64));
         self.raw(&value.to_le_bytes());
     }
 
@@ -39,6 +38,7 @@ impl Writer {
     }
 
     /// An entry of a `map<string, uint64>`.
+    #[inline]
     pub(super) fn units(&mut self, field: u8, dimension: &str, units: u64) {
         self.nested(field, |entry| {
             entry.text(1, dimension);
@@ -47,7 +47,7 @@ impl Writer {
     }
 
     pub(super) fn message(&mut self, field: u8, message: &impl Message) {
-        self.key(field, DELIMITED);
+        self.0.push(key(field, DELIMITED));
         // It fails only for lack of room, and a vector grows.
         let _ = message.encode_length_delimited(&mut self.0);
     }
@@ -68,8 +68,18 @@ impl Writer {
     }
 
     /// Ends the message whose fields start at `start`.
+    #[inline(always)]
     pub(super) fn close(&mut self, start: usize) {
-        let (mut length, mut at) = (self.0.len() - start, start - 1);
+        let (length, at) = (self.0.len() - start, start - 1);
+        match self.0.get_mut(at) {
+            Some(only) if length < MORE.into() => *only = length as u8,
+            Some(_) | None => self.widen(at, length),
+        }
+    }
+
+    /// Replaces the byte `at` with a length that needs several.
+    #[inline(never)]
+    fn widen(&mut self, mut at: usize, mut length: usize) {
         while length >= MORE.into() {
             self.0.insert(at, length as u8 | MORE);
             (length, at) = (length >> 7, at + 1);
@@ -85,24 +95,32 @@ impl Writer {
         self.0.extend_from_slice(bytes);
     }
 
-    #[inline]
+    #[inline(always)]
     fn head(&mut self, field: u8, length: usize) {
-        self.key(field, DELIMITED);
-        self.varint(length as u64);
+        self.varint(key(field, DELIMITED), length as u64);
     }
 
-    #[inline]
-    fn key(&mut self, field: u8, wire_type: u8) {
-        debug_assert!((1..16).contains(&field));
-        self.0.push(field << 3 | wire_type);
+    /// A key and the number after it.
+    #[inline(always)]
+    fn varint(&mut self, key: u8, value: u64) {
+        if value < MORE.into() {
+            self.raw(&[key, value as u8]);
+        } else {
+            self.long_varint(key, value);
+        }
     }
 
-    #[inline]
-    fn varint(&mut self, mut value: u64) {
+    fn long_varint(&mut self, key: u8, mut value: u64) {
+        self.0.push(key);
         while value >= MORE.into() {
             self.0.push(value as u8 | MORE);
             value >>= 7;
         }
         self.0.push(value as u8);
     }
+}
+
+fn key(field: u8, wire_type: u8) -> u8 {
+    debug_assert!((1..16).contains(&field));
+    field << 3 | wire_type
 }

@@ -22,11 +22,13 @@ enum Kind {
 
 impl Fault {
     /// The bytes end before the field does.
+    #[cold]
     pub(super) fn truncated(missing: usize) -> Fault {
         Fault(Box::new(Kind::Truncated { missing }))
     }
 
     /// The bytes do not encode the field's type.
+    #[cold]
     pub(super) fn malformed(field: &'static str, detail: &'static str) -> Fault {
         Fault(Box::new(Kind::Malformed {
             field: field.into(),
@@ -35,6 +37,7 @@ impl Fault {
     }
 
     /// The field has a value that the rules do not allow.
+    #[cold]
     pub(super) fn invalid(field: impl Into<Cow<'static, str>>, rule: impl ToString) -> Fault {
         Fault(Box::new(Kind::Invalid {
             field: field.into(),

@@ -2,7 +2,7 @@
 //!
 //! The encoding is bincode's standard one, implemented by hand, because followers decode every operation and this
 //! is several times faster than serde. It is also stricter: each value has only one valid encoding, so equal
-//! batches have equal bytes.
+//! batches have equal bytes. The readers of small values are always inline, since a call would cost more than they do.
 
 use super::fault::Fault;
 use crate::name_cache::NameCache;
@@ -37,6 +37,7 @@ impl<'a> Reader<'a> {
         self.bytes.len()
     }
 
+    #[inline(always)]
     fn take(&mut self, length: usize) -> Result<&'a [u8], Fault> {
         match self.bytes.split_at_checked(length) {
             Some((taken, rest)) => {
@@ -48,6 +49,7 @@ impl<'a> Reader<'a> {
     }
 
     /// A fixed number of bytes.
+    #[inline(always)]
     pub(super) fn array<const N: usize>(&mut self) -> Result<[u8; N], Fault> {
         match self.bytes.split_first_chunk() {
             Some((taken, rest)) => {
@@ -58,13 +60,23 @@ impl<'a> Reader<'a> {
         }
     }
 
+    #[inline(always)]
     fn byte(&mut self) -> Result<u8, Fault> {
         self.array().map(|[byte]| byte)
     }
 
     /// An unsigned integer in its shortest encoding.
+    #[inline(always)]
     pub(super) fn u64(&mut self, field: &'static str) -> Result<u64, Fault> {
-        let (value, above) = match self.byte()? {
+        match self.byte()? {
+            small if small < TWO_BYTES => Ok(u64::from(small)),
+            width => self.wide(width, field),
+        }
+    }
+
+    /// The integer that follows a byte for its width.
+    fn wide(&mut self, width: u8, field: &'static str) -> Result<u64, Fault> {
+        let (value, above) = match width {
             TWO_BYTES => (
                 u64::from(u16::from_le_bytes(self.array()?)),
                 u64::from(TWO_BYTES) - 1,
@@ -74,7 +86,6 @@ impl<'a> Reader<'a> {
                 u64::from(u16::MAX),
             ),
             EIGHT_BYTES => (u64::from_le_bytes(self.array()?), u64::from(u32::MAX)),
-            small if small < TWO_BYTES => return Ok(u64::from(small)),
             _ => {
                 return Err(Fault::malformed(
                     field,
@@ -93,6 +104,7 @@ impl<'a> Reader<'a> {
     }
 
     /// An unsigned integer of at most 32 bits.
+    #[inline(always)]
     pub(super) fn u32(&mut self, field: &'static str) -> Result<u32, Fault> {
         let value = self.u64(field)?;
         u32::try_from(value)
@@ -100,6 +112,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The length of a list with at most `max` elements.
+    #[inline(always)]
     pub(super) fn length(&mut self, field: &'static str, max: usize) -> Result<usize, Fault> {
         let listed = self.u64(field)?;
         match usize::try_from(listed) {
@@ -112,12 +125,14 @@ impl<'a> Reader<'a> {
     }
 
     /// Length-prefixed bytes.
+    #[inline(always)]
     pub(super) fn bytes(&mut self, field: &'static str) -> Result<&'a [u8], Fault> {
         let length = self.u64(field)?;
         self.take(usize::try_from(length).unwrap_or(usize::MAX))
     }
 
     /// A boolean.
+    #[inline(always)]
     pub(super) fn bool(&mut self, field: &'static str) -> Result<bool, Fault> {
         match self.byte()? {
             0 => Ok(false),

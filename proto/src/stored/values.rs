@@ -84,6 +84,7 @@ macro_rules! numbers {
                 w.$type(*self);
             }
 
+            #[inline(always)]
             fn read(r: &mut Reader<'_>, field: &'static str) -> Result<Self, Fault> {
                 r.$type(field)
             }
@@ -100,6 +101,7 @@ macro_rules! names {
                 w.bytes(self.as_str().as_bytes(), NAME_BYTES_MAX);
             }
 
+            #[inline]
             fn read(r: &mut Reader<'_>, field: &'static str) -> Result<Self, Fault> {
                 let bytes = r.bytes(field)?;
                 let cache = &mut r.names.$cache;

@@ -91,26 +91,30 @@ impl Buffer {
         }
     }
 
-    fn wide(&mut self, width: u8, bytes: &[u8]) {
-        self.bytes.push(width);
-        self.bytes.extend_from_slice(bytes);
+    /// An integer that takes more than a byte.
+    #[inline(never)]
+    fn wide(&mut self, value: u64) {
+        let [a, b, c, d, e, f, g, h] = value.to_le_bytes();
+        if u16::try_from(value).is_ok() {
+            self.bytes(&[TWO_BYTES, a, b]);
+        } else if u32::try_from(value).is_ok() {
+            self.bytes(&[FOUR_BYTES, a, b, c, d]);
+        } else {
+            self.bytes(&[EIGHT_BYTES, a, b, c, d, e, f, g, h]);
+        }
     }
 }
 
 impl Output for Buffer {
+    #[inline(always)]
     fn integer(&mut self, value: u64, _: u64) {
-        if let Ok(two) = u16::try_from(value) {
-            match u8::try_from(two) {
-                Ok(small) if small < TWO_BYTES => self.bytes.push(small),
-                Ok(_) | Err(_) => self.wide(TWO_BYTES, &two.to_le_bytes()),
-            }
-        } else if let Ok(four) = u32::try_from(value) {
-            self.wide(FOUR_BYTES, &four.to_le_bytes());
-        } else {
-            self.wide(EIGHT_BYTES, &value.to_le_bytes());
+        match u8::try_from(value) {
+            Ok(small) if small < TWO_BYTES => self.bytes.push(small),
+            Ok(_) | Err(_) => self.wide(value),
         }
     }
 
+    #[inline(always)]
     fn bytes(&mut self, bytes: &[u8]) {
         self.bytes.extend_from_slice(bytes);
     }

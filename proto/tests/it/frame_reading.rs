@@ -184,6 +184,31 @@ proptest! {
     }
 
     #[test]
+    fn an_invalid_ask_is_left_to_check(mut ask in valid_ask(), which in 0..16) {
+        let too_long = weir_admission::limits::CALLER_DURATION_MAX + 1;
+        match which {
+            0 => ask.admission_id.clear(),
+            1 => ask.admission_id = "x".repeat(129),
+            2 => ask.admission_id.push('\n'),
+            3 => ask.admission_id.push('\u{85}'),
+            4 => ask.attempt = 0,
+            5 => ask.ask = 0,
+            6 => ask.cost.values_mut().for_each(|units| *units = 0),
+            7 => ask.cost_max = ask.cost.iter().map(|(name, units)| (name.clone(), units - 1)).collect(),
+            8 => ask.cost_max = [("a".into(), u64::MAX)].into(),
+            9 => ask.cost = (0..9).map(|name| (name.to_string(), 1)).collect(),
+            10 => ask.deadline_us = too_long,
+            11 => ask.answer_within_us = too_long,
+            12 => (ask.wake, ask.dry_run) = (true, true),
+            13 => ask.tenant = "\t".into(),
+            14 => ask.labels = [("a".into(), "\t".into())].into(),
+            _ => ask.labels = (0..9).map(|name| (name.to_string(), "a".into())).collect(),
+        }
+        prop_assert!(with_caller(|caller| convert::admit::read(ask.clone(), caller)).is_err());
+        prop_assert_eq!(at_once(&ask.encode_to_vec(), &|_, _| true), None);
+    }
+
+    #[test]
     fn requests_are_read_as_prost_reads_them(bytes in framed(3, valid_ask().prop_map(|ask| ask.encode_to_vec()))) {
         let expected = v1::SessionRequest::decode(&*bytes).map(|request| request.message.map(|message| match message {
             session_request::Message::Hello(hello) => Request::Hello(hello),
@@ -227,6 +252,36 @@ fn admission() -> impl Strategy<Value = Vec<u8>> {
             [field(1, &decision), rest.encode_to_vec()].concat()
         },
     )
+}
+
+#[test]
+fn a_name_with_other_spellings_is_left_to_check_also_if_it_is_cached() {
+    let ask = v1::AdmitRequest {
+        target: "a".into(),
+        tenant: "é".into(),
+        priority: "a".into(),
+        admission_id: "a".into(),
+        attempt: 1,
+        ask: 1,
+        cost: [("a".into(), 1)].into(),
+        ..Default::default()
+    };
+    let names = &mut NameCache::default();
+    convert::admit::check_call(names, &ask, "a").unwrap();
+    let message = Encoded::new(field(2, &field(1, &field(3, &ask.encode_to_vec()))));
+    let allows = &|_: &str, _: &str| true;
+    let read = with_caller(|context| {
+        RequestReader {
+            names,
+            context,
+            allows,
+        }
+        .read(&message)
+    });
+    let Ok(Some(Request::Frame(frame))) = read else {
+        panic!("no frame");
+    };
+    assert!(matches!(frame[0].operation, Requested::Unchecked(Some(_))));
 }
 
 #[test]

@@ -3,15 +3,15 @@
 use crate::call;
 use crate::convert::admin::accounts::text_of;
 use crate::convert::fields::Fields;
-use crate::convert::{Map, RequestContext, Violations, amounts, grant, labels, outcome};
+use crate::convert::{RequestContext, Violations, amounts, grant, labels, outcome};
 use crate::error::WireError;
-use crate::frame::AskNumbers;
 use crate::name_cache::NameCache;
 use crate::v1;
 use v1::admit_response::Decision;
+use weir_admission::limits::{ADMISSION_ID_BYTES_MAX, CALLER_DURATION_MAX};
 use weir_admission::{
-    Admit, AdmitOutcome, Admitted, Deferred, Extent, LimitName, Micros, Outcome, PriorityName,
-    Rejected, ShardId, TargetName, TenantName, WorkerOutcome,
+    Admit, AdmitOutcome, Admitted, Deferred, Extent, Labels, LimitName, Micros, Outcome,
+    PriorityName, Rejected, ShardId, TargetName, TenantName, WorkerOutcome,
 };
 
 impl From<v1::AdmitRequest> for call::Ask {
@@ -66,63 +66,20 @@ pub(crate) fn check(
     request: &call::Ask,
     context: RequestContext<'_>,
 ) -> Result<Admit, Violations> {
-    let ask = AskFields {
-        target: &request.target,
-        tenant: &request.tenant,
-        priority: &request.priority,
-        admission_id: &request.admission_id,
-        cost: &request.cost,
-        cost_max: &request.cost_max,
-        labels: &request.labels,
-        numbers: AskNumbers {
-            attempt: request.attempt,
-            ask: request.ask,
-            deadline_us: request.deadline_us,
-            wake: request.wake,
-            answer_within_us: request.answer_within_us,
-        },
-        dry_run: request.dry_run,
-        calls: request.calls,
-    };
-    read_fields(names, &ask, context)
-}
-
-/// An ask, however it was decoded.
-pub(crate) struct AskFields<'a, Units, Labels> {
-    pub(crate) target: &'a str,
-    pub(crate) tenant: &'a str,
-    pub(crate) priority: &'a str,
-    pub(crate) admission_id: &'a str,
-    pub(crate) cost: &'a Units,
-    pub(crate) cost_max: &'a Units,
-    pub(crate) labels: &'a Labels,
-    pub(crate) numbers: AskNumbers,
-    pub(crate) dry_run: bool,
-    pub(crate) calls: u32,
-}
-
-pub(crate) fn read_fields(
-    names: Option<&mut NameCache>,
-    request: &AskFields<'_, impl Map<u64>, impl Map<str>>,
-    context: RequestContext<'_>,
-) -> Result<Admit, Violations> {
-    let AskFields {
-        numbers, dry_run, ..
-    } = *request;
     let mut fields = Fields::among(names);
-    let target = fields.name("target", request.target);
-    let tenant = fields.name("tenant", request.tenant);
-    let priority = fields.name("priority", request.priority);
-    fields.check_admission_id(request.admission_id);
-    let attempt = fields.attempt(numbers.attempt);
-    let ask = fields.ask(numbers.ask);
-    let costs = amounts::read_costs(&mut fields, request.cost, request.cost_max);
-    let labels = labels::read(&mut fields, request.labels);
-    let deadline = fields.optional_duration("deadline_us", numbers.deadline_us);
-    let answer_within = fields.duration("answer_within_us", numbers.answer_within_us);
-    if numbers.wake && !context.wakes {
+    let target = fields.name("target", &request.target);
+    let tenant = fields.name("tenant", &request.tenant);
+    let priority = fields.name("priority", &request.priority);
+    fields.check_admission_id(&request.admission_id);
+    let attempt = fields.attempt(request.attempt);
+    let ask = fields.ask(request.ask);
+    let costs = amounts::read_costs(&mut fields, &request.cost, &request.cost_max);
+    let labels = labels::read(&mut fields, &request.labels);
+    let deadline = fields.optional_duration("deadline_us", request.deadline_us);
+    let answer_within = fields.duration("answer_within_us", request.answer_within_us);
+    if request.wake && !context.wakes {
         fields.refuse("wake", "must be false outside of a session");
-    } else if numbers.wake && dry_run {
+    } else if request.wake && request.dry_run {
         fields.refuse("wake", "must be false with dry_run");
     }
     let admit = || {
@@ -137,16 +94,40 @@ pub(crate) fn read_fields(
             ask,
             cost,
             cost_max,
-            labels_digest: labels::digest(request.labels),
+            labels_digest: labels::digest(&request.labels),
             labels,
             deadline,
-            dry_run,
-            wake: numbers.wake,
+            dry_run: request.dry_run,
+            wake: request.wake,
             answer_within,
             calls: request.calls,
         })
     };
     fields.finish(admit())
+}
+
+/// True if [`check`] would find nothing wrong with an ask whose texts and amounts are each valid.
+#[inline]
+pub(crate) fn is_valid(ask: &Admit, context: RequestContext<'_>) -> bool {
+    let is_bound = |(dimension, most)| ask.cost.get(dimension).is_none_or(|least| least <= most);
+    (1..=ADMISSION_ID_BYTES_MAX).contains(&ask.admission_id.len())
+        && ask.attempt != 0
+        && ask.ask != 0
+        && !ask.cost.is_zero()
+        && ask.cost_max.iter().all(is_bound)
+        && ask.deadline.is_none_or(|us| us <= CALLER_DURATION_MAX)
+        && ask.answer_within <= CALLER_DURATION_MAX
+        && (!ask.wake || (context.wakes && !ask.dry_run))
+}
+
+/// The labels of an ask with their digest, if they are valid. `sorted` has each name once.
+pub(crate) fn valid_labels(
+    names: &mut NameCache,
+    sorted: &[(&str, &str)],
+) -> Option<(Labels, u64)> {
+    let mut fields = Fields::among(Some(names));
+    let valid = labels::read(&mut fields, sorted);
+    fields.finish(Some((valid, labels::digest(sorted)))).ok()
 }
 
 /// Checks what all asks of a call have in common, as [`read`] would, and returns its target. For clients, which keep the
