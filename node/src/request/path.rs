@@ -170,6 +170,7 @@ impl<'a> Path<'a> {
     }
 
     /// Finds the shard and the metadata of a valid operation.
+    #[inline(always)]
     fn finish(&self, mut operation: Operation, remarks: Remarks) -> Result<Prepared, WireError> {
         let shards = &self.handler.shards;
         // Another node may have left the priority open, and a caller may spell out the name that stands for that.

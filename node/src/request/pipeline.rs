@@ -207,16 +207,18 @@ impl Pipeline {
                 let shard = submission.pending.shard;
                 self.handler
                     .record(&mut submission.pending, &decided, None, Some(&self.waiters));
-                let decided = decided.into_iter().zip(&submission.pending.metadata);
+                let decided = decided.iter().zip(&submission.pending.metadata);
                 for (sequence, ((operation, outcome), metadata)) in
                     submission.sequences.into_iter().zip(decided)
                 {
                     if let Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(admitted))) =
-                        &outcome
+                        outcome
                     {
                         answers.put_admitted(sequence, admitted, shard);
                     } else {
-                        let answer = self.handler.answer(&operation, outcome, metadata, shard);
+                        let answer =
+                            self.handler
+                                .answer(operation, outcome.clone(), metadata, shard);
                         answers.put(sequence, self.finish(answer));
                     }
                 }

@@ -19,6 +19,9 @@ const REPEAT: u8 = 5;
 const HEARTBEAT: u8 = 6;
 const STEP: u8 = 7;
 
+/// The answer to an ask that was granted and charged exactly its cost, which is then not repeated.
+const GRANTED_AS_ASKED: u8 = 4;
+
 /// Stands for a tenant and the id of one of its calls.
 pub(crate) type CallKey = u64;
 
@@ -152,11 +155,14 @@ impl Tape {
         self.optional(ask.deadline);
         match outcome {
             Some(AdmitOutcome::Admitted(admitted)) => {
-                self.byte(0);
+                let is_as_asked = admitted.charged == ask.cost;
+                self.byte(if is_as_asked { GRANTED_AS_ASKED } else { 0 });
                 self.number(offset.into());
                 self.number(admitted.start_in);
                 self.number(admitted.extend_every);
-                self.amounts(&admitted.charged);
+                if !is_as_asked {
+                    self.amounts(&admitted.charged);
+                }
             }
             Some(AdmitOutcome::Deferred(deferred)) => {
                 self.byte(1);
@@ -286,24 +292,26 @@ impl Reader<'_> {
     fn ask(&mut self) -> Option<Ask> {
         let (key, attempt) = (self.key()?, u16::from_le_bytes(self.bytes()?));
         let flags = self.byte()?;
+        let calls = match flags & 4 {
+            0 => 0,
+            _ => self.number()?.try_into().ok()?,
+        };
+        let caller = self.caller()?;
+        let wish = Wish {
+            cost: self.amounts()?,
+            cost_max: self.amounts()?,
+            wake: flags & 2 != 0,
+            answer_within: self.number()?,
+        };
         Some(Ask {
             key,
             attempt,
             may_be_first: flags & 1 != 0,
-            calls: if flags & 4 == 0 {
-                0
-            } else {
-                self.number()?.try_into().ok()?
-            },
-            caller: self.caller()?,
-            wish: Wish {
-                cost: self.amounts()?,
-                cost_max: self.amounts()?,
-                wake: flags & 2 != 0,
-                answer_within: self.number()?,
-            },
+            calls,
+            caller,
             deadline: self.number()?.checked_sub(1),
-            answer: self.answer()?,
+            answer: self.answer(&wish.cost)?,
+            wish,
         })
     }
 
@@ -328,16 +336,20 @@ impl Reader<'_> {
         Some(Event::Step(grant, started, Ending { actual, ..ending }))
     }
 
-    fn answer(&mut self) -> Option<Answer> {
+    fn answer(&mut self, cost: &Amounts) -> Option<Answer> {
         Some(match self.byte()? {
-            0 => Answer::Granted {
+            kind @ (0 | GRANTED_AS_ASKED) => Answer::Granted {
                 grant: GrantId {
                     index: self.index(),
                     offset: self.number()?.try_into().ok()?,
                 },
                 start_in: self.number()?,
                 extend_every: self.number()?,
-                charged: self.amounts()?,
+                charged: if kind == GRANTED_AS_ASKED {
+                    cost.clone()
+                } else {
+                    self.amounts()?
+                },
             },
             1 => Answer::Deferred(self.deferral()?),
             2 => Answer::Rejected(self.limit()?),

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::hash::BuildHasher;
 use std::sync::Arc;
 use weir_admission::limits::NAME_BYTES_MAX;
-use weir_admission::{DimensionName, Micros};
+use weir_admission::{DimensionName, Micros, same_bytes};
 
 /// Begins the events of another entry.
 const ENTRY: u8 = 0;
@@ -177,10 +177,15 @@ impl Tape {
         let name = name.as_bytes();
         let slot = foldhash::fast::FixedState::default().hash_one(name) as usize % RECENT_NAMES;
         let at = self.names[slot];
-        if at > 0 && spelt_at(&self.open, at.into()) == Some(name) {
+        if at > 0 && spelt_at(&self.open, at.into()).is_some_and(|it| same_bytes(it, name)) {
             let [high, low] = at.to_be_bytes();
             return self.bytes([high | REFERENCE, low]);
         }
+        self.spell(slot, name);
+    }
+
+    #[inline(never)]
+    fn spell(&mut self, slot: usize, name: &[u8]) {
         self.names[slot] = self.open.len() as u16;
         self.byte((name.len() - 1) as u8);
         self.open.extend_from_slice(name);

@@ -175,7 +175,7 @@ fn point(((start, tenant, priority), counts): (Place, Counts)) -> wire::HistoryP
             .to_owned()
     };
     let units = || counts.units.iter();
-    let of = |(dimension, units): (&Option<DimensionName>, &Units)| (name(dimension), *units);
+    let of = |(dimension, units): &(Option<DimensionName>, Units)| (name(dimension), *units);
     wire::HistoryPoint {
         start_unix_s: start,
         tenant,

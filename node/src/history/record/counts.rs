@@ -2,16 +2,40 @@
 
 use super::waits::Histogram;
 use crate::limits::HISTORY_DIMENSIONS_MAX;
-use std::collections::BTreeMap;
+use std::hash::{Hash, Hasher};
 use weir_admission::{DimensionName, PriorityName, TargetName, TenantName};
 use weir_proto::v1::Starts;
 
 /// What counts belong to. `None` stands for all entries beyond the bounds.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::history) struct Key {
     pub(in crate::history) target: Option<TargetName>,
     pub(in crate::history) priority: Option<PriorityName>,
     pub(in crate::history) tenant: Option<TenantName>,
+}
+
+/// Only the texts, which takes half as long as the derived one. It is computed for every decision.
+impl Hash for Key {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        state.write(
+            self.target
+                .as_ref()
+                .map_or("", TargetName::as_str)
+                .as_bytes(),
+        );
+        state.write(
+            self.priority
+                .as_ref()
+                .map_or("", PriorityName::as_str)
+                .as_bytes(),
+        );
+        state.write(
+            self.tenant
+                .as_ref()
+                .map_or("", TenantName::as_str)
+                .as_bytes(),
+        );
+    }
 }
 
 impl Key {
@@ -59,8 +83,8 @@ pub(in crate::history) struct Counts {
     pub(in crate::history) starts: Starts,
     /// How long the admitted calls had waited. It is not stored by tenant.
     pub(in crate::history) waits: Histogram,
-    /// Units by dimension; `None` stands for all dimensions beyond the bound.
-    pub(in crate::history) units: BTreeMap<Option<DimensionName>, Units>,
+    /// Units in order of their dimensions; `None` stands for all dimensions beyond the bound.
+    pub(in crate::history) units: Vec<(Option<DimensionName>, Units)>,
 }
 
 impl Counts {
@@ -72,7 +96,7 @@ impl Counts {
         corrected: i64,
     ) {
         let more = Units { charged, corrected };
-        self.add_units(Some(dimension.clone()), more);
+        self.add_units(Some(dimension), more);
     }
 
     /// Adds other counts.
@@ -93,15 +117,27 @@ impl Counts {
         }
         self.waits.add(&more.waits);
         for (dimension, units) in &more.units {
-            self.add_units(dimension.clone(), *units);
+            self.add_units(dimension.as_ref(), *units);
         }
     }
 
-    fn add_units(&mut self, dimension: Option<DimensionName>, more: Units) {
-        let room = self.units.len() < HISTORY_DIMENSIONS_MAX;
-        let own = room || self.units.contains_key(&dimension);
-        let dimension = dimension.filter(|_| own);
-        let units = self.units.entry(dimension).or_default();
+    /// The units of a dimension, whatever the bound.
+    pub(in crate::history) fn units_of(&mut self, dimension: Option<&DimensionName>) -> &mut Units {
+        let place = (self.units).partition_point(|(it, _)| it.as_ref() < dimension);
+        if (self.units.get(place)).is_none_or(|(it, _)| it.as_ref() != dimension) {
+            self.units
+                .insert(place, (dimension.cloned(), Units::default()));
+        }
+        &mut self.units[place].1
+    }
+
+    fn add_units(&mut self, dimension: Option<&DimensionName>, more: Units) {
+        let has_room = self.units.len() < HISTORY_DIMENSIONS_MAX;
+        let known = (self.units.iter_mut()).find(|(it, _)| it.as_ref() == dimension);
+        let units = match known {
+            Some((_, units)) => units,
+            None => self.units_of(dimension.filter(|_| has_room)),
+        };
         units.charged = units.charged.saturating_add(more.charged);
         units.corrected = units.corrected.saturating_add(more.corrected);
     }
@@ -122,7 +158,7 @@ mod tests {
             charged: 3,
             corrected: -3,
         };
-        assert_eq!(counts.units.get(&None), Some(&rest));
+        assert_eq!(counts.units.first(), Some(&(None, rest)));
         assert_eq!(counts.units.len(), HISTORY_DIMENSIONS_MAX + 1);
     }
 }

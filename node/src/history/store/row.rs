@@ -187,7 +187,7 @@ pub(in crate::history) fn decode_counts(bytes: &[u8]) -> Result<Counts, RowError
             "" => None,
             name => Some(DimensionName::new(name)?),
         };
-        counts.units.insert(dimension, Units { charged, corrected });
+        *counts.units_of(dimension.as_ref()) = Units { charged, corrected };
     }
     Ok(counts)
 }
@@ -227,7 +227,7 @@ mod tests {
                 ungated,
                 would_hold: would_hold.unwrap_or_default(),
                 starts: Starts { block, home, alone },
-                units,
+                units: units.into_iter().collect(),
                 ..Counts::default()
             }
         })

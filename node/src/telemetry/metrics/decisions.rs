@@ -3,12 +3,14 @@
 use super::dimensions::Dimensions;
 use super::series::{OTHER, Series, value_if};
 use crate::limits::METRIC_SERIES_MAX;
-use prometheus_client::encoding::EncodeLabelSet;
+use prometheus_client::encoding::{EncodeLabelSet, EncodeMetric, MetricEncoder, NoLabelSet};
+use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 use weir_admission::{
@@ -52,7 +54,7 @@ pub(super) struct DecisionMetrics {
     decision_series: Series<PriorityName, ByOutcome>,
     rejections: Family<RejectionLabels, Counter>,
     rejection_series: Series<&'static str, ()>,
-    duration: Histogram,
+    duration: Durations,
     defer_delay: Histogram,
     upstream_429: Family<UpstreamLabels, Counter>,
     upstream_series: Series<String, Option<Counter>>,
@@ -69,7 +71,7 @@ impl Default for DecisionMetrics {
             decision_series: Series::new(METRIC_SERIES_MAX),
             rejections: Family::default(),
             rejection_series: Series::new(METRIC_SERIES_MAX),
-            duration: Histogram::new(exponential_buckets(0.000_25, 2.0, 14)),
+            duration: Durations::new(exponential_buckets(0.000_25, 2.0, 14)),
             defer_delay: Histogram::new(exponential_buckets(0.001, 4.0, 9)),
             upstream_429: Family::default(),
             upstream_series: Series::new(METRIC_SERIES_MAX),
@@ -87,6 +89,44 @@ struct ByOutcome {
     admitted: Option<Counter>,
     deferred: Option<Counter>,
     rejected: Option<Counter>,
+}
+
+/// A histogram that counts all asks of a frame at once, which the library's cannot. Clones share it.
+#[derive(Clone, Debug)]
+struct Durations(Arc<Mutex<Buckets>>);
+
+#[derive(Debug)]
+struct Buckets {
+    sum: f64,
+    /// Each after its upper bound.
+    counts: Vec<(f64, u64)>,
+}
+
+impl Durations {
+    fn new(bounds: impl Iterator<Item = f64>) -> Durations {
+        let counts = bounds.chain([f64::MAX]).map(|it| (it, 0)).collect();
+        Durations(Arc::new(Mutex::new(Buckets { sum: 0.0, counts })))
+    }
+
+    fn observe(&self, seconds: f64, times: u32) {
+        let mut buckets = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        buckets.sum += seconds * f64::from(times);
+        if let Some((_, count)) = buckets.counts.iter_mut().find(|it| seconds <= it.0) {
+            *count += u64::from(times);
+        }
+    }
+}
+
+impl EncodeMetric for Durations {
+    fn encode(&self, mut encoder: MetricEncoder<'_>) -> std::fmt::Result {
+        let buckets = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let count = buckets.counts.iter().map(|it| it.1).sum();
+        encoder.encode_histogram::<NoLabelSet>(buckets.sum, count, &buckets.counts, None)
+    }
+
+    fn metric_type(&self) -> MetricType {
+        MetricType::Histogram
+    }
 }
 
 impl DecisionMetrics {
@@ -135,28 +175,33 @@ impl DecisionMetrics {
         decisions: impl IntoIterator<Item = (&'a TargetName, &'a PriorityName, &'a AdmitOutcome)>,
         after: Duration,
     ) {
-        let after = after.as_secs_f64();
+        let (mut decisions, mut count) = (decisions.into_iter().peekable(), 0);
         let mut series = self.decision_series.lock();
-        for (target, priority, decided) in decisions {
+        while let Some(&(target, priority, _)) = decisions.peek() {
             series.with(target, priority, |counters, own| {
-                let (counter, outcome) = match decided {
-                    // Its calls count once a step says how many have started.
-                    AdmitOutcome::Admitted(it) if it.calls > 0 => return,
-                    AdmitOutcome::Admitted(_) => (&mut counters.admitted, "admitted"),
-                    AdmitOutcome::Deferred(deferred) => {
-                        self.defer_delay.observe(seconds(deferred.retry_in));
-                        (&mut counters.deferred, "deferred")
-                    }
-                    AdmitOutcome::Rejected(rejected) => {
-                        self.rejected(target, rejected);
-                        (&mut counters.rejected, "rejected")
-                    }
-                };
-                let create = || self.counter_of(own, target, priority, outcome);
-                counter.get_or_insert_with(create).inc();
+                while let Some((.., decided)) =
+                    decisions.next_if(|it| (it.0, it.1) == (target, priority))
+                {
+                    count += 1;
+                    let (counter, outcome) = match decided {
+                        // Its calls count once a step says how many have started.
+                        AdmitOutcome::Admitted(it) if it.calls > 0 => continue,
+                        AdmitOutcome::Admitted(_) => (&mut counters.admitted, "admitted"),
+                        AdmitOutcome::Deferred(deferred) => {
+                            self.defer_delay.observe(seconds(deferred.retry_in));
+                            (&mut counters.deferred, "deferred")
+                        }
+                        AdmitOutcome::Rejected(rejected) => {
+                            self.rejected(target, rejected);
+                            (&mut counters.rejected, "rejected")
+                        }
+                    };
+                    let create = || self.counter_of(own, target, priority, outcome);
+                    counter.get_or_insert_with(create).inc();
+                }
             });
-            self.duration.observe(after);
         }
+        self.duration.observe(after.as_secs_f64(), count);
     }
 
     /// Counts calls that have started on a prepaid grant.
@@ -305,6 +350,27 @@ mod tests {
         assert!(text.contains(
             r#"weir_admit_decisions_total{target="pool/00000",priority="p1",outcome="rejected"} 2"#
         ));
+    }
+
+    #[test]
+    fn each_decision_of_a_frame_counts() {
+        let metrics = Metrics::default();
+        let target = TargetName::new("t").unwrap();
+        let [one, other] = ["p1", "p2"].map(|it| PriorityName::new(it).unwrap());
+        let outcome = AdmitOutcome::Rejected(Rejected::Stale);
+        let frame = [&one, &one, &other, &one].map(|priority| (&target, priority, &outcome));
+        metrics.decided(frame, Duration::from_millis(500));
+        let text = metrics.render().unwrap();
+        for line in [
+            r#"weir_admit_decisions_total{target="t",priority="p1",outcome="rejected"} 3"#,
+            r#"weir_admit_duration_seconds_bucket{le="0.256"} 0"#,
+            r#"weir_admit_duration_seconds_bucket{le="0.512"} 4"#,
+            r#"weir_admit_duration_seconds_bucket{le="+Inf"} 4"#,
+            "weir_admit_duration_seconds_sum 2.0",
+            "weir_admit_duration_seconds_count 4",
+        ] {
+            assert!(text.lines().any(|it| it == line), "{line}");
+        }
     }
 
     #[test]
