@@ -575,5 +575,9 @@ fn prepaid_calls_that_are_too_dense_too_late_or_not_booked() {
     finds(Check::SentInTime, |run| {
         run.record.prepaid.last_mut().unwrap().sent_us += 2_000_000
     });
+    finds(Check::SentInTime, |run| {
+        let twice = run.record.prepaid[0].clone();
+        run.record.prepaid.insert(0, twice);
+    });
     finds(Check::LedgerAddsUp, |run| _ = run.record.prepaid.pop());
 }

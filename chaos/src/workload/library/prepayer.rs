@@ -16,6 +16,10 @@ use weir_client::{Call, Client, Guard, Mode, Options, Outcome};
 const BURST_EVERY: Duration = Duration::from_secs(11);
 /// The length of a burst: more than a period of the target's limits.
 const BURST: Duration = Duration::from_millis(1_500);
+/// Within a burst, all workers rest this often, so that grants go back unused.
+const REST_EVERY_US: u64 = 700_000;
+/// For longer than most windows.
+const REST_US: u64 = 120_000;
 /// The workers of one host. Together they would start a call several times as often as the cap allows.
 const WORKERS: [Tenant; 6] = [LARGE, LARGE, LARGE, LARGE, BATCH, BATCH];
 
@@ -59,6 +63,9 @@ async fn call_often(scene: &Rc<Scene>, client: &Client, tenant: Tenant) {
             }
         }
         scene.pause_ms(1..5).await;
+        if let rest_us @ 1.. = REST_US.saturating_sub(now_us() % REST_EVERY_US) {
+            sleep(Duration::from_micros(rest_us)).await;
+        }
     }
 }
 

@@ -1,18 +1,20 @@
 //! The target whose calls are prepaid, judged by what arrived at the provider.
 //!
-//! The cluster knows these calls only as sums, so they have no rows in a register. Their arrivals must keep every cap, each
-//! must lie in the window of one of its tenant's grants, and in the end the ledger must have them all, once.
+//! The cluster knows these calls only as sums, so they have no rows in a register. Their arrivals must keep every cap, the
+//! `grants` in the log must account for each of them, and in the end the ledger must have them all, once.
 
-use super::logs::{Entry, Log};
+mod grants;
+
+use self::grants::Grants;
+use super::logs::Log;
 use super::{Check, Findings, Run};
-use crate::workload::record::{Prepaid, micros};
+use crate::workload::record::Prepaid;
 use crate::workload::scoped_policies::{
     PREPAID_PERIOD_US, PREPAID_PRICE, PREPAID_QUOTA, PREPAID_REQUESTS, PREPAID_TOKENS,
 };
 use crate::workload::targets::TENANTS;
 use std::collections::BTreeSet;
-use std::ops::RangeInclusive;
-use weir_admission::{Admit, AdmitOutcome, Operation, Outcome, WorkerOperation, WorkerOutcome};
+use weir_admission::{AdmitOutcome, Operation, Outcome, WorkerOperation, WorkerOutcome};
 use weir_kit::stats::worst_window;
 
 pub(super) fn check(run: &Run<'_>, found: &mut Findings) {
@@ -33,37 +35,34 @@ pub(super) fn check(run: &Run<'_>, found: &mut Findings) {
         Check::CapByArrivals,
         excess(&all, "tokens", PREPAID_TOKENS, |it| it.tokens),
     );
+    let (grants, undercounted) = Grants::of(run, log);
+    add(Check::UseAddsUp, undercounted);
     for tenant in TENANTS.map(|it| it.name) {
         let own = Vec::from_iter(all.iter().copied().filter(|it| it.tenant == tenant));
-        add(Check::AccountCaps, over_quota(run, log, tenant, &own));
-        add(Check::SentInTime, outside_windows(run, log, tenant, &own));
+        add(Check::AccountCaps, over_quota(&grants, tenant, &own));
+        add(Check::SentInTime, grants.uncovered(tenant, &own));
         add(Check::LedgerAddsUp, unbooked(run, log, tenant, &own));
     }
 }
 
 /// The records that the target may have: itself, each tenant with its account, queue and row, and its admissions and grants.
 pub(super) fn records_max(run: &Run<'_>, log: &Log) -> usize {
-    let admissions = BTreeSet::from_iter(asks(run, log).map(|(_, ask, _)| &ask.admission_id));
-    let grants = asks(run, log).filter(|(.., it)| matches!(it, AdmitOutcome::Admitted(_)));
-    usize::from(run.setting.prepays) * (1 + 4 * TENANTS.len()) + admissions.len() + grants.count()
-}
-
-fn asks<'a>(
-    run: &'a Run<'_>,
-    log: &'a Log,
-) -> impl Iterator<Item = (&'a Entry, &'a Admit, &'a AdmitOutcome)> {
-    let decided = log
+    let outcomes = log
         .batches()
-        .flat_map(|(index, entry)| entry.decided(index).map(move |it| (entry, it)));
-    decided.filter_map(
-        |(entry, (_, operation, outcome))| match (operation, outcome) {
-            (
-                Operation::Worker(WorkerOperation::Admit(ask)),
-                Outcome::Worker(WorkerOutcome::Admit(outcome)),
-            ) if ask.target.as_str() == run.targets.prepaid => Some((entry, &**ask, outcome)),
-            _ => None,
-        },
-    )
+        .flat_map(|(index, entry)| entry.decided(index));
+    let (mut admissions, mut grants) = (BTreeSet::new(), 0);
+    for (_, operation, outcome) in outcomes {
+        if let Operation::Worker(WorkerOperation::Admit(ask)) = operation
+            && ask.target.as_str() == run.targets.prepaid
+        {
+            admissions.insert(&ask.admission_id);
+            grants += usize::from(matches!(
+                outcome,
+                Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(_)))
+            ));
+        }
+    }
+    usize::from(run.setting.prepays) * (1 + 4 * TENANTS.len()) + admissions.len() + grants
 }
 
 fn excess(
@@ -82,40 +81,14 @@ fn excess(
 }
 
 /// A quota counts a grant's calls at its start, so it holds for their sends in a period that is shorter by a reply window.
-fn over_quota(run: &Run<'_>, log: &Log, tenant: &str, calls: &[&Prepaid]) -> Option<String> {
-    let longest_us = windows(run, log, tenant)
-        .iter()
-        .map(|it| it.end() - it.start())
-        .max()?;
+fn over_quota(grants: &Grants<'_>, tenant: &str, calls: &[&Prepaid]) -> Option<String> {
+    let longest_us = grants.longest_us(tenant)?;
     let sends = calls.iter().map(|it| (it.sent_us, 1));
     let worst = worst_window(sends, PREPAID_PERIOD_US.checked_sub(longest_us)?);
     let (units, from_us) = (worst.units, worst.from);
     (units > PREPAID_QUOTA).then(|| {
         format!("{tenant} sent {units} calls from {from_us} us, of {PREPAID_QUOTA} allowed")
     })
-}
-
-/// When each grant of a tenant allowed sending.
-fn windows(run: &Run<'_>, log: &Log, tenant: &str) -> Vec<RangeInclusive<u64>> {
-    // A tick between caller and leader, and one between that and the replica that applied first.
-    let slack_us = 2 * micros(run.setting.tick);
-    let own = asks(run, log).filter(|(_, ask, _)| ask.tenant.as_str() == tenant);
-    Vec::from_iter(own.filter_map(|(entry, _, outcome)| {
-        let AdmitOutcome::Admitted(admitted) = outcome else {
-            return None;
-        };
-        let start_us = entry.at_us + admitted.start_in;
-        Some(start_us.saturating_sub(slack_us)..=start_us + admitted.reply_window + slack_us)
-    }))
-}
-
-fn outside_windows(run: &Run<'_>, log: &Log, tenant: &str, calls: &[&Prepaid]) -> Option<String> {
-    let windows = windows(run, log, tenant);
-    let is_outside = |call: &&&Prepaid| !windows.iter().any(|it| it.contains(&call.sent_us));
-    let sent_us = calls.iter().find(is_outside)?.sent_us;
-    Some(format!(
-        "a call of {tenant} was sent at {sent_us} us, when no grant allowed it"
-    ))
 }
 
 /// The bursts end long before the run, and the library delivers every release that is not refused.
