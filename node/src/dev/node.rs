@@ -1,7 +1,7 @@
 //! One node of an in-process cluster.
 //!
-//! Each node has its own thread and runtime, or several if its configuration says so, so that a busy node does not delay the others or their clients, as if
-//! they were separate processes.
+//! Each node has threads and runtimes of its own, as a process would, so that a busy node does not delay the others or their
+//! clients.
 
 use crate::config::{Config, Member};
 use crate::limits::{CONNECTIONS_MAX, STOP_WITHIN};

@@ -100,6 +100,7 @@ impl Supervisor {
             }
             let is_deliberate = self.take_deliberate_transfer(preferred) && !is_new_plan;
             self.rebalance(&mut balance, preferred, is_deliberate).await;
+            self.group.show_life().await;
             sleep_until(self.group.next_check()).await;
         }
     }

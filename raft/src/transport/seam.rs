@@ -4,6 +4,7 @@ use super::envelope::{BODY_VERSION, PeerIdentity};
 use super::snapshot::{Header, receive};
 use super::{append, body};
 use crate::NodeId;
+use crate::consensus::rest::pulse::Pulse;
 use crate::membership::catalog;
 use crate::membership::gossip::{GossipMessage, GossipResponse};
 use crate::membership::join::JoinRequest;
@@ -52,11 +53,15 @@ pub enum PeerBody {
     Catalog,
     /// Its answer.
     CatalogAnswer,
+    /// A pulse.
+    Pulse,
+    /// Its answer.
+    PulseAnswer,
 }
 
 impl PeerBody {
     /// Every kind.
-    pub const ALL: [PeerBody; 16] = [
+    pub const ALL: [PeerBody; 18] = [
         PeerBody::Vote,
         PeerBody::VoteAnswer,
         PeerBody::Append,
@@ -73,6 +78,8 @@ impl PeerBody {
         PeerBody::JoinRequest,
         PeerBody::Catalog,
         PeerBody::CatalogAnswer,
+        PeerBody::Pulse,
+        PeerBody::PulseAnswer,
     ];
 
     /// Decodes a body of this kind and encodes it again.
@@ -105,6 +112,8 @@ impl PeerBody {
             PeerBody::JoinRequest => again::<JoinRequest>(version, bytes),
             PeerBody::Catalog => again::<catalog::Request>(version, bytes),
             PeerBody::CatalogAnswer => again::<catalog::Answer>(version, bytes),
+            PeerBody::Pulse => again::<Pulse>(version, bytes),
+            PeerBody::PulseAnswer => again::<Vec<bool>>(version, bytes),
         }
     }
 }

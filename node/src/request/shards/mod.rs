@@ -38,8 +38,8 @@ pub struct Shards {
 }
 
 impl Shards {
-    /// Starts a batcher on the thread of each group. Decisions are counted by `recorder` and kept in `recordings`, and responses are
-    /// parsed by `profiles`.
+    /// Starts a batcher on the thread of each group. Decisions are counted by `recorder` and kept in `recordings`, and
+    /// responses are parsed by `profiles`.
     pub fn start(
         groups: Groups,
         metrics: &Metrics,

@@ -16,6 +16,10 @@
 //! Nothing has to announce the end of a rest. A group with a new entry, a transfer or a silent follower is left out of the
 //! next pulse, and its leader ticks again. A program that knows no pulses confirms none, so its groups stay awake.
 //!
+//! A pulse must not succeed where a heartbeat would fail, or a leader that cannot serve would never be replaced. So an answer
+//! counts only if it is as prompt as that to a heartbeat has to be. And since pulses come from the main thread, a group has to
+//! [show](Consensus::show_life) at each of its checks that its own thread runs, and that its core answers.
+//!
 //! None of this bears on safety: a pulse commits nothing, and confirms no read.
 
 pub(crate) mod pulse;
@@ -26,6 +30,7 @@ pub(crate) use state::Rest;
 use self::state::State;
 use super::Consensus;
 use crate::NodeId;
+use crate::limits::SUPERVISE_EVERY;
 use crate::types::VoteResponse;
 use openraft::ReadPolicy;
 use std::time::Duration;
@@ -43,6 +48,19 @@ impl Consensus {
     /// Ends the rest if the core has a new vote, role or membership. Call it after each such change, and for a new core.
     pub(crate) fn follow_core(&self) {
         self.with_rest(State::forget_ticks);
+    }
+
+    /// Lets pulses speak for the group until its next check is overdue. Call it on the group's thread.
+    pub(crate) async fn show_life(&self) {
+        // A core may hang on its disk. It is woken to find out only if something has waited for it.
+        if self.with_rest(|rest| rest.is_awaited()) {
+            let raft = self.raft();
+            let answer = tokio::time::timeout(SUPERVISE_EVERY, raft.with_raft_state(|_| ()));
+            if !matches!(answer.await, Ok(Ok(()))) {
+                return;
+            }
+        }
+        self.with_rest(State::note_life);
     }
 
     /// For as long as something waits for the answers to heartbeats, as a linearizable read does.
@@ -79,7 +97,7 @@ impl Consensus {
 
     /// True while the core does not tick.
     pub(crate) fn is_resting(&self) -> bool {
-        self.with_rest(|rest| !rest.needs_ticks())
+        self.inner.rest.is_resting()
     }
 
     /// Reads or changes the state, and then lets the core tick or not, as follows from it.

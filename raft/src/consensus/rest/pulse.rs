@@ -78,7 +78,7 @@ impl Pacemaker {
 
     /// Runs for as long as the node does.
     pub(crate) async fn run(self) {
-        let every = Duration::from_millis(self.config.heartbeat_ms());
+        let every = self.interval();
         let mut exchanges = FuturesUnordered::new();
         // Peers whose last pulse failed, and when they get the next.
         let mut paused = BTreeMap::<NodeId, Instant>::new();
@@ -94,24 +94,31 @@ impl Pacemaker {
                 }
                 () = sleep_until(look_at) => {
                     let now = Instant::now();
+                    let (pulses, rest_ends) = self.look();
                     if now >= pulse_at {
                         pulse_at = next_multiple(self.connections.began(), Duration::ZERO, every);
                         paused.retain(|_, until| now < *until);
-                        let due = self.pulses().into_iter().filter(|(peer, _)| !paused.contains_key(peer));
+                        let due = pulses.into_iter().filter(|(peer, _)| !paused.contains_key(peer));
                         exchanges.extend(due.map(|(peer, pulse)| self.exchange(peer, pulse)));
                     }
-                    let ends = self.groups.iter().filter_map(|it| it.with_rest(|rest| rest.watch_silence()));
-                    look_at = ends.fold(pulse_at, Instant::min);
+                    look_at = rest_ends.map_or(pulse_at, |at| at.min(pulse_at));
                 }
             }
         }
     }
 
-    /// Lets the groups that this node leads rest or wake, and returns the pulse for each peer that follows an idle one.
-    fn pulses(&self) -> BTreeMap<NodeId, Pulse> {
+    fn interval(&self) -> Duration {
+        Duration::from_millis(self.config.heartbeat_ms())
+    }
+
+    /// Lets the groups rest or wake. Returns the pulse for each peer that follows an idle one, and when the first rest of a
+    /// follower ends unless it gets another pulse.
+    fn look(&self) -> (BTreeMap<NodeId, Pulse>, Option<Instant>) {
         let (far, mut pulses) = (self.in_other_regions(), BTreeMap::<_, Pulse>::new());
+        let (is_near, mut first_end) = (|peer| !far.contains(&peer), None);
         for group in &self.groups {
-            let idle = group.with_rest(|rest| rest.review(|peer| !far.contains(&peer)));
+            let (idle, end) = group.with_rest(|rest| (rest.review(is_near), rest.watch_silence()));
+            first_end = first_end.into_iter().chain(end).min();
             let Some((position, peers)) = idle else {
                 continue;
             };
@@ -120,7 +127,7 @@ impl Pacemaker {
                 pulse.push((group.id().number(), position));
             }
         }
-        pulses
+        (pulses, first_end)
     }
 
     fn in_other_regions(&self) -> BTreeSet<NodeId> {
@@ -137,7 +144,7 @@ impl Pacemaker {
         }
     }
 
-    /// Its timeout also bounds the exchanges that are under way. A later answer would count for nothing.
+    /// Its timeout bounds the exchanges that are under way. It spans several pulses, so that one late answer wakes no group.
     async fn exchange(&self, peer: NodeId, pulse: Pulse) -> Exchange {
         let within = Duration::from_millis(self.config.timing.election_min_ms);
         let sent = Instant::now();
@@ -154,6 +161,10 @@ impl Pacemaker {
     }
 
     fn note(&self, exchange: &Exchange) {
+        // openraft would have given up on a heartbeat by now, so the core could not renew its lease over this link.
+        if exchange.answer.is_some() && exchange.sent.elapsed() > self.interval() {
+            return;
+        }
         let mut answers = exchange.answer.iter().flatten();
         for (number, position) in &exchange.pulse {
             let confirmed = (answers.next() == Some(&true)).then_some(exchange.sent);

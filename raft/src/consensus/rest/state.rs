@@ -1,7 +1,7 @@
 //! What one group knows of pulses, and what follows from that for its core.
 
 use super::pulse::Position;
-use crate::limits::{QUORUM_PROBE_LEASES, REST_AFTER};
+use crate::limits::{QUORUM_PROBE_LEASES, REST_AFTER, SUPERVISE_EVERY};
 use crate::types::{LogId, Raft, TypeConfig, Vote, VoteResponse};
 use crate::{NodeId, Timing};
 use openraft::async_runtime::WatchReceiver;
@@ -28,6 +28,10 @@ pub(super) struct State {
     holders: usize,
     /// The term of the last transfer. Every transfer ends its term.
     transfer: Option<u64>,
+    /// When the group last showed that it does not hang.
+    alive_at: Option<Instant>,
+    /// True if there has been a holder since.
+    was_held: bool,
     timing: Timing,
 }
 
@@ -82,6 +86,12 @@ impl Rest {
         overdue.is_none_or(|overdue| overdue.as_nanos() / turn % 2 == 1)
     }
 
+    /// True while the core does not tick. It changes nothing and reads no clock.
+    pub(super) fn is_resting(&self) -> bool {
+        let state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        state.ticks == Some(false)
+    }
+
     /// The state, brought up to date with the core.
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -120,8 +130,18 @@ impl State {
         self.transfer = term;
     }
 
+    pub(super) fn note_life(&mut self) {
+        (self.alive_at, self.was_held) = (Some(Instant::now()), false);
+    }
+
+    /// True if something has waited for the core since the group last showed life.
+    pub(super) fn is_awaited(&self) -> bool {
+        self.was_held
+    }
+
     pub(super) fn hold(&mut self) {
         self.holders += 1;
+        self.was_held = true;
     }
 
     pub(super) fn release(&mut self) {
@@ -133,7 +153,7 @@ impl State {
     }
 
     /// Nothing but silence lets a resting follower tick, because its core would campaign at once.
-    pub(super) fn needs_ticks(&self) -> bool {
+    fn needs_ticks(&self) -> bool {
         self.period.as_ref().is_none_or(|period| {
             let is_held = period.role.is_leader() && self.holders > 0;
             period.has_voters && (is_held || !period.is_resting)
@@ -197,8 +217,7 @@ impl State {
         let peers = period.peers.clone();
         let near = peers.iter().filter(|peer| is_near(**peer)).count();
         let is_idle = near >= peers.len().div_ceil(2)
-            && !self.is_transferring()
-            && self.has_applied(last_log)
+            && self.may_rest_at(last_log)
             && self.is_everywhere(last_log, &peers)
             && peers.iter().all(|peer| self.hears(*peer));
         let is_resting = is_idle && peers.iter().all(|peer| self.confirms(*peer));
@@ -226,7 +245,7 @@ impl State {
 
     /// Takes a pulse. True if this node follows its sender and has nothing left to learn from it. It rests then.
     pub(super) fn confirm(&mut self, at: Position, timeout: impl FnOnce() -> Duration) -> bool {
-        if self.is_transferring() || !self.has_applied(at.last_log) {
+        if !self.may_rest_at(at.last_log) {
             return false;
         }
         let follows = |it: &&mut Period| it.role.is_follower() && it.vote == at.vote;
@@ -255,6 +274,14 @@ impl State {
 
     fn leading(&self) -> Option<&Period> {
         self.period.as_ref().filter(|it| it.role.is_leader())
+    }
+
+    /// What leader and follower both need for a rest.
+    fn may_rest_at(&self, last: LogId) -> bool {
+        let silence_max = SUPERVISE_EVERY + self.election_min();
+        self.alive_at.is_some_and(|at| at.elapsed() < silence_max)
+            && !self.is_transferring()
+            && self.has_applied(last)
     }
 
     fn is_transferring(&self) -> bool {
