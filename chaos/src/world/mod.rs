@@ -5,7 +5,8 @@
 //! cluster would never get anywhere. [`run`] plays the plan, one tick of the simulation after the other:
 //!
 //! 1. For three seconds the cluster is founded and the [workload](crate::workload) begins.
-//! 2. Until second 40, `nemesis` strikes with the plan's faults, up to three at once and mostly at leaders.
+//! 2. Until second 40, `nemesis` strikes with the plan's faults, up to three at once and mostly at leaders. In some
+//!    runs the last of them meet shards that rest, in `quiet` spells.
 //! 3. Then all is mended, and the cluster has until second 60 to recover and to serve every call.
 //! 4. The [judge](crate::judge) reads the records. Its findings and the world's own make up the [`Report`].
 //!
@@ -26,6 +27,7 @@ mod links;
 mod membership;
 mod nemesis;
 mod plan;
+mod quiet;
 mod report;
 mod run;
 mod scenario;

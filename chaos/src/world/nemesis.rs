@@ -3,17 +3,20 @@
 //! Faults overlap, and so get in each other's way: no leader can be moved while there is none, and a node that is taken from
 //! a cluster without a quorum misses no entry. Trying again at once would keep the quorum away for good. So a fault that keeps
 //! missing gets a *lull*: all others end, the cluster recovers, and the fault has it to itself.
+//!
+//! Many faults take hold only under load. So a run with [`quiet`] spells begins them when all its faults have taken hold.
 
 use super::fault::Aim;
 use super::plan::{END, FAULTS};
 use super::stage::Stage;
-use super::{Fault, Plan, membership};
-use futures::future::{join_all, select};
+use super::{Fault, Plan, membership, quiet};
+use futures::future::{join, join_all, select};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::pin::pin;
 use std::time::Duration;
+use weir_admission::ShardId;
 
 /// How long before the end every fault that has not taken hold gets a lull.
 const LAST_CHANCE: Duration = Duration::from_secs(20);
@@ -27,6 +30,10 @@ const AT_LEADERS: f64 = 0.6;
 const LASTS_MS: Range<u64> = 200..4_500;
 /// ... and in a lull, for which others may be waiting.
 const LULL_LASTS_MS: Range<u64> = 1_000..2_000;
+/// The earliest time for quiet spells.
+const QUIET_FROM: Duration = Duration::from_secs(15);
+/// The part of their faults that strike just after the callers have returned, while the shard wakes.
+const AFTER_REST: f64 = 0.3;
 
 struct Nemesis<'a> {
     stage: &'a Stage,
@@ -50,9 +57,12 @@ pub(super) async fn run(stage: &Stage, plan: &Plan) {
     };
     loop {
         let lanes = join_all((0..plan.overlap).map(|_| nemesis.one_after_another()));
-        let is_due = || nemesis.waiting_for_lull().next().is_some();
+        let is_due = || nemesis.waiting_for_lull().next().is_some() || nemesis.is_quiet_due();
         // Dropping the faults that are still in force mends them.
         drop(select(lanes, pin!(stage.within(END, is_due))).await);
+        while nemesis.is_quiet_due() {
+            nemesis.quiet_spell().await;
+        }
         nemesis.lull().await;
     }
 }
@@ -100,13 +110,50 @@ impl Nemesis<'_> {
 
     fn waiting_for_lull(&self) -> impl Iterator<Item = Fault> {
         let is_late = self.stage.now() + LAST_CHANCE >= FAULTS.end;
-        self.plan.faults.iter().copied().filter(move |fault| {
+        self.not_taken_hold()
+            .filter(move |fault| is_late || count(&self.misses, *fault) >= MISSES_MAX)
+    }
+
+    fn not_taken_hold(&self) -> impl Iterator<Item = Fault> {
+        self.plan.faults.iter().copied().filter(|fault| {
             // Callers try again by themselves, also after the faults.
             let is_of_callers = fault.is_of_workload() && *fault != Fault::Membership;
-            (is_late || count(&self.misses, *fault) >= MISSES_MAX)
-                && !is_of_callers
-                && !self.stage.has_taken_hold(*fault)
+            !is_of_callers && !self.stage.has_taken_hold(*fault)
         })
+    }
+
+    fn is_quiet_due(&self) -> bool {
+        self.plan.falls_quiet
+            && self.stage.now() >= QUIET_FROM
+            && self.not_taken_hold().next().is_none()
+    }
+
+    /// Lets a shard rest, and strikes it. The callers return just before the fault, during it or after it.
+    async fn quiet_spell(&self) {
+        let stage = self.stage;
+        stage.sleep(stage.draw_ms(200..1_500)).await;
+        let quiet = quiet::begin(stage);
+        let Some((shard, _)) = quiet::rested(stage, |_, _| true).await else {
+            return;
+        };
+        let (event, strikes_after, quiet_for) = if stage.chance(AFTER_REST) {
+            ("fault-after-rest", stage.draw_ms(1..100), Duration::ZERO)
+        } else {
+            ("fault-at-rest", Duration::ZERO, stage.draw_ms(LASTS_MS))
+        };
+        let callers = async {
+            stage.sleep(quiet_for).await;
+            drop(quiet);
+        };
+        let strike = async {
+            stage.sleep(strikes_after).await;
+            let faults = self.plan.faults.iter().filter(|it| !it.is_of_workload());
+            let fault = stage.shuffled(faults).pop()?;
+            let aim = aim_at(stage, shard, LASTS_MS)?;
+            stage.count(event, 1);
+            Some(fault.strike(stage, aim).await)
+        };
+        join(callers, strike).await;
     }
 
     /// True if all members run, and the replicas of each shard follow one leader and can bear the loss of one.
@@ -148,8 +195,12 @@ fn count(counts: &RefCell<BTreeMap<Fault, u32>>, fault: Fault) -> u32 {
 
 /// `None` while no node runs.
 fn aim(stage: &Stage, lasts_ms: Range<u64>) -> Option<Aim> {
+    let shard = stage.shuffled(stage.cluster.shards()).pop()?;
+    aim_at(stage, shard, lasts_ms)
+}
+
+fn aim_at(stage: &Stage, shard: ShardId, lasts_ms: Range<u64>) -> Option<Aim> {
     let cluster = &stage.cluster;
-    let shard = stage.shuffled(cluster.shards()).pop()?;
     let any = stage
         .shuffled(
             stage

@@ -24,6 +24,8 @@ const KINDS: RangeInclusive<usize> = 3..=8;
 const PROVIDERS_EVERY: u64 = 5;
 /// Likewise for the target whose calls are prepaid.
 const PREPAID_EVERY: u64 = 7;
+/// Likewise for quiet spells.
+const QUIET_EVERY: u64 = 6;
 
 /// The shape of a run.
 #[derive(Clone)]
@@ -48,6 +50,8 @@ pub struct Plan {
     pub follows_providers: bool,
     /// True if a target has callers that prepay.
     pub prepays: bool,
+    /// True if the last faults strike in quiet spells, or right after them.
+    pub falls_quiet: bool,
     /// Played beside the faults.
     pub scenario: Option<&'static Scenario>,
 }
@@ -78,6 +82,7 @@ impl Plan {
             // Not drawn, so that all other seeds mean the runs that they meant without it.
             follows_providers: seed % PROVIDERS_EVERY == 1,
             prepays: seed % PREPAID_EVERY == 2,
+            falls_quiet: seed % QUIET_EVERY == 4,
             scenario: None,
         };
         if plan.changes_members() {
@@ -146,6 +151,9 @@ impl fmt::Display for Plan {
         }
         if self.prepays {
             writeln!(f, "a target has callers that prepay")?;
+        }
+        if self.falls_quiet {
+            writeln!(f, "the last faults meet shards that rest")?;
         }
         if let Some(scenario) = self.scenario {
             return write!(f, "scenario {}: {}", scenario.name, scenario.about);

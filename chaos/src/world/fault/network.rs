@@ -157,7 +157,7 @@ fn to_all(stage: &Stage, node: NodeId) -> Vec<Link> {
     [to_peers(stage, node), to_callers(stage, node)].concat()
 }
 
-pub(super) fn to_callers(stage: &Stage, node: NodeId) -> Vec<Link> {
+pub(in crate::world) fn to_callers(stage: &Stage, node: NodeId) -> Vec<Link> {
     both_ways(&[stage.address(node)], &stage.callers)
 }
 

@@ -1,10 +1,10 @@
 //! Faults after which a node could go on believing what no longer holds of its peers.
 
-use super::{Aim, machine, network};
+use super::{Aim, machine};
 use crate::Cluster;
 use crate::judge::Check;
 use crate::sim::names;
-use crate::world::links::Impairment;
+use crate::world::quiet;
 use crate::world::stage::{Stage, Undo};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -88,10 +88,7 @@ pub(super) async fn close_port(stage: &Stage, Aim { node, lasts, .. }: Aim) -> b
 pub(super) async fn quiet_restart(stage: &Stage, aim: Aim) -> bool {
     let (cluster, node) = (&stage.cluster, aim.node);
     let is_alone = stage.watch_for_other_faults();
-    let links = cluster
-        .nodes()
-        .flat_map(|it| network::to_callers(stage, it));
-    let _quiet = stage.impair(&Vec::from_iter(links), Impairment::Hold);
+    let _quiet = quiet::begin(stage);
     stage.sleep(QUIET_AFTER).await;
     let leads = |shard: &ShardId| cluster.leader(*shard) == Some(node);
     let placements = cluster.catalog(node).map(|it| it.shards.clone());

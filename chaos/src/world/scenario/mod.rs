@@ -3,6 +3,7 @@
 //! A seed means another run after almost any change of the code; a scenario keeps its meaning.
 
 mod peers;
+mod rest;
 
 use super::fault::{Aim, machine, network, replication};
 use super::links::Impairment;
@@ -106,6 +107,18 @@ pub static SCENARIOS: &[Scenario] = &[
         breaks: &[],
         script: |stage| Box::pin(peers::quiet_rolling_restart(stage)),
     },
+    Scenario {
+        name: "leader-lost-at-rest",
+        about: "the leader of a shard that rests gets slow links, is cut off, dies and goes deaf; each time another takes over",
+        breaks: &[],
+        script: |stage| Box::pin(rest::leader_lost(stage)),
+    },
+    Scenario {
+        name: "leader-kept-at-rest",
+        about: "a shard that rests keeps its leader whatever a follower does, and writes and hands over at the first attempt",
+        breaks: &[],
+        script: |stage| Box::pin(rest::leader_kept(stage)),
+    },
 ];
 
 impl Scenario {
@@ -121,6 +134,7 @@ impl Scenario {
             faults: BTreeSet::new(),
             follows_providers: false,
             prepays: false,
+            falls_quiet: false,
             scenario: Some(self),
             ..drawn
         }
