@@ -109,8 +109,9 @@ pub(in crate::history) fn rows_of(taken: &Taken) -> Result<Vec<Row>, RowError> {
         }
     }
     let mut rows = encode(sums)?;
-    for (shard, led) in &taken.led {
-        for table in [Table::Minutes, Table::Steps] {
+    // Table by table, since each change of table ends a batch, which wakes all threads of the store.
+    for table in [Table::Minutes, Table::Steps] {
+        for (shard, led) in &taken.led {
             rows.extend(series::led_row(table, *shard, led)?);
         }
     }
