@@ -141,7 +141,7 @@ pub const UNREACHABLE_RETRY: Duration = Duration::from_millis(100);
 /// Bytes of one response; listings of policies are the largest.
 pub const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Bytes of large responses that are being built or waiting to be read, over all connections; the same again for the
-/// usage history. Each reserves the maximum size while it is built, so two are built at once.
+/// usage history. A listing reserves the maximum size while it is built, so two are built at once.
 pub const LARGE_RESPONSE_BYTES_MAX: usize = 2 * ANSWER_BYTES_MAX;
 /// Calls waiting for such memory: a few operators and dashboards. Further ones are refused.
 pub const RESPONSES_WAITING_MAX: usize = 64;

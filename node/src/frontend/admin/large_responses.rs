@@ -3,14 +3,14 @@
 //! An HTTP/2 client can open a thousand calls and read none of the responses. Small ones may wait, but policy
 //! listings take megabytes and milliseconds each. So a call first reserves memory for the largest response; the
 //! response is encoded whole, counted until it is read, and sent in pieces. A connection that does not read one
-//! in time is closed.
+//! in time is closed. Methods whose responses are nearly always small reserve less, so that many are served at once.
 //!
 //! Server streaming would not replace this. Released clients call these methods as unary and read one message, so the unary
 //! methods and their bound would have to stay beside the streams; and a stream that nobody reads holds memory too.
 
 use crate::limits::{
-    ANSWER_BYTES_MAX, LARGE_RESPONSE_BYTES_MAX, PIECE_READ_TIMEOUT, RESPONSE_PIECE_BYTES,
-    RESPONSE_READ_TIMEOUT, RESPONSE_WAIT_MAX, RESPONSES_WAITING_MAX,
+    ANSWER_BYTES_MAX, LARGE_RESPONSE_BYTES_MAX, PAGE_ANSWER_BYTES, PIECE_READ_TIMEOUT,
+    RESPONSE_PIECE_BYTES, RESPONSE_READ_TIMEOUT, RESPONSE_WAIT_MAX, RESPONSES_WAITING_MAX,
 };
 use crate::net::listen::{BusyGuard, ConnectionHandle};
 use crate::request::error::internal;
@@ -42,6 +42,8 @@ pub(super) struct LargeResponses<S> {
     inner: S,
     /// Names of the methods with large responses.
     large: &'static [&'static str],
+    /// Names of those whose responses are seldom large.
+    seldom_large: &'static [&'static str],
     budget: ResponseBudget,
 }
 
@@ -51,8 +53,15 @@ impl<S> LargeResponses<S> {
         LargeResponses {
             inner,
             large,
+            seldom_large: &[],
             budget: ResponseBudget::new(),
         }
+    }
+
+    /// Counts the responses of these methods too, and reserves only [`PAGE_ANSWER_BYTES`] for each in advance.
+    pub(super) fn seldom_large(mut self, methods: &'static [&'static str]) -> LargeResponses<S> {
+        self.seldom_large = methods;
+        self
     }
 }
 
@@ -76,15 +85,19 @@ where
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let method = request.uri().path().rsplit('/').next().unwrap_or_default();
-        if !self.large.contains(&method) {
+        let expected = if self.large.contains(&method) {
+            ANSWER_BYTES_MAX
+        } else if self.seldom_large.contains(&method) {
+            PAGE_ANSWER_BYTES
+        } else {
             return Box::pin(self.inner.call(request));
-        }
+        };
         let connection = request.extensions().get::<ConnectionHandle>().cloned();
         let spare = self.inner.clone();
         let mut ready = std::mem::replace(&mut self.inner, spare);
         let budget = self.budget.clone();
         Box::pin(async move {
-            let reservation = match budget.reserve().await {
+            let reservation = match budget.reserve_bytes(expected).await {
                 Ok(reservation) => reservation,
                 Err(error) => return Ok(error.to_status().into_http()),
             };
@@ -114,11 +127,6 @@ impl ResponseBudget {
         }
     }
 
-    /// Reserves memory for one response of the maximum size.
-    async fn reserve(&self) -> Result<OwnedSemaphorePermit, WireError> {
-        self.reserve_bytes(ANSWER_BYTES_MAX).await
-    }
-
     /// Reserves memory for a response that is expected to be no larger than this.
     pub(crate) async fn reserve_bytes(
         &self,
@@ -134,18 +142,14 @@ impl ResponseBudget {
         found.map_err(|_closed| full())
     }
 
-    /// A body that counts until it is read. If it is larger than expected, it takes more of the budget without waiting, since
-    /// two that waited could do so for each other.
+    /// A body that counts until it is read, even if it is larger than expected.
     pub(crate) async fn body(
         &self,
         bytes: Bytes,
         mut reservation: OwnedSemaphorePermit,
         connection: Option<ConnectionHandle>,
     ) -> Result<Body, WireError> {
-        let lacking = bytes.len().saturating_sub(reservation.num_permits());
-        let lacking = u32::try_from(lacking).map_err(|_large| full())?;
-        let more = self.bytes.clone().try_acquire_many_owned(lacking);
-        reservation.merge(more.map_err(|_full| full())?);
+        widen(&self.bytes, &mut reservation, bytes.len())?;
         let buffered = buffer(Body::new(Full::new(bytes)), reservation, connection).await;
         let buffered = buffered.map_err(|status| internal(status.message()))?;
         Ok(Body::new(buffered))
@@ -155,6 +159,20 @@ impl ResponseBudget {
 fn full() -> WireError {
     let message = "too many large responses are waiting to be read";
     WireError::new(Reason::Overloaded, message).retry_after(RESPONSE_WAIT_MAX)
+}
+
+/// Takes more of the `budget` if a response is larger than expected. It does not wait, since two that waited could do so for each
+/// other.
+fn widen(
+    budget: &Arc<Semaphore>,
+    reservation: &mut OwnedSemaphorePermit,
+    bytes: usize,
+) -> Result<(), WireError> {
+    let lacking = bytes.saturating_sub(reservation.num_permits());
+    let lacking = u32::try_from(lacking).map_err(|_large| full())?;
+    let more = budget.clone().try_acquire_many_owned(lacking);
+    reservation.merge(more.map_err(|_full| full())?);
+    Ok(())
 }
 
 /// Encodes a response, and returns the unused part of its reservation.
@@ -170,6 +188,8 @@ async fn buffer(
         bytes += frame.data_ref().map_or(0, Bytes::len);
         frames.push_back(frame);
     }
+    let budget = reservation.semaphore().clone();
+    widen(&budget, &mut reservation, bytes).map_err(|error| error.to_status())?;
     let taken = reservation.split(bytes);
     let pieces = Arc::new(Notify::new());
     let busy = connection.as_ref().map(ConnectionHandle::busy);
@@ -254,7 +274,7 @@ mod tests {
     }
 
     async fn buffered(bytes: usize, budget: &ResponseBudget) -> BufferedResponse {
-        let reservation = budget.reserve().await.unwrap();
+        let reservation = budget.reserve_bytes(ANSWER_BYTES_MAX).await.unwrap();
         buffer(of(bytes), reservation, None).await.unwrap()
     }
 
@@ -289,12 +309,12 @@ mod tests {
         );
         let second = buffered(ANSWER_BYTES_MAX, &budget).await;
         let begun = Instant::now();
-        let error = budget.reserve().await.unwrap_err();
+        let error = budget.reserve_bytes(ANSWER_BYTES_MAX).await.unwrap_err();
         assert_eq!(begun.elapsed(), RESPONSE_WAIT_MAX);
         assert_eq!(error.reason, Reason::Overloaded);
         assert!(error.retry_after.is_some());
         drop(first);
-        let third = budget.reserve().await.unwrap();
+        let third = budget.reserve_bytes(ANSWER_BYTES_MAX).await.unwrap();
         drop((second, third));
         assert_eq!(budget.bytes.available_permits(), LARGE_RESPONSE_BYTES_MAX);
     }
@@ -317,15 +337,15 @@ mod tests {
     async fn waiting_calls_are_served_in_order_and_excess_ones_refused_at_once() {
         let budget = ResponseBudget::new();
         let _held = buffered(LARGE_RESPONSE_BYTES_MAX - ANSWER_BYTES_MAX, &budget).await;
-        let making = budget.reserve().await.unwrap();
+        let making = budget.reserve_bytes(ANSWER_BYTES_MAX).await.unwrap();
         let mut waiting: Vec<_> = (0..RESPONSES_WAITING_MAX)
-            .map(|_| Box::pin(budget.reserve()))
+            .map(|_| Box::pin(budget.reserve_bytes(ANSWER_BYTES_MAX)))
             .collect();
         for one in &mut waiting {
             assert!(one.now_or_never().is_none());
         }
         let begun = Instant::now();
-        budget.reserve().await.unwrap_err();
+        budget.reserve_bytes(ANSWER_BYTES_MAX).await.unwrap_err();
         assert_eq!(begun.elapsed(), Duration::ZERO);
         drop(making);
         let mut last = None;

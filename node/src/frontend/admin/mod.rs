@@ -89,6 +89,8 @@ pub(crate) fn add_to(routes: Routes, admin: &Admin) -> Routes {
         .add_service(LargeResponses::new(history, history::LARGE))
         .add_service(LargeResponses::new(shares, history::LARGE))
         .add_service(LargeResponses::new(spend, history::LARGE))
-        .add_service(LargeResponses::new(targets, targets::LARGE));
+        .add_service(
+            LargeResponses::new(targets, targets::LARGE).seldom_large(targets::SELDOM_LARGE),
+        );
     reflection::add_to(routes)
 }

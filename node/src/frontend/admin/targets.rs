@@ -12,7 +12,9 @@ use weir_proto::v1::replay_service_server::ReplayService;
 use weir_proto::v1::targets_service_server::TargetsService;
 
 /// The methods with large responses.
-pub(super) const LARGE: &[&str] = &["GetTarget", "ListTargets", "ListVersions"];
+pub(super) const LARGE: &[&str] = &["ListTargets", "ListVersions"];
+/// Those whose responses can be large. `weir ctl apply` calls one for each target of its file.
+pub(super) const SELDOM_LARGE: &[&str] = &["GetTarget"];
 
 #[tonic::async_trait]
 impl TargetsService for AdminService {

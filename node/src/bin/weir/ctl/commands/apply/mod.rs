@@ -6,7 +6,7 @@
 mod batch;
 pub(in crate::ctl) mod prices;
 
-use self::batch::request_each;
+use self::batch::{PUTS_AT_ONCE, READS_AT_ONCE, request_each};
 use crate::ctl::progress::Progress;
 use crate::ctl::show;
 use crate::ctl::unknown::{self, Reference};
@@ -140,7 +140,7 @@ pub(in crate::ctl) async fn apply(
     };
     let current = {
         let _progress = Progress::start("the current policies");
-        request_each(client, targets, |it| &it.name, read).await?
+        request_each(client, targets, READS_AT_ONCE, |it| &it.name, read).await?
     };
     let mut planned = Vec::new();
     for (target, old) in current {
@@ -283,7 +283,8 @@ async fn carry_out(
         let expected = args.expect_version.unwrap_or(planned.in_force);
         Ok((put(client, &planned, expected).await, planned))
     };
-    for (result, planned) in request_each(client, planned, |it| &it.target, put).await? {
+    let results = request_each(client, planned, PUTS_AT_ONCE, |it| &it.target, put);
+    for (result, planned) in results.await? {
         let result = result.map_err(|error| {
             exit = error.exit();
             error.to_string()
