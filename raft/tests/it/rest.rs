@@ -29,26 +29,31 @@ fn all_rest(world: &World) -> bool {
     world.running().into_iter().all(rests)
 }
 
-/// Waits until the leases of the cores have run out in a rest, and returns the leader of shard 0.
+/// Waits until the leases of the cores have run out in a rest, and returns the leader of the last shard.
 async fn rested(world: &World) -> NodeId {
+    let shard = world.config.shards - 1;
     let lease = Duration::from_millis(world.config.timing.election_max_ms);
     let mut since = Instant::now();
     eventually("a rest", async || {
         if !all_rest(world) {
             since = Instant::now();
         }
-        let leader = world.group(world.running()[0], 0).route().leader;
+        let leader = world.group(world.running()[0], shard).route().leader;
         // Any other would soon hand over.
         let catalog = world.groups(leader?).catalog().get()?;
-        let preferred = catalog.placement(GroupId::Shard(ShardId(0)))?.leader;
+        let preferred = catalog.placement(GroupId::Shard(ShardId(shard)))?.leader;
         leader.filter(|_| since.elapsed() > lease && leader == preferred)
     })
     .await
 }
 
-/// One shard at rest, with a lease that outlasts the stalls of a busy machine.
+/// One shard at rest.
 async fn resting() -> (World, NodeId) {
-    let mut world = World::unstarted(3, 1).await;
+    resting_in(World::unstarted(3, 1).await).await
+}
+
+/// Starts a cluster with a lease that outlasts the stalls of a busy machine, and lets it rest.
+async fn resting_in(mut world: World) -> (World, NodeId) {
     world.config.timing = Timing {
         heartbeat_ms: 300,
         election_min_ms: 1_000,
@@ -67,6 +72,7 @@ async fn idle_groups_rest_and_lose_nothing_by_it() {
         Box::pin(idle_groups_share_their_messages_and_hardly_run()),
         Box::pin(a_resting_group_reads_writes_and_hands_over_at_the_first_attempt()),
         Box::pin(a_resting_leader_that_falls_silent_is_replaced()),
+        Box::pin(a_resting_leader_whose_thread_hangs_is_replaced()),
         Box::pin(a_follower_that_misses_pulses_does_not_depose_the_leader()),
         Box::pin(a_follower_that_restarts_during_a_rest_catches_up_and_rests_again()),
         Box::pin(resting_voters_refuse_a_candidate()),
@@ -117,6 +123,18 @@ async fn a_resting_leader_that_falls_silent_is_replaced() {
     let next = world.leader_among(&others, 0).await;
     world.commit_through(next, 0, vec![put("a", 2)]).await;
     assert!(world.group(leader, 0).read(|_| ()).await.is_err());
+}
+
+/// Its node's main thread, which sends the pulses, goes on running.
+async fn a_resting_leader_whose_thread_hangs_is_replaced() {
+    let mut world = World::unstarted(3, 2).await;
+    world.shard_threads = 2;
+    let (world, leader) = resting_in(world).await;
+    let thread = world.groups(leader).host().threads.of_shard(ShardId(1), 2);
+    let (_release, released) = std::sync::mpsc::channel::<()>();
+    thread.spawn(async move { released.recv() });
+    let next = world.leader_among(&world.others(leader), 1).await;
+    world.commit_through(next, 1, vec![put("a", 2)]).await;
 }
 
 async fn a_follower_that_misses_pulses_does_not_depose_the_leader() {

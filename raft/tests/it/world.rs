@@ -19,7 +19,7 @@ use weir_admission::{
 };
 use weir_raft::Host;
 use weir_raft::catalog::Profile;
-use weir_raft::host::{Threads, WallClock};
+use weir_raft::host::{ThreadPlan, ThreadPool, Threads, WallClock};
 use weir_raft::{
     Clock, Committed, Config, FeatureLevels, Group, Groups, MonotonicClock, NodeId, ProposeError,
     StartError, peer_server,
@@ -45,6 +45,8 @@ pub(crate) struct World {
     pub(crate) seeds: usize,
     /// The threads of the nodes that are started from now on.
     pub(crate) threads: Threads,
+    /// How many of them run shards.
+    pub(crate) shard_threads: usize,
     /// Replication sessions that nodes have been asked to open. Each heartbeat and each pulse is one.
     pub(crate) sessions: Arc<AtomicU64>,
     /// The nodes of the configuration that are no founders.
@@ -90,6 +92,7 @@ impl World {
             levels: FeatureLevels::KNOWN,
             seeds: 1,
             threads: Host::real().threads,
+            shard_threads: 1,
             sessions: Arc::default(),
             joined: BTreeSet::new(),
             walls: BTreeMap::new(),
@@ -185,7 +188,9 @@ impl World {
                 .retain(|other, _| !self.joined.contains(other));
         }
         let address: SocketAddr = config.members[&node].peer.parse().unwrap();
-        let (host, older) = (self.host(node), self.older.contains(&node));
+        let (mut host, older) = (self.host(node), self.older.contains(&node));
+        let (shards, clients) = (self.shard_threads, 0);
+        let pool = ThreadPool::start(&mut host.threads, ThreadPlan { shards, clients }, PATIENCE)?;
         let sessions = Arc::clone(&self.sessions);
         let (started, starting) = oneshot::channel();
         let (kill, killed) = oneshot::channel();
@@ -208,6 +213,7 @@ impl World {
                 }
             });
             // Aborts whatever the node was doing.
+            drop(pool);
             runtime.shutdown_background();
         });
         let groups = starting.await.unwrap();

@@ -320,6 +320,29 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn calls_whose_responses_are_seldom_large_are_served_together_and_count_in_full() {
+        let entered = Arc::new(Semaphore::new(0));
+        let counted = entered.clone();
+        let inner = tower::service_fn(move |request: http::Request<Body>| {
+            counted.add_permits(1);
+            async move {
+                if request.uri().query().is_none() {
+                    std::future::pending::<()>().await;
+                }
+                Ok::<_, Infallible>(http::Response::new(of(PAGE_ANSWER_BYTES + 1)))
+            }
+        });
+        let mut service = LargeResponses::new(inner, &[]).seldom_large(&["Get"]);
+        let request = |uri| http::Request::post(uri).body(Body::empty()).unwrap();
+        let _unread = service.call(request("/s/Get?large")).await.unwrap();
+        let left = LARGE_RESPONSE_BYTES_MAX - PAGE_ANSWER_BYTES - 1;
+        assert_eq!(service.budget.bytes.available_permits(), left);
+        let mut calls = Vec::from_iter((0..20).map(|_| service.call(request("/s/Get"))));
+        assert!(calls.iter_mut().all(|it| it.now_or_never().is_none()));
+        assert_eq!(entered.available_permits(), 21);
+    }
+
+    #[tokio::test]
     async fn a_body_counts_with_its_own_size_whatever_was_expected() {
         let budget = ResponseBudget::new();
         let body = async |expected, bytes| {

@@ -675,13 +675,14 @@ async fn callers_on_other_threads_get_their_own_answers_and_keep_their_order() {
         thread.spawn(async move {
             // Bursts below and above the size of a pipelined entry.
             for burst in [1, 3, 2 * PIPELINED_OPERATIONS_MIN].repeat(10) {
-                let sent = Vec::from_iter(unused.by_ref().take(burst));
+                let (began, sent) = (Instant::now(), Vec::from_iter(unused.by_ref().take(burst)));
                 let answers = sent
                     .iter()
                     .map(|it| batcher.answer(vec![extend(*it)], None));
                 for (number, answer) in sent.iter().zip(Vec::from_iter(answers)) {
-                    // A machine that stands still makes the batcher give up.
-                    if let answer @ Ok(_) = answer.await {
+                    let answer = answer.await;
+                    // Only a machine that stands still makes the batcher give up.
+                    if answer.is_ok() || began.elapsed() < QUEUE_WAIT_MAX.min(COMMIT_WAIT_MAX) {
                         assert_eq!(numbers(&answer), [*number]);
                     }
                 }

@@ -174,3 +174,25 @@ impl Pacemaker {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::seam::{PeerBody, VERSION};
+
+    /// Nodes of different releases exchange these bytes.
+    #[test]
+    fn a_pulse_keeps_its_bytes() {
+        let position = Position {
+            vote: Vote::new_committed(3, 2),
+            last_log: LogId::new_term_index(3, 9),
+        };
+        let frozen = [1, 7, 3, 2, 1, 3, 9];
+        let config = bincode::config::standard();
+        let pulse: Pulse = vec![(7, position)];
+        let encoded = bincode::serde::encode_to_vec(pulse, config).unwrap();
+        assert_eq!(encoded, frozen);
+        let again = PeerBody::Pulse.rewrite(VERSION, &frozen).unwrap();
+        assert_eq!(again[..], frozen);
+    }
+}
