@@ -30,7 +30,7 @@ pub(crate) struct BackgroundJob {
     pub(crate) kind: BackgroundJobKind,
     /// True if it was sent before and not answered.
     pub(crate) again: bool,
-    /// Dropped after this, when the cluster may have forgotten the first try.
+    /// Dropped after this, when the cluster may have forgotten the first try. A release outlasts a wait in a crowd.
     pub(crate) until: Instant,
 }
 
@@ -258,21 +258,20 @@ async fn run_job(shared: Arc<Shared>, shard: ShardKey, job: BackgroundJob) -> Su
     let try_timeout = shared.options.try_timeout;
     let undelivered = match job.kind {
         BackgroundJobKind::Release(request) => shared
-            .deliver_on(&destination, request, try_timeout, job.until, job.again)
+            .deliver_release(&destination, &request, job.until, job.again)
             .await
             .err(),
         BackgroundJobKind::ReleaseOr(requests) => {
-            let deliver = |request| {
-                shared.deliver_on(&destination, request, try_timeout, job.until, job.again)
-            };
-            let (first, plain) = *requests;
+            let (first, plain) = &*requests;
+            let deliver =
+                |request| shared.deliver_release(&destination, request, job.until, job.again);
             match deliver(first).await {
                 Err(failure) if failure.is_invalid() => deliver(plain).await.err(),
                 delivered => delivered.err(),
             }
         }
         BackgroundJobKind::Cancel(request) => shared
-            .deliver_on(&destination, request, try_timeout, job.until, job.again)
+            .deliver_on(&destination, &request, try_timeout, job.until, job.again)
             .await
             .err(),
         BackgroundJobKind::CancelOnce(request) => {

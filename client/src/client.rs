@@ -114,6 +114,7 @@ impl Client {
     pub async fn try_admit(&self, call: &Call, ticket: Option<Ticket>) -> Result<Answer, Error> {
         let deadline_at = deadline_of(call);
         if ticket.is_none()
+            && self.prepaid.is_some()
             && let Some(answer) = self.decide_prepaid(call, deadline_at).await?
         {
             return Ok(answer);

@@ -154,6 +154,8 @@ pub const RENEW_MAX: Duration = Duration::from_secs(2);
 
 /// Operations queued in one session: in a busy process, one for every caller.
 pub const SESSION_QUEUE_MAX: usize = 64 * 1024;
+/// Slots for calls that an idle session keeps, at about 400 bytes each: those of one full frame.
+pub(crate) const SESSION_SLOTS_KEPT: usize = weir_proto::limits::FRAME_OPERATIONS_MAX;
 /// Pause before another session is opened after one failed to open; doubles up to [`REOPEN_MAX`]. Meanwhile
 /// calls fail, and try another node.
 pub const REOPEN_MIN: Duration = Duration::from_millis(10);

@@ -61,9 +61,14 @@ impl Client {
         let mut again = false;
         for timeout in ADMIN_FIRST_TIMEOUTS {
             let next = Instant::now() + timeout;
-            let message = request.clone();
             let delivered = shared
-                .deliver_on(destination, message, Timeout::Exactly(timeout), next, again)
+                .deliver_on(
+                    destination,
+                    &request,
+                    Timeout::Exactly(timeout),
+                    next,
+                    again,
+                )
                 .await;
             match delivered {
                 Ok(answer) => return Ok(answer),
@@ -76,7 +81,7 @@ impl Client {
         }
         let delivered = shared.deliver_on(
             destination,
-            request,
+            &request,
             Timeout::Exactly(ADMIN_TIMEOUT),
             until,
             again,

@@ -33,7 +33,7 @@ impl Client {
         // No short first tries: a replay ends early to meet its timeout, and would cover fewer calls.
         let (timeout, until) = (Timeout::Exactly(ADMIN_TIMEOUT), Instant::now() + RETRY_MAX);
         let shared = &self.owner.shared;
-        let delivered = shared.deliver_on(&destination, request, timeout, until, false);
+        let delivered = shared.deliver_on(&destination, &request, timeout, until, false);
         delivered.await.map_err(Failure::into_error)
     }
 }

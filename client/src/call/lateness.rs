@@ -58,6 +58,11 @@ impl Lateness {
         if self.was_in_time() {
             self.late_by = self.late_by.max(self.at(now));
         }
+        self.permits_call()
+    }
+
+    /// The result of the last check. The arrival of the answer counts as the first.
+    pub(crate) fn permits_call(&self) -> bool {
         (self.was_in_time() && !self.closed) || Bug::LateGrantUsed.is_planted()
     }
 

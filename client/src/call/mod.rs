@@ -18,6 +18,7 @@
 
 pub(crate) mod answer;
 pub(crate) mod attempt;
+mod check;
 pub(crate) mod grant;
 pub(crate) mod guard;
 pub(crate) mod lateness;
@@ -27,22 +28,18 @@ pub(crate) mod ticket;
 pub(crate) mod turn;
 pub(crate) mod wake_registry;
 
-use self::terms::Terms;
+use self::check::{bound_of, check};
+use self::terms::{Fields, Terms};
 use crate::limits::TRACEPARENT_BYTES_MAX;
 use crate::outage::spent::Subject;
 use crate::rng::ClientRng;
 use crate::{Error, Ticket};
-use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::metadata::AsciiMetadataValue;
-use weir_admission::limits::DIMENSIONS_MAX;
 use weir_admission::{Amounts, DimensionName, NameError, TargetName};
-use weir_proto::convert::Violations;
-use weir_proto::convert::admit::check_call;
-use weir_proto::convert::session::NameCache;
-use weir_proto::frame::{AskNumbers, Operation};
+use weir_proto::frame::{AskNumbers, CallTerms, Operation};
 use weir_proto::v1::{AdmitRequest, CancelRequest};
 
 /// One logical call: target, tenant, priority and cost.
@@ -77,12 +74,7 @@ impl Call {
         priority: impl Into<String>,
     ) -> Call {
         Call {
-            terms: Terms::new(AdmitRequest {
-                target: target.into(),
-                tenant: tenant.into(),
-                priority: priority.into(),
-                ..AdmitRequest::default()
-            }),
+            terms: Terms::new(Fields::new(target.into(), tenant.into(), priority.into())),
             is_single: false,
             deadline: None,
             traceparent: None,
@@ -111,21 +103,21 @@ impl Call {
     /// Units the call uses in a dimension; the lower bound if [`Call::cost_max`] is set too. At least one
     /// dimension must be above zero; at most 8 are allowed.
     pub fn cost(mut self, dimension: impl Into<String>, units: u64) -> Call {
-        self.terms_mut().cost.insert(dimension.into(), units);
+        self.terms.to_mut().cost.insert(dimension.into(), units);
         self
     }
 
     /// Upper bound of the units in a dimension, for example input tokens plus the maximum output tokens. Never
     /// below the cost.
     pub fn cost_max(mut self, dimension: impl Into<String>, units: u64) -> Call {
-        self.terms_mut().cost_max.insert(dimension.into(), units);
+        self.terms.to_mut().cost_max.insert(dimension.into(), units);
         self
     }
 
     /// Attaches a label, for example the model. At most 8. Reusing an id with different labels is a conflict.
     /// Limits and prices can depend on labels. They are stored in the cluster's log, so give the id of a key and never the key.
     pub fn label(mut self, name: impl Into<String>, value: impl Into<String>) -> Call {
-        self.terms_mut().labels.insert(name.into(), value.into());
+        self.terms.to_mut().labels.insert(name.into(), value.into());
         self
     }
 
@@ -146,25 +138,22 @@ impl Call {
 
     /// The id, to be stored with a [`crate::Ticket`].
     pub fn admission_id(&self) -> &str {
-        self.terms.id_or(rand::random)
+        self.terms.draw_id(rand::random);
+        self.terms.id()
     }
 
     /// The name of the target.
     pub fn target(&self) -> &str {
-        &self.terms.target
+        self.terms.target()
     }
 
-    pub(crate) fn terms(&self) -> &AdmitRequest {
+    pub(crate) fn terms(&self) -> &Fields {
         &self.terms
     }
 
     /// A call whose time is over gets the error of an ask.
     pub(crate) fn may_be_prepaid(&self) -> bool {
         !self.is_single && self.deadline != Some(Duration::ZERO)
-    }
-
-    fn terms_mut(&mut self) -> &mut AdmitRequest {
-        self.terms.to_mut()
     }
 }
 
@@ -177,32 +166,22 @@ pub(crate) struct CheckedCall {
     pub(crate) traceparent: Option<Arc<AsciiMetadataValue>>,
 }
 
-thread_local! {
-    /// The calls of a thread mostly repeat the same names.
-    static NAMES: RefCell<NameCache> = RefCell::default();
-}
-
 impl CheckedCall {
     /// Checks every rule of the protocol that does not depend on a policy, as a node would.
     pub(crate) fn new(call: &Call, rng: &ClientRng) -> Result<CheckedCall, Error> {
-        let id = call.terms.id_or(|| rng.admission_id());
-        let target = NAMES.with_borrow_mut(|names| check_call(names, &call.terms, id));
-        let checked = CheckedCall {
-            target: target.map_err(|violations| invalid(&violations))?,
-            terms: call.terms.clone(),
+        let terms = &call.terms;
+        terms.draw_id(|| rng.admission_id());
+        Ok(CheckedCall {
+            target: check(terms)?,
+            terms: terms.clone(),
             traceparent: call.traceparent.clone(),
-        };
-        // Together they may name too many dimensions for the report of an ungated call.
-        if call.terms.cost.len() + call.terms.cost_max.len() > DIMENSIONS_MAX {
-            check_amounts("cost and cost_max together", &checked.bound())?;
-        }
-        Ok(checked)
+        })
     }
 
     /// An ask of a stock, which makes only valid ones, with a new id.
     pub(crate) fn for_stock(target: TargetName, ask: AdmitRequest, rng: &ClientRng) -> CheckedCall {
-        let terms = Terms::new(ask);
-        terms.id_or(|| rng.admission_id());
+        let terms = Terms::new(ask.into());
+        terms.draw_id(|| rng.admission_id());
         CheckedCall {
             target,
             terms,
@@ -224,54 +203,38 @@ impl CheckedCall {
 
     /// An ask without attempt and number.
     pub(crate) fn ask(&self) -> AdmitRequest {
-        AdmitRequest {
-            admission_id: self.admission_id().to_owned(),
-            ..AdmitRequest::clone(&self.terms)
-        }
+        self.terms.ask()
     }
 
     /// Its names, costs and labels.
-    pub(crate) fn subject(&self) -> Subject<'_> {
+    pub(crate) fn subject(&self) -> Subject<'_, Fields> {
         Subject {
             terms: &self.terms,
-            id: self.admission_id(),
+            id: self.terms.id(),
         }
     }
 
-    /// An ask, encoded for a session.
-    pub(crate) fn operation(&self, numbers: AskNumbers) -> Operation {
-        Operation::ask(&self.terms, self.admission_id(), numbers)
+    /// Encodes an ask for a session.
+    pub(crate) fn write_ask(&self, numbers: AskNumbers, operation: &mut Operation) {
+        // The check has drawn the id.
+        let id = self.terms.id_bytes().unwrap_or_default();
+        operation.set_ask(&*self.terms, id, numbers);
     }
 
     /// The upper bound in every dimension: the charge of an ungated call until it is settled.
     pub(crate) fn bound(&self) -> BTreeMap<String, u64> {
-        let mut bound = self.terms.cost.clone();
-        bound.extend(self.terms.cost_max.clone());
-        bound
-    }
-
-    /// The check has drawn it.
-    fn admission_id(&self) -> &str {
-        self.terms.id().unwrap_or_default()
+        bound_of(&self.terms)
     }
 
     /// The request to cancel what the attempt got by asks up to the ticket's.
     pub(crate) fn cancel(&self, ticket: Ticket) -> CancelRequest {
         CancelRequest {
-            target: self.terms.target.clone(),
-            tenant: self.terms.tenant.clone(),
-            admission_id: self.admission_id().to_owned(),
+            target: self.terms.target().to_owned(),
+            tenant: self.terms.tenant().to_owned(),
+            admission_id: self.terms.id().to_owned(),
             attempt: ticket.attempt,
             ask: ticket.ask,
         }
-    }
-}
-
-fn invalid(violations: &Violations) -> Error {
-    let told = violations.listed().iter();
-    let told = told.map(|it| format!("{} {}", it.field, it.description));
-    Error::Invalid {
-        message: told.collect::<Vec<_>>().join("; "),
     }
 }
 

@@ -1,8 +1,17 @@
-//! The names, costs, labels and id of a call, in one allocation that its clones and attempts share.
+//! The names, costs, labels and id of a call, which its clones and attempts share.
 
+use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
+use weir_admission::first_control;
+use weir_admission::limits::{
+    ADMISSION_ID_BYTES_MAX, DIMENSIONS_MAX, LABELS_MAX, NAME_BYTES_MAX, UNITS_MAX,
+};
+use weir_proto::frame::CallTerms;
 use weir_proto::v1::AdmitRequest;
+
+/// Dimensions that a new call has room for: requests, input and output tokens, and one more.
+const DIMENSIONS_USUAL: usize = 4;
 
 /// A random id is drawn on first use, so that a simulated client can draw it from its seed, and a prepaid call never does.
 /// Clones share it, also those that were made or changed before that.
@@ -14,16 +23,34 @@ pub(super) struct Terms {
 
 #[derive(Clone, Debug)]
 struct Shared {
-    request: AdmitRequest,
-    drawn_id: OnceLock<String>,
+    fields: Fields,
+    /// Hexadecimal digits.
+    drawn_id: OnceLock<[u8; 32]>,
     /// Set in a changed clone: the first of its kind, which has the id.
     original: Option<Arc<Shared>>,
 }
 
+/// The [`CallTerms`] of a call, not yet checked.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Fields {
+    target: String,
+    tenant: String,
+    priority: String,
+    pub(super) cost: ByName<u64>,
+    pub(super) cost_max: ByName<u64>,
+    pub(super) labels: ByName<String>,
+    pub(super) calls: u32,
+}
+
+/// A map with a few entries, in order of their names. A tree takes several times as long to build and to drop.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct ByName<V>(Vec<(String, V)>);
+
 impl Terms {
-    pub(super) fn new(request: AdmitRequest) -> Terms {
+    #[inline]
+    pub(super) fn new(fields: Fields) -> Terms {
         let shared = Shared {
-            request,
+            fields,
             drawn_id: OnceLock::new(),
             original: None,
         };
@@ -33,15 +60,20 @@ impl Terms {
         }
     }
 
-    pub(super) fn to_mut(&mut self) -> &mut AdmitRequest {
+    #[inline]
+    pub(super) fn to_mut(&mut self) -> &mut Fields {
         if Arc::strong_count(&self.shared) > 1 {
-            self.shared = Arc::new(Shared {
-                request: self.shared.request.clone(),
-                drawn_id: OnceLock::new(),
-                original: Some(self.original().clone()),
-            });
+            self.part_from_clones();
         }
-        &mut Arc::make_mut(&mut self.shared).request
+        &mut Arc::make_mut(&mut self.shared).fields
+    }
+
+    fn part_from_clones(&mut self) {
+        self.shared = Arc::new(Shared {
+            fields: self.shared.fields.clone(),
+            drawn_id: OnceLock::new(),
+            original: Some(self.original().clone()),
+        });
     }
 
     fn original(&self) -> &Arc<Shared> {
@@ -52,45 +84,223 @@ impl Terms {
         self.given_id = Some(Arc::new(id));
     }
 
-    /// `None` if it is yet to be drawn.
-    pub(super) fn id(&self) -> Option<&str> {
-        let id = self.given_id.as_deref();
-        id.or_else(|| self.original().drawn_id.get())
-            .map(String::as_str)
+    /// Draws the id, unless there is one.
+    pub(super) fn draw_id(&self, draw: impl FnOnce() -> u128) {
+        if self.given_id.is_none() {
+            self.original().drawn_id.get_or_init(|| hexadecimal(draw()));
+        }
     }
 
-    pub(super) fn id_or(&self, draw: impl FnOnce() -> u128) -> &str {
+    /// Empty if it is yet to be drawn.
+    pub(super) fn id(&self) -> &str {
+        std::str::from_utf8(self.id_bytes().unwrap_or_default()).unwrap_or_default()
+    }
+
+    /// `None` if it is yet to be drawn.
+    pub(super) fn id_bytes(&self) -> Option<&[u8]> {
         match &self.given_id {
-            Some(id) => id,
-            None => self.original().drawn_id.get_or_init(|| hexadecimal(draw())),
+            Some(id) => Some(id.as_bytes()),
+            None => self.original().drawn_id.get().map(|id| id.as_slice()),
         }
+    }
+
+    /// An ask without attempt and number.
+    pub(super) fn ask(&self) -> AdmitRequest {
+        AdmitRequest {
+            target: self.target.clone(),
+            tenant: self.tenant.clone(),
+            priority: self.priority.clone(),
+            admission_id: self.id().to_owned(),
+            cost: self.cost.to_map(),
+            cost_max: self.cost_max.to_map(),
+            labels: self.labels.to_map(),
+            calls: self.calls,
+            ..AdmitRequest::default()
+        }
+    }
+
+    /// True if all but the target is certainly valid. It takes a fraction of the time of the check that says what is wrong.
+    pub(super) fn is_plainly_valid(&self) -> bool {
+        let fits = |text: &str, bytes_max| text.len() <= bytes_max && first_control(text).is_none();
+        let is_name = |text: &str| !text.is_empty() && fits(text, NAME_BYTES_MAX);
+        let is_amount = |(name, units): (&str, u64)| is_name(name) && units <= UNITS_MAX;
+        let is_bound = |(name, most)| self.cost().all(|it| it.0 != name || it.1 <= most);
+        let is_label = |(name, value): (&str, &str)| is_name(name) && fits(value, NAME_BYTES_MAX);
+        let is_id = |id: &String| !id.is_empty() && fits(id, ADMISSION_ID_BYTES_MAX);
+        is_name(&self.tenant)
+            && fits(&self.priority, NAME_BYTES_MAX)
+            && self.given_id.as_deref().is_none_or(is_id)
+            && self.cost().len() + self.cost_max().len() <= DIMENSIONS_MAX
+            && self.cost().all(is_amount)
+            && self.cost().any(|(_, units)| units > 0)
+            && self.cost_max().all(|it| is_amount(it) && is_bound(it))
+            && self.labels().len() <= LABELS_MAX
+            && self.labels().all(is_label)
     }
 }
 
 impl Deref for Terms {
-    type Target = AdmitRequest;
+    type Target = Fields;
 
-    fn deref(&self) -> &AdmitRequest {
-        &self.shared.request
+    fn deref(&self) -> &Fields {
+        &self.shared.fields
     }
 }
 
 impl PartialEq for Terms {
     /// Draws nothing: an id that is yet to be drawn will equal only that of its clones.
     fn eq(&self, other: &Terms) -> bool {
-        let has_same_id = match (self.id(), other.id()) {
+        let has_same_id = match (self.id_bytes(), other.id_bytes()) {
             (None, None) => Arc::ptr_eq(self.original(), other.original()),
             (own, other) => own == other,
         };
-        has_same_id && self.shared.request == other.shared.request
+        has_same_id && self.shared.fields == other.shared.fields
+    }
+}
+
+impl Fields {
+    /// Without costs and labels.
+    #[inline]
+    pub(super) fn new(target: String, tenant: String, priority: String) -> Fields {
+        Fields {
+            target,
+            tenant,
+            priority,
+            cost: ByName(Vec::with_capacity(DIMENSIONS_USUAL)),
+            cost_max: ByName::default(),
+            labels: ByName::default(),
+            calls: 0,
+        }
+    }
+}
+
+impl From<AdmitRequest> for Fields {
+    fn from(ask: AdmitRequest) -> Fields {
+        Fields {
+            target: ask.target,
+            tenant: ask.tenant,
+            priority: ask.priority,
+            cost: ByName(Vec::from_iter(ask.cost)),
+            cost_max: ByName(Vec::from_iter(ask.cost_max)),
+            labels: ByName(Vec::from_iter(ask.labels)),
+            calls: ask.calls,
+        }
+    }
+}
+
+impl CallTerms for Fields {
+    fn target(&self) -> &str {
+        &self.target
+    }
+
+    fn tenant(&self) -> &str {
+        &self.tenant
+    }
+
+    fn priority(&self) -> &str {
+        &self.priority
+    }
+
+    fn cost(&self) -> impl ExactSizeIterator<Item = (&str, u64)> {
+        self.cost.iter().map(|(name, units)| (name, *units))
+    }
+
+    fn cost_max(&self) -> impl ExactSizeIterator<Item = (&str, u64)> {
+        self.cost_max.iter().map(|(name, units)| (name, *units))
+    }
+
+    fn labels(&self) -> impl ExactSizeIterator<Item = (&str, &str)> {
+        self.labels.iter().map(|(name, value)| (name, &**value))
+    }
+
+    fn dry_run(&self) -> bool {
+        false
+    }
+
+    fn calls(&self) -> u32 {
+        self.calls
+    }
+}
+
+impl<V: Clone> ByName<V> {
+    /// Replaces an entry of the same name.
+    #[inline]
+    pub(super) fn insert(&mut self, name: String, value: V) {
+        let at = self.iter().take_while(|(it, _)| *it < &*name).count();
+        match self.0.get_mut(at) {
+            Some(entry) if entry.0 == name => entry.1 = value,
+            Some(_) | None => self.0.insert(at, (name, value)),
+        }
+    }
+
+    pub(super) fn to_map(&self) -> BTreeMap<String, V> {
+        self.0.iter().cloned().collect()
+    }
+
+    fn iter(&self) -> impl ExactSizeIterator<Item = (&str, &V)> {
+        self.0.iter().map(|(name, value)| (&**name, value))
     }
 }
 
 /// All 32 digits, in a fraction of the time that `format!` takes.
-fn hexadecimal(number: u128) -> String {
-    let digit = |nibble: u8| nibble + if nibble < 10 { b'0' } else { b'a' - 10 };
-    let pairs = number
-        .to_be_bytes()
-        .map(|byte| [digit(byte >> 4), digit(byte & 15)]);
-    String::from_utf8(pairs.as_flattened().to_vec()).unwrap_or_default()
+fn hexadecimal(number: u128) -> [u8; 32] {
+    let mut digits = [0; 32];
+    let (pairs, _) = digits.as_chunks_mut();
+    for (pair, byte) in pairs.iter_mut().zip(number.to_be_bytes()) {
+        *pair = [byte >> 4, byte & 15];
+    }
+    for digit in &mut digits {
+        *digit += if *digit < 10 { b'0' } else { b'a' - 10 };
+    }
+    digits
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+    use weir_proto::convert::admit::check_call;
+    use weir_proto::convert::session::NameCache;
+
+    fn text() -> impl Strategy<Value = String> {
+        prop_oneof![30 => "[a-k]", 2 => "[é ~]{1,3}", 2 => "x{128,129}", 1 => "[\n\u{7f}\u{85}]?"]
+    }
+
+    fn costs() -> impl Strategy<Value = Vec<(String, u64)>> {
+        let units = prop_oneof![20 => 0..3_u64, 1 => UNITS_MAX..=UNITS_MAX + 1];
+        let entry = (text(), units).boxed();
+        prop_oneof![4 => vec(entry.clone(), 0..3), 1 => vec(entry, 0..16)]
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(1_000))]
+
+        #[test]
+        fn the_quick_check_agrees_with_that_of_a_node(
+            (tenant, priority, id) in (text(), text(), prop::option::of(text())),
+            (cost, cost_max) in (costs(), costs()),
+            labels in prop_oneof![4 => vec((text(), text()), 0..2), 1 => vec((text(), text()), 12..20)],
+        ) {
+            let mut terms = Terms::new(Fields::new("t".to_owned(), tenant, priority));
+            let fields = terms.to_mut();
+            cost.iter().cloned().for_each(|(name, units)| fields.cost.insert(name, units));
+            cost_max.into_iter().for_each(|(name, units)| fields.cost_max.insert(name, units));
+            labels.into_iter().for_each(|(name, value)| fields.labels.insert(name, value));
+            id.into_iter().for_each(|id| terms.set_id(id));
+            terms.draw_id(|| 1);
+            let ask = terms.ask();
+            prop_assert_eq!(&ask.cost, &BTreeMap::from_iter(cost));
+            prop_assert!(terms.cost().eq(ask.cost()), "in order, and each name once");
+            let is_valid = check_call(&mut NameCache::default(), &ask, &ask.admission_id).is_ok();
+            let is_small = ask.cost.len() + ask.cost_max.len() <= DIMENSIONS_MAX;
+            prop_assert_eq!(terms.is_plainly_valid(), is_valid && is_small);
+        }
+
+        #[test]
+        fn an_id_has_all_digits_of_its_number(number: u128, zeros in 0..128) {
+            let number = number >> zeros;
+            prop_assert_eq!(hexadecimal(number).to_vec(), format!("{number:032x}").into_bytes());
+        }
+    }
 }

@@ -18,15 +18,23 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use weir_admission::LabelName;
+use weir_proto::frame::CallTerms;
 use weir_proto::v1::{AdmitRequest, Deferred, Extent, RejectReason, Rejected};
 
 /// A call, as far as limits tell calls apart.
-#[derive(Clone, Copy)]
-pub struct Subject<'a> {
+pub struct Subject<'a, T = AdmitRequest> {
     /// Its target, tenant, priority and labels.
-    pub terms: &'a AdmitRequest,
+    pub terms: &'a T,
     /// Its id.
     pub id: &'a str,
+}
+
+impl<T> Copy for Subject<'_, T> {}
+
+impl<T> Clone for Subject<'_, T> {
+    fn clone(&self) -> Self {
+        *self
+    }
 }
 
 /// An answer that names a limit of our own.
@@ -128,16 +136,16 @@ impl Of {
     }
 }
 
-impl Subject<'_> {
+impl<T: CallTerms> Subject<'_, T> {
     fn key(self) -> u64 {
-        digest((&self.terms.target, &self.terms.tenant, self.id))
+        digest((self.terms.target(), self.terms.tenant(), self.id))
     }
 
     fn account(self, limit: &str, extent: &Extent, of: Of) -> u64 {
         let terms = self.terms;
-        let label = |name: &str| terms.labels.get(name).map_or("", String::as_str);
+        let label = |name: &str| terms.labels().find(|it| it.0 == name).map_or("", |it| it.1);
         let tenant = match of {
-            Of::Tenant => terms.tenant.as_str(),
+            Of::Tenant => terms.tenant(),
             Of::AllTenants => "",
         };
         let each = match extent.each.as_str() {
@@ -145,10 +153,10 @@ impl Subject<'_> {
             name => label(name),
         };
         let only = match extent.only.as_str() {
-            LabelName::PRIORITY => terms.priority.as_str(),
+            LabelName::PRIORITY => terms.priority(),
             name => label(name),
         };
-        digest((&terms.target, limit, tenant, each, only))
+        digest((terms.target(), limit, tenant, each, only))
     }
 }
 
@@ -165,7 +173,7 @@ impl Spent {
     }
 
     /// Notes an answer that names a limit of our own.
-    pub fn learn(&mut self, call: Subject<'_>, shown: &Shown<'_>, now: Instant) {
+    pub fn learn(&mut self, call: Subject<'_, impl CallTerms>, shown: &Shown<'_>, now: Instant) {
         let (wait, limit) = (shown.wait().min(HOLD_MAX), Arc::from(shown.limit));
         let hold = |wait| Hold {
             until: now + wait,
@@ -174,7 +182,7 @@ impl Spent {
             travels: shown.extent.room_in_us.is_some(),
         };
         self.calls.insert(call.key(), hold(wait));
-        let target: Arc<str> = call.terms.target.as_str().into();
+        let target: Arc<str> = call.terms.target().into();
         for &of in Of::all_in(shown.extent) {
             let calls =
                 u32::try_from(shown.place.unwrap_or(0).saturating_add(1)).unwrap_or(u32::MAX);
@@ -206,7 +214,7 @@ impl Spent {
     }
 
     /// Notes a deferral or a rejection that has just come, with the limit of our own that it names, if any.
-    pub fn note(&mut self, call: Subject<'_>, shown: Option<Shown<'_>>) {
+    pub fn note(&mut self, call: Subject<'_, impl CallTerms>, shown: Option<Shown<'_>>) {
         match shown {
             Some(shown) => self.learn(call, &shown, Instant::now()),
             None => self.answered(call),
@@ -214,7 +222,7 @@ impl Spent {
     }
 
     /// Notes any other answer about a call.
-    pub fn answered(&mut self, call: Subject<'_>) {
+    pub fn answered(&mut self, call: Subject<'_, impl CallTerms>) {
         self.calls.remove(call.key());
     }
 
@@ -222,7 +230,7 @@ impl Spent {
     /// last of it. So does what the grant was not `charged` for, as the budget is by a call to a free model.
     pub fn admitted(
         &mut self,
-        call: Subject<'_>,
+        call: Subject<'_, impl CallTerms>,
         asked_at: Instant,
         charged: impl Fn(&str) -> bool,
     ) {
@@ -239,7 +247,7 @@ impl Spent {
     /// What holds a call in an outage. `ticket_until` is the time in its ticket.
     pub fn hold(
         &self,
-        call: Subject<'_>,
+        call: Subject<'_, impl CallTerms>,
         ticket_until: Option<Instant>,
         now: Instant,
     ) -> Option<Hold> {
@@ -263,8 +271,11 @@ impl Spent {
         })
     }
 
-    fn accounts_of(&self, call: Subject<'_>) -> impl Iterator<Item = (u64, &Account)> {
-        let scopes = self.targets.get(call.terms.target.as_str());
+    fn accounts_of(
+        &self,
+        call: Subject<'_, impl CallTerms>,
+    ) -> impl Iterator<Item = (u64, &Account)> {
+        let scopes = self.targets.get(call.terms.target());
         let limits = scopes.into_iter().flat_map(|scopes| &scopes.limits);
         let keys = limits.flat_map(move |(limit, extent)| {
             let whose = Of::all_in(extent).iter();

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use weir_admission::limits::{DIMENSIONS_MAX, UNITS_MAX};
+use weir_proto::frame::CallTerms;
 use weir_proto::v1::AdmitRequest;
 
 /// Units in the order of a key's dimensions.
@@ -28,21 +29,22 @@ struct Dimension {
 
 impl Key {
     /// The key of a valid call. Calls with another `scope` never share its grants.
-    pub fn new(scope: &str, call: &AdmitRequest) -> Key {
-        let mut names: Vec<_> = call.cost.keys().chain(call.cost_max.keys()).collect();
-        names.sort();
+    pub fn new(scope: &str, call: &impl CallTerms) -> Key {
+        let mut names = Vec::from_iter(call.cost().chain(call.cost_max()).map(|it| it.0));
+        names.sort_unstable();
         names.dedup();
-        let dimension = |name: &String| Dimension {
-            name: name.clone(),
-            has_cost: call.cost.contains_key(name),
-            has_cost_max: call.cost_max.contains_key(name),
+        let dimension = |name: &str| Dimension {
+            name: name.to_owned(),
+            has_cost: call.cost().any(|it| it.0 == name),
+            has_cost_max: call.cost_max().any(|it| it.0 == name),
         };
+        let label = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
         Key {
             scope: scope.to_owned(),
-            target: call.target.clone(),
-            tenant: call.tenant.clone(),
-            priority: call.priority.clone(),
-            labels: call.labels.clone().into_iter().collect(),
+            target: call.target().to_owned(),
+            tenant: call.tenant().to_owned(),
+            priority: call.priority().to_owned(),
+            labels: call.labels().map(label).collect(),
             dimensions: names.into_iter().map(dimension).collect(),
         }
     }
@@ -53,26 +55,25 @@ impl Key {
     }
 
     /// The costs of a call. `None` if it has another key, or costs that the cluster would refuse.
-    pub fn costs_of(&self, scope: &str, call: &AdmitRequest) -> Option<Costs> {
-        let labels = self.labels.iter().map(|(name, value)| (name, value));
-        let is_same = self.tenant == call.tenant
-            && self.target == call.target
-            && self.priority == call.priority
-            && self.scope == scope
-            && labels.eq(&call.labels)
+    pub fn costs_of(&self, scope: &str, call: &impl CallTerms) -> Option<Costs> {
+        let labels = self.labels.iter().map(|(name, value)| (&**name, &**value));
+        let is_same = self.tenant == call.tenant()
+            && self.target == call.target()
+            && is_equal(&self.priority, call.priority())
+            && is_equal(&self.scope, scope)
+            && labels.eq(call.labels())
             && self.dimensions.len() <= DIMENSIONS_MAX;
         if !is_same {
             return None;
         }
-        let (mut given, mut given_max) = (call.cost.iter(), call.cost_max.iter());
+        let (mut given, mut given_max) = (call.cost(), call.cost_max());
         let mut costs = Costs {
             dimensions: self.dimensions.len(),
             ..Costs::default()
         };
         let slots = costs.cost.iter_mut().zip(&mut costs.max);
         for (dimension, (cost, max)) in self.dimensions.iter().zip(slots) {
-            let named =
-                |(name, units): (&String, &u64)| (*name == dimension.name).then_some(*units);
+            let named = |(name, units): (&str, u64)| (name == dimension.name).then_some(units);
             if dimension.has_cost {
                 *cost = named(given.next()?)?;
             }
@@ -121,6 +122,11 @@ impl Key {
     pub(super) fn index_of(&self, dimension: &str) -> Option<usize> {
         self.names().position(|it| it == dimension)
     }
+}
+
+/// For texts that are often empty: `memcmp` is slow on the dangling pointer of an empty one.
+fn is_equal(one: &str, other: &str) -> bool {
+    one.len() == other.len() && (one.is_empty() || one == other)
 }
 
 /// `cost` and `cost_max` of a call, or their sums over calls. Where a call has no `cost_max`, it is its `cost`.

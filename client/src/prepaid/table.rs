@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::hash::{BuildHasher, Hasher};
 use std::sync::Arc;
 use weir_admission::Micros;
-use weir_proto::v1::AdmitRequest;
+use weir_proto::frame::CallTerms;
 
 /// The hot keys, each with a `T` that holds its stock. Other keys share a fixed number of counters, and allocate nothing.
 pub struct Table<T> {
@@ -44,7 +44,7 @@ impl<T> Table<T> {
     ///
     /// # Errors
     /// If there is none. Pass that to [`Table::count`].
-    pub fn find(&self, scope: &str, call: &AdmitRequest) -> Result<(&T, Costs), Unknown> {
+    pub fn find(&self, scope: &str, call: &impl CallTerms) -> Result<(&T, Costs), Unknown> {
         let digest = digest(scope, call);
         let entry = self.hot.get(&digest);
         let found = entry.and_then(|(key, it)| Some((it, key.costs_of(scope, call)?)));
@@ -95,17 +95,17 @@ impl<T> Table<T> {
     }
 }
 
-fn digest(scope: &str, call: &AdmitRequest) -> u64 {
+fn digest(scope: &str, call: &impl CallTerms) -> u64 {
     let mut hasher = FixedState::default().build_hasher();
-    for name in [scope, &call.target, &call.tenant, &call.priority] {
+    for name in [scope, call.target(), call.tenant(), call.priority()] {
         hasher.write(name.as_bytes());
         hasher.write_usize(name.len());
     }
-    for name in call.cost.keys().chain(call.cost_max.keys()) {
+    for (name, _) in call.cost().chain(call.cost_max()) {
         hasher.write(name.as_bytes());
     }
-    hasher.write_usize(call.cost.len());
-    for (name, value) in &call.labels {
+    hasher.write_usize(call.cost().len());
+    for (name, value) in call.labels() {
         hasher.write(name.as_bytes());
         hasher.write(value.as_bytes());
         hasher.write_usize(value.len());

@@ -19,11 +19,11 @@ pub(crate) struct Latency {
     taken: u64,
     /// The last timeout since the last answer, or zero. It is no sample: most timeouts mean that a node is gone, and
     /// say nothing about its successor (P. Karn's rule, RFC 6298, 3 and 5).
-    timed_out: Duration,
+    timed_out_ns: u64,
     /// The round trip to a node, if it was measured since the last answer; or zero.
-    round_trip: Duration,
+    round_trip_ns: u64,
     /// What a branch last said that an ask needs if it goes to the leader; or zero. Answers from its block say nothing of that.
-    home_within: Duration,
+    home_within_ns: u64,
 }
 
 /// Identifies a sample of a [`Latency`].
@@ -45,8 +45,8 @@ pub(crate) struct Forecast {
 impl Latency {
     /// Records that an answer came `took` after its ask.
     pub(crate) fn answered(&mut self, took: Duration) -> SampleId {
-        self.timed_out = Duration::ZERO;
-        self.round_trip = Duration::ZERO;
+        self.timed_out_ns = 0;
+        self.round_trip_ns = 0;
         self.push(took)
     }
 
@@ -75,69 +75,94 @@ impl Latency {
     }
 
     fn sort_in(&mut self, sample_us: u32, replaced_us: Option<u32>) {
-        if let Some(Ok(rank)) = replaced_us.map(|us| self.sorted_us.binary_search(&us)) {
-            self.sorted_us.remove(rank);
+        let sorted = &mut self.sorted_us;
+        let rank = sorted.partition_point(|us| *us <= sample_us);
+        let Some(Ok(gap)) = replaced_us.map(|us| sorted.binary_search(&us)) else {
+            return sorted.insert(rank, sample_us);
+        };
+        // Only those between the two move.
+        let rank = if gap < rank {
+            sorted.copy_within(gap + 1..rank, gap);
+            rank - 1
+        } else {
+            sorted.copy_within(rank..gap, rank + 1);
+            rank
+        };
+        if let Some(us) = sorted.get_mut(rank) {
+            *us = sample_us;
         }
-        let rank = self.sorted_us.partition_point(|us| *us <= sample_us);
-        self.sorted_us.insert(rank, sample_us);
     }
 
     /// Records that an ask got no answer within `timeout`.
     pub(crate) fn timed_out(&mut self, timeout: Duration) {
-        self.timed_out = timeout;
+        self.timed_out_ns = nanos(timeout);
     }
 
     /// Records what an answer said about the way from a branch to the leader.
     pub(crate) fn home_within(&mut self, within: Duration) {
-        self.home_within = within.min(TRY_STRETCH_MAX);
+        self.home_within_ns = nanos(within).min(nanos(TRY_STRETCH_MAX));
     }
 
     /// Records the round trip to a node.
     pub(crate) fn measured(&mut self, round_trip: Duration) {
-        self.round_trip = round_trip;
+        self.round_trip_ns = nanos(round_trip);
     }
 
     /// What is known about a shard that was never asked, if this is known about its cluster.
     pub(crate) fn inherited(&self) -> Latency {
         Latency {
-            round_trip: self.round_trip,
+            round_trip_ns: self.round_trip_ns,
             ..Latency::default()
         }
     }
 
     /// No recent answer took less than this.
     pub(crate) fn shortest(&self) -> Duration {
-        let shortest_us = self.sorted_us.first().copied();
-        Duration::from_micros(shortest_us.unwrap_or(0).into())
+        Duration::from_nanos(self.shortest_ns())
     }
 
+    /// Every ask needs it, so it reckons in nanoseconds: a `Duration` takes ten times as long to multiply.
     pub(crate) fn forecast(&self) -> Forecast {
-        let with_margin = |time: Duration| time * 3 / 2;
-        let usual = self.longest().map_or(REPLY_WINDOW_FIRST, with_margin);
+        let with_margin = |ns: u64| ns * 3 / 2;
+        let usual = (self.longest_ns()).map_or(nanos(REPLY_WINDOW_FIRST), with_margin);
         // Any try may be the first at a new leader.
-        let round_trip = self.round_trip.max(self.shortest());
+        let round_trip = self.round_trip_ns.max(self.shortest_ns());
         let per_answer = usual
-            .max(round_trip * ROUND_TRIPS_PER_FIRST_ANSWER)
-            .max(self.home_within);
-        let after_timeout = self.timed_out * 2;
-        let window = usual.max(with_margin(self.round_trip)).max(after_timeout);
+            .max(round_trip * u64::from(ROUND_TRIPS_PER_FIRST_ANSWER))
+            .max(self.home_within_ns);
+        let after_timeout = self.timed_out_ns * 2;
+        let window = usual
+            .max(with_margin(self.round_trip_ns))
+            .max(after_timeout);
+        let at_most = |ns: u64, most| Duration::from_nanos(ns.min(nanos(most)));
         Forecast {
-            window: window.clamp(REPLY_WINDOW_MIN, REPLY_WINDOW_MAX),
-            per_try: per_answer.max(after_timeout).min(TRY_STRETCH_MAX),
-            per_decision: (per_answer * 2).min(DECISION_STRETCH_MAX),
+            window: at_most(window.max(nanos(REPLY_WINDOW_MIN)), REPLY_WINDOW_MAX),
+            per_try: at_most(per_answer.max(after_timeout), TRY_STRETCH_MAX),
+            per_decision: at_most(per_answer * 2, DECISION_STRETCH_MAX),
         }
     }
 
+    fn shortest_ns(&self) -> u64 {
+        self.sorted_us
+            .first()
+            .map_or(0, |us| u64::from(*us) * 1_000)
+    }
+
     /// The longest sample, apart from outliers. `None` if there is none.
-    fn longest(&self) -> Option<Duration> {
+    fn longest_ns(&self) -> Option<u64> {
         let outliers = (self.samples_us.len() / LATENCY_SAMPLES_PER_OUTLIER).min(LATENCY_OUTLIERS);
         let us = self.sorted_us.iter().nth_back(outliers)?;
-        Some(Duration::from_micros((*us).into()))
+        Some(u64::from(*us) * 1_000)
     }
 }
 
 fn micros(time: Duration) -> u32 {
     u32::try_from(time.as_micros()).unwrap_or(u32::MAX)
+}
+
+/// Cut off at an hour, which is beyond every bound of a forecast and cannot overflow in it.
+fn nanos(time: Duration) -> u64 {
+    time.as_secs().min(3_600) * 1_000_000_000 + u64::from(time.subsec_nanos())
 }
 
 #[cfg(test)]

@@ -2,6 +2,8 @@
 
 use super::Shared;
 use crate::Error;
+use crate::limits::{MOVE_AFTER_MAX, RETRY_MAX};
+use crate::lock::lock;
 use crate::options::Timeout;
 use crate::routing::shard_table::ShardKey;
 use crate::transport::failure::{Cause, Failure};
@@ -10,6 +12,7 @@ use crate::transport::rpc::Rpc;
 use std::time::Duration;
 use tokio::time::Instant;
 use weir_admission::{ShardId, TargetName};
+use weir_proto::v1::ReleaseRequest;
 
 /// Where a request goes.
 #[derive(Clone, Debug)]
@@ -35,7 +38,13 @@ impl Shared {
         message: R,
         until: Instant,
     ) -> Result<R::Answer, Error> {
-        let sent = self.deliver_on(destination, message, self.options.try_timeout, until, false);
+        let sent = self.deliver_on(
+            destination,
+            &message,
+            self.options.try_timeout,
+            until,
+            false,
+        );
         sent.await.map_err(Failure::into_error)
     }
 
@@ -44,7 +53,7 @@ impl Shared {
     pub(crate) async fn deliver_on<R: Rpc>(
         &self,
         destination: &Destination,
-        message: R,
+        message: &R,
         try_timeout: Timeout,
         until: Instant,
         again: bool,
@@ -65,7 +74,7 @@ impl Shared {
             let remaining = until.saturating_duration_since(Instant::now());
             let timeout = self.stretched(try_timeout, shard).saturating_mul(patience);
             let timeout = timeout.min(remaining);
-            let mut failure = match self.send_to(destination, &message, timeout).await {
+            let mut failure = match self.send_to(destination, message, timeout).await {
                 Ok(answer) => return Ok(answer),
                 Err(failure) => failure,
             };
@@ -97,6 +106,30 @@ impl Shared {
             }
             self.counters.retries.add(1);
             reason = Some(failure.message);
+        }
+    }
+
+    /// Like [`Shared::deliver_on`], for a release that no caller waits for. If the client had to wait in a crowd, its
+    /// time begins again when that wait ends: too little would be left to find the leader. The cluster may have
+    /// forgotten an earlier try by then, but also its grant, so that no release counts twice.
+    pub(crate) async fn deliver_release(
+        &self,
+        destination: &Destination,
+        release: &ReleaseRequest,
+        until: Instant,
+        again: bool,
+    ) -> Result<(), Failure> {
+        let timeout = self.options.try_timeout;
+        let deliver = |until, again| self.deliver_on(destination, release, timeout, until, again);
+        let renewed = || match *lock(&self.crowd_wait_ends_at) {
+            Some(at) => (at + RETRY_MAX).clamp(until, until + MOVE_AFTER_MAX),
+            None => until,
+        };
+        let first = renewed();
+        match deliver(first, again).await {
+            Ok(_) => Ok(()),
+            Err(failure) if failure.is_fault() || renewed() <= first => Err(failure),
+            Err(_) => deliver(renewed(), true).await.map(drop),
         }
     }
 

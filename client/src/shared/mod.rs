@@ -64,6 +64,8 @@ pub(crate) struct Shared {
     pub(crate) refusals: Refusals,
     routes: Mutex<Routes>,
     pub(crate) connections: Connections,
+    /// Until when a crowd has last held this client up, if ever.
+    crowd_wait_ends_at: Mutex<Option<Instant>>,
     /// `None` without a region.
     branches: Option<Mutex<Branches>>,
     /// Held by the call that fetches the routes on behalf of all.
@@ -108,6 +110,7 @@ impl Shared {
             branches: options.region.clone().map(Branches::new).map(Mutex::new),
             wakes,
             connections,
+            crowd_wait_ends_at: Mutex::new(None),
             fetching_routes: tokio::sync::Mutex::new(()),
             options,
         }

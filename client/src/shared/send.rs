@@ -9,7 +9,6 @@ use crate::lock::lock;
 use crate::options::Timeout;
 use crate::routing::leaders::{Address, RoutesError};
 use crate::routing::shard_table::ShardKey;
-use crate::transport::connections::Timed;
 use crate::transport::failure::{Cause, Failure, Silence};
 use crate::transport::rpc::Rpc;
 use std::sync::atomic::Ordering;
@@ -45,37 +44,18 @@ impl Shared {
         message: &R,
         timeout: Duration,
     ) -> Result<R::Answer, Failure> {
-        let timed = self
-            .send_timed(shard, address, message, Instant::now(), timeout)
-            .await;
-        timed.map(|timed| timed.answer)
-    }
-
-    /// Like [`Shared::send`], but also returns when the request was handed to the transport. The timeout counts
-    /// from `sent_at`.
-    pub(crate) async fn send_timed<R: Rpc>(
-        &self,
-        shard: Option<ShardId>,
-        address: &Address,
-        message: &R,
-        sent_at: Instant,
-        timeout: Duration,
-    ) -> Result<Timed<R::Answer>, Failure> {
-        let sent = self
-            .send_past_breaker(shard, address, message, sent_at, timeout)
-            .await;
-        let answered = match &sent {
-            Ok(_) => R::COMMITS,
-            Err(failure) => failure.is_answer(),
-        };
-        // A client that is denied never learns the routes, and must not stay in an outage for that.
-        if answered && (shard.is_some() || sent.as_ref().is_err_and(Failure::is_denial)) {
-            self.shard_table.answered(shard);
+        let sent_at = Instant::now();
+        let sent = self.connections.send(address, message, sent_at, timeout);
+        match sent.await {
+            Ok(timed) => {
+                self.note_answer::<R>(shard, address);
+                Ok(timed.answer)
+            }
+            Err(failure) => Err(self.note_failure::<R>(shard, address, failure, sent_at, timeout)),
         }
-        sent
     }
 
-    /// Like [`Shared::send_timed`], but an answer does not end an outage.
+    /// Like [`Shared::send`], but an answer does not end an outage.
     pub(crate) async fn send_past_breaker<R: Rpc>(
         &self,
         shard: Option<ShardId>,
@@ -83,28 +63,58 @@ impl Shared {
         message: &R,
         sent_at: Instant,
         timeout: Duration,
-    ) -> Result<Timed<R::Answer>, Failure> {
-        let sent = self
-            .connections
-            .send(address, message, sent_at, timeout)
-            .await;
-        let failure = match sent {
+    ) -> Result<R::Answer, Failure> {
+        let sent = self.connections.send(address, message, sent_at, timeout);
+        match sent.await {
             Ok(timed) => {
                 self.answered(address, R::COMMITS);
-                if R::COMMITS {
-                    self.refusals.clear();
-                }
-                return Ok(timed);
+                Ok(timed.answer)
             }
-            Err(failure) => failure,
-        };
+            Err(failure) => Err(self.judge::<R>(shard, address, failure, sent_at, timeout)),
+        }
+    }
+
+    /// Updates routes and circuit breakers after an answer.
+    pub(crate) fn note_answer<R: Rpc>(&self, shard: Option<ShardId>, address: &Address) {
+        self.answered(address, R::COMMITS);
+        if R::COMMITS && shard.is_some() {
+            self.shard_table.answered(shard);
+        }
+    }
+
+    /// Updates them after a try that has failed, and returns what that means for its caller.
+    pub(crate) fn note_failure<R: Rpc>(
+        &self,
+        shard: Option<ShardId>,
+        address: &Address,
+        failure: Failure,
+        sent_at: Instant,
+        timeout: Duration,
+    ) -> Failure {
+        let failure = self.judge::<R>(shard, address, failure, sent_at, timeout);
+        // A client that is denied never learns the routes, and must not stay in an outage for that.
+        if failure.is_answer() && (shard.is_some() || failure.is_denial()) {
+            self.shard_table.answered(shard);
+        }
+        failure
+    }
+
+    /// Like [`Shared::note_failure`], but leaves the circuit breaker alone.
+    fn judge<R: Rpc>(
+        &self,
+        shard: Option<ShardId>,
+        address: &Address,
+        failure: Failure,
+        sent_at: Instant,
+        timeout: Duration,
+    ) -> Failure {
         // The connection has its own timer, which may fire first.
         let timed_out = failure.is_from_transport() && sent_at.elapsed() >= timeout;
         if !timed_out {
             if let Cause::Unconfirmed(name) = &failure.cause {
                 self.refusals.set(name, &failure.message, Instant::now());
             }
-            return Err(self.failed::<R>(shard, address, failure));
+            return self.failed::<R>(shard, address, failure);
         }
         // The time left of a decision is always a little less than all of it.
         let whole = self
@@ -113,17 +123,17 @@ impl Shared {
             .shortest()
             .min(self.options.answer_within.shortest());
         if timeout < whole.min(FAIR_TRY_MIN).mul_f64(0.9) {
-            return Err(Failure::cut_short(timeout));
+            return Failure::cut_short(timeout);
         }
         if !R::IS_URGENT && self.connections.is_slowed_by_crowd(address, Instant::now()) {
-            return Err(self.slowed_by_crowd(shard, timeout).at(address));
+            return self.slowed_by_crowd(shard, timeout).at(address);
         }
         self.connections.unanswered(address, sent_at);
         let adapts = matches!(self.options.try_timeout, Timeout::AtLeast(_));
         if adapts && lock(&self.measurements).timed_out(address, shard, Instant::now()) {
             self.wake_background.notify_one();
         }
-        Err(self.failed::<R>(shard, address, Failure::timed_out(timeout)))
+        self.failed::<R>(shard, address, Failure::timed_out(timeout))
     }
 
     fn node_answered(&self, address: &Address) {
@@ -134,6 +144,9 @@ impl Shared {
         lock(&self.routes).answered(address);
         self.connections.answered(address, has_committed);
         self.branch_answered(address);
+        if has_committed {
+            self.refusals.clear();
+        }
     }
 
     /// What a failure means for its caller. While the client has to wait before it leaves a crowded node, the routes stay
@@ -157,6 +170,7 @@ impl Shared {
         let Some(wait) = wait else {
             return self.learn_from(shard, address, failure);
         };
+        self.note_crowd_wait(wait);
         // A node that took the request, or has not refused it, may be well, and is asked again after the usual pause.
         let may_be_well = if failure.cause == Cause::Silent(Silence::Timeout) {
             // If it opens no new session either, further tries would only add to the crowd's work.
@@ -174,10 +188,17 @@ impl Shared {
     /// A timeout that counts as overload: the next try goes the same way, after a pause that grows, and gets more time.
     fn slowed_by_crowd(&self, shard: Option<ShardId>, timeout: Duration) -> Failure {
         self.shard_table.latency(shard, |it| it.timed_out(timeout));
+        self.note_crowd_wait(Duration::ZERO);
         Failure {
             cause: Cause::Overloaded,
             ..Failure::timed_out(timeout)
         }
+    }
+
+    /// Records that a crowd holds this client up for at least `wait` more.
+    fn note_crowd_wait(&self, wait: Duration) {
+        let mut ends_at = lock(&self.crowd_wait_ends_at);
+        *ends_at = ends_at.max(Some(Instant::now() + wait));
     }
 
     /// Updates the routes after a failure.

@@ -1,8 +1,10 @@
-//! One connection per node, opened on first use, and one session over it.
+//! One connection per node, opened on first use, and one session over it. [`send`] has the way of a request over them.
 
+mod send;
+
+pub(crate) use self::send::{Sending, Timed};
 use crate::Transport;
 use crate::call::wake_registry::WakeRegistry;
-use crate::clock::Moment;
 use crate::limits::{
     CONNECT_MAX, KEEP_ALIVE_EVERY, KEEP_ALIVE_WITHIN, NODES_MAX, RENEW_MAX, RENEW_MIN, REOPEN_MAX,
     REOPEN_MIN, SEEDS_MAX, TRIES_PER_CONNECTION_MAX, UNARY_FOR,
@@ -15,17 +17,13 @@ use crate::routing::leaders::Address;
 use crate::routing::patience::Patience;
 use crate::transport::credentials::{Channel, Dialer};
 use crate::transport::failure::Failure;
-use crate::transport::rpc::Rpc;
-use crate::transport::session::{CallFailure, Caller, Session, SessionEnd, TimedAnswer};
-use crate::transport::shortage;
+use crate::transport::session::{CallFailure, Caller, Session, SessionEnd};
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
-use tonic::Request;
-use tonic::codegen::Service as _;
 use weir_proto::convert::session::PROTOCOL_VERSION;
 use weir_proto::v1::ClientHello;
 
@@ -78,13 +76,6 @@ enum SendPath {
     Closed(Failure),
 }
 
-/// An answer, and when its request was handed to the transport: the client rule counts from there.
-#[derive(Debug)]
-pub(crate) struct Timed<A> {
-    pub(crate) handed_at: Moment,
-    pub(crate) answer: A,
-}
-
 impl Connections {
     pub(crate) fn new(
         runtime: Handle,
@@ -115,75 +106,6 @@ impl Connections {
         }
     }
 
-    /// Sends one request to one node, over its session if possible, and waits for the answer until `timeout` after
-    /// `asked_at`.
-    pub(crate) async fn send<R: Rpc>(
-        &self,
-        address: &Address,
-        message: &R,
-        asked_at: Instant,
-        timeout: Duration,
-    ) -> Result<Timed<R::Answer>, Failure> {
-        let sessions = self.transport == Transport::Session && R::IN_SESSIONS;
-        let (channel, path) = {
-            let mut open = lock(&self.open);
-            let (connection, next_session) = self.connection(&mut open, address, asked_at)?;
-            let path = if sessions {
-                self.path(connection, next_session, asked_at)
-            } else {
-                SendPath::Unary
-            };
-            (connection.channel.clone(), path)
-        };
-        let explained = |failure| self.explain(failure, address, &channel);
-        match path {
-            SendPath::Unary => {}
-            SendPath::Closed(failure) => return Err(explained(failure)),
-            SendPath::Session(caller) => match caller.call(message, asked_at, timeout).await {
-                Ok(TimedAnswer { handed_at, answer }) => {
-                    let answer = R::read(answer).ok_or_else(Failure::invalid_answer)?;
-                    return Ok(Timed { handed_at, answer });
-                }
-                Err(CallFailure::Failed(failure)) => return Err(explained(failure)),
-                Err(CallFailure::Unimplemented) => {}
-            },
-        }
-        // Boxed, or the future of every caller would have room for it, also in a session.
-        let sent = Box::pin(send_unary(&channel, message, asked_at, timeout)).await;
-        sent.map_err(explained)
-    }
-
-    /// Tells a channel that has ended from a node that does not answer.
-    ///
-    /// Host names are resolved on a thread. If none can be started, tokio panics in the task that runs the channel,
-    /// which then fails every request. It is replaced as soon as a thread can be started.
-    fn explain(&self, failure: Failure, address: &Address, channel: &Arc<Channel>) -> Failure {
-        if !failure.is_from_transport() || !has_ended(channel) || self.has_lost_runtime() {
-            return failure;
-        }
-        if shortage::can_start_thread() {
-            let nodes = &mut lock(&self.open).nodes;
-            if nodes
-                .get(address)
-                .is_some_and(|it| Arc::ptr_eq(&it.channel, channel))
-            {
-                nodes.remove(address);
-            }
-        }
-        Failure {
-            may_have_happened: failure.may_have_happened,
-            ..Failure::shortage("no thread could be started to resolve a host name")
-        }
-    }
-
-    /// True if the runtime has shut down, which ends all channels too. It then cancels new tasks at once.
-    fn has_lost_runtime(&self) -> bool {
-        let task = self.runtime.spawn(std::future::pending::<()>());
-        let is_cancelled = task.is_finished();
-        task.abort();
-        is_cancelled
-    }
-
     /// The connection to a node, created if necessary for what is asked at `asked_at`. Fails if the address is
     /// invalid.
     fn connection<'a>(
@@ -196,15 +118,11 @@ impl Connections {
             // No cluster is this large: most are addresses of nodes that left. Those in use are created again.
             open.nodes.clear();
         }
-        if !open.nodes.contains_key(address) {
-            let channel = self.connect(address)?;
-            let connection = Connection::new(channel, asked_at);
-            open.nodes.insert(address.clone(), connection);
-        }
-        match open.nodes.get_mut(address) {
-            Some(connection) => Ok((connection, &mut open.next_session)),
-            None => Err(Failure::unsendable(format!("no connection to {address}"))),
-        }
+        let connection = match open.nodes.entry(address.clone()) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => new.insert(Connection::new(self.connect(address)?, asked_at)),
+        };
+        Ok((connection, &mut open.next_session))
     }
 
     /// A connection that is opened on first use.
@@ -342,38 +260,6 @@ impl Connections {
                 open.nodes.remove(address);
             }
         }
-    }
-}
-
-/// True if the channel will never take a request again. One that merely cannot connect stays ready.
-fn has_ended(channel: &Channel) -> bool {
-    let ready = channel
-        .clone()
-        .poll_ready(&mut Context::from_waker(Waker::noop()));
-    matches!(ready, Poll::Ready(Err(_)))
-}
-
-/// Makes a unary call, and waits for the answer until `timeout` after `asked_at`.
-async fn send_unary<R: Rpc>(
-    channel: &Channel,
-    message: &R,
-    asked_at: Instant,
-    timeout: Duration,
-) -> Result<Timed<R::Answer>, Failure> {
-    let handed_at = Moment::now();
-    let left = (asked_at + timeout).saturating_duration_since(handed_at.instant());
-    let mut request = Request::new(message.clone());
-    // Lets the node drop the work when the caller has stopped waiting. In whole milliseconds the header repeats, and
-    // HTTP/2 sends it as an index.
-    let left_ms = u64::try_from(left.as_micros().div_ceil(1_000)).unwrap_or(u64::MAX);
-    request.set_timeout(Duration::from_millis(left_ms));
-    match tokio::time::timeout_at(asked_at + timeout, R::send(request, channel.clone())).await {
-        Ok(Ok(response)) => Ok(Timed {
-            handed_at,
-            answer: response.into_inner(),
-        }),
-        Ok(Err(status)) => Err(Failure::of(&status)),
-        Err(_) => Err(Failure::timed_out(timeout)),
     }
 }
 

@@ -9,7 +9,7 @@ use std::future::Future;
 use std::sync::Arc;
 use tonic::{Code, Request, Response, Status};
 use weir_proto::error::{Reason, WireError};
-use weir_proto::frame::{Answer, AskAnswer, AskNumbers, Operation};
+use weir_proto::frame::{Answer, AskAnswer, AskNumbers, Operation, SessionMessage};
 use weir_proto::v1::admission_service_client::AdmissionServiceClient;
 use weir_proto::v1::{self, session_answer};
 
@@ -42,10 +42,8 @@ pub(crate) trait Rpc: Clone + Send + Sync + 'static {
     /// True if it is an ask that is delivered like other requests.
     const IS_ASK: bool = false;
 
-    /// The request as a session operation.
-    fn operation(&self) -> Option<Operation> {
-        None
-    }
+    /// Encodes it for a session.
+    fn write(&self, _: &mut Operation) {}
 
     /// The attempt that wants to be woken, if any.
     fn waiter(&self) -> Option<u64> {
@@ -83,8 +81,8 @@ impl Rpc for Ask {
         )
     }
 
-    fn operation(&self) -> Option<Operation> {
-        Some(self.call.operation(self.numbers))
+    fn write(&self, operation: &mut Operation) {
+        self.call.write_ask(self.numbers, operation);
     }
 
     fn waiter(&self) -> Option<u64> {
@@ -112,8 +110,8 @@ impl Rpc for v1::AdmitRequest {
         Ok(client.admit(request).await?.map(AskAnswer::from))
     }
 
-    fn operation(&self) -> Option<Operation> {
-        Some(self.into())
+    fn write(&self, operation: &mut Operation) {
+        self.write_to(operation);
     }
 
     fn read(answer: Answer) -> Option<AskAnswer> {
@@ -148,8 +146,8 @@ macro_rules! rpc {
             $(
                 const IN_SESSIONS: bool = true;
 
-                fn operation(&self) -> Option<Operation> {
-                    Some(self.into())
+                fn write(&self, operation: &mut Operation) {
+                    self.write_to(operation);
                 }
 
                 fn read(answer: Answer) -> Option<Self::Answer> {

@@ -4,7 +4,7 @@ use super::fake::{Act, Fake, address, admit};
 use super::net::Link;
 use std::time::Duration;
 use tokio::time::Instant;
-use weir_client::limits::CROWD_SILENCE_MAX;
+use weir_client::limits::{CROWD_SILENCE_MAX, MOVE_AFTER_MAX, RETRY_MAX};
 use weir_client::{Call, Client, Guard, Mode, Outcome};
 
 /// Longer than it takes to detect an outage.
@@ -118,4 +118,32 @@ async fn a_real_outage_is_found_after_the_wait() {
     assert!(client.admit_wait(&call()).await.unwrap().is_ungated());
     let took = begun.elapsed();
     assert!((MOVE_AFTER..2 * MOVE_AFTER).contains(&took), "{took:?}");
+}
+
+/// Drops more guards than are released at a time, in the longest wait, and lets the next leader come after `election`.
+/// Returns the releases that have arrived and that are lost, when none is pending.
+async fn releases_after(election: Duration) -> (usize, u64) {
+    let fake = Fake::start();
+    fake.world().move_after = MOVE_AFTER_MAX;
+    let (client, mut running) = (fake.client(), Vec::new());
+    for _ in 0..100 {
+        running.push(client.admit_wait(&call()).await.unwrap());
+    }
+    fake.net.set(address(1), Link::Dead);
+    fake.world().leader = None;
+    drop(running);
+    tokio::time::sleep(election).await;
+    fake.elect(3);
+    while client.stats().releases_pending > 0 {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    let arrived = fake.world().releases.len();
+    (arrived, client.stats().releases_lost)
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_wait_takes_nothing_from_the_time_of_a_release() {
+    let (end, second) = (MOVE_AFTER_MAX + RETRY_MAX, Duration::from_secs(1));
+    assert_eq!(releases_after(end - 2 * second).await, (100, 0));
+    assert_eq!(releases_after(end + second).await, (0, 100));
 }

@@ -49,6 +49,7 @@ mod session {
         spent;
         storm;
         tcp;
+        timeouts;
         wakes;
     }
 }

@@ -29,7 +29,7 @@ mod response;
 mod writer;
 
 pub use self::answers::{Answers, server_frame};
-pub use self::operations::{AskNumbers, ClientFrame, Operation};
+pub use self::operations::{AskNumbers, CallTerms, ClientFrame, Operation, SessionMessage};
 pub use self::request::{Request, RequestReader};
 pub use self::response::{Admitted, Answer, AskAnswer, Charged, Decision, Response};
 pub use crate::call::{Numbered, Requested};

@@ -6,6 +6,55 @@ use crate::v1;
 
 /// Initial room for an operation: that of a typical ask.
 const OPERATION_BYTES: usize = 160;
+/// The room that an operation keeps for the next one: that of a long ask, but not of a provider's response.
+const OPERATION_BYTES_KEPT: usize = 1024;
+
+/// The fields of [`v1::AdmitRequest`] that all asks of one call share, apart from its id. Maps come in order of their keys.
+#[expect(missing_docs, reason = "the schema describes them")]
+pub trait CallTerms {
+    fn target(&self) -> &str;
+    fn tenant(&self) -> &str;
+    fn priority(&self) -> &str;
+    fn cost(&self) -> impl ExactSizeIterator<Item = (&str, u64)>;
+    fn cost_max(&self) -> impl ExactSizeIterator<Item = (&str, u64)>;
+    fn labels(&self) -> impl ExactSizeIterator<Item = (&str, &str)>;
+    fn dry_run(&self) -> bool;
+    fn calls(&self) -> u32;
+}
+
+impl CallTerms for v1::AdmitRequest {
+    fn target(&self) -> &str {
+        &self.target
+    }
+
+    fn tenant(&self) -> &str {
+        &self.tenant
+    }
+
+    fn priority(&self) -> &str {
+        &self.priority
+    }
+
+    fn cost(&self) -> impl ExactSizeIterator<Item = (&str, u64)> {
+        self.cost.iter().map(|(name, units)| (&**name, *units))
+    }
+
+    fn cost_max(&self) -> impl ExactSizeIterator<Item = (&str, u64)> {
+        self.cost_max.iter().map(|(name, units)| (&**name, *units))
+    }
+
+    fn labels(&self) -> impl ExactSizeIterator<Item = (&str, &str)> {
+        self.labels.iter().map(|(name, value)| (&**name, &**value))
+    }
+
+    fn dry_run(&self) -> bool {
+        self.dry_run
+    }
+
+    fn calls(&self) -> u32 {
+        self.calls
+    }
+}
 
 /// The fields of [`v1::AdmitRequest`] in which the asks of one call differ.
 #[derive(Clone, Copy, Debug, Default)]
@@ -21,13 +70,22 @@ pub struct AskNumbers {
 impl AskNumbers {
     /// Those of a request.
     pub fn of(request: &v1::AdmitRequest) -> AskNumbers {
+        // Every field is named, so that a new one cannot be forgotten. The others are the id and the `CallTerms`.
         let &v1::AdmitRequest {
             attempt,
             ask,
             deadline_us,
             wake,
             answer_within_us,
-            ..
+            admission_id: _,
+            target: _,
+            tenant: _,
+            priority: _,
+            cost: _,
+            cost_max: _,
+            labels: _,
+            dry_run: _,
+            calls: _,
         } = request;
         AskNumbers {
             attempt,
@@ -58,57 +116,44 @@ impl AskNumbers {
     }
 }
 
-/// The encoded field `operation` of a [`v1::SessionOperation`].
-#[derive(Debug)]
+/// The encoded field `operation` of a [`v1::SessionOperation`]. Its memory serves one operation after another.
+#[derive(Debug, Default)]
 pub struct Operation(Writer);
 
+/// A request that a session carries.
+pub trait SessionMessage {
+    /// Makes `operation` this request.
+    fn write_to(&self, operation: &mut Operation);
+}
+
 impl Operation {
-    /// The ask `call`, but with this id and these numbers.
-    pub fn ask(call: &v1::AdmitRequest, admission_id: &str, numbers: AskNumbers) -> Operation {
-        // Every field is named, so that a new one cannot be forgotten.
-        let v1::AdmitRequest {
-            target,
-            tenant,
-            priority,
-            cost,
-            cost_max,
-            labels,
-            dry_run,
-            calls,
-            admission_id: _,
-            attempt: _,
-            ask: _,
-            deadline_us: _,
-            wake: _,
-            answer_within_us: _,
-        } = call;
-        let mut operation = Writer::with_capacity(OPERATION_BYTES);
-        operation.nested(3, |ask| {
-            ask.text(1, target);
-            ask.text(2, tenant);
-            ask.text(3, priority);
-            ask.text(4, admission_id);
+    /// Makes it an ask of `call`. The id has to be UTF-8.
+    pub fn set_ask(&mut self, call: &impl CallTerms, admission_id: &[u8], numbers: AskNumbers) {
+        self.emptied().nested(3, |ask| {
+            ask.text(1, call.target());
+            ask.text(2, call.tenant());
+            ask.text(3, call.priority());
+            ask.nested(4, |id| id.raw(admission_id));
             ask.fixed(5, numbers.attempt);
             ask.number(6, numbers.ask);
-            for (dimension, units) in cost {
-                ask.units(7, dimension, *units);
+            for (dimension, units) in call.cost() {
+                ask.units(7, dimension, units);
             }
-            for (dimension, units) in cost_max {
-                ask.units(8, dimension, *units);
+            for (dimension, units) in call.cost_max() {
+                ask.units(8, dimension, units);
             }
-            for (name, value) in labels {
+            for (name, value) in call.labels() {
                 ask.nested(9, |label| {
                     label.text(1, name);
                     label.text(2, value);
                 });
             }
             ask.number(10, numbers.deadline_us);
-            ask.number(11, *dry_run);
+            ask.number(11, call.dry_run());
             ask.number(12, numbers.wake);
             ask.number(13, numbers.answer_within_us);
-            ask.number(14, *calls);
+            ask.number(14, call.calls());
         });
-        Operation(operation)
     }
 
     /// Its length in bytes.
@@ -116,34 +161,38 @@ impl Operation {
         self.0.0.len()
     }
 
-    fn message(field: u8, message: &impl prost::Message) -> Operation {
-        let mut operation = Writer::with_capacity(OPERATION_BYTES);
-        operation.message(field, message);
-        Operation(operation)
+    #[inline]
+    fn emptied(&mut self) -> &mut Writer {
+        if (1..=OPERATION_BYTES_KEPT).contains(&self.0.0.capacity()) {
+            self.0.0.clear();
+        } else {
+            self.0 = Writer::with_capacity(OPERATION_BYTES);
+        }
+        &mut self.0
     }
 }
 
-impl From<&v1::AdmitRequest> for Operation {
-    fn from(request: &v1::AdmitRequest) -> Operation {
-        Operation::ask(request, &request.admission_id, AskNumbers::of(request))
+impl SessionMessage for v1::AdmitRequest {
+    fn write_to(&self, operation: &mut Operation) {
+        operation.set_ask(self, self.admission_id.as_bytes(), AskNumbers::of(self));
     }
 }
 
-impl From<&v1::ReleaseRequest> for Operation {
-    fn from(request: &v1::ReleaseRequest) -> Operation {
-        Operation::message(4, request)
+impl SessionMessage for v1::ReleaseRequest {
+    fn write_to(&self, operation: &mut Operation) {
+        operation.emptied().message(4, self);
     }
 }
 
-impl From<&v1::CancelRequest> for Operation {
-    fn from(request: &v1::CancelRequest) -> Operation {
-        Operation::message(5, request)
+impl SessionMessage for v1::CancelRequest {
+    fn write_to(&self, operation: &mut Operation) {
+        operation.emptied().message(5, self);
     }
 }
 
-impl From<&v1::ExtendRequest> for Operation {
-    fn from(request: &v1::ExtendRequest) -> Operation {
-        Operation::message(6, request)
+impl SessionMessage for v1::ExtendRequest {
+    fn write_to(&self, operation: &mut Operation) {
+        operation.emptied().message(6, self);
     }
 }
 

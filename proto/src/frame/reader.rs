@@ -61,13 +61,7 @@ pub(super) fn text(bytes: &[u8]) -> Option<&str> {
     std::str::from_utf8(bytes).ok()
 }
 
-/// An entry of a `map<string, uint64>`.
-pub(super) fn units(entry: &[u8]) -> Option<(&str, u64)> {
-    let (dimension, units) = unchecked_units(entry)?;
-    Some((text(dimension)?, units))
-}
-
-/// The same with a key that may be no UTF-8.
+/// An entry of a `map<string, uint64>`, whose key may be no UTF-8.
 #[inline(always)]
 pub(super) fn unchecked_units(entry: &[u8]) -> Option<(&[u8], u64)> {
     let (mut dimension, mut units) = (None, 0);

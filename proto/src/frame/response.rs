@@ -1,11 +1,15 @@
 //! How a client reads what a node sends.
 
 use super::Encoded;
-use super::reader::{Value, fields, once, only, text, units};
+use super::reader::{Value, fields, once, only, text, unchecked_units};
+use crate::limits::FRAME_OPERATIONS_MAX;
 use crate::v1::{self, admit_response, session_answer, session_response};
 use prost::{DecodeError, Message};
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
+
+/// Bytes of a short answer that admits a call.
+const ANSWER_BYTES: usize = 40;
 
 /// A [`v1::SessionResponse`].
 #[derive(Debug, PartialEq)]
@@ -173,12 +177,14 @@ fn numbered(message: v1::SessionAnswer) -> (u64, Answer) {
 }
 
 fn frame(frame: &[u8]) -> Option<Response> {
-    let (mut answers, mut wakes) = (Vec::new(), Vec::new());
+    let expected = (frame.len() / ANSWER_BYTES).min(FRAME_OPERATIONS_MAX);
+    let (mut answers, mut wakes) = (Vec::with_capacity(expected), Vec::new());
     fields(frame, |field, value| {
         match (field, value) {
             (1, Value::Bytes(bytes)) => {
-                let decoded = || v1::SessionAnswer::decode(bytes).ok().map(numbered);
-                answers.push(numbered_admission(bytes).or_else(decoded)?);
+                if push_admission(&mut answers, bytes).is_none() {
+                    answers.push(numbered(v1::SessionAnswer::decode(bytes).ok()?));
+                }
             }
             (2, Value::Bytes(bytes)) => wakes.push(v1::Wake::decode(bytes).ok()?),
             _ => return None,
@@ -188,7 +194,8 @@ fn frame(frame: &[u8]) -> Option<Response> {
     Some(Response::Frame(answers, wakes))
 }
 
-fn numbered_admission(answer: &[u8]) -> Option<(u64, Answer)> {
+/// Appends an answer if it admits a call. It is large, and returning it would copy it.
+fn push_admission(answers: &mut Vec<(u64, Answer)>, answer: &[u8]) -> Option<()> {
     let (mut sequence, mut response) = (0, None);
     fields(answer, |field, value| {
         match (field, value) {
@@ -209,7 +216,8 @@ fn numbered_admission(answer: &[u8]) -> Option<(u64, Answer)> {
         Some(())
     })?;
     answer.decision = Some(Decision::Admitted(admitted(decision?)?));
-    Some((sequence, Answer::Ask(answer)))
+    answers.push((sequence, Answer::Ask(answer)));
+    Some(())
 }
 
 fn admitted(message: &[u8]) -> Option<Admitted> {
@@ -219,7 +227,7 @@ fn admitted(message: &[u8]) -> Option<Admitted> {
             (1, Value::Number(us)) => admitted.start_in_us = us,
             (2, Value::Number(us)) => admitted.reply_window_us = us,
             (3, Value::Bytes(bytes)) => once(&mut admitted.grant, grant(bytes)?)?,
-            (4, Value::Bytes(entry)) => _ = units(entry)?,
+            (4, Value::Bytes(entry)) => check_units(entry)?,
             (5, Value::Number(us)) => admitted.confirm_after_us = us,
             (6, Value::Number(us)) => admitted.extend_every_us = us,
             (7, Value::Bytes(bytes)) => text(bytes)?.clone_into(&mut admitted.would_hold),
@@ -232,6 +240,11 @@ fn admitted(message: &[u8]) -> Option<Admitted> {
     // A copy: a guard may live for hours, and must not keep the connection's buffer.
     admitted.charged.encoded = message.into();
     Some(admitted)
+}
+
+fn check_units(entry: &[u8]) -> Option<()> {
+    let (dimension, _) = unchecked_units(entry)?;
+    (dimension.is_ascii() || text(dimension).is_some()).then_some(())
 }
 
 fn grant(message: &[u8]) -> Option<v1::Grant> {

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use prost::Message;
 use weir_admission::{AdmitOutcome, Admitted, Outcome, ShardId, WorkerOutcome};
 use weir_proto::convert::admit::answer;
-use weir_proto::frame::{Answers, ClientFrame, Operation, server_frame};
+use weir_proto::frame::{Answers, ClientFrame, Operation, SessionMessage, server_frame};
 use weir_proto::v1::session_operation::Operation as Wire;
 use weir_proto::v1::{self, session_request, session_response};
 
@@ -46,6 +46,14 @@ prop_compose! {
     }
 }
 
+/// In memory that has held another operation.
+fn written(message: &impl SessionMessage) -> Operation {
+    let mut operation = Operation::default();
+    v1::AdmitRequest::default().write_to(&mut operation);
+    message.write_to(&mut operation);
+    operation
+}
+
 /// Each has its sequence number and timeout.
 fn check_operations(all: impl IntoIterator<Item = (u64, u64, Operation, Wire)>) {
     let (mut frame, mut operations) = (ClientFrame::with_capacity(0), Vec::new());
@@ -73,7 +81,7 @@ fn lengths_may_need_another_byte_at_any_depth() {
             cost: [("x".repeat(bytes), 1)].into(),
             ..Default::default()
         };
-        check_operations([(1, 2, (&ask).into(), Wire::Admit(ask))]);
+        check_operations([(1, 2, written(&ask), Wire::Admit(ask))]);
     }
 }
 
@@ -97,16 +105,16 @@ fn other_operations_keep_their_kind() {
         ..Default::default()
     };
     check_operations([
-        (1, 0, (&release).into(), Wire::Release(release)),
-        (2, 0, (&cancel).into(), Wire::Cancel(cancel)),
-        (3, 0, (&extend).into(), Wire::Extend(extend)),
+        (1, 0, written(&release), Wire::Release(release)),
+        (2, 0, written(&cancel), Wire::Cancel(cancel)),
+        (3, 0, written(&extend), Wire::Extend(extend)),
     ]);
 }
 
 proptest! {
     #[test]
     fn asks_are_read_as_they_were(asks in vec((number(), number(), ask()), 0..4)) {
-        check_operations(asks.into_iter().map(|(sequence, us, ask)| (sequence, us, (&ask).into(), Wire::Admit(ask))));
+        check_operations(asks.into_iter().map(|(sequence, us, ask)| (sequence, us, written(&ask), Wire::Admit(ask))));
     }
 
     #[test]

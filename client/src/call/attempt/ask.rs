@@ -1,16 +1,17 @@
 //! One ask and its answer.
 //!
-//! Every send takes the next ask number. Answers to older numbers are never read: their futures are dropped before the
+//! Every send takes the next ask number. Answers to older numbers are never read: their calls are dropped before the
 //! next ask is sent.
 
 use super::decision::DecisionState;
-use super::granted::Exchange;
+use super::granted::{EarlyGrant, Exchange};
 use super::{AttemptDriver, NextTry};
 use crate::call::answer::{Deferral, RejectReason, Rejection};
 use crate::call::lateness::given_us;
 use crate::clock::Moment;
-use crate::routing::shard_table::ShardKey;
-use crate::transport::connections::Timed;
+use crate::routing::leaders::Address;
+use crate::routing::shard_table::Outlook;
+use crate::transport::connections::{Sending, Timed};
 use crate::transport::failure::{Cause, Failure, Silence};
 use crate::transport::rpc::Ask;
 use crate::{Answer, Error};
@@ -21,78 +22,109 @@ use weir_proto::frame::{AskAnswer, AskNumbers, Decision};
 use weir_proto::region::next_stride;
 use weir_proto::v1;
 
-/// The result of one try.
-#[expect(clippy::large_enum_variant, reason = "most tries end with a guard")]
+/// What a decision does next.
 pub(super) enum Step {
-    Done(Answer),
+    /// Ask, unless the mode decides or it is another call's turn.
+    Ask,
+    /// Wait for an answer.
+    Sent(SentAsk),
+    /// Sleep until a grant starts.
+    Early(EarlyGrant),
+    /// Retry, or give up.
     Failed(Failure),
-    /// The routes were fetched; nothing was asked yet.
-    Routed,
+    Done(Result<Answer, Error>),
+}
+
+/// An ask on its way.
+pub(super) struct SentAsk {
+    pub(super) sending: Sending,
+    pub(super) node: Address,
+    /// The reply window that it asks for.
+    pub(super) window: Duration,
+    request: Ask,
+    timeout: Duration,
 }
 
 impl AttemptDriver {
     /// Sends the next ask, or first fetches the routes.
-    pub(super) async fn ask(
-        &mut self,
-        shard: ShardKey,
-        decision: &mut DecisionState,
-        now: Instant,
-    ) -> Result<Step, Error> {
-        let shared = self.owner.shared.clone();
-        let remaining = decision.until.saturating_duration_since(now);
-        if remaining.is_zero() {
-            return Ok(Step::Failed(Failure::cut_short(remaining)));
+    pub(super) async fn ask(&mut self, decision: &mut DecisionState, outlook: &Outlook) -> Step {
+        if decision.until <= decision.asked_at {
+            return Step::Failed(Failure::cut_short(Duration::ZERO));
         }
-        let forecast = shared.shard_table.forecast(shard);
-        let window = forecast.window.max(self.window_min);
-        let mut timeout = shared
-            .options
-            .try_timeout
-            .given(forecast.per_try.max(window));
-        if shared.shard_table.is_backing_off(shard, now) {
-            // This decision has only one try: give a slow node time to answer.
-            timeout = timeout.saturating_mul(2);
+        if decision.shard.is_some() {
+            return match self.send_ask(decision, outlook) {
+                Ok(sent) => Step::Sent(sent),
+                Err(error) => Step::Done(Err(error)),
+            };
         }
-        let timeout = timeout.min(remaining);
+        let (_, timeout) = self.begin_try(decision, outlook);
+        if let Err(failure) = Box::pin(self.owner.shared.learn_routes(timeout)).await {
+            return Step::Failed(failure);
+        }
+        // Now the distance is known.
+        let forecast = self.owner.shared.shard_table.forecast(self.shard());
+        decision.until = self.decide_by(decision.started_at, &forecast);
+        Step::Ask
+    }
+
+    /// Counts a try for the retry budget. Returns the reply window to ask for, and the timeout.
+    fn begin_try(&self, decision: &mut DecisionState, outlook: &Outlook) -> (Duration, Duration) {
+        let (shared, shard) = (&self.owner.shared, decision.shard);
         if decision.counted_for.replace(shard) != Some(shard) && self.next_try == NextTry::New {
             shared.shard_table.count_try(shard);
         }
-        let sent = match shard {
-            None => match Box::pin(shared.learn_routes(timeout)).await {
-                Ok(()) => {
-                    // Now the distance is known.
-                    decision.until = self.decide_by(decision.started_at);
-                    return Ok(Step::Routed);
-                }
-                Err(failure) => Err(failure),
-            },
-            Some(_) => {
-                let request = Ask {
-                    numbers: self.next_ask(window)?,
-                    call: self.call.clone(),
-                };
-                let node = shared.node_serving::<Ask>(shard);
-                shared.counters.asks.add(1);
-                let sent = shared
-                    .send_timed(shard, &node, &request, now, timeout)
-                    .await;
-                sent.inspect_err(|failure| shared.ask_failed(shard, &node, failure))
-            }
-        };
-        match sent {
-            Ok(timed) => self.handle_answer(shard, window, timed).await,
-            Err(failure) => {
-                if shard.is_some() && failure.cause == Cause::Silent(Silence::Timeout) {
-                    shared
-                        .shard_table
-                        .latency(shard, |it| it.timed_out(timeout));
-                }
-                if shard.is_some() && failure.may_have_happened {
-                    self.state.doubted();
-                }
-                Ok(Step::Failed(failure))
-            }
+        let window = outlook.forecast.window.max(self.window_min);
+        let needed = outlook.forecast.per_try.max(window);
+        let mut timeout = shared.options.try_timeout.given(needed);
+        if outlook.is_backing_off {
+            // This decision has only one try: give a slow node time to answer.
+            timeout = timeout.saturating_mul(2);
         }
+        let remaining = decision.until.saturating_duration_since(decision.asked_at);
+        (window, timeout.min(remaining))
+    }
+
+    /// Sends the next ask to a shard that is known, in a decision that has time left.
+    pub(super) fn send_ask(
+        &mut self,
+        decision: &mut DecisionState,
+        outlook: &Outlook,
+    ) -> Result<SentAsk, Error> {
+        let (window, timeout) = self.begin_try(decision, outlook);
+        let request = Ask {
+            numbers: self.next_ask(window)?,
+            call: self.call.clone(),
+        };
+        let shared = &self.owner.shared;
+        let node = shared.node_serving::<Ask>(decision.shard);
+        shared.counters.asks.add(1);
+        Ok(SentAsk {
+            sending: (shared.connections).begin(&node, &request, decision.asked_at, timeout),
+            node,
+            window,
+            request,
+            timeout,
+        })
+    }
+
+    /// Waits until an ask is answered or has failed.
+    pub(super) async fn await_answer(&mut self, decision: &DecisionState, sent: SentAsk) -> Step {
+        let (shard, asked_at) = (decision.shard, decision.asked_at);
+        let (shared, node, timeout) = (&self.owner.shared, &sent.node, sent.timeout);
+        let answer =
+            (shared.connections).finish(sent.sending, node, &sent.request, asked_at, timeout);
+        let failure = match answer.await {
+            Ok(timed) => return self.handle_answer(decision, node, sent.window, timed),
+            Err(failure) => shared.note_failure::<Ask>(shard, node, failure, asked_at, timeout),
+        };
+        shared.ask_failed(shard, node, &failure);
+        if failure.cause == Cause::Silent(Silence::Timeout) {
+            (shared.shard_table).latency(shard, |it| it.timed_out(timeout));
+        }
+        if failure.may_have_happened {
+            self.state.doubted();
+        }
+        Step::Failed(failure)
     }
 
     fn next_ask(&mut self, window: Duration) -> Result<AskNumbers, Error> {
@@ -123,13 +155,16 @@ impl AttemptDriver {
         })
     }
 
-    async fn handle_answer(
+    /// Goes on with the answer of `node` to an ask for the reply window `wanted`.
+    pub(super) fn handle_answer(
         &mut self,
-        shard: ShardKey,
+        decision: &DecisionState,
+        node: &Address,
         wanted: Duration,
         timed: Timed<AskAnswer>,
-    ) -> Result<Step, Error> {
-        let (asked_at, answer) = (timed.handed_at, timed.answer);
+    ) -> Step {
+        let (shard, asked_at, answer) = (decision.shard, timed.handed_at, timed.answer);
+        self.owner.shared.note_answer::<Ask>(shard, node);
         let received_at = Moment::now();
         let took = received_at.at_most_since(asked_at);
         let shard_table = &self.owner.shared.shard_table;
@@ -150,21 +185,20 @@ impl AttemptDriver {
                     wanted,
                     asked_at,
                     received_at,
+                    took,
                     sample,
                 };
-                self.use_grant(exchange, admitted).await
+                self.use_grant(&exchange, admitted)
             }
             Some(Decision::Deferred(deferred)) => {
                 self.state.deferred();
-                Ok(Step::Done(Answer::Deferred(Deferral::decided(
-                    deferred,
-                    self.ticket,
-                ))))
+                let deferral = Deferral::decided(deferred, self.ticket);
+                Step::Done(Ok(Answer::Deferred(deferral)))
             }
-            Some(Decision::Rejected(rejected)) => Ok(self.handle_rejection(rejected)),
-            None => Err(Error::Internal {
+            Some(Decision::Rejected(rejected)) => self.handle_rejection(rejected),
+            None => Step::Done(Err(Error::Internal {
                 message: "answer without a decision".to_owned(),
-            }),
+            })),
         }
     }
 
@@ -186,6 +220,6 @@ impl AttemptDriver {
             }
         };
         self.state.handed_over();
-        Step::Done(Answer::Rejected(Rejection::decided(reason, rejected)))
+        Step::Done(Ok(Answer::Rejected(Rejection::decided(reason, rejected))))
     }
 }

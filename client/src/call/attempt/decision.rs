@@ -1,14 +1,19 @@
 //! One decision: asks until there is a usable answer, the mode decides, or its time is used up.
+//!
+//! A decision goes from [`Step`] to step. Nearly all consist of one ask in a healthy session, whose answer comes promptly.
+//! [`AttemptDriver::decide`] does that much by itself, and leaves any other step to a loop whose large future is on the heap.
 
 use super::ask::Step;
 use super::{AttemptDriver, NextTry};
 use crate::call::answer::Origin;
 use crate::lock::lock;
 use crate::outage::breaker::Verdict;
+use crate::routing::latency::Forecast;
 use crate::routing::shard_table::ShardKey;
 use crate::transport::failure::{Cause, Failure};
 use crate::transport::retry::{Next, Purpose, RetryState};
 use crate::{Answer, Error};
+use std::future::poll_fn;
 use std::pin::pin;
 use tokio::time::Instant;
 
@@ -17,6 +22,11 @@ pub(super) struct DecisionState {
     pub(super) started_at: Instant,
     /// No asks after this.
     pub(super) until: Instant,
+    /// The shard of the current try, and when that began.
+    pub(super) shard: ShardKey,
+    pub(super) asked_at: Instant,
+    /// Set when the next ask follows without a pause, after a hint for example: it need not wait for its turn again.
+    asks_at_once: bool,
     retries: RetryState,
     /// Since when no answer has come, if the last try got none.
     pub(super) silent_since: Option<Instant>,
@@ -36,9 +46,14 @@ impl AttemptDriver {
         if self.deadline_at.is_some_and(|deadline| deadline <= started) {
             return Err(Error::DeadlinePassed);
         }
+        let shard = self.shard();
+        let outlook = self.owner.shared.shard_table.outlook(shard, started);
         let mut decision = DecisionState {
             started_at: started,
-            until: self.decide_by(started),
+            until: self.decide_by(started, &outlook.forecast),
+            shard,
+            asked_at: started,
+            asks_at_once: false,
             retries: RetryState::new(Purpose::Decision),
             silent_since: None,
             failure: None,
@@ -49,7 +64,28 @@ impl AttemptDriver {
         if self.state.is_admitted() {
             self.start_new_attempt();
         }
-        let answer = self.ask_until(&mut decision).await?;
+        let step = if shard.is_some() && outlook.verdict == Verdict::Ask && !outlook.limits_asks {
+            let sent = self.send_ask(&mut decision, &outlook)?;
+            match poll_fn(|context| sent.sending.poll_decision(context)).await {
+                Some(timed) => self.handle_answer(&decision, &sent.node, sent.window, timed),
+                None => Step::Sent(sent),
+            }
+        } else {
+            Step::Ask
+        };
+        let result = match step {
+            Step::Done(result) => result,
+            Step::Ask | Step::Sent(_) | Step::Early(_) | Step::Failed(_) => {
+                Box::pin(self.go_on(&mut decision, step)).await
+            }
+        };
+        if let Ok(answer) = &result {
+            self.count(answer);
+        }
+        result
+    }
+
+    fn count(&mut self, answer: &Answer) {
         // A rejection with a local pause is the client's own.
         if answer.is_usable() && self.local_pause.is_none() {
             self.shortage_since = None;
@@ -57,7 +93,7 @@ impl AttemptDriver {
             shared.shard_table.usable_answer(self.shard());
         }
         let counters = &self.owner.shared.counters;
-        match &answer {
+        match answer {
             Answer::Admitted(guard) if guard.is_ungated() || guard.is_for_stock() => {}
             Answer::Admitted(_) => counters.admitted.add(1),
             Answer::Deferred(deferral) => {
@@ -74,83 +110,92 @@ impl AttemptDriver {
             Answer::Rejected(_) if self.call.is_for_many() => {}
             Answer::Rejected(_) => counters.rejected.add(1),
         }
-        Ok(answer)
     }
 
-    async fn ask_until(&mut self, decision: &mut DecisionState) -> Result<Answer, Error> {
-        // Set when the next ask follows without a pause, after a hint for example: it need not wait for its
-        // turn again.
-        let mut ask_at_once = false;
-        let mut started_at = Some(decision.started_at);
+    async fn go_on(
+        &mut self,
+        decision: &mut DecisionState,
+        mut step: Step,
+    ) -> Result<Answer, Error> {
         loop {
-            let shared = self.owner.shared.clone();
-            let shard = self.shard();
-            let asked_at = started_at.take().unwrap_or_else(Instant::now);
-            if let Verdict::UseMode { since } = shared.shard_table.verdict(shard, asked_at) {
-                return self.decide_by_mode(shard, since);
-            }
-            let takes_turns = !ask_at_once && shared.shard_table.limits_asks(shard);
-            if takes_turns && !self.may_ask(shard, decision).await {
-                if Instant::now() < decision.until {
-                    continue;
-                }
-                return self.give_up(shard, decision);
-            }
-            let failure = match self.ask(shard, decision, asked_at).await? {
-                Step::Done(answer) => return Ok(answer),
-                Step::Routed => continue,
-                Step::Failed(failure) => failure,
+            step = match step {
+                Step::Ask => self.ask_in_turn(decision).await,
+                Step::Sent(sent) => self.await_answer(decision, sent).await,
+                Step::Early(grant) => self.await_start(grant).await,
+                Step::Failed(failure) => self.retry(decision, failure).await,
+                Step::Done(result) => return result,
             };
-            let now = Instant::now();
-            decision.silent_since = match failure.cause {
-                // It counts as a missing answer only if no leader is found.
-                Cause::NotLeader(_) => Some(decision.silent_since.unwrap_or(asked_at)),
-                Cause::Silent(_) => {
-                    let since = decision.silent_since.unwrap_or(asked_at);
-                    if self.missed(shard, since, now) {
-                        continue;
-                    }
-                    Some(since)
-                }
-                // A full node says nothing about the shard: this neither begins nor ends a silence.
-                Cause::Full
-                    if shared.shard_table.is_silent(shard) && self.missed(shard, asked_at, now) =>
-                {
-                    continue;
-                }
-                Cause::CutShort | Cause::Full => decision.silent_since,
-                Cause::WindowTooShort
-                | Cause::Late
-                | Cause::Stale
-                | Cause::Overloaded
-                | Cause::Shortage
-                | Cause::Untrusted
-                | Cause::Unconfirmed(_)
-                | Cause::Fault(_) => None,
-            };
-            if failure.cause != Cause::CutShort || decision.failure.is_none() {
-                decision.failure = Some(failure.clone());
-            }
-            // An ask whose answer cannot come in time would only be held against the node.
-            let answered_at = now + shared.shard_table.latency(shard, |it| it.shortest());
-            let remaining = decision.until.saturating_duration_since(answered_at);
-            let jitter = shared.rng.jitter();
-            match decision.retries.after(&failure, remaining, jitter) {
-                Next::Send(pause) => {
-                    ask_at_once = pause.is_zero();
-                    if !ask_at_once && decision.silent_since.is_some() {
-                        shared.shard_table.limit_asks(shard, now + pause);
-                    }
-                    if decision.retries.costs(&failure) && !self.may_retry(shard, now) {
-                        shared.counters.retries_withheld.add(1);
-                        return self.give_up(shard, decision);
-                    }
-                    shared.counters.retries.add(1);
-                    tokio::time::sleep(pause).await;
-                }
-                Next::Stop => return self.give_up(shard, decision),
-            }
         }
+    }
+
+    async fn ask_in_turn(&mut self, decision: &mut DecisionState) -> Step {
+        let (shard, now) = (self.shard(), Instant::now());
+        (decision.shard, decision.asked_at) = (shard, now);
+        let outlook = self.owner.shared.shard_table.outlook(shard, now);
+        if let Verdict::UseMode { since } = outlook.verdict {
+            return Step::Done(self.decide_by_mode(shard, since));
+        }
+        let takes_turns = !decision.asks_at_once && outlook.limits_asks;
+        if takes_turns && !self.may_ask(shard, decision).await {
+            if Instant::now() < decision.until {
+                return Step::Ask;
+            }
+            return Step::Done(self.give_up(shard, decision));
+        }
+        self.ask(decision, &outlook).await
+    }
+
+    /// Records a try that has failed, and pauses until the next one or gives up.
+    async fn retry(&mut self, decision: &mut DecisionState, failure: Failure) -> Step {
+        let (shared, now) = (&self.owner.shared, Instant::now());
+        let (shard, asked_at) = (decision.shard, decision.asked_at);
+        decision.silent_since = match failure.cause {
+            // It counts as a missing answer only if no leader is found.
+            Cause::NotLeader(_) => Some(decision.silent_since.unwrap_or(asked_at)),
+            Cause::Silent(_) => {
+                let since = decision.silent_since.unwrap_or(asked_at);
+                if self.missed(shard, since, now) {
+                    return Step::Ask;
+                }
+                Some(since)
+            }
+            // A full node says nothing about the shard: this neither begins nor ends a silence.
+            Cause::Full
+                if shared.shard_table.is_silent(shard) && self.missed(shard, asked_at, now) =>
+            {
+                return Step::Ask;
+            }
+            Cause::CutShort | Cause::Full => decision.silent_since,
+            Cause::WindowTooShort
+            | Cause::Late
+            | Cause::Stale
+            | Cause::Overloaded
+            | Cause::Shortage
+            | Cause::Untrusted
+            | Cause::Unconfirmed(_)
+            | Cause::Fault(_) => None,
+        };
+        if failure.cause != Cause::CutShort || decision.failure.is_none() {
+            decision.failure = Some(failure.clone());
+        }
+        // An ask whose answer cannot come in time would only be held against the node.
+        let answered_at = now + shared.shard_table.latency(shard, |it| it.shortest());
+        let remaining = decision.until.saturating_duration_since(answered_at);
+        let jitter = shared.rng.jitter();
+        let Next::Send(pause) = decision.retries.after(&failure, remaining, jitter) else {
+            return Step::Done(self.give_up(shard, decision));
+        };
+        decision.asks_at_once = pause.is_zero();
+        if !decision.asks_at_once && decision.silent_since.is_some() {
+            shared.shard_table.limit_asks(shard, now + pause);
+        }
+        if decision.retries.costs(&failure) && !self.may_retry(shard, now) {
+            shared.counters.retries_withheld.add(1);
+            return Step::Done(self.give_up(shard, decision));
+        }
+        shared.counters.retries.add(1);
+        tokio::time::sleep(pause).await;
+        Step::Ask
     }
 
     /// True if a try that may have left work at the node may be retried in this decision.
@@ -183,11 +228,12 @@ impl AttemptDriver {
     }
 
     /// When the time of a decision is used up.
-    pub(super) fn decide_by(&self, started_at: Instant) -> Instant {
-        self.or_deadline(started_at + self.owner.shared.answer_within(self.shard()))
+    pub(super) fn decide_by(&self, started_at: Instant, forecast: &Forecast) -> Instant {
+        let answer_within = self.owner.shared.options.answer_within;
+        self.or_deadline(started_at + answer_within.given(forecast.per_decision))
     }
 
-    fn shard(&self) -> ShardKey {
+    pub(super) fn shard(&self) -> ShardKey {
         self.shard
             .or_else(|| self.owner.shared.shard_of(&self.call.target))
     }

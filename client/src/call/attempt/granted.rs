@@ -21,18 +21,30 @@ use std::time::Duration;
 use tokio::time::Instant;
 use weir_admission::TargetName;
 use weir_proto::frame::Admitted;
+use weir_proto::v1;
 
 /// The released name of this module in log filters.
 const LOG: &str = "weir_client::attempt::granted";
 
 /// An ask that was answered.
+#[derive(Clone, Copy)]
 pub(super) struct Exchange {
     pub(super) shard: ShardKey,
     /// The reply window that it asked for.
     pub(super) wanted: Duration,
     pub(super) asked_at: Moment,
     pub(super) received_at: Moment,
+    /// From the one to the other, at most.
+    pub(super) took: Duration,
     pub(super) sample: SampleId,
+}
+
+/// A grant that came in time, and starts later.
+pub(super) struct EarlyGrant {
+    id: v1::Grant,
+    exchange: Exchange,
+    lateness: Lateness,
+    admitted: Admitted,
 }
 
 /// What an attempt needs to go on if its guard comes back unused.
@@ -72,51 +84,68 @@ impl AttemptDriver {
         attempt
     }
 
-    /// Sleeps until the grant's start and returns it, unless it would be used too late.
-    pub(super) async fn use_grant(
-        &mut self,
-        exchange: Exchange,
-        admitted: Admitted,
-    ) -> Result<Step, Error> {
-        let Exchange {
-            shard,
-            wanted,
-            asked_at,
-            received_at,
-            mut sample,
-        } = exchange;
+    /// Goes on with a grant that has just come.
+    pub(super) fn use_grant(&mut self, exchange: &Exchange, admitted: Admitted) -> Step {
         let start_in = Duration::from_micros(admitted.start_in_us);
         let Some(id) = admitted.grant.filter(|_| start_in <= RETRY_IN_MAX) else {
-            return Err(Error::Internal {
+            return Step::Done(Err(Error::Internal {
                 message: "grant without an id or a valid start".to_owned(),
-            });
+            }));
         };
-        let took = received_at.at_most_since(asked_at);
-        let mut lateness = Lateness::new(asked_at, took, wanted, &admitted);
-        let mut in_time = lateness.check(received_at);
+        let lateness = Lateness::new(exchange.asked_at, exchange.took, exchange.wanted, &admitted);
         if lateness.was_in_time() && start_in > Duration::ZERO {
-            let cleanup = self.state.awaits_start();
-            received_at.sleep_for(start_in).await;
-            self.state.cleaned_up_by(cleanup);
-            in_time = lateness.check(Moment::now());
-            let shard_table = &self.owner.shared.shard_table;
-            sample = shard_table.latency(shard, |it| it.used(sample, lateness.late_by()));
+            return Step::Early(EarlyGrant {
+                id,
+                exchange: *exchange,
+                lateness,
+                admitted,
+            });
         }
-        // Nothing waits between the last check and the caller, so it decides.
-        if !in_time {
+        self.hand_out(id, exchange, lateness, admitted)
+    }
+
+    /// Sleeps until the grant's start, and checks it again.
+    pub(super) async fn await_start(&mut self, early: EarlyGrant) -> Step {
+        let EarlyGrant {
+            id,
+            mut exchange,
+            mut lateness,
+            admitted,
+        } = early;
+        let cleanup = self.state.awaits_start();
+        let start_in = Duration::from_micros(admitted.start_in_us);
+        exchange.received_at.sleep_for(start_in).await;
+        self.state.cleaned_up_by(cleanup);
+        lateness.check(Moment::now());
+        let shard_table = &self.owner.shared.shard_table;
+        exchange.sample = shard_table.latency(exchange.shard, |it| {
+            it.used(exchange.sample, lateness.late_by())
+        });
+        self.hand_out(id, &exchange, lateness, admitted)
+    }
+
+    /// Makes the guard, unless the grant is late. Nothing waits between the last check and the caller, so that one decides.
+    fn hand_out(
+        &mut self,
+        id: v1::Grant,
+        exchange: &Exchange,
+        lateness: Lateness,
+        admitted: Admitted,
+    ) -> Step {
+        if !lateness.permits_call() {
             let cause = if lateness.can_grow() {
                 Cause::WindowTooShort
             } else {
                 Cause::Late
             };
             let message = self.note_late(&lateness);
-            return Ok(Step::Failed(Failure::sent(cause, message)));
+            return Step::Failed(Failure::sent(cause, message));
         }
         self.state.admitted();
         self.window_min = Duration::ZERO;
         let grant = LiveGrant {
             id,
-            shard,
+            shard: exchange.shard,
             calls: admitted.calls,
             validity_us: admitted.validity_us,
             resumption: Resumption {
@@ -126,10 +155,10 @@ impl AttemptDriver {
                 futile_renewals: std::mem::take(&mut self.futile_renewals),
             },
             lateness: Mutex::new(lateness),
-            sample: Mutex::new(sample),
+            sample: Mutex::new(exchange.sample),
         };
         let guard = Guard::granted(self.owner.clone(), grant, admitted);
-        Ok(Step::Done(Answer::Admitted(guard)))
+        Step::Done(Ok(Answer::Admitted(guard)))
     }
 
     /// Counts a late grant, and asks for a longer window from now on. Returns a message for people.

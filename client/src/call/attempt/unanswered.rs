@@ -180,9 +180,9 @@ impl AttemptDriver {
             Mode::Closed => Err(self.refuse("the mode is closed")),
             Mode::Local => {
                 let now = Instant::now();
-                let (call, mut slots) = (self.call.subject().terms, LocalSlots::default());
+                let (call, mut slots) = (self.call.ask(), LocalSlots::default());
                 let taken =
-                    lock(&shared.shares).take(&self.call.target, call, &mut slots, since, now);
+                    lock(&shared.shares).take(&self.call.target, &call, &mut slots, since, now);
                 match taken {
                     Take::Go => {
                         shared.counters.ungated_local.add(1);

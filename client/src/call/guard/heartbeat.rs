@@ -157,7 +157,7 @@ impl ShardHeartbeats {
                     break;
                 }
                 let (per_try, until) = (shared.options.try_timeout, Instant::now() + timeout);
-                let search = shared.deliver_on(&destination, request.clone(), per_try, until, true);
+                let search = shared.deliver_on(&destination, &request, per_try, until, true);
                 let sent = search.await;
                 if is_final(&sent) {
                     self.found.fetch_add(1, Ordering::Relaxed);

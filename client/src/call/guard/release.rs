@@ -274,12 +274,13 @@ impl Guard {
         if shared.shard_table.is_out(shard) {
             return Ok(None);
         }
-        let destination = Destination::Target(self.target.clone());
+        let by_name = || Destination::Target(self.target.clone());
+        let destination = shard.map_or_else(by_name, Destination::Shard);
         let until = Instant::now() + shared.answer_within(shard);
         while let Some(request) = self.release_request() {
             self.released = true;
             let timeout = shared.options.try_timeout;
-            let delivery = shared.deliver_on(&destination, request, timeout, until, false);
+            let delivery = shared.deliver_on(&destination, &request, timeout, until, false);
             let failure = match delivery.await {
                 Ok(answer) => {
                     self.end = None;

@@ -5,8 +5,10 @@
 //! concerns a shard that does not answer.
 
 mod outage;
+mod records;
 
 pub(crate) use self::outage::{Probe, ProbeResult};
+use self::records::Records;
 use crate::Mode;
 use crate::limits::{
     LATE_WARNING_EVERY, LOCAL_RETRY_MAX, LOCAL_RETRY_MIN, OUTAGE_NEAR, RESUMED_PER_ANSWER,
@@ -18,7 +20,6 @@ use crate::routing::latency::{Forecast, Latency};
 use crate::routing::shard_backoff::ShardBackoff;
 use crate::transport::retry::backoff;
 use crate::transport::retry_budget::Budget;
-use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -41,7 +42,7 @@ pub(crate) struct ShardTable {
     rng: Arc<ClientRng>,
     created_at: Instant,
     outages: AtomicU64,
-    shards: Mutex<BTreeMap<ShardKey, ShardRecord>>,
+    shards: Mutex<Records>,
     /// Notified when a shard answers again after a time without answers.
     recovered: Notify,
 }
@@ -67,6 +68,15 @@ struct ShardRecord {
     late_warned_at: Option<Instant>,
     shortage_warned_at: Option<Instant>,
     dropped_warned: bool,
+}
+
+/// See [`ShardTable::outlook`].
+pub(crate) struct Outlook {
+    pub(crate) verdict: Verdict,
+    /// True from [`ShardTable::limit_asks`] until the next answer.
+    pub(crate) limits_asks: bool,
+    pub(crate) is_backing_off: bool,
+    pub(crate) forecast: Forecast,
 }
 
 /// One call at a time asks, on behalf of all.
@@ -160,19 +170,36 @@ impl ShardTable {
             rng,
             created_at: now,
             outages: AtomicU64::new(0),
-            shards: Mutex::new(BTreeMap::new()),
+            shards: Mutex::default(),
             recovered: Notify::new(),
         }
     }
 
     fn with<T>(&self, key: ShardKey, act: impl FnOnce(&mut ShardRecord) -> T) -> T {
         let mut shards = lock(&self.shards);
-        if let Some(record) = shards.get_mut(&key) {
-            return act(record);
+        loop {
+            match shards.get_mut(key) {
+                Some(record) => return act(record),
+                None => self.add(key, &mut shards),
+            }
         }
-        let latency = shards.get(&None).map(|cluster| cluster.latency.inherited());
-        let record = ShardRecord::new(latency.unwrap_or_default(), self.created_at);
-        act(shards.entry(key).or_insert(record))
+    }
+
+    #[cold]
+    fn add(&self, key: ShardKey, shards: &mut Records) {
+        let cluster = shards.get_mut(None);
+        let latency = cluster.map(|it| it.latency.inherited()).unwrap_or_default();
+        shards.insert(key, ShardRecord::new(latency, self.created_at));
+    }
+
+    /// What a call that needs the shard has to know before it asks.
+    pub(crate) fn outlook(&self, key: ShardKey, now: Instant) -> Outlook {
+        self.with(key, |record| Outlook {
+            verdict: record.breaker.verdict(now),
+            limits_asks: record.single_flight.is_some(),
+            is_backing_off: record.backoff.is_backing_off(now),
+            forecast: record.latency.forecast(),
+        })
     }
 
     /// Reads or adds to what was measured of a shard.
@@ -267,11 +294,6 @@ impl ShardTable {
                 .single_flight
                 .get_or_insert(SingleFlight { next_at, asks: 0 });
         });
-    }
-
-    /// True from [`ShardTable::limit_asks`] until the next answer.
-    pub(crate) fn limits_asks(&self, key: ShardKey) -> bool {
-        self.with(key, |record| record.single_flight.is_some())
     }
 
     /// Whether a call may ask now; otherwise when it should check again, unless [`ShardTable::recovered`]

@@ -177,15 +177,15 @@ impl ShardTable {
     /// True while the shard is out.
     pub(crate) fn is_out(&self, key: ShardKey) -> bool {
         lock(&self.shards)
-            .get(&key)
+            .get_mut(key)
             .is_some_and(|record| record.breaker.is_out())
     }
 
     /// Shards that are out now.
     pub(crate) fn out_count(&self) -> u64 {
         lock(&self.shards)
-            .values()
-            .filter(|record| record.breaker.is_out())
+            .iter_mut()
+            .filter(|(_, record)| record.breaker.is_out())
             .count() as u64
     }
 

@@ -1,13 +1,13 @@
 //! The operations of one session: those queued for a frame, and those waiting for an answer. No socket, no
 //! task.
 
+use super::slots::{CallId, Slots};
 use crate::clock::Moment;
 use crate::limits::SESSION_QUEUE_MAX;
 use crate::transport::failure::{Cause, Failure, Silence};
 use std::collections::VecDeque;
 use std::task::Waker;
 use std::time::Duration;
-use tokio::sync::oneshot;
 use tokio::time::Instant;
 use weir_proto::frame::{Answer, ClientFrame, Encoded, Operation};
 use weir_proto::limits::{FRAME_BYTES_MAX, FRAME_OPERATIONS_MAX};
@@ -42,18 +42,14 @@ pub(crate) enum CallFailure {
 
 /// An operation that waits for a frame.
 struct Queued {
-    sequence: u64,
-    operation: Operation,
-    bytes: usize,
+    call: CallId,
     until: Instant,
-    reply: oneshot::Sender<Reply>,
 }
 
 /// An operation that waits for its answer.
 struct InFlight {
-    sequence: u64,
+    call: CallId,
     handed_at: Moment,
-    reply: oneshot::Sender<Reply>,
 }
 
 /// The operations of one session, from their submission to their answers.
@@ -68,8 +64,11 @@ pub(super) struct OperationQueue {
     received_at: Option<Instant>,
     /// The error for further calls, once the session has ended.
     ended: Option<CallFailure>,
-    /// Calls that have not ended.
-    calls: usize,
+    pub(super) calls: Slots,
+    /// When the session's timer fires: no later than the timeout of any call that it watches.
+    alarm_at: Option<Instant>,
+    /// It watches no call up to this sequence number.
+    watched_after: u64,
     /// No further calls are accepted; the session ends with the last one.
     retired: bool,
     /// The writer of the stream, while it waits for operations.
@@ -116,42 +115,70 @@ impl OperationQueue {
             limits: None,
             received_at: None,
             ended: None,
-            calls: 0,
+            calls: Slots::default(),
+            alarm_at: None,
+            watched_after: 0,
             retired: false,
             writer: None,
         }
     }
 
-    /// Queues an operation for the next frame. Returns its sequence number and the receiver of its reply.
+    /// Begins a call, and queues the operation that `write` encodes for the next frame.
     pub(super) fn push(
         &mut self,
-        operation: Operation,
         until: Instant,
-    ) -> Result<(u64, oneshot::Receiver<Reply>), CallFailure> {
+        write: impl FnOnce(&mut Operation),
+    ) -> Result<CallId, CallFailure> {
         if let Some(ended) = &self.ended {
             return Err(ended.clone());
         }
         if self.queue.len() >= SESSION_QUEUE_MAX {
             return Err(CallFailure::Failed(Failure::not_accepted()));
         }
-        let sequence = self.next_sequence;
+        let call = self.calls.begin(self.next_sequence, write);
         self.next_sequence += 1;
-        let (reply, answer) = oneshot::channel();
-        let bytes = operation.size() + OPERATION_BYTES;
-        self.queue.push_back(Queued {
-            sequence,
-            operation,
-            bytes,
-            until,
-            reply,
-        });
-        self.calls += 1;
-        Ok((sequence, answer))
+        self.queue.push_back(Queued { call, until });
+        Ok(call)
+    }
+
+    /// Has the alarm ring no later than `at`. True if that changes it.
+    pub(super) fn set_alarm(&mut self, at: Instant) -> bool {
+        let is_earlier = self.alarm_at.is_none_or(|alarm_at| at < alarm_at);
+        if is_earlier {
+            self.alarm_at = Some(at);
+        }
+        is_earlier
+    }
+
+    pub(super) fn alarm_at(&self) -> Option<Instant> {
+        self.alarm_at
+    }
+
+    /// True if the call is woken by its timeout at the latest, provided that it has set the alarm.
+    pub(super) fn is_watched(&self, call: CallId) -> bool {
+        call.sequence > self.watched_after
+    }
+
+    /// Rings the alarm: all calls that wait now are woken, and need their own timers from now on.
+    pub(super) fn ring(&mut self) {
+        self.alarm_at = None;
+        self.stop_watching(self.next_sequence - 1);
+        self.calls.shrink();
+    }
+
+    /// Wakes the calls up to the sequence number `last` that were still watched.
+    pub(super) fn stop_watching(&mut self, last: u64) {
+        let in_flight = self.in_flight.iter().map(|it| it.call);
+        let newest_first = in_flight.chain(self.queue.iter().map(|it| it.call)).rev();
+        for call in newest_first.take_while(|it| it.sequence > self.watched_after) {
+            self.calls.wake(call);
+        }
+        self.watched_after = self.watched_after.max(last);
     }
 
     /// A call has ended, in whatever way. True if the session has nothing left to do.
-    pub(super) fn call_ended(&mut self) -> bool {
-        self.calls = self.calls.saturating_sub(1);
+    pub(super) fn call_ended(&mut self, call: CallId) -> bool {
+        self.calls.end(call);
         self.is_finished()
     }
 
@@ -162,7 +189,7 @@ impl OperationQueue {
     }
 
     fn is_finished(&self) -> bool {
-        self.retired && self.calls == 0
+        self.retired && self.calls.is_empty()
     }
 
     /// The error for further calls, once the session has ended.
@@ -186,11 +213,11 @@ impl OperationQueue {
 
     /// The index of an operation among those in flight.
     fn position(&self, sequence: u64) -> Option<usize> {
-        if self.in_flight.front()?.sequence == sequence {
+        if self.in_flight.front()?.call.sequence == sequence {
             return Some(0);
         }
         self.in_flight
-            .binary_search_by_key(&sequence, |it| it.sequence)
+            .binary_search_by_key(&sequence, |it| it.call.sequence)
             .ok()
     }
 
@@ -218,31 +245,22 @@ impl OperationQueue {
         }
         let mut frame = ClientFrame::with_capacity(self.queue.len().min(limits.operations));
         let (mut operations, mut bytes) = (0, FRAME_BYTES);
-        while operations < limits.operations && self.in_flight.len() < limits.in_flight {
-            let room = operations == 0
-                || self
-                    .queue
-                    .front()
-                    .is_some_and(|next| bytes + next.bytes <= limits.bytes);
-            let Some(next) = self.queue.pop_front_if(|_| room) else {
-                break;
-            };
-            // The caller has stopped waiting: do not send it.
-            if next.reply.is_closed() {
-                continue;
+        while operations < limits.operations
+            && self.in_flight.len() < limits.in_flight
+            && let Some(&Queued { call, until }) = self.queue.front()
+        {
+            // If the caller has stopped waiting, it is not sent.
+            if let Some(operation) = self.calls.operation(call) {
+                bytes += operation.size() + OPERATION_BYTES;
+                if operations > 0 && bytes > limits.bytes {
+                    break;
+                }
+                operations += 1;
+                frame.push(call.sequence, micros_left(until, now.instant()), operation);
+                let handed_at = now;
+                self.in_flight.push_back(InFlight { call, handed_at });
             }
-            bytes += next.bytes;
-            operations += 1;
-            frame.push(
-                next.sequence,
-                micros_left(next.until, now.instant()),
-                &next.operation,
-            );
-            self.in_flight.push_back(InFlight {
-                sequence: next.sequence,
-                handed_at: now,
-                reply: next.reply,
-            });
+            self.queue.pop_front();
         }
         (operations > 0).then(|| frame.finish())
     }
@@ -260,30 +278,30 @@ impl OperationQueue {
     pub(super) fn answered(&mut self, answers: Vec<(u64, Answer)>, now: Instant) {
         self.received_at = Some(now);
         for (sequence, answer) in answers {
-            let in_flight = self
-                .position(sequence)
-                .and_then(|at| self.in_flight.remove(at));
-            let Some(InFlight {
-                handed_at, reply, ..
-            }) = in_flight
-            else {
+            let in_flight = match self.position(sequence) {
+                Some(0) => self.in_flight.pop_front(),
+                at => at.and_then(|at| self.in_flight.remove(at)),
+            };
+            let Some(InFlight { call, handed_at }) = in_flight else {
                 tracing::debug!(target: LOG, sequence, "answer to an unknown operation");
                 continue;
             };
-            let result = without_error(answer).map(|answer| TimedAnswer { handed_at, answer });
-            let result = result.map_err(CallFailure::Failed);
-            // The caller may have stopped waiting.
-            let _ = reply.send(result);
+            let reply = match answer {
+                Answer::Ask(_) => Ok(TimedAnswer { handed_at, answer }),
+                Answer::Other(other) => without_error(other)
+                    .map(|answer| TimedAnswer { handed_at, answer })
+                    .map_err(CallFailure::Failed),
+            };
+            self.calls.reply(call, reply);
         }
     }
 
     /// The node ends the session and has performed nothing after `last`.
     pub(super) fn goodbye(&mut self, last: u64, failure: &Failure) {
-        let performed = self.in_flight.partition_point(|it| it.sequence <= last);
-        for in_flight in self.in_flight.drain(performed..) {
-            let _ = in_flight
-                .reply
-                .send(Err(CallFailure::Failed(failure.clone())));
+        let performed = (self.in_flight).partition_point(|it| it.call.sequence <= last);
+        for InFlight { call, .. } in self.in_flight.drain(performed..) {
+            let failure = CallFailure::Failed(failure.clone());
+            self.calls.reply(call, Err(failure));
         }
         self.end(
             CallFailure::Failed(failure.clone()),
@@ -304,16 +322,16 @@ impl OperationQueue {
         let in_flight = std::mem::take(&mut self.in_flight).into_iter();
         let queued = std::mem::take(&mut self.queue).into_iter();
         let replies = in_flight
-            .map(|in_flight| (in_flight.reply, &sent))
-            .chain(queued.map(|queued| (queued.reply, &unsent)));
+            .map(|in_flight| (in_flight.call, &sent))
+            .chain(queued.map(|queued| (queued.call, &unsent)));
         let mut counted = false;
-        for (reply, reason) in replies {
+        for (call, reason) in replies {
             let reason = if counted {
                 reason.counted_once()
             } else {
                 reason.clone()
             };
-            counted |= reply.send(Err(reason)).is_ok();
+            counted |= self.calls.reply(call, Err(reason));
         }
         self.ended.get_or_insert(unsent.counted_once());
     }
@@ -333,10 +351,7 @@ impl CallFailure {
     }
 }
 
-fn without_error(answer: Answer) -> Result<Answer, Failure> {
-    let Answer::Other(other) = answer else {
-        return Ok(answer);
-    };
+fn without_error(other: Option<Box<session_answer::Answer>>) -> Result<Answer, Failure> {
     let other = other.ok_or_else(Failure::invalid_answer)?;
     if let session_answer::Answer::Error(error) = *other {
         return Err(Failure::of_session(error));

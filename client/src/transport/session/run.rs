@@ -1,4 +1,4 @@
-//! The two halves of a session's stream: frames out, answers in.
+//! The task of a session: frames out, answers in, and the alarm.
 
 use super::Shared;
 use super::queue::CallFailure;
@@ -7,6 +7,7 @@ use crate::clock::Moment;
 use crate::limits::{ANSWER_BYTES_MAX, RESUME_SPREAD};
 use crate::lock::lock;
 use crate::transport::failure::Failure;
+use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -20,14 +21,17 @@ use weir_proto::v1::session_request::Message;
 use weir_proto::v1::{ClientHello, Goodbye, GoodbyeReason, SessionRequest, SessionResponse, Wake};
 
 /// Runs one session until it ends, and then fails the calls that are left in it.
-pub(super) async fn run(shared: Arc<Shared>, channel: Channel, hello: ClientHello) {
+pub(super) async fn run(watch: Watch, channel: Channel, hello: ClientHello) {
+    let Watch(shared) = &watch;
     let outgoing = Outgoing {
         shared: shared.clone(),
         hello: Some(hello),
     };
     let ended = tokio::select! {
         biased;
-        ended = listen(&shared, channel, outgoing) => ended,
+        // First, so that a steady flow of answers cannot starve it.
+        never = watch.ring_alarms() => match never {},
+        ended = listen(shared, channel, outgoing) => ended,
         () = shared.finished.notified() => Ended::Retired,
     };
     let writer = {
@@ -61,6 +65,33 @@ pub(super) async fn run(shared: Arc<Shared>, channel: Channel, hello: ClientHell
         writer.wake();
     }
     shared.wakes.session_ended(shared.id, RESUME_SPREAD);
+}
+
+/// The promise to ring the alarm. If the task is dropped with its runtime, the calls are told to time out by themselves.
+pub(super) struct Watch(pub(super) Arc<Shared>);
+
+impl Watch {
+    async fn ring_alarms(&self) -> Infallible {
+        let Watch(shared) = self;
+        loop {
+            let alarm_at = lock(&shared.queue).alarm_at();
+            let moved = shared.alarm_moved.notified();
+            match alarm_at {
+                None => moved.await,
+                Some(at) => {
+                    if tokio::time::timeout_at(at, moved).await.is_err() {
+                        lock(&shared.queue).ring();
+                    }
+                }
+            }
+        }
+    }
+}
+
+impl Drop for Watch {
+    fn drop(&mut self) {
+        lock(&self.0.queue).stop_watching(u64::MAX);
+    }
 }
 
 /// How a session ended.

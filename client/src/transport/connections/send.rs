@@ -1,0 +1,189 @@
+//! One request over a connection: in its session, or as a unary call.
+
+use super::{Connections, SendPath};
+use crate::Transport;
+use crate::clock::Moment;
+use crate::lock::lock;
+use crate::routing::leaders::Address;
+use crate::transport::credentials::Channel;
+use crate::transport::failure::Failure;
+use crate::transport::rpc::{Ask, Rpc};
+use crate::transport::session::{Call, CallFailure, TimedAnswer};
+use crate::transport::shortage;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+use tokio::time::Instant;
+use tonic::Request;
+use tonic::codegen::Service as _;
+use weir_proto::frame::AskAnswer;
+
+/// A request between [`Connections::begin`] and [`Connections::finish`].
+pub(crate) enum Sending {
+    InSession(Call, Arc<Channel>),
+    /// Nothing is sent yet.
+    Unary(Arc<Channel>),
+    Failed(Box<Failure>),
+}
+
+impl Sending {
+    /// The answer to an ask, if a session brings it promptly. After `None`, [`Connections::finish`] has the rest.
+    #[inline]
+    pub(crate) fn poll_decision(&self, context: &Context<'_>) -> Poll<Option<Timed<AskAnswer>>> {
+        let Sending::InSession(call, _) = self else {
+            return Poll::Ready(None);
+        };
+        call.poll_decision(context)
+            .map(|it| Timed::read::<Ask>(it?))
+    }
+}
+
+/// An answer, and when its request was handed to the transport: the client rule counts from there.
+#[derive(Debug)]
+pub(crate) struct Timed<A> {
+    pub(crate) handed_at: Moment,
+    pub(crate) answer: A,
+}
+
+impl<A> Timed<A> {
+    /// `None` if it is the answer to another kind of request.
+    #[inline]
+    fn read<R: Rpc<Answer = A>>(
+        TimedAnswer { handed_at, answer }: TimedAnswer,
+    ) -> Option<Timed<A>> {
+        R::read(answer).map(|answer| Timed { handed_at, answer })
+    }
+}
+
+impl Connections {
+    /// Sends one request to one node, over its session if possible, and waits for the answer until `timeout` after
+    /// `asked_at`.
+    pub(crate) fn send<R: Rpc>(
+        &self,
+        address: &Address,
+        message: &R,
+        asked_at: Instant,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<Timed<R::Answer>, Failure>> {
+        let sending = self.begin(address, message, asked_at, timeout);
+        self.finish(sending, address, message, asked_at, timeout)
+    }
+
+    /// The part of [`Connections::send`] that needs no waiting.
+    pub(crate) fn begin<R: Rpc>(
+        &self,
+        address: &Address,
+        message: &R,
+        asked_at: Instant,
+        timeout: Duration,
+    ) -> Sending {
+        let mut open = lock(&self.open);
+        let (connection, next_session) = match self.connection(&mut open, address, asked_at) {
+            Ok(found) => found,
+            Err(failure) => return Sending::Failed(Box::new(failure)),
+        };
+        let path = if self.transport == Transport::Session && R::IN_SESSIONS {
+            self.path(connection, next_session, asked_at)
+        } else {
+            SendPath::Unary
+        };
+        let channel = connection.channel.clone();
+        drop(open);
+        let failure = match path {
+            SendPath::Unary => return Sending::Unary(channel),
+            SendPath::Closed(failure) => failure,
+            SendPath::Session(caller) => match caller.call(message, asked_at + timeout) {
+                Ok(call) => return Sending::InSession(call, channel),
+                Err(CallFailure::Unimplemented) => return Sending::Unary(channel),
+                Err(CallFailure::Failed(failure)) => failure,
+            },
+        };
+        Sending::Failed(Box::new(self.explain(failure, address, &channel)))
+    }
+
+    /// The rest, with the same arguments.
+    pub(crate) async fn finish<R: Rpc>(
+        &self,
+        sending: Sending,
+        address: &Address,
+        message: &R,
+        asked_at: Instant,
+        timeout: Duration,
+    ) -> Result<Timed<R::Answer>, Failure> {
+        let channel = match sending {
+            Sending::Failed(failure) => return Err(*failure),
+            Sending::Unary(channel) => channel,
+            Sending::InSession(call, channel) => match call.reply(asked_at, timeout).await {
+                Ok(timed) => return Timed::read::<R>(timed).ok_or_else(Failure::invalid_answer),
+                Err(CallFailure::Failed(it)) => return Err(self.explain(it, address, &channel)),
+                Err(CallFailure::Unimplemented) => channel,
+            },
+        };
+        // Boxed, or the future of every caller would have room for it, also in a session.
+        let sent = Box::pin(send_unary(&channel, message, asked_at, timeout)).await;
+        sent.map_err(|failure| self.explain(failure, address, &channel))
+    }
+
+    /// Tells a channel that has ended from a node that does not answer.
+    ///
+    /// Host names are resolved on a thread. If none can be started, tokio panics in the task that runs the channel,
+    /// which then fails every request. It is replaced as soon as a thread can be started.
+    fn explain(&self, failure: Failure, address: &Address, channel: &Arc<Channel>) -> Failure {
+        if !failure.is_from_transport() || !has_ended(channel) || self.has_lost_runtime() {
+            return failure;
+        }
+        if shortage::can_start_thread() {
+            let nodes = &mut lock(&self.open).nodes;
+            if nodes
+                .get(address)
+                .is_some_and(|it| Arc::ptr_eq(&it.channel, channel))
+            {
+                nodes.remove(address);
+            }
+        }
+        Failure {
+            may_have_happened: failure.may_have_happened,
+            ..Failure::shortage("no thread could be started to resolve a host name")
+        }
+    }
+
+    /// True if the runtime has shut down, which ends all channels too. It then cancels new tasks at once.
+    fn has_lost_runtime(&self) -> bool {
+        let task = self.runtime.spawn(std::future::pending::<()>());
+        let is_cancelled = task.is_finished();
+        task.abort();
+        is_cancelled
+    }
+}
+
+/// True if the channel will never take a request again. One that merely cannot connect stays ready.
+fn has_ended(channel: &Channel) -> bool {
+    let ready = channel
+        .clone()
+        .poll_ready(&mut Context::from_waker(Waker::noop()));
+    matches!(ready, Poll::Ready(Err(_)))
+}
+
+/// Makes a unary call, and waits for the answer until `timeout` after `asked_at`.
+async fn send_unary<R: Rpc>(
+    channel: &Channel,
+    message: &R,
+    asked_at: Instant,
+    timeout: Duration,
+) -> Result<Timed<R::Answer>, Failure> {
+    let handed_at = Moment::now();
+    let left = (asked_at + timeout).saturating_duration_since(handed_at.instant());
+    let mut request = Request::new(message.clone());
+    // Lets the node drop the work when the caller has stopped waiting. In whole milliseconds the header repeats, and
+    // HTTP/2 sends it as an index.
+    let left_ms = u64::try_from(left.as_micros().div_ceil(1_000)).unwrap_or(u64::MAX);
+    request.set_timeout(Duration::from_millis(left_ms));
+    match tokio::time::timeout_at(asked_at + timeout, R::send(request, channel.clone())).await {
+        Ok(Ok(response)) => Ok(Timed {
+            handed_at,
+            answer: response.into_inner(),
+        }),
+        Ok(Err(status)) => Err(Failure::of(&status)),
+        Err(_) => Err(Failure::timed_out(timeout)),
+    }
+}
