@@ -263,7 +263,7 @@ pub struct PriorityUse {
     pub admitted: u64,
     /// Asks deferred, likewise.
     pub deferred: u64,
-    /// Asks rejected, likewise.
+    /// Asks for one call that were rejected, likewise.
     pub rejected: u64,
     /// Grants released as throttled, likewise.
     pub throttled: u64,

@@ -143,6 +143,7 @@ mod tests {
                 upper: cost,
             },
             is_guess: false,
+            is_for_many: false,
             deadline: None,
             wake: false,
             window: None,

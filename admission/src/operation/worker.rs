@@ -105,6 +105,13 @@ pub struct Admit {
     pub calls: u32,
 }
 
+impl Admit {
+    /// True if it asks for a prepaid grant. No caller sees the rejection of such an ask, so it is not counted as one.
+    pub fn is_for_many(&self) -> bool {
+        self.calls > 1
+    }
+}
+
 /// The answer to an ask.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AdmitOutcome {

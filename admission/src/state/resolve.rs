@@ -78,6 +78,7 @@ pub(super) fn ask_of<'a>(
         bounds,
         is_guess: bounds.lower != bounds.upper
             && target.fair_queue().usage_of_all().has_to_guess(&bounds),
+        is_for_many: admit.is_for_many(),
         deadline: admit.deadline,
         wake: admit.wake,
         window: target.own_window(admit.answer_within),

@@ -66,7 +66,10 @@ impl Handler {
             (
                 Operation::Worker(WorkerOperation::Admit(ask)),
                 Outcome::Worker(WorkerOutcome::Admit(outcome)),
-            ) if !ask.dry_run => Some((&ask.target, &ask.priority, outcome)),
+            ) if !ask.dry_run => {
+                let is_unseen = ask.is_for_many() && matches!(outcome, AdmitOutcome::Rejected(_));
+                (!is_unseen).then_some((&ask.target, &ask.priority, outcome))
+            }
             _ => None,
         });
         self.shards.demand().count(pending.shard, branch, decided);

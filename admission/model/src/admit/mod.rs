@@ -60,7 +60,8 @@ impl Target {
                 self.decide(id, &ask)
             });
             let class = &mut self.classes[ask.class];
-            class.rejected += u64::from(matches!(answer, AdmitOutcome::Rejected(_)));
+            let is_rejected = matches!(answer, AdmitOutcome::Rejected(_));
+            class.rejected += u64::from(is_rejected && admit.calls < 2);
             answer
         };
         Ok(Outcome::Worker(WorkerOutcome::Admit(answer)))

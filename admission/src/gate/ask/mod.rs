@@ -44,6 +44,8 @@ pub(crate) struct Ask<'a> {
     pub(crate) bounds: Bounds,
     /// True if they leave a cost open that too few calls have reported.
     pub(crate) is_guess: bool,
+    /// True if it asks for several calls, whether or not they can be prepaid.
+    pub(crate) is_for_many: bool,
     /// Reject the ask if it cannot start within this time from now.
     pub(crate) deadline: Option<Micros>,
     /// The caller will be woken when its earliest start is near.
@@ -86,7 +88,9 @@ impl Target {
             }
         };
         let answer = answer.unwrap_or_else(AdmitOutcome::Rejected);
-        if let AdmitOutcome::Rejected(_) = answer {
+        // The calls of an ask for many then ask singly, and are counted with their own answers.
+        if matches!(answer, AdmitOutcome::Rejected(_)) && !(ask.is_for_many && self.rules.prepays())
+        {
             self.fair_queue.count(ask.member.rank, Event::Rejected);
         }
         answer

@@ -252,7 +252,9 @@ impl Entry<'_> {
                 row.no_backlog += u64::from(terms.is_own_limit || is_brief);
             }
             AdmitOutcome::Rejected(_) => {
-                self.minute.row(key).rejected += 1;
+                if !ask.is_for_many() {
+                    self.minute.row(key).rejected += 1;
+                }
                 self.waiting.end(call, self.stamp);
             }
         }

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::command::run;
+use crate::frontend::metric;
 use crate::observe::http;
 use tonic::Code;
 
@@ -56,6 +57,30 @@ async fn in_history(cluster: &Cluster, column: &str) -> u64 {
     let history: serde_json::Value = serde_json::from_str(&stdout).unwrap();
     let points = history["points"].as_array().unwrap();
     points.iter().filter_map(|it| it[column].as_u64()).sum()
+}
+
+#[tokio::test]
+async fn only_the_rejection_of_a_single_call_is_counted() {
+    let cluster = start(1).await;
+    let limit = "limit = [{ dimension = 'requests', cap = 10, per = '1h' }]";
+    let node = leader(&cluster);
+    let mut raw = admission(&cluster, node);
+    for (rejected, prepaid) in [(1, true), (2, false)] {
+        let keys = format!("{HIGH}\nprepaid = {prepaid}\n{limit}");
+        let gate = Gate::with(&cluster, TARGET, &keys).await;
+        for calls in [100, 0] {
+            let mut ask = gate.call(&format!("{prepaid}{calls}"), "acme", &[("requests", 11)]);
+            ask.calls = calls;
+            let decision = raw.admit(ask).await.unwrap().into_inner().decision;
+            assert!(matches!(decision, Some(Decision::Rejected(_))));
+        }
+        let target = gate.client.get_target(TARGET).await.unwrap();
+        assert_eq!(target.priorities[0].rejected, rejected);
+        assert_eq!(in_history(&cluster, "rejected").await, rejected);
+        for name in ["weir_rejections_total", "weir_admit_decisions_total"] {
+            assert_eq!(metric(&cluster, node, name).await, rejected, "{name}");
+        }
+    }
 }
 
 #[tokio::test]
