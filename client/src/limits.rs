@@ -285,6 +285,8 @@ pub const UNGATED_AFTER_MAX: Duration = Duration::from_secs(3_600);
 
 /// Keys that have a stock of prepaid calls. Each has a task and a few kilobytes. The calls of further ones ask singly.
 pub const PREPAID_KEYS_MAX: usize = 4_096;
+/// Targets of which a client logs, once each, that the cluster does not prepay their calls. More lines would say nothing new.
+pub(crate) const PREPAID_WARNED_TARGETS_MAX: usize = 32;
 /// Counters of eight bytes that all other keys share. Hot keys stand out among 100 000 quiet calls a second.
 pub const PREPAID_COUNTERS: usize = 16_384;
 /// A key is hot after this many calls within [`PREPAID_HOT_WITHIN_US`]. Quiet keys hardly ever have them by chance.

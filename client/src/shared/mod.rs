@@ -28,6 +28,7 @@ use crate::routing::shard_table::{ShardKey, ShardTable};
 use crate::stats::{Counters, Stats};
 use crate::transport::connections::Connections;
 use crate::transport::credentials::Dialer;
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -49,6 +50,8 @@ pub(crate) struct Shared {
     pub(crate) spent: Mutex<Spent>,
     /// False while `spent` is empty. Spares most answers its lock.
     pub(crate) knows_spent: AtomicBool,
+    /// The targets of which the log has said that their frequent calls are not prepaid.
+    pub(crate) not_prepaid: Mutex<BTreeSet<TargetName>>,
     pub(crate) heartbeats: Heartbeats,
     /// Releases and cancels that the background task still has to send.
     pub(crate) jobs_pending: AtomicU64,
@@ -99,6 +102,7 @@ impl Shared {
             shares: Mutex::new(LocalShares::new(options.local_share_ppm)),
             spent: Mutex::default(),
             knows_spent: AtomicBool::new(false),
+            not_prepaid: Mutex::default(),
             heartbeats: Heartbeats::default(),
             jobs_pending: AtomicU64::new(0),
             wake_background: Notify::new(),

@@ -1,4 +1,4 @@
-//! An outage logs one warning when it begins and one line when it ends, however many calls it affects.
+//! What affects many calls is logged once: an outage when it begins and ends, and a target that does not prepay.
 
 use super::fake::Fake;
 use super::net::Link;
@@ -6,8 +6,8 @@ use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tracing_subscriber::fmt::MakeWriter;
-use weir_client::Call;
 use weir_client::limits::UNGATED_MAX;
+use weir_client::{Call, Client};
 
 #[derive(Clone, Default)]
 struct Lines(Arc<Mutex<Vec<u8>>>);
@@ -41,8 +41,8 @@ impl Lines {
     }
 }
 
-#[tokio::test(start_paused = true)]
-async fn an_outage_is_logged_when_it_begins_and_ends() {
+/// What this thread logs until the guards are dropped.
+fn capture() -> (Lines, impl Sized) {
     let lines = Lines::default();
     let subscriber = tracing_subscriber::fmt()
         .with_writer(lines.clone())
@@ -52,10 +52,34 @@ async fn an_outage_is_logged_when_it_begins_and_ends() {
         .finish();
     // tracing-core 0.1 caches on first use whether a callsite is enabled. With a single subscriber it asks only that of
     // the current thread, which may belong to another test; with two it asks both.
-    let _second = tracing::Dispatch::new(tracing_subscriber::registry());
-    let _scope = tracing::subscriber::set_default(subscriber);
+    let second = tracing::Dispatch::new(tracing_subscriber::registry());
+    let scope = tracing::subscriber::set_default(subscriber);
     // Clear what was cached before.
     tracing::callsite::rebuild_interest_cache();
+    (lines, (scope, second))
+}
+
+#[tokio::test(start_paused = true)]
+async fn frequent_calls_that_are_not_prepaid_are_logged_once_for_each_target() {
+    let (lines, _guards) = capture();
+    let fake = Fake::start();
+    let client = Client::new(fake.options().prepaid(true)).unwrap();
+    for (target, prepays, warnings) in [("a", u32::MAX, 0), ("b", 0, 1), ("c", 0, 2), ("b", 0, 2)] {
+        fake.world().prepays = prepays;
+        for _ in 0..700 {
+            let call = Call::new(target, "acme", "").cost("requests", 1);
+            let guard = client.admit_wait(&call).await.unwrap();
+            guard.not_sent().await.unwrap();
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        assert_eq!(lines.of("does not prepay"), warnings, "{target}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outage_is_logged_when_it_begins_and_ends() {
+    let (lines, _guards) = capture();
     let fake = Fake::start();
     let client = fake.client();
     let call = || Call::new("openai/gpt-5", "acme", "p1").cost("requests", 1);
