@@ -143,7 +143,7 @@ impl Server {
         replication.retention = parts.retention;
         let groups = Groups::start(replication, parts.host.clone()).await?;
         parts.config.threads.warn_of_idle(groups.identity().shards);
-        let metrics = Metrics::new(parts.spans);
+        let metrics = Metrics::new(parts.spans).with_threads(parts.host.threads.plan());
         transport.register(&metrics);
         let dir = parts.config.data_dir.join(HISTORY_DIR);
         let history = History::start(dir, parts.config.history, &parts.host, metrics.history());

@@ -5,7 +5,7 @@
 //!
 //! 1. Each file, variable and flag becomes an [`Overlay`], a small TOML document. It is checked by itself against the keys
 //!    and types in `settings`, so that an error can name its file and line, or its variable. OpenTelemetry's own variables
-//!    are translated in `otel`.
+//!    are translated in `otel`. `weir dev` takes only some of the variables ([`DevConfig`]).
 //! 2. The overlays are merged key by key over [`DEFAULT_CONFIG`]. That file is the only place that has the defaults, and
 //!    `weir server --print-default-config` prints it with its comments.
 //! 3. The merged keys are checked against each other (`address`, `membership`, `tls`), and become a [`Config`]. Code that
@@ -41,6 +41,7 @@ mod tls;
 pub use self::history::{HistoryConfig, ReplayConfig};
 pub use self::http::{HttpConfig, OutageMode};
 pub use self::membership::MembershipConfig;
+pub use self::overlay::dev::DevConfig;
 pub(crate) use self::overlay::values::Values;
 pub use self::overlay::{ConfigError, Overlay, env_overlay, file_overlay};
 pub use self::provenance::Provenance;

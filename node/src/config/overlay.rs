@@ -1,5 +1,8 @@
 //! The sources of a configuration. Each file, variable and flag becomes a TOML document; their tables are merged key by key.
 
+pub(super) mod dev;
+mod mismatch;
+mod names;
 pub(super) mod values;
 
 use super::settings::Settings;
@@ -57,7 +60,7 @@ pub enum ConfigError {
         key: String,
         /// What is required, and the actual value.
         rule: String,
-        /// The files, variables and flags that were read.
+        /// The files, variables and flags that have a part in it.
         sources: String,
     },
 }
@@ -115,8 +118,12 @@ pub fn file_overlay(file: &Path) -> Result<Overlay, ConfigError> {
     let absolute = std::path::absolute(file).ok();
     let absolute = absolute.filter(|_| !file_arg::is_read_once(file));
     let file = absolute.as_deref().unwrap_or(file);
-    let source =
-        Source::read(&file.to_string_lossy(), text).map_err(|error| wrong(error.to_string()))?;
+    let source = Source::read(&file.to_string_lossy(), text).map_err(|error| {
+        let with_line = error.to_string();
+        let line = with_line.trim_end().strip_suffix(error.message());
+        let explained = line.zip(mismatch::explain(text, &error));
+        wrong(explained.map_or_else(|| error.to_string(), |(line, why)| format!("{line}{why}")))
+    })?;
     let mut overlay = Overlay::default();
     // No error: variables and flags may say all there is to say.
     if source.keys.is_empty() {
@@ -128,7 +135,8 @@ pub fn file_overlay(file: &Path) -> Result<Overlay, ConfigError> {
     Ok(overlay)
 }
 
-/// Reads the variables that start with `WEIR__`, and OpenTelemetry's. Others are ignored, and empty ones count as unset.
+/// Reads the variables that start with `WEIR__`, and OpenTelemetry's. Empty ones count as unset. Others are ignored, with a
+/// warning if they differ from that of a key only in spelling.
 pub fn env_overlay(
     variables: impl IntoIterator<Item = (OsString, OsString)>,
 ) -> Result<Overlay, ConfigError> {
@@ -138,6 +146,9 @@ pub fn env_overlay(
         // Lossy, so that an error can name it.
         let variable = variable.to_string_lossy();
         let Some(path) = variable.strip_prefix(ENV_PREFIX) else {
+            if !value.is_empty() {
+                all.warnings.extend(names::near_miss(&variable));
+            }
             continue;
         };
         let wrong = |message| ConfigError::Env {
@@ -169,20 +180,23 @@ pub fn env_overlay(
 
 /// True if `section.key` exists.
 fn is_key(key: &str) -> bool {
-    Source::read(DEFAULTS, DEFAULT_CONFIG).is_ok_and(|all| all.keys.iter().any(|it| it == key))
+    all_keys().iter().any(|it| it == key)
+}
+
+/// Every `section.key`.
+fn all_keys() -> Vec<String> {
+    Source::read(DEFAULTS, DEFAULT_CONFIG).map_or_else(|_| Vec::new(), |all| all.keys)
 }
 
 /// Reads a variable as if its value were in a file: as TOML, or else as plain text, or else as a list with commas.
 fn read_variable(name: &str, path: &str, value: &str) -> Result<Source, String> {
-    let (section, key) = path
-        .split_once("__")
-        .ok_or("must be named WEIR__SECTION__KEY, with two underscores")?;
+    let (section, key) = path.split_once("__").ok_or_else(|| names::misnamed(name))?;
     let (section, key) = (section.to_lowercase(), key.to_lowercase());
     let word = |text: &str| {
         !text.is_empty() && text.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_')
     };
     if !word(&section) || !word(&key) {
-        return Err("must be named WEIR__SECTION__KEY, with two underscores".into());
+        return Err(names::misnamed(name));
     }
     let document = |value: &str| format!("{section} = {{ {key} = {value} }}");
     let as_toml = document(value);
@@ -195,10 +209,14 @@ fn read_variable(name: &str, path: &str, value: &str) -> Result<Source, String> 
         Ok(source) if list::items(value).next().is_some() => Ok(source),
         Ok(_) | Err(_) => Err(error),
     });
+    let explain = |document: &str, error: Error| match mismatch::explain(document, &error) {
+        Some(why) => format!("{why}, is {}", names::printable(value)),
+        None => error.message().to_owned(),
+    };
     match (Source::read(name, &as_toml), plain) {
         (Ok(source), _) | (Err(_), Ok(source)) => Ok(source),
-        (Err(error), Err(_)) if well_formed => Err(error.message().to_owned()),
-        (Err(_), Err(error)) => Err(error.message().to_owned()),
+        (Err(error), Err(_)) if well_formed => Err(explain(&as_toml, error)),
+        (Err(_), Err(error)) => Err(explain(&as_text, error)),
     }
 }
 
@@ -279,10 +297,31 @@ impl Overlay {
                 warnings.push(format!("{COLLECTOR} is ignored: {variable} is true"));
             }
         }
-        let sources = Vec::from_iter(self.sources.into_iter().map(|it| it.name)).join(", ");
         let config = settings
             .into_config(purpose, |warning| warnings.push(warning))
-            .map_err(|(key, rule)| ConfigError::Rule { key, rule, sources })?;
+            .map_err(|(key, rule)| ConfigError::Rule {
+                sources: to_blame(&self.sources, &origins, &key, &rule),
+                key,
+                rule,
+            })?;
         Ok((config, Provenance { origins, warnings }))
     }
+}
+
+/// The sources that decided the key of a violated rule, and the keys that the rule names. If these all have their defaults,
+/// the rule was brought about by another key, such as `cluster.join`, and any source may have that.
+fn to_blame(
+    sources: &[Source],
+    origins: &BTreeMap<String, String>,
+    key: &str,
+    rule: &str,
+) -> String {
+    let is_named = |it: &str| key.starts_with(it) || rule.contains(it);
+    let has_part = |source: &&Source| {
+        let mut keys = source.keys.iter();
+        keys.any(|it| is_named(it) && origins.get(it) == Some(&source.name))
+    };
+    let is_known = sources.iter().any(|it| has_part(&it));
+    let blamed = sources.iter().filter(|it| !is_known || has_part(it));
+    Vec::from_iter(blamed.map(|it| it.name.as_str())).join(", ")
 }

@@ -207,7 +207,28 @@ const MISTAKES: &[Mistake] = &[
     ("[node]\ndata_dir = \"~weir/data\"", &[], &["node.data_dir: must be written out"]),
     ("[log]\nfilter = \"warning\"", &[], &["log.filter: is not a filter: \"warning\"", "error, warn, info"]),
     ("[log]\nfilter = \"a=b=c\"", &[], &["log.filter: is not a filter"]),
-    ("", &[("WEIR__NODE__ID", "two")], &["environment variable WEIR__NODE__ID: ", "\"two\""]),
+    ("", &[("WEIR__NODE__ID", "two")], &["environment variable WEIR__NODE__ID: node.id must be a whole number without quotes, is two"]),
+    ("threads.count = \"4\"", &[], &["line 1", "threads.count must be a whole number without quotes"]),
+    ("[threads]\ncount = 4.0", &[], &["line 2", "threads.count must be a whole number without quotes"]),
+    ("[threads]\ncount = -1", &[], &["line 2", "threads.count must be a whole number that is not negative"]),
+    ("[cluster]\nshards = 5_000_000_000", &[], &["line 2", "cluster.shards must be a smaller number"]),
+    ("[[cluster.member]]\nid = '1'", &[], &["line 2", "cluster.member.id must be a whole number"]),
+    ("[node]\nzone = 1", &[], &["line 2", "node.zone must be text in quotes"]),
+    ("[http]\nprepaid = 'true'", &[], &["line 2", "http.prepaid must be true or false"]),
+    ("threads = 4", &[], &["line 1", "threads is a section, so set its keys: threads.count, threads.shards"]),
+    ("", &[("WEIR__THREADS__COUNT", "\"4\"")], &["threads.count must be a whole number without quotes, is \"4\""]),
+    ("", &[("WEIR__THREADS__COUNT", "-1")], &["threads.count must be a whole number that is not negative, is -1"]),
+    ("", &[("WEIR__THREADS__COUNT", "a\nb")], &["without quotes, is \"a\\nb\""]),
+    ("", &[("WEIR__HTTP__PREPAID", "True")], &["http.prepaid must be true or false", "is True"]),
+    ("", &[("WEIR__HTTP__PREPAID", "1")], &["http.prepaid must be true or false", "is 1"]),
+    ("", &[("WEIR__HTTP__OUTAGE", "shut")], &["`shut`", "`open` or `closed`"]),
+    ("", &[("WEIR__THREADS", "4")], &["for the keys of [threads], set WEIR__THREADS__COUNT, WEIR__THREADS__SHARDS"]),
+    ("", &[("WEIR__THREADS_COUNT", "4")], &["for threads.count, set WEIR__THREADS__COUNT"]),
+    ("threads.count = 65", &[("WEIR__LOG__FORMAT", "json")], &["is 65 (configured by weir.toml)"]),
+    ("threads.count = 2", &[("WEIR__THREADS__COUNT", "65")], &["is 65 (configured by WEIR__THREADS__COUNT)"]),
+    ("threads.count = 2", &[("WEIR__THREADS__SHARDS", "2"), ("WEIR__NODE__ZONE", "a")], &["(configured by weir.toml, WEIR__THREADS__SHARDS)"]),
+    ("node.zone = 'a'", &[("WEIR__RAFT__HEARTBEAT_MS", "300")], &["is 400 (configured by WEIR__RAFT__HEARTBEAT_MS)"]),
+    ("", &[("WEIR__TLS__CA", "ca.crt")], &["tls.cert: must be set", "(configured by WEIR__TLS__CA)"]),
     ("", &[("WEIR__NODE__IDD", "2")], &["variable WEIR__NODE__IDD: ", "unknown field `idd`"]),
     ("", &[("WEIR__NODE", "2")], &["variable WEIR__NODE: must be named WEIR__SECTION__KEY"]),
     ("", &[("WEIR__NODE__A=1\n", "2")], &["must be named WEIR__SECTION__KEY"]),
@@ -256,6 +277,38 @@ fn errors_name_source_and_key() {
                 "{file:?} {env:?}:\n{error}\nlacks {part:?}"
             );
         }
+    }
+}
+
+#[test]
+fn only_a_near_miss_of_a_variable_draws_a_warning() {
+    let warnings = |name: &str| {
+        let env = env_overlay([(name.into(), "4".into())]).unwrap();
+        let (config, provenance) = Config::with_provenance([env]).unwrap();
+        assert_eq!(config, Config::from_overlays([]).unwrap(), "{name}");
+        provenance.warnings.join("\n")
+    };
+    for (name, meant) in [
+        ("WEIR_THREADS_COUNT", "WEIR__THREADS__COUNT"),
+        ("WEIR_THREADS__COUNT", "WEIR__THREADS__COUNT"),
+        ("WEIR_THREAD_COUNT", "WEIR__THREADS__COUNT"),
+        ("weir__threads__count", "WEIR__THREADS__COUNT"),
+        (
+            "WEIR_THREADS",
+            "WEIR__THREADS__COUNT, WEIR__THREADS__SHARDS",
+        ),
+        ("WEIR_HTTP_PREPAID", "WEIR__HTTP__PREPAID"),
+        ("WEIR_NODE_DATA_DIR", "WEIR__NODE__DATA_DIR"),
+    ] {
+        let warning = warnings(name);
+        assert!(warning.contains(&format!("{name} is not read")), "{name}");
+        assert!(warning.ends_with(&format!("set {meant}")), "{warning}");
+    }
+    let others = "WEIR WEIRD THREADS_COUNT WEIR_NODE_IP WEIR_PORT WEIR_SERVICE_HOST WEIR_SERVICE_PORT_CLIENT \
+        WEIR_PORT_7400_TCP_ADDR WEIR_HTTP_PORT WEIR_CLUSTER_SERVICE_HOST WEIR_SERVER WEIR_CA WEIR_CERT WEIR_KEY WEIR_TOKEN \
+        WEIR_REGION WEIR_MODE WEIR_PRIORITY WEIR_TARGET WEIR_WAIT_MAX_S";
+    for name in others.split(' ') {
+        assert_eq!(warnings(name), "");
     }
 }
 

@@ -26,7 +26,7 @@ impl ThreadsConfig {
     pub(crate) fn in_one_process() -> ThreadsConfig {
         let text = std::env::var_os(COUNT_VARIABLE).filter(|it| !it.is_empty());
         let count = text.map_or(1, |text| {
-            let count = text.to_str().and_then(|it| it.parse().ok());
+            let count = text.to_str().and_then(|it| it.trim().parse().ok());
             count.filter(|it| *it <= THREADS_MAX).unwrap_or_else(|| {
                 tracing::warn!(value = ?text, "{COUNT_VARIABLE} must be 0 to {THREADS_MAX}; each node gets one thread");
                 1
@@ -71,7 +71,7 @@ impl ThreadsConfig {
     }
 
     /// Only the main thread can do both jobs, and only if it is alone.
-    fn count_min(self) -> usize {
+    pub(super) fn count_min(self) -> usize {
         if self.shards > 1 { self.shards + 1 } else { 1 }
     }
 

@@ -14,7 +14,21 @@ impl Cluster {
         home_region: &str,
         edges: impl IntoIterator<Item = &str>,
     ) -> Result<Cluster, ClusterError> {
-        let founder = |config: &mut Config| config.membership.region = home_region.into();
+        Cluster::start_in_regions_with(options, network, home_region, edges, |_| {}).await
+    }
+
+    /// Like [`Cluster::start_in_regions`]; `configure` may change the configuration of each founder. The edges follow the first.
+    pub async fn start_in_regions_with(
+        options: ClusterOptions,
+        network: Network,
+        home_region: &str,
+        edges: impl IntoIterator<Item = &str>,
+        mut configure: impl FnMut(&mut Config),
+    ) -> Result<Cluster, ClusterError> {
+        let founder = |config: &mut Config| {
+            config.membership.region = home_region.into();
+            configure(config);
+        };
         let mut cluster = Cluster::found(options, Some(network), founder).await?;
         for region in edges {
             let edge = |config: &mut Config| {

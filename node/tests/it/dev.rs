@@ -16,7 +16,11 @@ use tokio::process::{Child, Command};
 async fn dev(arguments: &[&str]) -> (Child, String) {
     let mut command = weir(&[&["dev"], arguments].concat());
     // A full pipe would block the process.
-    let mut child = command.stderr(Stdio::null()).spawn().unwrap();
+    serving(command.stderr(Stdio::null())).await
+}
+
+async fn serving(command: &mut Command) -> (Child, String) {
+    let mut child = command.spawn().unwrap();
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
     let mut text = String::new();
     let read = async {
@@ -102,6 +106,46 @@ async fn the_commands_printed_by_dev_work() {
         .unwrap();
     assert_eq!(status.code(), Some(0));
     assert!(!Path::new(&data).exists(), "temporary data is removed");
+}
+
+#[tokio::test]
+async fn dev_honours_a_variable_or_says_that_it_does_not() {
+    let (port, data) = (base_port(), tempfile::tempdir().unwrap());
+    let command = || {
+        let mut command = weir(&["dev", "--nodes", "1", "--no-provider", "--port", &port]);
+        command.arg("--data").arg(data.path());
+        command.env_remove("WEIR__THREADS__COUNT");
+        command
+    };
+    for (variable, value, why) in [
+        ("WEIR__THREADS__CUONT", "4", "unknown field `cuont`"),
+        ("WEIR__THREADS__COUNT", "four", "must be a whole number"),
+        ("WEIR__THREADS__COUNT", "1000", "must be 0 to 64"),
+    ] {
+        let output = command().env(variable, value).output().await.unwrap();
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(2), "{stderr}");
+        assert!(stderr.contains(why), "{stderr}");
+    }
+    let variables = [
+        ("WEIR__THREADS__SHARDS", "2"),
+        ("WEIR__NODE__ID", "7"),
+        ("WEIR_HTTP_PREPAID", "true"),
+    ];
+    let (mut child, text) = serving(command().envs(variables)).await;
+    let url = text.split_whitespace().find(|it| it.ends_with("/metrics"));
+    let metrics = reqwest::get(url.unwrap()).await.unwrap().text().await;
+    let metrics = metrics.unwrap();
+    for series in [r#"{role="shards"} 2"#, r#"{role="clients"} 1"#] {
+        let line = format!("\nweir_threads{series}\n");
+        assert!(metrics.contains(&line), "{metrics}");
+    }
+    child.start_kill().unwrap();
+    let stderr = child.wait_with_output().await.unwrap().stderr;
+    let stderr = String::from_utf8_lossy(&stderr);
+    for warning in ["WEIR__NODE__ID is ignored", "set WEIR__HTTP__PREPAID"] {
+        assert!(stderr.contains(warning), "{stderr}");
+    }
 }
 
 #[tokio::test]

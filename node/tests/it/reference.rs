@@ -56,7 +56,10 @@ const PARTS: [(&str, &[&str]); 11] = [
     ("connections", &["closed_", "connections", "session"]),
     ("tls", &["tls_"]),
     ("history", &["history_"]),
-    ("process", &["build_", "disk_", "otlp_", "starting"]),
+    (
+        "process",
+        &["build_", "disk_", "otlp_", "starting", "threads"],
+    ),
 ];
 
 #[derive(Default)]

@@ -118,6 +118,15 @@ impl Threads {
         spawners.shards.get(number).cloned().unwrap_or_default()
     }
 
+    /// The threads that serve.
+    pub fn plan(&self) -> ThreadPlan {
+        let (shards, clients) = match self {
+            Threads::Pooled(spawners) => (spawners.shards.len(), spawners.clients.len()),
+            Threads::Real | Threads::Simulated(_) => (1, 0),
+        };
+        ThreadPlan { shards, clients }
+    }
+
     /// Where the connections of clients are served: at least one, in the order of their numbers.
     pub fn of_clients(&self) -> Vec<Spawner> {
         match self {

@@ -81,11 +81,7 @@ enum Command {
 
 fn main() -> ExitCode {
     let exit = match command_line::parse::<Cli>().command {
-        Command::Dev(args) => block_on(async {
-            // All nodes start and stop together, so replication's messages about lost peers are noise.
-            trace::init_from_env("warn,weir_raft=error");
-            report(dev::run(args).await)
-        }),
+        Command::Dev(args) => block_on(async { report(dev::run(args).await) }),
         Command::Demo(args) => block_on(async {
             // The demo kills a leader on purpose: its peers' warnings are noise.
             trace::init_from_env("error");

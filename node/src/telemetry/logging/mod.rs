@@ -64,6 +64,15 @@ pub(crate) fn set_filter(log: &LogConfig) {
 
 /// Initializes logging for commands without a configuration, with the filter from RUST_LOG or this default.
 pub fn init_from_env(default: &str) {
+    let log = LogConfig {
+        format: LogFormat::Text,
+        filter: filter_from_env(default),
+    };
+    init(&log, None);
+}
+
+/// The filter in RUST_LOG, or this default.
+pub fn filter_from_env(default: &str) -> String {
     let given = std::env::var("RUST_LOG").ok();
     let given = given.filter(|filter| !filter.trim().is_empty());
     let mut filter = given.unwrap_or_else(|| default.to_owned());
@@ -72,11 +81,7 @@ pub fn init_from_env(default: &str) {
         eprintln!("warning: RUST_LOG is ignored; it {error}");
         default.clone_into(&mut filter);
     }
-    let log = LogConfig {
-        format: LogFormat::Text,
-        filter,
-    };
-    init(&log, None);
+    filter
 }
 
 /// Formats log lines and writes them to stderr.

@@ -38,12 +38,15 @@ use self::decisions::DecisionMetrics;
 use self::sessions::SessionMetrics;
 use crate::build_info::{COMMIT, VERSION};
 use prometheus_client::collector::Collector;
+use prometheus_client::metrics::family::Family;
+use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::info::Info;
 use prometheus_client::registry::Registry;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use weir_admission::{AdmitOutcome, DimensionName, PriorityName, TargetName, Verdict};
+use weir_raft::host::ThreadPlan;
 
 /// The metrics of one node. Cheap to clone; clones share their counts.
 #[derive(Clone, Debug)]
@@ -86,6 +89,17 @@ impl Metrics {
         };
         metrics.register();
         metrics
+    }
+
+    /// Adds the numbers of threads.
+    pub(crate) fn with_threads(self, plan: ThreadPlan) -> Metrics {
+        let threads = Family::<[(&str, &str); 1], Gauge>::default();
+        for (role, count) in [("shards", plan.shards), ("clients", plan.clients)] {
+            threads.get_or_create(&[("role", role)]).set(count as i64);
+        }
+        let help = "Threads that run shards, and further ones that serve clients";
+        self.registry().register("threads", help, threads);
+        self
     }
 
     fn register(&self) {

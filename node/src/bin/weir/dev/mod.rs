@@ -20,12 +20,12 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use weir_client::{Client, Options};
-use weir_node::config::tilde;
+use weir_node::config::{Config, ConfigError, DevConfig, LogConfig, tilde};
 use weir_node::dev::{Cluster, ClusterError, ClusterOptions};
 use weir_node::exit::Exit;
 use weir_node::listen::BindError;
 use weir_node::plural::counted;
-use weir_node::signals;
+use weir_node::{signals, trace};
 use weir_policy::{FileTarget, write_span};
 use weir_proto::v1 as wire;
 
@@ -37,8 +37,10 @@ const LLM: &str = "[[target]]\nname = \"llm\"\nprovider = \"any\"\n";
 const BASE_PORT: u16 = 7400;
 /// Highest base port: that of the last of five nodes is 42 higher.
 const PORT_MAX: i64 = u16::MAX as i64 - 42;
-/// Timeout for the first election.
+/// Timeout for the first election, beside the time for a few failed ones.
 const READY_WITHIN: Duration = Duration::from_secs(10);
+/// All nodes start and stop together, so replication's messages about lost peers are noise.
+const LOG_FILTER: &str = "warn,weir_raft=error";
 
 /// Arguments of `weir dev`.
 #[derive(Clone, Debug, clap::Args)]
@@ -53,7 +55,7 @@ pub(crate) struct DevArgs {
     #[arg(long, value_name = "BASE", default_value_t = BASE_PORT, value_parser = clap::value_parser!(u16).range(1..=PORT_MAX))]
     port: u16,
     /// Directory of further profiles of providers, as `node.profiles_dir` of a server.
-    #[arg(long, value_name = "DIR", conflicts_with = "regions", value_parser = PathBufValueParser::new().try_map(expand_home))]
+    #[arg(long, value_name = "DIR", value_parser = PathBufValueParser::new().try_map(expand_home))]
     profiles_dir: Option<PathBuf>,
     /// Run a small fleet with tenants, tiers and budgets, so that the console has something to show.
     #[arg(long, conflicts_with = "no_provider")]
@@ -75,12 +77,38 @@ fn parse_nodes(text: &str) -> Result<usize, String> {
     }
 }
 
+/// Reads the variables, and starts the log.
+fn read_environment() -> Result<DevConfig, ConfigError> {
+    let config = DevConfig::from_env(std::env::vars_os())?;
+    for warning in config.warnings() {
+        eprintln!("warning: {warning}");
+    }
+    let filter = config.log_filter().map(str::to_owned);
+    let log = LogConfig {
+        format: config.log_format(),
+        filter: filter.unwrap_or_else(|| trace::filter_from_env(LOG_FILTER)),
+    };
+    trace::init(&log, None);
+    Ok(config)
+}
+
 /// Runs a cluster until it is interrupted or a node fails.
 pub(crate) async fn run(args: DevArgs) -> anyhow::Result<Exit> {
     if let Err(rule) = args.regions.check() {
         eprintln!("error: {rule}");
         return Ok(Exit::Usage);
     }
+    let environment = match read_environment() {
+        Ok(environment) => environment,
+        Err(error) => {
+            eprintln!("error: {error}");
+            return Ok(Exit::Usage);
+        }
+    };
+    let configure = |node: &mut Config| {
+        environment.apply_to(node);
+        node.profiles_dir = args.profiles_dir.clone().or(node.profiles_dir.take());
+    };
     // Each long poll takes a descriptor, and a shell often starts with 1,024 of them.
     weir_node::files::raise_limit();
     let stop = signals::stop_or_hangup();
@@ -92,7 +120,7 @@ pub(crate) async fn run(args: DevArgs) -> anyhow::Result<Exit> {
     };
     let cluster = args
         .regions
-        .start(options, args.profiles_dir.as_deref())
+        .start(options, configure)
         .await
         .map_err(|error| explain(error, &args))?;
     let ended = tokio::select! {
@@ -108,7 +136,9 @@ pub(crate) async fn run(args: DevArgs) -> anyhow::Result<Exit> {
 async fn serve(cluster: &Cluster, args: &DevArgs) -> anyhow::Result<Exit> {
     // Only now, so that the nodes have the first choice of ports.
     let provider = args.provider.listen(args.port).await?;
-    cluster.ready(READY_WITHIN).await?;
+    let election_ms = cluster.nodes().map(|(_, it)| it.election_max_ms).max();
+    let elections = Duration::from_millis(3 * election_ms.unwrap_or(0));
+    cluster.ready(READY_WITHIN + elections).await?;
     let client = Client::new(Options::new(cluster.client_addresses()))?;
     let target = sample_target(&client, SAMPLE).await?;
     // The data of an earlier release may have rules that know no providers, and is still good for all else.

@@ -1,7 +1,7 @@
 //! `weir dev --regions`.
 
-use std::path::Path;
 use std::time::Duration;
+use weir_node::config::Config;
 use weir_node::dev::{Cluster, ClusterError, ClusterOptions, Network};
 
 /// The founders are in the first.
@@ -55,14 +55,14 @@ impl RegionArgs {
     pub(super) async fn start(
         &self,
         options: ClusterOptions,
-        profiles_dir: Option<&Path>,
+        configure: impl FnMut(&mut Config),
     ) -> Result<Cluster, ClusterError> {
         if self.regions.is_none() {
-            let profiles_dir = || profiles_dir.map(Path::to_owned);
-            return Cluster::start_with(options, |it| it.profiles_dir = profiles_dir()).await;
+            return Cluster::start_with(options, configure).await;
         }
         let edges = self.others().into_iter().map(|(region, _)| region);
-        Cluster::start_in_regions(options, Network::new(self.others()), NAMES[0], edges).await
+        let network = Network::new(self.others());
+        Cluster::start_in_regions_with(options, network, NAMES[0], edges, configure).await
     }
 
     /// What to add to the line of a node in this region.
