@@ -204,8 +204,8 @@ keys! {
             range: Tables { min: 0, max: SCOPED_LIMITS_MAX },
             default: Vec::new() => "none",
         }
-        /// Whether a busy caller may take one grant for many calls. If not, each of its calls gets a place in line and a
-        /// grant of its own.
+        /// Whether a busy caller may take one grant for many calls. This only permits it: a client turns it on with its
+        /// option `prepaid`, and a node with `http.prepaid`. If false, each call gets a place in line and a grant of its own.
         prepaid: bool {
             since: V4,
             range: Flag,

@@ -87,6 +87,8 @@ def test_a_snippet_runs_as_written_but_for_its_addresses(
     target = "demo/chat"
     if page in OWN_TARGETS:
         policy, target = next(text for name, text in POLICIES if name == page), OWN_TARGETS[page]
+    if prepays := "prepaid=True" in snippet:
+        policy, target = next(text for name, text in POLICIES if name == page and '"search"' in text), "search"
     weir.apply(policy)
     program = tmp_path / "snippet.py"
     program.write_text(re.sub(r'"[\w.-]+:7400"', f'"{weir.seeds[0]}"', snippet))
@@ -99,6 +101,9 @@ def test_a_snippet_runs_as_written_but_for_its_addresses(
     assert (done.returncode, done.stderr) == (0, "")
     if ".admit(" in snippet:
         assert decided() > before
+    if prepays:
+        prepaid, calls = map(int, re.findall(r"\d+", done.stdout))
+        assert prepaid > calls / 2, done.stdout
 
 
 @pytest.mark.parametrize(("file", "policy"), POLICIES, ids=[file for file, _ in POLICIES])

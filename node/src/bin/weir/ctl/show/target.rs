@@ -218,7 +218,11 @@ fn weight(priority: &wire::Priority, strict: Option<&wire::StrictPriority>) -> S
 /// The policy's settings besides limits and priorities, as in a policy file.
 fn knobs(policy: &wire::Policy) -> String {
     let weights = ("tenant_weights", units(&policy.tenant_weights));
-    let rows = settings(policy).into_iter().map(|it| (it.key, it.text));
+    let rows = settings(policy).into_iter().map(|it| match it.key {
+        // It would read as if the target's calls were prepaid.
+        "prepaid" if it.json == true => (it.key, it.text + " (allowed; callers turn it on)"),
+        _ => (it.key, it.text),
+    });
     rows.chain([weights])
         .chain(scoped::sizes(policy))
         .chain(policy.provider_limits.iter().map(provider_limit))
