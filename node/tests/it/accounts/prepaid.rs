@@ -70,7 +70,7 @@ async fn only_the_rejection_of_a_single_call_is_counted() {
         let gate = Gate::with(&cluster, TARGET, &keys).await;
         for calls in [100, 0] {
             let mut ask = gate.call(&format!("{prepaid}{calls}"), "acme", &[("requests", 11)]);
-            ask.calls = calls;
+            (ask.ask, ask.calls) = (1, calls);
             let decision = raw.admit(ask).await.unwrap().into_inner().decision;
             assert!(matches!(decision, Some(Decision::Rejected(_))));
         }
