@@ -234,8 +234,8 @@ impl Worker {
         Ok((granted, asked_at + start_in))
     }
 
-    /// Finds out by a dry run whether one such call could start now, and without a slot. Otherwise an ask would be counted as a
-    /// rejection, or take a slot from the calls themselves.
+    /// Finds out by a dry run whether one such call could start now, and without a slot. Otherwise an ask would be in vain,
+    /// or take a slot from the calls themselves.
     async fn try_one(&self, request: &v1::AdmitRequest) -> Result<(), Refusal> {
         let dry_run = v1::AdmitRequest {
             dry_run: true,
