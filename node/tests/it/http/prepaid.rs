@@ -99,6 +99,7 @@ async fn each_call_is_booked_once_wherever_and_however_often_it_is_released() {
     let ends = [
         (json!({"actual": {"tokens": 7}}), [1, 7]),
         (json!({"actual": {"tokens": 250}}), [1, 250]),
+        (json!({"actual": {"tokens": 0}}), [1, 0]),
         (json!({"response": usage}), [1, 9]),
         (json!({"outcome": "not_sent"}), [0, 0]),
         (json!({"outcome": "failed"}), [1, 100]),
@@ -144,6 +145,51 @@ async fn each_call_is_booked_once_wherever_and_however_often_it_is_released() {
         .map(|it| (it.calls, it.total_pico_usd()));
     let price = u128::from(expected[1]) * 1_000_000;
     assert_eq!(Vec::from_iter(booked), [(expected[0], price)]);
+}
+
+/// Releases each call at both nodes at once, and returns the tokens of all.
+async fn release_twice(nodes: &[Caller; 2], calls: &[Value]) -> u64 {
+    let mut tokens = 0;
+    for wave in calls.chunks(WAVE) {
+        let release = async |(admitted, tokens): (&Value, u64)| {
+            let end = json!({"actual": {"tokens": tokens}});
+            let answers = join_all(nodes.iter().map(|it| it.release(admitted, end.clone()))).await;
+            let applied = answers.iter().filter(|it| it["status"] == "applied");
+            assert!(applied.count() <= 1, "{answers:?}");
+            tokens
+        };
+        let ends = wave.iter().zip((0..).step_by(20));
+        tokens += join_all(ends.map(release)).await.iter().sum::<u64>();
+    }
+    tokens
+}
+
+#[tokio::test]
+async fn several_threads_share_a_stock_and_book_each_call_once() {
+    let cluster = start_configured(3, OPEN, |config| {
+        (config.http.prepaid, config.http.ungated_after_ms) = (true, 3_600_000);
+        (config.threads.count, config.threads.shards) = (4, 1);
+    })
+    .await;
+    let ids = [leader(&cluster), follower(&cluster)];
+    let nodes = ids.map(|it| Caller::of(&cluster, it));
+    let (mut running, mut calls, mut tokens) = (Vec::new(), 0, 0);
+    // Each node starts calls while those of the round before end.
+    for node in nodes.iter().cycle().take(4) {
+        let ((prepaid, single), used) =
+            tokio::join!(node.until_prepaid(WAVE), release_twice(&nodes, &running));
+        running = [prepaid, single].concat();
+        (calls, tokens) = (calls + running.len() as u64, tokens + used);
+    }
+    tokens += release_twice(&nodes, &running).await;
+    assert_eq!(used_in_the_end(&cluster).await, [calls, tokens]);
+    let ledger = operator(&cluster).read_ledger(TARGET).await.unwrap();
+    let booked = (ledger.rows().iter()).map(|it| (it.calls, it.total_pico_usd()));
+    let price = u128::from(tokens) * 1_000_000;
+    assert_eq!(Vec::from_iter(booked), [(calls, price)]);
+    for id in ids {
+        assert_eq!(metric(&cluster, id, "weir_http_prepaid_running").await, 0);
+    }
 }
 
 #[tokio::test]
