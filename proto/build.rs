@@ -39,8 +39,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         // Ordered maps make the encoding deterministic.
         .btree_map(".")
         .bytes(".")
-        // Few releases have it, and it would nearly double the size of all.
+        // Few messages have these, and they would nearly double the size of all.
         .boxed(".weir.v1.ReleaseRequest.prepaid")
+        .boxed(".weir.v1.Admitted.usage_rules")
         .codec_path(CODEC)
         .emit_rerun_if_changed(false)
         .compile_fds(descriptors)?;

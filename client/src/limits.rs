@@ -319,8 +319,8 @@ pub const PREPAID_WAITERS_MAX: usize = 16_384;
 pub const PREPAID_PAUSE_US: u64 = 500_000;
 /// That pause doubles up to this while the answers are ordinary grants. A new policy is noticed within this time.
 pub const PREPAID_PAUSE_MAX_US: u64 = 8_000_000;
-/// How long a busy key asks singly after a response whose usage only the cluster can read exactly.
-pub const PREPAID_UNREADABLE_PAUSE_US: u64 = 86_400_000_000;
+/// Profiles whose tables about usage are kept, each of a few kilobytes: as many as a node can have, with its built-in ones.
+pub const PREPAID_PROFILES_MAX: usize = 512;
 /// How often the use of ended calls is reported while others of their grant still run.
 pub const PREPAID_STEP_EVERY_US: u64 = 1_000_000;
 /// How often a grant is extended by a step while none of its calls ends.

@@ -3,8 +3,8 @@
 //! Parsing never panics, and gives a response that the log takes. A success holds nothing and names no dimension.
 
 use std::collections::BTreeMap;
-use weir_admission::Verdict;
 use weir_admission::limits::UNITS_MAX;
+use weir_admission::{DimensionName, Verdict};
 use weir_provider::{Profiles, Raw};
 
 /// The responses in a file of cases.
@@ -48,9 +48,11 @@ pub(crate) fn check(profiles: &Profiles, label: Option<&str>, text: &str) {
     if let Some(usage) = parsed.usage {
         assert!(usage.reasoning <= usage.output && usage.input.max(usage.output) <= UNITS_MAX);
     }
-    for has_dimension in [false, true] {
+    for more in [&[][..], &["cache_read", "cache_write"]] {
+        let names = DimensionName::OF_PROVIDERS.iter().chain(more);
+        let dimensions = Vec::from_iter(names.flat_map(|it| DimensionName::new(it)));
         assert!(
-            !parsed.actual(|_| has_dimension).is_empty(),
+            !parsed.actual(&dimensions).is_empty(),
             "a call is a request"
         );
     }

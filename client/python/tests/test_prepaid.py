@@ -16,13 +16,10 @@ from textwrap import dedent
 from types import MappingProxyType
 from typing import Any
 
-import httpx
 import pytest
-from llm import CHAT, Llm
-from scripted_provider import TOKENS, Provider, Reply
 from servers import PACKAGE, Cluster, eventually
 
-from weir_client import Call, Client, Invalid, Throttled, WrongType, _asyncio, http, sync
+from weir_client import Call, Client, Invalid, Throttled, WrongType, _asyncio, sync
 
 COST = {"requests": 1, "tokens": 100}
 # Enough at once that their calls are frequent also on a slow machine.
@@ -202,20 +199,18 @@ def test_a_429_of_a_prepaid_call_reaches_the_cluster(busy: Busy) -> None:
     eventually(lambda: busy.weir.count(busy.target, "throttled") == 1, "the 429 is counted")
 
 
-def test_a_transport_prepays_requests_but_has_the_cluster_read_each_usage(weir: Cluster, provider: Provider) -> None:
-    llm = Llm(weir, '{ name = "calls", each = "tenant", dimension = "requests", cap = 1_000_000, per = "1h" },')
-    llm.client = sync.Client(weir.seeds, **OPTIONS)
-    with http.client(llm.client, llm.name, library=httpx, timeout=30) as gated:
+def test_a_prepaid_call_that_is_detached_keeps_its_estimate_and_draws_a_warning(
+    busy: Busy, caplog: pytest.LogCaptureFixture
+) -> None:
+    def call() -> bool:
+        with busy.client.admit(busy.target, cost=COST) as grant:
+            assert not grant.prepaid or grant.detach() is None
+        return grant.prepaid
 
-        def post(path: str, body: object) -> bool:
-            return bool(gated.post(f"{provider.url}{path}", json=body).is_success)
-
-        chats = in_threads(lambda: post("/v1/chat/completions", CHAT), 50)
-        assert (llm.charged(), llm.client.stats().prepaid_calls) == (TOKENS * chats, 0)
-        provider.script = [Reply(body=[b"{}"])] * 20_000
-        others = in_threads(lambda: post("/search", {}) and llm.client.stats().prepaid_calls >= 10, 1)
-    assert llm.charged() == TOKENS * chats
-    assert llm.client.quota(llm.name, "default").limits["calls"].used == chats + others
+    calls = in_threads(call, 2)
+    assert busy.used() == (calls, 100 * calls)
+    eventually(lambda: "cannot be detached" in caplog.text, "the warning")
+    assert caplog.text.count("cannot be detached") == 1
 
 
 def test_a_child_takes_its_own_grants_and_all_return_the_rest_at_exit(busy: Busy) -> None:

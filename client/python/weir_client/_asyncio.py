@@ -167,8 +167,8 @@ class Grant(BaseGrant):
     async def price(self) -> Decimal | None:
         """What the ledger has booked for the call, in dollars. Waits for the answer to its release.
 
-        `None` if the policy has no prices, the call was ungated or detached, or the cluster did not answer within
-        `answer_within`. Raises `RuntimeError` before the grant has ended.
+        `None` if the policy has no prices, the call was ungated, prepaid or detached, or the cluster did not answer
+        within `answer_within`. Raises `RuntimeError` before the grant has ended.
         """
         return price_of(await in_task(self._guard.price()))
 

@@ -279,7 +279,8 @@ class BaseGrant:
         """Gives up the grant for its name, which any process can pass to `Client.resume` or `Client.release`.
 
         If none does, the estimate stays and the call's slots are freed after their TTL.
-        `None` if the call is ungated or the grant has ended.
+        `None` if the grant has ended or the call is ungated. So it is for a prepaid call, which then ends at its
+        estimate: give calls that are to be detached an `id`.
         """
         name = self._guard.detach()
         self._ended()

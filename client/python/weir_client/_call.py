@@ -90,12 +90,6 @@ class CallFields(_RequiredFields, total=False):
     id: Name
 
 
-def singly(call: Call) -> Call:
-    """The same call, which is now never prepaid."""
-    object.__setattr__(call, "_has_drawn_id", False)
-    return call
-
-
 def call_of(call: Call | str, fields: Mapping[str, Any]) -> Call:
     """The call that the arguments of `admit` describe."""
     if not isinstance(call, Call):

@@ -21,7 +21,7 @@ from typing import NamedTuple
 from . import _native, sync
 from ._asyncio import Client
 from ._base import BaseClient, BaseGrant
-from ._call import Call, singly
+from ._call import Call
 from ._wait import sleep
 
 
@@ -38,11 +38,9 @@ class Ask(NamedTuple):
     def call(self, deadline: float | None = None) -> Call:
         target, tenant, priority, labels, cost, cost_max = self
         tenant = "default" if tenant is None else tenant
-        call = Call(
+        return Call(
             target, tenant=tenant, priority=priority, labels=labels, cost=cost, cost_max=cost_max, deadline=deadline
         )
-        # Only the cluster can read the usage in a response exactly, and for that the call needs a grant of its own.
-        return singly(call) if not isinstance(cost, Mapping) or any(it != "requests" for it in cost) else call
 
 
 class Leave(BaseException):

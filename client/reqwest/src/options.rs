@@ -92,10 +92,6 @@ impl CallOptions {
         let priority = own.priority.as_deref().or(self.priority.as_deref());
         let mut call = Call::new(target, tenant, priority.unwrap_or_default());
         let estimate = estimate(request, own.provider.as_ref().or(self.provider.as_ref()));
-        // Only the cluster can read tokens from a response, and it reads few of those of prepaid calls.
-        if estimate.costs().count() > 1 {
-            call = call.singly();
-        }
         for (name, value) in estimate.labels() {
             call = call.label(name, value);
         }

@@ -56,7 +56,7 @@ pub struct End {
     pub outcome: Outcome,
     /// Valid amounts. In other dimensions the call counts for its part of the charge.
     pub used: Used,
-    /// Its usage is not read.
+    /// Its usage is not read here. If it is partial, the call counts for at least its part of the charge.
     pub response: Option<Box<ProviderResponse>>,
 }
 
@@ -206,12 +206,14 @@ impl Grants {
     }
 
     /// Returns the serial number of the call's grant.
-    pub(super) fn end(&mut self, permit: Permit, end: End) -> u64 {
+    pub(super) fn end(&mut self, key: &Key, permit: Permit, end: End) -> u64 {
         let serial = permit.serial;
         let Some(live) = self.live.get_mut(&serial) else {
             return serial;
         };
-        live.sums.end(&permit.costs, &end.outcome, end.used);
+        let is_partial = end.response.as_ref().is_some_and(|it| it.partial);
+        live.sums
+            .end(key, &permit.costs, &end.outcome, end.used, is_partial);
         let is_sampled = match end.outcome {
             Outcome::NotSent => false,
             Outcome::Throttled { .. } => true,

@@ -174,6 +174,8 @@ pub struct Used {
     /// In the key's dimensions.
     pub(super) known: [Option<u64>; DIMENSIONS_MAX],
     pub(super) others: BTreeMap<String, u64>,
+    /// What the provider's limits count instead; `None` for the call's part of the charge.
+    pub(super) counted: Vec<(String, Option<u64>)>,
 }
 
 impl Used {
@@ -181,13 +183,41 @@ impl Used {
     pub fn new<N: AsRef<str>>(key: &Key, actual: impl IntoIterator<Item = (N, u64)>) -> Used {
         let mut used = Used::default();
         for (name, units) in actual {
-            let index = key.index_of(name.as_ref());
-            match index.and_then(|index| used.known.get_mut(index)) {
-                Some(known) => *known = Some(units),
-                None => _ = used.others.insert(name.as_ref().to_owned(), units),
-            }
+            used.set(key, name.as_ref(), units);
         }
         used
+    }
+
+    pub(crate) fn get(&self, key: &Key, dimension: &str) -> Option<u64> {
+        match key.index_of(dimension) {
+            Some(index) => *self.known.get(index)?,
+            None => self.others.get(dimension).copied(),
+        }
+    }
+
+    pub(crate) fn set(&mut self, key: &Key, dimension: &str, units: u64) {
+        let index = key.index_of(dimension);
+        match index.and_then(|index| self.known.get_mut(index)) {
+            Some(known) => *known = Some(units),
+            None => _ = self.others.insert(dimension.to_owned(), units),
+        }
+    }
+
+    /// Says what the provider's limits count of the call in a dimension of the policy, if that may differ from its use. With
+    /// `None` they count its part of the charge. Name each dimension once.
+    pub fn count_for_provider(&mut self, dimension: &str, units: Option<u64>) {
+        self.counted.push((dimension.to_owned(), units));
+    }
+
+    /// Forgets what is below the `least` of its dimension.
+    pub(super) fn keep_from(&mut self, key: &Key, least: impl Fn(&str) -> u64) {
+        for (name, units) in key.names().zip(&mut self.known) {
+            units.take_if(|units| *units < least(name));
+        }
+        self.others.retain(|name, units| *units >= least(name));
+        for (name, units) in &mut self.counted {
+            units.take_if(|units| *units < least(name));
+        }
     }
 
     /// True if it is certainly valid.

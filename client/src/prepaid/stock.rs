@@ -180,7 +180,7 @@ impl<W> Stock<W> {
             Outcome::Failed => (false, end.response.as_ref().is_some_and(|it| it.status > 0)),
             Outcome::Ok | Outcome::NotSent => (false, false),
         };
-        let serial = self.grants.end(permit, end);
+        let serial = self.grants.end(&self.key, permit, end);
         if !is_urgent {
             return None;
         }

@@ -18,12 +18,16 @@ pub(super) struct Sums {
     ended: u32,
     throttled: u32,
     failed: u32,
-    /// Calls that were OK and have reported their use.
+    /// Calls that were OK and have reported all their use.
     reported: u32,
     running: Costs,
+    /// The costs of the throttled calls.
+    refused: Costs,
     dimensions: [Ended; DIMENSIONS_MAX],
     /// Dimensions that calls have reported, although their key has none of that name.
     others: BTreeMap<String, Ended>,
+    /// Of the calls that a provider counts differently: what they add to the total, and what it counts instead.
+    recounted: BTreeMap<String, (u64, u64)>,
     /// True if a dimension was left out for lack of room.
     has_overflowed: bool,
 }
@@ -41,9 +45,13 @@ struct Ended {
 }
 
 impl Ended {
-    fn report(&mut self, units: u64) {
+    fn report(&mut self, units: u64, (cost, max): (u64, u64), is_learned: bool) {
         self.reports += 1;
         self.reported = self.reported.saturating_add(units);
+        if is_learned {
+            let (costs, maxes, all) = self.learned;
+            self.learned = (costs + cost, maxes + max, all.saturating_add(units));
+        }
     }
 }
 
@@ -62,8 +70,10 @@ impl Sums {
             failed: 0,
             reported: 0,
             running: Costs::default(),
+            refused: Costs::default(),
             dimensions: Default::default(),
             others: BTreeMap::new(),
+            recounted: BTreeMap::new(),
             has_overflowed: false,
         }
     }
@@ -98,53 +108,83 @@ impl Sums {
         fits
     }
 
-    pub(super) fn end(&mut self, costs: &Costs, outcome: &Outcome, mut used: Used) {
+    /// With `is_partial`, the call may have used more than it says.
+    pub(super) fn end(
+        &mut self,
+        key: &Key,
+        costs: &Costs,
+        outcome: &Outcome,
+        mut used: Used,
+        is_partial: bool,
+    ) {
         self.running.update(costs, u64::wrapping_sub);
         match outcome {
             Outcome::NotSent => {
                 self.started -= 1;
                 return self.left.update(costs, u64::wrapping_add);
             }
-            Outcome::Ok => self.reported += u32::from(used.known.iter().any(Option::is_some)),
+            Outcome::Ok => {}
             Outcome::Throttled { .. } => {
                 self.throttled += 1;
-                // The cluster takes such a call's part of the charge out of the bill, so that has to be in the total.
+                // Whether such a call counts is for the policy to say, so it is in the total, and named apart.
+                self.refused.update(costs, u64::wrapping_add);
                 used = Used::default();
             }
             Outcome::Failed => self.failed += 1,
         }
         self.ended += 1;
-        let is_ok = matches!(outcome, Outcome::Ok);
+        if is_partial {
+            used.keep_from(key, |name| self.part_of(key, name, 1, costs));
+        }
+        if !used.counted.is_empty() {
+            self.recount(key, costs, &used);
+        }
+        let is_learned = matches!(outcome, Outcome::Ok) && !is_partial;
+        self.reported += u32::from(is_learned && used.known.iter().any(Option::is_some));
         let call = costs.pairs().zip(used.known);
         for (sum, ((cost, max), units)) in self.dimensions.iter_mut().zip(call) {
-            let Some(units) = units else {
-                sum.silent = (sum.silent.0 + cost, sum.silent.1 + max);
-                continue;
-            };
-            sum.report(units);
-            if is_ok {
-                let (costs, maxes, all) = sum.learned;
-                sum.learned = (costs + cost, maxes + max, all.saturating_add(units));
+            match units {
+                Some(units) => sum.report(units, (cost, max), is_learned),
+                None => sum.silent = (sum.silent.0 + cost, sum.silent.1 + max),
             }
         }
         for (name, units) in used.others {
             let is_known = self.others.contains_key(&name) || self.charged.contains_key(&name);
             if is_known || self.others.len() < PREPAID_OTHER_DIMENSIONS_MAX {
-                self.others.entry(name).or_default().report(units);
+                let sum = self.others.entry(name).or_default();
+                sum.report(units, (0, 0), is_learned);
             } else {
                 self.has_overflowed = true;
             }
         }
     }
 
+    /// Notes where the provider counts a call differently than its use.
+    fn recount(&mut self, key: &Key, costs: &Costs, used: &Used) {
+        for (name, counted) in &used.counted {
+            let part = self.part_of(key, name, 1, costs);
+            let (own, counted) = (used.get(key, name).unwrap_or(part), counted.unwrap_or(part));
+            // A policy has no more dimensions than this.
+            let has_room =
+                self.recounted.len() < DIMENSIONS_MAX || self.recounted.contains_key(name);
+            if own != counted && has_room {
+                let sums = self.recounted.entry(name.clone()).or_default();
+                *sums = (sums.0.saturating_add(own), sums.1.saturating_add(counted));
+            }
+        }
+    }
+
     /// The part of the charge that belongs to `calls` calls with these costs together.
     pub(super) fn charge_of(&self, key: &Key, calls: u32, costs: &Costs) -> BTreeMap<String, u64> {
-        let part = |name: &String| {
-            let index = key.index_of(name);
-            let costs = (at(&costs.cost, index), at(&costs.max, index));
-            (name.clone(), self.part(name, index, calls, costs))
-        };
+        let part = |name: &String| (name.clone(), self.part_of(key, name, calls, costs));
         self.charged.keys().map(part).collect()
+    }
+
+    /// The same in one dimension.
+    fn part_of(&self, key: &Key, name: &str, calls: u32, costs: &Costs) -> u64 {
+        let index = key.index_of(name);
+        let costs = (at(&costs.cost, index), at(&costs.max, index));
+        self.part(name, index, calls, costs)
     }
 
     /// The cluster's estimate lies at some point between `cost` and `cost_max`, and each call is put at the same point
@@ -184,30 +224,31 @@ impl Sums {
 
     /// The `actual` and `prepaid` of a release.
     pub(super) fn report(&mut self, key: &Key, step: u32) -> (BTreeMap<String, u64>, PrepaidUse) {
-        let mut running = self.charge_of(key, self.started - self.ended, &self.running);
-        running.retain(|_, _| self.is_running());
+        let actual = self.actual(key);
         let mut report = PrepaidUse {
             step,
             started: self.started,
             ended: self.ended,
-            running,
             throttled: self.throttled,
             failed: self.failed,
             ..PrepaidUse::default()
         };
-        for ((name, is_bounded), sum) in key.names().zip(key.bounded()).zip(&self.dimensions) {
-            let (cost, max, used) = sum.learned;
-            if max > 0 {
-                let bound = is_bounded.then(|| (name.to_owned(), max.min(UNITS_MAX)));
-                report.cost_max.extend(bound);
-                report.cost.insert(name.to_owned(), cost.min(UNITS_MAX));
-                report.used.insert(name.to_owned(), used.min(UNITS_MAX));
-            }
+        if self.is_running() {
+            report.running = self.charge_of(key, self.started - self.ended, &self.running);
         }
-        if !report.cost.is_empty() {
-            report.reported = self.reported;
+        self.add_learned(key, &mut report);
+        for (name, total) in actual.iter().filter(|_| self.throttled > 0) {
+            let rest = total.saturating_sub(report.used.get(name).copied().unwrap_or(0));
+            let refused = self.part_of(key, name, self.throttled, &self.refused);
+            report.refused.insert(name.clone(), refused.min(rest));
         }
-        let actual = self.actual(key);
+        for (name, (own, counted)) in &self.recounted {
+            let others = actual
+                .get(name)
+                .map_or(0, |total| total.saturating_sub(*own));
+            let counted = others.saturating_add(*counted).min(UNITS_MAX);
+            report.counted.insert(name.clone(), counted);
+        }
         if self.has_overflowed && !self.is_running() {
             tracing::warn!(
                 target_name = key.target(),
@@ -216,6 +257,28 @@ impl Sums {
             );
         }
         (actual, report)
+    }
+
+    /// Adds the sums from which estimates learn, and whose price the ledger books as settled.
+    fn add_learned(&self, key: &Key, report: &mut PrepaidUse) {
+        for ((name, is_bounded), sum) in key.names().zip(key.bounded()).zip(&self.dimensions) {
+            let (cost, max, used) = sum.learned;
+            if max > 0 {
+                let bound = is_bounded.then(|| (name.to_owned(), max.min(UNITS_MAX)));
+                report.cost_max.extend(bound);
+                report.cost.insert(name.to_owned(), cost.min(UNITS_MAX));
+            }
+            if max > 0 || used > 0 {
+                report.used.insert(name.to_owned(), used.min(UNITS_MAX));
+            }
+        }
+        let others = self.others.iter().filter(|(_, sum)| sum.learned.2 > 0);
+        let others = others.map(|(name, sum)| (name.clone(), sum.learned.2.min(UNITS_MAX)));
+        let room = DIMENSIONS_MAX.saturating_sub(report.used.len());
+        report.used.extend(others.take(room));
+        if !report.cost.is_empty() {
+            report.reported = self.reported;
+        }
     }
 }
 

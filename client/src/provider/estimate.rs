@@ -88,12 +88,8 @@ impl Estimate {
         std::iter::once(("requests", 1, 1)).chain(tokens.into_iter().flatten())
     }
 
-    /// Gives a call these labels and costs. One with tokens asks [singly](Call::singly), because only the cluster can read
-    /// its use from the response.
+    /// Gives a call these labels and costs.
     pub fn apply_to(&self, mut call: Call) -> Call {
-        if self.tokens.is_some() {
-            call = call.singly();
-        }
         for (name, value) in self.labels() {
             call = call.label(name, value);
         }

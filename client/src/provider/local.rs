@@ -73,28 +73,6 @@ pub(crate) fn add_usage(
     }
 }
 
-/// Adds what a node would conclude without usage: a call is one request, and one that was refused or failed has no tokens.
-pub(crate) fn add_status(
-    response: &ProviderResponse,
-    charged: &BTreeMap<String, u64>,
-    actual: &mut BTreeMap<String, u64>,
-) {
-    let is_unserved = response.status >= 400 && !response.partial;
-    for name in charged.keys() {
-        let units = match name.as_str() {
-            "requests" if !response.partial => 1,
-            "tokens" | "input_tokens" | "output_tokens" | "input" | "output" | "cache_read"
-            | "cache_write"
-                if is_unserved =>
-            {
-                0
-            }
-            _ => continue,
-        };
-        actual.entry(name.clone()).or_insert(units);
-    }
-}
-
 /// All tokens, uncached input, output, and cache reads and writes, by the names of OpenAI, Anthropic, Gemini and Bedrock.
 fn usage(json: &str) -> Option<[u64; 5]> {
     let usage: Value = serde_json::from_str(json).ok()?;

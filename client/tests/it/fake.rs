@@ -78,6 +78,8 @@ pub(crate) struct World {
     pub(crate) grants_wishes: bool,
     /// The most calls in a prepaid grant; 0 if there are none.
     pub(crate) prepays: u32,
+    /// What such a grant has.
+    pub(crate) usage_rules: Option<Box<weir_proto::v1::UsageRules>>,
     pub(crate) confirm_after_us: u64,
     pub(crate) extend_every_us: u64,
     pub(crate) would_hold: String,
@@ -179,6 +181,7 @@ impl Fake {
             reply_window_us: 100_000,
             grants_wishes: false,
             prepays: 0,
+            usage_rules: None,
             confirm_after_us: 0,
             extend_every_us: 0,
             would_hold: String::new(),
@@ -389,6 +392,7 @@ impl World {
             would_hold: self.would_hold.clone(),
             calls,
             validity_us: if calls > 0 { 90_000 } else { 0 },
+            usage_rules: self.usage_rules.clone().filter(|_| calls > 0),
         })
     }
 }

@@ -216,7 +216,7 @@ fn response(status: u16, body: &str) -> Response {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_cluster_reads_every_error_and_usage_ends_prepaying() {
+async fn the_cluster_reads_every_error() {
     let (fake, client) = warm().await;
     let settle = async |status, body| {
         let guard = prepaid(&client).await;
@@ -228,11 +228,80 @@ async fn the_cluster_reads_every_error_and_usage_ends_prepaying() {
     let read = settle(418, "").await;
     assert_eq!((read.verdict, read.is_local), (Verdict::Throttled, false));
     assert!(client.start_prepaid(&call()).is_none());
-    settle(200, r#"{"usage":{"prompt_tokens":3,"completion_tokens":1}}"#).await;
-    let before = client.prepaid_stats().calls;
-    run(&client, 1_000, call).await;
-    assert_eq!(client.prepaid_stats().calls, before);
-    assert_eq!(told(&fake), (1_303, 9_100 + 10 + 4));
+}
+
+/// A provider that counts output five times, and nothing of its cache.
+const TABLES: &str = r#"{
+    "usage": [{"input": "in", "output": "out", "cache_read": "old"}],
+    "dimension": {"tokens": {"weights": {"input": 1, "output": 5}, "counts_refused": false, "counts_failed": true}}
+}"#;
+
+fn give_tables(fake: &Fake, tables: &str) {
+    fake.world().usage_rules = Some(Box::new(v1::UsageRules {
+        profile: "own".into(),
+        tables: tables.into(),
+        dimensions: ["cache_read", "requests", "tokens"].map(Into::into).into(),
+        follows_provider: true,
+    }));
+}
+
+#[tokio::test(start_paused = true)]
+async fn usage_is_read_by_the_tables_that_a_grant_has_brought() {
+    const USAGE: &str = r#"{"usage":{"in":3,"out":1,"old":100}}"#;
+    let cut = |body: &str| {
+        let mut response = Response::new("POST", 200, [("", ""); 0], MS);
+        response.feed(body.as_bytes());
+        response
+    };
+    // The response and what the caller says; then the tokens in all, those that are learned from, and the provider's.
+    let cases = [
+        (response(200, USAGE), None, (104, Some(104), Some(8))),
+        (response(200, USAGE), Some(50), (50, Some(50), None)),
+        (response(200, "{}"), None, (10, None, None)),
+        (response(500, "{}"), None, (0, None, Some(10))),
+        (response(429, "{}"), None, (10, None, None)),
+        (cut(USAGE), None, (104, None, Some(10))),
+        (cut(r#"{"usage":{"in":3}}"#), None, (10, None, None)),
+        (Response::missing(), None, (10, None, None)),
+    ];
+    let (fake, client) = start();
+    give_tables(&fake, TABLES);
+    run(&client, 300, call).await;
+    give_tables(&fake, "");
+    for (number, (response, said, expected)) in cases.into_iter().enumerate() {
+        // So that the call has a grant to itself.
+        sleep(300 * MS).await;
+        let mut guards = Vec::new();
+        while !guards.last().is_some_and(Guard::is_prepaid) {
+            guards.push(client.admit_wait(&call()).await.unwrap());
+        }
+        let said = said.map(|units| ("tokens", units));
+        let settled = guards.pop().unwrap().settle_response(response, said);
+        settled.await.unwrap();
+        sleep(300 * MS).await;
+        let mut steps = last_releases(&fake).into_iter().rev();
+        let step = steps.find(|it| it.prepaid.as_ref().is_some_and(|it| it.ended > 0));
+        let (actual, sums) = step.map(|it| (it.actual, it.prepaid.unwrap())).unwrap();
+        let [used, counted] = [&sums.used, &sums.counted].map(|it| it.get("tokens").copied());
+        assert_eq!((actual["tokens"], used, counted), expected, "case {number}");
+        assert_eq!(sums.refused.get("tokens"), (number == 4).then_some(&10));
+        assert_eq!(sums.used.get("cache_read"), (number < 2).then_some(&100));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_ask_singly_until_the_tables_for_their_usage_are_known() {
+    for tables in ["", r#"{"usage":[{"later_key":1}],"dimension":{}}"#] {
+        let (fake, client) = start();
+        give_tables(&fake, tables);
+        run(&client, 300, call).await;
+        assert_eq!(client.prepaid_stats().calls, 0);
+        give_tables(&fake, TABLES);
+        run(&client, 600, call).await;
+        assert!(client.prepaid_stats().calls > 0);
+        client.shutdown().await;
+        assert_eq!(told(&fake), (900, 6_300));
+    }
 }
 
 #[tokio::test(start_paused = true)]

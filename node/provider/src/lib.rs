@@ -20,5 +20,6 @@ mod parse;
 mod profile;
 mod times;
 
-pub use parse::{Parsed, Raw, Usage};
+pub use parse::{Parsed, Raw};
 pub use profile::{Profile, ProfileError, Profiles};
+pub use weir_usage::Usage;

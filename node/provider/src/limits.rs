@@ -8,8 +8,7 @@ pub const HEADER_NAME_BYTES_MAX: usize = 128;
 pub const HEADER_VALUE_BYTES_MAX: usize = 512;
 /// Bytes of an error that are read. Google's, the longest, name their quotas within the first 3 KiB.
 pub const ERROR_BYTES_MAX: usize = 4096;
-/// Bytes of a usage object, four times the largest that was seen.
-pub const USAGE_BYTES_MAX: usize = 2048;
+pub use weir_usage::USAGE_BYTES_MAX;
 /// Besides `date`, clients pass on only the headers whose names contain one of these.
 pub const HEADER_NAME_PARTS: [&str; 5] = [
     "ratelimit",
@@ -29,6 +28,9 @@ pub const PROFILE_BYTES_MAX: usize = 64 * 1024;
 pub const HOSTS_MAX: usize = 32;
 /// Tables of each kind in a profile, with those that it inherits. An error is compared with all of them.
 pub const TABLES_MAX: usize = 128;
+/// Bytes of the tables about usage that go to a client with a prepaid grant, eight times those that are built in. Calls under
+/// a profile with more are not prepaid, because their answers could fill a session's buffer.
+pub const USAGE_TABLES_BYTES_MAX: usize = 16 * 1024;
 /// Bytes of a compiled pattern, which bound the time that it takes for each byte of an error.
 pub const PATTERN_BYTES_MAX: usize = 256 * 1024;
 /// Files in a chain of `extends`.

@@ -1,6 +1,7 @@
 //! What follows from outcomes: metrics, who waits to be woken, and the answers.
 
 use super::choices::list_in_policy;
+use super::responses::Setting;
 use super::submission::{Metadata, Pending};
 use super::{Answered, Handler};
 use crate::request::batch::Decided;
@@ -39,13 +40,26 @@ impl Handler {
     ) -> Answered {
         let answered = Answer::of(operation, outcome, shard);
         answered
-            .map(|it| it.or_meaning(metadata.meaning()))
+            .map(|it| self.with_usage_rules(operation, it.or_meaning(metadata.meaning())))
             .map_err(|error| {
                 let Operation::Worker(WorkerOperation::Admit(ask)) = operation else {
                     return error;
                 };
                 list_in_policy(&self.shards, ask, error)
             })
+    }
+
+    /// Adds to a prepaid grant how the usage of its calls is read.
+    fn with_usage_rules(&self, operation: &Operation, mut answer: Answer) -> Answer {
+        if let Answer::Admit(decision) = &mut answer
+            && let AdmitOutcome::Admitted(admitted) = &decision.outcome
+            && let Some(grant) = admitted.grant.filter(|_| admitted.calls > 0)
+            && let Operation::Worker(WorkerOperation::Admit(ask)) = operation
+        {
+            let setting = Setting::of_grant(&self.shards, &ask.target, grant);
+            decision.usage_rules = Some(Box::new(setting.usage_rules(&self.shards, &ask.target)));
+        }
+        answer
     }
 
     /// Like [`Handler::conclude`], but leaves the answers to the caller.

@@ -6,6 +6,7 @@
 
 use super::choices::list_targets;
 use super::path::{Path, Route};
+use super::responses::drop_repeated_tables;
 use super::submission::{Checked, Metadata, Pending, Prepared, Submission};
 use super::{Answered, Handler};
 use crate::access::Caller;
@@ -207,18 +208,21 @@ impl Pipeline {
                 let shard = submission.pending.shard;
                 self.handler
                     .record(&mut submission.pending, &decided, None, Some(&self.waiters));
+                let mut profiles = Vec::new();
                 let decided = decided.iter().zip(&submission.pending.metadata);
                 for (sequence, ((operation, outcome), metadata)) in
                     submission.sequences.into_iter().zip(decided)
                 {
                     if let Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(admitted))) =
                         outcome
+                        && admitted.calls == 0
                     {
                         answers.put_admitted(sequence, admitted, shard);
                     } else {
-                        let answer =
+                        let mut answer =
                             self.handler
                                 .answer(operation, outcome.clone(), metadata, shard);
+                        drop_repeated_tables(&mut answer, &mut profiles);
                         answers.put(sequence, self.finish(answer));
                     }
                 }

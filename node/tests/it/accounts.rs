@@ -4,6 +4,7 @@ mod commands;
 mod ledger;
 mod prepaid;
 mod prepaid_client;
+mod prepaid_usage;
 mod provider_commands;
 mod restore;
 mod scheduler;

@@ -3,6 +3,7 @@
 use super::Grant;
 use crate::convert::outcome;
 use crate::error::{Reason, WireError};
+use crate::v1;
 use weir_admission::{
     AdmitOutcome, CancelOutcome, ExtendOutcome, Micros, Operation, Outcome, ReleaseOutcome,
     Released, ReportOutcome, Response, ShardId, Verdict, WorkerOperation, WorkerOutcome,
@@ -34,6 +35,8 @@ pub struct Decision {
     pub shard: ShardId,
     /// From a branch, the timeout that an ask needs if it has to go to the leader. Otherwise 0.
     pub leader_within_us: Micros,
+    /// With a prepaid grant, how the usage of its calls is read.
+    pub usage_rules: Option<Box<v1::UsageRules>>,
 }
 
 impl Decision {
@@ -43,6 +46,7 @@ impl Decision {
             outcome,
             shard,
             leader_within_us: 0,
+            usage_rules: None,
         }
     }
 

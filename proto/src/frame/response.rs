@@ -62,6 +62,7 @@ pub struct Admitted {
     pub would_hold: String,
     pub calls: u32,
     pub validity_us: u64,
+    pub usage_rules: Option<Box<v1::UsageRules>>,
 }
 
 /// Units per dimension. Few callers look at them, so their map is built on first use.
@@ -114,6 +115,7 @@ impl From<v1::AdmitResponse> for AskAnswer {
                 would_hold,
                 calls,
                 validity_us,
+                usage_rules,
             }) => Decision::Admitted(Admitted {
                 start_in_us,
                 reply_window_us,
@@ -124,6 +126,7 @@ impl From<v1::AdmitResponse> for AskAnswer {
                 would_hold,
                 calls,
                 validity_us,
+                usage_rules,
             }),
             admit_response::Decision::Deferred(deferred) => Decision::Deferred(deferred),
             admit_response::Decision::Rejected(rejected) => Decision::Rejected(rejected),

@@ -58,6 +58,7 @@ fn admitted_is_converted() {
             would_hold: String::new(),
             calls: 0,
             validity_us: 0,
+            usage_rules: None,
         })),
     };
     let grant = GrantId {

@@ -148,6 +148,7 @@ impl AttemptDriver {
             shard: exchange.shard,
             calls: admitted.calls,
             validity_us: admitted.validity_us,
+            usage_rules: admitted.usage_rules.clone(),
             resumption: Resumption {
                 call: self.call.clone(),
                 ticket: self.ticket,

@@ -22,6 +22,7 @@ pub(crate) struct LiveGrant {
     /// Zero unless the grant is prepaid.
     pub(crate) calls: u32,
     pub(crate) validity_us: u64,
+    pub(crate) usage_rules: Option<Box<v1::UsageRules>>,
     pub(crate) resumption: Resumption,
     /// The clock is read under this lock, so that no check succeeds after the lateness was told.
     pub(crate) lateness: Mutex<Lateness>,

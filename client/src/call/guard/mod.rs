@@ -282,7 +282,11 @@ impl Guard {
         match &self.right {
             Right::Granted { grant } => Some(Grant::from(grant.id)),
             Right::Resumed { id } => Some(Grant::from(*id)),
-            Right::Ungated { .. } | Right::Prepaid(_) => None,
+            Right::Ungated { .. } => None,
+            Right::Prepaid(call) => {
+                call.hot_key().cannot_detach();
+                None
+            }
         }
     }
 

@@ -8,14 +8,14 @@ use crate::client::Owner;
 use crate::clock::Moment;
 use crate::lock::lock;
 use crate::prepaid::{End, Granted, Used};
-use crate::provider::{Verdict, local};
+use crate::provider::Verdict;
 use crate::shared::Destination;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use weir_admission::TargetName;
-use weir_proto::v1::{ProviderResponse, ReleaseRequest, ReleaseResponse};
+use weir_proto::v1::{ProviderResponse, ReleaseRequest, ReleaseResponse, UsageRules};
 
 impl Guard {
     pub(crate) fn prepaid(owner: Arc<Owner>, target: TargetName, call: PrepaidCall) -> Guard {
@@ -50,6 +50,14 @@ impl Guard {
         })
     }
 
+    /// How the usage of its grant's calls is read, if it is [for the stock](Guard::is_for_stock).
+    pub(crate) fn usage_rules(&self) -> Option<&UsageRules> {
+        let Right::Granted { grant } = &self.right else {
+            return None;
+        };
+        grant.usage_rules.as_deref()
+    }
+
     /// Leaves the release to a stock.
     pub(crate) fn hand_over(&mut self) {
         self.end = None;
@@ -76,7 +84,7 @@ pub(super) fn end(
     call: &mut PrepaidCall,
     mut outcome: Outcome,
     mut used: Used,
-    response: Option<Box<ProviderResponse>>,
+    mut response: Option<Box<ProviderResponse>>,
 ) -> (Option<Box<ReleaseRequest>>, Result<(), Error>) {
     let mut checked = outcome.check();
     if checked.is_err() {
@@ -87,14 +95,9 @@ pub(super) fn end(
     {
         (used, checked) = (Used::default(), Err(error));
     }
-    if let Some(response) = &response {
-        let mut actual = used.to_map(call.key());
-        if !response.usage.is_empty() {
-            call.hot_key().cannot_read_usage();
-            local::add_usage(response, call.charged(), &mut actual);
-        }
-        local::add_status(response, call.charged(), &mut actual);
-        used = Used::new(call.key(), actual);
+    if let Some(response) = &mut response {
+        let reader = call.hot_key().usage_reader();
+        reader.complete(call.key(), &outcome, response, &mut used);
     }
     let step = call.end(End {
         outcome,

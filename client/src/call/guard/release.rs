@@ -159,8 +159,7 @@ impl Guard {
     /// Returns within [`crate::Options::answer_within`], with a verdict also in an outage. An ungated call is reported with
     /// the usage that OpenAI, Anthropic, Gemini or Bedrock would mean, and its headers are lost.
     ///
-    /// Of prepaid calls, the cluster gets every error and the newest success. Only it can read usage exactly, so after a
-    /// response that has some, calls with the same key ask singly. Those that were running count as ungated ones do.
+    /// The usage of a prepaid call is read here, by the cluster's profile. The cluster gets every error and the newest success.
     ///
     /// # Errors
     /// The same as [`Guard::settle`].

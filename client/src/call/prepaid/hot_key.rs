@@ -1,8 +1,8 @@
 //! The stock of one key with its clock, and the calls that run on it.
 
+use super::usage::{Profiles, UsageReader};
 use crate::client::Owner;
 use crate::clock::Stopwatch;
-use crate::limits::PREPAID_UNREADABLE_PAUSE_US;
 use crate::lock::lock;
 use crate::prepaid::{AskId, End, Key, Permit, Stock};
 use crate::{Call, Guard, Outcome};
@@ -27,13 +27,17 @@ pub(crate) struct HotKey {
     pub(super) wake_keeper: Notify,
     /// The keeper drops these when it has done all that is due.
     pub(super) flushes: Mutex<Vec<oneshot::Sender<()>>>,
-    is_unreadable: AtomicBool,
+    profiles: Arc<Profiles>,
+    /// That of the newest grant: a node, too, reads a response by the policy that it has then.
+    reader: Mutex<Arc<UsageReader>>,
+    was_detached: AtomicBool,
 }
 
 impl HotKey {
     /// With a stock whose time begins now.
     pub(super) fn new(
         owner: Arc<Owner>,
+        profiles: Arc<Profiles>,
         target: TargetName,
         key: Arc<Key>,
         stock: Stock<Waiter>,
@@ -46,7 +50,9 @@ impl HotKey {
             stock: Mutex::new(stock),
             wake_keeper: Notify::new(),
             flushes: Mutex::default(),
-            is_unreadable: AtomicBool::new(false),
+            profiles,
+            reader: Mutex::default(),
+            was_detached: AtomicBool::new(false),
         }
     }
 
@@ -95,8 +101,15 @@ impl HotKey {
 
     /// Puts the guard that an ask has got into the stock.
     ///
-    /// Returns the guard if its grant is an ordinary one, or nobody wants it any more.
+    /// Returns the guard if its grant is an ordinary one, nobody wants it any more, or the usage of its calls could not be read.
     pub(super) fn stock_up(&self, ask: AskId, mut guard: Guard) -> Option<Guard> {
+        if let Some(rules) = guard.usage_rules() {
+            let Some(reader) = self.profiles.reader(rules) else {
+                tracing::debug!(target_name = %self.target, profile = rules.profile, "no tables for usage, so calls ask singly");
+                return Some(guard);
+            };
+            *lock(&self.reader) = Arc::new(reader);
+        }
         let is_taken = self.with(|stock, now| {
             let granted = guard.as_granted();
             granted.is_some_and(|granted| stock.granted(ask, granted, now).is_ok())
@@ -123,14 +136,16 @@ impl HotKey {
         self.with(Stock::throttled);
     }
 
-    /// A response had a usage object. What that counts for depends on the provider's profile and the policy.
-    pub(crate) fn cannot_read_usage(&self) {
-        self.with(|stock, now| stock.pause(PREPAID_UNREADABLE_PAUSE_US, now));
-        if !self.is_unreadable.swap(true, Ordering::Relaxed) {
+    pub(crate) fn usage_reader(&self) -> Arc<UsageReader> {
+        lock(&self.reader).clone()
+    }
+
+    /// A caller wanted to detach a call. Warns once.
+    pub(crate) fn cannot_detach(&self) {
+        if !self.was_detached.swap(true, Ordering::Relaxed) {
             tracing::warn!(
                 target_name = %self.target,
-                "a prepaid call was settled with a response whose usage only the cluster reads exactly, so such calls ask \
-                 singly from now on; mark them with `Call::singly`, or settle them with their use"
+                "a prepaid call cannot be detached, so it has ended at its estimate; give such calls an id"
             );
         }
     }

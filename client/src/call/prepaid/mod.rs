@@ -2,15 +2,18 @@
 //!
 //! [`crate::prepaid`] keeps the books, and this is its I/O. [`Prepaid`] finds a call's [`hot_key`], on whose stock the call
 //! starts in the caller's own task. If there is no stock, the call has [`missed`]: it waits, or asks by itself. Each hot key
-//! has one task, its [`keeper`], which sends the asks and steps.
+//! has one task, its [`keeper`], which sends the asks and steps. The responses of its calls are read here, for their
+//! [`usage`].
 
 mod hot_key;
 mod keeper;
 mod missed;
+mod usage;
 
 use self::hot_key::HotKey;
 pub(crate) use self::hot_key::PrepaidCall;
 pub(crate) use self::missed::Missed;
+use self::usage::Profiles;
 use crate::call::CheckedCall;
 use crate::client::Owner;
 use crate::lock::lock;
@@ -22,6 +25,7 @@ use tokio::time::Instant;
 /// The hot keys of a client and its clones. Dropping it returns their stock.
 pub(crate) struct Prepaid {
     table: Mutex<Table<Arc<HotKey>>>,
+    profiles: Arc<Profiles>,
     origin: Instant,
 }
 
@@ -29,6 +33,7 @@ impl Prepaid {
     pub(crate) fn new() -> Prepaid {
         Prepaid {
             table: Mutex::default(),
+            profiles: Arc::default(),
             origin: Instant::now(),
         }
     }
@@ -70,7 +75,13 @@ impl Prepaid {
         let key = Arc::new(Key::new("", call.terms()));
         let costs = key.costs_of("", call.terms())?;
         let stock = Stock::new(key.clone(), &costs, 0, 0);
-        let hot = Arc::new(HotKey::new(owner.clone(), target, key.clone(), stock));
+        let hot = Arc::new(HotKey::new(
+            owner.clone(),
+            self.profiles.clone(),
+            target,
+            key.clone(),
+            stock,
+        ));
         table.insert(unknown, key, hot.clone());
         // A runtime that has ended drops the keeper at once, which takes this lock.
         drop(table);

@@ -1,7 +1,6 @@
 //! The verdict, wait and dimension of a call that did not succeed.
 
 use super::headers::Headers;
-use super::json::{self, Leaf};
 use super::quotas;
 use super::reports::Report;
 use crate::Profile;
@@ -11,6 +10,7 @@ use crate::times::{self, DAY, SECOND};
 use std::borrow::Cow;
 use weir_admission::limits::CALLER_DURATION_MAX;
 use weir_admission::{Certainty, Micros, Response, Verdict};
+use weir_usage::json::{self, Leaf};
 
 /// The parts of an error that rules look at.
 pub(super) struct Failure<'a> {

@@ -2,27 +2,24 @@
 //!
 //! `headers` keeps those that are within bounds, `reports` finds the limits in them, with `ietf` for the structured
 //! fields, and `periods` makes readings of them. `failure` gives the verdict and wait of an error, with the limits that
-//! `quotas` finds in its text. `usage` reads and weighs the tokens. Errors and usage are both read through `json`.
+//! `quotas` finds in its text. [`weir_usage`] reads and weighs the tokens, since clients do that too.
 //!
 //! A success runs no regular expression. Nothing here reads a clock or fails: what is not understood is left out.
 
 mod failure;
 mod headers;
 mod ietf;
-mod json;
 mod periods;
 mod quotas;
 mod reports;
-mod usage;
-
-pub use usage::Usage;
 
 use crate::Profile;
 use failure::Failure;
 use headers::Headers;
 use std::collections::BTreeMap;
 use weir_admission::limits::{CALLER_DURATION_MAX, READINGS_MAX};
-use weir_admission::{Amounts, Reading, Response, Verdict};
+use weir_admission::{Amounts, DimensionName, Reading, Response};
+use weir_usage::{Ended, Usage, json};
 
 /// A provider's response, as a client passes it on. It may exceed the bounds in [`limits`](crate::limits).
 #[derive(Clone, Copy, Debug)]
@@ -51,19 +48,16 @@ pub struct Parsed {
 }
 
 impl Parsed {
-    /// What a policy's own limits and prices count of the call: 1 of `requests`, all `tokens`, `output_tokens` and
-    /// `input_tokens`. The last includes cached tokens, except where `has_dimension` is true for `cache_read` or
-    /// `cache_write`, which then have them.
-    ///
-    /// Without usage, a call that was refused or failed has 0 tokens. One that may have been served names no tokens, so
-    /// that its estimate stays.
-    pub fn actual(&self, has_dimension: impl Fn(&str) -> bool) -> Amounts {
-        usage::actual(self.known_usage(), has_dimension)
-    }
-
-    fn known_usage(&self) -> Option<Usage> {
-        let is_unserved = self.response.verdict != Verdict::Ok && !self.response.is_partial;
-        self.usage.or(is_unserved.then(Usage::default))
+    /// What a policy with these dimensions counts of the call, as [`Ended::actual`] says.
+    pub fn actual(&self, dimensions: &[DimensionName]) -> Amounts {
+        let ended = Ended {
+            usage: self.usage,
+            verdict: self.response.verdict,
+            is_partial: self.response.is_partial,
+        };
+        let actual = ended.actual(|name| dimensions.iter().find(|it| it.as_str() == name));
+        let actual = actual.map(|(dimension, units)| (dimension.clone(), units));
+        Amounts::new(actual.collect()).unwrap_or_default()
     }
 }
 
@@ -92,12 +86,13 @@ impl Profile {
             failure.explain(self, &headers, &reports, &mut response);
         }
         tidy(&mut response.readings);
-        let usage = usage::read(self, raw.usage);
-        let has_failed = matches!(response.verdict, Verdict::Failed | Verdict::Overloaded);
-        let has_broken_off = is_served && error.is_some() && (has_failed || usage.is_some());
-        // Without a status, nobody knows what the provider did.
-        response.is_partial = raw.partial || raw.status == 0 || has_broken_off;
-        response.counted = usage::counted(self, &response, usage);
+        let usage = self.usage.read(raw.usage);
+        let ended = Ended::new(raw.status, raw.partial, response.verdict, usage);
+        let counted = self.file.dimension.iter();
+        let counted =
+            counted.filter_map(|(name, it)| Some((name.0.clone(), ended.counted(&it.counting())?)));
+        response.is_partial = ended.is_partial;
+        response.counted = Amounts::new(counted.collect()).unwrap_or_default();
         Parsed { response, usage }
     }
 }

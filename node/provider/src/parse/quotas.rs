@@ -1,7 +1,6 @@
 //! The limits that the text of an error names.
 
 use super::failure::Failure;
-use super::json::Leaf;
 use super::periods;
 use crate::Profile;
 use crate::limits::MESSAGES_MAX;
@@ -9,6 +8,7 @@ use crate::profile::file::QuotaRule;
 use crate::times::{self, DAY, MINUTE};
 use weir_admission::limits::{PERIOD_MAX, PERIOD_MIN};
 use weir_admission::{Certainty, DimensionName, Micros, Reading, Response, Verdict};
+use weir_usage::json::Leaf;
 
 /// A limit that refused a call.
 #[derive(Clone, Copy)]

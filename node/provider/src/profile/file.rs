@@ -1,10 +1,11 @@
 //! The keys of a profile's file, and what `extends` does with each. `docs/reference/providers.md` explains them.
 
-use super::values::{Field, Header, Host, List, Name, Pattern, Period, Status};
+use super::values::{Header, Host, List, Name, Pattern, Period, Status};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use toml::Spanned;
 use weir_admission::{ProviderCounts, ProviderWindow, Verdict};
+use weir_usage::{Counting, UsageFormat, Weights};
 
 /// One file. Named tables are merged key by key with inherited ones; rules come before inherited ones.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -51,6 +52,16 @@ inherited! {
         provider_counts: Counts,
         counts_refused: bool,
         counts_failed: bool,
+    }
+}
+
+impl Dimension {
+    pub(crate) fn counting(&self) -> Counting {
+        Counting {
+            weights: self.weights,
+            counts_refused: self.counts_refused == Some(true),
+            counts_failed: self.counts_failed == Some(true),
+        }
     }
 }
 
@@ -103,17 +114,6 @@ inherited! {
     }
 }
 
-/// Units for each call, and for each token of a kind.
-#[derive(Clone, Copy, Debug, Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub(crate) struct Weights {
-    pub(crate) call: u16,
-    pub(crate) input: u16,
-    pub(crate) cache_read: u16,
-    pub(crate) cache_write: u16,
-    pub(crate) output: u16,
-}
-
 /// Gives the verdict of an error that meets all its conditions.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -151,24 +151,6 @@ pub(crate) struct QuotaRule {
 
 impl QuotaRule {
     pub(crate) const GROUPS: [&str; 5] = ["dimension", "per", "limit", "used", "requested"];
-}
-
-/// One form of usage objects. Of each list, the first that is present counts.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub(crate) struct UsageFormat {
-    /// The form applies if one of these is present; without them, one of `input`, `output` and `total`.
-    pub(crate) when: List<Field>,
-    pub(crate) input: List<Field>,
-    pub(crate) more_input: List<Field>,
-    pub(crate) cache_read: List<Field>,
-    pub(crate) cache_write: List<Field>,
-    pub(crate) output: List<Field>,
-    pub(crate) reasoning: List<Field>,
-    pub(crate) total: List<Field>,
-    pub(crate) cost_usd: List<Field>,
-    pub(crate) input_includes_cache: bool,
-    pub(crate) output_excludes_reasoning: bool,
 }
 
 /// What a reset without a unit counts.

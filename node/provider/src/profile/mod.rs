@@ -14,10 +14,12 @@ pub(crate) mod values;
 pub use error::ProfileError;
 pub use set::Profiles;
 
+use crate::limits::USAGE_TABLES_BYTES_MAX;
 use file::{Dimension, File, Limit, items};
 use std::collections::BTreeMap;
 use values::Header;
 use weir_admission::DimensionName;
+use weir_usage::Tables;
 
 /// What is known of one provider's responses.
 #[derive(Debug, Default)]
@@ -31,12 +33,23 @@ pub struct Profile {
     pub(crate) by_header: BTreeMap<String, Vec<usize>>,
     /// The same for headers that end in a period, by what comes before it.
     pub(crate) by_stem: BTreeMap<String, Vec<usize>>,
+    pub(crate) usage: Tables,
+    usage_json: String,
 }
 
 impl Profile {
     fn new(name: &str, file: File) -> Profile {
+        let dimensions = file.dimension.iter();
+        let usage = Tables {
+            usage: file.usage.iter().map(|it| it.get_ref().clone()).collect(),
+            dimension: dimensions
+                .map(|(name, it)| (name.0.to_string(), it.counting()))
+                .collect(),
+        };
         let mut profile = Profile {
             name: name.to_owned(),
+            usage_json: usage.to_json(),
+            usage,
             ..Profile::default()
         };
         let enabled = file.limit.iter().filter(|it| it.1.enabled != Some(false));
@@ -63,6 +76,11 @@ impl Profile {
     /// The name of its file, without `.toml`.
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// Its [`Tables`] as JSON, for a client that reads usage itself. `None` if they exceed [`USAGE_TABLES_BYTES_MAX`].
+    pub fn usage_tables(&self) -> Option<&str> {
+        Some(self.usage_json.as_str()).filter(|it| it.len() <= USAGE_TABLES_BYTES_MAX)
     }
 
     pub(crate) fn dimension(&self, name: &DimensionName) -> Option<&Dimension> {

@@ -3,60 +3,11 @@
 use crate::limits::{HEADER_NAME_BYTES_MAX, HEADER_NAME_PARTS, PATTERN_BYTES_MAX};
 use crate::times;
 use regex::bytes::{Regex, RegexBuilder};
-use serde::de::value::SeqAccessDeserializer;
-use serde::de::{self, IntoDeserializer, Visitor};
-use serde::{Deserialize, Deserializer};
-use std::fmt;
-use std::marker::PhantomData;
+use serde::Deserialize;
 use std::sync::{Arc, OnceLock};
 use weir_admission::limits::{PERIOD_MAX, PERIOD_MIN};
 use weir_admission::{DimensionName, Micros};
-
-/// A list, which may be written as its only item.
-#[derive(Clone, Debug)]
-pub(crate) struct List<T>(pub(crate) Vec<T>);
-
-impl<T> Default for List<T> {
-    fn default() -> Self {
-        List(Vec::new())
-    }
-}
-
-impl<T> std::ops::Deref for List<T> {
-    type Target = [T];
-
-    fn deref(&self) -> &[T] {
-        &self.0
-    }
-}
-
-impl<'de, T: Deserialize<'de>> Deserialize<'de> for List<T> {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        struct Items<T>(PhantomData<T>);
-
-        impl<'de, T: Deserialize<'de>> Visitor<'de> for Items<T> {
-            type Value = Vec<T>;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a value or a list of values")
-            }
-
-            fn visit_str<E: de::Error>(self, item: &str) -> Result<Vec<T>, E> {
-                Ok(vec![T::deserialize(item.into_deserializer())?])
-            }
-
-            fn visit_i64<E: de::Error>(self, item: i64) -> Result<Vec<T>, E> {
-                Ok(vec![T::deserialize(item.into_deserializer())?])
-            }
-
-            fn visit_seq<A: de::SeqAccess<'de>>(self, items: A) -> Result<Vec<T>, A::Error> {
-                Vec::deserialize(SeqAccessDeserializer::new(items))
-            }
-        }
-
-        from.deserialize_any(Items(PhantomData)).map(List)
-    }
-}
+pub(crate) use weir_usage::List;
 
 /// The name of a header in lower case. It may end in [`Header::PER`].
 #[derive(Clone, Debug, Deserialize)]
@@ -151,30 +102,6 @@ impl TryFrom<i64> for Status {
             Ok(status @ 200..=599) => Ok(Status(status)),
             _ => Err(format!("{number} is no status; write one from 200 to 599")),
         }
-    }
-}
-
-/// A number in a usage object: `key`, or `parent.key`.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(try_from = "String")]
-pub(crate) struct Field {
-    /// Empty at the top.
-    pub(crate) parent: String,
-    pub(crate) key: String,
-}
-
-impl TryFrom<String> for Field {
-    type Error = String;
-
-    fn try_from(path: String) -> Result<Field, String> {
-        let (parent, key) = path.split_once('.').unwrap_or(("", &path));
-        if key.is_empty() || key.contains('.') {
-            return Err(format!(
-                "{path:?} is no field; write \"key\" or \"parent.key\""
-            ));
-        }
-        let (parent, key) = (parent.to_owned(), key.to_owned());
-        Ok(Field { parent, key })
     }
 }
 

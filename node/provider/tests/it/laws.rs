@@ -4,7 +4,7 @@ use crate::Sample;
 use crate::responses::{cases, label};
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
-use weir_admission::{Certainty, ProviderWindow, Verdict};
+use weir_admission::{Certainty, DimensionName, ProviderWindow, Verdict};
 use weir_provider::limits::{
     ERROR_BYTES_MAX, HEADER_VALUE_BYTES_MAX, HEADERS_MAX, USAGE_BYTES_MAX,
 };
@@ -90,7 +90,8 @@ proptest! {
         }
         let parsed = parse(label, &sample);
         prop_assert_eq!(parsed.response.violation(), None);
-        prop_assert!(!parsed.actual(|_| true).is_empty());
+        let usual = DimensionName::OF_PROVIDERS.map(|it| DimensionName::new(it).unwrap());
+        prop_assert!(!parsed.actual(&usual).is_empty());
         prop_assert!(parsed.response.verdict != Verdict::Ok || parsed.response.wait == 0);
     }
 

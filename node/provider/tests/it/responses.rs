@@ -3,7 +3,7 @@
 use crate::Sample;
 use std::fmt::Write;
 use std::time::Duration;
-use weir_admission::Amounts;
+use weir_admission::{Amounts, DimensionName};
 use weir_provider::{Parsed, Profiles};
 
 const CASES: &str = include_str!("responses.txt");
@@ -134,7 +134,8 @@ usage {"input_tokens":1,"cache_read_input_tokens":20,"cache_creation_input_token
     let profiles = Profiles::built_in();
     for (response, own, expected) in cases {
         let parsed = Sample::of(response).parse(profiles.for_label(Some("anthropic")));
-        let actual = parsed.actual(|it| own.contains(&it));
+        let names = DimensionName::OF_PROVIDERS.iter().chain(own);
+        let actual = parsed.actual(&Vec::from_iter(names.flat_map(|it| DimensionName::new(it))));
         assert_eq!(amounts(&actual), expected, "{response} with {own:?}");
     }
 }

@@ -4,6 +4,8 @@
 //! response just before the release is queued for the log. Followers apply the numbers, so they stay equal even if their
 //! [`profiles`] differ. The texts go no further than that: not into the log, nor into spans, metrics or the node's own log.
 //!
+//! Few responses of prepaid calls reach a node. Their grant has the rules by which the client reads their usage instead.
+//!
 //! A node that passes a release on, as a branch or for a caller that cannot follow a hint, sends the response unparsed, with
 //! the caller's address. It also parses it by what it knows, so that the release is complete as it is. A branch needs that
 //! for the calls that it answers itself, and so does a leader whose program knows no responses.
@@ -12,16 +14,18 @@ mod profiles;
 
 pub use self::profiles::LoadedProfiles;
 
+use super::Answered;
 use super::shards::Shards;
 use super::submission::{Metadata, Submission};
 use ring::digest::{Context, SHA256};
 use std::net::IpAddr;
 use weir_admission::{
-    Amounts, DimensionName, LabelValue, Operation, Policy, Principal, ProviderName, Release, Rules,
-    State, TargetName, WorkerOperation,
+    Amounts, DimensionName, GrantId, LabelValue, Operation, Policy, Principal, ProviderName,
+    Release, Rules, State, TargetName, WorkerOperation,
 };
-use weir_proto::call::{Meaning, Unparsed, implied_response};
-use weir_provider::Raw;
+use weir_proto::call::{Answer, Meaning, Unparsed, implied_response};
+use weir_proto::v1::UsageRules;
+use weir_provider::{Profile, Profiles, Raw};
 
 /// What a node knows of a call's target, as far as its response is concerned.
 pub(crate) struct Setting {
@@ -47,13 +51,17 @@ impl Setting {
 
     /// From this node's replica. Without one, the target is taken to have no provider, and the usual dimensions.
     pub(super) fn of_replica(shards: &Shards, release: &Release) -> Setting {
-        let target = &release.target;
+        Setting::of_grant(shards, &release.target, release.grant)
+    }
+
+    /// The same for a live grant.
+    pub(super) fn of_grant(shards: &Shards, target: &TargetName, grant: GrantId) -> Setting {
         let replica = shards.replica(shards.shard_of(target));
         let known = replica.and_then(|replica| {
             replica.peek(|state| {
                 Some(Setting {
                     provider: state.policy(target)?.provider.clone(),
-                    label: state.provider_of(target, release.grant).cloned(),
+                    label: state.provider_of(target, grant).cloned(),
                     dimensions: state.dimensions(target).cloned().collect(),
                     knows_partial: state.rules() >= Rules::V4,
                 })
@@ -70,30 +78,45 @@ impl Setting {
         })
     }
 
-    /// The policy's dimension for a kind of use. Without a provider, prices may name `input` and `output`.
-    fn dimension_for(&self, kind: &DimensionName) -> Option<&DimensionName> {
-        let named = |name: &str| self.dimensions.iter().find(|it| it.as_str() == name);
-        named(kind.as_str()).or_else(|| named(kind.as_str().strip_suffix("_tokens")?))
-    }
-
-    /// Completes a release from its response.
-    pub(crate) fn parse(&self, shards: &Shards, release: &mut Release, unparsed: &Unparsed) {
-        let profiles = shards.profiles().get();
-        let profile = match self.provider.as_ref().map(ProviderName::as_str) {
+    fn profile<'a>(
+        &self,
+        shards: &Shards,
+        profiles: &'a Profiles,
+        target: &TargetName,
+    ) -> &'a Profile {
+        match self.provider.as_ref().map(ProviderName::as_str) {
             None => profiles.for_label(None),
             Some(ProviderName::ANY) => {
                 let label = self.label.as_ref().map(LabelValue::as_str);
                 let is_host = |label: &str| label.contains(['.', ':']) || label == "localhost";
                 if let Some(name) = label.filter(|it| !is_host(it) && profiles.find(it).is_none()) {
-                    shards.profiles().warn_of_missing(&release.target, name);
+                    shards.profiles().warn_of_missing(target, name);
                 }
                 profiles.for_label(label)
             }
             Some(name) => profiles.get(name).unwrap_or_else(|| {
-                shards.profiles().warn_of_missing(&release.target, name);
+                shards.profiles().warn_of_missing(target, name);
                 profiles.for_label(None)
             }),
-        };
+        }
+    }
+
+    /// What the holder of a prepaid grant needs to read usage as [`Setting::parse`] does.
+    pub(super) fn usage_rules(&self, shards: &Shards, target: &TargetName) -> UsageRules {
+        let profiles = shards.profiles().get();
+        let profile = self.profile(shards, &profiles, target);
+        UsageRules {
+            profile: profile.name().to_owned(),
+            tables: profile.usage_tables().unwrap_or_default().to_owned(),
+            dimensions: self.dimensions.iter().map(ToString::to_string).collect(),
+            follows_provider: self.provider.is_some(),
+        }
+    }
+
+    /// Completes a release from its response.
+    pub(crate) fn parse(&self, shards: &Shards, release: &mut Release, unparsed: &Unparsed) {
+        let profiles = shards.profiles().get();
+        let profile = self.profile(shards, &profiles, &release.target);
         let response = unparsed.response();
         let parsed = profile.parse(&Raw {
             status: response.status,
@@ -104,13 +127,11 @@ impl Setting {
             usage: &response.usage,
             partial: response.partial,
         });
-        let is_usable = !parsed.response.is_partial || self.knows_partial;
-        let has = |name: &str| self.dimensions.iter().any(|it| it.as_str() == name);
-        let actual = parsed.actual(has);
-        let actual = actual.iter().filter(|_| is_usable);
-        let actual =
-            actual.filter_map(|(it, units)| Some((self.dimension_for(it)?.clone(), units)));
-        let actual = Amounts::new(actual.collect()).unwrap_or_default();
+        let actual = if parsed.response.is_partial && !self.knows_partial {
+            Amounts::default()
+        } else {
+            parsed.actual(&self.dimensions)
+        };
         unparsed.complete(release, parsed.response, &actual);
     }
 }
@@ -154,6 +175,20 @@ pub(super) fn prepare_for_log(shards: &Shards, submission: &mut Submission) {
             release.response = None;
         } else if let Some(response) = &mut release.response {
             response.reporter = reporter(&release.principal, address);
+        }
+    }
+}
+
+/// Lets only the first prepaid grant among answers that go out together have its profile's tables, which are far longer than
+/// the rest of it. `told` has the names of the profiles so far.
+pub(super) fn drop_repeated_tables(answer: &mut Answered, told: &mut Vec<String>) {
+    if let Ok(Answer::Admit(decision)) = answer
+        && let Some(rules) = &mut decision.usage_rules
+    {
+        if told.contains(&rules.profile) {
+            rules.tables = String::new();
+        } else {
+            told.push(rules.profile.clone());
         }
     }
 }

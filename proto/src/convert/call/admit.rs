@@ -174,10 +174,8 @@ pub fn write(decided: call::Decision) -> v1::AdmitResponse {
     let (decision, policy_version) = match decided.outcome {
         AdmitOutcome::Admitted(admitted) => {
             let version = admitted.policy_version;
-            (
-                Decision::Admitted(write_admitted(&admitted, shard)),
-                version,
-            )
+            let admitted = write_admitted(&admitted, shard, decided.usage_rules);
+            (Decision::Admitted(admitted), version)
         }
         AdmitOutcome::Deferred(deferred) => {
             let version = deferred.policy_version;
@@ -195,7 +193,11 @@ pub fn write(decided: call::Decision) -> v1::AdmitResponse {
     }
 }
 
-fn write_admitted(admitted: &Admitted, shard: ShardId) -> v1::Admitted {
+fn write_admitted(
+    admitted: &Admitted,
+    shard: ShardId,
+    usage_rules: Option<Box<v1::UsageRules>>,
+) -> v1::Admitted {
     v1::Admitted {
         start_in_us: admitted.start_in,
         reply_window_us: admitted.reply_window,
@@ -206,6 +208,7 @@ fn write_admitted(admitted: &Admitted, shard: ShardId) -> v1::Admitted {
         would_hold: text_of(admitted.would_hold.as_ref()),
         calls: admitted.calls,
         validity_us: admitted.validity,
+        usage_rules,
     }
 }
 

@@ -24,6 +24,10 @@ pub fn read_answer(
             outcome: read_decision(&response)?,
             shard,
             leader_within_us: response.home_within_us,
+            usage_rules: match response.decision? {
+                Decision::Admitted(admitted) => admitted.usage_rules,
+                Decision::Deferred(_) | Decision::Rejected(_) => None,
+            },
         }),
         Answer::Release(response) => call::Answer::Release(read_receipt(&response)?),
         Answer::Cancel(response) => call::Answer::Cancel(match response.status() {

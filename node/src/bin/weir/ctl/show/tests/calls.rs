@@ -33,6 +33,7 @@ fn decisions_show_what_to_do_next() {
         would_hold: String::new(),
         calls: 0,
         validity_us: 0,
+        usage_rules: None,
     }));
     check_both("admitted", |form| decision(&request(), &admitted, form));
     check("admitted.quiet", &grant_only(&admitted));

@@ -6,36 +6,45 @@ use std::fmt;
 
 /// A string or number, and where it stands. The items of an array stand where the array does.
 #[derive(Debug)]
-pub(super) struct Leaf<'a> {
-    pub(super) place: Place<'a>,
-    pub(super) value: Value<'a>,
+pub struct Leaf<'a> {
+    /// Where it stands.
+    pub place: Place<'a>,
+    /// What it is.
+    pub value: Value<'a>,
 }
 
+/// Where a leaf stands.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Place<'a> {
+pub struct Place<'a> {
     /// The key of its object; empty at the top.
-    pub(super) parent: &'a str,
-    pub(super) key: &'a str,
+    pub parent: &'a str,
+    /// Its own key.
+    pub key: &'a str,
     /// The objects and arrays around it.
-    pub(super) depth: u8,
+    pub depth: u8,
     /// The same for all leaves of an object.
-    pub(super) object: u32,
+    pub object: u32,
 }
 
+/// What a leaf is.
 #[derive(Debug)]
-pub(super) enum Value<'a> {
+pub enum Value<'a> {
+    /// A string, without escapes.
     Text(Cow<'a, str>),
+    /// A number.
     Number(f64),
 }
 
 impl Leaf<'_> {
-    pub(super) fn is_in(&self, fields: &[String]) -> bool {
+    /// True if its key is one of these, in any case.
+    pub fn is_in(&self, fields: &[String]) -> bool {
         fields
             .iter()
             .any(|it| it.eq_ignore_ascii_case(self.place.key))
     }
 
-    pub(super) fn text(&self) -> Option<&str> {
+    /// `None` for a number.
+    pub fn text(&self) -> Option<&str> {
         match &self.value {
             Value::Text(text) => Some(text),
             Value::Number(_) => None,
@@ -43,7 +52,7 @@ impl Leaf<'_> {
     }
 
     /// A number that is not negative, also in quotes.
-    pub(super) fn number(&self) -> Option<f64> {
+    pub fn number(&self) -> Option<f64> {
         let number = match &self.value {
             Value::Text(text) => text.parse().ok()?,
             Value::Number(number) => *number,
@@ -53,7 +62,7 @@ impl Leaf<'_> {
 }
 
 /// The leaves of the first value in a text, and whether that was whole.
-pub(super) fn leaves(text: &str) -> (Vec<Leaf<'_>>, bool) {
+pub fn leaves(text: &str) -> (Vec<Leaf<'_>>, bool) {
     let mut found = Found {
         leaves: Vec::with_capacity(16),
         objects: 0,

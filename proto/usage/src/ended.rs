@@ -1,0 +1,109 @@
+//! What a call counts for, by its response.
+
+use crate::{Counting, Usage, Weights};
+use weir_admission::limits::UNITS_MAX;
+use weir_admission::{DimensionName, Verdict};
+
+const CACHE_READ: &str = "cache_read";
+const CACHE_WRITE: &str = "cache_write";
+
+/// What a response says of its call's use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Ended {
+    /// `None` if it has none that can be read.
+    pub usage: Option<Usage>,
+    /// What the provider did with the call.
+    pub verdict: Verdict,
+    /// True if the call may have used more, so that it counts for at least its charge.
+    pub is_partial: bool,
+}
+
+impl Ended {
+    /// Of a response with this HTTP status, or 0 if none came. `is_cut` says that its body was not read to its end.
+    pub fn new(status: u32, is_cut: bool, verdict: Verdict, usage: Option<Usage>) -> Ended {
+        let has_failed = matches!(verdict, Verdict::Failed | Verdict::Overloaded);
+        let has_error_event = (100..400).contains(&status) && verdict != Verdict::Ok;
+        let has_broken_off = has_error_event && (has_failed || usage.is_some());
+        Ended {
+            usage,
+            verdict,
+            // Without a status, nobody knows what the provider did.
+            is_partial: is_cut || status == 0 || has_broken_off,
+        }
+    }
+
+    /// What a policy's own limits and prices count of the call: 1 of `requests`, all `tokens`, `output_tokens` and
+    /// `input_tokens`. `named` finds a dimension of the policy. Cached tokens are input, unless it has `cache_read` or
+    /// `cache_write` for them. Without a provider, its prices may name `input` and `output`.
+    ///
+    /// Without usage, a call that was refused or failed has 0 tokens. One that may have been served names no tokens, so
+    /// that its estimate stays.
+    pub fn actual<D>(&self, named: impl Fn(&str) -> Option<D>) -> impl Iterator<Item = (D, u64)> {
+        let is_unserved = self.verdict != Verdict::Ok && !self.is_partial;
+        let usage = self.usage.or(is_unserved.then(Usage::default));
+        let split = usage.filter(|it| it.unsplit == 0);
+        let apart = |name| split.filter(|_| named(name).is_some());
+        let cache_read = apart(CACHE_READ).map(|it| it.cache_read);
+        let cache_write = apart(CACHE_WRITE).map(|it| it.cache_write);
+        let input = split.map(|it| {
+            let others = [cache_read, cache_write, Some(it.output)].into_iter();
+            others.flatten().fold(it.total(), u64::saturating_sub)
+        });
+        let kinds = [
+            (CACHE_READ, cache_read),
+            (CACHE_WRITE, cache_write),
+            (DimensionName::INPUT_TOKENS, input),
+            (DimensionName::OUTPUT_TOKENS, split.map(|it| it.output)),
+            (DimensionName::REQUESTS, Some(1)),
+            (DimensionName::TOKENS, usage.map(|it| it.total())),
+        ];
+        kinds.into_iter().filter_map(move |(kind, units)| {
+            let units = units?.min(UNITS_MAX);
+            let dimension = named(kind).or_else(|| named(kind.strip_suffix("_tokens")?))?;
+            Some((dimension, units))
+        })
+    }
+
+    /// What the provider's limits count of the call in one dimension. `None` if that is unknown, so that the charge stands.
+    pub fn counted(&self, counting: &Counting) -> Option<u64> {
+        let keeps_charge = match self.verdict {
+            _ if self.usage.is_some() || self.is_partial => None,
+            Verdict::Ok => None,
+            Verdict::Failed | Verdict::Overloaded => Some(counting.counts_failed),
+            Verdict::Throttled | Verdict::Exhausted | Verdict::Unpaid | Verdict::TooLarge => {
+                Some(counting.counts_refused)
+            }
+        };
+        match keeps_charge {
+            None => weigh(counting.weights?, self.usage),
+            Some(true) => None,
+            Some(false) => Some(0),
+        }
+    }
+}
+
+fn weigh(weights: Weights, usage: Option<Usage>) -> Option<u64> {
+    let call = u64::from(weights.call);
+    let kinds = [
+        weights.input,
+        weights.cache_read,
+        weights.cache_write,
+        weights.output,
+    ];
+    if kinds == [0; 4] {
+        return Some(call);
+    }
+    let usage = usage?;
+    if usage.unsplit > 0 && weights.input != weights.output {
+        return None;
+    }
+    let tokens = [
+        usage.input + usage.unsplit,
+        usage.cache_read,
+        usage.cache_write,
+        usage.output,
+    ];
+    let parts = kinds.into_iter().zip(tokens);
+    let parts = parts.map(|(weight, tokens)| tokens.saturating_mul(weight.into()));
+    Some(parts.fold(call, u64::saturating_add).min(UNITS_MAX))
+}
