@@ -53,9 +53,7 @@ impl Demand {
     /// Counts a call.
     pub(super) fn arrived(&mut self, costs: &Costs, now: Micros) {
         self.advance(now);
-        let mut counted = *costs;
-        counted.update(&self.largest, u64::min);
-        self.sum.update(&counted, u64::saturating_add);
+        self.sum.add_up_to(costs, &self.largest);
         self.summed += 1;
         self.arrivals += 1;
         // Half as many keep a key busy, so that one near the threshold does not change back and forth.

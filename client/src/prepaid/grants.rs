@@ -160,6 +160,7 @@ impl Grants {
     }
 
     /// Starts a call on the oldest grant that it fits, and closes those before it.
+    #[inline]
     pub(super) fn start(&mut self, costs: &Costs, now: Micros) -> Result<Permit, Lack> {
         loop {
             let serial = *self.open.front().ok_or(Lack::Empty)?;
@@ -206,14 +207,15 @@ impl Grants {
     }
 
     /// Returns the serial number of the call's grant.
-    pub(super) fn end(&mut self, key: &Key, permit: Permit, end: End) -> u64 {
+    #[inline]
+    pub(super) fn end(&mut self, key: &Key, permit: Permit, mut end: End) -> u64 {
         let serial = permit.serial;
         let Some(live) = self.live.get_mut(&serial) else {
             return serial;
         };
         let is_partial = end.response.as_ref().is_some_and(|it| it.partial);
         live.sums
-            .end(key, &permit.costs, &end.outcome, end.used, is_partial);
+            .end(key, &permit.costs, &end.outcome, &mut end.used, is_partial);
         let is_sampled = match end.outcome {
             Outcome::NotSent => false,
             Outcome::Throttled { .. } => true,

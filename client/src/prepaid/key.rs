@@ -140,11 +140,23 @@ pub struct Costs {
 
 impl Costs {
     /// Combines each number with its counterpart.
+    #[inline]
     pub(super) fn update(&mut self, other: &Costs, by: impl Fn(u64, u64) -> u64) {
         self.dimensions = other.dimensions;
         let own = self.cost.iter_mut().zip(&mut self.max);
         for ((cost, max), other) in own.zip(other.pairs()) {
             (*cost, *max) = (by(*cost, other.0), by(*max, other.1));
+        }
+    }
+
+    /// Adds each number of `other`, but no more than its counterpart in `most`.
+    #[inline]
+    pub(super) fn add_up_to(&mut self, other: &Costs, most: &Costs) {
+        self.dimensions = other.dimensions;
+        let own = self.cost.iter_mut().zip(&mut self.max);
+        for ((cost, max), (other, most)) in own.zip(other.pairs().zip(most.pairs())) {
+            *cost = cost.saturating_add(other.0.min(most.0));
+            *max = max.saturating_add(other.1.min(most.1));
         }
     }
 
@@ -162,6 +174,7 @@ impl Costs {
         }
     }
 
+    #[inline]
     pub(super) fn fits(&self, room: &Costs) -> bool {
         let mut both = self.pairs().zip(room.pairs());
         both.all(|(own, room)| own.0 <= room.0 && own.1 <= room.1)
@@ -171,8 +184,16 @@ impl Costs {
 /// What one call has reported as its use. The default reports nothing.
 #[derive(Debug, Default)]
 pub struct Used {
-    /// In the key's dimensions.
-    pub(super) known: [Option<u64>; DIMENSIONS_MAX],
+    /// In the key's dimensions. Each call's use is moved several times, so it is kept small.
+    units: Units,
+    is_known: [bool; DIMENSIONS_MAX],
+    pub(super) further: Option<Box<Further>>,
+}
+
+/// What few calls have.
+#[derive(Debug, Default)]
+pub(super) struct Further {
+    /// The use in dimensions that the key lacks.
     pub(super) others: BTreeMap<String, u64>,
     /// What the provider's limits count instead; `None` for the call's part of the charge.
     pub(super) counted: Vec<(String, Option<u64>)>,
@@ -180,6 +201,7 @@ pub struct Used {
 
 impl Used {
     /// The use of a call with this key. Of a repeated dimension, the last counts.
+    #[inline]
     pub fn new<N: AsRef<str>>(key: &Key, actual: impl IntoIterator<Item = (N, u64)>) -> Used {
         let mut used = Used::default();
         for (name, units) in actual {
@@ -188,46 +210,60 @@ impl Used {
         used
     }
 
+    /// In the order of the key's dimensions.
+    pub(super) fn known(&self) -> impl Iterator<Item = Option<u64>> {
+        let both = self.is_known.iter().zip(&self.units);
+        both.map(|(is_known, units)| is_known.then_some(*units))
+    }
+
     pub(crate) fn get(&self, key: &Key, dimension: &str) -> Option<u64> {
         match key.index_of(dimension) {
-            Some(index) => *self.known.get(index)?,
-            None => self.others.get(dimension).copied(),
+            Some(index) => self.known().nth(index)?,
+            None => self.further.as_ref()?.others.get(dimension).copied(),
         }
     }
 
+    #[inline]
     pub(crate) fn set(&mut self, key: &Key, dimension: &str, units: u64) {
-        let index = key.index_of(dimension);
-        match index.and_then(|index| self.known.get_mut(index)) {
-            Some(known) => *known = Some(units),
-            None => _ = self.others.insert(dimension.to_owned(), units),
+        let mut slots = self.is_known.iter_mut().zip(&mut self.units);
+        if let Some(slot) = key.index_of(dimension).and_then(|it| slots.nth(it)) {
+            (*slot.0, *slot.1) = (true, units);
+        } else {
+            let further = self.further.get_or_insert_default();
+            further.others.insert(dimension.to_owned(), units);
         }
     }
 
     /// Says what the provider's limits count of the call in a dimension of the policy, if that may differ from its use. With
     /// `None` they count its part of the charge. Name each dimension once.
     pub fn count_for_provider(&mut self, dimension: &str, units: Option<u64>) {
-        self.counted.push((dimension.to_owned(), units));
+        let further = self.further.get_or_insert_default();
+        further.counted.push((dimension.to_owned(), units));
     }
 
     /// Forgets what is below the `least` of its dimension.
     pub(super) fn keep_from(&mut self, key: &Key, least: impl Fn(&str) -> u64) {
-        for (name, units) in key.names().zip(&mut self.known) {
-            units.take_if(|units| *units < least(name));
+        for ((name, units), is_known) in key.names().zip(self.units).zip(&mut self.is_known) {
+            *is_known &= units >= least(name);
         }
-        self.others.retain(|name, units| *units >= least(name));
-        for (name, units) in &mut self.counted {
-            units.take_if(|units| *units < least(name));
+        if let Some(further) = &mut self.further {
+            further.others.retain(|name, units| *units >= least(name));
+            for (name, units) in &mut further.counted {
+                units.take_if(|units| *units < least(name));
+            }
         }
     }
 
     /// True if it is certainly valid.
+    #[inline]
     pub(crate) fn is_plain(&self) -> bool {
-        self.others.is_empty() && self.known.iter().flatten().all(|it| *it <= UNITS_MAX)
+        self.further.is_none() && self.units.iter().all(|it| *it <= UNITS_MAX)
     }
 
     pub(crate) fn to_map(&self, key: &Key) -> BTreeMap<String, u64> {
-        let known = key.names().zip(self.known);
+        let known = key.names().zip(self.known());
         let known = known.filter_map(|(name, units)| Some((name.to_owned(), units?)));
-        known.chain(self.others.clone()).collect()
+        let others = self.further.iter().flat_map(|it| it.others.clone());
+        known.chain(others).collect()
     }
 }

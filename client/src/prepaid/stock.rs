@@ -77,6 +77,7 @@ impl<W> Stock<W> {
     ///
     /// # Errors
     /// If there is no stock for it, or others wait.
+    #[inline]
     pub fn start(&mut self, costs: &Costs, now: Micros) -> Result<Permit, Miss> {
         let lack = match self.try_take(costs, now) {
             Ok(permit) => return Ok(permit),
@@ -107,6 +108,7 @@ impl<W> Stock<W> {
         self.try_take(costs, now).ok()
     }
 
+    #[inline(always)]
     fn try_take(&mut self, costs: &Costs, now: Micros) -> Result<Permit, Lack> {
         // Until the first grant, the mean may be that of a single call.
         if self.asks.is_proven() && self.demand.is_outsize(costs) {
@@ -169,6 +171,7 @@ impl<W> Stock<W> {
     ///
     /// Most ends need no time, so they do not call `now`.
     #[must_use = "the step has to be sent"]
+    #[inline]
     pub fn end(
         &mut self,
         permit: Permit,

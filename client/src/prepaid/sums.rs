@@ -114,7 +114,7 @@ impl Sums {
         key: &Key,
         costs: &Costs,
         outcome: &Outcome,
-        mut used: Used,
+        used: &mut Used,
         is_partial: bool,
     ) {
         self.running.update(costs, u64::wrapping_sub);
@@ -128,7 +128,7 @@ impl Sums {
                 self.throttled += 1;
                 // Whether such a call counts is for the policy to say, so it is in the total, and named apart.
                 self.refused.update(costs, u64::wrapping_add);
-                used = Used::default();
+                *used = Used::default();
             }
             Outcome::Failed => self.failed += 1,
         }
@@ -136,19 +136,23 @@ impl Sums {
         if is_partial {
             used.keep_from(key, |name| self.part_of(key, name, 1, costs));
         }
-        if !used.counted.is_empty() {
-            self.recount(key, costs, &used);
-        }
         let is_learned = matches!(outcome, Outcome::Ok) && !is_partial;
-        self.reported += u32::from(is_learned && used.known.iter().any(Option::is_some));
-        let call = costs.pairs().zip(used.known);
+        self.reported += u32::from(is_learned && used.known().any(|it| it.is_some()));
+        let call = costs.pairs().zip(used.known());
         for (sum, ((cost, max), units)) in self.dimensions.iter_mut().zip(call) {
             match units {
                 Some(units) => sum.report(units, (cost, max), is_learned),
                 None => sum.silent = (sum.silent.0 + cost, sum.silent.1 + max),
             }
         }
-        for (name, units) in used.others {
+        self.recount(key, costs, used);
+        if let Some(further) = used.further.take() {
+            self.add_others(further.others, is_learned);
+        }
+    }
+
+    fn add_others(&mut self, others: BTreeMap<String, u64>, is_learned: bool) {
+        for (name, units) in others {
             let is_known = self.others.contains_key(&name) || self.charged.contains_key(&name);
             if is_known || self.others.len() < PREPAID_OTHER_DIMENSIONS_MAX {
                 let sum = self.others.entry(name).or_default();
@@ -161,7 +165,7 @@ impl Sums {
 
     /// Notes where the provider counts a call differently than its use.
     fn recount(&mut self, key: &Key, costs: &Costs, used: &Used) {
-        for (name, counted) in &used.counted {
+        for (name, counted) in used.further.iter().flat_map(|it| &it.counted) {
             let part = self.part_of(key, name, 1, costs);
             let (own, counted) = (used.get(key, name).unwrap_or(part), counted.unwrap_or(part));
             // A policy has no more dimensions than this.

@@ -66,8 +66,8 @@ impl Client {
             request.clone()
         });
         let mut guard = Guard::new(self.owner.clone(), target, Right::Resumed { id });
-        guard.end = Some(End::unknown());
-        guard.heartbeats = Some(heartbeats);
+        guard.0.end = Some(End::unknown());
+        guard.0.heartbeats = Some(heartbeats);
         Ok(guard)
     }
 }

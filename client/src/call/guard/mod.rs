@@ -46,7 +46,10 @@ use weir_proto::v1::{self, ExtendStatus};
 /// If the call has slots, the guard sends their heartbeats until it is settled, dropped or detached. So keep it for as
 /// long as the call runs.
 #[must_use = "dropping a guard settles the call by its estimate"]
-pub struct Guard {
+pub struct Guard(Box<Parts>);
+
+/// Boxed, because a guard is moved many times on its way through futures, and one allocation costs less than those copies.
+struct Parts {
     owner: Arc<Owner>,
     target: TargetName,
     right: Right,
@@ -63,10 +66,7 @@ pub struct Guard {
 }
 
 /// What permits the call.
-#[expect(
-    clippy::large_enum_variant,
-    reason = "a prepaid call allocates nothing"
-)]
+#[expect(clippy::large_enum_variant, reason = "it is in its guard's box")]
 enum Right {
     Granted {
         grant: Arc<LiveGrant>,
@@ -98,8 +98,9 @@ pub enum Extension {
 }
 
 impl Guard {
+    #[inline]
     fn new(owner: Arc<Owner>, target: TargetName, right: Right) -> Guard {
-        Guard {
+        Guard(Box::new(Parts {
             owner,
             target,
             right,
@@ -109,7 +110,7 @@ impl Guard {
             confirmation: None,
             heartbeats: None,
             would_hold: None,
-        }
+        }))
     }
 
     pub(crate) fn granted(owner: Arc<Owner>, grant: LiveGrant, admitted: Admitted) -> Guard {
@@ -123,11 +124,11 @@ impl Guard {
             heartbeat::start(&owner.shared, target.clone(), schedule, request)
         });
         let mut guard = Guard::new(owner, target, Right::Granted { grant });
-        guard.charged = admitted.charged;
-        guard.end = Some(End::unknown());
-        guard.confirmation = confirmation;
-        guard.heartbeats = heartbeats;
-        guard.would_hold = (!admitted.would_hold.is_empty()).then(|| admitted.would_hold.into());
+        guard.0.charged = admitted.charged;
+        guard.0.end = Some(End::unknown());
+        guard.0.confirmation = confirmation;
+        guard.0.heartbeats = heartbeats;
+        guard.0.would_hold = (!admitted.would_hold.is_empty()).then(|| admitted.would_hold.into());
         guard
     }
 
@@ -147,30 +148,30 @@ impl Guard {
                 _slots: slots,
             },
         );
-        guard.charged = charged.into();
+        guard.0.charged = charged.into();
         guard
     }
 
     /// The first limit with `enforce = false` that would have held the call, if there is one.
     pub fn would_hold(&self) -> Option<&str> {
-        if let Right::Prepaid(call) = &self.right {
+        if let Right::Prepaid(call) = &self.0.right {
             return call.would_hold();
         }
-        self.would_hold.as_deref()
+        self.0.would_hold.as_deref()
     }
 
     /// Units charged per dimension: the cluster's estimate, or the upper bound for an ungated call. A prepaid call has its
     /// part of the estimate for its grant.
     pub fn charged(&self) -> &BTreeMap<String, u64> {
-        if let Right::Prepaid(call) = &self.right {
+        if let Right::Prepaid(call) = &self.0.right {
             return call.charged();
         }
-        self.charged.get()
+        self.0.charged.get()
     }
 
     /// True if the call goes out without a decision by the cluster.
     pub fn is_ungated(&self) -> bool {
-        match self.right {
+        match self.0.right {
             Right::Ungated { .. } => true,
             Right::Granted { .. } | Right::Resumed { .. } | Right::Prepaid(_) => false,
         }
@@ -197,8 +198,8 @@ impl Guard {
     /// The cluster counts the call as sent at the last check, and later grants get a reply window that allows for the
     /// delay. Works on any thread, also outside a runtime.
     pub fn is_current(&self) -> bool {
-        match &self.right {
-            Right::Granted { grant } => grant.check(&self.owner.shared),
+        match &self.0.right {
+            Right::Granted { grant } => grant.check(&self.0.owner.shared),
             Right::Resumed { .. } => false,
             Right::Ungated { .. } => true,
             Right::Prepaid(call) => call.is_current(),
@@ -214,7 +215,7 @@ impl Guard {
     /// # Errors
     /// The same as [`crate::Client::admit_wait`], and [`Error::Invalid`] for a guard from [`crate::Client::resume`].
     pub async fn renew(mut self) -> Result<Guard, Error> {
-        if let Right::Prepaid(call) = &mut self.right
+        if let Right::Prepaid(call) = &mut self.0.right
             && !call.is_current()
             && let Some(guard) = Box::pin(Guard::renew_prepaid(call)).await?
         {
@@ -240,14 +241,14 @@ impl Guard {
 
     /// Hands a grant that is no longer current back to its attempt, and leaves this guard nothing to do.
     pub(crate) fn resume_if_late(&mut self) -> Result<Option<AttemptDriver>, Error> {
-        let grant = match &mut self.right {
-            Right::Granted { grant } if !grant.check(&self.owner.shared) => grant,
+        let grant = match &mut self.0.right {
+            Right::Granted { grant } if !grant.check(&self.0.owner.shared) => grant,
             Right::Prepaid(late) => {
                 if late.is_current() {
                     return Ok(None);
                 }
                 late.not_sent();
-                let attempt = self.owner.attempt(&late.call, None, late.deadline_at)?;
+                let attempt = self.0.owner.attempt(&late.call, None, late.deadline_at)?;
                 return Ok(Some(attempt));
             }
             Right::Granted { .. } | Right::Ungated { .. } => return Ok(None),
@@ -258,13 +259,13 @@ impl Guard {
                 });
             }
         };
-        self.end = None;
-        self.confirmation = None;
-        self.heartbeats = None;
-        grant.count_last_check(&self.owner.shared);
+        self.0.end = None;
+        self.0.confirmation = None;
+        self.0.heartbeats = None;
+        grant.count_last_check(&self.0.owner.shared);
         let missed = *lock(&grant.lateness);
         Ok(Some(AttemptDriver::resume(
-            self.owner.clone(),
+            self.0.owner.clone(),
             &grant.resumption,
             &missed,
         )))
@@ -278,8 +279,8 @@ impl Guard {
     /// The call counts as sent at the end of its reply window, which takes a little more of the cap. Its
     /// heartbeats stop: unless [`crate::Client::resume`] takes them up, its slots are freed after their TTL.
     pub fn detach(mut self) -> Option<Grant> {
-        self.end = None;
-        match &self.right {
+        self.0.end = None;
+        match &self.0.right {
             Right::Granted { grant } => Some(Grant::from(grant.id)),
             Right::Resumed { id } => Some(Grant::from(*id)),
             Right::Ungated { .. } => None,
@@ -293,20 +294,21 @@ impl Guard {
     /// Extends the grant in the background for as long as the guard lives, for a call that may outlast ten minutes. A
     /// prepaid grant is extended anyway.
     pub fn keep_alive(&mut self) {
-        if let (Right::Granted { grant }, None) = (&self.right, &self.heartbeats) {
-            let (grant, target) = (grant.clone(), self.target.clone());
+        if let (Right::Granted { grant }, None) = (&self.0.right, &self.0.heartbeats) {
+            let (grant, target) = (grant.clone(), self.0.target.clone());
             let request = move || grant.extend_request();
-            let task = heartbeat::start(&self.owner.shared, target, Schedule::KEEP_ALIVE, request);
-            self.heartbeats = Some(task);
+            let task =
+                heartbeat::start(&self.0.owner.shared, target, Schedule::KEEP_ALIVE, request);
+            self.0.heartbeats = Some(task);
         }
     }
 
     /// Extends the grant while a long call runs. Retried for up to ten seconds. A call with slots needs none: its
     /// heartbeats extend it.
     pub async fn extend(&self) -> Result<Extension, Error> {
-        let request = match &self.right {
+        let request = match &self.0.right {
             Right::Granted { grant } => grant.extend_request(),
-            Right::Resumed { id } => detached::extend_request(&self.target, *id),
+            Right::Resumed { id } => detached::extend_request(&self.0.target, *id),
             Right::Ungated { .. } => return Ok(Extension::Ungated),
             // Its grant is extended at this interval for as long as a call runs on it.
             Right::Prepaid(_) => {
@@ -315,8 +317,8 @@ impl Guard {
                 });
             }
         };
-        let shared = &self.owner.shared;
-        let destination = Destination::Target(self.target.clone());
+        let shared = &self.0.owner.shared;
+        let destination = Destination::Target(self.0.target.clone());
         let until = Instant::now() + RETRY_MAX;
         let answer = shared.deliver(&destination, request, until).await?;
         Ok(match answer.status() {
@@ -332,7 +334,7 @@ impl Guard {
 impl fmt::Debug for Guard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Guard")
-            .field("target", &self.target)
+            .field("target", &self.0.target)
             .field("ungated", &self.is_ungated())
             .field("prepaid", &self.is_prepaid())
             .field("charged", self.charged())

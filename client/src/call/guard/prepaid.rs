@@ -1,6 +1,6 @@
 //! Guards and prepaid grants: the guard of an ask for stock, and the end of a call that ran on such a grant.
 
-use super::{Guard, Outcome, Receipt, ResponseReceipt, Right, Settlement};
+use super::{Guard, Outcome, Parts, Receipt, ResponseReceipt, Right, Settlement};
 use crate::Error;
 use crate::call::check_amounts;
 use crate::call::prepaid::{Missed, PrepaidCall};
@@ -18,23 +18,24 @@ use weir_admission::TargetName;
 use weir_proto::v1::{ProviderResponse, ReleaseRequest, ReleaseResponse, UsageRules};
 
 impl Guard {
+    #[inline]
     pub(crate) fn prepaid(owner: Arc<Owner>, target: TargetName, call: PrepaidCall) -> Guard {
         Guard::new(owner, target, Right::Prepaid(call))
     }
 
     /// True if the call runs on a [prepaid](crate::Options::prepaid) grant, which it shares with others.
     pub fn is_prepaid(&self) -> bool {
-        matches!(self.right, Right::Prepaid(_))
+        matches!(self.0.right, Right::Prepaid(_))
     }
 
     /// True if this is the guard of a whole prepaid grant. No caller gets one.
     pub(crate) fn is_for_stock(&self) -> bool {
-        matches!(&self.right, Right::Granted { grant } if grant.calls > 0)
+        matches!(&self.0.right, Right::Granted { grant } if grant.calls > 0)
     }
 
     /// Its grant as of now, if it is [for the stock](Guard::is_for_stock).
     pub(crate) fn as_granted(&self) -> Option<Granted> {
-        let Right::Granted { grant } = &self.right else {
+        let Right::Granted { grant } = &self.0.right else {
             return None;
         };
         let micros = |nanos: u128| u64::try_from(nanos.div_ceil(1_000)).unwrap_or(u64::MAX);
@@ -42,17 +43,17 @@ impl Guard {
         (grant.calls > 0).then(|| Granted {
             grant: grant.id,
             calls: grant.calls,
-            charged: self.charged.get().clone(),
+            charged: self.0.charged.get().clone(),
             reply_window_us: micros(lateness.window().as_nanos()),
             validity_us: grant.validity_us,
-            would_hold: self.would_hold.as_deref().map(Arc::from),
+            would_hold: self.0.would_hold.as_deref().map(Arc::from),
             late_us: micros(lateness.at(Moment::now()).as_nanos()),
         })
     }
 
     /// How the usage of its grant's calls is read, if it is [for the stock](Guard::is_for_stock).
     pub(crate) fn usage_rules(&self) -> Option<&UsageRules> {
-        let Right::Granted { grant } = &self.right else {
+        let Right::Granted { grant } = &self.0.right else {
             return None;
         };
         grant.usage_rules.as_deref()
@@ -60,7 +61,7 @@ impl Guard {
 
     /// Leaves the release to a stock.
     pub(crate) fn hand_over(&mut self) {
-        self.end = None;
+        self.0.end = None;
     }
 
     /// Like [`Guard::not_sent`], in the background.
@@ -80,6 +81,7 @@ impl Guard {
 }
 
 /// Adds a call to the sums of its grant, without what is invalid. Returns a step to send at once, and what was invalid.
+#[inline]
 pub(super) fn end(
     call: &mut PrepaidCall,
     mut outcome: Outcome,
@@ -125,7 +127,7 @@ struct Urgent<'a> {
 impl Drop for Urgent<'_> {
     fn drop(&mut self) {
         if let Some(step) = self.step.take() {
-            let Guard { owner, target, .. } = self.guard;
+            let Parts { owner, target, .. } = &*self.guard.0;
             owner.release_later(target.clone(), step, self.was_sent);
         }
     }
@@ -139,12 +141,12 @@ impl Guard {
             step: Some(step.clone()),
             was_sent: false,
         };
-        let shared = &self.owner.shared;
-        let shard = shared.shard_of(&self.target);
+        let shared = &self.0.owner.shared;
+        let shard = shared.shard_of(&self.0.target);
         if shared.shard_table.is_out(shard) {
             return None;
         }
-        let destination = Destination::Target(self.target.clone());
+        let destination = Destination::Target(self.0.target.clone());
         let until = Instant::now() + shared.answer_within(shard);
         urgent.was_sent = true;
         let answer = shared.deliver(&destination, step, until).await.ok()?;
@@ -163,7 +165,7 @@ impl Guard {
         let is_refusal =
             |it: &ResponseReceipt| matches!(it.verdict, Verdict::Throttled | Verdict::Exhausted);
         let has_to_wait = is_refusal(&read) || read.retry_in > Duration::ZERO;
-        if let Right::Prepaid(call) = &self.right
+        if let Right::Prepaid(call) = &self.0.right
             && has_to_wait
             && !is_refusal(&unread)
         {

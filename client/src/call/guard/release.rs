@@ -137,7 +137,7 @@ impl Guard {
         outcome: Outcome,
         actual: impl IntoIterator<Item = (N, u64)>,
     ) -> Result<Receipt, Error> {
-        if let Right::Prepaid(call) = &mut self.right {
+        if let Right::Prepaid(call) = &mut self.0.right {
             let receipt = prepaid::receipt(&outcome);
             let actual = actual.into_iter().map(|(name, units)| (name.into(), units));
             let used = Used::new::<String>(call.key(), actual);
@@ -177,7 +177,7 @@ impl Guard {
             is_local: true,
         };
         let outcome = local::outcome(&response);
-        if let Right::Prepaid(call) = &mut self.right {
+        if let Right::Prepaid(call) = &mut self.0.right {
             let unread = unread(prepaid::receipt(&outcome));
             let used = Used::new(call.key(), collected(actual));
             let (step, checked) = prepaid::end(call, outcome, used, Some(Box::new(response)));
@@ -201,10 +201,12 @@ impl Guard {
     pub fn settle_response_later(mut self, response: Response) {
         let response = v1::ProviderResponse::from(response);
         let outcome = local::outcome(&response);
-        if let Right::Prepaid(call) = &mut self.right {
+        if let Right::Prepaid(call) = &mut self.0.right {
             let response = Some(Box::new(response));
             if let (Some(step), _) = prepaid::end(call, outcome, Used::default(), response) {
-                self.owner.release_later(self.target.clone(), *step, false);
+                self.0
+                    .owner
+                    .release_later(self.0.target.clone(), *step, false);
             }
             return;
         }
@@ -238,10 +240,10 @@ impl Guard {
             Ok(_) => end.actual = actual,
             Err(error) => checked = Err(error),
         }
-        match &self.right {
+        match &self.0.right {
             Right::Ungated { key, .. } => {
-                end.read_locally(self.charged.get());
-                let mut ungated = lock(&self.owner.shared.ungated);
+                end.read_locally(self.0.charged.get());
+                let mut ungated = lock(&self.0.owner.shared.ungated);
                 let (recorded, settlement) = match &end.outcome {
                     Outcome::NotSent => (ungated.forget(key), Settlement::Applied),
                     Outcome::Ok | Outcome::Throttled { .. } | Outcome::Failed => {
@@ -256,42 +258,42 @@ impl Guard {
                 return checked.map(|()| Some(Receipt::without_price(settlement)));
             }
             Right::Granted { grant } if end.outcome == Outcome::NotSent => {
-                grant.count_last_check(&self.owner.shared);
+                grant.count_last_check(&self.0.owner.shared);
             }
             Right::Granted { .. } | Right::Resumed { .. } | Right::Prepaid(_) => {}
         }
-        self.confirmation = None;
-        self.heartbeats = None;
-        self.end = Some(end);
+        self.0.confirmation = None;
+        self.0.heartbeats = None;
+        self.0.end = Some(end);
         checked.map(|()| None)
     }
 
     /// Releases the grant now. `None` if that is left to the background task, which gets it when the guard is dropped.
     async fn release(&mut self) -> Result<Option<v1::ReleaseResponse>, Error> {
-        let shared = self.owner.shared.clone();
-        let shard = shared.shard_of(&self.target);
+        let shared = self.0.owner.shared.clone();
+        let shard = shared.shard_of(&self.0.target);
         if shared.shard_table.is_out(shard) {
             return Ok(None);
         }
-        let by_name = || Destination::Target(self.target.clone());
+        let by_name = || Destination::Target(self.0.target.clone());
         let destination = shard.map_or_else(by_name, Destination::Shard);
         let until = Instant::now() + shared.answer_within(shard);
         while let Some(request) = self.release_request() {
-            self.released = true;
+            self.0.released = true;
             let timeout = shared.options.try_timeout;
             let delivery = shared.deliver_on(&destination, &request, timeout, until, false);
             let failure = match delivery.await {
                 Ok(answer) => {
-                    self.end = None;
+                    self.0.end = None;
                     return Ok(Some(answer));
                 }
                 Err(failure) if !failure.is_fault() => break,
                 Err(failure) => failure,
             };
             // A node from before responses insists on an outcome.
-            let end = self.end.as_mut().filter(|_| failure.is_invalid());
-            if !end.is_some_and(|it| it.read_locally(self.charged.get())) {
-                self.end = None;
+            let end = self.0.end.as_mut().filter(|_| failure.is_invalid());
+            if !end.is_some_and(|it| it.read_locally(self.0.charged.get())) {
+                self.0.end = None;
                 return Err(failure.into_error());
             }
         }
@@ -299,15 +301,15 @@ impl Guard {
     }
 
     fn release_request(&self) -> Option<ReleaseRequest> {
-        let end = self.end.as_ref()?;
-        let (id, sent_late) = match &self.right {
+        let end = self.0.end.as_ref()?;
+        let (id, sent_late) = match &self.0.right {
             Right::Granted { grant } => (grant.id, Some(lock(&grant.lateness).late_by())),
             Right::Resumed { id } => (*id, None),
             Right::Ungated { .. } | Right::Prepaid(_) => return None,
         };
         let (outcome, actual) = (end.outcome.clone(), end.actual.clone());
         let mut request = release_of(
-            self.target.as_str(),
+            self.0.target.as_str(),
             id,
             outcome,
             actual,
@@ -323,15 +325,16 @@ impl Drop for Guard {
         let Some(request) = self.release_request() else {
             return;
         };
-        let (target, again) = (self.target.clone(), self.released);
+        let (target, again) = (self.0.target.clone(), self.0.released);
         let end = self
+            .0
             .end
             .as_mut()
             .filter(|_| request.outcome() == CallOutcome::Unspecified);
-        let has_plain = end.is_some_and(|it| it.read_locally(self.charged.get()));
+        let has_plain = end.is_some_and(|it| it.read_locally(self.0.charged.get()));
         match has_plain.then(|| self.release_request()).flatten() {
-            Some(plain) => self.owner.release_later_or(target, request, plain, again),
-            None => self.owner.release_later(target, request, again),
+            Some(plain) => self.0.owner.release_later_or(target, request, plain, again),
+            None => self.0.owner.release_later(target, request, again),
         }
     }
 }

@@ -57,10 +57,12 @@ impl HotKey {
     }
 
     /// Works on the stock. The clock is read under its lock, so that no call starts after a step has told the last start.
+    #[inline]
     pub(super) fn with<T>(&self, work: impl FnOnce(&mut Stock<Waiter>, Micros) -> T) -> T {
         self.with_clock(|stock, clock| work(stock, clock.elapsed_us()))
     }
 
+    #[inline]
     fn with_clock<T>(&self, work: impl FnOnce(&mut Stock<Waiter>, &Stopwatch) -> T) -> T {
         let mut stock = lock(&self.stock);
         let result = work(&mut stock, &self.clock);
@@ -72,6 +74,7 @@ impl HotKey {
         result
     }
 
+    #[inline]
     pub(super) fn guard(
         self: Arc<Self>,
         permit: Permit,
@@ -91,6 +94,7 @@ impl HotKey {
     }
 
     /// Returns a step that has to be sent at once.
+    #[inline]
     fn end(&self, permit: Permit, end: End) -> Option<ReleaseRequest> {
         self.with_clock(|stock, clock| stock.end(permit, end, || clock.elapsed_us()))
     }
@@ -186,6 +190,7 @@ impl PrepaidCall {
     }
 
     /// Returns a step that has to be sent at once.
+    #[inline]
     pub(crate) fn end(&mut self, end: End) -> Option<ReleaseRequest> {
         self.key.end(self.permit.take()?, end)
     }
