@@ -7,7 +7,7 @@ use super::sums::Sums;
 use super::{Costs, Key, Used};
 use crate::Outcome;
 use crate::call::guard::release_of;
-use crate::limits::{PREPAID_EXTEND_EVERY_US, PREPAID_STEP_EVERY_US};
+use crate::limits::{PREPAID_EXTEND_EVERY_US, PREPAID_REFUSAL_LEAD_US, PREPAID_STEP_EVERY_US};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use weir_admission::Micros;
@@ -95,6 +95,8 @@ struct Live {
     steps: u32,
     stepped_at: Micros,
     due_at: Micros,
+    /// No step becomes due before this. One that overtook that of a 429 would make the cluster ignore its Retry-After.
+    not_before: Micros,
     /// The newest call since the last step; one with a response is preferred.
     sample: Option<(Outcome, Option<Box<ProviderResponse>>)>,
 }
@@ -150,6 +152,7 @@ impl Grants {
             steps: 0,
             stepped_at: now,
             due_at: closes_at,
+            not_before: 0,
             sample: None,
         };
         self.received += 1;
@@ -258,13 +261,19 @@ impl Grants {
         let mut told = Vec::new();
         for (serial, live) in &mut self.live {
             (live.is_open, live.is_sealed) = (false, true);
-            if live.steps == 0 || live.sample.is_some() {
+            if live.steps == 0 || live.sample.is_some() || !live.sums.is_running() {
                 told.push(*serial);
             }
         }
         for serial in told {
             self.due_by(serial, now);
         }
+    }
+
+    /// The same, and no step waits for an earlier one.
+    pub(super) fn flush(&mut self, now: Micros) {
+        self.live.values_mut().for_each(|it| it.not_before = 0);
+        self.seal_all(now);
     }
 
     /// Lets no further call start, but those that have may still be sent.
@@ -275,7 +284,11 @@ impl Grants {
     }
 
     fn due_by(&mut self, serial: u64, at: Micros) {
-        if self.live.get(&serial).is_some_and(|it| at < it.due_at) {
+        let Some(live) = self.live.get(&serial) else {
+            return;
+        };
+        let at = at.max(live.not_before);
+        if at < live.due_at {
             self.set_due(serial, at);
             self.has_news = true;
         }
@@ -312,6 +325,9 @@ impl Grants {
         (live.steps, live.stepped_at) = (live.steps.saturating_add(1), now);
         let (actual, report) = live.sums.report(key, live.steps);
         let (outcome, response) = live.sample.take().unwrap_or((Outcome::NotSent, None));
+        if matches!(outcome, Outcome::Throttled { .. }) {
+            live.not_before = now + PREPAID_REFUSAL_LEAD_US;
+        }
         let mut request = release_of(key.target(), live.id, outcome, actual, response);
         // One more for the fractions that the clock's readings have lost.
         let since = (live.last_sent_at - live.received_at).saturating_mul(12) / 11 + 2;

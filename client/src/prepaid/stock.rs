@@ -248,7 +248,7 @@ impl<W> Stock<W> {
 
     /// Returns the stock, and reports all calls that have ended. Asks stay in line only for calls that wait.
     pub fn flush(&mut self, now: Micros) {
-        self.grants.seal_all(now);
+        self.grants.flush(now);
         self.has_news = true;
         if self.waiters.is_empty() {
             self.pause(0, now);

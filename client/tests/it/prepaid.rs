@@ -204,8 +204,15 @@ async fn a_429_is_reported_at_once_and_empties_the_stock() {
     let is_it = |it: &&ReleaseRequest| it.outcome() == CallOutcome::Throttled;
     let step = fake.world().releases.iter().find(is_it).cloned().unwrap();
     assert_eq!(step.retry_after_us, 5_000_000);
-    assert_eq!(step.prepaid.unwrap().throttled, 1);
+    assert_eq!(step.prepaid.as_ref().unwrap().throttled, 1);
     assert!(!unsent.is_current() && client.start_prepaid(&call()).is_none());
+    unsent.not_sent().await.unwrap();
+    let is_of_its_grant = |it: &&ReleaseRequest| it.grant == step.grant;
+    let steps = || fake.world().releases.iter().filter(is_of_its_grant).count();
+    sleep(400 * MS).await;
+    assert_eq!(steps(), 1, "the last step could overtake the 429");
+    sleep(200 * MS).await;
+    assert_eq!(steps(), 2);
 }
 
 fn response(status: u16, body: &str) -> Response {
