@@ -155,9 +155,16 @@ impl Delegate {
                     .actual
                     .iter()
                     .map(|(it, units)| (it.as_str(), units));
+                let mut used = Used::new(&call.supply.key, used);
+                if let Some(parsed) = &release.response {
+                    for (dimension, _) in release.actual.iter() {
+                        let counted = parsed.counted.get(dimension);
+                        used.count_for_provider(dimension.as_str(), counted);
+                    }
+                }
                 let end = End {
                     outcome: outcome_of(release.outcome, named),
-                    used: Used::new(&call.supply.key, used),
+                    used,
                     response: response.map(Box::new),
                 };
                 if let Some(reported) = call.end(end, by) {
