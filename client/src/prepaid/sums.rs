@@ -21,8 +21,8 @@ pub(super) struct Sums {
     /// Calls that were OK and have reported all their use.
     reported: u32,
     running: Costs,
-    /// The costs of the throttled calls.
-    refused: Costs,
+    /// The use of the throttled calls. Whether it counts is for the policy to say, so it is in the total too.
+    refused: BTreeMap<String, u64>,
     dimensions: [Ended; DIMENSIONS_MAX],
     /// Dimensions that calls have reported, although their key has none of that name.
     others: BTreeMap<String, Ended>,
@@ -70,7 +70,7 @@ impl Sums {
             failed: 0,
             reported: 0,
             running: Costs::default(),
-            refused: Costs::default(),
+            refused: BTreeMap::new(),
             dimensions: Default::default(),
             others: BTreeMap::new(),
             recounted: BTreeMap::new(),
@@ -124,12 +124,7 @@ impl Sums {
                 return self.left.update(costs, u64::wrapping_add);
             }
             Outcome::Ok => {}
-            Outcome::Throttled { .. } => {
-                self.throttled += 1;
-                // Whether such a call counts is for the policy to say, so it is in the total, and named apart.
-                self.refused.update(costs, u64::wrapping_add);
-                *used = Used::default();
-            }
+            Outcome::Throttled { .. } => self.throttled += 1,
             Outcome::Failed => self.failed += 1,
         }
         self.ended += 1;
@@ -145,6 +140,9 @@ impl Sums {
                 None => sum.silent = (sum.silent.0 + cost, sum.silent.1 + max),
             }
         }
+        if matches!(outcome, Outcome::Throttled { .. }) {
+            self.refuse(key, costs, used);
+        }
         self.recount(key, costs, used);
         if let Some(further) = used.further.take() {
             self.add_others(further.others, is_learned);
@@ -159,6 +157,22 @@ impl Sums {
                 sum.report(units, (0, 0), is_learned);
             } else {
                 self.has_overflowed = true;
+            }
+        }
+    }
+
+    /// Notes the use of a throttled call, which is its part of the charge where it has reported none.
+    fn refuse(&mut self, key: &Key, costs: &Costs, used: &mut Used) {
+        for (name, part) in self.charge_of(key, 1, costs) {
+            if used.get(key, &name).is_none() {
+                used.set(key, &name, part);
+            }
+        }
+        for (name, units) in used.to_map(key) {
+            let has_room = self.refused.len() < DIMENSIONS_MAX + PREPAID_OTHER_DIMENSIONS_MAX;
+            if has_room || self.refused.contains_key(&name) {
+                let sum = self.refused.entry(name).or_default();
+                *sum = sum.saturating_add(units);
             }
         }
     }
@@ -243,7 +257,7 @@ impl Sums {
         self.add_learned(key, &mut report);
         for (name, total) in actual.iter().filter(|_| self.throttled > 0) {
             let rest = total.saturating_sub(report.used.get(name).copied().unwrap_or(0));
-            let refused = self.part_of(key, name, self.throttled, &self.refused);
+            let refused = self.refused.get(name).copied().unwrap_or(0);
             report.refused.insert(name.clone(), refused.min(rest));
         }
         for (name, (own, counted)) in &self.recounted {

@@ -149,7 +149,6 @@ impl World {
             seen.charge_left += 3 * tokens;
         } else {
             seen.ended += 1;
-            let used = used.filter(|_| !is_throttled);
             seen.tokens += used.unwrap_or(3 * tokens);
         }
         let end = End {

@@ -266,7 +266,7 @@ async fn usage_is_read_by_the_tables_that_a_grant_has_brought() {
         (response(200, USAGE), Some(50), (50, Some(50), None)),
         (response(200, "{}"), None, (10, None, None)),
         (response(500, "{}"), None, (0, None, Some(10))),
-        (response(429, "{}"), None, (10, None, None)),
+        (response(429, "{}"), Some(6), (6, None, None)),
         (cut(USAGE), None, (104, None, Some(10))),
         (cut(r#"{"usage":{"in":3}}"#), None, (10, None, None)),
         (Response::missing(), None, (10, None, None)),
@@ -291,7 +291,7 @@ async fn usage_is_read_by_the_tables_that_a_grant_has_brought() {
         let (actual, sums) = step.map(|it| (it.actual, it.prepaid.unwrap())).unwrap();
         let [used, counted] = [&sums.used, &sums.counted].map(|it| it.get("tokens").copied());
         assert_eq!((actual["tokens"], used, counted), expected, "case {number}");
-        assert_eq!(sums.refused.get("tokens"), (number == 4).then_some(&10));
+        assert_eq!(sums.refused.get("tokens"), (number == 4).then_some(&6));
         assert_eq!(sums.used.get("cache_read"), (number < 2).then_some(&100));
     }
 }

@@ -55,7 +55,8 @@ impl UsageReader {
         let verdict = match outcome {
             Outcome::Ok => Verdict::Ok,
             Outcome::Failed => Verdict::Failed,
-            Outcome::Throttled { .. } | Outcome::NotSent => return,
+            Outcome::Throttled { .. } => Verdict::Throttled,
+            Outcome::NotSent => return,
         };
         let usage = self.tables.read(&response.usage);
         let ended = Ended::new(response.status, response.partial, verdict, usage);
