@@ -49,8 +49,8 @@ pub(crate) fn check(profiles: &Profiles, label: Option<&str>, text: &str) {
         assert!(usage.reasoning <= usage.output && usage.input.max(usage.output) <= UNITS_MAX);
     }
     for more in [&[][..], &["cache_read", "cache_write"]] {
-        let names = DimensionName::OF_PROVIDERS.iter().chain(more);
-        let dimensions = Vec::from_iter(names.flat_map(|it| DimensionName::new(it)));
+        let names = DimensionName::OF_PROVIDERS.iter().chain(more).copied();
+        let dimensions = Vec::from_iter(names.flat_map(DimensionName::new));
         assert!(
             !parsed.actual(&dimensions).is_empty(),
             "a call is a request"

@@ -85,6 +85,6 @@ def test_the_ledger_and_a_budget_have_what_was_served(
     eventually(lambda: weir.ctl("target", target)["grants"] == 0, "all grants are released")
     spent = bursts * CALLERS * MICRO_USD[sdk]
     [row] = weir.ctl("ledger", target)["rows"]
-    assert (row["calls"], Decimal(row["settled_usd"]) * 10**6) == (bursts * CALLERS, spent)
-    assert (Decimal(row["estimated_usd"]), weir.count(target, "throttled")) == (0, bursts)
+    assert (row["calls"], Decimal(row["settled_usd"])) == (bursts * CALLERS, Decimal(spent) / 10**6)
+    assert (Decimal(row["estimated_usd"]), weir.count(target, "throttled")) == (Decimal(0), bursts)
     assert client.quota(target, "default").limits["budget"].used == spent

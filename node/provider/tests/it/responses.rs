@@ -134,8 +134,8 @@ usage {"input_tokens":1,"cache_read_input_tokens":20,"cache_creation_input_token
     let profiles = Profiles::built_in();
     for (response, own, expected) in cases {
         let parsed = Sample::of(response).parse(profiles.for_label(Some("anthropic")));
-        let names = DimensionName::OF_PROVIDERS.iter().chain(own);
-        let actual = parsed.actual(&Vec::from_iter(names.flat_map(|it| DimensionName::new(it))));
+        let names = DimensionName::OF_PROVIDERS.iter().chain(own).copied();
+        let actual = parsed.actual(&Vec::from_iter(names.flat_map(DimensionName::new)));
         assert_eq!(amounts(&actual), expected, "{response} with {own:?}");
     }
 }

@@ -220,6 +220,29 @@ fn reporter(principal: &Principal, address: Option<IpAddr>) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use weir_admission::{AdmitOutcome, Rejected, ShardId};
+    use weir_proto::call::Decision;
+
+    #[test]
+    fn only_the_first_answer_for_a_profile_has_its_tables() {
+        let mut told = Vec::new();
+        let tables = ["a", "b", "a"].map(|profile| {
+            let outcome = AdmitOutcome::Rejected(Rejected::IdConflict);
+            let mut decision = Decision::new(outcome, ShardId(0));
+            decision.usage_rules = Some(Box::new(UsageRules {
+                profile: profile.into(),
+                tables: "{}".into(),
+                ..UsageRules::default()
+            }));
+            let mut answer = Ok(Answer::Admit(decision));
+            drop_repeated_tables(&mut answer, &mut told);
+            let Ok(Answer::Admit(decision)) = answer else {
+                panic!("{answer:?}")
+            };
+            decision.usage_rules.unwrap().tables
+        });
+        assert_eq!(tables, ["{}", "{}", ""]);
+    }
 
     #[test]
     fn a_reporter_is_a_principal_at_an_address() {
