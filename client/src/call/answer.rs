@@ -8,10 +8,6 @@ use weir_proto::v1;
 /// The result of [`crate::Client::try_admit`].
 #[derive(Debug)]
 #[must_use]
-#[expect(
-    clippy::large_enum_variant,
-    reason = "a prepaid call allocates nothing"
-)]
 pub enum Answer {
     /// Send now, and settle the guard after the call.
     Admitted(Guard),

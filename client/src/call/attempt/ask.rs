@@ -29,7 +29,7 @@ pub(super) enum Step {
     /// Wait for an answer.
     Sent(SentAsk),
     /// Sleep until a grant starts.
-    Early(EarlyGrant),
+    Early(Box<EarlyGrant>),
     /// Retry, or give up.
     Failed(Failure),
     Done(Result<Answer, Error>),

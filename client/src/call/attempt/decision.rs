@@ -121,7 +121,7 @@ impl AttemptDriver {
             step = match step {
                 Step::Ask => self.ask_in_turn(decision).await,
                 Step::Sent(sent) => self.await_answer(decision, sent).await,
-                Step::Early(grant) => self.await_start(grant).await,
+                Step::Early(grant) => self.await_start(*grant).await,
                 Step::Failed(failure) => self.retry(decision, failure).await,
                 Step::Done(result) => return result,
             };

@@ -94,12 +94,12 @@ impl AttemptDriver {
         };
         let lateness = Lateness::new(exchange.asked_at, exchange.took, exchange.wanted, &admitted);
         if lateness.was_in_time() && start_in > Duration::ZERO {
-            return Step::Early(EarlyGrant {
+            return Step::Early(Box::new(EarlyGrant {
                 id,
                 exchange: *exchange,
                 lateness,
                 admitted,
-            });
+            }));
         }
         self.hand_out(id, exchange, lateness, admitted)
     }
