@@ -323,7 +323,7 @@ pub const PREPAID_PAUSE_MAX_US: u64 = 8_000_000;
 pub const PREPAID_PROFILES_MAX: usize = 512;
 /// How often the use of ended calls is reported while others of their grant still run.
 pub const PREPAID_STEP_EVERY_US: u64 = 1_000_000;
-/// How long after a step with a 429 the grant's next one follows, unless that has an error too: time for a second try.
+/// How long after a step with a provider's error the grant's next one follows, unless that has one too: time for a second try.
 pub const PREPAID_REFUSAL_LEAD_US: u64 = 500_000;
 /// How often a grant is extended by a step while none of its calls ends.
 pub const PREPAID_EXTEND_EVERY_US: u64 = EXTEND_EVERY.as_secs() * 1_000_000;

@@ -95,7 +95,7 @@ struct Live {
     steps: u32,
     stepped_at: Micros,
     due_at: Micros,
-    /// No step becomes due before this. One that overtook that of a 429 would make the cluster ignore its Retry-After.
+    /// No step becomes due before this. One that overtook that of an error would make the cluster ignore its Retry-After.
     not_before: Micros,
     /// The newest call since the last step; one with a response is preferred.
     sample: Option<(Outcome, Option<Box<ProviderResponse>>)>,
@@ -325,7 +325,9 @@ impl Grants {
         (live.steps, live.stepped_at) = (live.steps.saturating_add(1), now);
         let (actual, report) = live.sums.report(key, live.steps);
         let (outcome, response) = live.sample.take().unwrap_or((Outcome::NotSent, None));
-        if matches!(outcome, Outcome::Throttled { .. }) {
+        let has_status = response.as_ref().is_some_and(|it| it.status > 0);
+        let is_error = matches!(outcome, Outcome::Failed) && has_status;
+        if is_error || matches!(outcome, Outcome::Throttled { .. }) {
             live.not_before = now + PREPAID_REFUSAL_LEAD_US;
         }
         let mut request = release_of(key.target(), live.id, outcome, actual, response);

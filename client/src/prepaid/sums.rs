@@ -140,10 +140,11 @@ impl Sums {
                 None => sum.silent = (sum.silent.0 + cost, sum.silent.1 + max),
             }
         }
-        if matches!(outcome, Outcome::Throttled { .. }) {
+        let is_refused = matches!(outcome, Outcome::Throttled { .. });
+        if is_refused {
             self.refuse(key, costs, used);
         }
-        self.recount(key, costs, used);
+        self.recount(key, costs, used, is_refused);
         if let Some(further) = used.further.take() {
             self.add_others(further.others, is_learned);
         }
@@ -178,10 +179,12 @@ impl Sums {
     }
 
     /// Notes where the provider counts a call differently than its use.
-    fn recount(&mut self, key: &Key, costs: &Costs, used: &Used) {
+    fn recount(&mut self, key: &Key, costs: &Costs, used: &Used, is_refused: bool) {
         for (name, counted) in used.further.iter().flat_map(|it| &it.counted) {
             let part = self.part_of(key, name, 1, costs);
             let (own, counted) = (used.get(key, name).unwrap_or(part), counted.unwrap_or(part));
+            // The cluster may take the refused part off this count, so that part has to be in it.
+            let counted = counted.max(if is_refused { own } else { 0 });
             // A policy has no more dimensions than this.
             let has_room =
                 self.recounted.len() < DIMENSIONS_MAX || self.recounted.contains_key(name);

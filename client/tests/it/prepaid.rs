@@ -270,6 +270,8 @@ async fn usage_is_read_by_the_tables_that_a_grant_has_brought() {
         (cut(USAGE), None, (104, None, Some(10))),
         (cut(r#"{"usage":{"in":3}}"#), None, (10, None, None)),
         (Response::missing(), None, (10, None, None)),
+        // The provider does not count it, but the cluster takes refused calls off by itself.
+        (response(429, USAGE), None, (104, None, None)),
     ];
     let (fake, client) = start();
     give_tables(&fake, TABLES);
@@ -291,14 +293,15 @@ async fn usage_is_read_by_the_tables_that_a_grant_has_brought() {
         let (actual, sums) = step.map(|it| (it.actual, it.prepaid.unwrap())).unwrap();
         let [used, counted] = [&sums.used, &sums.counted].map(|it| it.get("tokens").copied());
         assert_eq!((actual["tokens"], used, counted), expected, "case {number}");
-        assert_eq!(sums.refused.get("tokens"), (number == 4).then_some(&6));
+        let refused = [4, 8].contains(&number).then_some(&actual["tokens"]);
+        assert_eq!(sums.refused.get("tokens"), refused);
         assert_eq!(sums.used.get("cache_read"), (number < 2).then_some(&100));
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn calls_ask_singly_until_the_tables_for_their_usage_are_known() {
-    for tables in ["", r#"{"usage":[{"later_key":1}],"dimension":{}}"#] {
+    for tables in ["", "null", r#"{"usage":[{"later_key":1}],"dimension":{}}"#] {
         let (fake, client) = start();
         give_tables(&fake, tables);
         run(&client, 300, call).await;

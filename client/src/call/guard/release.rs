@@ -131,7 +131,7 @@ impl Guard {
         self.settle_once(outcome, actual).await
     }
 
-    /// Leaves the guard only to be dropped. It is borrowed, since each move would copy all of it.
+    /// Leaves the guard only to be dropped.
     async fn settle_once<N: Into<String>>(
         &mut self,
         outcome: Outcome,

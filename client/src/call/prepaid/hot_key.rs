@@ -3,8 +3,9 @@
 use super::usage::{Profiles, UsageReader};
 use crate::client::Owner;
 use crate::clock::Stopwatch;
+use crate::limits::PREPAID_WARNED_TARGETS_MAX;
 use crate::lock::lock;
-use crate::prepaid::{AskId, End, Key, Permit, Stock};
+use crate::prepaid::{AskId, End, Key, Permit, Refusal, Stock};
 use crate::{Call, Guard, Outcome};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -109,7 +110,11 @@ impl HotKey {
     pub(super) fn stock_up(&self, ask: AskId, mut guard: Guard) -> Option<Guard> {
         if let Some(rules) = guard.usage_rules() {
             let Some(reader) = self.profiles.reader(rules) else {
-                tracing::debug!(target_name = %self.target, profile = rules.profile, "no tables for usage, so calls ask singly");
+                // Empty ones were in another answer of the frame, and the next grant will bring them.
+                if !rules.tables.is_empty() {
+                    self.with(|stock, now| stock.refused(ask, Refusal::Ordinary, now));
+                    self.warn_once("the tables about usage in the provider's profile are too long, or too new for this client");
+                }
                 return Some(guard);
             };
             *lock(&self.reader) = Arc::new(reader);
@@ -124,6 +129,18 @@ impl HotKey {
         guard.hand_over();
         self.owner.shared.counters.prepaid_grants.add(1);
         None
+    }
+
+    /// Says why a target's calls are not prepaid. They get no error, so only the log can tell that the option has no effect.
+    pub(super) fn warn_once(&self, why: &str) {
+        let mut warned = lock(&self.owner.shared.not_prepaid);
+        if warned.len() < PREPAID_WARNED_TARGETS_MAX && warned.insert(self.target.clone()) {
+            drop(warned);
+            tracing::warn!(
+                target_name = %self.target,
+                "the cluster does not prepay these frequent calls, so they ask singly: {why}"
+            );
+        }
     }
 
     /// The result resolves when the keeper has done its part.

@@ -4,8 +4,6 @@ use super::HotKey;
 use super::keeper::note;
 use crate::call::CheckedCall;
 use crate::call::attempt::AttemptDriver;
-use crate::limits::PREPAID_WARNED_TARGETS_MAX;
-use crate::lock::lock;
 use crate::prepaid::{Ask, AskId, Costs, Miss, Permit, Refusal, WaiterId};
 use crate::{Answer, Call, Deferral, Error, Guard, Ticket};
 use std::sync::Arc;
@@ -165,23 +163,13 @@ impl Unserved {
                 if !guard.is_ungated() {
                     self.key
                         .with(|stock, now| stock.refused(ask, Refusal::Ordinary, now));
-                    self.warn_of_ordinary();
+                    self.key.warn_once(
+                        "the policy has `prepaid = false`, they need a slot, are below a strict priority or go through a branch, \
+                         or the feature level is below 4",
+                    );
                 }
                 Some(guard)
             }
-        }
-    }
-
-    /// The calls get no error, so only the log can tell that the option has no effect on them.
-    fn warn_of_ordinary(&self) {
-        let mut warned = lock(&self.key.owner.shared.not_prepaid);
-        if warned.len() < PREPAID_WARNED_TARGETS_MAX && warned.insert(self.key.target.clone()) {
-            drop(warned);
-            tracing::warn!(
-                target_name = %self.key.target,
-                "the cluster does not prepay these frequent calls, so they ask singly: the policy has `prepaid = false`, they \
-                 need a slot, are below a strict priority or go through a branch, or the feature level is below 4"
-            );
         }
     }
 }

@@ -107,7 +107,8 @@ impl Setting {
         let profile = self.profile(shards, &profiles, target);
         UsageRules {
             profile: profile.name().to_owned(),
-            tables: profile.usage_tables().unwrap_or_default().to_owned(),
+            // Not empty, or clients would go on with the tables that they had under this name.
+            tables: profile.usage_tables().unwrap_or("null").to_owned(),
             dimensions: self.dimensions.iter().map(ToString::to_string).collect(),
             follows_provider: self.provider.is_some(),
         }
