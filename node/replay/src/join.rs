@@ -107,8 +107,13 @@ impl Join {
         self.start.get_or_insert(at);
         match event {
             Event::Ask(ask) => self.ask(at, ask),
-            Event::Release(grant, ending) => {
-                self.end(at, self.by_grant.get(&grant).copied(), ending)
+            Event::Release(grant, mut ending) => {
+                let call = self.by_grant.get(&grant).copied();
+                if call.is_some_and(|it| self.calls[it].prepaid.is_some()) {
+                    // Without a step, it is that of one response and not of all calls.
+                    ending.counted = None;
+                }
+                self.end(at, call, ending)
             }
             Event::Step(grant, started, ending) => self.step(at, grant, started, ending),
             Event::Cancel(key) => self.cancel(at, key),

@@ -122,10 +122,13 @@ async fn dev_honours_a_variable_or_says_that_it_does_not() {
         ("WEIR__THREADS__COUNT", "four", "must be a whole number"),
         ("WEIR__THREADS__COUNT", "1000", "must be 0 to 64"),
     ] {
-        let output = command().env(variable, value).output().await.unwrap();
-        let stderr = String::from_utf8_lossy(&output.stderr);
-        assert_eq!(output.status.code(), Some(2), "{stderr}");
-        assert!(stderr.contains(why), "{stderr}");
+        let (mut child, _) = serving(command().env(variable, value)).await;
+        child.start_kill().unwrap();
+        let stderr = child.wait_with_output().await.unwrap().stderr;
+        let stderr = String::from_utf8_lossy(&stderr);
+        for text in ["all WEIR__ variables are ignored", why] {
+            assert!(stderr.contains(text), "{stderr}");
+        }
     }
     let variables = [
         ("WEIR__THREADS__SHARDS", "2"),

@@ -144,6 +144,8 @@ impl Log {
             // An earlier grant was given again.
             AdmitOutcome::Admitted(admitted) if admitted.grant != Some(own) => {}
             AdmitOutcome::Rejected(Rejected::Stale | Rejected::IdConflict) => {}
+            // Its calls ask singly next, and are recorded then.
+            AdmitOutcome::Rejected(_) if ask.is_for_many() => {}
             AdmitOutcome::Deferred(deferred)
                 if ask.ask > 1 && deferred.ticket <= self.newest_ticket =>
             {

@@ -281,8 +281,8 @@ impl Worker {
         .await;
     }
 
-    /// Sends a step in the background. It follows an earlier one with a 429, which another thread may still be sending:
-    /// a step that is overtaken has no effect, and only that one has the provider's Retry-After.
+    /// Sends a step in the background. One without a 429 follows the newest that has one, which another thread may still be
+    /// sending: a step that is overtaken has no effect, and its Retry-After would be lost. Steps with a 429 wait for none.
     pub(super) fn send(
         &self,
         step: v1::ReleaseRequest,

@@ -131,7 +131,7 @@ impl State {
     }
 
     pub(super) fn note_life(&mut self) {
-        (self.alive_at, self.was_held) = (Some(Instant::now()), false);
+        (self.alive_at, self.was_held) = (Some(Instant::now()), self.holders > 0);
     }
 
     /// True if something has waited for the core since the group last showed life.

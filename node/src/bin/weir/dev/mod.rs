@@ -79,7 +79,11 @@ fn parse_nodes(text: &str) -> Result<usize, String> {
 
 /// Reads the variables, and starts the log.
 fn read_environment() -> Result<DevConfig, ConfigError> {
-    let config = DevConfig::from_env(std::env::vars_os())?;
+    // No reason to refuse: they may be meant for a server, and scripts from before `dev` read them have to keep working.
+    let config = DevConfig::from_env(std::env::vars_os()).or_else(|error| {
+        eprintln!("warning: all WEIR__ variables are ignored until this is mended: {error}");
+        DevConfig::from_env([])
+    })?;
     for warning in config.warnings() {
         eprintln!("warning: {warning}");
     }
