@@ -240,7 +240,10 @@ async fn the_cluster_reads_every_error() {
 /// A provider that counts output five times, and nothing of its cache.
 const TABLES: &str = r#"{
     "usage": [{"input": "in", "output": "out", "cache_read": "old"}],
-    "dimension": {"tokens": {"weights": {"input": 1, "output": 5}, "counts_refused": false, "counts_failed": true}}
+    "dimension": {
+        "requests": {"weights": {"call": 1}, "counts_refused": false, "counts_failed": true},
+        "tokens": {"weights": {"input": 1, "output": 5}, "counts_refused": false, "counts_failed": true}
+    }
 }"#;
 
 fn give_tables(fake: &Fake, tables: &str) {
@@ -270,8 +273,7 @@ async fn usage_is_read_by_the_tables_that_a_grant_has_brought() {
         (cut(USAGE), None, (104, None, Some(10))),
         (cut(r#"{"usage":{"in":3}}"#), None, (10, None, None)),
         (Response::missing(), None, (10, None, None)),
-        // The provider does not count it, but the cluster takes refused calls off by itself.
-        (response(429, USAGE), None, (104, None, None)),
+        (response(429, "{}"), None, (0, None, None)),
     ];
     let (fake, client) = start();
     give_tables(&fake, TABLES);
@@ -293,8 +295,12 @@ async fn usage_is_read_by_the_tables_that_a_grant_has_brought() {
         let (actual, sums) = step.map(|it| (it.actual, it.prepaid.unwrap())).unwrap();
         let [used, counted] = [&sums.used, &sums.counted].map(|it| it.get("tokens").copied());
         assert_eq!((actual["tokens"], used, counted), expected, "case {number}");
-        let refused = [4, 8].contains(&number).then_some(&actual["tokens"]);
-        assert_eq!(sums.refused.get("tokens"), refused);
+        let is_refused = [4, 8].contains(&number);
+        for name in ["requests", "tokens"] {
+            assert_eq!(sums.refused.get(name), is_refused.then_some(&actual[name]));
+        }
+        // The provider does not count a refused request, but the cluster takes that off by itself.
+        assert_eq!(sums.counted.get("requests"), None, "case {number}");
         assert_eq!(sums.used.get("cache_read"), (number < 2).then_some(&100));
     }
 }

@@ -90,14 +90,24 @@ async fn a_tenant_over_its_quota_waits_alone_until_a_refund_or_the_reset(cluster
 }
 
 async fn a_lower_priority_goes_next_at_the_starvation_limit(cluster: &Cluster) {
+    for round in 0..10 {
+        if let Some(order) = order_of_starts(cluster, &format!("order{round}")).await {
+            return assert_eq!(order, ["hi0", "hi1", "lo0", "hi2", "hi3"]);
+        }
+    }
+    panic!("every round had a late grant");
+}
+
+/// `None` if a grant came too late to be used. It has then had a turn that no call shows.
+async fn order_of_starts(cluster: &Cluster, target: &str) -> Option<Vec<&'static str>> {
     let priorities = "priority = [{ name = 'high', strict = true, starvation_limit = 2 }, { name = 'low', weight = 1 }]";
     // All are in the queue before the bucket has filled again.
-    let gate = Gate::with(cluster, "order", &(bucket(1, "1h") + priorities)).await;
+    let gate = Gate::with(cluster, target, &(bucket(1, "1h") + priorities)).await;
     gate.admitted(&mut gate.call("first", "a", ONE)).await;
-    let mut turns = JoinSet::new();
+    let (mut turns, late) = (JoinSet::new(), gate.client.stats().late_answers);
     for (waiting, id) in (1..).zip(["hi0", "hi1", "hi2", "hi3", "lo0"]) {
         let priority = if id.starts_with("hi") { "high" } else { "low" };
-        let call = Call::new("order", "a", priority).cost("requests", 1);
+        let call = Call::new(target, "a", priority).cost("requests", 1);
         let client = gate.client.clone();
         // These callers can be woken. One that sleeps on a timer may be overtaken.
         turns.spawn(async move {
@@ -105,12 +115,12 @@ async fn a_lower_priority_goes_next_at_the_starvation_limit(cluster: &Cluster) {
             id
         });
         let queued =
-            async { while gate.client.get_target("order").await.unwrap().waiting < waiting {} };
+            async { while gate.client.get_target(target).await.unwrap().waiting < waiting {} };
         timeout(PATIENCE, queued).await.unwrap();
     }
     gate.put(&(bucket(1, "1s") + priorities)).await;
     let order = timeout(PATIENCE, turns.join_all()).await.unwrap();
-    assert_eq!(order, ["hi0", "hi1", "lo0", "hi2", "hi3"]);
+    (gate.client.stats().late_answers == late).then_some(order)
 }
 
 async fn each_call_is_priced_and_booked_to_its_tenant(cluster: &Cluster) {

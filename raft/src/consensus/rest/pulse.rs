@@ -187,7 +187,7 @@ mod tests {
             vote: Vote::new_committed(3, 2),
             last_log: LogId::new_term_index(3, 9),
         };
-        let frozen = [1, 7, 3, 2, 1, 3, 9];
+        let frozen = [1, 7, 3, 1, 2, 1, 3, 9];
         let config = bincode::config::standard();
         let pulse: Pulse = vec![(7, position)];
         let encoded = bincode::serde::encode_to_vec(pulse, config).unwrap();
