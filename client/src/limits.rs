@@ -170,7 +170,7 @@ pub const RESUME_SPREAD: Duration = Duration::from_millis(500);
 pub const MOVE_AFTER_MAX: Duration = Duration::from_secs(8);
 /// How long after such a wait a node that still answers can cause another.
 pub const MOVE_AGAIN_AFTER: Duration = Duration::from_secs(10);
-/// How long a client takes timeouts for the work of a crowd that moves. The largest crowd needs half of it on two busy cores.
+/// How long a client takes timeouts for the work of a crowd that moves. Longer would hide a node that is stuck.
 pub const CROWD_SETTLES_WITHIN: Duration = Duration::from_secs(30);
 /// How long it does so while the node sends nothing at all. This delays the detection of an outage.
 pub const CROWD_SILENCE_MAX: Duration = Duration::from_secs(4);
