@@ -10,7 +10,7 @@ from pathlib import Path
 
 DEPLOY = Path(__file__).resolve().parent.parent
 CHART = DEPLOY / "chart"
-WEIR = os.environ["WEIR_BIN"]
+WEIR = os.environ.get("WEIR_BIN", "weir")
 PATIENCE_S = 120
 
 
