@@ -105,7 +105,8 @@ pub fn compare(
         notes: Vec::new(),
     };
     let is_compared = |it: &&(usize, _)| scope.calls.binary_search(&it.0).is_ok();
-    let refusals = new.refused.iter().filter(is_compared).map(|it| &it.1);
+    let refusals = new.refused.iter().filter(is_compared);
+    let refusals = refusals.map(|(call, refusal)| (refusal, demand.calls[*call].count()));
     comparison.notes = [
         notes::of_refusals(refusals),
         notes::of_unnamed(demand, proposed),

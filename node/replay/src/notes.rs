@@ -53,9 +53,10 @@ pub(crate) fn without_calls(demand: &Demand) -> String {
     note
 }
 
-pub(crate) fn of_refusals<'a>(refusals: impl Iterator<Item = &'a Refusal>) -> Vec<String> {
+/// Why the proposed policy refuses calls. Each refusal comes with the number of calls that its ask stood for.
+pub(crate) fn of_refusals<'a>(refusals: impl Iterator<Item = (&'a Refusal, u32)>) -> Vec<String> {
     let mut counts = BTreeMap::<String, usize>::new();
-    for refusal in refusals {
+    for (refusal, count) in refusals.filter(|it| it.1 > 0) {
         let reason = match refusal {
             Refusal::PriorityUnknown(name) => format!("it has no priority {name:?}"),
             Refusal::DimensionUnknown(name) => format!("it does not know the dimension {name:?}"),
@@ -66,7 +67,7 @@ pub(crate) fn of_refusals<'a>(refusals: impl Iterator<Item = &'a Refusal>) -> Ve
             Refusal::Malformed { field, rule } => format!("under it, {field} {rule}"),
             Refusal::TargetUnknown | Refusal::NotOwner | Refusal::RulesTooOld => continue,
         };
-        *counts.entry(reason).or_default() += 1;
+        *counts.entry(reason).or_default() += count as usize;
     }
     let mut counts = Vec::from_iter(counts);
     counts.sort_by_key(|it| Reverse(it.1));

@@ -92,6 +92,21 @@ fn calls_that_a_policy_refuses_are_rejected_with_a_note() {
 }
 
 #[test]
+fn the_note_on_refusals_counts_each_call_of_a_prepaid_grant() {
+    let (old, mut new) = (policy(100_000, 100_000_000), policy(100_000, 100_000_000));
+    new.priorities.pop();
+    let mut fleet = Fleet::new(&old, &[]);
+    let many = Admit {
+        calls: 8,
+        ..ask(1, "b", "low", "large")
+    };
+    fleet.run_until(SECOND).apply(many.into());
+    let comparison = fleet.run_until(20 * SECOND).what_if(&new);
+    assert_eq!(comparison.proposed.all.rejected, 8, "{comparison:#?}");
+    assert_noted(&comparison, "refuses 8 calls, counted as rejected");
+}
+
+#[test]
 fn calls_that_were_refused_start_under_a_policy_that_knows_them() {
     let (new, mut old) = (policy(100, 100_000), policy(100, 100_000));
     old.priorities.pop();
