@@ -4,7 +4,7 @@ use crate::limits::{LATE_CHECK_EVERY, LATE_GRANTS_MIN, LATE_PERCENT_MAX, LATE_WA
 use crate::request::shards::Shards;
 use futures::future::join_all;
 use std::collections::BTreeMap;
-use weir_admission::{Micros, PriorityUse, TargetName, TargetView};
+use weir_admission::{Micros, Policy, PriorityUse, TargetName, TargetView};
 use weir_policy::write_span;
 use weir_raft::{Group, NodeId};
 
@@ -46,9 +46,12 @@ async fn read(group: &Group) -> Option<Readings> {
     let names = group.read(|state| Vec::from_iter(state.target_names().cloned()));
     let mut readings = Readings::new();
     for name in names.await.ok()? {
-        let view = group.peek(|state| state.view(&name, state.now()));
-        readings.extend(view.map(|view| (name, Reading::of(&view))));
-        // A view copies its policy, so decisions go on between two.
+        let reading = group.peek(|state| {
+            let view = state.borrowed_view(&name, state.now());
+            view.map(|view| Reading::of(&view))
+        });
+        readings.extend(reading.map(|reading| (name, reading)));
+        // A shard may have thousands of targets, so decisions go on between two.
         tokio::task::yield_now().await;
     }
     Some(readings)
@@ -73,7 +76,7 @@ struct Reading {
 }
 
 impl Reading {
-    fn of(view: &TargetView) -> Reading {
+    fn of(view: &TargetView<&Policy>) -> Reading {
         let sum = |count: fn(&PriorityUse) -> u64| {
             view.priorities
                 .iter()

@@ -7,7 +7,7 @@ use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet, EncodeMetri
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 use std::fmt;
-use weir_admission::{AccountsView, ScopedUse, TargetView};
+use weir_admission::{AccountsView, Policy, ScopedUse, TargetView};
 
 const PICO_USD_PER_USD: f64 = 1e12;
 
@@ -83,7 +83,7 @@ pub(super) struct Accounts {
 }
 
 impl Accounts {
-    pub(super) fn add(&mut self, view: TargetView) {
+    pub(super) fn add(&mut self, view: TargetView<&Policy>) {
         let (policy, mut accounts) = (view.policy, view.accounts);
         // A counter begins at 0, so that its first increase is seen.
         let will_count = !policy.prices.is_empty() || policy.queue_max.is_some();

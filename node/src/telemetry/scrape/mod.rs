@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 use weir_admission::limits::HOME_SILENCE;
-use weir_admission::{LoanView, ShardId, TargetView};
+use weir_admission::{LoanView, Policy, ShardId, TargetView};
 use weir_raft::{Positions, Role};
 
 /// Reads the node's shards at each scrape.
@@ -145,7 +145,7 @@ struct Targets {
 }
 
 impl Targets {
-    fn add(&mut self, mut view: TargetView) {
+    fn add(&mut self, mut view: TargetView<&Policy>) {
         let target = label_value(view.name.as_str());
         let all = view.priorities.iter();
         let all = all.fold(0u64, |all, one| all.saturating_add(one.served_ns));
@@ -250,7 +250,7 @@ impl ShardCollector {
             group.peek(|state| {
                 for view in state
                     .target_names()
-                    .filter_map(|name| state.view(name, now))
+                    .filter_map(|name| state.borrowed_view(name, now))
                 {
                     if targets.waiting.len() >= METRIC_SERIES_MAX {
                         return;
@@ -321,7 +321,7 @@ mod tests {
         state.apply(1, Stamp::ZERO, &batch);
         for (seconds, expected) in [(1, [570, 30, 0]), (5, [570, 30, 1]), (130, [600, 0, 0])] {
             let (mut all, now) = (Targets::default(), Stamp::from_micros(seconds * 1_000_000));
-            all.add(state.view(&target, now).unwrap());
+            all.add(state.borrowed_view(&target, now).unwrap());
             assert_eq!(
                 [all.available[0].1, all.lent[0].1, all.silent_loans[0].1],
                 expected
