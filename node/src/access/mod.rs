@@ -128,7 +128,8 @@ impl Access {
         (policy.node_token.clone(), policy.enabled)
     }
 
-    /// True if this node has seen the token revoked. No newer catalog brings it back.
+    /// True if this node has seen the token revoked. Its refusal is then final: a newer catalog has it again only if an admin
+    /// adds the same token on purpose.
     fn has_revoked(&self, token: &TokenHash) -> bool {
         let decoded = self.decoded.lock().unwrap_or_else(PoisonError::into_inner);
         decoded.revoked.contains(token)

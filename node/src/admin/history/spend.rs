@@ -4,7 +4,9 @@ use super::read_error;
 use crate::access::{Caller, Method};
 use crate::admin::Admin;
 use crate::history::spend::{Day, ReadSpend};
-use crate::limits::{SPEND_DAYS_MAX, SPEND_PAGE_DEFAULT, SPEND_PAGE_MAX, SPEND_ROWS_MAX};
+use crate::limits::{
+    SPEND_DAYS_MAX, SPEND_PAGE_DEFAULT, SPEND_PAGE_MAX, SPEND_ROWS_BYTES_MAX, SPEND_ROWS_MAX,
+};
 use crate::request::error::{internal, malformed};
 use crate::request::normalize::normalize;
 use crate::text::spreadsheet::{self, as_text};
@@ -104,7 +106,9 @@ fn filter<N>(
 
 fn too_many_rows() -> WireError {
     let rule = format!(
-        "must sum more up, or the request have fewer days or a filter: a node has more than {SPEND_ROWS_MAX} rows or 48 MiB"
+        "must give fewer rows, since a node has more than {SPEND_ROWS_MAX} of them or {} MiB; split by one column only, \
+         ask for fewer days, or name a target, a tenant or a model",
+        SPEND_ROWS_BYTES_MAX >> 20
     );
     malformed("by", rule)
 }
