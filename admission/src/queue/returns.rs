@@ -16,7 +16,7 @@ const ALL: u32 = 1_024;
 /// What a target has seen of its callers' returns.
 #[derive(Debug)]
 pub(crate) struct Returns {
-    /// Rules 1 keep only the lateness.
+    /// Rules 1 store only the lateness. Once decoded under them, it counts nothing else; a new one does under all rules.
     rules: Rules,
     /// Average lateness of callers that return before their tickets lapse.
     lateness: Micros,
@@ -141,6 +141,9 @@ impl Returns {
     pub(super) fn begin(&mut self, rules: Rules) {
         self.rules = rules;
         self.punctual = PUNCTUAL_MIN - 1;
+        if rules.forgets_unstored_returns() {
+            self.overslept = 0;
+        }
     }
 
     pub(crate) fn check(&self) -> Checked {

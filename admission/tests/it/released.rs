@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 use weir_admission::{
     Admit, AdmitOutcome, AskName, CallOutcome, EnforcedBy, GrantId, Kind, Limit, Operation,
-    Outcome, Policy, Rejected, Release, Renew, Report, Rules, Stamp, State, WorkerOperation,
-    WorkerOutcome,
+    Outcome, Policy, Rejected, Release, Renew, Report, Rules, Stamp, State, SystemOperation,
+    WorkerOperation, WorkerOutcome,
 };
 
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures");
@@ -250,4 +250,48 @@ fn rules_2_replay_unchanged() {
 #[test]
 fn rules_3_replay_unchanged() {
     assert_unchanged(Rules::V3);
+}
+
+#[test]
+fn replicas_agree_after_an_upgrade_from_rules_1_whether_or_not_they_had_a_snapshot() {
+    let put = |cap| {
+        let limits = vec![limit("requests", cap, 10 * SECOND)];
+        make::put("api/x", make::policy(limits, &PRIORITIES))
+    };
+    let ask = |id: u8, ask| {
+        Operation::from(Admit {
+            target: target("api/x"),
+            tenant: tenant("ann"),
+            principal: principal(),
+            priority: priority("high"),
+            admission_id: [id].into(),
+            attempt: 1,
+            ask,
+            cost: amounts(&[("requests", 10)]),
+            cost_max: amounts(&[]),
+            labels_digest: 0,
+            labels: Default::default(),
+            deadline: None,
+            dry_run: false,
+            wake: false,
+            answer_within: 0,
+            calls: 0,
+        })
+    };
+    // The lower cap lets the ticket of the second call lapse. Its caller then returns a little late.
+    let mut state = State::with_rules(Rules::V1);
+    let batch = [put(10), ask(1, 1), ask(2, 1), put(1), put(10)];
+    let answer = state.apply(1, Stamp::from_micros(0), &batch).remove(2);
+    let Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Deferred(deferred))) = answer else {
+        panic!("the second call has to wait: {answer:?}");
+    };
+    let now = Stamp::from_micros(deferred.retry_in + 100 * MS);
+    state.apply(2, now, &[ask(2, 2)]);
+    assert!(format!("{state:?}").contains("overslept: 6250"));
+
+    let mut restored = State::decode(&state.encode()).unwrap();
+    let upgrade = [Operation::System(SystemOperation::Upgrade(Rules::V4))];
+    state.apply(3, now, &upgrade);
+    restored.apply(3, now, &upgrade);
+    assert_eq!(state.digest(), restored.digest());
 }
