@@ -8,10 +8,10 @@ use weir_admission::limits::{
     UNITS_MAX,
 };
 use weir_admission::{
-    AdminOutcome, EnforcedBy, InitialUse, LedgerPage, Operation, Outcome, Principal, PutPolicy,
-    Stamp, TakeOutcome, TargetName,
+    AdminOutcome, EnforcedBy, InitialUse, LedgerPage, Operation, Outcome, Policy, Principal,
+    ProviderName, PutPolicy, Stamp, TakeOutcome, TargetName,
 };
-use weir_proto::convert::{RequestContext, Violations, accounts, target};
+use weir_proto::convert::{RequestContext, Violations, accounts, needs, target};
 use weir_proto::error::Reason;
 use weir_proto::limits::{FRAME_BYTES_MAX, PAGE_BYTES_MAX, STORED_BATCH_BYTES_MAX};
 use weir_proto::stored::{decode_batch, encode_batch, stored_bytes_max};
@@ -247,4 +247,18 @@ proptest! {
         let request = v1::TakeLedgerRequest { target, number: page.takes + 1, rows: page.rows };
         prop_assert_eq!(accounts::read_take(&request), Ok(take));
     }
+}
+
+#[test]
+fn a_refusal_for_older_rules_names_all_that_a_policy_uses_of_the_newer() {
+    let policy = Policy {
+        queue_max: Some(5),
+        provider: ProviderName::new("any").ok(),
+        prepaid: false,
+        ..Policy::default()
+    };
+    assert_eq!(
+        needs::newest_keys(&policy),
+        "bounded queues (queue_max), followed limits (provider) and bans on prepaid grants (prepaid)"
+    );
 }

@@ -34,6 +34,8 @@ pub fn newest_keys(policy: &Policy) -> String {
         (is_strict, "strict priorities"),
         (policy.queue_max.is_some(), "bounded queues (queue_max)"),
         (!policy.prices.is_empty(), "prices"),
+        (policy.provider.is_some(), "followed limits (provider)"),
+        (!policy.prepaid, "bans on prepaid grants (prepaid)"),
     ];
     let used = Vec::from_iter(of_version_4.iter().filter(|it| it.0).map(|it| it.1));
     if needed == Rules::V4 && !used.is_empty() {
