@@ -294,7 +294,8 @@ impl Server {
     }
 }
 
-/// The tasks that await a rescue, track health, wake waiting calls, free old recordings and warn of late grants.
+/// The tasks that await a rescue, track health, wake waiting calls, choose home regions, free old recordings and warn of
+/// late grants.
 fn background_tasks(
     shards: &Shards,
     health: &Health,

@@ -38,8 +38,8 @@
 //!    are deterministic, all arrive at the same bytes.
 //! 5. On the leader, the [`Pending`] that `submit` returned resolves to [`Committed`], with one outcome per operation.
 //!
-//! This crate does not look into the operations that it carries. It writes only two of its own: the random seed of a new
-//! shard, and the switch to newer rules.
+//! This crate decides nothing about the operations that it carries. It writes four kinds of its own: the random seed of a
+//! new shard, the switch to newer rules, calendars for fixed windows, and ticks while slots are held.
 //!
 //! Every [`ProposeError`] but one means that nothing happened. The exception is [`ProposeError::Unknown`]: the entry may
 //! have reached a log, and a later leader may still commit it. Callers repeat the operation then, and the rules
@@ -51,10 +51,12 @@
 //! # Cluster time
 //!
 //! Rate limits are about time, but replicas that read their own clocks would disagree. So time is data: the leader
-//! writes it into each entry, and the rules know no other. A new leader continues from the last stamp in the log and
+//! writes it into each entry, and the rules read no clock. A new leader continues from the last stamp in the log and
 //! adds what its monotonic clock has measured since it applied that entry. Cluster time therefore never goes back and
 //! never runs faster than real time, whatever wall clocks do. It may lose a moment in an election. That is the safe
 //! direction, because use then counts for longer than it has to.
+//!
+//! Fixed windows also need the date. The leader takes the median of the voters' wall clocks, and proposes it in a calendar.
 //!
 //! # Elections and leaders
 //!

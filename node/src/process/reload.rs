@@ -22,9 +22,12 @@ pub(crate) fn certificates(transport: Transport) -> impl Future<Output = ()> + S
     })
 }
 
-/// Has the profiles of providers read at each SIGHUP from this call on.
-pub(crate) fn profiles(profiles: LoadedProfiles) -> impl Future<Output = ()> + Send {
-    signals::hangups().for_each(move |()| {
+/// Has the profiles of providers read at each of the `hangups`.
+pub(crate) fn profiles(
+    profiles: LoadedProfiles,
+    hangups: impl Stream<Item = ()> + Send,
+) -> impl Future<Output = ()> + Send {
+    hangups.for_each(move |()| {
         let profiles = profiles.clone();
         async move {
             let read = off_thread(move || profiles.reload().map_err(io::Error::other));

@@ -181,6 +181,8 @@ async fn try_serve(
     // Installed first: until then, each of these signals kills the process.
     let stop = signals::stop().boxed().shared();
     let (hangups, user_signals) = (signals::hangups(), signals::ignore_user_signals());
+    // The profiles are read early in a start that may be long. A SIGHUP in between counts once it has ended.
+    let profile_hangups = signals::hangups();
     let sources = args.clone();
     // A pipe may keep it waiting.
     let overlays = tokio::select! {
@@ -228,7 +230,8 @@ async fn try_serve(
         // A node that joins may wait long for its cluster. Any other stops cleanly right after its start.
         () = stop.clone(), if joins => return Ok(Ended::Stopped),
     };
-    tokio::spawn(reload::profiles(server.shards().profiles().clone()));
+    let profiles = server.shards().profiles().clone();
+    tokio::spawn(reload::profiles(profiles, profile_hangups));
     tokio::spawn(stated.warn_of_overruled(server.shards().groups().clone()));
     let threads = server.shards().groups().host().threads.clone();
     let stop = systemd::report_until(stop, server.readiness(), threads);

@@ -122,6 +122,26 @@ async fn signals_count_while_the_configuration_is_still_in_its_pipe() {
 }
 
 #[tokio::test]
+async fn a_hangup_during_the_start_reads_the_profiles_again_afterwards() {
+    let mut node = Machine::new();
+    node.configure("");
+    std::fs::create_dir(node.dir.path().join("profiles")).unwrap();
+    let fifo = node.dir.path().join("fifo");
+    make_fifo(&fifo);
+    let args = ["server", "--config", "fifo", "--profiles-dir", "profiles"];
+    node.spawn(&mut node.command(&args));
+    // The start cannot go on until the pipe is closed.
+    let opened = tokio::task::spawn_blocking(|| File::options().write(true).open(fifo));
+    let mut pipe = timeout(PATIENCE, opened).await.unwrap().unwrap().unwrap();
+    node.signal(Signal::HUP);
+    let mut config = File::open(node.dir.path().join("weir.toml")).unwrap();
+    std::io::copy(&mut config, &mut pipe).unwrap();
+    drop(pipe);
+    node.logs("profiles reloaded", 1).await;
+    node.ends_at(Signal::TERM).await;
+}
+
+#[tokio::test]
 async fn dev_takes_a_hangup_for_a_closed_terminal_only_if_it_has_one() {
     for has_terminal in [true, false] {
         let mut dev = Machine::new();

@@ -205,6 +205,7 @@ async fn try_run(command: &str, args: &RecoverArgs) -> Result<(), Error> {
 /// Warnings of flags that concern only a running node. They are accepted, so that one set of flags serves both commands.
 fn unused_flags(node: &ServerArgs) -> impl Iterator<Item = String> + use<> {
     let given = [
+        ("--profiles-dir", node.profiles_dir.is_some()),
         ("--log-format", node.log_format.is_some()),
         ("--otlp-endpoint", node.otlp_endpoint.is_some()),
         ("--insecure", node.insecure),
@@ -226,5 +227,32 @@ fn check_abandoned(lost: &[u32], abandoned: &[u32]) -> Result<(), Error> {
         Ok(())
     } else {
         Err(Error::NoCopy(unnamed))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::Parser as _;
+
+    #[derive(clap::Parser)]
+    struct Command {
+        #[command(flatten)]
+        node: ServerArgs,
+    }
+
+    #[test]
+    fn flags_for_a_running_node_draw_a_warning() {
+        for (flag, is_unused) in [
+            ("--profiles-dir=profiles", true),
+            ("--log-format=json", true),
+            ("--otlp-endpoint=http://localhost:4317", true),
+            ("--insecure", true),
+            ("--data-dir=data", false),
+        ] {
+            let node = Command::try_parse_from(["restore", flag]).unwrap().node;
+            let warnings = unused_flags(&node).count();
+            assert_eq!(warnings, usize::from(is_unused), "{flag}");
+        }
     }
 }
