@@ -210,3 +210,21 @@ async fn the_report_of_an_ungated_call_has_its_labels() {
     client.shutdown().await;
     assert_eq!(fake.world().reports[0].calls[0].labels["model"], "large");
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_call_that_asks_for_a_prepaid_grant_gets_a_held_ticket_too() {
+    let fake = Fake::start();
+    fake.script(|_| deferred(HOUR_US, each_tenant()));
+    let client = Client::new(fake.options().prepaid(true)).unwrap();
+    let first = client.try_admit(&call("acme"), None).await;
+    assert!(matches!(first, Ok(Answer::Deferred(_))));
+    begin_outage(&fake, &client).await;
+    for number in 0..100 {
+        let Ok(Answer::Deferred(deferral)) = client.try_admit(&call("acme"), None).await else {
+            panic!("call {number} was not deferred");
+        };
+        assert!(deferral.ticket.held_for() > SECOND * 3_000, "call {number}");
+        sleep(SECOND / 1_000).await;
+    }
+    assert_eq!(client.prepaid_stats().keys, 1);
+}

@@ -73,7 +73,7 @@ impl Missed {
         }
     }
 
-    /// Decides as [`crate::Client::try_admit`] does. Only an ask of its own can give a call a place in line.
+    /// Decides as [`crate::Client::try_admit`] does. Only an ask of its own can give a call a place in the queue.
     pub(crate) async fn decide(
         mut self,
         call: &Call,
@@ -92,7 +92,10 @@ impl Missed {
             Answer::Deferred(deferral) => {
                 attempt.abandon();
                 // Without an answer, the time for one decision is used up.
-                let ticket = Ticket::new(&unserved.key.owner.shared.rng);
+                let ticket = Ticket {
+                    held: deferral.ticket.held,
+                    ..Ticket::new(&unserved.key.owner.shared.rng)
+                };
                 let is_local = deferral.is_local();
                 is_local.then_some(Answer::Deferred(Deferral { ticket, ..deferral }))
             }
