@@ -20,6 +20,7 @@ macro_rules! over {
 }
 
 mod estimates;
+mod released;
 mod scanning;
 
 #[path = "."]
