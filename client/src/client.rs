@@ -103,7 +103,7 @@ impl Client {
     /// Asks once whether the call may start now.
     ///
     /// Without a ticket this is a new attempt. With the ticket of a deferral the call returns to its place in
-    /// line. `Admitted` is returned when it is time to send, which may be up to the policy's horizon (30 ms by
+    /// the queue. `Admitted` is returned when it is time to send, which may be up to the policy's horizon (30 ms by
     /// default) after the decision. Takes at most [`Options::answer_within`] plus the horizon, or until the
     /// call's deadline.
     ///

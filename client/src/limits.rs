@@ -301,7 +301,7 @@ pub const PREPAID_VALIDITY_FIRST_US: u64 = 100_000;
 pub const PREPAID_IDLE_US: u64 = 2_000_000;
 /// Calls that one ask is for. Larger grants would save nothing that can be measured.
 pub const PREPAID_CALLS_MAX: u32 = 1_000_000;
-/// While a limit binds, a key's demand is spread over at least so many asks, so that some stay in line when one is granted.
+/// While a limit binds, a key's demand is spread over at least so many asks, so that some stay queued when one is granted.
 pub const PREPAID_ASKS_MIN: u64 = 4;
 /// Asks of one key that are under way. If each brings a horizon of 30 ms, they cover a second of the cap.
 pub const PREPAID_ASKS_MAX: usize = 32;

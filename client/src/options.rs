@@ -160,7 +160,7 @@ impl Options {
     ///
     /// Calls with the same target, tenant, priority, labels and dimensions have the same *key*. Once a key has about 80 calls a
     /// second, the client asks for many at once, and returns what it has not started after 20 to 250 ms. Limits, shares and
-    /// the ledger hold as for single calls. A prepaid call has no place in line, no grant to detach and no price of its own.
+    /// the ledger hold as for single calls. A prepaid call has no place in the queue, no grant to detach and no price of its own.
     ///
     /// Calls with an [id](crate::Call::id) or a ticket, and those marked [`Call::singly`](crate::Call::singly), always ask by
     /// themselves. So do those that the cluster does not prepay, such as calls that need a slot.

@@ -6,7 +6,7 @@ use pyo3::prelude::*;
 use pyo3::types::{PyString, PyType};
 use weir_client::{Cancellation, Deferral, Origin, PrepaidStats, Settlement, Stats};
 
-/// Keeps a deferred call's place in line. As text, or pickled, it serves in any process.
+/// Keeps a deferred call's place in the queue. As text, or pickled, it serves in any process.
 #[pyclass(frozen, eq, hash, module = "weir_client")]
 #[derive(PartialEq, Hash)]
 pub(crate) struct Ticket(pub(crate) weir_client::Ticket);

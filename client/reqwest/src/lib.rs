@@ -19,11 +19,11 @@
 //! # }
 //! ```
 //!
-//! For each try, the middleware estimates the cost from the request, waits in line, and sends the request unchanged. It reads
+//! For each try, the middleware estimates the cost from the request, waits in the queue, and sends the request unchanged. It reads
 //! usage and errors from the response's body as the caller does, and releases the call when that body ends, breaks off or is
 //! dropped. [`weir_client::provider`] says how it estimates and what reaches Weir.
 //!
-//! A throttled call goes through the line again, up to [`limits::RETRIES_MAX`] times. Every other answer of the provider is
+//! A throttled call goes through the queue again, up to [`limits::RETRIES_MAX`] times. Every other answer of the provider is
 //! handed back as it is, and so is the last refusal if no further try is possible. If a call is not admitted in the first
 //! place, [`weir_error`] says why.
 

@@ -1,4 +1,4 @@
-//! The tries of one request: wait in line, send, and perhaps go round again.
+//! The tries of one request: wait in the queue, send, and perhaps go round again.
 
 use crate::CallOptions;
 use crate::body::{Running, Watched};
@@ -52,7 +52,7 @@ impl WeirMiddleware {
         self
     }
 
-    /// Waits in line, and leaves the request what remains of its timeout.
+    /// Waits in the queue, and leaves the request what remains of its timeout.
     async fn admit(
         &self,
         call: &Call,

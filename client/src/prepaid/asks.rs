@@ -1,8 +1,8 @@
 //! The asks of one key that are under way: when to send another, for how many calls, and when to pause.
 //!
 //! While no limit binds, one ask covers a validity, and is sent shortly before the stock ends. Once the cluster defers or cuts
-//! an ask, grants are small, and capacity goes to whoever stands in line when it comes. A tenant with two asks in line would
-//! get two grants for each round trip, whatever its weight. So the key then keeps its whole demand in line.
+//! an ask, grants are small, and capacity goes to whoever is queued when it comes. A tenant with two asks queued would
+//! get two grants for each round trip, whatever its weight. So the key then keeps its whole demand in the queue.
 
 use super::demand::Demand;
 use super::{Costs, Key};

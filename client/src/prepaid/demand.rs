@@ -2,7 +2,7 @@
 //!
 //! Arrivals show the demand only while nobody waits, since most callers make their next call after the last. So the estimate
 //! grows to twice the arrivals whenever the stock runs dry, and falls only when a grant goes back unused. It outlasts a long
-//! wait for capacity, and the key then has enough in line for the next wave.
+//! wait for capacity, and the key then has enough in the queue for the next wave.
 
 use super::Costs;
 use crate::limits::{

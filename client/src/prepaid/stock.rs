@@ -246,7 +246,7 @@ impl<W> Stock<W> {
         self.grants.close_all(now);
     }
 
-    /// Returns the stock, and reports all calls that have ended. Asks stay in line only for calls that wait.
+    /// Returns the stock, and reports all calls that have ended. Asks stay in the queue only for calls that wait.
     pub fn flush(&mut self, now: Micros) {
         self.grants.flush(now);
         self.has_news = true;
