@@ -38,6 +38,7 @@ use self::seal::Seal;
 use crate::access::Caller;
 use crate::config::HttpConfig;
 use crate::limits::{LONG_POLLS_MAX, SETTLE_LATER_MAX};
+use crate::request::normalize::tenant_under;
 use crate::request::shards::Shards;
 use crate::request::{Context, Handler, Routing};
 use crate::telemetry::metrics::{DelegateMetrics, Metrics};
@@ -46,7 +47,8 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use weir_admission::TargetName;
+use weir_admission::{Labels, TargetName, TenantName};
+use weir_proto::error::WireError;
 
 /// The tenant of a call that names none.
 pub(crate) const DEFAULT_TENANT: &str = "default";
@@ -123,22 +125,37 @@ impl Delegate {
         }
     }
 
-    /// The cap and the period of a limit, if this node's replica has it and they are the same for all calls.
-    pub(crate) fn terms_of(&self, target: &str, limit: &str) -> Option<(u64, Duration)> {
+    /// The cap and the period of a limit for a tenant, if this node's replica has it and its policy makes no exceptions.
+    pub(crate) fn terms_of(
+        &self,
+        (target, tenant): (&str, &str),
+        limit: &str,
+    ) -> Option<(u64, Duration)> {
         let target = TargetName::new(target).ok()?;
         let group = self.shards.replica(self.shards.shard_of(&target))?;
         let (cap, per) = group.peek(|state| {
             let policy = state.policy(&target)?;
-            let plain = policy.limits.iter().find(|it| it.name.as_str() == limit);
-            plain.map(|it| (it.cap, it.per)).or_else(|| {
-                let mut scoped = policy.scoped_limits.iter();
-                let it = scoped.find(|it| it.name.as_str() == limit)?;
-                let is_uniform =
-                    it.each.is_none() || (it.caps.is_empty() && policy.tiers.is_empty());
-                Some((it.cap, it.per.filter(|_| is_uniform)?))
-            })
+            if let Some(plain) = policy.limits.iter().find(|it| it.name.as_str() == limit) {
+                return Some((plain.cap, plain.per));
+            }
+            let mut scoped = policy.scoped_limits.iter();
+            let it = scoped.find(|it| it.name.as_str() == limit)?;
+            if it.each.is_none() {
+                return Some((it.cap, it.per?));
+            }
+            let is_uniform = it.caps.is_empty() && policy.tiers.is_empty();
+            let per = it.per.filter(|_| is_uniform)?;
+            let tenant = tenant_under(policy, &TenantName::new(tenant).ok()?);
+            let quota = state.quota(&target, &tenant, None, &Labels::default(), state.now())?;
+            let own = quota.terms.caps.get(&it.name).copied();
+            Some((own.unwrap_or(it.cap), per))
         })?;
         Some((cap, Duration::from_micros(per)))
+    }
+
+    /// Counts an error that arises here. The handler counts its own.
+    fn count_refusal(&self, error: &WireError) {
+        self.handler.count_refusal(error);
     }
 
     /// For a request that this node has decided within `within`, as the branch if the cluster spans regions.

@@ -2,7 +2,7 @@
 
 use super::identity::{Identity, Naming, asks_of, attempt_of};
 use super::outage::is_silence;
-use super::seal::{Grant, Ticket, check_owner};
+use super::seal::{Grant, Sealed, Ticket, check_owner};
 use super::{Delegate, micros};
 use crate::access::Caller;
 use crate::limits::{ASK_PAUSE_MAX, SETTLE_LATER_FOR, SETTLE_WITHIN};
@@ -37,7 +37,7 @@ impl Delegate {
         mut release: Release,
         sent_late: Option<Duration>,
     ) -> Result<Receipt, WireError> {
-        let grant: Grant = self.seal.read(grant)?;
+        let grant: Grant = self.unseal(grant)?;
         if release.response.is_none() {
             release.outcome.get_or_insert(Ending::Ok);
         }
@@ -60,7 +60,7 @@ impl Delegate {
         grant: &str,
         sent_late: Option<Duration>,
     ) -> Result<ExtendOutcome, WireError> {
-        let grant: Grant = self.seal.read(grant)?;
+        let grant: Grant = self.unseal(grant)?;
         if let Some(ungated) = grant.ungated {
             check_owner(&ungated.owner, caller)?;
             // It holds nothing that could expire.
@@ -85,7 +85,7 @@ impl Delegate {
         naming: Naming,
     ) -> Result<CancelOutcome, WireError> {
         let ticket = naming.ticket.as_deref();
-        let ticket: Option<Ticket> = ticket.map(|it| self.seal.read(it)).transpose()?;
+        let ticket: Option<Ticket> = ticket.map(|it| self.unseal(it)).transpose()?;
         let unnamed = || malformed("ticket", "is required, or else target and id".into());
         let of_ticket = ticket
             .as_ref()
@@ -132,6 +132,7 @@ impl Delegate {
             call.attempt = attempt_of(names, run.as_deref(), self.wall());
             self.handler
                 .vet_report(caller, &call)
+                .inspect_err(|error| self.count_refusal(error))
                 .map_err(|it| within(position, it))?;
             let (positions, calls) = by_target.entry(call.target.clone()).or_default();
             positions.push(position);
@@ -146,6 +147,12 @@ impl Delegate {
             });
         let in_order = BTreeMap::from_iter(try_join_all(reports).await?.into_iter().flatten());
         Ok(in_order.into_values().collect())
+    }
+
+    /// Reads a grant or a ticket, and counts one that is refused.
+    fn unseal<T: Sealed>(&self, text: &str) -> Result<T, WireError> {
+        let read = self.seal.read(text);
+        read.inspect_err(|error| self.count_refusal(error))
     }
 
     /// Cancels in the background.

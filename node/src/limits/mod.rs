@@ -2,8 +2,8 @@
 //!
 //! Every queue, map, message and wait of a node has a bound, and all of them are here, so that its use of memory and its
 //! timeouts can be reviewed in one place. They are constants rather than settings, because most depend on each other or on the
-//! limits of other crates; such relations are constant assertions. The bounds of a node as the branch of its region are in
-//! `branch.rs`.
+//! limits of other crates; such relations are constant assertions. Each other file of this folder has the bounds of one part
+//! of a node.
 
 mod branch;
 mod connections;
@@ -140,8 +140,8 @@ pub const UNREACHABLE_BATCH_MAX: usize = 256;
 pub const UNREACHABLE_RETRY: Duration = Duration::from_millis(100);
 /// Bytes of one response; listings of policies are the largest.
 pub const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// Bytes of large responses that are being built or waiting to be read, over all connections; the same again for the
-/// usage history. A listing reserves the maximum size while it is built, so two are built at once.
+/// Bytes of large responses that are being built or waiting to be read, over all connections. Each gRPC service with such
+/// responses has this much, and the HTTP API twice. A listing reserves the maximum size while it is built, so two are built at once.
 pub const LARGE_RESPONSE_BYTES_MAX: usize = 2 * ANSWER_BYTES_MAX;
 /// Calls waiting for such memory: a few operators and dashboards. Further ones are refused.
 pub const RESPONSES_WAITING_MAX: usize = 64;
@@ -160,7 +160,7 @@ pub const SESSION_READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// Concurrent calls on one client connection.
 pub const STREAMS_PER_CONNECTION_MAX: u32 = 1024;
 /// Bytes that a client may send on one connection before the node has processed them: the largest frame of a session,
-/// or 16 000 small asks per second at 200 ms distance. One gibibyte if all connections use it.
+/// or 16 000 small asks per second at 200 ms distance. Four gibibytes if all connections use it.
 pub const HTTP2_WINDOW_BYTES: u32 = 256 * 1024;
 /// Bytes of one gRPC call's headers.
 pub const HEADER_BYTES_MAX: u32 = 8 * 1024;
@@ -185,7 +185,7 @@ pub const TOML_FILE_BYTES_MAX: usize = 256 * 1024 * 1024;
 pub const PRICE_TABLE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Longest time between two messages to systemd: `systemctl status` is at most this far behind `/readyz`.
 pub const SYSTEMD_STATUS_EVERY: Duration = Duration::from_secs(1);
-/// Timeout of a call, whatever deadline its client set.
+/// Timeout of a gRPC call or an operator's request, whatever deadline its client set.
 pub const CALL_DURATION_MAX: Duration = Duration::from_secs(10);
 /// Interval of keepalive pings on idle connections.
 pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(20);

@@ -333,7 +333,7 @@ impl Handler {
         list_targets(&self.shards, &context.caller, error)
     }
 
-    pub(super) fn count_refusal(&self, error: &WireError) {
+    pub(crate) fn count_refusal(&self, error: &WireError) {
         self.metrics.refused(error.reason.as_str());
     }
 

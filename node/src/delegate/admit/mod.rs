@@ -82,7 +82,8 @@ impl Delegate {
         call: Call,
     ) -> Result<Admission, WireError> {
         let is_never_released = call.is_never_released;
-        let mut admitting = Admitting::begin(self, caller, call)?;
+        let mut admitting =
+            Admitting::begin(self, caller, call).inspect_err(|it| self.count_refusal(it))?;
         if let Some(permit) = admitting.start_prepaid(is_never_released) {
             return Ok(Admission::Granted(permit));
         }

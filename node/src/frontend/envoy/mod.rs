@@ -163,8 +163,9 @@ impl Envoy {
         call.answer_by = Some(clock.answer_by);
         delegate.name_proxied(&mut call, id);
         let target = call.target.clone();
+        let tenant = caller.tenant_for(call.tenant.clone());
         let admission = delegate.admit(caller, call).await?;
-        admission.permit(delegate, &target)
+        admission.permit(delegate, (&target, &tenant))
     }
 
     /// Envoy does not wait for this, and gives up on its request after the same short timeout.

@@ -90,8 +90,9 @@ impl Api {
         self.delegate.name_proxied(&mut call, id);
         call.is_never_released = true;
         let target = call.target.clone();
+        let tenant = worker.caller.tenant_for(call.tenant.clone());
         let admission = self.delegate.admit(&worker.caller, call).await?;
-        let permit = admission.permit(&self.delegate, &target)?;
+        let permit = admission.permit(&self.delegate, (&target, &tenant))?;
         if permit.admitted.extend_every_us > 0 {
             // A release would free its slots before the call has begun.
             let detail = format!(

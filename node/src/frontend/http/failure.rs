@@ -81,18 +81,10 @@ impl Failure {
         known: impl IntoIterator<Item = &'a str>,
     ) -> Failure {
         let path = &path[..path.floor_char_boundary(QUOTED_BYTES_MAX)];
-        let mut known = Vec::from_iter(known);
+        let known = Vec::from_iter(known);
         // All paths begin alike, which would make any two of them look similar.
-        let last = |path: &'_ str| {
-            path.trim_end_matches('/')
-                .rsplit('/')
-                .next()
-                .map(str::to_owned)
-        };
-        known.retain(|it| {
-            last(it).is_some_and(|it| nearest(&last(path).unwrap_or_default(), [&*it]).is_some())
-        });
-        let remedy = match known.first() {
+        let near = nearest(last_part(path), known.iter().copied().map(last_part));
+        let remedy = match known.iter().find(|it| Some(last_part(it)) == near) {
             Some(near) => format!("did you mean {near}?"),
             None => "/openapi.json lists all".into(),
         };
@@ -218,9 +210,29 @@ impl Failure {
     }
 }
 
+/// A text with the words of this API. The caller's own names, such as `image_usage`, stay as they are.
 pub(super) fn renamed(text: &str) -> String {
-    let rename = |text: String, (old, new): &(&str, &str)| text.replace(old, new);
+    let rename = |text: String, (old, new): &(&str, &str)| replace_word(&text, old, new);
     RENAMED.iter().fold(text.to_owned(), rename)
+}
+
+/// Replaces `old` where it is neither a part of a longer word nor next to a quote.
+fn replace_word(text: &str, old: &str, new: &str) -> String {
+    let joins = |it: char| it.is_alphanumeric() || "_-/\"".contains(it);
+    let (mut replaced, mut from) = (String::new(), 0);
+    for (at, _) in text.match_indices(old) {
+        let end = at + old.len();
+        if !text[..at].ends_with(joins) && !text[end..].starts_with(joins) {
+            replaced.extend([&text[from..at], new]);
+            from = end;
+        }
+    }
+    replaced + &text[from..]
+}
+
+fn last_part(path: &str) -> &str {
+    let path = path.trim_end_matches('/');
+    path.rsplit_once('/').map_or(path, |it| it.1)
 }
 
 fn status_of(reason: Reason) -> StatusCode {
@@ -242,5 +254,26 @@ fn status_of(reason: Reason) -> StatusCode {
         | Reason::NoQuorum
         | Reason::Overloaded => StatusCode::SERVICE_UNAVAILABLE,
         Reason::OutcomeUnknown => StatusCode::GATEWAY_TIMEOUT,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn fields_are_renamed_but_not_the_callers_names() {
+        assert_eq!(renamed("calls[0].age_us"), "calls[0].age_ms");
+        assert_eq!(renamed("the admission id was used"), "the id was used");
+        for kept in ["cost.image_usage", r#"limit "age_us" has no room"#] {
+            assert_eq!(renamed(kept), kept);
+        }
+    }
+
+    #[test]
+    fn the_nearest_path_is_suggested_and_not_the_first_similar_one() {
+        let failure = Failure::path_unknown("/v1/target/", ["/v1/targets", "/v1/target"]);
+        let detail = &failure.problem().detail;
+        assert!(detail.ends_with("did you mean /v1/target?"), "{detail}");
     }
 }

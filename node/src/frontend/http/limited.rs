@@ -13,8 +13,12 @@ use weir_proto::v1::{self, QueueFullCause, RejectReason};
 const FIELD_INTEGER_MAX: u64 = 999_999_999_999_999;
 
 impl Admission {
-    /// The permit for a call to `target`, or the answer that says why it has none.
-    pub(crate) fn permit(self, delegate: &Delegate, target: &str) -> Result<Permit, Failure> {
+    /// The permit for a call with this target and tenant, or the answer that says why it has none.
+    pub(crate) fn permit(
+        self,
+        delegate: &Delegate,
+        names: (&str, &str),
+    ) -> Result<Permit, Failure> {
         let (failure, limit, own_limit) = match self {
             Admission::Granted(permit) => return Ok(permit),
             Admission::Deferred(it, ticket) => (deferral(&it, ticket), it.limit, it.own_limit),
@@ -37,7 +41,7 @@ impl Admission {
             let state = format!("{name};r=0;t={seconds}");
             failure = failure.header(HeaderName::from_static("ratelimit"), &state);
         }
-        if let Some((cap, per)) = delegate.terms_of(target, &limit) {
+        if let Some((cap, per)) = delegate.terms_of(names, &limit) {
             let mut policy = format!("{name};q={}", cap.min(FIELD_INTEGER_MAX));
             // The field has whole seconds only.
             if per.subsec_nanos() == 0 {

@@ -52,8 +52,11 @@ impl Api {
         let (worker, span, message) = Box::pin(self.open("admit", request, BODY_BYTES_MAX)).await?;
         let call = call_of(message);
         let target = call.target.clone();
+        let tenant = worker.caller.tenant_for(call.tenant.clone());
         let admission = self.delegate.admit(&worker.caller, call).instrument(span);
-        let permit = admission.await?.permit(&self.delegate, &target)?;
+        let permit = admission
+            .await?
+            .permit(&self.delegate, (&target, &tenant))?;
         let admitted = permit.admitted;
         Ok(json(&answers::Admitted {
             grant: permit.grant,

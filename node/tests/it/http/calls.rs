@@ -83,6 +83,48 @@ async fn an_id_is_charged_once_for_each_attempt() {
 }
 
 #[tokio::test]
+async fn a_429_has_the_tenants_own_cap_and_the_limits_own_name() {
+    let policy = "
+        priority = [{ name = 'high', weight = 1 }]
+        limit = [{ name = 'image_usage', dimension = 'requests', each = 'tenant', cap = 5, per = '1h' }]";
+    let cluster = start_with_policy(1, policy).await;
+    let node = Caller::of(&cluster, leader(&cluster));
+    let terms = json!({"target": TARGET, "tenant": "acme", "caps": {"image_usage": 1}});
+    node.post("tenant", &terms).await.ok();
+    node.post("admit", &call(json!({}))).await.ok();
+
+    let reply = node.post("admit", &call(json!({"deadline_ms": 0}))).await;
+    assert_eq!(
+        reply.headers["ratelimit-policy"],
+        r#""image_usage";q=1;w=3600"#
+    );
+    assert_eq!(
+        reply.problem(429, "DEADLINE")["detail"],
+        r#"limit "image_usage" has no room for the call in time"#
+    );
+}
+
+#[tokio::test]
+async fn requests_that_are_refused_before_they_reach_a_shard_are_counted() {
+    let cluster = start_with_policy(1, HOURLY).await;
+    let node = Caller::of(&cluster, leader(&cluster));
+    let unnamed = json!({"target": TARGET, "id": "", "actual": {"requests": 1}});
+    for (verb, message) in [
+        ("admit", call(json!({"wait_ms": 120_001}))),
+        ("release", json!({"grant": "typo"})),
+        ("cancel", json!({"ticket": "typo"})),
+        ("report", json!({"calls": [unnamed]})),
+    ] {
+        node.post(verb, &message).await.problem(400, "MALFORMED");
+    }
+    let (_, config) = cluster.nodes().next().unwrap();
+    let metrics = reqwest::get(format!("http://{}/metrics", config.listen.admin));
+    let metrics = metrics.await.unwrap().text().await.unwrap();
+    let counted = r#"weir_refused_calls_total{reason="MALFORMED"} 4"#;
+    assert!(metrics.lines().any(|it| it == counted), "{metrics}");
+}
+
+#[tokio::test]
 async fn a_limit_is_a_429_with_the_standard_headers_and_a_ticket() {
     let cluster = start_with_policy(1, HOURLY).await;
     let node = Caller::of(&cluster, leader(&cluster));
