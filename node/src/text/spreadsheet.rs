@@ -25,7 +25,8 @@ pub fn csv<R: IntoIterator<Item = String>>(
 }
 
 /// Puts an apostrophe before a name that a spreadsheet would take for a formula, or would shorten as a number. One that begins
-/// with an apostrophe gets a second, so that removing the first always gives the name.
+/// with an apostrophe gets a second, so that removing the first always gives the name. The parts of a name with semicolons are
+/// treated as names of their own.
 pub fn as_text(name: &str) -> String {
     // Where the comma is the decimal sign, spreadsheets begin a new cell after a semicolon.
     Vec::from_iter(name.split(';').map(cell_as_text)).join(";")

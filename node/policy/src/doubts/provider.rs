@@ -1,6 +1,7 @@
 //! What is doubtful in a policy with a `provider`.
 
-use super::priced_dimensions;
+use super::{dimensions, priced_dimensions};
+use crate::prices::CACHE_KINDS;
 use crate::setting::is_budget;
 use std::collections::BTreeSet;
 use weir_admission::{DimensionName, LabelName, ProviderName};
@@ -50,6 +51,7 @@ pub(super) fn of(policy: &wire::Policy, limits: &[wire::ScopedLimit]) -> Vec<Str
              input_tokens, output_tokens, cache_read, cache_write and requests"
         )
     }));
+    doubts.extend(free_cache(policy, limits));
     let mut of_limit = |name: &str, doubt: Option<String>| {
         doubts.extend(doubt.map(|doubt| format!("limit {name:?}: {doubt}")));
     };
@@ -67,8 +69,30 @@ pub(super) fn of(policy: &wire::Policy, limits: &[wire::ScopedLimit]) -> Vec<Str
 
 /// True for the dimensions whose use a node reads from responses.
 fn is_filled(dimension: &str) -> bool {
-    DimensionName::OF_PROVIDERS.contains(&dimension)
-        || ["cache_read", "cache_write"].contains(&dimension)
+    DimensionName::OF_PROVIDERS.contains(&dimension) || CACHE_KINDS.contains(&dimension)
+}
+
+/// A dimension for cached tokens takes them out of the input of every model, also of one that has no price for them.
+fn free_cache(policy: &wire::Policy, limits: &[wire::ScopedLimit]) -> Vec<String> {
+    let mut known = dimensions(policy, limits);
+    known.extend(policy.provider_limits.iter().map(|it| &*it.dimension));
+    let kinds = CACHE_KINDS.into_iter().filter(|kind| known.contains(kind));
+    Vec::from_iter(kinds.filter_map(|kind| {
+        let values = policy.prices.values().flat_map(|it| &it.values);
+        let mut free = values.filter(|(_, it)| {
+            let input = it.pico_usd.get(DimensionName::INPUT_TOKENS);
+            input.is_some_and(|price| *price > 0) && !it.pico_usd.contains_key(kind)
+        });
+        let (first, _) = free.next()?;
+        let others = match free.count() {
+            0 => String::new(),
+            more => format!(" and {more} more"),
+        };
+        Some(format!(
+            "the prices of {first:?}{others} lack {kind}, so those tokens are free: the target counts them apart from \
+             input_tokens; add their price, or {kind} = 0 if that is meant"
+        ))
+    }))
 }
 
 fn misnamed(dimension: &str) -> Option<String> {

@@ -21,7 +21,7 @@ const PROVIDER_KINDS: [(&str, &str); 2] = [
     ("output", DimensionName::OUTPUT_TOKENS),
 ];
 /// Tokens of these kinds cost as much as other input where a model has no price for them.
-const CACHE_KINDS: [&str; 2] = ["cache_read", "cache_write"];
+pub(crate) const CACHE_KINDS: [&str; 2] = ["cache_read", "cache_write"];
 
 /// What to take from a table.
 #[derive(Clone, Debug, Default)]

@@ -48,7 +48,7 @@ fn bytes_of(path: &Path) -> io::Result<Vec<u8>> {
 
 /// True for notes, and for what editors, package managers, file browsers and Kubernetes leave in a folder.
 fn is_litter(name: &str) -> bool {
-    const STARTS: [&str; 4] = [".", "#", "~", "readme"];
+    const STARTS: [&str; 3] = [".", "#", "~"];
     const ENDS: [&str; 14] = [
         "~",
         ".bak",
@@ -69,4 +69,5 @@ fn is_litter(name: &str) -> bool {
     STARTS.iter().any(|it| name.starts_with(it))
         || ENDS.iter().any(|it| name.ends_with(it))
         || name.contains(".dpkg-")
+        || (name.starts_with("readme") && !name.ends_with(".toml"))
 }

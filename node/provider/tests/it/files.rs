@@ -156,8 +156,10 @@ fn a_folder_may_be_as_editors_leave_it() {
     ] {
         put(litter, b"\xff\0");
     }
+    put("readme-api.toml", b"");
     fs::create_dir(dir.path().join("..data")).unwrap();
     let profiles = Profiles::with_dir(dir.path()).unwrap();
+    assert!(profiles.get("readme-api").is_some());
     assert_eq!(profiles.for_label(Some("acme.example")).name(), "acme");
 
     let refused = || Profiles::with_dir(dir.path()).unwrap_err().to_string();

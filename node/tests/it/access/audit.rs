@@ -72,6 +72,20 @@ async fn every_operation_leaves_who_what_before_and_after() {
 }
 
 #[tokio::test]
+async fn an_export_that_skips_records_draws_a_warning() {
+    let cluster = start_with_target(1).await;
+    let ops = User::admin(&cluster).await;
+    ops.add("ops", "--certificates alice").await;
+    let [_, cut] = ops.run("audit --after 1 --limit 1", 0).await;
+    assert!(cut.contains("an export needs --limit 0"), "{cut}");
+    for line in ["audit --after 1 --limit 0", "audit --limit 1"] {
+        let [_, stderr] = ops.run(line, 0).await;
+        assert!(!stderr.contains("--limit"), "{line}: {stderr}");
+    }
+    cluster.shutdown().await;
+}
+
+#[tokio::test]
 async fn concurrent_puts_each_record_what_they_replaced_and_repeats_nothing() {
     const PUTS: u64 = 8;
     let cluster = start_with_target(1).await;

@@ -60,6 +60,7 @@ async fn a_reported_limit_and_a_hold_are_shown() {
                 advice,
             ],
         ),
+        ("rollback llm 1", &["warning: llm: still held", billing]),
         ("quota llm --tenant acme", &["tenant acme at llm"]),
         ("history llm --plot", &["no typed cap on requests"]),
         ("resume llm", &["resumed"]),

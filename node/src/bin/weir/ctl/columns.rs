@@ -140,6 +140,8 @@ Columns:
                     answers; a waiting call is counted as deferred each time it asks
     429             released calls that the provider had refused
     UNGATED         calls that clients let through without a decision and reported later
+    BLOCK, HOME, ALONE calls that branches in other regions admitted, if any: at once on their block, with the leader's
+                    answer, or while cut off. ADMITTED or UNGATED counts them too
     WOULD HOLD      admitted calls that a limit with enforce = false would have held
     SPENT           their use in money, each call rounded up to a millionth of a dollar. Bill from `weir ctl ledger`
     USED            units charged, adjusted by the releases of the step: negative if they refunded more";
@@ -167,8 +169,9 @@ Columns:
     TOTAL           both together. No amount is rounded
 
 In CSV, a name that a spreadsheet would take for a formula or shorten as a number, such as =1+1 or 007, gets an
-apostrophe in front, and so does a name that begins with one. Remove a first apostrophe to get the name. If any name is
-not ASCII, the file begins with the byte order mark of UTF-8.";
+apostrophe in front, and so does a name that begins with one. The same holds for each part after a semicolon. To get the
+name, remove one apostrophe from each part that begins with one. If any name is not ASCII, the file begins
+with the byte order mark of UTF-8.";
 
 /// For `versions`.
 pub(super) const VERSIONS: &str = "\

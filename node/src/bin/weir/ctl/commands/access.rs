@@ -103,8 +103,7 @@ enum Role {
 
 /// Names separated by commas. The cluster checks them.
 fn list(text: &str) -> Result<wire::NameList, std::convert::Infallible> {
-    let names = text.split(',').map(str::trim).filter(|it| !it.is_empty());
-    let names = names.map(str::to_owned).collect();
+    let names = weir_node::list::items(text).map(str::to_owned).collect();
     Ok(wire::NameList { names })
 }
 

@@ -44,7 +44,8 @@ pub(in crate::ctl) async fn run(
     };
     let mut records = Vec::new();
     let mut before = u64::MAX;
-    while records.len() < limit && before > args.after {
+    // One more than is shown tells whether any are left out.
+    while records.len() <= limit && before > args.after {
         let page = client
             .audit(wire::ReadAuditRequest {
                 before,
@@ -53,6 +54,12 @@ pub(in crate::ctl) async fn run(
             .await?;
         before = page.last().map_or(0, |oldest| oldest.number);
         records.extend(page.into_iter().filter(is_wanted));
+    }
+    if args.after > 0 && records.len() > limit {
+        eprintln!(
+            "warning: --limit {limit} leaves out the oldest records after {}; an export needs --limit 0",
+            args.after
+        );
     }
     records.truncate(limit);
     records.reverse();

@@ -1,5 +1,6 @@
 //! What a policy would have done, beside what the one in force does.
 
+use super::accounts::amount;
 use super::{Form, json_text, lines, span, table};
 use weir_admission::DimensionName;
 use weir_node::admin::json;
@@ -70,7 +71,7 @@ fn totals(results: [&wire::ReplayResult; 3]) -> String {
         .filter(|it| *it.1 > 0);
     for dimension in std::collections::BTreeSet::from_iter(used.map(|it| it.0)) {
         let cells =
-            results.map(|it| or_dash(it.used.get(dimension).map(|it| units(dimension, *it))));
+            results.map(|it| or_dash(it.used.get(dimension).map(|it| amount(dimension, *it))));
         let name = match dimension.as_str() {
             DimensionName::MICRO_USD => "spent".to_owned(),
             name => format!("{name} used"),
@@ -114,8 +115,8 @@ fn limits(old: &[wire::ReplayedLimit], new: &[wire::ReplayedLimit]) -> String {
     for limit in new.iter().chain(removed) {
         let [old, new] = [old, new].map(|all| all.iter().find(|it| it.name == limit.name));
         let figures: [fn(&wire::ReplayedLimit) -> String; 3] = [
-            |it| units(&it.dimension, it.cap),
-            |it| units(&it.dimension, it.peak),
+            |it| amount(&it.dimension, it.cap),
+            |it| amount(&it.dimension, it.peak),
             |it| it.held.to_string(),
         ];
         let changes = figures.map(|it| change(old.map(it), new.map(it)));
@@ -130,15 +131,6 @@ fn limits(old: &[wire::ReplayedLimit], new: &[wire::ReplayedLimit]) -> String {
     } else {
         lines(&table)
     }
-}
-
-fn units(dimension: &str, units: u64) -> String {
-    if dimension != DimensionName::MICRO_USD {
-        return units.to_string();
-    }
-    let exact = format!("${}.{:06}", units / 1_000_000, units % 1_000_000);
-    let cents = exact.len() - 4;
-    exact[..exact.trim_end_matches('0').len().max(cents)].to_owned()
 }
 
 fn or_dash(text: Option<String>) -> String {

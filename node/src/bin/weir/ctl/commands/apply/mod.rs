@@ -196,6 +196,12 @@ pub(in crate::ctl) async fn rollback(
     let policy = wanted.policy.clone().unwrap_or_default();
     let (version, old) = (in_force.version, in_force.policy.as_ref());
     let planned = plan(args.target, version, old, policy);
+    // The versions lack terms and holds. A rollback must not fail for want of a warning.
+    if let Ok(state) = client.get_target(&planned.target).await {
+        for warning in warnings_of_state(&state, &planned) {
+            eprintln!("warning: {}: {warning}", planned.target);
+        }
+    }
     carry_out(client, vec![planned], &args.change, form).await
 }
 

@@ -126,8 +126,10 @@ fn legend(
         Some(_) => format!("{} used", paper.paint(GREEN, "#")),
     };
     let of_cap = dimension.unwrap_or(REQUESTS);
+    let is_scoped = policy.scoped_limits.iter().any(|it| it.dimension == of_cap);
     let cap = match cap {
         Some(cap) => format!("{} current cap of {cap} {of_cap}", paper.paint(RED, "|")),
+        None if is_scoped => format!("scoped limits on {of_cap} are not drawn"),
         None if policy.provider.is_some() => format!("no typed cap on {of_cap} of all models"),
         None => format!("no cap on {of_cap}"),
     };
@@ -265,6 +267,18 @@ a/x: tokens per 1m: # used, no cap on tokens
 2026-11-30 13:48  #######################  2000
 ";
         assert_eq!(text, expected);
+    }
+
+    #[test]
+    fn a_scoped_limit_is_not_called_no_cap() {
+        let mut policy = policy();
+        policy.scoped_limits.push(wire::ScopedLimit {
+            dimension: "tokens".into(),
+            ..wire::ScopedLimit::default()
+        });
+        let text = plot(&range(), &history(), &policy, Some("tokens"), PLAIN);
+        let legend = "a/x: tokens per 1m: # used, scoped limits on tokens are not drawn";
+        assert_eq!(text.lines().next(), Some(legend));
     }
 
     #[test]
