@@ -1,8 +1,9 @@
 //! Puts the scoped limits of a new policy in force, so that none of them is a fresh cap.
 //!
 //! A scope keeps its accounts if the new policy has the same one, or one that overlaps it. Within a scope, a limit goes
-//! on with the use of an old one that counted the same dimension in the same way, whatever its name and its caps. If it
-//! replaces one of another kind or period, what that counted at the change counts as started then.
+//! on with the use of an old one that counted the same dimension in the same way, whatever its name and its caps. Names
+//! only decide among several such limits. If it replaces one of another kind or period, what that counted at the change
+//! counts as started then.
 
 use super::limit::{Shape, Tracked};
 use super::scope::{Scope, shared_account};
@@ -18,6 +19,7 @@ use crate::{
     ScopedKind, ScopedLimit,
 };
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 /// What the limits of the whole target and the scoped ones allow together; see the methods of [`MeterSet`].
 #[derive(Clone, Copy, Debug)]
@@ -79,13 +81,13 @@ impl Accounts {
         self.reply_windows
     }
 
-    /// Follows a new policy, and drops all queues. The `dimensions` are already those of this policy, and `traffic` is
-    /// the target's. Linear in the accounts if a limit with `each` changes its kind or period.
+    /// Follows a new `policy` instead of the `former` one, and drops all queues. The `dimensions` are already those of the
+    /// new one, and `traffic` is the target's. Linear in the accounts if a limit with `each` changes its kind or period.
     pub(crate) fn put(
         &mut self,
         now: Time,
         secret: u128,
-        policy: &Policy,
+        (former, policy): (&Policy, &Policy),
         dimensions: &Dimensions,
         traffic: &Traffic,
     ) {
@@ -93,6 +95,10 @@ impl Accounts {
         self.setup.retired.retain(|(until, _)| *until > now);
         let overlapping = self.used_by_overlapping(now, policy);
         let scopes = self.setup.put_scopes(policy);
+        let names = former.scoped_limits.iter().map(|limit| &limit.name);
+        let ids: BTreeMap<_, _> = names
+            .zip(self.setup.limits.iter().map(|it| it.id))
+            .collect();
         let in_force = self.setup.limits.drain(..).map(|limit| (None, limit));
         let mut old: Unclaimed = in_force
             .chain(
@@ -102,18 +108,9 @@ impl Accounts {
                     .map(|(until, it)| (Some(until), it)),
             )
             .collect();
-        let limits = || policy.scoped_limits.iter().zip(&scopes);
-        // First all that are unchanged, so that none of them loses its use to a neighbour.
-        let mut continued: Vec<_> = limits()
-            .map(|(limit, scope)| claim(&mut old, limit, *scope, true))
-            .collect();
-        for ((limit, scope), found) in limits()
-            .zip(&mut continued)
-            .filter(|(_, found)| found.is_none())
-        {
-            *found = claim(&mut old, limit, *scope, false);
-        }
-        for (((limit, scope), found), overlapping) in limits().zip(continued).zip(overlapping) {
+        let continued = claim_all(&mut old, &ids, policy, &scopes);
+        let limits = policy.scoped_limits.iter().zip(&scopes);
+        for (((limit, scope), found), overlapping) in limits.zip(continued).zip(overlapping) {
             let is_new = found.is_none();
             // One that returns has not counted what came in between.
             let was_in_force = matches!(found, Some((None, _)));
@@ -233,7 +230,9 @@ impl Accounts {
     /// Retires all limits, and drops all queues. The terms of tenants stay as long as the target is remembered.
     pub(crate) fn delete(&mut self, now: Time, dimensions: &Dimensions, traffic: &Traffic) {
         if let Some(secret) = self.setup.secret {
-            self.put(now, secret, &Policy::default(), dimensions, traffic);
+            // No limit goes on, so the former names do not matter.
+            let none = Policy::default();
+            self.put(now, secret, (&none, &none), dimensions, traffic);
         }
     }
 
@@ -259,7 +258,7 @@ impl Accounts {
                 Some(shared) => shared
                     .meters
                     .assume_spent(now, per_max, &mut shared.traffic),
-                None => tracked.spent_until = latest.after(tracked.shape.per),
+                None => tracked.spent_until = latest.after(tracked.shape.longest_period()),
             }
         }
     }
@@ -306,27 +305,58 @@ impl Accounts {
     }
 }
 
-/// Takes the old limit that a new one continues: one of its scope that counts `exactly` like it, or any meter of its
-/// dimension, which converts itself.
-fn claim(
+/// Why a new limit may continue an old one of its scope.
+#[derive(Clone, Copy)]
+enum Claim {
+    /// It has the same name, and counts in the same way.
+    Unchanged,
+    /// It counts in the same way.
+    Renamed,
+    /// Both are meters of one dimension, and the old one converts itself.
+    Converted,
+}
+
+/// Takes for each limit of a policy, whose `scopes` are given, the old one that it continues. `ids` are those of the
+/// limits in force, by their names.
+fn claim_all(
     old: &mut Unclaimed,
-    limit: &ScopedLimit,
-    scope: u64,
-    exactly: bool,
-) -> Option<(Option<Time>, Tracked)> {
-    let shape = Shape::of(limit);
-    let continues = |old: &Tracked| {
-        let converts = !exactly
-            && limit.is_metered()
-            && old.meter.is_some()
-            && old.shape.dimension == shape.dimension;
-        old.scope == scope && (converts || old.shape.counts_like(&shape))
-    };
-    let index = old.iter().position(|(_, old)| continues(old))?;
-    Some(old.remove(index))
+    ids: &BTreeMap<&LimitName, u64>,
+    policy: &Policy,
+    scopes: &[u64],
+) -> Vec<Option<(Option<Time>, Tracked)>> {
+    let mut continued: Vec<Option<(Option<Time>, Tracked)>> = scopes.iter().map(|_| None).collect();
+    // The best claims come first, so that no limit loses its use to a neighbour.
+    for claim in [Claim::Unchanged, Claim::Renamed, Claim::Converted] {
+        let limits = policy.scoped_limits.iter().zip(scopes).zip(&mut continued);
+        for ((limit, scope), found) in limits.filter(|(_, found)| found.is_none()) {
+            let shape = Shape::of(limit);
+            let continues = |old: &Tracked| match claim {
+                Claim::Unchanged => {
+                    ids.get(&limit.name) == Some(&old.id) && old.shape.counts_like(&shape)
+                }
+                Claim::Renamed => old.shape.counts_like(&shape),
+                Claim::Converted => {
+                    limit.is_metered()
+                        && old.meter.is_some()
+                        && old.shape.dimension == shape.dimension
+                }
+            };
+            let index = old
+                .iter()
+                .position(|(_, old)| old.scope == *scope && continues(old));
+            *found = index.map(|index| old.remove(index));
+        }
+    }
+    continued
 }
 
 impl Shape {
+    /// A time that no period exceeds. An eighth more covers months of 31 days, and days on which the clocks go back.
+    fn longest_period(&self) -> Micros {
+        let more = self.calendar.as_ref().map_or(0, |_| self.per / 8);
+        self.per.saturating_add(more)
+    }
+
     /// True if the use of one says something about that of the other.
     fn is_related_to(&self, other: &Shape) -> bool {
         self.dimension == other.dimension && ![self.kind, other.kind].contains(&ScopedKind::Slots)

@@ -138,10 +138,14 @@ impl Table {
         start: Time,
         units: u64,
     ) {
+        if units == 0 {
+            // A meter would note that it has served a call, and a later policy would assume its `initial_use`.
+            return;
+        }
         let cost = std::array::from_fn(|index| if index == limit.index { units } else { 0 });
         if let Some(shared) = &mut limit.meter {
             shared.charge_ungated(now, start, &cost);
-        } else if units > 0 {
+        } else {
             self.charge(now, (limit, cap), key, (start, start), units);
         }
     }

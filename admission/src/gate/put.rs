@@ -17,8 +17,9 @@ impl Target {
         self.meters
             .put(now, &policy, &self.dimensions, &self.traffic, self.rules);
         if self.rules.has_accounts() {
+            let policies = (self.policies.settings(), &policy);
             self.accounts
-                .put(now, secret, &policy, &self.dimensions, &self.traffic);
+                .put(now, secret, policies, &self.dimensions, &self.traffic);
         }
         if !freed.is_empty() {
             self.traffic.clear_dimensions(freed);

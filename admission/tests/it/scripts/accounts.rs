@@ -218,7 +218,7 @@ fn pairs<'a>(args: &'a [Argument], key: &'a str) -> impl Iterator<Item = (&'a st
 }
 
 /// `limit NAME req=CAP/PERIOD/KIND each=LABEL only=LABEL/VALUE/… cap=WHOSE/CAP tier_cap=TIER/CAP queue_max=… burst=…
-/// zone=…`, with the optional words `provider` and `unenforced`. The period is in seconds, `day`, `month`, or a TTL.
+/// zone=…`, with the optional words `provider`, `unenforced` and `full`. The period is in seconds, `day`, `month`, or a TTL.
 fn limit(args: &[Argument]) -> Result<ScopedLimit, Failure> {
     let parts: Vec<_> = args[1].value.split('/').collect();
     let [cap, period, kind] = parts[..] else {
@@ -247,7 +247,11 @@ fn limit(args: &[Argument]) -> Result<ScopedLimit, Failure> {
         } else {
             EnforcedBy::Us
         },
-        initial_use: InitialUse::Empty,
+        initial_use: if is("full") {
+            InitialUse::Full
+        } else {
+            InitialUse::Empty
+        },
         ..ScopedLimit::new(LimitName::new(&args[0].value)?, dimension, cap.parse()?)
     };
     match (period, limit.kind) {
