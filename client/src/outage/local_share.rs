@@ -109,6 +109,11 @@ impl<'a> Charge<'a> {
     fn of(call: &'a AdmitRequest, policy: &'a Policy) -> Charge<'a> {
         let mut units = call.cost.clone();
         units.extend(call.cost_max.clone());
+        if policy.provider.is_some() {
+            // As in the cluster: the provider counts a request whether or not the caller names it.
+            let requests = units.entry(DimensionName::REQUESTS.to_owned()).or_default();
+            *requests = (*requests).max(1);
+        }
         if let Some(price) = scoped::micro_usd(&units, call, policy) {
             units.insert(DimensionName::MICRO_USD.to_owned(), price);
         }

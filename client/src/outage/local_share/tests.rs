@@ -438,8 +438,10 @@ async fn a_known_model_keeps_its_pace_and_all_others_share_a_start() {
     for ms in (0..=60_000).step_by(10) {
         for ((provider, model), started) in pairs.iter().zip(&mut started) {
             let labels = [("provider", provider), ("model", model)];
+            // A call that does not name its request has one too.
+            let dimension = if *model == "a" { "requests" } else { "tokens" };
             let call = AdmitRequest {
-                cost: cost(&[("requests", 1)]),
+                cost: cost(&[(dimension, 1)]),
                 labels: labels.map(|(name, it)| (name.into(), (*it).into())).into(),
                 ..AdmitRequest::default()
             };
