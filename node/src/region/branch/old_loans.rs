@@ -29,7 +29,7 @@ pub(crate) async fn list(shards: &Shards, node: NodeId) -> ListLoansResponse {
         }
         let now = group.now();
         let of_target = |state: &State, target: &TargetName| {
-            let loans = state.view(target, now)?.loans.into_iter();
+            let loans = state.borrowed_view(target, now)?.loans.into_iter();
             let own = loans.filter(|loan| loan.branch.node == node.0);
             let newest = own.max_by_key(|loan| loan.branch.start)?;
             Some(ListedLoan {
