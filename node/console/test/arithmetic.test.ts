@@ -217,6 +217,18 @@ test("a burst counts for one period of its limit, and not as a multiple of itsel
   );
 });
 
+test("the first points of every range count a whole period, or say that they do not", () => {
+  const now = 1_800_000_003;
+  for (const [name, { lengthS, stepS }] of Object.entries(RANGES)) {
+    const range = name as keyof typeof RANGES;
+    const [first] = steady(range, now).rates(tokens, 12 * stepS, { window: 12, isCapped: true });
+    assert.equal(first, 10 * 12 * stepS, name);
+    const expired = steady(range, now, [0, now - lengthS]);
+    assert.deepEqual([expired.isWhole(0, 12), expired.isWhole(11, 12)], [false, true], name);
+    assert.equal(expired.recordedFrom, undefined, name);
+  }
+});
+
 test("the first seconds on record are not scaled up beyond the cap, and the charts begin with them", () => {
   const now = 1_800_000_003;
   const young = steady("5m", now, [0, now - 43]);

@@ -32,7 +32,7 @@ export function windowOf(periodS, stepS) {
 /** What to ask for. It ends with the step that contains `now`. @param {Range} range @param {number} now @returns {Span} */
 export function spanOf({ lengthS, stepS }, now) {
   const to = (Math.floor(now / stepS) + 1) * stepS;
-  const lead = stepS < 3600 ? WINDOW_MAX - 1 : 0;
+  const lead = WINDOW_MAX - 1;
   return { from: to - lengthS - lead * stepS, to, step: stepS, lead };
 }
 
