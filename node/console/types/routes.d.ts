@@ -3,15 +3,12 @@
 import type * as Api from "./api.js";
 
 export interface Reads {
-  "v1/access": [Api.GetAccessRequest, Api.GetAccessResponse];
   "v1/audit": [Api.ReadAuditRequest, Api.ReadAuditResponse];
   "v1/budgets": [Api.ClusterBudgetsRequest, Api.ReadBudgetsResponse];
   "v1/explain": [Api.ExplainRequest, Api.ExplainResponse];
   "v1/history": [Api.ReadHistoryRequest, Api.ClusterHistory];
   "v1/members": [Api.ListMembersRequest, Api.ListMembersResponse];
   "v1/overview": [Api.ClusterOverviewRequest, Api.ReadOverviewResponse];
-  "v1/quota": [Api.GetQuotaRequest, Api.GetQuotaResponse];
-  "v1/routes": [Api.RoutesRequest, Api.RoutesResponse];
   "v1/shares": [Api.ReadSharesRequest, Api.Shares];
   "v1/spend": [Api.ReadSpendRequest, Api.ReadSpendResponse];
   "v1/status": [Api.StatusRequest, Api.StatusResponse];
@@ -29,11 +26,8 @@ export interface Files {
 
 /** Changes with a JSON body. */
 export interface Changes {
-  "v1/drain": [Api.DrainRequest, Api.DrainResponse];
   "v1/target/resume": [Api.ResumeTargetRequest, Api.ResumeTargetResponse];
   "v1/tenant": [Api.UpdateTenantRequest, Api.UpdateTenantResponse];
-  "v1/transfer": [Api.TransferRequest, Api.TransferResponse];
-  "v1/undrain": [Api.UndrainRequest, Api.UndrainResponse];
 }
 
 /** Requests whose body is a policy file. */
