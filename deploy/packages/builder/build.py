@@ -34,7 +34,7 @@ class Build:
     @cached_property
     def program(self) -> Path:
         program = self._binary(PROGRAM, self.given_program, "WEIR_BIN")
-        reported = run(program, "--version").strip()
+        reported = run(program, "--version").partition("\n")[0]
         if reported.split()[:2] != ["weir", self.release.version]:
             raise ReleaseError(f"{program} says that it is `{reported}`: build weir {self.release.version} anew")
         return program

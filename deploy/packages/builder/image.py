@@ -81,6 +81,7 @@ def base_layer(build: Build, user: int) -> tuple[Tree, list[PackageURL]]:
     tree |= {name: Link(f"usr/{name}") for name in MERGED if any(path.startswith(f"usr/{name}/") for path in tree)}
     tree["etc/passwd"] = File(f"root:x:0:0::/:/bin/sh\nweir:x:{user}:{user}::/:/bin/sh\n".encode())
     tree["etc/group"] = File(f"root:x:0:\nweir:x:{user}:\n".encode())
+    tree["etc/nsswitch.conf"] = File(b"hosts: files dns\n")
     tree["tmp"] = Directory(0o1777)
     return tree, packages
 
