@@ -5,7 +5,6 @@ Prints what the mock provider saw, and fails if a figure is missed. It measures,
 
 import argparse
 import asyncio
-import re
 import shutil
 import tempfile
 import time
@@ -13,13 +12,12 @@ from collections import Counter
 from contextlib import AsyncExitStack
 from pathlib import Path
 
-from runner import Failure, Json
-from runner.cluster import PATIENCE_S, POLL_S, Cluster
-from runner.driver import Driver, Pending, Program
-from runner.processes import exit_with, free_port, kill, spawn
+from runner.cluster import Cluster
+from runner.driver import Driver, Program, answer_to
+from runner.envoy import behind_envoy, start_envoy
+from runner.processes import exit_with
 from runner.provider import Arrival, Provider, fullest_window
 
-ENVOY_CONFIG = Path(__file__).resolve().parents[2] / "deploy/proxies/envoy.yaml"
 # The target and the priority that Envoy's example names.
 CALL = {"target": "demo/chat", "priority": "interactive", "cost": {"requests": 1}}
 CAP, PERIOD_S = 1000, 10
@@ -42,53 +40,6 @@ def policy(weights: dict[str, int]) -> str:
           {{ dimension = "tokens", cap = 1_000_000_000, per = "{PERIOD_S}s" }},
         ]
     """
-
-
-async def start_envoy(stack: AsyncExitStack, directory: Path, cluster: Cluster, provider: Provider) -> int:
-    """Runs the example configuration with nothing but its ports changed, and returns the port for calls."""
-    ports = {8080: free_port(), 9901: free_port(), 7500: provider.port}
-    ports |= dict(zip((7400, 7410, 7420), cluster.ports.values(), strict=True))
-    config = directory / "envoy.yaml"
-    config.write_text(re.sub(r"(?<=port_value: )\d+", lambda it: str(ports[int(it[0])]), ENVOY_CONFIG.read_text()))
-    command = ["envoy", "--config-path", str(config), "--concurrency", "1", "--disable-hot-restart"]
-    envoy = await spawn(command, directory / "envoy.log")
-    stack.push_async_callback(kill, envoy)
-    until = time.monotonic() + PATIENCE_S
-    while await status_of(ports[9901], "/ready") != 200:
-        if envoy.returncode is not None or time.monotonic() > until:
-            raise Failure("Envoy did not become ready")
-        await asyncio.sleep(POLL_S)
-    return ports[8080]
-
-
-async def status_of(port: int, path: str) -> int:
-    """The status of a request of the tenant `envoy`, or 0 if there is no response."""
-    try:
-        reader, writer = await asyncio.open_connection("127.0.0.1", port)
-        try:
-            writer.write(f"GET {path} HTTP/1.1\r\nhost: api\r\nx-tenant: envoy\r\nconnection: close\r\n\r\n".encode())
-            return int((await reader.read())[9:12] or 0)
-        finally:
-            writer.close()
-    except OSError:
-        return 0
-
-
-async def behind_envoy(port: int, until: float, statuses: Counter[int]) -> None:
-    """A worker that knows nothing of Weir."""
-    while time.monotonic() < until:
-        status = await status_of(port, "/envoy")
-        statuses[status] += 1
-        if status != 200:
-            await asyncio.sleep(0.1)
-
-
-async def answer_to(name: str, pending: Pending) -> Json:
-    await asyncio.wait([pending.answer], timeout=PATIENCE_S)
-    answer: Json = pending.answer.result() if pending.answer.done() else {"result": "no answer"}
-    if answer["result"] != "ok":
-        raise Failure(f"the driver {name} failed: {answer}")
-    return answer
 
 
 def judge(arrivals: list[Arrival], weights: dict[str, int], begin: float, seconds: int) -> bool:
@@ -138,7 +89,7 @@ async def measure(stack: AsyncExitStack, directory: Path, programs: list[Program
     statuses: Counter[int] = Counter()
     async with asyncio.TaskGroup() as group:
         for _ in range(WORKERS):
-            group.create_task(behind_envoy(envoy_port, begin + seconds, statuses))
+            group.create_task(behind_envoy(envoy_port, "/envoy", begin + seconds, statuses))
         await asyncio.sleep(PERIOD_S + seconds / 2)
         await cluster.kill(leader := await cluster.leader())
         killed = time.monotonic()

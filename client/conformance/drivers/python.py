@@ -33,12 +33,13 @@ def call_of(command: Json) -> Call:
     return Call(fields.pop("target"), **fields)
 
 
-async def get(url: str) -> None:
+async def get(url: str) -> bytes:
+    """The whole response."""
     parts = urlsplit(url)
     reader, writer = await asyncio.open_connection(parts.hostname, parts.port)
     try:
         writer.write(f"GET {parts.path} HTTP/1.1\r\nhost: {parts.netloc}\r\nconnection: close\r\n\r\n".encode())
-        await reader.read()
+        return await reader.read()
     finally:
         writer.close()
 
@@ -48,10 +49,16 @@ async def run(grant: Grant, command: Json) -> None:
     if command.get("end") == "not_sent":
         grant.not_sent()
         return
-    await get(command["url"])
+    response = await get(command["url"])
     if command.get("end") == "throw":
         raise OwnError
-    grant.settle(**command.get("actual", {}))
+    if command.get("end") == "report":
+        head, _, body = response.partition(b"\r\n\r\n")
+        status, *lines = head.decode("latin-1").split("\r\n")
+        headers = dict(line.split(": ", 1) for line in lines)
+        grant.report(int(status.split()[1]), headers, body, actual=command.get("actual"))
+    else:
+        grant.settle(**command.get("actual", {}))
 
 
 def ran(grant: Grant, command: Json) -> Json:
@@ -65,11 +72,12 @@ class Driver:
         self.tasks: dict[int, asyncio.Task[None]] = {}
 
     async def op_open(self, command: Json) -> Json:
-        options: Json = {name: command[name] for name in ("token", "mode", "local_share") if name in command}
+        names = ("token", "mode", "local_share", "ca", "cert", "key", "prepaid")
+        options: Json = {name: command[name] for name in names if name in command}
         if "ungated_after_ms" in command:
             options["ungated_after"] = command["ungated_after_ms"] / 1000
         self.client = Client(command["servers"], **options)
-        return {}
+        return {"features": ["tls", "prepaid", "report"]}
 
     async def op_admit(self, command: Json) -> Json:
         with suppress(OwnError):
@@ -97,7 +105,7 @@ class Driver:
     async def op_fleet(self, command: Json) -> Json:
         loop = asyncio.get_running_loop()
         until = loop.time() + command["for_ms"] / 1000
-        counts = Counter(sent=0, errors=0)
+        counts = Counter(sent=0, errors=0, prepaid=0)
 
         async def work() -> None:
             while loop.time() < until:
@@ -106,6 +114,7 @@ class Driver:
                         waiting.reschedule(None)
                         await run(grant, command)
                     counts["sent"] += 1
+                    counts["prepaid"] += grant.prepaid
                 except (WeirError, OSError):
                     if not waiting.expired():
                         counts["errors"] += 1

@@ -1,9 +1,10 @@
-"""Real nodes on loopback, with one shard, and the faults that they can suffer."""
+"""Real nodes on loopback, and the faults that they can suffer."""
 
 import asyncio
 import json
 import os
 import signal
+import subprocess
 import time
 from asyncio.subprocess import Process
 from pathlib import Path
@@ -20,10 +21,27 @@ PATIENCE_S = 40.0
 POLL_S = 0.1
 
 
-class Cluster:
-    """Nodes are numbered from 1. If `proxied`, each advertises its proxy, so that no client can go around it."""
+def quoted(path: Path | str) -> str:
+    """As a string of TOML or YAML."""
+    return json.dumps(str(path), ensure_ascii=False)
 
-    def __init__(self, directory: Path, nodes: int, *, proxied: bool = False) -> None:
+
+class Cluster:
+    """Nodes are numbered from 1. If `proxied`, each advertises its proxy, so that no client can go around it.
+
+    With `tls`, the nodes demand certificates. `settings` are further sections of each node's configuration.
+    """
+
+    def __init__(
+        self,
+        directory: Path,
+        nodes: int,
+        *,
+        proxied: bool = False,
+        shards: int = 1,
+        tls: bool = False,
+        settings: str = "[history]\nretention_hours = 0\n",
+    ) -> None:
         self.nodes = range(1, nodes + 1)
         self.running: dict[int, Process] = {}
         self.frozen: set[int] = set()
@@ -32,6 +50,9 @@ class Cluster:
         self._directory = directory
         self._admin = {node: free_port() for node in self.nodes}
         self._environment = dict(ENVIRONMENT)
+        if tls:
+            self._issue_certificates()
+            self._environment |= {f"WEIR_{name.upper()}": file for name, file in self.credentials().items()}
         members = "".join(
             f'[[cluster.member]]\nid = {node}\nclient = "{self.address(node)}"\n'
             f'peer = "127.0.0.1:{free_port()}"\nadmin = "127.0.0.1:{self._admin[node]}"\n'
@@ -41,11 +62,30 @@ class Cluster:
             listen = free_port() if proxied else self.ports[node]
             if proxied:
                 self.proxies.append(Proxy(self.ports[node], listen))
+            files = self.credentials(f"node-{node}") if tls else {}
             (directory / f"node{node}.toml").write_text(
-                f"[node]\nid = {node}\ndata_dir = {json.dumps(str(directory / f'node{node}'), ensure_ascii=False)}\n"
-                f'[listen]\nclient = "127.0.0.1:{listen}"\n[history]\nretention_hours = 0\n'
-                f"[cluster]\nshards = 1\n{members}"
+                f"[node]\nid = {node}\ndata_dir = {quoted(self.data_dir(node))}\n"
+                f'[listen]\nclient = "127.0.0.1:{listen}"\n{settings}[cluster]\nshards = {shards}\n{members}[tls]\n'
+                + "".join(f"{name} = {quoted(file)}\n" for name, file in files.items())
             )
+
+    def _issue_certificates(self) -> None:
+        command = [WEIR, "certs", "--dir", str(self._directory / "certs"), "--client", "worker", "--host", "127.0.0.1"]
+        command += ["--node", ",".join(map(str, self.nodes))]
+        try:
+            subprocess.run(command, env=ENVIRONMENT, capture_output=True, text=True, check=True)
+        except OSError as error:
+            raise Failure(f"cannot start {WEIR}: {error.strerror}") from None
+        except subprocess.CalledProcessError as error:
+            raise Failure(f"weir certs failed: {error.stderr}") from None
+
+    def credentials(self, holder: str = "worker") -> dict[str, str]:
+        """The files for TLS, by the names that the configuration and the driver protocol give them."""
+        files = {"ca": "ca.crt", "cert": f"{holder}.crt", "key": f"{holder}.key"}
+        return {name: str(self._directory / "certs" / file) for name, file in files.items()}
+
+    def data_dir(self, node: int) -> Path:
+        return self._directory / f"node{node}"
 
     def address(self, node: int) -> str:
         return f"127.0.0.1:{self.ports[node]}"
@@ -99,14 +139,14 @@ class Cluster:
                 raise Failure(f"weir ctl {arguments[0]} failed: {answer['error']}")
             await asyncio.sleep(POLL_S)
 
-    async def leader(self) -> int:
+    async def leader(self, shard: int = 0) -> int:
         until = time.monotonic() + PATIENCE_S
         while time.monotonic() < until:
             for node in self.running.keys() - self.frozen:
-                if 'weir_raft_is_leader{shard="0"} 1' in await self._get(node, "/metrics"):
+                if f'weir_raft_is_leader{{shard="{shard}"}} 1' in await self._get(node, "/metrics"):
                     return node
             await asyncio.sleep(POLL_S)
-        raise Failure("the cluster has no leader")
+        raise Failure(f"shard {shard} has no leader")
 
     async def apply(self, policy: str) -> None:
         file = self._directory / "policy.toml"

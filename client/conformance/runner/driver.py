@@ -9,7 +9,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple, Self
 
-from . import Json
+from . import Failure, Json
+from .cluster import PATIENCE_S
 from .processes import kill, spawn
 
 
@@ -77,3 +78,12 @@ class Driver:
         self._broken = {"result": "broken", "detail": problem}
         for waiting in self._pending.values():
             waiting.set_result(self._broken)
+
+
+async def answer_to(name: str, pending: Pending) -> Json:
+    """The answer of the driver `name` to a command that must succeed."""
+    await asyncio.wait([pending.answer], timeout=PATIENCE_S)
+    answer: Json = pending.answer.result() if pending.answer.done() else {"result": "no answer"}
+    if answer["result"] != "ok":
+        raise Failure(f"the driver {name} failed: {answer}")
+    return answer

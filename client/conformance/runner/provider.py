@@ -45,15 +45,20 @@ class Provider:
     def finish(self, name: str) -> None:
         self._held.pop(name).set()
 
+    async def handle(self, name: str) -> str:
+        """Notes a call, and returns when it is to be answered, with further lines for the head of the response."""
+        self.arrivals.append(Arrival(name, time.monotonic()))
+        if held := self._held.get(name):
+            await held.wait()
+        return ""
+
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with suppress(OSError, EOFError, IndexError, asyncio.LimitOverrunError, asyncio.CancelledError):
             while True:
                 head = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1")
-                name = head.split(" ")[1].split("/")[1]
-                self.arrivals.append(Arrival(name, time.monotonic()))
-                if held := self._held.get(name):
-                    await held.wait()
-                writer.write(b"HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: 2\r\n\r\n{}")
+                headers = await self.handle(head.split(" ")[1].split("/")[1])
+                headers += "content-type: application/json\r\ncontent-length: 2\r\n"
+                writer.write(f"HTTP/1.1 200 OK\r\n{headers}\r\n{{}}".encode())
                 await writer.drain()
                 if "connection: close" in head.lower():
                     break

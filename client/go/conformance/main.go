@@ -22,6 +22,9 @@ type command struct {
 	Op             string      `json:"op"`
 	Servers        []string    `json:"servers"`
 	Token          string      `json:"token"`
+	CA             string      `json:"ca"`
+	Cert           string      `json:"cert"`
+	Key            string      `json:"key"`
 	Mode           weir.Mode   `json:"mode"`
 	UngatedAfterMs int64       `json:"ungated_after_ms"`
 	LocalShare     float64     `json:"local_share"`
@@ -99,7 +102,9 @@ func (d *driver) carryOut(ctx context.Context, c *command) (result answer, err e
 		d.client, err = weir.New(weir.Options{
 			Servers: c.Servers, Token: c.Token, Mode: c.Mode, LocalShare: c.LocalShare,
 			UngatedAfter: time.Duration(c.UngatedAfterMs) * time.Millisecond,
+			CAFile:       c.CA, CertFile: c.Cert, KeyFile: c.Key,
 		})
+		result["features"] = []string{"tls"}
 	case "admit":
 		err = d.client.Do(ctx, c.call(), d.sender(c, result))
 	case "try":

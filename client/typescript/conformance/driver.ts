@@ -1,6 +1,8 @@
 /** The driver of this package for the conformance suite. client/conformance/README.md has the protocol. */
 
-import { get } from "node:http";
+import { readFileSync } from "node:fs";
+import { get, type IncomingMessage } from "node:http";
+import { Agent, request } from "node:https";
 import { createInterface } from "node:readline";
 import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -11,6 +13,9 @@ interface Command {
   op: string;
   servers?: string[];
   token?: string;
+  ca?: string;
+  cert?: string;
+  key?: string;
   mode?: Mode;
   ungated_after_ms?: number;
   local_share?: number;
@@ -34,6 +39,35 @@ let weir: Weir;
 
 function callOf({ call: { cost_max: costMax, deadline_ms: deadlineMs, ...rest } }: Command): Call {
   return { ...rest, costMax, deadlineMs };
+}
+
+/** The global `fetch` cannot present a certificate. This one does, for requests such as the client makes. */
+function fetchWithTls(command: Command): typeof fetch {
+  const [ca, cert, key] = [command.ca, command.cert, command.key].map((file) => file && readFileSync(file));
+  const agent = new Agent({ keepAlive: true, ca, cert, key });
+  return async (url, init) => {
+    const { method, headers, body, signal } = init as RequestInit & { body?: string; signal: AbortSignal };
+    const options = { agent, method, signal, headers: Object.fromEntries(new Headers(headers)) };
+    const response = await new Promise<IncomingMessage>((resolve, reject) => {
+      request(url as string, options, resolve)
+        .on("error", reject)
+        .end(body);
+    });
+    return new Response(await text(response), { status: response.statusCode ?? 0 });
+  };
+}
+
+function open(command: Command): Answer {
+  const { servers, token, mode, ca } = command;
+  weir = new Weir({
+    servers: ca ? servers?.map((it) => `https://${it}`) : servers,
+    fetch: ca ? fetchWithTls(command) : undefined,
+    token,
+    mode,
+    ungatedAfterMs: command.ungated_after_ms,
+    localShare: command.local_share,
+  });
+  return { result: "ok", features: ["tls"] };
 }
 
 async function send(grant: Grant, { url, end, actual }: Command): Promise<Answer> {
@@ -67,7 +101,8 @@ async function fleet(command: Command): Promise<Answer> {
 }
 
 async function carryOut(command: Command, signal: AbortSignal): Promise<Answer> {
-  const { op, servers, token, mode, ticket } = command;
+  const { op, ticket } = command;
+  if (op === "open") return open(command);
   if (op === "admit") return weir.run(callOf(command), (grant) => send(grant, command), { signal });
   if (op === "fleet") return fleet(command);
   if (op === "try") {
@@ -77,15 +112,7 @@ async function carryOut(command: Command, signal: AbortSignal): Promise<Answer> 
     await using grant = answer;
     return await send(grant, command);
   }
-  if (op === "open")
-    weir = new Weir({
-      servers,
-      token,
-      mode,
-      ungatedAfterMs: command.ungated_after_ms,
-      localShare: command.local_share,
-    });
-  else if (op === "cancel") await weir.cancel(ticket ?? "");
+  if (op === "cancel") await weir.cancel(ticket ?? "");
   else if (op === "abort") waiting.get(command.of)?.abort();
   else if (op === "close") await weir.close();
   else throw new Error(`there is no op ${op}`);

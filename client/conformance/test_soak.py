@@ -1,0 +1,207 @@
+"""The soak's judge: a sound record passes, and each planted violation is caught by the check that is meant for it."""
+
+import random
+import tomllib
+from collections.abc import Callable, Iterable
+
+import pytest
+
+from runner.provider import fullest_window
+from soak import flatness, plan, report, windows
+from soak.flatness import MIB
+from soak.judge import judge
+from soak.record import Calls, Counts, Gauge, Kill, Record, Resource, Row, Sample, Stream
+
+SECONDS = 120
+UNIX = 1_800_000_000
+RUN_S = 45 * 60
+
+
+def evenly(calls: int, per_s: float, begin: float = 0, end: float = SECONDS) -> list[float]:
+    return [begin + index * per_s / calls for index in range(round((end - begin) / per_s * calls))]
+
+
+def set_calls(record: Record, target: str, times: Iterable[float], tenant: str = "a") -> None:
+    """Makes the provider, the client and the ledger agree on these calls."""
+    stream, arrived = Stream(target, tenant), sorted(times)
+    record.calls[stream] = Calls(arrived, [UNIX + it for it in arrived], [it + 0.25 for it in arrived])
+    record.counts[stream] = Counts(len(arrived), prepaid=len(arrived))
+    if target != "demo/chat":
+        record.ledger[stream] = Row(len(arrived), len(arrived) * plan.PRICE_PICO_USD)
+
+
+def add_calls(record: Record, target: str, calls: int, at: float) -> None:
+    set_calls(record, target, record.calls[Stream(target, "a")].arrived + [at] * calls)
+
+
+@pytest.fixture
+def record() -> Record:
+    """A run in which every cap is full, or all but full."""
+    targets = plan.targets(["a"], ["a"])
+    record = Record(targets, SECONDS, kills_due=2, kills=[Kill(30, 1, [0]), Kill(90, 3, [1])])
+    record.open_grants = {it.name: 0 for it in targets}
+    set_calls(record, "demo/chat", evenly(200, 10.001))
+    set_calls(record, "demo/chat", evenly(200, 10.001), "envoy")
+    set_calls(record, "bucket", [0] * 39 + evenly(200, 10.001))
+    set_calls(record, "fixed", [at + 0.5 for at in range(0, SECONDS, 10) for _ in range(200)])
+    set_calls(record, "quota", [at for at in evenly(1, 10.001) for _ in range(50)])
+    set_calls(record, "slots", [at for at in evenly(1, 0.26) for _ in range(4)])
+    set_calls(record, "budget", [at + 0.1 for at in range(0, SECONDS, 10) for _ in range(30)])
+    set_calls(record, "followed", evenly(150, 10.001))
+    set_calls(record, "prepaid/a", evenly(7_200, 60.001))
+    return record
+
+
+def failures(record: Record) -> list[tuple[str, str]]:
+    return [(it.check, it.subject) for it in judge(record) if it.verdict == "failed"]
+
+
+def test_a_sound_record_passes(record: Record) -> None:
+    assert {it.verdict for it in judge(record)} == {"ok"}
+
+
+def test_the_policies_have_every_kind_of_limit() -> None:
+    policies = tomllib.loads("".join(it.policy() for it in plan.targets(["a"], ["a"])))["target"]
+    kinds = {limit.get("kind") for policy in policies for limit in policy["limit"]}
+    assert kinds >= {"sliding", "bucket", "fixed", "slots"}
+
+
+@pytest.mark.parametrize(
+    ("target", "at", "subject"),
+    [
+        ("demo/chat", 55, "demo/chat, sliding"),
+        ("bucket", 55, "bucket, bucket"),
+        ("fixed", 59.99, "fixed, fixed"),
+        ("quota", 55, "quota, quota of a"),
+        ("slots", 52.1, "slots, slots"),
+        ("budget", 55, "budget, budget of a"),
+        ("followed", 55, "followed, reported"),
+        ("prepaid/a", 55, "prepaid/a, sliding"),
+    ],
+)
+def test_one_call_above_a_cap_is_caught(record: Record, target: str, at: float, subject: str) -> None:
+    add_calls(record, target, 1, at)
+    assert failures(record) == [("cap", subject)]
+
+
+def test_only_the_typed_cap_holds_before_the_provider_has_reported(record: Record) -> None:
+    add_calls(record, "followed", 150, 1)
+    assert failures(record) == []
+    add_calls(record, "followed", 1, 1)
+    assert failures(record) == [("cap", "followed, typed")]
+
+
+def test_sliding_agrees_with_the_runner() -> None:
+    chance = random.Random(1)
+    for _ in range(200):
+        times = sorted(chance.randrange(60) / 2 for _ in range(chance.randrange(40)))
+        assert windows.sliding(times, 5).calls == fullest_window(times, 5)
+
+
+def test_a_quota_allows_for_late_arrivals_once_and_not_in_each_period() -> None:
+    assert windows.sliding_starts([0.9, 10.1, 20.1, 30.1], 10, 1, lag=1).calls == 1
+    assert windows.sliding_starts([0, 9.6, 19.2, 28.8], 10, 1, lag=1).calls == 2
+
+
+def test_a_late_arrival_counts_in_the_earlier_fixed_window_only_if_that_has_room() -> None:
+    slack = windows.Slack(lag=1, in_flight=1)
+    assert windows.fixed([5, 10.5, 12, 13], 10, 2, slack).calls == 2
+    assert windows.fixed([4, 5, 10.5, 12, 13], 10, 2, slack).calls == 3
+    assert windows.fixed([10.4, 10.5, 12, 13], 10, 2, slack).calls == 3
+    assert windows.fixed([5, 10.5, 12, 13], 10, 2, windows.Slack()).calls == 3
+
+
+@pytest.mark.parametrize(
+    "plant",
+    [
+        lambda row: row._replace(settled=row.settled + 1),
+        lambda row: row._replace(settled=row.settled - 1),
+        lambda row: row._replace(calls=row.calls + 1),
+        lambda row: row._replace(estimated=1),
+        lambda row: Row(row.calls - 1, row.settled - plan.PRICE_PICO_USD),
+    ],
+)
+def test_a_wrong_row_of_the_ledger_is_caught(record: Record, plant: Callable[[Row], Row]) -> None:
+    stream = Stream("budget", "a")
+    record.ledger[stream] = plant(record.ledger[stream])
+    assert failures(record) == [("ledger", "budget, a")]
+
+
+def test_a_row_for_the_wrong_tenant_is_caught(record: Record) -> None:
+    record.ledger[Stream("quota", "b")] = record.ledger.pop(Stream("quota", "a"))
+    assert failures(record) == [("ledger", "quota, a"), ("ledger", "quota, b")]
+
+
+def test_a_grant_that_is_left_open_is_caught(record: Record) -> None:
+    record.open_grants["slots"] = 1
+    assert failures(record) == [("ledger", "slots")]
+
+
+@pytest.mark.parametrize("begin", [0, 40, SECONDS - 26])
+def test_a_client_that_stalls_is_caught(record: Record, begin: int) -> None:
+    times = record.calls[Stream("demo/chat", "envoy")].arrived
+    set_calls(record, "demo/chat", [it for it in times if not begin <= it < begin + 26], "envoy")
+    assert failures(record) == [("progress", "demo/chat, envoy")]
+
+
+@pytest.mark.parametrize("change", [{"errors": 1}, {"sent": 1}])
+def test_a_client_that_fails_or_miscounts_is_caught(record: Record, change: dict[str, int]) -> None:
+    stream = Stream("fixed", "a")
+    record.counts[stream] = record.counts[stream]._replace(**change)
+    assert failures(record) == [("client", "fixed, a")]
+
+
+def test_a_run_that_shows_less_than_it_claims_fails(record: Record) -> None:
+    set_calls(record, "bucket", evenly(10, 10))
+    record.counts[Stream("prepaid/a", "a")] = record.counts[Stream("prepaid/a", "a")]._replace(prepaid=0)
+    assert failures(record) == [("load", "bucket, bucket"), ("load", "prepaid/a, a")]
+
+
+@pytest.mark.parametrize("kills", [[Kill(30, 1, [0])], [Kill(30, 1, []), Kill(90, 3, [])]])
+def test_a_run_that_spares_the_leaders_fails(record: Record, kills: list[Kill]) -> None:
+    record.kills = kills
+    assert failures(record) == [("faults", "kills")]
+
+
+def verdict(resource: Resource, value_at: Callable[[int], float], seconds: int = RUN_S) -> str:
+    samples = [Sample(at, round(value_at(at))) for at in range(0, seconds, 2)]
+    return flatness.flat(Gauge("node 2", resource), samples, seconds).verdict
+
+
+@pytest.mark.parametrize(
+    ("resource", "sound", "leak_a_minute"),
+    [
+        # It fills for ten minutes, and then rises and falls with the snapshots.
+        ("memory", lambda at: (30 + min(at, 600) / 20 + at % 90 / 3) * MIB, MIB),
+        ("client memory", lambda at: (40 + at % 30) * MIB, MIB),
+        ("descriptors", lambda at: 40 + 30 * (at % 120 < 60) + min(at // 400, 5), 1),
+        ("history", lambda at: at // 120 * MIB / 2, MIB),
+        ("other files", lambda at: MIB + at % 100 * 10_000, MIB / 10),
+    ],
+)
+def test_bounded_growth_passes_and_a_leak_on_top_of_it_is_caught(
+    resource: Resource, sound: Callable[[int], float], leak_a_minute: float
+) -> None:
+    assert verdict(resource, sound) == "ok"
+    assert verdict(resource, lambda at: sound(at) + at / 60 * leak_a_minute) == "failed"
+
+
+def test_samples_that_end_early_fail() -> None:
+    assert flatness.flat(Gauge("go", "descriptors"), [Sample(800, 9)], RUN_S).verdict == "failed"
+
+
+@pytest.mark.parametrize(
+    ("mib", "reused", "expected"),
+    [(96, True, "ok"), (129, True, "failed"), (129, False, "failed"), (60, False, "not judged")],
+)
+def test_the_log_has_a_ceiling(record: Record, mib: int, reused: bool, expected: str) -> None:
+    record.samples[Gauge("node 1", "log")] = [Sample(0, 0), Sample(2, mib * MIB), Sample(4, MIB)]
+    record.reused_log = {"node 1"} if reused else set()
+    assert [it.verdict for it in judge(record) if it.check == "flat"] == [expected]
+
+
+def test_a_short_run_says_that_it_cannot_judge_flatness(record: Record) -> None:
+    record.samples[Gauge("node 2", "memory")] = [Sample(0, MIB), Sample(SECONDS, 900 * MIB)]
+    result = report.summary(record, judge(record))
+    assert (result["passed"], result["complete"]) == (True, False)
+    assert "too short to judge" in report.text(result)
