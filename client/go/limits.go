@@ -25,7 +25,7 @@ const (
 	latesInARowMax = 3
 	// How long a call waits for file descriptors or ports. It then fails, since the waiting calls may hold what is lacking.
 	shortageMax = 30 * time.Second
-	// Attempts in a ticket that may hold the call's place: the last one that was answered, and the latest after it.
+	// Attempts in a ticket that may hold the call's place: the last one that was answered, the two after it, and the latest.
 	ticketAttemptsMax = 4
 	// A ticket has an id and those attempts, all of which JSON may escape.
 	ticketBytesMax = 2048

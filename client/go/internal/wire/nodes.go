@@ -107,9 +107,11 @@ func (n *Nodes) Send(ctx context.Context, tried *Tried, timeout time.Duration, p
 	defer cancel()
 	reply := n.exchange(limited, n.urls[node]+path, body, answer)
 	if reply.Node = node; reply.Err != nil {
+		// Callers would take a context's error, which a dial's timeout matches too, for that of their own deadline.
 		if reply.Outcome == Silent && limited.Err() != nil {
-			// Not the context's error, which callers would take for that of their own deadline.
 			reply.Err = fmt.Errorf("no answer within %v", timeout)
+		} else if errors.Is(reply.Err, context.DeadlineExceeded) {
+			reply.Err = errors.New(reply.Err.Error())
 		}
 		reply.Err = fmt.Errorf("%s: %w", n.urls[node], reply.Err)
 	}
