@@ -139,3 +139,23 @@ test("an upload is not sent twice, and a large error arrives whole", async (t) =
   assert.equal((await (await gated(`${url}/large`)).text()).length, 500_000);
   assert.equal(weir.stats().admitted, 2);
 });
+
+test("a label that is undefined keeps what the request says, and an empty one counts as missing", async (t) => {
+  const [probe, name] = [new Probe(t), await llm()];
+  const gated = probe.weir.fetch({ target: name, provider: "openai", labels: { model: undefined, user: "" } });
+  const response = await gated(`${MOCK}/v1/chat/completions`, { method: "POST", body: JSON.stringify(CHAT) });
+  assert.ok("usage" in ((await response.json()) as object));
+  assert.deepEqual(probe.bodies("admit")[0]?.labels, { provider: "openai", model: "gpt-5", user: "" });
+});
+
+test("a request without a deadline is sent again after a 429, however long it has taken", async (t) => {
+  const [{ weir }, name] = [new Probe(t), await target([limit(9, "1h")])];
+  const clock = performance.now.bind(performance);
+  let tries = 0;
+  const url = await serve(t, (_, response) => {
+    if (++tries === 1) t.mock.method(performance, "now", () => clock() + 3_600_000);
+    json(response, tries === 1 ? 429 : 200, {}, { "retry-after-ms": "20" });
+  });
+  const response = await weir.fetch({ target: name })(url);
+  assert.deepEqual([response.status, await response.json(), tries], [200, {}, 2]);
+});

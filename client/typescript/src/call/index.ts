@@ -63,7 +63,8 @@ export type Named = Checked & { readonly id: string };
 
 const KNOWN = ["target", "cost", "costMax", "tenant", "priority", "labels", "id", "deadlineMs"];
 
-export const checkLabels = check.map(LABELS_MAX, check.name);
+/** To the cluster, an empty value counts as missing. */
+export const checkLabels = check.map(LABELS_MAX, (field, value) => (value === "" ? value : check.name(field, value)));
 
 export function checked(call: Call): Checked {
   check.fields("the call", call, KNOWN);

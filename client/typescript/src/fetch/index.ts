@@ -41,10 +41,12 @@ export function gatedFetch(weir: Weir, given: FetchOptions): typeof fetch {
 
 async function exchange(weir: Weir, call: Call, request: Seen, send: () => Promise<Response>): Promise<Response> {
   const { signal } = request;
-  const [slot, endsAt] = [slots.current(), now() + (call.deadlineMs ?? RESEND_PAUSE_MAX_MS)];
+  const [slot, began] = [slots.current(), now()];
+  const leftMs = (): number | undefined =>
+    call.deadlineMs === undefined ? undefined : Math.max(began + call.deadlineMs - now(), 0);
   let throttled: Body | undefined;
   for (let resends = 0; ; resends++) {
-    const timed = { ...call, deadlineMs: call.deadlineMs === undefined ? undefined : Math.max(endsAt - now(), 0) };
+    const timed = { ...call, deadlineMs: leftMs() };
     let grant: Grant;
     try {
       grant = await (slot ? slot.admit(weir, timed, signal) : weir.admit(timed, { signal }));
@@ -60,7 +62,7 @@ async function exchange(weir: Weir, call: Call, request: Seen, send: () => Promi
     if (verdict !== "throttled" || !request.isRepeatable || !isWhole) return body.response(false);
     // The line alone would not do: in an outage, or on one worker's word, the cluster holds nothing.
     const pauseMs = retryInMs || jittered(RESEND_PAUSE_MS * 2 ** resends);
-    if (resends >= RESENDS_MAX || slot?.sleepsAfterThrottle(pauseMs) || pauseMs >= endsAt - now())
+    if (resends >= RESENDS_MAX || slot?.sleepsAfterThrottle(pauseMs) || pauseMs >= (leftMs() ?? RESEND_PAUSE_MAX_MS))
       return body.response(true);
     throttled = body;
     await sleep(pauseMs, signal);

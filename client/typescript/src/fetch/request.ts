@@ -51,9 +51,8 @@ export function checkOptions(options: FetchOptions): FetchOptions {
   for (const field of ["cost", "costMax"] as const) {
     if (typeof options[field] !== "function") check.optional(field, options[field], check.units);
   }
-  check.optional("labels", options.labels, checkLabels);
   check.optional("deadlineMs", options.deadlineMs, check.range(0, DURATION_MAX_MS));
-  return { ...options };
+  return { ...options, labels: check.optional("labels", options.labels, checkLabels) };
 }
 
 export async function seen(input: Parameters<typeof fetch>[0], given: RequestInit | undefined): Promise<Seen> {
