@@ -61,6 +61,12 @@ def test_an_invalid_tenant_opens_no_gate(name: str, start: Start, cluster: Clust
     assert [answer.status for answer in unnamed] == [200, 200, 429]
 
 
+@pytest.mark.parametrize("name", FILES)
+def test_a_prompt_may_be_as_large_as_an_image(name: str, start: Start, cluster: Cluster, provider: Provider) -> None:
+    assert start(name, cluster.target()).call(body=b"x" * 3_000_000).status == 200
+    assert [call["content-length"] for call in provider.calls] == ["3000000"]
+
+
 def test_a_call_waits_for_its_turn(start: Start, cluster: Cluster) -> None:
     for name in FILES:
         proxy = start(name, cluster.target('cap = 4, per = "1s", burst = "250ms"'))
