@@ -7,13 +7,14 @@ import anthropic
 import openai
 import pytest
 from llm import Llm
-from scripted_provider import TOKENS, Provider, Reply, throttle
+from scripted_provider import POLICY, TOKENS, Provider, Reply, throttle
 from temporalio import activity
 from temporalio.common import Priority
 from temporalio.worker import Worker
 
 from weir_client import http
 from weir_client._slot import current_slot
+from weir_client.temporal import _target
 
 from .flows import Job
 from .rig import ANSWER, Rig, failure, timers, until
@@ -129,6 +130,22 @@ async def test_a_blocking_sdk_in_the_event_loop_waits_in_place(rig: Rig, provide
         llm.spend_turn()
         await rig.run(Job(None, "blocks_the_loop"))
     assert (provider.prompts(), rig.sleeps) == (["hello"], [])
+
+
+@pytest.mark.parametrize("name", ["blocks_the_loop", "in_turn"])
+async def test_a_call_that_waits_in_place_has_the_priority_of_its_key(
+    rig: Rig, provider: Provider, monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
+    # As for a worker that has started in an outage, and so has not read the names in time.
+    monkeypatch.setattr(_target, "PRIORITIES_WAIT_S", 0)
+    llm = Llm(rig.weir)
+    priorities = '[{ name = "high", weight = 5 }, { name = "low", weight = 1 }]'
+    llm.name = f"ranked-{name}"
+    rig.weir.apply(f'[[target]]\nname = "{llm.name}"\npriority = {priorities}\n{POLICY % ""}')
+    async with Agent(rig, provider, llm).worker():
+        await rig.run(Job(None, name, attempts=1), priority=Priority(priority_key=1))
+    admitted = {it["name"]: it["admitted"] - it["late"] for it in llm.view()["priorities"]}
+    assert (admitted, provider.prompts()) == ({"high": 1, "low": 0}, ["hello"])
 
 
 async def test_a_blocking_call_is_not_repeated_for_one_that_waits(rig: Rig, provider: Provider) -> None:

@@ -13,13 +13,14 @@ from temporalio.exceptions import ApplicationError
 from .._base import BaseClient, BaseGrant
 from .._outcome import refusal_of
 from .._place import is_turned_away
-from .._slot import Ask, Slot, as_async
+from .._slot import Ask, Slot, as_async, as_sync
 from ..errors import Denied, Invalid, TargetUnknown, WeirError
 from ._attempt import Attempt
 from ._gate import Gate
 from ._limits import CHECK_EVERY_S
 from ._line import Line
 from ._messages import Header
+from ._target import priority_for
 
 T = TypeVar("T")
 
@@ -59,7 +60,7 @@ class ActivitySlot(Slot):
 
     def _stay(self, client: BaseClient, ask: Ask, deadline: float | None) -> BaseGrant:
         if self._is_in_loop():
-            return super()._stay(client, ask._replace(tenant=self._attempt(ask).tenant), deadline)
+            return self._grant_blocking(client, ask, deadline)
         return self._from_thread(self._later(client, ask, deadline))
 
     async def _stay_async(self, client: BaseClient, ask: Ask, deadline: float | None) -> BaseGrant:
@@ -104,9 +105,8 @@ class ActivitySlot(Slot):
 
     async def _later(self, client: BaseClient, ask: Ask, deadline: float | None) -> BaseGrant:
         """Waits in place for as long as the request may, and heartbeats meanwhile."""
-        line, attempt = self._line.through(client), self._attempt(ask)
-        call = ask._replace(tenant=attempt.tenant, priority=await line.priority(attempt)).call(deadline)
-        admitted = asyncio.create_task(line.client._grant(call))
+        attempt = self._attempt(ask)
+        admitted = asyncio.create_task(self._grant(client, ask, deadline))
         try:
             while not (await asyncio.wait([admitted], timeout=CHECK_EVERY_S))[0]:
                 _still_waiting(attempt)
@@ -115,6 +115,34 @@ class ActivitySlot(Slot):
                 admitted.result().not_sent()
             raise
         return admitted.result()
+
+    async def _grant(self, client: BaseClient, ask: Ask, deadline: float | None) -> BaseGrant:
+        """With the tenant and priority of the activity's keys.
+
+        The worker may not know the names of the priorities, as after an outage. It waits for them only once the cluster
+        has refused the call for want of one, so that no outage holds a call up for longer than its mode says.
+        """
+        line, attempt = self._line.through(client), self._attempt(ask)
+        ask = ask._replace(tenant=attempt.tenant, priority=await line.priority(attempt))
+        try:
+            return await line.client._grant(ask.call(deadline))
+        except Invalid as error:
+            if error.field != "priority" or attempt.gate.priority:
+                raise
+        priority = priority_for(attempt.priority_key, await line.client.priorities(ask.target))
+        return await line.client._grant(ask._replace(priority=priority).call(_left(deadline, attempt)))
+
+    def _grant_blocking(self, client: BaseClient, ask: Ask, deadline: float | None) -> BaseGrant:
+        """As `_grant`, for a call that blocks the loop, in which the worker would read the names."""
+        blocking, attempt = as_sync(client), self._attempt(ask)
+        ask = ask._replace(tenant=attempt.tenant)
+        try:
+            return blocking._grant(ask.call(deadline))
+        except Invalid as error:
+            if error.field != "priority" or attempt.gate.priority:
+                raise
+        priority = priority_for(attempt.priority_key, blocking.priorities(ask.target))
+        return blocking._grant(ask._replace(priority=priority).call(_left(deadline, attempt)))
 
     def _is_in_loop(self) -> bool:
         try:
@@ -137,6 +165,10 @@ class ActivitySlot(Slot):
             raise asyncio.CancelledError from None
         finally:
             waiting.cancel()
+
+
+def _left(deadline: float | None, attempt: Attempt) -> float | None:
+    return None if deadline is None else max(deadline - attempt.in_line(), 0)
 
 
 def _still_waiting(attempt: Attempt) -> None:

@@ -11,6 +11,11 @@ from ._limits import PRIORITIES_FRESH_S, PRIORITIES_WAIT_S
 _log = logging.getLogger("weir_client.temporal")
 
 
+def priority_for(key: int, priorities: list[str]) -> str:
+    """The name for a priority key, from 1, among a policy's names, highest first."""
+    return priorities[min(key, len(priorities)) - 1]
+
+
 class Target:
     """The order of its priorities, and since when the cluster has decided nothing."""
 
@@ -37,7 +42,7 @@ class Target:
         if not self._priorities:
             # Older nodes refuse an empty name before they look for the target, which would hide the cause.
             return f"priority key {key}" if self._is_unknown else ""
-        return self._priorities[min(key, len(self._priorities)) - 1]
+        return priority_for(key, self._priorities)
 
     def refresh_priorities(self) -> None:
         """Reads them again now: the cluster does not know one of them."""
