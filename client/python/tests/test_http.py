@@ -353,6 +353,14 @@ async def test_a_transport_gates_another(way: Way) -> None:
     assert way.llm.charged() == 2 * TOKENS
 
 
+@pytest.mark.parametrize("name", ["httpx", "httpx2"])
+def test_a_mounted_transport_tells_the_library(weir: Cluster, provider: Provider, name: str) -> None:
+    llm, library = Llm(weir), importlib.import_module(name)
+    with http.client(llm.client, llm.name, mounts={provider.url: library.HTTPTransport()}, timeout=30) as client:
+        assert client.post(provider.url, json=CHAT).json() == ANSWER
+    assert llm.charged() == TOKENS
+
+
 async def test_each_thread_and_task_has_its_own_context(weir: Cluster, provider: Provider) -> None:
     llm, together = Llm(weir), threading.Barrier(2)
     blocking = http.client(llm.client, llm.name, tenant="nobody", labels={"model": "outer"}, timeout=30)

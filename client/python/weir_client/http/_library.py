@@ -5,7 +5,7 @@ import importlib.metadata
 import importlib.util
 import re
 import sys
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from functools import cache
 from types import ModuleType
 from typing import Any, Literal
@@ -43,6 +43,8 @@ def _is_installed(name: str) -> bool:
 
 
 def _of_objects(options: list[object]) -> str | None:
+    # `mounts` holds its transports in a mapping.
+    options = [it for option in options for it in (option.values() if isinstance(option, Mapping) else [option])]
     for name in _NAMES:
         if (it := sys.modules.get(name)) is not None:
             kinds = (it.BaseTransport, it.AsyncBaseTransport, it.Timeout, it.Limits, it.Proxy, it.URL, it.Auth)
