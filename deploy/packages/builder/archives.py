@@ -6,7 +6,7 @@ from pathlib import Path
 
 from .build import Build
 from .commands import run
-from .files import below, compress, pack
+from .files import below, compress, pack, unpack
 from .source import ROOT
 
 
@@ -37,6 +37,8 @@ def chart(build: Build, out: Path) -> None:
     shutil.copy(ROOT / "LICENSE", copy)
     packed = build.new_folder()
     run("helm", "package", copy, "--destination", packed)
+    (archive,) = packed.iterdir()
+    # Packed anew, since Helm keeps the times of this machine's files.
+    content = compress(pack(unpack(archive.read_bytes()), build.release.time_s))
     # Helm's own name would look like that of another version of the program.
-    version = build.release.chart_version
-    shutil.move(packed / f"weir-{version}.tgz", out / f"weir-chart-{version}.tgz")
+    (out / f"weir-chart-{build.release.chart_version}.tgz").write_bytes(content)
