@@ -1,13 +1,15 @@
 """The soak's judge: a sound record passes, and each planted violation is caught by the check that is meant for it."""
 
+import os
 import random
+import socket
 import tomllib
 from collections.abc import Callable, Iterable
 
 import pytest
 
 from runner.provider import fullest_window
-from soak import flatness, plan, report, windows
+from soak import flatness, plan, report, resources, windows
 from soak.flatness import MIB
 from soak.judge import judge
 from soak.record import Calls, Counts, Gauge, Kill, Record, Resource, Row, Sample, Stream
@@ -24,7 +26,7 @@ def evenly(calls: int, per_s: float, begin: float = 0, end: float = SECONDS) -> 
 def set_calls(record: Record, target: str, times: Iterable[float], tenant: str = "a") -> None:
     """Makes the provider, the client and the ledger agree on these calls."""
     stream, arrived = Stream(target, tenant), sorted(times)
-    record.calls[stream] = Calls(arrived, [UNIX + it for it in arrived], [it + 0.25 for it in arrived])
+    record.calls[stream] = Calls(arrived, [UNIX + it for it in arrived], [it + 1 for it in arrived])
     record.counts[stream] = Counts(len(arrived), prepaid=len(arrived))
     if target != "demo/chat":
         record.ledger[stream] = Row(len(arrived), len(arrived) * plan.PRICE_PICO_USD)
@@ -45,7 +47,7 @@ def record() -> Record:
     set_calls(record, "bucket", [0] * 39 + evenly(200, 10.001))
     set_calls(record, "fixed", [at + 0.5 for at in range(0, SECONDS, 10) for _ in range(200)])
     set_calls(record, "quota", [at for at in evenly(1, 10.001) for _ in range(50)])
-    set_calls(record, "slots", [at for at in evenly(1, 0.26) for _ in range(4)])
+    set_calls(record, "slots", [at for at in evenly(1, 1.01) for _ in range(6)])
     set_calls(record, "budget", [at + 0.1 for at in range(0, SECONDS, 10) for _ in range(30)])
     set_calls(record, "followed", evenly(150, 10.001))
     set_calls(record, "prepaid/a", evenly(7_200, 60.001))
@@ -174,7 +176,8 @@ def verdict(resource: Resource, value_at: Callable[[int], float], seconds: int =
         # It fills for ten minutes, and then rises and falls with the snapshots.
         ("memory", lambda at: (30 + min(at, 600) / 20 + at % 90 / 3) * MIB, MIB),
         ("client memory", lambda at: (40 + at % 30) * MIB, MIB),
-        ("descriptors", lambda at: 40 + 30 * (at % 120 < 60) + min(at // 400, 5), 1),
+        ("connections", lambda at: 40 + 30 * (at > 1500) + at % 50, 4),
+        ("descriptors", lambda at: 20 + 3 * (at % 120 < 60) + min(at // 400, 5), 0.5),
         ("history", lambda at: at // 120 * MIB / 2, MIB),
         ("other files", lambda at: MIB + at % 100 * 10_000, MIB / 10),
     ],
@@ -184,6 +187,17 @@ def test_bounded_growth_passes_and_a_leak_on_top_of_it_is_caught(
 ) -> None:
     assert verdict(resource, sound) == "ok"
     assert verdict(resource, lambda at: sound(at) + at / 60 * leak_a_minute) == "failed"
+
+
+def test_a_socket_whose_peer_has_gone_counts_as_a_descriptor() -> None:
+    def counts() -> dict[Resource, int]:
+        return next(resources.descriptors([os.getpid()], provider_port=1))
+
+    with socket.create_server(("127.0.0.1", 0)) as server, socket.create_connection(server.getsockname()) as client:
+        with server.accept()[0]:
+            before = counts()
+        assert client.recv(1) == b""
+        assert counts() == {"connections": before["connections"] - 2, "descriptors": before["descriptors"] + 1}
 
 
 def test_samples_that_end_early_fail() -> None:

@@ -34,8 +34,10 @@ TOLERANCES: dict[Resource, Tolerance] = {
     "memory": Tolerance(8 * MIB, part=0.1),
     # A garbage collector enlarges its heap in steps, and in proportion to it.
     "client memory": Tolerance(8 * MIB, part=0.25),
-    # Up to eight log files are open, and a pool may keep a few more idle connections. That is less than one for each
-    # kill between the thirds of a run of 45 minutes.
+    # Each worker may have one or none at a given moment, and a driver has up to 64 workers. A socket that is left over
+    # from a killed node is no connection, but one of the other descriptors.
+    "connections": Tolerance(64),
+    # Up to eight log files are open. That is less than one for each kill between the thirds of a run of 45 minutes.
     "descriptors": Tolerance(8),
     # It is kept for a week, so it must grow, but by the minute and not by the call. The soak has about 25 rows a
     # minute, each written six times with up to 3 kB. The store grows by segments of 512 KiB.
@@ -46,7 +48,7 @@ TOLERANCES: dict[Resource, Tolerance] = {
 
 
 def shown(resource: Resource, value: float) -> str:
-    return f"{value:.0f}" if resource == "descriptors" else f"{value / MIB:.1f} MiB"
+    return f"{value:.0f}" if resource in ("connections", "descriptors") else f"{value / MIB:.1f} MiB"
 
 
 def flat(gauge: Gauge, samples: Sequence[Sample], seconds: float) -> Finding:

@@ -42,7 +42,7 @@ class Target(NamedTuple):
     keys: str
     """The limits and further keys of the policy."""
     caps: Sequence[Cap]
-    workers: int = 2
+    workers: int = 4
     """For each tenant."""
     takes_s: float = 0
     """How long the provider takes to answer."""
@@ -91,12 +91,12 @@ def limits(*tables: str) -> str:
 
 
 def targets(clients: Sequence[str], prepaying: Sequence[str]) -> list[Target]:
-    """About 140 calls a second, and 120 more for each client that prepays."""
+    """About 125 calls a second, and 120 more for each client that prepays."""
     sliding = Cap("sliding", "sliding", 400)
     bucket = Cap("bucket", "bucket", 200, depth=40)
     fixed = Cap("fixed", "fixed", 200)
     quota = Cap("quota", "sliding", 50, each=True)
-    slots = Cap("slots", "slots", 4)
+    slots = Cap("slots", "slots", 6)
     budget = Cap("budget", "fixed", BUDGET_MICRO_USD * 10**6 // PRICE_PICO_USD, each=True)
     typed = Cap("typed", "sliding", 300, binds=False)
     # Only the typed cap is known until the first response is reported.
@@ -116,7 +116,7 @@ def targets(clients: Sequence[str], prepaying: Sequence[str]) -> list[Target]:
         Target("bucket", clients, limits(limit(bucket)), [bucket]),
         Target("fixed", clients, limits(limit(fixed)), [fixed]),
         Target("quota", clients, limits(limit(quota)), [quota]),
-        Target("slots", clients, limits(limit(slots)), [slots], workers=3, takes_s=0.25),
+        Target("slots", clients, limits(limit(slots)), [slots], workers=8, takes_s=1),
         Target("budget", clients, limits(dollars, limit(unbinding)), [budget, unbinding]),
         Target("followed", clients, following, [typed, reported], reports=reported),
         *(Target(f"prepaid/{it}", [it], prepaid, [frequent], workers=32, prepaid=True) for it in prepaying),

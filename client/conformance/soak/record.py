@@ -47,7 +47,7 @@ class Kill(NamedTuple):
     """The shards that the node led."""
 
 
-Resource = Literal["memory", "client memory", "descriptors", "log", "history", "other files"]
+Resource = Literal["memory", "client memory", "connections", "descriptors", "log", "history", "other files"]
 
 
 class Gauge(NamedTuple):

@@ -4,7 +4,7 @@ import asyncio
 import os
 import time
 from asyncio.subprocess import Process
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -14,7 +14,8 @@ from runner.cluster import Cluster
 from .faults import SURVIVOR
 from .record import Gauge, Record, Resource, Sample
 
-EVERY_S = 2
+EVERY_S = 5
+ESTABLISHED = "01"
 FIRST_LOG_FILE = "log/0000000000000001.raftlog"
 
 
@@ -22,8 +23,27 @@ def resident_bytes(process: Process) -> int:
     return int(Path(f"/proc/{process.pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
 
 
-def descriptors(process: Process) -> int:
-    return len(os.listdir(f"/proc/{process.pid}/fd"))
+def open_files(pid: int) -> set[tuple[str, str]]:
+    """The number of each descriptor, and what it names."""
+    files = set()
+    for link in Path(f"/proc/{pid}/fd").iterdir():
+        with suppress(FileNotFoundError):
+            files.add((link.name, os.readlink(link)))
+    return files
+
+
+def descriptors(pids: Sequence[int], provider_port: int) -> Iterator[dict[Resource, int]]:
+    """For each process. Connections come and go with the calls, and would hide a slow leak among the other descriptors.
+
+    A connection is open at both ends, or goes to the provider, which may have closed it before its answer was read.
+    """
+    before = [open_files(it) for it in pids]
+    rows = (line.split() for line in Path("/proc/net/tcp").read_text().splitlines()[1:])
+    live = {f"socket:[{it[9]}]" for it in rows if it[3] == ESTABLISHED or it[2].endswith(f":{provider_port:04X}")}
+    for pid, files in zip(pids, before, strict=True):
+        # The table says nothing about a socket that came or went while it was read.
+        lasting = [name in live for _, name in files & open_files(pid)]
+        yield {"connections": lasting.count(True), "descriptors": lasting.count(False)}
 
 
 def disk_bytes(data_dir: Path) -> dict[Resource, int]:
@@ -37,29 +57,31 @@ def disk_bytes(data_dir: Path) -> dict[Resource, int]:
     return sizes
 
 
-def measure(cluster: Cluster, clients: Mapping[str, Process]) -> dict[Gauge, int]:
+def measure(cluster: Cluster, clients: Mapping[str, Process], provider_port: int) -> dict[Gauge, int]:
     """Memory and descriptors of the processes that are never restarted, and the disks of all nodes."""
     values = {}
-    lasting: dict[Gauge, Process] = {Gauge(f"node {SURVIVOR}", "memory"): cluster.running[SURVIVOR]}
-    lasting |= {Gauge(name, "client memory"): it for name, it in clients.items()}
-    for gauge, process in lasting.items():
-        # The caller learns of a process that has ended from its exit code.
-        with suppress(FileNotFoundError, ProcessLookupError):
-            values[gauge] = resident_bytes(process)
-            values[Gauge(gauge.owner, "descriptors")] = descriptors(process)
+    lasting = {f"node {SURVIVOR}": cluster.running[SURVIVOR], **clients}
+    # The caller learns of a process that has ended from its exit code.
+    with suppress(FileNotFoundError, ProcessLookupError):
+        counts = descriptors([it.pid for it in lasting.values()], provider_port)
+        for (owner, process), kinds in zip(lasting.items(), counts, strict=True):
+            values[Gauge(owner, "client memory" if owner in clients else "memory")] = resident_bytes(process)
+            values |= {Gauge(owner, kind): it for kind, it in kinds.items()}
     for node in cluster.nodes:
         values |= {Gauge(f"node {node}", part): size for part, size in disk_bytes(cluster.data_dir(node)).items()}
     return values
 
 
-async def take_samples(cluster: Cluster, clients: Mapping[str, Process], record: Record, begin: float) -> None:
+async def take_samples(
+    cluster: Cluster, clients: Mapping[str, Process], provider_port: int, record: Record, begin: float
+) -> None:
     """Runs as long as the load, and fails if a process ends that nobody has killed."""
     while (at := time.monotonic() - begin) < record.seconds:
         for name, process in {**clients, **{f"node {node}": it for node, it in cluster.running.items()}}.items():
             if process.returncode is not None:
                 raise Failure(f"{name} ended by itself, with the code {process.returncode}")
         # In a thread, so that a slow disk does not stall the provider.
-        for gauge, value in (await asyncio.to_thread(measure, cluster, clients)).items():
+        for gauge, value in (await asyncio.to_thread(measure, cluster, clients, provider_port)).items():
             record.samples[gauge].append(Sample(at, value))
         await asyncio.sleep(EVERY_S)
     record.reused_log = {f"node {it}" for it in cluster.nodes if not (cluster.data_dir(it) / FIRST_LOG_FILE).exists()}

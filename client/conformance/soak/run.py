@@ -94,11 +94,12 @@ async def soak(
     begin = provider.begin()
     stack.callback(asyncio.create_task(provider.watch_for_stalls()).cancel)
     fleets = start_fleets(clients, record, provider)
+    processes = {name: it.driver.process for name, it in clients.items()}
     statuses: Counter[int] = Counter()
     try:
         async with asyncio.TaskGroup() as group:
             group.create_task(kill_leaders(cluster, record, begin, kill_every_s, seed))
-            group.create_task(take_samples(cluster, {n: it.driver.process for n, it in clients.items()}, record, begin))
+            group.create_task(take_samples(cluster, processes, provider.port, record, begin))
             for target in (it for it in targets if plan.ENVOY in it.tenants):
                 path = f"/{path_of(Stream(target.name, plan.ENVOY))}"
                 for _ in range(target.workers):
