@@ -53,7 +53,8 @@ impl Account {
             let index = read
                 .filter(|it| it.reported.limit == Some(seen.limit))
                 .map(|it| it.index);
-            for limit in &mut self.limits {
+            // The limit that was read may have no reporter either: a report that a newer one has overtaken is not kept.
+            for limit in self.limits.iter_mut().filter(|it| it.id != seen.id) {
                 if (Some(limit.index), limit.reported.limit) == (index, Some(seen.limit))
                     && self.reporters.readings(limit.id).next().is_none()
                 {
