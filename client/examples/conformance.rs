@@ -69,6 +69,10 @@ fn open(command: &Value) -> Result<Client, Failure> {
     if let Some(token) = command["token"].as_str() {
         options = options.token(token);
     }
+    if let [Some(ca), Some(cert), Some(key)] = ["ca", "cert", "key"].map(|it| command[it].as_str())
+    {
+        options = options.ca(ca).cert(cert).key(key);
+    }
     if let Some(after) = millis(&command["ungated_after_ms"]) {
         options = options.ungated_after(after);
     }
@@ -216,7 +220,10 @@ async fn main() -> Result<(), serde_json::Error> {
         match (text(&command["op"]), client.clone()) {
             ("open", _) => {
                 let opened = open(&command).map(|opened| client = Ok(opened));
-                answer(&command, opened.map(|()| ok));
+                answer(
+                    &command,
+                    opened.map(|()| json!({"result": "ok", "features": ["tls"]})),
+                );
             }
             ("abort", _) => {
                 if let Some(abort) = aborts.remove(&command["of"].as_u64()) {
