@@ -141,7 +141,10 @@ async fn metrics_count_what_happened() {
         r#"weir_upstream_429_total{target="demo/chat",dimension="other"} 1"#,
         r#"weir_upstream_429_total{target="demo/chat",dimension=""} 2"#,
         r#"weir_refused_calls_total{reason="MALFORMED"} 1"#,
-        &format!(r#"weir_build_info{{version="0.1.0",commit="{COMMIT}"}} 1"#),
+        &format!(
+            r#"weir_build_info{{version="{}",commit="{COMMIT}"}} 1"#,
+            env!("CARGO_PKG_VERSION")
+        ),
         r#"weir_queue_depth{target="demo/chat",priority="high"} 0"#,
         &format!("weir_admit_decisions_total{granted} {grants}"),
         &format!("weir_admit_duration_seconds_count {grants}"),
