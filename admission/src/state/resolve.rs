@@ -291,7 +291,7 @@ impl<'a> Digester<'a> {
         }
     }
 
-    // As a call it adds 2 % to the instructions of an ask.
+    // Unless it stays inline, an ask takes more instructions.
     #[inline(always)]
     pub(super) fn digests(&mut self, operation: &'a WorkerOperation) -> Digests {
         match operation {

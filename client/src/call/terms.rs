@@ -42,7 +42,7 @@ pub(crate) struct Fields {
     pub(super) calls: u32,
 }
 
-/// A map with a few entries, in order of their names. A tree takes several times as long to build and to drop.
+/// A map with a few entries, in order of their names. A tree takes longer to build and to drop.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct ByName<V>(Vec<(String, V)>);
 

@@ -16,7 +16,7 @@ pub const CONNECTIONS_MANY: usize = 4096;
 pub const MOVE_AT_ONCE_MAX: usize = 1000;
 /// The next one waits for this long, which is when a new leader answers.
 pub const MOVE_FIRST_AFTER: Duration = Duration::from_secs(1);
-/// Each further one waits this much longer. A node then spends under half a core on their connections in plain text.
+/// Each further one waits this much longer. Their new connections then leave a node time for its calls.
 pub const MOVE_EVERY: Duration = Duration::from_micros(450);
 /// Connections from other nodes, with the fewest file descriptors: two from each of a dozen, for replication and for its
 /// branch, and some that are broken but not detected yet ...

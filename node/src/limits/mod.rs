@@ -31,12 +31,12 @@ use std::time::Duration;
 use weir_admission::limits::{BATCH_OPERATIONS_MAX, RETRY_IN_MAX};
 use weir_proto::limits::FRAME_OPERATIONS_MAX;
 
-/// Operations of one log entry. An entry costs about a hundred times as much as an operation, so entries should be few
+/// Operations of one log entry. An entry costs far more than an operation in it, so entries should be few
 /// and large.
 pub const ENTRY_OPERATIONS_MAX: usize = BATCH_OPERATIONS_MAX;
 /// Bytes of one log entry, unless a single submission is larger.
 pub const ENTRY_BYTES_MAX: usize = 256 * 1024;
-/// Entries of one shard in flight. More gave no gain when measured.
+/// Entries of one shard in flight. More would only make the entries smaller.
 pub const ENTRIES_IN_FLIGHT_MAX: usize = 4;
 /// While an entry is in flight, the next one waits until it has this many operations or is full, so that operations in
 /// quick succession share an entry.
@@ -100,7 +100,7 @@ pub const SESSION_ASKS_MAX: usize = 1024;
 /// without room for a full frame the session is not read.
 pub const SESSION_OPERATIONS_MAX: usize = SESSION_ASKS_MAX + 2 * SUBMISSION_OPERATIONS_MAX;
 /// Refusing asks may use at most 1/N of one CPU in total, not counting about as much again for receiving their
-/// frames. Larger shares left less for decisions and served small sessions worse (docs/performance.md).
+/// frames. Larger shares leave less for decisions, and serve small sessions worse.
 pub const REFUSAL_CPU_DIVISOR: u32 = 100;
 /// Longest pause in reading a session whose asks were refused. The first refusal, of a frame of the usual size,
 /// pauses it for a few milliseconds.

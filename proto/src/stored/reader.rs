@@ -1,7 +1,7 @@
 //! Reads the fields of a batch from a slice, without allocating.
 //!
 //! The encoding is bincode's standard one, implemented by hand, because followers decode every operation and this
-//! is several times faster than serde. It is also stricter: each value has only one valid encoding, so equal
+//! is faster than serde. It is also stricter: each value has only one valid encoding, so equal
 //! batches have equal bytes. The readers of small values are always inline, since a call would cost more than they do.
 
 use super::fault::Fault;

@@ -1,7 +1,7 @@
 //! The fleet without admission: every worker retries in its slot, with exponential backoff and jitter.
 //!
-//! This is the retry policy of workflow engines and most SDKs. Following Retry-After was measured too. With fixed
-//! windows it is better: everyone waits for the next window, and 7 % of calls get a 429. With sliding windows it is far
+//! This is the retry policy of workflow engines and most SDKs. Following Retry-After is no general remedy. With fixed
+//! windows it is better: everyone waits for the next window, and fewer calls get a 429. With sliding windows it is far
 //! worse: everyone retries at the same moment and is refused, and since refused calls count, no call is served after
 //! the first cap is used.
 
