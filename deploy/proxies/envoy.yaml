@@ -1,5 +1,6 @@
 # Envoy in front of a provider, with Weir as its rate limit service. docs/guides/proxies.md explains it.
 # The addresses are those of `weir dev`. To try it: envoy -c envoy.yaml
+# If the nodes have TLS, append envoy-tls.yaml. Without it, every call is sent ungated.
 
 admin:
   address: { socket_address: { address: 127.0.0.1, port_value: 9901 } }
@@ -132,6 +133,7 @@ static_resources:
           - lb_endpoints:
               - endpoint: { address: { socket_address: { address: 127.0.0.1, port_value: 7500 } } }
 
+    # Stays last in this file, since envoy-tls.yaml continues it.
     - name: weir
       connect_timeout: 0.5s
       typed_extension_protocol_options:

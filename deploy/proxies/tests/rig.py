@@ -4,6 +4,7 @@ import http.client
 import json
 import os
 import re
+import shutil
 import socket
 import subprocess
 import threading
@@ -89,10 +90,11 @@ def fetch(port: int, path: str = "/", headers: Headers | None = None, body: byte
 
 
 class Cluster:
-    """Three nodes with one shard, numbered from 1."""
+    """Three nodes with one shard, numbered from 1. With TLS, their directory has the certificates in `certs`."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, has_tls: bool = False) -> None:
         self.directory = directory
+        self.has_tls = has_tls
         self.ports = {node: free_port() for node in (1, 2, 3)}
         self.admin_ports = {node: free_port() for node in self.ports}
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
@@ -104,8 +106,15 @@ class Cluster:
             f'peer = "127.0.0.1:{free_port()}"\nadmin = "127.0.0.1:{self.admin_ports[node]}"\n'
             for node, port in self.ports.items()
         )
+        certs = directory / "certs"
+        if has_tls:
+            subprocess.run([WEIR, "certs", "--dir", certs, "--node", "1,2,3", "--client", "admin,envoy"], check=True)
+            self.flags = [f"--ca={certs}/ca.crt", f"--cert={certs}/admin.crt", f"--key={certs}/admin.key"]
         for node in self.ports:
             settings = f'[node]\nid = {node}\ndata_dir = "node{node}"\n[cluster]\nname = "test"\nshards = 1\n'
+            if has_tls:
+                own = f"certs/node-{node}"
+                settings += f'[tls]\nca = "certs/ca.crt"\ncert = "{own}.crt"\nkey = "{own}.key"\n'
             (directory / f"node{node}.toml").write_text(settings + members)
 
     def __enter__(self) -> "Cluster":
@@ -239,6 +248,9 @@ def proxy(
     """Runs an example with these addresses and this target, after replacing each key of `edits` by its value."""
     port, admin_port = free_port(), free_port()
     text = (EXAMPLES / FILES[name]).read_text()
+    if cluster.has_tls:
+        text += (EXAMPLES / f"{name}-tls.yaml").read_text()
+        shutil.copytree(cluster.directory / "certs", directory / "certs", dirs_exist_ok=True)
     for old, new in {"demo/chat": target, **edits}.items():
         assert old in text, f"{FILES[name]} has no {old!r}"
         text = text.replace(old, new)

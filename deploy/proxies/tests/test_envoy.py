@@ -2,9 +2,10 @@
 
 import signal
 import time
+from pathlib import Path
 
 from conftest import Start
-from rig import Cluster, Provider, until
+from rig import EXAMPLES, Cluster, Provider, until
 
 FAILED_OPEN = "cluster.provider.ratelimit.failure_mode_allowed"
 NO_WAIT = {'wait_ms, descriptor_value: "2000"': 'wait_ms, descriptor_value: "0"'}
@@ -125,3 +126,21 @@ def test_a_peek_in_a_long_outage_is_charged_afterwards(start: Start, own_cluster
     until(lambda: sum(cluster.series("weir_ungated_calls_unreported").values()) == 1)
     cluster.start(2, 3)
     until(lambda: cluster.used(target) == {"requests": 0, "tokens": 42})
+
+
+def test_calls_are_gated_over_tls(start: Start, tmp_path: Path) -> None:
+    (directory := tmp_path / "cluster").mkdir()
+    with Cluster(directory, has_tls=True) as cluster:
+        cluster.ctl("apply", "--yes", "--file", str(EXAMPLES / "policy.toml"))
+        envoy = start("envoy", "demo/chat", on=cluster)
+        assert envoy.call().status == 200
+        assert envoy.stat(FAILED_OPEN) == 0
+        until(lambda: cluster.used("demo/chat") == {"requests per minute": 1, "tokens per minute": 42})
+        until(lambda: envoy.stat("cluster.weir.membership_healthy") == 3)
+
+        # What the guide warns of, and its remedy.
+        default = {"tls_params:": "# tls_params:"}
+        envoy = start("envoy", "demo/chat", default, cluster)
+        assert (envoy.call().status, envoy.stat(FAILED_OPEN)) == (200, 1)
+        closed = {"failure_mode_deny: false": "failure_mode_deny: true"}
+        assert start("envoy", "demo/chat", default | closed, cluster).call().status == 500
