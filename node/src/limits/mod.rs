@@ -36,7 +36,7 @@ use weir_proto::limits::FRAME_OPERATIONS_MAX;
 pub const ENTRY_OPERATIONS_MAX: usize = BATCH_OPERATIONS_MAX;
 /// Bytes of one log entry, unless a single submission is larger.
 pub const ENTRY_BYTES_MAX: usize = 256 * 1024;
-/// Entries of one shard in flight. More would only make the entries smaller.
+/// Entries of one shard in flight. More do not raise the throughput.
 pub const ENTRIES_IN_FLIGHT_MAX: usize = 4;
 /// While an entry is in flight, the next one waits until it has this many operations or is full, so that operations in
 /// quick succession share an entry.
