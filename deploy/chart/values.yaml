@@ -1,6 +1,6 @@
 # The manual is docs/operate/kubernetes.md.
 
-# Built from deploy/Dockerfile. No image is published, so name your own registry.
+# The image of the packages, or one built from deploy/Dockerfile. None is published, so name your own registry.
 image:
   repository: ""
   # Empty: the chart's appVersion.
@@ -69,6 +69,8 @@ terminationGracePeriodSeconds: 86400
 clusterDomain: cluster.local
 # Listen on IPv6 as well as IPv4. Needed where a pod's first address is IPv6.
 ipv6: false
+# Leaves the pods' user and group to the platform, as OpenShift requires. It must also set an fsGroup for the volume.
+platformAssignsUser: false
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""

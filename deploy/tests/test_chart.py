@@ -88,6 +88,12 @@ def test_profiles_are_mounted_where_the_node_looks():
     assert {"name": "profiles", "configMap": {"name": "ours"}} in pod["volumes"]
 
 
+def test_the_user_can_be_left_to_the_platform():
+    own, left = (pod_of({"platformAssignsUser": it})["securityContext"] for it in (False, True))
+    assert own == left | dict.fromkeys(["runAsUser", "runAsGroup", "fsGroup"], 65532)
+    assert left.keys() == {"runAsNonRoot", "fsGroupChangePolicy", "seccompProfile"}
+
+
 @pytest.mark.parametrize("name", ["7-weir", "eu.weir", "weir".ljust(53, "x")])
 def test_a_name_that_kubernetes_would_refuse_later_is_refused_now(name):
     with pytest.raises(CommandError, match="release name"):

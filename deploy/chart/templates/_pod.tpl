@@ -14,9 +14,11 @@ spec:
   priorityClassName: {{ quote .Values.priorityClassName }}
   securityContext:
     runAsNonRoot: true
+    {{- if not .Values.platformAssignsUser }}
     runAsUser: 65532
     runAsGroup: 65532
     fsGroup: 65532
+    {{- end }}
     fsGroupChangePolicy: OnRootMismatch
     seccompProfile: {type: RuntimeDefault}
   topologySpreadConstraints:

@@ -10,7 +10,7 @@
   {{- fail (printf "release name: %q cannot name a Service: begin with a letter, and use no dots" $name) }}
 {{- end }}
 {{- if not .Values.image.repository }}
-  {{- fail "image.repository: name an image built from deploy/Dockerfile" }}
+  {{- fail "image.repository: name the repository to which you have pushed Weir's image" }}
 {{- end }}
 {{- if regexMatch "[:@][^/]*$" (trimSuffix "@sha256" .Values.image.repository) }}
   {{- fail "image.repository: leave out the tag, which belongs in image.tag" }}
