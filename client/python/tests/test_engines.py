@@ -10,6 +10,7 @@ import sys
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager
+from datetime import timedelta
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any, TypeVar
@@ -25,7 +26,7 @@ from rabbitmq import rabbitmq
 from scripted_provider import TOKENS, Provider, throttle
 from servers import PACKAGE, Cluster, cluster, eventually, free_port, listens, running, valkey
 
-from weir_client import Call, Client, Deferral, Outcome, Throttled, WrongType, celery, dbos, sync
+from weir_client import Call, Client, Deferral, Invalid, Outcome, Throttled, WrongType, celery, dbos, sync
 
 T = TypeVar("T")
 SDKS = ["openai", "anthropic"]
@@ -304,6 +305,20 @@ def test_the_manual_runs_as_written_but_for_its_port(tmp_path: Path) -> None:
     [(language, program)] = blocks(PACKAGE.parents[1] / "docs/guides/engines.md")
     with dev_cluster(tmp_path) as weir:
         assert (language, "Hello!" in weir.python(program), weir.admitted()) == ("python", True, 1)
+
+
+def test_celery_checks_the_wait_when_a_task_is_made() -> None:
+    def work() -> None:
+        pass
+
+    def task_with(wait: object) -> Any:
+        app = Celery(task_cls=celery.Task, set_as_current=False)
+        return app.task(weir_wait=wait, lazy=False, shared=False)(work)
+
+    for wrong in ("2", None, True, -1, float("nan"), timedelta(days=400)):
+        with pytest.raises(Invalid, match="weir_wait must be"):
+            task_with(wrong)
+    assert [celery._TaskSlot(task_with(it))._wait for it in (0, timedelta(seconds=2))] == [0, 2]
 
 
 def test_celery_waits_in_place_outside_a_worker(weir: Cluster, call: Call) -> None:

@@ -4,6 +4,7 @@ import asyncio
 import gc
 import gzip
 import importlib
+import inspect
 import json
 import os
 import socket
@@ -359,6 +360,34 @@ def test_a_mounted_transport_tells_the_library(weir: Cluster, provider: Provider
     with http.client(llm.client, llm.name, mounts={provider.url: library.HTTPTransport()}, timeout=30) as client:
         assert client.post(provider.url, json=CHAT).json() == ANSWER
     assert llm.charged() == TOKENS
+
+
+async def test_a_context_decorates_functions_of_both_kinds(weir: Cluster, provider: Provider) -> None:
+    llm = Llm(weir)
+
+    async def post() -> None:
+        async with http.async_client(llm.client, llm.name, tenant="nobody", timeout=30) as client:
+            await client.post(provider.url, json=CHAT)
+
+    def stream() -> Iterator[None]:
+        yield
+
+    awaiting = http.context(tenant="a")(post)
+    assert inspect.iscoroutinefunction(awaiting)
+    await awaiting()
+    await http.context(tenant="b")(lambda *_: post())()
+    await asyncio.to_thread(http.context(tenant="c")(lambda: asyncio.run(post())))
+    await post()
+    assert [llm.charged(tenant) for tenant in ("a", "b", "c", "nobody")] == [TOKENS] * 4
+    with pytest.raises(WrongType, match="generator"):
+        http.context(tenant="a")(stream)
+
+
+@one_way
+async def test_a_request_without_a_timeout_does_not_wait_for_an_hour(way: Way, provider: Provider) -> None:
+    provider.script = [Reply(429, [b"{}"], {"retry-after": "3600"})]
+    response = await asyncio.wait_for(way.post(timeout=None), 60)
+    assert (response.status_code, response.headers["x-should-retry"], len(provider.requests)) == (429, "false", 1)
 
 
 async def test_each_thread_and_task_has_its_own_context(weir: Cluster, provider: Provider) -> None:

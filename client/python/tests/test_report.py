@@ -11,6 +11,7 @@ from scripted_provider import ANSWER, TOKENS, event
 from servers import Cluster
 
 from weir_client import Client, Invalid, Rejected, Verdict
+from weir_client._place import is_turned_away
 
 COST = {"requests": 1, "tokens": 700}
 BOTO = {"ResponseMetadata": {"at": datetime.date.min}, "stream": io.BytesIO(), "usage": ANSWER["usage"]}
@@ -76,3 +77,4 @@ def test_a_model_too_many_is_rejected_with_its_cause(weir: Cluster) -> None:
     with pytest.raises(Rejected) as raised:
         ask_for_many()
     assert (raised.value.cause, llm.admitted()) == ("models_full", 128)
+    assert is_turned_away(raised.value)

@@ -18,6 +18,8 @@ SHORTAGE_PAUSE_S = 0.2
 WARNINGS_MAX = 1_024
 # Seconds of a Retry-After that are believed: the longest period of a limit.
 RETRY_AFTER_MAX_S = 31 * 86_400.0
+# Seconds of any time that is given, as in the Rust binding: a year, which every clock can add.
+SECONDS_MAX = 366 * 86_400
 
 # The protocol's limits, beyond which a whole release would be refused.
 DIMENSIONS_MAX = 8

@@ -27,8 +27,11 @@ def held_ticket(deferral: Deferral) -> str | None:
 
 
 def is_turned_away(error: BaseException) -> bool:
-    """True if the policy says that the call is not to wait. An adapter that retried it would queue it after all."""
-    return isinstance(error, Rejected) and error.cause in ("queue_max", "shed")
+    """True if an adapter must not ask again.
+
+    Either the policy says that the call is not to wait, or room for its model can be a day away.
+    """
+    return isinstance(error, Rejected) and error.cause in ("queue_max", "shed", "models_full")
 
 
 @dataclass(frozen=True, slots=True)

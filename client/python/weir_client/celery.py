@@ -7,6 +7,7 @@ import time
 import uuid
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
+from datetime import timedelta
 from typing import Any, ParamSpec, TypeVar, cast
 
 from celery import Task as BaseTask
@@ -17,10 +18,12 @@ from celery.utils.functional import maybe_list
 from celery.utils.quorum_queues import detect_quorum_queues
 from celery.worker import state
 
-from . import Call, Deferral, Throttled, _process, sync
+from . import Call, Deferral, Invalid, Throttled, WrongType, _process, sync
 from ._base import BaseClient, BaseGrant
 from ._engine import Deferred, Describe, Gated, id_of
+from ._limits import SECONDS_MAX
 from ._measure import Measure
+from ._names import is_bool
 from ._place import Place, held_ticket
 from ._sleepers import Sleepers
 from ._slot import Ask, Slot, as_async, as_sync, current_slot, transport_clients
@@ -95,8 +98,13 @@ class Task(BaseTask):  # type: ignore[type-arg]
     before that call must be safe to repeat. Deferrals do not count against `max_retries`.
     """
 
-    weir_wait: float = 0.5
+    weir_wait: float | timedelta = 0.5
     """Seconds that the first call may wait in the worker. Like any attribute, it is an option of `app.task`."""
+
+    def __init_subclass__(cls, **options: Any) -> None:
+        # Each task is a subclass, so a wrong value stops the worker from starting instead of failing every run.
+        super().__init_subclass__(**options)
+        _seconds_of(cls.weir_wait)
 
     def __call__(self, *args: Any, **kwargs: Any) -> Any:
         """Called by Celery."""
@@ -114,7 +122,7 @@ class Task(BaseTask):  # type: ignore[type-arg]
 class _TaskSlot(Slot):
     def __init__(self, task: Task) -> None:
         super().__init__()
-        self._key, self._wait = (task.request.id, task.request.retries), task.weir_wait
+        self._key, self._wait = (task.request.id, task.request.retries), _seconds_of(task.weir_wait)
         self._ticket, throttles = _header_of(task, _TICKET), _header_of(task, _THROTTLES) or ""
         self._place = Place.read((task.request.headers or {}).get(_PLACE))
         self.throttles = int(throttles) if throttles.isdecimal() else 0
@@ -163,6 +171,16 @@ class _TaskSlot(Slot):
         place = Place.of(call, deferral)
         self._leave(Deferred(deferral.retry_in, place, held_ticket(deferral)))
         return place
+
+
+def _seconds_of(wait: object) -> float:
+    """A task's `weir_wait`. Raises `Invalid`."""
+    seconds = wait.total_seconds() if isinstance(wait, timedelta) else wait
+    if not isinstance(seconds, int | float) or is_bool(seconds):
+        raise WrongType(f"weir_wait must be seconds or a timedelta, not {type(wait).__name__}", field="weir_wait")
+    if not 0 <= seconds <= SECONDS_MAX:
+        raise Invalid(f"weir_wait must be 0 to {SECONDS_MAX} seconds, not {seconds}", field="weir_wait")
+    return seconds
 
 
 def _task_of(function: Callable[..., object]) -> Any:

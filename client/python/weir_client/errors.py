@@ -61,7 +61,9 @@ class Rejected(WeirError):
     """
     limit: str = ""
     cap: int = 0
+    """With `never_fits`, in the limit's units. Those of a budget are millionths of a dollar."""
     cost: int = 0
+    """Likewise."""
 
 
 class DeadlinePassed(WeirError, TimeoutError):

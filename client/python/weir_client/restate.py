@@ -34,8 +34,8 @@ def gated(
     """Makes a function a durable step that runs when Weir admits it. A handler awaits `function(ctx, ...)`.
 
     A handler awaits one at a time, so that its journal has a fixed order. Deferrals do not count against the retry
-    policy. An error of Weir that is not retryable is a `TerminalError` with status 422. A call that is shed or
-    exceeds a `queue_max` is one with status 429, and has `cause`, `limit` and `retry_in` in its metadata.
+    policy. An error of Weir that is not retryable is a `TerminalError` with status 422. A call that is rejected with
+    `queue_max`, `shed` or `models_full` is one with status 429, with `cause`, `limit` and `retry_in` as metadata.
 
     Args:
         client: The client of the service's process.

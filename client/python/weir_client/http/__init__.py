@@ -7,12 +7,11 @@ error, with `x-should-retry: false`, or the library's `PoolTimeout` if its time 
 
 from __future__ import annotations
 
-from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Any
 
 from .._outcome import refusal_of
 from ._build import client_of, gate_of, transport_of
-from ._context import Cost, Fields, Said, saying
+from ._context import Block, Cost, Fields, Said
 from ._library import Library, library_of
 
 if TYPE_CHECKING:
@@ -112,13 +111,13 @@ def async_transport(
     return transport_of(gate, inner, asynchronous=True)
 
 
-def context(**fields: Unpack[Fields]) -> AbstractContextManager[None]:
+def context(**fields: Unpack[Fields]) -> Block:
     """A block whose requests have this `tenant`, `priority`, `cost` or `cost_max`, and these further `labels`.
 
     It holds for the thread or task that enters it, and for the tasks started inside. It wins over outer blocks and
-    over the arguments of clients.
+    over the arguments of clients. As a decorator, it holds for each call of a `def` or an `async def`.
 
     Raises:
-        WrongType: An argument is unknown or has the wrong type.
+        WrongType: An argument is unknown or has the wrong type, or the decorated function is a generator.
     """
-    return saying(Said.of(fields))
+    return Block(Said.of(fields))

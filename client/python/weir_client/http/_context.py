@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+import functools
+import inspect
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
-from typing import Any, NamedTuple, TypedDict
+from typing import Any, NamedTuple, TypedDict, TypeVar, cast
 
 from .._names import Name, name_of
 from ..errors import WrongType
+
+F = TypeVar("F", bound=Callable[..., Any])
 
 Cost = Mapping[str, int] | Callable[[Any], Mapping[str, int]]
 """Units by dimension, or a function that makes them from the request."""
@@ -71,6 +75,39 @@ def saying(inner: Said) -> Iterator[None]:
         # A generator that was abandoned inside the block is closed in another context, which has nothing to undo.
         with suppress(ValueError):
             said.reset(token)
+
+
+class Block:
+    """For one `with`, or as a decorator. That of `contextlib` would end before a coroutine or a generator begins."""
+
+    def __init__(self, inner: Said) -> None:
+        self._inner, self._saying = inner, saying(inner)
+
+    def __enter__(self) -> None:
+        self._saying.__enter__()
+
+    def __exit__(self, *_: object) -> None:
+        self._saying.__exit__(None, None, None)
+
+    def __call__(self, function: F) -> F:
+        if inspect.isgeneratorfunction(function) or inspect.isasyncgenfunction(function):
+            message = "http.context cannot decorate a generator: use `with http.context(...)` around its request"
+            raise WrongType(message, field="function")
+
+        def run(*args: Any, **kwargs: Any) -> Any:
+            with saying(self._inner):
+                result = function(*args, **kwargs)
+            # A plain decorator may hide an `async def`.
+            return self._around(result) if inspect.iscoroutine(result) else result
+
+        async def run_async(*args: Any, **kwargs: Any) -> Any:
+            return await self._around(function(*args, **kwargs))
+
+        return cast(F, functools.wraps(function)(run_async if inspect.iscoroutinefunction(function) else run))
+
+    async def _around(self, work: Awaitable[Any]) -> Any:
+        with saying(self._inner):
+            return await work
 
 
 def _expect(field: str, value: object, is_right: bool, what: str) -> None:

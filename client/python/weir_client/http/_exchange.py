@@ -13,7 +13,7 @@ from .._slot import Ask, current_slot
 from ..errors import DeadlinePassed, WeirError
 from ._body import Body
 from ._context import Said, said
-from ._limits import PAUSE_S, READ_MIN_S, RETRIES_MAX, WAIT_IGNORED_S
+from ._limits import PAUSE_MAX_S, PAUSE_S, READ_MIN_S, RETRIES_MAX, WAIT_IGNORED_S
 from ._refusal import refusal
 
 # Of the libraries' errors, those that come before any byte of the request has left.
@@ -136,7 +136,7 @@ class Exchange:
         self._retries += 1
         if self._retries <= RETRIES_MAX and self.slot is not None:
             self.slot.throttled(self.ask, pause)
-        if self._retries > RETRIES_MAX or ((left := self.time_left()) is not None and pause >= left):
+        if self._retries > RETRIES_MAX or pause >= (self.time_left() or PAUSE_MAX_S):
             _final(response)
             return None
         self._throttled = response

@@ -4,6 +4,8 @@ RETRIES_MAX = 3
 """How often a throttled call is sent again. A provider that still refuses it has a reason that Weir cannot see."""
 PAUSE_S = 0.25
 """Before the first of these retries if the provider names no wait. It doubles, and up to half of it is left out."""
+PAUSE_MAX_S = 600.0
+"""A request without a timeout does not wait this long for a retry. It is the default timeout of the SDKs."""
 ERROR_BYTES_MAX = 64 * 1024
 """Of an error's body as it was sent, read before the verdict is asked for. The caller gets the rest as it comes."""
 DECODE_BYTES = 1024

@@ -11,7 +11,7 @@ from litellm.integrations.custom_logger import CustomLogger
 
 from .._asyncio import Client
 from .._names import Name
-from ..errors import WrongType
+from ..errors import Invalid, WrongType
 from ..http._context import Cost, Said
 from . import _send
 from ._caller import PROXY_TENANT, Caller, Routed, current, priority_of, routed, tenant_of
@@ -64,6 +64,8 @@ class Hook(CustomLogger):  # type: ignore[misc]
             raise WrongType(f"client must be a weir_client.Client, not {type(client).__name__}", field="client")
         if not isinstance(target, str | None):
             raise WrongType(f"target must be a str, not {type(target).__name__}", field="target")
+        if target == "":
+            raise Invalid("target must not be empty; leave it out for the default", field="target")
         if not callable(tenant):
             raise WrongType(f"tenant must be a function, not {type(tenant).__name__}", field="tenant")
         if wait_max is None:
