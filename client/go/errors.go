@@ -50,7 +50,8 @@ type Error struct {
 	Detail string
 	// Field names the invalid option, or the invalid field of a call as the HTTP API spells it.
 	Field string
-	// Limit names the limit that rejects the call, and Cap is its cap if the cost is above that.
+	// Limit names the limit that rejects the call, and Cap is its cap if the cost is above that. A budget's cap is in
+	// millionths of a dollar.
 	Limit string
 	Cap   int64
 	// Cause says why a queue is full, such as "queue_max" or "shed".

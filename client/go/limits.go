@@ -68,6 +68,8 @@ const (
 	retriesMax = 3
 	// The pause before the first of these if the provider names none. It doubles, and up to half of it is left out.
 	retryPause = 250 * time.Millisecond
+	// A request without a deadline does not wait this long for a retry. It is the default timeout of the SDKs.
+	retryPauseMax = 10 * time.Minute
 	// How much of an error's body is read before its verdict is asked for.
 	errorBytesMax = 64 << 10
 	// The largest request that is read for its estimate. Providers accept less.

@@ -186,7 +186,11 @@ func (f *failure) pause(ctx context.Context, response *http.Response, retries in
 		return 0, false
 	}
 	pause = cmp.Or(pause, between(retryPause/2, retryPause)<<retries)
-	if deadline, ok := ctx.Deadline(); retries == retriesMax || (ok && pause >= time.Until(deadline)) {
+	left := retryPauseMax
+	if deadline, ok := ctx.Deadline(); ok {
+		left = time.Until(deadline)
+	}
+	if retries == retriesMax || pause >= left {
 		final(response)
 		return 0, false
 	}

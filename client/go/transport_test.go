@@ -118,6 +118,21 @@ func TestAThrottledCallIsSentAgainWithItsBody(t *testing.T) {
 	same(t, []any{err, response.StatusCode, response.Header.Get("X-Should-Retry")}, []any{nil, 429, ""})
 }
 
+func TestARequestWithoutADeadlineDoesNotWaitForAnHour(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, reserving, Options{})
+	url := serve(t, func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Retry-After", "3600")
+		http.Error(w, `{"error": {"message": "slow down"}}`, 429)
+	})
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	defer time.AfterFunc(time.Minute, cancel).Stop()
+	response := r.post(ctx, r.gate(hundred), url, chat)
+	read(response)
+	same(t, []any{response.StatusCode, response.Header.Get("X-Should-Retry"), Refusal(response)}, []any{429, "false", nil})
+}
+
 func TestEveryEndOfABodyReleases(t *testing.T) {
 	t.Parallel()
 	// The stream stays open, so a transport that reads ahead would hang.
