@@ -1,0 +1,166 @@
+"""The table of cases. Each begins with the first cell of its row in docs/reference/bounds.md."""
+
+from dataclasses import dataclass
+
+import inputs
+import loads
+from inputs import Input, body, in_call, in_policy, in_query, limits, names, report
+from loads import Load
+from node import MEMORY_MIB, call, limit, policy
+from usage import KIB, MIB
+
+GIB = 1024 * MIB
+
+
+@dataclass(frozen=True)
+class Size:
+    """A bound of one input. `says` is a pattern for the refusal."""
+
+    row: str
+    bound: int
+    send: Input
+    says: str
+
+
+@dataclass(frozen=True)
+class Count:
+    """A bound of what a node holds. `says` is a pattern for the refusal, or for what has given way."""
+
+    row: str
+    bound: int
+    load: Load
+    says: str
+    memory_mib: int = MEMORY_MIB
+
+
+@dataclass(frozen=True)
+class Excess:
+    """An input that is far too large for a parser."""
+
+    name: str
+    size: int
+    send: Input
+    says: str
+    memory_mib: int = MEMORY_MIB
+
+
+SIZES = [
+    Size("A name", 128, in_call(lambda n: {"tenant": "x" * n}), "tenant.*128"),
+    Size("A name", 128, lambda node, n: node.apply(policy("x" * n)), "name.*128"),
+    Size("A name", 128, in_call(lambda n: {"labels": {"model": "x" * n}}), "labels.*128"),
+    Size("A call's id", 128, in_call(lambda n: {"id": "x" * n}), "id.*128"),
+    Size("Labels of a call", 8, in_call(lambda n: {"labels": dict.fromkeys(names(n), "x")}), "labels.*8"),
+    Size("Dimensions", 8, inputs.cost_dimensions, "cost.*8"),
+    Size("Dimensions", 8, in_policy(lambda n: {"limit": [limit(dimension=it) for it in names(n)]}), "8 dim"),
+    Size("Units of a cost or a cap", 2**46, inputs.cost_units, "cost.*70368744177664"),
+    Size("Units of a cost or a cap", 2**46, in_policy(lambda n: {"limit": [limit(cap=n)]}), "cap.*70368744177664"),
+    Size("A long poll", 120_000, in_call(lambda n: {"wait_ms": n}), "wait_ms.*120"),
+    Size("Calls in a report", 256, lambda node, n: node.post("/v1/report", report(n)), "calls.*256"),
+    Size("Limits", 32, in_policy(limits), "limit.*32"),
+    Size("Scoped limits", 128, in_policy(lambda n: limits(n, each="tenant")), "limit.*128"),
+    Size("Limits that follow the provider", 128, in_policy(inputs.followed_limits), "limit.*128"),
+    Size("A limit's period", 31, in_policy(lambda n: {"limit": [limit(per=f"{n}d")]}), "per.*31"),
+    Size("Priorities", 8, in_policy(lambda n: {"priority": [{"name": it, "weight": 1} for it in names(n)]}), "8 prio"),
+    Size("A weight", 10_000, in_policy(lambda n: {"tenant_weights": {"acme": n}}), "weight.*10000"),
+    Size("Tenants with a weight", 10_000, in_policy(lambda n: {"tenant_weights": dict.fromkeys(names(n), 1)}), "10000"),
+    Size("Tiers", 64, in_policy(lambda n: {"tiers": {it: [] for it in names(n)}}), "tiers.*64"),
+    Size("Tenants in tiers", 10_000, in_policy(lambda n: {"tiers": {"paid": names(n)}}), "tiers.*10000"),
+    Size(
+        "Exceptions in `caps`",
+        10_000,
+        in_policy(lambda n: limits(1, each="tenant", caps=dict.fromkeys(names(n), 1))),
+        "caps.*10000",
+    ),
+    Size(
+        "Values with prices",
+        4_096,
+        in_policy(lambda n: {"prices": {"model": {it: {"requests": 1} for it in names(n)}}}),
+        "prices.*4096",
+    ),
+    Size("Targets in a file over HTTP", 1_000, inputs.file_of_targets("/v1/policy?dry_run=true"), "1 to 1000"),
+    Size("Tables in a file over HTTP", 100_000, inputs.openings, "100000 dots.*split the file"),
+    Size("A file for `weir ctl`", 256 * MIB, inputs.policy_file, "policy.toml.*268435456 bytes"),
+    Size("Targets in a replay", 16, inputs.what_if, "1 to 16"),
+    Size("A body or a gRPC message", 64 * KIB, body("/v1/admit", call()), "65536"),
+    Size("A body or a gRPC message", 64 * KIB, inputs.grpc_call, "65536"),
+    Size("A report's body, or a frame", 256 * KIB, body("/v1/report", report(1)), "262144"),
+    Size("A report's body, or a frame", 256 * KIB, inputs.frame_bytes, "262144"),
+    Size("Operations in a frame", 256, inputs.frame_operations, "operations.*256"),
+    Size("A policy over gRPC", 2 * MIB, inputs.grpc_policy, "2097152"),
+    Size("A policy over HTTP", 4 * MIB, body("/v1/policy", policy("large")), "4194304"),
+    Size("Nesting of JSON", 32, inputs.nested_json, "32 levels"),
+    Size("The head of an HTTP request", 64 * KIB, inputs.head_bytes, "65536"),
+    Size("Headers over HTTP/1.1", 200, inputs.head_lines, "200 headers"),
+    Size("Steps of a history", 1_440, inputs.history_steps, "step_s.*1440 steps"),
+    Size("Days of spend", 400, inputs.spend_days, "from_day.*399 days before"),
+    Size("Tenants in shares", 100, in_query("/v1/shares?target=open&from_unix_s=60&to_unix_s=120&top={}"), "top.*100"),
+    Size("Rows in a page", 1_000, in_query("/v1/spend?page_size={}"), "page_size.*1000"),
+    Size("Rows in a page", 200, in_query("/v1/overview?page_size={}"), "page_size.*200"),
+    Size("Rows in a page", 100, in_query("/v1/tenant?tenant=acme&page_size={}"), "page_size.*100"),
+    Size("Shards", 256, inputs.shards, "shards.*1 to 256"),
+    Size("Entries in a principal's list", 64, inputs.principal_targets, "targets.*64"),
+]
+
+COUNTS = [
+    Count("Targets of a shard", 10_000, loads.TARGETS, "10000 targets.*another pool", 1024),
+    Count("Waiting calls", 100_000, loads.WAITING, "QUEUE_FULL.*ask again", 512),
+    Count("Waiting calls of a tenant", 10_000, loads.WAITING_OF_ONE_TENANT, "this tenant.*10000.*ask again"),
+    Count("Calls that wait for their own accounts", 50_000, loads.BLOCKED, "QUEUE_FULL.*ask again"),
+    Count("Idle tenants", 100_000, loads.IDLE_TENANTS, "^100000 tenants", 512),
+    Count("Accounts", 1_048_576, loads.ACCOUNTS, "1048576.*more targets.*ACCOUNTS_FULL", 1024),
+    Count("Tenants with terms", 250_000, loads.TERMS, "250000 tenants.*remove", 512),
+    Count("Rows of a ledger", 100_000, loads.LEDGER_ROWS, "^100001 rows, and calls in the overflow row: [1-9]", 512),
+    Count("Models that are followed", 128, loads.MODELS, "check the labels"),
+    Count("Versions of a policy", 16, loads.VERSIONS, "16 versions are kept, from version 2 on"),
+    Count("Long polls", 65_536, loads.LONG_POLLS, "OVERLOADED.*long polls.*ask another", 1536),
+    Count("Members", 64, loads.MEMBERS, "64 members.*weir ctl member remove"),
+    Count("Tokens of a principal", 8, loads.TOKENS, "8 tokens: revoke one"),
+]
+
+EXCESSES = [
+    Excess("body", GIB, inputs.chunked("/v1/admit"), "65536"),
+    Excess("policy body", GIB, inputs.chunked("/v1/policy"), "4194304"),
+    Excess("head", 64 * MIB, inputs.head_bytes, "65536"),
+    Excess("nesting", 10_000, inputs.nested_json, "32 levels"),
+    Excess("gRPC message", 256 * MIB, inputs.grpc_call, "65536"),
+    Excess("gRPC frame", 256 * MIB, inputs.frame_bytes, "262144"),
+    Excess("policy file", 64 * GIB, inputs.policy_file, "policy.toml.*268435456 bytes"),
+    Excess("tables in a policy", 4 * MIB, inputs.repeated("{a=1},"), "100000 dots"),
+    Excess("numbers in a policy", 4 * MIB, inputs.repeated("1,"), "line 3.*limit", 768),
+]
+
+# Bounds that take minutes, several machines or a stalled leader to reach, and the Rust test of each.
+ELSEWHERE = {
+    "Remembered calls": (
+        "admission/tests/it/pitfalls/memory.rs",
+        "a_long_call_is_settled_after_any_number_of_short_ones",
+    ),
+    "Branches with a loan": ("admission/tests/it/branch.rs", "loans_are_bounded"),
+    "Connections": ("node/src/net/listen/incoming/tests.rs", "used_connections_stay_and_new_ones_are_refused"),
+    "Unanswered asks of a session": (
+        "node/tests/it/session.rs",
+        "asks_beyond_the_limit_are_refused_at_once_but_cancels_are_not",
+    ),
+    "Operations queued for a shard": (
+        "node/src/request/batch/tests.rs",
+        "a_full_queue_refuses_asks_at_once_and_still_accepts_releases",
+    ),
+    "Operations passed on": ("node/tests/it/frontend.rs", "forwarding_is_bounded_in_time_and_in_requests"),
+    "Running prepaid calls": (
+        "node/src/delegate/prepaid/running.rs",
+        "calls_that_are_never_released_take_bounded_memory",
+    ),
+    "Large answers": ("node/src/frontend/admin/large_responses.rs", "unread_responses_count_until_they_are_dropped"),
+    "Rows in a minute of history": (
+        "node/src/history/record/minutes.rs",
+        "keys_beyond_the_bound_are_counted_with_their_target_and_priority",
+    ),
+    "Series of a metric": ("node/src/telemetry/metrics/decisions.rs", "series_beyond_the_bound_are_counted_together"),
+    "Files of profiles": ("node/provider/tests/it/files.rs", "a_folder_may_be_as_editors_leave_it"),
+    "All principals": ("node/src/access/tests.rs", "tokens_and_bytes_are_bounded"),
+    "The audit trail": (
+        "raft/src/membership/catalog/tests.rs",
+        "a_full_trail_drops_its_oldest_records_and_can_be_stored_and_paged",
+    ),
+    "Ungated calls of a client": ("client/tests/it/outage.rs", "ungated_calls_beyond_the_limit_are_only_counted"),
+}
