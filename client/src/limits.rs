@@ -174,6 +174,9 @@ pub const MOVE_AGAIN_AFTER: Duration = Duration::from_secs(10);
 pub const CROWD_SETTLES_WITHIN: Duration = Duration::from_secs(30);
 /// How long it does so while the node sends nothing at all. This delays the detection of an outage.
 pub const CROWD_SILENCE_MAX: Duration = Duration::from_secs(4);
+/// How long a client that a crowd holds up keeps a connection on which no try is answered. By then, the pings have ended
+/// one whose peer is gone.
+pub const CROWD_RENEW_AFTER: Duration = KEEP_ALIVE_EVERY.saturating_add(KEEP_ALIVE_WITHIN);
 /// Timeout for opening a connection.
 pub const CONNECT_MAX: Duration = Duration::from_secs(1);
 /// Tries of one request at nodes that are not trusted, before it is denied. Two of five nodes may have a bad

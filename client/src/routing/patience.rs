@@ -3,8 +3,11 @@
 //! Alone, a client takes a timeout for a sign that the node or the connection is gone, and makes new connections. While a crowd
 //! moves, a timeout more likely means that the next leader is busy with the connections of the others. If all of them then made
 //! new ones, it would never catch up.
+//!
+//! Patience with the node ends soon, so that an outage is found. Patience with connections lasts until the client is served.
 
-use crate::limits::{CROWD_SETTLES_WITHIN, CROWD_SILENCE_MAX};
+use crate::limits::{CROWD_RENEW_AFTER, CROWD_SETTLES_WITHIN, CROWD_SILENCE_MAX};
+use std::time::Duration;
 use tokio::time::Instant;
 
 /// Shared by all connections of a client, so that several silent nodes delay it no longer than one.
@@ -12,19 +15,32 @@ use tokio::time::Instant;
 pub(crate) struct Patience {
     /// The first timeout in this crowd.
     began_at: Option<Instant>,
+    /// True from a timeout in a crowd until a node commits a request.
+    is_held_up: bool,
 }
 
 impl Patience {
     /// Records a timeout in a crowd, at a node that has last sent something at `heard_at`. True if the client stays with the
     /// node and the connection.
     pub(crate) fn timed_out(&mut self, heard_at: Option<Instant>, now: Instant) -> bool {
+        self.is_held_up = true;
         let began_at = *self.began_at.get_or_insert(now);
         let silent_since = heard_at.map_or(began_at, |at| at.max(began_at));
         now < silent_since + CROWD_SILENCE_MAX && now < began_at + CROWD_SETTLES_WITHIN
     }
 
+    /// How long a node has to be silent at least before its connection is replaced.
+    pub(crate) fn with_connections(&self) -> Duration {
+        if self.is_held_up {
+            CROWD_RENEW_AFTER
+        } else {
+            Duration::ZERO
+        }
+    }
+
     /// Records that a node has committed a request. A later crowd gets new patience.
     pub(crate) fn served(&mut self, now: impl FnOnce() -> Instant) {
+        self.is_held_up = false;
         self.began_at
             .take_if(|at| now() >= *at + CROWD_SETTLES_WITHIN);
     }
@@ -33,7 +49,6 @@ impl Patience {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::Duration;
 
     const SECOND: Duration = Duration::from_secs(1);
 

@@ -126,7 +126,7 @@ impl Shared {
             return Failure::cut_short(timeout);
         }
         if !R::IS_URGENT && self.connections.is_slowed_by_crowd(address, Instant::now()) {
-            return self.slowed_by_crowd(shard, timeout).at(address);
+            return self.slowed_by_crowd(shard, address, timeout);
         }
         self.connections.unanswered(address, sent_at);
         let adapts = matches!(self.options.try_timeout, Timeout::AtLeast(_));
@@ -186,12 +186,13 @@ impl Shared {
     }
 
     /// A timeout that counts as overload: the next try goes the same way, after a pause that grows, and gets more time.
-    fn slowed_by_crowd(&self, shard: Option<ShardId>, timeout: Duration) -> Failure {
-        self.shard_table.latency(shard, |it| it.timed_out(timeout));
+    fn slowed_by_crowd(&self, shard: ShardKey, address: &Address, timeout: Duration) -> Failure {
+        self.shard_table
+            .latency(shard, |it| it.slowed_by_crowd(timeout));
         self.note_crowd_wait(Duration::ZERO);
         Failure {
             cause: Cause::Overloaded,
-            ..Failure::timed_out(timeout)
+            ..Failure::timed_out(timeout).at(address)
         }
     }
 

@@ -240,11 +240,12 @@ impl Connections {
     /// were sent over an earlier connection say nothing about this one.
     pub(crate) fn unanswered(&self, address: &Address, asked_at: Instant) {
         let mut open = lock(&self.open);
+        let patience = open.patience.with_connections();
         let Some(connection) = open.nodes.get_mut(address) else {
             return;
         };
         let now = Instant::now();
-        if asked_at < connection.created_at || !connection.should_replace(asked_at, now) {
+        if asked_at < connection.created_at || !connection.should_replace(asked_at, patience, now) {
             return;
         }
         let reconnects = connection.reconnects.saturating_add(1);
@@ -280,8 +281,8 @@ impl Connection {
         }
     }
 
-    /// Counts an unanswered try. True if the connection should be replaced.
-    fn should_replace(&mut self, asked_at: Instant, now: Instant) -> bool {
+    /// Counts an unanswered try. True if the connection should be replaced, which takes a silence of `patience` at least.
+    fn should_replace(&mut self, asked_at: Instant, patience: Duration, now: Instant) -> bool {
         let session = self.session.as_ref();
         let has_answered = session.and_then(Session::received_at) > Some(self.silent_since);
         if self.unanswered == 0 || has_answered {
@@ -299,6 +300,7 @@ impl Connection {
         };
         self.unanswered >= TRIES_PER_CONNECTION_MAX
             && now.saturating_duration_since(self.created_at) >= life_min
+            && now.saturating_duration_since(self.silent_since) >= patience
     }
 
     /// Its session has ended: sets when the next one may be opened.
@@ -325,6 +327,7 @@ impl Connection {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::limits::CROWD_RENEW_AFTER;
     use crate::{Connector, Options};
     use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -372,5 +375,30 @@ mod tests {
             connections.unanswered(&address, replaced_at);
         }
         assert_eq!(opened(), 3, "its own tries count");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_that_a_crowd_holds_up_leaves_silent_connections_to_the_pings() {
+        let (connections, opened) = counted();
+        let (address, start) = (Address::from("127.0.0.1:1"), Instant::now());
+        {
+            let mut open = lock(&connections.open);
+            assert!(connections.connection(&mut open, &address, start).is_ok());
+            open.patience.timed_out(None, start);
+        }
+        let time_to_replace = async || {
+            let (before, since) = (opened.load(Ordering::Relaxed), Instant::now());
+            while opened.load(Ordering::Relaxed) == before {
+                let asked_at = Instant::now();
+                tokio::time::advance(Duration::from_secs(1)).await;
+                connections.unanswered(&address, asked_at);
+            }
+            since.elapsed()
+        };
+        assert_eq!(time_to_replace().await, CROWD_RENEW_AFTER);
+        assert_eq!(time_to_replace().await, CROWD_RENEW_AFTER);
+        connections.answered(&address, true);
+        let usual = Duration::from_secs(TRIES_PER_CONNECTION_MAX.into());
+        assert_eq!(time_to_replace().await, usual);
     }
 }

@@ -81,6 +81,20 @@ async fn it_waits_for_a_slow_next_node_on_one_connection_and_takes_that_for_no_o
 }
 
 #[tokio::test(start_paused = true)]
+async fn it_is_served_by_a_next_leader_that_needs_longer_than_a_usual_decision() {
+    let (fake, client, _running) = in_a_crowd().await;
+    fake.net.set(address(1), Link::Dead);
+    fake.elect(3);
+    fake.world().grants_wishes = true;
+    fake.script(|_| Act::Late(Duration::from_millis(1_500), Box::new(admit())));
+    let before = fake.world().asks.len();
+    assert!(!client.admit_wait(&call()).await.unwrap().is_ungated());
+    // Their timeouts double from 250 ms.
+    let asks = fake.world().asks.len() - before;
+    assert!(asks <= 4, "{asks}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn next_nodes_that_stay_silent_are_an_outage() {
     let (fake, client, _running) = in_a_crowd().await;
     fake.net.set_all(Link::Hung);
