@@ -53,6 +53,11 @@ struct Record {
 }
 
 impl Record {
+    /// True if no report of it can have reached the cluster.
+    fn is_unsent(&self) -> bool {
+        !self.in_flight && self.maybe_charged.is_none()
+    }
+
     /// True if the cluster may have charged it and forgotten that since.
     fn has_expired(&self, now: Instant) -> bool {
         self.maybe_charged
@@ -141,7 +146,7 @@ impl Ungated {
     }
 
     /// Records the actual use of a call that ended. Dimensions that are not given keep their estimate. False if
-    /// it was already reported.
+    /// a report of it was sent: the cluster goes by the first that arrives, so this use counts only if that one is lost.
     pub(crate) fn settle(&mut self, key: &UngatedKey, actual: &BTreeMap<String, u64>) -> bool {
         let Some(record) = self.record(key) else {
             return false;
@@ -150,13 +155,13 @@ impl Ungated {
             .call
             .actual
             .extend(actual.iter().map(|(name, units)| (name.clone(), *units)));
-        true
+        record.is_unsent()
     }
 
     /// Removes a call that was not sent after all. False if a report of it was sent.
     pub(crate) fn forget(&mut self, key: &UngatedKey) -> bool {
         match self.record(key) {
-            Some(record) if !record.in_flight && record.maybe_charged.is_none() => self.remove(key),
+            Some(record) if record.is_unsent() => self.remove(key),
             Some(_) | None => false,
         }
     }

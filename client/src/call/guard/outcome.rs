@@ -48,7 +48,8 @@ impl Outcome {
 pub enum Settlement {
     /// The actual use replaced the estimate.
     Applied,
-    /// It had been settled before; nothing changed.
+    /// It had been settled before; nothing changed. Or the call went out ungated, and was reported with its upper bound while
+    /// it ran.
     Already,
     /// The grant had expired; its charge stayed.
     Expired,

@@ -151,6 +151,22 @@ async fn an_unsent_call_is_removed_unless_its_report_was_sent() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_use_that_comes_during_its_report_is_not_promised_but_is_in_the_next_one() {
+    let (start, actual) = (Instant::now(), BTreeMap::from([("tokens".into(), 7)]));
+    for may_have_happened in [false, true] {
+        let mut ungated = Ungated::default();
+        ungated.keep(key("a", 1), used(10, start));
+        let batch = ungated.next_report(&target("a"), start).unwrap();
+        assert!(!ungated.settle(&key("a", 1), &actual));
+        ungated.unanswered(&batch.keys, may_have_happened, start, start);
+        let is_promised = ungated.settle(&key("a", 1), &BTreeMap::new());
+        assert_eq!(is_promised, !may_have_happened);
+        let again = ungated.next_report(&target("a"), start).unwrap();
+        assert_eq!(tokens(&again), [7]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_queue_is_bounded() {
     let start = Instant::now();
     let mut ungated = Ungated::default();
