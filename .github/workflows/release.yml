@@ -54,6 +54,8 @@ jobs:
       - if: runner.os == 'Linux'
         run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends lintian
       - run: bash .ci/release ${{ matrix.parts }}
+        env:
+          WEIR_SOURCE_URL: ${{ github.server_url }}/${{ github.repository }}/blob/${{ github.sha }}
       - run: bash .ci/release check ${{ matrix.parts }}
       - uses: actions/upload-artifact@v4
         with:

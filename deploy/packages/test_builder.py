@@ -14,6 +14,7 @@ from builder.crates import Crate
 from builder.debian import dependencies
 from builder.notices import notices
 from builder.parts import Part
+from builder.readme import for_package
 from builder.source import CHART, NPM_MANIFESTS, ROOT, Platform, Release, read_release
 
 LINUX = Platform("linux", "x86_64")
@@ -95,6 +96,18 @@ def test_a_run_replaces_only_its_parts_and_only_if_it_succeeds(tmp_path: Path) -
     with pytest.raises(ReleaseError, match=r"holds weir-client-7\.8\.8\.tgz"):
         make("npm", "weir-client-7.8.9.tgz")
     assert {file.name for file in out.iterdir()} == {*expected, "weir-client-7.8.8.tgz"}
+
+
+def test_a_description_has_no_link_that_needs_the_checkout(monkeypatch: pytest.MonkeyPatch) -> None:
+    others = " [b](#own) [c](https://example.com/c)"
+    text = "[the\nguide](../../README.md#limits)" + others
+    monkeypatch.delenv("WEIR_SOURCE_URL", raising=False)
+    assert for_package(text, "client/go") == "the\nguide (`README.md` in Weir's source)" + others
+    monkeypatch.setenv("WEIR_SOURCE_URL", "https://example.com/v1/")
+    assert for_package(text, "client/go") == "[the\nguide](https://example.com/v1/README.md#limits)" + others
+    monkeypatch.setenv("WEIR_SOURCE_URL", "example.com")
+    with pytest.raises(ReleaseError, match="give an https URL"):
+        for_package(text, "client/go")
 
 
 def test_the_deb_depends_on_what_the_program_loads() -> None:

@@ -8,6 +8,7 @@ from pathlib import Path
 from . import parts
 from .build import Build
 from .commands import ReleaseError
+from .readme import source_url
 from .source import ROOT, Platform, read_release
 
 
@@ -19,6 +20,8 @@ def path_in(variable: str) -> Path | None:
 def main(names: list[str]) -> None:
     release = read_release(ROOT, Platform.current())
     chosen = parts.choose(names, release.platform)
+    # A wrong one is refused now, and not after the build.
+    source_url()
     out = path_in("WEIR_DIST") or ROOT / "dist"
     # The modes of files in a package must not depend on who builds it.
     os.umask(0o022)

@@ -7,6 +7,7 @@ from pathlib import Path
 from .build import Build
 from .commands import run
 from .files import below, compress, pack, unpack
+from .readme import for_package
 from .source import ROOT
 
 
@@ -22,6 +23,8 @@ def npm(build: Build, out: Path) -> None:
     copy = build.new_folder() / "package"
     shutil.copytree(ROOT / "client/typescript", copy, ignore=shutil.ignore_patterns("dist", "node_modules"))
     shutil.copy(ROOT / "LICENSE", copy)
+    readme = copy / "README.md"
+    readme.write_text(for_package(readme.read_text(), "client/typescript"))
     run("npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund", cwd=copy)
     run("npm", "run", "prepack", cwd=copy)
     manifest = json.loads((copy / "package.json").read_text())
@@ -40,5 +43,5 @@ def chart(build: Build, out: Path) -> None:
     (archive,) = packed.iterdir()
     # Packed anew, since Helm keeps the times of this machine's files.
     content = compress(pack(unpack(archive.read_bytes()), build.release.time_s))
-    # Helm's own name would look like that of another version of the program.
+    # Helm's own name would look like that of the program's tarball.
     (out / f"weir-chart-{build.release.chart_version}.tgz").write_bytes(content)

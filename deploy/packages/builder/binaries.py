@@ -39,6 +39,10 @@ def compile_binary(binary: Binary, workspace: Path, platform: Platform) -> Path:
     arguments += ["--lib"] if binary.is_module else ["--bin", "weir"]
     # The stable ABI needs no interpreter to build for, and a module must not be linked to one.
     env = {"PYO3_NO_PYTHON": "1", "PYO3_BUILD_EXTENSION_MODULE": "1"}
+    # Asked to strip debug information, Zig also drops the names of functions, and a node's backtrace would be empty.
+    strips_afterwards = platform.is_linux and not binary.is_module
+    if strips_afterwards:
+        env[f"CARGO_PROFILE_{binary.profile.upper()}_STRIP"] = "none"
     if platform.is_linux:
         command = ["cargo-zigbuild", "zigbuild", "--target", f"{platform.rust_target}.{OLDEST_GLIBC}", *arguments]
     else:
@@ -50,7 +54,10 @@ def compile_binary(binary: Binary, workspace: Path, platform: Platform) -> Path:
 
     metadata = json.loads(run("cargo", "metadata", "--no-deps", "--format-version=1", cwd=workspace))
     name = f"libweir_python.{'so' if platform.is_linux else 'dylib'}" if binary.is_module else "weir"
-    return Path(metadata["target_directory"], platform.rust_target, binary.profile, name)
+    path = Path(metadata["target_directory"], platform.rust_target, binary.profile, name)
+    if strips_afterwards:
+        run("strip", "--strip-debug", path)
+    return path
 
 
 @dataclass(frozen=True)

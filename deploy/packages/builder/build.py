@@ -17,6 +17,23 @@ COMPLETIONS = {
     "fish": "share/fish/vendor_completions.d/weir.fish",
     "zsh": "share/zsh/site-functions/_weir",
 }
+# Not below share/doc, which minimal installations of Debian and Ubuntu tell dpkg to leave out.
+EXAMPLES = "share/weir/examples"
+# Each folder of the examples, with its source in deploy/ and the files that it takes from there.
+EXAMPLE_FOLDERS = {
+    "config": ("config", ["*.toml", "local/*.toml"]),
+    "monitoring": ("chart/monitoring", ["*.json", "*.yaml"]),
+    "proxies": ("proxies", ["*.conf", "*.toml", "*.yaml", "Caddyfile"]),
+}
+
+
+def examples() -> Tree:
+    tree: Tree = {}
+    for name, (source, patterns) in EXAMPLE_FOLDERS.items():
+        folder = ROOT / "deploy" / source
+        paths = [path for pattern in patterns for path in folder.glob(pattern)]
+        tree |= below(name, {str(path.relative_to(folder)): File.read(path) for path in paths})
+    return tree
 
 
 @dataclass
@@ -45,7 +62,9 @@ class Build:
 
     def _binary(self, binary: Binary, given: Path | None, variable: str) -> Path:
         if given is None:
-            return compile_binary(binary, ROOT, self.release.platform)
+            compiled = compile_binary(binary, ROOT, self.release.platform)
+            print(f"To pack this again without compiling, set {variable}={compiled}", flush=True)
+            return compiled
         if not given.is_file():
             raise ReleaseError(f"{variable} names {given}, which is no file: correct it, or unset it to compile")
         warn(f"packing {given} as it is; the notices and the bill of materials describe this checkout")
@@ -75,8 +94,7 @@ class Build:
 
     def server_files(self, prefix: str) -> Tree:
         """All that a machine gets, relative to the prefix that it is installed under."""
-        examples = {path.name: File.read(path) for path in (ROOT / "deploy/config").glob("*.toml")}
-        tree = self.program_files | below("share/doc/weir", self.program_legal_files | below("examples", examples))
+        tree = self.program_files | below("share/doc/weir", self.program_legal_files) | below(EXAMPLES, examples())
         if self.release.platform.is_linux:
             unit = (ROOT / "deploy/systemd/weir.service").read_text().replace("/usr/local/bin/", f"{prefix}/bin/")
             tree["lib/systemd/system/weir.service"] = File(unit.encode())

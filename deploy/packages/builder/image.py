@@ -33,11 +33,11 @@ MEDIA_TYPE = "application/vnd.oci.image."
 def image(build: Build, out: Path) -> None:
     release, config = build.release, dockerfile_config()
     user = int(config["User"].partition(":")[0])
+    base, packages = base_layer(build, user)
     program: Tree = {"usr/local/bin/weir": File.read(build.program, 0o755)}
     program |= below("usr/share/doc/weir", build.program_legal_files)
     # A fresh volume inherits the owner.
     program |= {volume.lstrip("/"): Directory(0o750, user) for volume in config["Volumes"]}
-    base, packages = base_layer(build, user)
     archive = layout(release, config, [pack(with_parents(layer), release.time_s) for layer in (base, program)])
     (out / f"{release.stem}-image.tar").write_bytes(pack(with_parents(archive), release.time_s))
     materials = bill(release, ComponentType.CONTAINER, [build.program_crates], packages)

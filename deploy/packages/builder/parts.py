@@ -30,15 +30,15 @@ class Part:
         return any(fnmatchcase(file.name, pattern.format(r=release)) for pattern in self.patterns)
 
 
-# Those that compile nothing come first, so that their failures do not wait for a build.
+# What compiles nothing comes first, and then the image's downloads, so that their failures do not wait for a build.
 PARTS = {
     "chart": Part(chart, ("weir-chart-{r.chart_version}.tgz",)),
     "npm": Part(npm, ("weir-client-{r.version}.tgz",)),
     "sdist": Part(sdist, ("weir_client-{r.python_version}.tar.gz",)),
     "sbom": Part(sbom, ("{r.stem}.cdx.json", "{r.stem}-notices.tar.gz")),
+    "image": Part(image, ("{r.stem}-image.tar", "{r.stem}-image.cdx.json"), needs_linux=True),
     "tarball": Part(tarball, ("{r.stem}.tar.gz",)),
     "deb": Part(deb, ("weir_{r.version}_{r.platform.architecture}.deb",), needs_linux=True),
-    "image": Part(image, ("{r.stem}-image.tar", "{r.stem}-image.cdx.json"), needs_linux=True),
     "wheels": Part(wheels, ("weir_client-{r.python_version}-*.whl", "weir_server-{r.python_version}-*.whl")),
 }
 

@@ -12,6 +12,7 @@ from .build import Build
 from .commands import ReleaseError, run
 from .files import File, Tree, below, compress, pack, unpack, write
 from .notices import legal_files
+from .readme import for_package
 from .source import ROOT, SUMMARY
 
 # The lowest Python whose stable ABI the module uses: the feature abi3-py310 of pyo3 in Cargo.toml.
@@ -24,9 +25,7 @@ Summary: {summary}
 License-Expression: Apache-2.0
 Description-Content-Type: text/markdown
 
-This package installs the program `weir`: a node of Weir, and the operator's command line. `weir dev` runs a cluster
-to try it out. The client for Python is the package `weir-client`.
-"""
+{description}"""
 
 
 def sdist(build: Build, out: Path) -> None:
@@ -41,11 +40,16 @@ def wheels(build: Build, out: Path) -> None:
 
 
 def client_source(build: Build) -> Tree:
-    """The files of maturin's source distribution."""
+    """The files of maturin's source distribution, with a description that can be read outside the checkout."""
     folder = build.new_folder()
     run("maturin", "sdist", "--out", folder, cwd=ROOT / "client/python")
     (archive,) = folder.iterdir()
-    return {name.partition("/")[2]: entry for name, entry in unpack(archive.read_bytes()).items()}
+    tree = {name.partition("/")[2]: entry for name, entry in unpack(archive.read_bytes()).items()}
+    for name in ("PKG-INFO", "README.md"):
+        described = tree[name]
+        assert isinstance(described, File)
+        tree[name] = File(for_package(described.content.decode(), "client/python").encode())
+    return tree
 
 
 def client_wheel(build: Build, out: Path) -> None:
@@ -69,7 +73,8 @@ def program_wheel(build: Build, out: Path) -> None:
     stem = f"weir_server-{version}"
     shared = dict(build.program_files)
     tree = below(f"{stem}.data", {"scripts/weir": shared.pop("bin/weir")} | below("data", shared))
-    metadata = PROGRAM_METADATA.format(version=version, summary=SUMMARY).encode()
+    description = for_package((ROOT / "deploy/packages/weir-server.md").read_text(), "deploy/packages")
+    metadata = PROGRAM_METADATA.format(version=version, summary=SUMMARY, description=description).encode()
     tree |= dist_info(stem, metadata, "py3-none", build.program_legal_files)
     pack_wheel(build, tree, build.program, out)
 

@@ -22,20 +22,16 @@ from installed import (
     NOTICES,
     RELEASE,
     assert_granted,
+    assert_has_examples,
     assert_serves,
     package,
+    program_in,
     tries,
     user_environment,
     weir_dev,
+    with_addresses,
 )
 from support import run, until
-
-NODE_PROGRAM = """
-import { Weir } from "weir-client";
-
-const weir = new Weir({ servers: [process.env.WEIR_SERVER] });
-console.log(await weir.run({ target: "llm", cost: { requests: 1 } }, async () => "called"));
-"""
 
 
 def names_in(folder: Path) -> set[str]:
@@ -59,7 +55,8 @@ def test_the_tarball(tmp_path: Path) -> None:
     prefix = untar(package("tarball"), tmp_path / "local")
     assert_serves(tmp_path, prefix)
     assert names_in(prefix / "share/doc/weir") >= NOTICES
-    assert {"node1.toml", "policy.toml"} <= names_in(prefix / "share/doc/weir/examples")
+    assert_has_examples(prefix)
+    assert "weir_node" in run("nm", prefix / "bin/weir"), "a backtrace needs the names of functions"
     if RELEASE.platform.is_linux:
         assert "\nExecStart=/usr/local/bin/weir " in (prefix / "lib/systemd/system/weir.service").read_text()
 
@@ -71,9 +68,10 @@ def test_the_wheels_without_rust(tmp_path: Path) -> None:
     wheels = [package("wheels", f"weir_{name}-*") for name in ("client", "server")]
     run("pip", "install", "--no-index", *wheels, env=env)
     assert_serves(tmp_path, venv)
-    shutil.copy(ROOT / "client/python/examples/first.py", tmp_path)
+    (metadata,) = venv.glob("lib/*/*/weir_client-*.dist-info/METADATA")
     with weir_dev(tmp_path, env) as address:
-        assert "admitted:" in run("python", "first.py", cwd=tmp_path, env=env | {"WEIR_SERVER": address})
+        program = with_addresses(program_in(metadata.read_text()), address)
+        assert "admitted:" in run("python", "-c", program, cwd=tmp_path, env=env)
     assert [names_in(folder) for folder in venv.glob("lib/*/*/weir_*.dist-info/licenses")] == [NOTICES, NOTICES]
 
 
@@ -109,12 +107,12 @@ def test_the_sdist_has_all_its_crates(tmp_path: Path) -> None:
 def test_the_npm_package(tmp_path: Path) -> None:
     (project := tmp_path / "project").mkdir()
     (project / "package.json").write_text("{}")
-    (project / "main.mjs").write_text(NODE_PROGRAM)
     run("npm", "install", "--offline", "--no-audit", package("npm"), cwd=project)
     installed = project / "node_modules/weir-client"
     manifest = json.loads((installed / "package.json").read_text())
     assert (manifest["version"], manifest.get("private")) == (RELEASE.version, None)
-    for module in ["LICENSE", *manifest["exports"].values()]:
+    older_types = [path for paths in manifest["typesVersions"]["*"].values() for path in paths]
+    for module in ["LICENSE", manifest["main"], manifest["types"], *older_types, *manifest["exports"].values()]:
         assert (installed / module).is_file()
         assert (installed / re.sub(r"\.js$", ".d.ts", module)).is_file()
 
@@ -123,16 +121,36 @@ def test_the_npm_package(tmp_path: Path) -> None:
     (folder / "weir").symlink_to(program)
     env = user_environment(tmp_path, folder)
     with weir_dev(tmp_path, env) as address:
-        assert run(shutil.which("node"), "main.mjs", cwd=project, env=env | {"WEIR_SERVER": address}) == "called\n"
+        (project / "main.mjs").write_text(with_addresses(program_in((installed / "README.md").read_text()), address))
+        assert run(shutil.which("node"), "main.mjs", cwd=project, env=env) == "200\n"
+        # A client that reaches no node would let the call through too.
+        target = json.loads(run("weir", "ctl", f"--server={address}", "--output=json", "target", "demo/chat", env=env))
+        assert any(priority["admitted"] for priority in target["priorities"])
+
+
+def dpkg_under(root: Path) -> list[str]:
+    """Installs under a root of its own, so the machine's packages and services stay as they are.
+
+    Like a minimal installation of Ubuntu, it leaves out the documentation.
+    """
+    (root / "var/lib/dpkg").mkdir(parents=True)
+    flags = ["--force-depends,not-root,script-chrootless", "--path-exclude=/usr/share/doc/*"]
+    return ["dpkg", f"--root={root}", f"--log={root}.log", *flags]
+
+
+def enable(root: Path, unit: str) -> Path:
+    """What `systemctl enable` does."""
+    link = root / "etc/systemd/system/multi-user.target.wants/weir.service"
+    link.parent.mkdir(parents=True, exist_ok=True)
+    link.symlink_to(root / unit)
+    return link
 
 
 @tries("deb")
 def test_the_deb_keeps_data_through_an_upgrade_and_a_purge(tmp_path: Path) -> None:
-    """Installs under a root of its own, so the machine's packages and services stay as they are."""
     deb, root = package("deb"), tmp_path / "root"
     run("apt-get", "install", "--simulate", deb)
-    (root / "var/lib/dpkg").mkdir(parents=True)
-    dpkg = ["dpkg", f"--root={root}", f"--log={tmp_path}/dpkg.log", "--force-depends,not-root,script-chrootless"]
+    dpkg = dpkg_under(root)
 
     run("dpkg-deb", "--raw-extract", deb, older := tmp_path / "older")
     control = older / "DEBIAN/control"
@@ -140,21 +158,32 @@ def test_the_deb_keeps_data_through_an_upgrade_and_a_purge(tmp_path: Path) -> No
     run("dpkg-deb", "-Znone", "--build", older)
     run(*dpkg, "--install", tmp_path / "older.deb")
     kept = [root / "etc/weir/weir.toml", root / "var/lib/private/weir/identity", root / "var/lib/weir/identity"]
-    enabled = root / "etc/systemd/system/multi-user.target.wants/weir.service"
-    for file in [*kept, enabled]:
+    enabled = enable(root, "usr/lib/systemd/system/weir.service")
+    for file in kept:
         file.parent.mkdir(parents=True, exist_ok=True)
         file.write_text("the operator's")
 
-    run(*dpkg, "--install", deb)
+    assert "precedence" not in run(*dpkg, "--install", deb)
     assert f"\nVersion: {RELEASE.debian_version}\n" in run(*dpkg, "--status", "weir")
     assert enabled.exists()
     assert_serves(tmp_path, root / "usr")
+    assert_has_examples(root / "usr")
     assert "\nExecStart=/usr/bin/weir " in (root / "usr/lib/systemd/system/weir.service").read_text()
 
     run(*dpkg, "--purge", "weir")
     assert [file.read_text() for file in kept] == ["the operator's"] * len(kept)
-    assert not enabled.exists()
+    assert not enabled.is_symlink()
     assert not (root / "usr").exists()
+
+
+@tries("deb")
+def test_the_deb_names_and_spares_an_installation_by_hand(tmp_path: Path) -> None:
+    root, unit = tmp_path / "root", "etc/systemd/system/weir.service"
+    dpkg, enabled = dpkg_under(root), enable(root, unit)
+    (root / unit).touch()
+    assert f"/{unit} takes precedence" in run(*dpkg, "--install", package("deb"))
+    run(*dpkg, "--purge", "weir")
+    assert enabled.exists()
 
 
 @tries("deb")
