@@ -1,7 +1,7 @@
 //! Charges the calls that were let through, once their shard answers again.
 //!
 //! The node that lets a call through keeps its report, with the upper bound of its cost. A release at that node replaces this with
-//! the real use, as long as the report is there. Any other release comes too late to lower the charge, so it only adds what the call
+//! the real use, as long as the report has not left. Any other release comes too late to lower the charge, so it only adds what the call
 //! has used beyond it.
 
 use super::Watch;
@@ -30,6 +30,8 @@ type Key = (bool, String, String, u64);
 #[derive(Default)]
 pub(super) struct Unreported {
     calls: BTreeMap<Key, (Caller, Ungated)>,
+    /// The calls of the report that is on its way, in order. The rules go by the first report of an attempt.
+    in_flight: Vec<Key>,
     /// True while a task reports them.
     is_served: bool,
 }
@@ -40,8 +42,14 @@ impl Unreported {
         self.calls.contains_key(&key_of(ungated, false))
     }
 
-    /// The calls for the next report, and whose they are. They stay until it is answered.
-    fn next(&self, wall: Duration) -> Option<(Caller, Vec<Key>, Vec<UngatedCall>)> {
+    /// Removes a running call, so that its real use can replace it. False if its report has left.
+    fn withdraw(&mut self, ungated: &Ungated) -> bool {
+        let key = key_of(ungated, true);
+        self.in_flight.binary_search(&key).is_err() && self.calls.remove(&key).is_some()
+    }
+
+    /// The calls for the next report, and whose they are. They are in flight until [`Unreported::landed`].
+    fn next(&mut self, wall: Duration) -> Option<(Caller, Vec<UngatedCall>)> {
         let (first, (caller, _)) = self.calls.first_key_value()?;
         let alike = self.calls.iter().take(REPORT_CALLS_MAX);
         let alike = alike.take_while(|(key, _)| (&key.1, &key.2) == (&first.1, &first.2));
@@ -54,7 +62,15 @@ impl Unreported {
             (key.clone(), call)
         });
         let (keys, calls) = aged.unzip();
-        Some((caller.clone(), keys, calls))
+        self.in_flight = keys;
+        Some((caller.clone(), calls))
+    }
+
+    /// Ends the report that is on its way. Unless it is to be repeated, removes its calls, and says how many.
+    fn landed(&mut self, is_repeated: bool) -> usize {
+        let keys = std::mem::take(&mut self.in_flight);
+        let done = keys.iter().filter(|_| !is_repeated);
+        done.filter_map(|key| self.calls.remove(key)).count()
     }
 }
 
@@ -124,8 +140,8 @@ impl Delegate {
         }
     }
 
-    fn forget(&self, watch: &Watch, key: &Key) -> bool {
-        let was_kept = watch.unreported().calls.remove(key).is_some();
+    fn withdraw_report(&self, watch: &Watch, ungated: &Ungated) -> bool {
+        let was_kept = watch.unreported().withdraw(ungated);
         self.metrics.unreported.dec_by(i64::from(was_kept));
         was_kept
     }
@@ -148,7 +164,7 @@ impl Delegate {
         let outcome = if was_released {
             ungated.call.actual.clear();
             ReleaseOutcome::Already
-        } else if self.forget(&watch, &key_of(&ungated, true)) {
+        } else if self.withdraw_report(&watch, &ungated) {
             ungated.call.actual.extend(used);
             ReleaseOutcome::Applied
         } else {
@@ -176,30 +192,59 @@ impl Delegate {
             while watch.is_out(Duration::ZERO) {
                 sleep(PROBE_EVERY / 4).await;
             }
-            let (caller, keys, calls) = {
+            let (caller, calls) = {
                 let mut unreported = watch.unreported();
                 let next = unreported.next(self.wall());
                 unreported.is_served = next.is_some();
                 let Some(next) = next else { break };
                 next
             };
-            let context = self.context(&caller, SETTLE_WITHIN);
+            let (context, count) = (self.context(&caller, SETTLE_WITHIN), calls.len());
             let lost = match self.handler.report(&context, calls).await {
                 Ok(outcomes) => outcomes.iter().filter(|it| it.is_none()).count(),
                 Err(error) if may_succeed_later(&error) => {
+                    watch.unreported().landed(true);
                     sleep(PROBE_EVERY).await;
                     continue;
                 }
                 Err(error) => {
                     tracing::warn!(%error, "ungated calls cannot be charged");
-                    keys.len()
+                    count
                 }
             };
             self.metrics.lost_reports.inc_by(lost as u64);
-            for key in &keys {
-                self.forget(&watch, key);
-            }
+            let done = watch.unreported().landed(false);
+            self.metrics.unreported.dec_by(done as i64);
         }
         tracing::info!(shard = watch.shard.0, "all ungated calls are reported");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::access::Credential;
+    use crate::net::tls::Presented;
+
+    #[test]
+    fn a_call_cannot_be_withdrawn_while_its_report_is_on_its_way() {
+        let caller = Caller::without_rights(Credential::new(None, Presented::Plain)).unwrap();
+        let calls = [1, 2].map(|attempt| {
+            let mut ungated = Ungated::default();
+            ungated.call.attempt = attempt;
+            ungated
+        });
+        let mut unreported = Unreported::default();
+        for call in &calls {
+            let kept = (caller.clone(), call.clone());
+            unreported.calls.insert(key_of(call, true), kept);
+        }
+        assert_eq!(unreported.next(Duration::ZERO).unwrap().1.len(), 2);
+        assert!(!unreported.withdraw(&calls[0]));
+        assert_eq!(unreported.landed(true), 0);
+        assert!(unreported.withdraw(&calls[0]));
+        assert_eq!(unreported.next(Duration::ZERO).unwrap().1.len(), 1);
+        assert_eq!(unreported.landed(false), 1);
+        assert!(!unreported.withdraw(&calls[1]));
     }
 }
