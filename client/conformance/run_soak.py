@@ -4,7 +4,6 @@ Fails if a window is above its cap, the ledger is not exact, a client stalls, or
 """
 
 import argparse
-import json
 import math
 import random
 import shutil
@@ -15,10 +14,9 @@ from pathlib import Path
 
 from runner.driver import Program
 from runner.processes import exit_with
-from soak import report
-from soak.judge import judge
+from soak import report, store
 from soak.plan import ENVOY
-from soak.run import soak
+from soak.run import RECORD, soak
 
 # A node is down for up to five seconds, and must have caught up before the next one dies.
 KILL_EVERY_MIN_S = 15
@@ -47,22 +45,18 @@ def parse() -> argparse.Namespace:
 
 async def main() -> bool:
     arguments = parse()
-    directory, passed = Path(tempfile.mkdtemp(prefix="weir-soak-")), False
+    directory = Path(tempfile.mkdtemp(prefix="weir-soak-"))
     print(f"seed {arguments.seed}, in {directory}", file=sys.stderr)
     try:
         async with AsyncExitStack() as stack:
-            seconds = arguments.minutes * 60
-            record = await soak(stack, directory, arguments.driver, seconds, arguments.kill_every, arguments.seed)
-        result = {"seed": arguments.seed} | report.summary(record, judge(record))
-        print(json.dumps(result, indent=2) if arguments.json else report.text(result))
-        if not (passed := bool(result["passed"])):
-            (directory / "record.json").write_text(json.dumps(result | report.evidence(record)))
+            await soak(stack, directory, arguments.driver, arguments.minutes * 60, arguments.kill_every, arguments.seed)
+        # From the file, so that judge_soak.py comes to the same result.
+        if passed := report.show(store.load(directory / RECORD), arguments.json):
+            for folder in (it for it in directory.iterdir() if it.is_dir()):
+                shutil.rmtree(folder)
+        return passed
     finally:
-        if passed:
-            shutil.rmtree(directory)
-        else:
-            print(f"The logs are in {directory}", file=sys.stderr)
-    return passed
+        print(f"What the run has left is in {directory}", file=sys.stderr)
 
 
 if __name__ == "__main__":

@@ -1,18 +1,24 @@
 """The soak's judge: a sound record passes, and each planted violation is caught by the check that is meant for it."""
 
+import asyncio
 import os
 import random
 import socket
+import time
 import tomllib
 from collections.abc import Callable, Iterable
+from pathlib import Path
 
 import pytest
 
+from runner import Failure
 from runner.provider import fullest_window
-from soak import flatness, plan, report, resources, windows
+from soak import flatness, plan, report, resources, store, windows
 from soak.flatness import MIB
 from soak.judge import judge
-from soak.record import Calls, Counts, Gauge, Kill, Record, Resource, Row, Sample, Stream
+from soak.provider import RecordingProvider
+from soak.record import Calls, Counts, Gauge, Kill, Record, Resource, Row, Sample, Stall, Stream
+from soak.run import saving
 
 SECONDS = 120
 UNIX = 1_800_000_000
@@ -60,6 +66,61 @@ def failures(record: Record) -> list[tuple[str, str]]:
 
 def test_a_sound_record_passes(record: Record) -> None:
     assert {it.verdict for it in judge(record)} == {"ok"}
+
+
+def test_a_saved_record_is_judged_alike(record: Record, tmp_path: Path) -> None:
+    add_calls(record, "followed", 1, 55)
+    record.samples[Gauge("node 1", "log")] = [Sample(0, MIB)]
+    record.reused_log, record.envoy_statuses, record.stalls = {"node 1"}, {200: 7}, [Stall(50, 0.3)]
+    store.save(record, tmp_path / "record.json")
+    loaded = store.load(tmp_path / "record.json")
+    assert loaded == record
+    assert judge(loaded) == judge(record)
+
+
+def test_a_run_that_breaks_off_is_saved_and_judged_as_far_as_it_got(record: Record, tmp_path: Path) -> None:
+    record.counts, record.ledger, record.open_grants = {}, {}, {}
+    add_calls(record, "bucket", 1, 55)
+    with saving(record, tmp_path / "record.json", begin=time.monotonic() - 100):
+        raise ExceptionGroup("", [Failure("node 2 ended by itself")])
+    loaded = store.load(tmp_path / "record.json")
+    assert loaded.broke_off == "node 2 ended by itself"
+    assert 100 <= loaded.seconds < SECONDS
+    assert failures(loaded) == [("cap", "bucket, bucket"), ("run", "broke off")]
+
+
+def test_an_interrupted_run_is_saved_and_fails(record: Record, tmp_path: Path) -> None:
+    with pytest.raises(asyncio.CancelledError), saving(record, tmp_path / "record.json", time.monotonic() - SECONDS):
+        raise asyncio.CancelledError
+    assert failures(store.load(tmp_path / "record.json")) == [("run", "broke off")]
+
+
+def test_a_stall_of_the_provider_is_named_but_excuses_nothing(record: Record) -> None:
+    add_calls(record, "demo/chat", 1, 55)
+    record.stalls = [Stall(20, 0.9), Stall(49, 0.1), Stall(50, 0.4)]
+    (failed,) = (it for it in judge(record) if it.verdict == "failed")
+    assert failed.detail.endswith("(at most 400); the provider stalled for 0.40 s until 50.0 s")
+
+
+def test_a_call_is_dated_by_its_arrival_although_the_provider_stalls() -> None:
+    record = Record(plan.targets(["a"], []), SECONDS, kills_due=0)
+
+    async def call() -> None:
+        provider = RecordingProvider(record)
+        await provider.start()
+        begin = provider.begin()
+        with socket.create_connection(("127.0.0.1", provider.port)) as client:
+            before = time.monotonic() - begin
+            client.sendall(b"GET /bucket.a HTTP/1.1\r\n\r\n")
+            after = time.monotonic() - begin
+            # It blocks the provider's loop.
+            time.sleep(1)
+            await asyncio.to_thread(client.recv, 1)
+        provider.close()
+        (arrived,) = record.calls[Stream("bucket", "a")].arrived
+        assert before <= arrived < after + 0.5
+
+    asyncio.run(call())
 
 
 def test_the_policies_have_every_kind_of_limit() -> None:

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, mpsc};
@@ -151,15 +151,17 @@ async fn work(client: Client, command: Value, until: Instant) -> (u64, u64) {
     let (mut sent, mut errors) = (0, 0);
     while Instant::now() < until {
         let ran = match timeout_at(until, client.admit_wait(&call_of(&command))).await {
-            Ok(Ok(guard)) => run(guard, &command).await.is_ok(),
-            Ok(Err(_)) => false,
+            Ok(Ok(guard)) => run(guard, &command).await,
+            Ok(Err(error)) => Err(error.into()),
             Err(_) => break,
         };
-        if ran {
-            sent += 1;
-        } else {
+        if let Err(Failure(_, detail)) = ran {
             errors += 1;
+            let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64();
+            eprintln!("{now} {} {detail}", command["call"]["target"]);
             sleep(ERROR_PAUSE).await;
+        } else {
+            sent += 1;
         }
     }
     (sent, errors)

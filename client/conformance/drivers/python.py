@@ -3,6 +3,7 @@
 import asyncio
 import json
 import sys
+import time
 from collections import Counter
 from contextlib import suppress
 from typing import Any
@@ -115,9 +116,10 @@ class Driver:
                         await run(grant, command)
                     counts["sent"] += 1
                     counts["prepaid"] += grant.prepaid
-                except (WeirError, OSError):
+                except (WeirError, OSError) as error:
                     if not waiting.expired():
                         counts["errors"] += 1
+                        print(time.time(), command["call"]["target"], repr(error), file=sys.stderr)
                         await asyncio.sleep(0.1)
 
         await asyncio.gather(*[work() for _ in range(command["workers"])])

@@ -1,6 +1,7 @@
 """A mock provider that notes when each call arrives. It refuses nothing, so that every excess is seen."""
 
 import asyncio
+import socket
 import time
 from bisect import bisect_left
 from collections.abc import Sequence
@@ -45,7 +46,7 @@ class Provider:
     def finish(self, name: str) -> None:
         self._held.pop(name).set()
 
-    async def handle(self, name: str) -> str:
+    async def handle(self, name: str, connection: socket.socket) -> str:
         """Notes a call, and returns when it is to be answered, with further lines for the head of the response."""
         self.arrivals.append(Arrival(name, time.monotonic()))
         if held := self._held.get(name):
@@ -56,7 +57,7 @@ class Provider:
         with suppress(OSError, EOFError, IndexError, asyncio.LimitOverrunError, asyncio.CancelledError):
             while True:
                 head = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1")
-                headers = await self.handle(head.split(" ")[1].split("/")[1])
+                headers = await self.handle(head.split(" ")[1].split("/")[1], writer.get_extra_info("socket"))
                 headers += "content-type: application/json\r\ncontent-length: 2\r\n"
                 writer.write(f"HTTP/1.1 200 OK\r\n{headers}\r\n{{}}".encode())
                 await writer.drain()

@@ -2,5 +2,5 @@
 
 `plan` has the targets and their caps. `run` plays them with a `provider` that notes each call, while `faults` kills
 nodes and `resources` takes samples. That yields a `record`, from which `judge` makes findings by the pure functions of
-`windows` and `flatness`.
+`windows` and `flatness`. `store` saves the record first.
 """

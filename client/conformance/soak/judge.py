@@ -50,6 +50,12 @@ def merged(streams: Sequence[Calls]) -> Calls:
     )
 
 
+def stall_before(record: Record, at: float, per_s: float) -> str:
+    """Names the longest stall in the window that ends `at`. If the clients had it too, it has delayed their calls."""
+    stall = max((it for it in record.stalls if at - per_s <= it.until <= at), key=lambda it: it.seconds, default=None)
+    return f"; the provider stalled for {stall.seconds:.2f} s until {stall.until:.1f} s" if stall else ""
+
+
 def caps(record: Record, target: Target) -> Iterator[Finding]:
     for cap in target.caps:
         for tenants in [[it] for it in target.tenants] if cap.each else [list(target.tenants)]:
@@ -57,6 +63,8 @@ def caps(record: Record, target: Target) -> Iterator[Finding]:
             calls = merged([record.calls[Stream(target.name, it)] for it in tenants])
             peak, most = peak_of(cap, calls, target.workers), cap.depth or cap.calls
             detail = f"peak of {peak.calls:g} calls at {peak.at:.1f} s (at most {most})"
+            if peak.calls > most:
+                detail += stall_before(record, peak.at, cap.per_s)
             yield Finding.of("cap", subject, peak.calls <= most, detail)
             if cap.binds:
                 counted_s = target.takes_s if cap.kind == "slots" else cap.per_s
@@ -66,7 +74,7 @@ def caps(record: Record, target: Target) -> Iterator[Finding]:
 
 def progress(record: Record, stream: Stream) -> Finding:
     arrived = record.calls[stream].arrived
-    times = [0, *(it for it in arrived if it < record.seconds), record.seconds]
+    times = [0, *sorted(it for it in arrived if it < record.seconds), record.seconds]
     since, until = max(pairwise(times), key=lambda it: it[1] - it[0])
     detail = f"{len(arrived)} calls, longest pause {until - since:.1f} s from {since:.1f} s (at most {PAUSE_MAX_S} s)"
     return Finding.of("progress", ", ".join(stream), until - since <= PAUSE_MAX_S, detail)
@@ -109,14 +117,15 @@ def faults(record: Record) -> Finding:
 
 
 def judge(record: Record) -> list[Finding]:
-    findings = [faults(record)]
+    is_whole = record.broke_off is None
+    findings = [faults(record) if is_whole else Finding("run", "broke off", "failed", str(record.broke_off))]
     for target in record.targets:
         findings += caps(record, target)
         for stream in (Stream(target.name, it) for it in target.tenants):
             findings.append(progress(record, stream))
-            if stream.tenant != ENVOY:
+            if is_whole and stream.tenant != ENVOY:
                 findings += client(record, target, stream)
-        if target.priced:
+        if is_whole and target.priced:
             findings += ledger(record, target)
     for gauge, samples in record.samples.items():
         if gauge.resource == "log":

@@ -1,16 +1,33 @@
 """The soak's mock provider. It refuses nothing, and notes each call in the record."""
 
 import asyncio
+import socket
+import struct
 import time
 from collections import defaultdict, deque
 
 from runner.provider import Provider
 
-from .record import Record, Stream
+from .record import Record, Stall, Stream
+
+# Shorter stalls are usual, and far below the send spread.
+STALL_MIN_S = 0.05
+# Linux's `struct tcp_info`, up to `tcpi_last_data_recv`. That has the milliseconds since data came, in whole ticks.
+LAST_DATA_RECEIVED = struct.Struct("52xI")
+TICK_MAX_MS = 10
 
 
 def path_of(stream: Stream) -> str:
     return f"{stream.target.replace('/', '.')}.{stream.tenant}"
+
+
+def unread_for_s(connection: socket.socket) -> float:
+    """How long a request has at least waited for this process. Without that, a stall here would bunch arrivals."""
+    try:
+        info = connection.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, LAST_DATA_RECEIVED.size)
+    except OSError:
+        return 0
+    return max(int(LAST_DATA_RECEIVED.unpack(info)[0]) - TICK_MAX_MS, 0) / 1000
 
 
 class RecordingProvider(Provider):
@@ -30,11 +47,12 @@ class RecordingProvider(Provider):
         self._begin = time.monotonic()
         return self._begin
 
-    async def handle(self, name: str) -> str:
-        at, (target, stream) = time.monotonic() - self._begin, self._streams[name]
+    async def handle(self, name: str, connection: socket.socket) -> str:
+        unread_s, (target, stream) = unread_for_s(connection), self._streams[name]
+        at = time.monotonic() - self._begin - unread_s
         calls = self._record.calls[stream]
         calls.arrived.append(at)
-        calls.arrived_unix.append(time.time())
+        calls.arrived_unix.append(time.time() - unread_s)
         headers = ""
         if cap := target.reports:
             recent = self._recent[target.name]
@@ -49,9 +67,10 @@ class RecordingProvider(Provider):
         return headers
 
     async def watch_for_stalls(self) -> None:
-        """Notes how late this process has been, since arrivals are then noted late too. It runs until cancelled."""
+        """Notes when this process has been late, which shows a busy machine. It runs until cancelled."""
         tick_s = 0.02
         while True:
             due = time.monotonic() + tick_s
             await asyncio.sleep(tick_s)
-            self._record.longest_stall_s = max(self._record.longest_stall_s, time.monotonic() - due)
+            if (now := time.monotonic()) - due >= STALL_MIN_S:
+                self._record.stalls.append(Stall(now - self._begin, now - due))

@@ -17,7 +17,7 @@ class Stream(NamedTuple):
 
 @dataclass
 class Calls:
-    """What the provider saw of a stream. Plain numbers, which keep the pauses of the garbage collector short."""
+    """What the provider saw of a stream, in no exact order. Plain numbers keep the garbage collector's pauses short."""
 
     arrived: list[float] = field(default_factory=list)
     arrived_unix: list[float] = field(default_factory=list)
@@ -47,6 +47,13 @@ class Kill(NamedTuple):
     """The shards that the node led."""
 
 
+class Stall(NamedTuple):
+    """A time in which the provider did not run."""
+
+    until: float
+    seconds: float
+
+
 Resource = Literal["memory", "client memory", "connections", "descriptors", "log", "history", "other files"]
 
 
@@ -65,6 +72,9 @@ class Record:
     targets: Sequence[Target]
     seconds: float
     kills_due: int
+    seed: int = 0
+    broke_off: str | None = None
+    """Why the run did not reach its end. The drivers' counts and the ledger are then missing."""
     kills: list[Kill] = field(default_factory=list)
     calls: defaultdict[Stream, Calls] = field(default_factory=lambda: defaultdict(Calls))
     counts: dict[Stream, Counts] = field(default_factory=dict)
@@ -75,8 +85,8 @@ class Record:
     reused_log: set[str] = field(default_factory=set)
     """The nodes whose first log file has gone."""
     envoy_statuses: dict[int, int] = field(default_factory=dict)
-    longest_stall_s: float = 0
-    """Of the provider. One above the send spread can bunch arrivals, through no fault of Weir."""
+    stalls: list[Stall] = field(default_factory=list)
+    """A client that stalls for longer than the send spread can overfill a window, through no fault of Weir."""
 
 
 class Finding(NamedTuple):

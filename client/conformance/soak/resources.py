@@ -20,7 +20,9 @@ FIRST_LOG_FILE = "log/0000000000000001.raftlog"
 
 
 def resident_bytes(process: Process) -> int:
-    return int(Path(f"/proc/{process.pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
+    """Without the pages of files, such as the program's own, which the system takes back whenever it likes."""
+    _, resident, of_files = map(int, Path(f"/proc/{process.pid}/statm").read_text().split()[:3])
+    return (resident - of_files) * os.sysconf("SC_PAGE_SIZE")
 
 
 def open_files(pid: int) -> set[tuple[str, str]]:
@@ -83,5 +85,6 @@ async def take_samples(
         # In a thread, so that a slow disk does not stall the provider.
         for gauge, value in (await asyncio.to_thread(measure, cluster, clients, provider_port)).items():
             record.samples[gauge].append(Sample(at, value))
+        reused = (it for it in cluster.nodes if not (cluster.data_dir(it) / FIRST_LOG_FILE).exists())
+        record.reused_log = {f"node {it}" for it in reused}
         await asyncio.sleep(EVERY_S)
-    record.reused_log = {f"node {it}" for it in cluster.nodes if not (cluster.data_dir(it) / FIRST_LOG_FILE).exists()}

@@ -2,9 +2,10 @@
 
 import asyncio
 import time
+import traceback
 from collections import Counter
-from collections.abc import Mapping, Sequence
-from contextlib import AsyncExitStack
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import AsyncExitStack, contextmanager
 from decimal import Decimal
 from pathlib import Path
 from typing import NamedTuple
@@ -14,12 +15,13 @@ from runner.cluster import PATIENCE_S, Cluster
 from runner.driver import Driver, Pending, Program, answer_to
 from runner.envoy import behind_envoy, closed_with_tls, start_envoy
 
-from . import plan
+from . import plan, store
 from .faults import SHARDS, kill_leaders
 from .provider import RecordingProvider, path_of
 from .record import Counts, Record, Row, Stream
 from .resources import take_samples
 
+RECORD = "record.json"
 # No call may go out without a decision, since no cap is promised for it.
 NODE_SETTINGS = '[http]\noutage = "closed"\n'
 CLIENT_OPTIONS = {"mode": "closed", "ungated_after_ms": round(PATIENCE_S * 1000), "prepaid": True}
@@ -76,16 +78,46 @@ async def read_ledger(cluster: Cluster, record: Record) -> None:
             record.ledger[stream] = Row(row["calls"], settled, estimated)
 
 
+async def collect(
+    cluster: Cluster, clients: Mapping[str, Client], fleets: Mapping[Stream, Pending], record: Record
+) -> None:
+    for stream, pending in fleets.items():
+        answer = await answer_to(stream.tenant, pending)
+        record.counts[stream] = Counts(answer["sent"], answer["errors"], answer.get("prepaid", 0))
+    for name, client in clients.items():
+        await answer_to(name, client.driver.send("close"))
+    await read_ledger(cluster, record)
+
+
+@contextmanager
+def saving(record: Record, file: Path, begin: float) -> Iterator[None]:
+    """Saves the record however the run ends. An error ends here and goes into the record; an interruption goes on."""
+    record.broke_off = "it was interrupted"
+    try:
+        yield
+        record.broke_off = None
+    except Exception as error:
+        cause = error.exceptions[0] if isinstance(error, ExceptionGroup) else error
+        record.broke_off = str(cause) if isinstance(cause, Failure) else repr(cause)
+        if not isinstance(cause, Failure):
+            traceback.print_exc()
+    finally:
+        record.seconds = min(record.seconds, time.monotonic() - begin)
+        store.save(record, file)
+
+
 async def soak(
     stack: AsyncExitStack, directory: Path, programs: Sequence[Program], seconds: float, kill_every_s: float, seed: int
-) -> Record:
+) -> None:
+    """Leaves the logs in `directory`, and also the record once the load has begun."""
     cluster = Cluster(directory, 3, shards=SHARDS, tls=True, settings=NODE_SETTINGS)
     stack.push_async_callback(cluster.close)
     await cluster.start()
     clients = await open_clients(stack, directory, cluster, programs)
     targets = plan.targets(list(clients), [name for name, it in clients.items() if "prepaid" in it.features])
     await cluster.apply("".join(it.policy() for it in targets))
-    record = Record(targets, seconds, kills_due=int(seconds // kill_every_s))
+    statuses: Counter[int] = Counter()
+    record = Record(targets, seconds, kills_due=int(seconds // kill_every_s), seed=seed, envoy_statuses=statuses)
     provider = RecordingProvider(record)
     stack.callback(provider.close)
     await provider.start()
@@ -95,8 +127,7 @@ async def soak(
     stack.callback(asyncio.create_task(provider.watch_for_stalls()).cancel)
     fleets = start_fleets(clients, record, provider)
     processes = {name: it.driver.process for name, it in clients.items()}
-    statuses: Counter[int] = Counter()
-    try:
+    with saving(record, directory / RECORD, begin):
         async with asyncio.TaskGroup() as group:
             group.create_task(kill_leaders(cluster, record, begin, kill_every_s, seed))
             group.create_task(take_samples(cluster, processes, provider.port, record, begin))
@@ -104,14 +135,4 @@ async def soak(
                 path = f"/{path_of(Stream(target.name, plan.ENVOY))}"
                 for _ in range(target.workers):
                     group.create_task(behind_envoy(envoy_port, path, begin + seconds, statuses))
-    except* Failure as failures:
-        raise Failure(f"after {time.monotonic() - begin:.0f} s: {failures.exceptions[0]}") from None
-    record.envoy_statuses = dict(statuses)
-
-    for stream, pending in fleets.items():
-        answer = await answer_to(stream.tenant, pending)
-        record.counts[stream] = Counts(answer["sent"], answer["errors"], answer.get("prepaid", 0))
-    for name, client in clients.items():
-        await answer_to(name, client.driver.send("close"))
-    await read_ledger(cluster, record)
-    return record
+        await collect(cluster, clients, fleets, record)

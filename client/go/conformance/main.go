@@ -189,6 +189,7 @@ func (d *driver) fleet(ctx context.Context, c *command) (sent, failed int64) {
 					atomic.AddInt64(&sent, 1)
 				} else if !errors.Is(err, context.Canceled) {
 					atomic.AddInt64(&failed, 1)
+					log.Println(c.Call.Target, err)
 					time.Sleep(100 * time.Millisecond)
 				}
 			}

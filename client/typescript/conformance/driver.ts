@@ -92,6 +92,7 @@ async function fleet(command: Command): Promise<Answer> {
       } catch (error) {
         if (error === signal.reason) return;
         counts.errors++;
+        console.error(Date.now() / 1000, command.call.target, String(error));
         await sleep(100);
       }
     }
