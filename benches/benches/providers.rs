@@ -7,10 +7,11 @@ use weir_benches::fleet::providers::{Case, cases};
 
 const SEEDS: [u64; 3] = [101, 102, 103];
 
-fn main() {
+fn main() -> anyhow::Result<()> {
     let word = std::env::args().skip(1).find(|it| !it.starts_with('-'));
     let is_chosen = |case: &Case| word.as_ref().is_none_or(|it| case.name.contains(it));
     let cases: Vec<_> = cases().into_iter().filter(is_chosen).collect();
+    anyhow::ensure!(!cases.is_empty(), "no load has that word in its name");
     println!(
         "| load | bucket | fixed | sliding | expected | failed calls | others failed | unfair |"
     );
@@ -32,4 +33,5 @@ fn main() {
             most(|it| it.unfairness),
         );
     }
+    Ok(())
 }

@@ -46,7 +46,7 @@ fn main() -> anyhow::Result<()> {
         return storms(first.parse()?..end.parse()?);
     }
     table(
-        "load: all ask home / blocks",
+        "load: all ask the leader / blocks",
         loads::steady(),
         &STEADY,
         |load, blocks| Load { blocks, ..load },
@@ -109,6 +109,7 @@ fn memory() -> anyhow::Result<()> {
 }
 
 fn storms(seeds: std::ops::Range<u64>) -> anyhow::Result<()> {
+    ensure!(!seeds.is_empty(), "{seeds:?} has no seed");
     let mut full = 0;
     for seed in seeds.clone() {
         let worst = loads::storm(seed).run(seed).worst_window;

@@ -130,7 +130,7 @@ impl Cluster {
         if let Some(node) = path.http_node() {
             return Gate::Http(http::Gate {
                 address: self.nodes.address(node),
-                target: self.targets.first().cloned(),
+                targets: self.targets.clone(),
             });
         }
         Gate::Weir(weir::Gate {

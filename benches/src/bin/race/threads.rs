@@ -8,7 +8,7 @@ use crate::load::{self, Load, TENANTS, Trial, Work, up_to};
 use crate::report::table;
 use crate::tools;
 use crate::weir::Path;
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use clap::ValueEnum;
 use futures::future::try_join_all;
 use std::collections::BTreeMap;
@@ -24,7 +24,7 @@ pub(crate) struct Plan {
     /// Shards, all of which one node leads
     #[arg(long, default_value = "1", value_parser = up_to(256))]
     shards: u32,
-    /// Ways to Weir
+    /// Ways to Weir, other than a branch
     #[arg(long, value_delimiter = ',', default_value = "session,unary,http")]
     paths: Vec<Path>,
     /// Processes of callers. Each has its own connections, and a connection stays on one thread
@@ -42,6 +42,10 @@ pub(crate) struct Plan {
 type Times = BTreeMap<String, (String, u64)>;
 
 pub(crate) async fn run(plan: &Plan) -> anyhow::Result<()> {
+    ensure!(
+        !plan.paths.contains(&Path::Branch),
+        "--paths: this cluster has no branch; `race --paths branch` measures one"
+    );
     let weir = tools::weir()?;
     println!(
         "CPU time of the leader per call. The main thread is the one without a suffix. With a core for each thread, the \

@@ -16,17 +16,17 @@ const RATE: u32 = 1_000_000_000;
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Gate {
     pub(crate) address: String,
-    /// Weir's target, or none for ThrottleCrab.
-    pub(crate) target: Option<String>,
+    /// Weir's targets, among which callers are divided. ThrottleCrab has none.
+    pub(crate) targets: Vec<String>,
 }
 
 impl Gate {
     pub(crate) async fn callers(&self, load: &Load) -> anyhow::Result<Vec<Caller>> {
-        let mut callers = Vec::new();
+        let (mut callers, mut targets) = (Vec::new(), self.targets.iter().cycle());
         for number in 0..load.outstanding {
             callers.push(Caller {
                 connection: Connection::open(&self.address).await?,
-                target: self.target.clone(),
+                target: targets.next().cloned(),
                 tenants: load.tenants_of(number),
             });
         }
@@ -118,7 +118,7 @@ impl ThrottleCrab {
     pub(crate) fn gate(&self) -> Gate {
         Gate {
             address: self.address.clone(),
-            target: None,
+            targets: Vec::new(),
         }
     }
 }
