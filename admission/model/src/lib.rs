@@ -30,8 +30,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use weir_admission::{
     AdminOperation, AdminOutcome, Admit, Amounts, AskName, BranchId, DimensionName, GrantId,
     Operation, Outcome, Policy, PolicyOutcome, PrepaidUse, Principal, PriorityName, Refusal, Renew,
-    Stamp, SystemOperation, SystemOutcome, TargetName, TargetView, TenantName, WorkerOperation,
-    WorkerOutcome,
+    Rules, Stamp, SystemOperation, SystemOutcome, TargetName, TargetView, TenantName,
+    WorkerOperation, WorkerOutcome,
 };
 
 /// Units by dimension, without zeros.
@@ -50,6 +50,8 @@ pub struct Model {
     targets: BTreeMap<TargetName, Target>,
     /// The target that was swept last in turn.
     last_swept: Option<TargetName>,
+    /// True under the third rules.
+    trusts_sleepers: bool,
 }
 
 /// A target: policy, use, waiting and running calls.
@@ -87,6 +89,8 @@ struct Target {
     overslept: u64,
     /// Callers that stayed away, less those that returned when due, from 0 to 20.
     doubt: u64,
+    /// True under the third rules, which have no such doubt.
+    trusts_sleepers: bool,
     /// From the calls of all tenants.
     learned: BTreeMap<DimensionName, estimate::Learned>,
     largest: Units,
@@ -247,6 +251,15 @@ fn of(units: &Units, dimension: &DimensionName) -> u64 {
 }
 
 impl Model {
+    /// A shard under the third rules, until an operation upgrades it. It answers only for plain limits without branches,
+    /// under policies that reserve the upper bound of a cost. There, those rules differ only in never doubting a sleeper.
+    pub fn under_third_rules() -> Model {
+        Model {
+            trusts_sleepers: true,
+            ..Model::default()
+        }
+    }
+
     /// Like [`weir_admission::State::apply`].
     pub fn apply(&mut self, index: u64, stamp: Stamp, batch: &[Operation]) -> Vec<Outcome> {
         self.now = self.now.max(stamp.as_micros());
@@ -324,7 +337,12 @@ impl Model {
                 target.distrust_sleepers();
                 Ok(Outcome::Admin(AdminOutcome::Resumed { held_for }))
             }
-            Operation::System(SystemOperation::Upgrade(_)) => {
+            Operation::System(SystemOperation::Upgrade(rules)) => {
+                if *rules >= Rules::V4 && std::mem::take(&mut self.trusts_sleepers) {
+                    for target in self.targets.values_mut() {
+                        (target.trusts_sleepers, target.doubt) = (false, 8);
+                    }
+                }
                 Ok(Outcome::System(SystemOutcome::Upgraded))
             }
             Operation::System(SystemOperation::Renew(renew)) => self.renew(renew),
@@ -385,6 +403,7 @@ impl Model {
         let target = self.targets.entry(name.clone()).or_insert_with(|| Target {
             now,
             lateness: order::LATENESS_START,
+            trusts_sleepers: self.trusts_sleepers,
             ..Target::default()
         });
         let changed = target.policy.as_ref() != Some(policy);

@@ -338,7 +338,7 @@ impl Target {
                 - self.now,
             ahead: all.tickets,
             returning: 1_024 - self.missing,
-            doubted: self.doubt > 4,
+            doubted: self.doubt > 4 && !self.trusts_sleepers,
         }
     }
 }

@@ -2,15 +2,15 @@
 
 use anyhow::{Context, ensure};
 use std::io::Write;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 /// Room for a usual answer.
 const READ_BYTES: usize = 1024;
 
 /// One connection, for one request at a time. It understands only answers that have a `Content-Length`.
-pub struct Connection {
-    stream: TcpStream,
+pub struct Connection<S = TcpStream> {
+    stream: S,
     host: String,
     buffer: Vec<u8>,
 }
@@ -32,11 +32,18 @@ impl Connection {
         let stream = TcpStream::connect(address).await;
         let stream = stream.with_context(|| format!("connecting to {address}"))?;
         stream.set_nodelay(true)?;
-        Ok(Connection {
+        Ok(Connection::over(stream, address))
+    }
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
+    /// Uses a stream that leads to `host:port`, such as a simulated one.
+    pub fn over(stream: S, address: &str) -> Connection<S> {
+        Connection {
             stream,
             host: address.to_owned(),
             buffer: Vec::new(),
-        })
+        }
     }
 
     /// Posts JSON, and waits for the answer.

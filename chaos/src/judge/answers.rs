@@ -9,7 +9,9 @@ use super::{Check, Findings, Run};
 use crate::workload::record::{Exchange, Expect, Moment, Reply, Request};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
-use weir_admission::{AdminOperation, Operation, Outcome, Principal, ShardId, WorkerOperation};
+use weir_admission::{
+    AdminOperation, Operation, Outcome, Principal, Rules, ShardId, WorkerOperation,
+};
 use weir_proto::convert::{self, RequestContext};
 use weir_proto::v1::admit_response::Decision;
 
@@ -90,7 +92,7 @@ fn groups<'a>(run: &Run<'a>) -> BTreeMap<(u32, String), Group<'a>> {
         if let Some(operation) = operation_of(&exchange.request, run.setting.shards) {
             let shard = run.targets.shard_of(exchange.request.target());
             groups
-                .entry((shard, format!("{operation:?}")))
+                .entry((shard, text_of(run, operation)))
                 .or_default()
                 .exchanges
                 .push(exchange);
@@ -101,14 +103,14 @@ fn groups<'a>(run: &Run<'a>) -> BTreeMap<(u32, String), Group<'a>> {
             .batches()
             .flat_map(|(index, entry)| entry.decided(index))
         {
-            let of_library = operation
-                .target()
-                .is_some_and(|it| run.targets.of_library().contains(&it.as_str()));
-            if (!of_library || matches!(operation, Operation::Admin(AdminOperation::PutPolicy(_))))
+            let of_others = operation.target().is_some_and(|it| {
+                run.targets.of_library().contains(&it.as_str()) || it.as_str() == run.targets.http
+            });
+            if (!of_others || matches!(operation, Operation::Admin(AdminOperation::PutPolicy(_))))
                 && let Some(reply) = reply_to(operation, outcome.clone(), *shard)
             {
                 groups
-                    .entry((*shard, format!("{operation:?}")))
+                    .entry((*shard, text_of(run, operation.clone())))
                     .or_default()
                     .logged
                     .push((position, reply));
@@ -116,6 +118,19 @@ fn groups<'a>(run: &Run<'a>) -> BTreeMap<(u32, String), Group<'a>> {
         }
     }
     groups
+}
+
+/// Before an upgrade, a leader leaves out of an entry what the old rules ignore.
+fn text_of(run: &Run<'_>, operation: Operation) -> String {
+    let is_scoped =
+        (operation.target()).is_some_and(|it| run.targets.scoped().contains(&it.as_str()));
+    if run.setting.upgrades && !is_scoped {
+        let mut restricted = operation.clone();
+        if restricted.restrict_to(Rules::V3).is_ok() {
+            return format!("{restricted:?}");
+        }
+    }
+    format!("{operation:?}")
 }
 
 impl Group<'_> {

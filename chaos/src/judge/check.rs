@@ -67,7 +67,7 @@ checks! {
     UseAddsUp, "use-adds-up", Safety;
     /// A call is sent within the reply window of a grant that stays charged.
     SentInTime, "sent-in-time", Safety;
-    /// The library sends without a grant only in an outage, and only as its mode allows.
+    /// The library and the HTTP API let calls go without a grant only in an outage, and only as their modes allow.
     OutageMode, "outage-mode", Safety;
     /// Asks that must pass do, and those that must fail do. Others are held or rejected only as the policy allows.
     Expected, "expected", Safety;
@@ -91,6 +91,8 @@ checks! {
     OneVotePerTerm, "one-vote-per-term", Safety;
     /// A node starts from whatever a crash left on its disk. The world checks this.
     Recovers, "recovers", Safety;
+    /// The feature level is not raised while a member has the old program. The world checks this.
+    UpgradeWaits, "upgrade-waits", Safety;
     /// Under one leader, cluster time runs no slower than real time, beyond the same drift.
     TimeNotSlow, "time-not-slow", Liveness;
     /// Each shard admits a new call within 5 s of the end of the faults.
@@ -109,6 +111,8 @@ checks! {
     WindowsReset, "windows-reset", Liveness;
     /// A shard forgets the calls that have ended.
     StateBounded, "state-bounded", Liveness;
+    /// After a raise of the feature level, all replicas have the new rules, and the targets that need them exist.
+    UpgradeEnds, "upgrade-ends", Liveness;
     /// In the end each shard has one leader. The world checks this.
     OneLeader, "one-leader", Liveness;
     /// In the end all replicas have caught up. The world checks this.

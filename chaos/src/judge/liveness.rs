@@ -8,6 +8,7 @@ use crate::workload::reporter::PROVIDER_ACCOUNTS;
 use crate::workload::targets::TENANTS;
 use std::collections::BTreeSet;
 use weir_admission::limits::{RELEASED_MEMORY, TTL_MIN};
+use weir_admission::{Operation, Rules, SystemOperation};
 use weir_kit::history::Basis;
 
 /// Time for a healed shard to admit a call, in microseconds.
@@ -28,6 +29,7 @@ const SILENCE_MAX_US: u64 = TTL_MIN * 2 / 3;
 pub(super) fn check(run: &Run<'_>, registers: &Registers<'_>, found: &mut Findings) {
     fresh_admissions(run, found);
     gated_again(run, registers, found);
+    upgraded(run, registers, found);
     if let Some(register) = registers.get(run.targets.hosted.as_str()) {
         heartbeats(run, register, found);
     }
@@ -111,6 +113,24 @@ fn gated_again(run: &Run<'_>, registers: &Registers<'_>, found: &mut Findings) {
     let lost = run.record.reports_lost;
     if unreported > lost {
         found.add(Check::GatedAgain, format!("{unreported} ungated calls were not reported, but the library counts {lost} as lost"));
+    }
+}
+
+/// Once a shard has the newest rules, the operator gets to create every target.
+fn upgraded(run: &Run<'_>, registers: &Registers<'_>, found: &mut Findings) {
+    let entries = run.shards.values().flat_map(|log| log.entries.values());
+    let switch = Operation::System(SystemOperation::Upgrade(Rules::NEWEST));
+    if !entries
+        .flat_map(|it| &it.operations)
+        .any(|it| *it == switch)
+    {
+        return;
+    }
+    for (target, _) in run.targets.policies() {
+        // That of the prepayers has no register.
+        if target != run.targets.prepaid && !registers.contains_key(target) {
+            found.add(Check::UpgradeEnds, format!("{target} never got its policy"));
+        }
     }
 }
 

@@ -14,7 +14,7 @@
 //! 2. `register` lists the charges of each target from that one log: to whom, at what price, and how each ended. After
 //!    every entry it compares them with the use and the ledger that the replica shows.
 //! 3. `answers` finds each request of a caller in the log. One that was answered must be there with that answer, and one
-//!    that was refused must not.
+//!    that was refused must not. `http` does the same for the HTTP API.
 //! 4. `time` checks that the log's order fits the order in which callers saw things, and that cluster time keeps pace.
 //! 5. `caps` checks every window, both as the calls arrived and as they could have arrived under their grants.
 //! 6. `windows` does the same for fixed windows, by the true wall time, and checks the calendars of the leaders.
@@ -29,6 +29,7 @@
 mod answers;
 mod caps;
 mod check;
+mod http;
 mod liveness;
 pub mod logs;
 mod prepaid;
@@ -68,6 +69,7 @@ pub fn simulated(setting: &Setting, record: &Record, logs: &Logs) -> Vec<Finding
     replicas::check(&run, &mut found);
     let registers = register::keep(&run, &mut found);
     let placed = answers::check(&run, &registers, &mut found);
+    http::check(&run, &mut found);
     time::check(&run, &placed, &mut found);
     caps::check(&run, &registers, &mut found);
     windows::check(&run, &registers, &mut found);

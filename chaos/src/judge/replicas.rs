@@ -70,7 +70,11 @@ fn replay(run: &Run<'_>, log: &Log) -> Option<String> {
             operation.clone()
         }
     };
-    let mut model = Model::default();
+    let mut model = if run.setting.upgrades {
+        Model::under_third_rules()
+    } else {
+        Model::default()
+    };
     log.batches().find_map(|(index, entry)| {
         let operations: Vec<_> = entry.operations.iter().map(for_model).collect();
         let expected = model.apply(index, Stamp::from_micros(entry.stamp_us), &operations);

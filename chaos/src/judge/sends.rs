@@ -146,12 +146,18 @@ fn objection(
         return Some((Check::SentInTime, "under no grant that is charged".into()));
     };
     // A tick between caller and leader, and one between that and the replica that applied first.
-    let last_us = charge.started_by_us + charge.within_us + 2 * micros(run.setting.tick);
-    (sent.sent_us > last_us).then(|| {
+    let slack_us = 2 * micros(run.setting.tick);
+    let first_us = match sent.basis {
+        Basis::Grant(_) => charge.starts_after_us.saturating_sub(slack_us),
+        // The grant that `grant_of` takes for the library's may be a later one.
+        Basis::Granted | Basis::Ungated => 0,
+    };
+    let last_us = charge.started_by_us + charge.within_us + slack_us;
+    (!(first_us..=last_us).contains(&sent.sent_us)).then(|| {
         (
             Check::SentInTime,
             format!(
-                "under a grant of entry {} that was good until {last_us} us",
+                "under a grant of entry {} that was good from {first_us} to {last_us} us",
                 grant.index
             ),
         )

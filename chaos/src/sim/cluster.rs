@@ -17,7 +17,7 @@ use weir_node::config::{Config, Member};
 use weir_raft::catalog::Catalog;
 use weir_raft::disk::sim::{Fault, SimDisk, Unsynced};
 use weir_raft::host::{Observer, Random};
-use weir_raft::{Group, Groups, NodeId, Retention, Role};
+use weir_raft::{FeatureLevels, Group, Groups, NodeId, Retention, Role};
 
 /// Gives each node its observer.
 pub type Observers = Rc<dyn Fn(NodeId) -> Arc<dyn Observer>>;
@@ -106,6 +106,7 @@ impl Cluster {
                     ..config.clone()
                 }),
                 retention: options.retention,
+                levels: Cell::new(FeatureLevels::KNOWN),
                 volume: RefCell::new(Volume::empty().expect("a temporary directory")),
                 set_aside: RefCell::default(),
                 hardware: Arc::new(Hardware::new(random.draw())),
@@ -297,6 +298,14 @@ impl Cluster {
     /// Changes a node's configuration from its next start on; before the simulation's first step, also for the first.
     pub fn configure(&self, node: NodeId, change: impl FnOnce(&mut Config)) {
         change(&mut self.machine(node).config.borrow_mut());
+    }
+
+    /// Gives a node a program that knows only these feature levels, from its next start on.
+    pub(crate) fn install(&self, node: NodeId, levels: FeatureLevels) {
+        self.machine(node).levels.set(levels);
+        self.configure(node, |config| {
+            config.membership.feature_level_max = Some(levels.newest());
+        });
     }
 
     /// A node's copy of the catalog; `None` unless the node runs and has one.

@@ -27,6 +27,7 @@ mod process;
 pub use cluster::{Cluster, ClusterOptions, Observers};
 pub(crate) use hardware::EPOCH_S;
 pub use hardware::{Conditions, Effects, Hardware};
+pub(crate) use net::connect;
 pub use net::connector;
 pub use process::Exit;
 pub use weir_raft::NodeId;

@@ -1,4 +1,4 @@
-//! gRPC over turmoil's TCP.
+//! gRPC and HTTP over turmoil's TCP.
 
 use super::process::PEER_PORT;
 use super::{Hardware, names};
@@ -21,6 +21,13 @@ use weir_raft::host::{SchedulerWait, Threads, Work};
 pub fn connector() -> weir_client::Connector {
     let connector = connector_on(Arc::new(Hardware::new(0)));
     Arc::new(move |endpoint| connector(endpoint, None))
+}
+
+/// Opens a plain connection to `host:port` from a host of callers.
+pub(crate) async fn connect(address: &str) -> io::Result<TcpStream> {
+    let uri = format!("http://{address}").parse::<Uri>();
+    let socket = dial(uri.map_err(io::Error::other)?, Arc::new(Hardware::new(0))).await?;
+    Ok(socket.into_inner().stream)
 }
 
 /// Connects from a node.

@@ -14,7 +14,7 @@ use weir_node::metrics::SpanMetrics;
 use weir_node::server::{Ended, Parts, Server};
 use weir_raft::disk::sim::SimDisk;
 use weir_raft::host::{Host, Observer, Random, Threads};
-use weir_raft::{Groups, Retention};
+use weir_raft::{FeatureLevels, Groups, Retention};
 
 pub(super) const CLIENT_PORT: u16 = 7400;
 pub(super) const PEER_PORT: u16 = 7401;
@@ -49,6 +49,8 @@ impl Volume {
 pub(super) struct Machine {
     pub(super) config: RefCell<Config>,
     pub(super) retention: Retention,
+    /// Those that the installed program knows.
+    pub(super) levels: Cell<FeatureLevels>,
     pub(super) volume: RefCell<Volume>,
     /// Its own disk, while another is in its place.
     pub(super) set_aside: RefCell<Option<Volume>>,
@@ -142,7 +144,7 @@ impl Machine {
             connector: net::connector_on(hardware.clone()),
             wall: Arc::new(move || hardware.wall()),
             observer: self.observer.clone(),
-            levels: weir_raft::FeatureLevels::KNOWN,
+            levels: self.levels.get(),
         }
     }
 }

@@ -10,6 +10,7 @@ use weir_proto::v1;
 /// Moves tenants between tiers, gives and removes exceptions, and forgives what they have used.
 pub(super) async fn keep_setting_terms(nodes: Rc<Nodes>) {
     let scene = &nodes.scene;
+    scene.accounts_opened().await;
     while !scene.is_healed() {
         scene.pause_ms(1_000..5_000).await;
         let mut update = v1::UpdateTenantRequest {
@@ -33,6 +34,7 @@ pub(super) async fn keep_setting_terms(nodes: Rc<Nodes>) {
 /// Reads the ledger and takes what it has read. Some answers count as lost, and some takes arrive again after the next.
 pub(super) async fn keep_billing(nodes: Rc<Nodes>) {
     let (scene, target) = (&nodes.scene, &nodes.scene.targets.metered);
+    scene.accounts_opened().await;
     let mut earlier = None;
     while scene.goes_on() {
         scene.pause_ms(2_000..6_000).await;

@@ -10,6 +10,7 @@
 //! | slot holders | use it too, for calls that run for seconds, and some die in the middle |
 //! | reporters | use it in some runs, for a target that follows providers whose limits change, and pass on their responses |
 //! | prepayers | use it in some runs, for bursts of calls so dense that it prepays them |
+//! | HTTP callers | use the HTTP API of any node in some runs, misbehave like raw callers, and record each request and answer |
 //! | probes | ask each shard for admissions that must pass, and flood one during overloads |
 //! | the operator | puts and changes policies, and reads targets from every node |
 //! | the accountant | sets the terms of tenants, and reads and takes the ledger |
@@ -17,6 +18,8 @@
 //!
 //! Raw callers retry, duplicate, straggle, abandon calls, die, and release late, twice or at another target. They stop
 //! misbehaving when the faults end. Library callers show that the shipped client keeps its side of the promises.
+//!
+//! In a run with an upgrade, the targets with accounts and their callers begin only when the cluster accepts their policies.
 //!
 //! All share one `Scene`, which has the dice and writes the [`Record`]. Callers decide nothing about right and wrong:
 //! they write down what happened, and the [judge](crate::judge) reads it afterwards. Workload and judge both derive the
@@ -27,6 +30,7 @@
 
 mod accountant;
 mod changing_provider;
+pub(crate) mod http;
 mod library;
 mod nodes;
 mod operator;
@@ -84,6 +88,10 @@ pub struct Setting {
     pub follows_providers: bool,
     /// True for one more target, whose calls are prepaid.
     pub prepays: bool,
+    /// True for one more target, whose callers use the HTTP API.
+    pub calls_over_http: bool,
+    /// True if the cluster begins under the third rules, and is upgraded while the faults last.
+    pub upgrades: bool,
 }
 
 impl Setting {
@@ -128,6 +136,7 @@ async fn host(scene: Rc<Scene>, mode: Mode, is_first: bool) -> turmoil::Result {
             reporter::plan_changes(&scene);
         }
         scene.open();
+        spawn_local(operator::create_scoped_targets(nodes.clone()));
         spawn_local(operator::change_policies(nodes.clone()));
         spawn_local(accountant::keep_setting_terms(nodes.clone()));
         for target in &scene.targets.roomy {
@@ -142,6 +151,9 @@ async fn host(scene: Rc<Scene>, mode: Mode, is_first: bool) -> turmoil::Result {
     for _ in 0..RAW_CALLERS {
         spawn_local(raw::keep_calling(nodes.clone()));
         spawn_local(raw::keep_calling_with_labels(nodes.clone()));
+    }
+    if scene.setting.calls_over_http {
+        http::start(&scene);
     }
     library::run(&scene, mode).await
 }

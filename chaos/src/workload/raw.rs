@@ -88,6 +88,7 @@ pub(super) async fn keep_calling(nodes: Rc<Nodes>) {
 /// The same at the metered target. The pauses are longer, since a spent budget answers at once.
 pub(super) async fn keep_calling_with_labels(nodes: Rc<Nodes>) {
     let scene = &nodes.scene;
+    scene.accounts_opened().await;
     let mut quirks = quirks(scene);
     while scene.goes_on_scoped() {
         let labels = [(MODEL, scene.choose(&MODELS)), (USER, scene.choose(&USERS))];

@@ -1,8 +1,10 @@
 //! What the callers of a simulated run saw. Times are microseconds of simulated time, unless they say otherwise.
 
+use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::hash::{Hash, Hasher};
+use std::time::Duration;
 use weir_client::provider::Verdict;
 use weir_kit::history::{Call, History};
 use weir_proto::error::Reason;
@@ -11,9 +13,11 @@ use weir_proto::v1::{self, admit_response::Decision};
 /// The callers' side of a run. `Display` prints it in order of time.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Record {
-    /// Every request that was sent without the library, in that order.
+    /// Every request of gRPC that was sent without the library, in that order.
     pub exchanges: Vec<Exchange>,
-    /// Every logical call. Those of raw callers have no mode.
+    /// Likewise for the HTTP API.
+    pub http: Vec<HttpExchange>,
+    /// Every logical call. Those of raw and HTTP callers have no mode.
     pub history: History,
     /// Ungated calls that the library gave up reporting.
     pub reports_lost: u64,
@@ -72,6 +76,59 @@ pub struct Exchange {
     pub expect: Expect,
     /// `None` if none came.
     pub reply: Option<(Moment, Reply)>,
+}
+
+/// One request of the HTTP API to one node.
+#[derive(Clone, Debug, PartialEq)]
+pub struct HttpExchange {
+    /// Index of the node among the endpoints.
+    pub node: usize,
+    /// Just before it was sent.
+    pub sent: Moment,
+    /// Where it was posted.
+    pub path: &'static str,
+    /// What was posted.
+    pub body: Value,
+    /// `None` if its caller has hung up, or the connection has ended.
+    pub reply: Option<(Moment, HttpReply)>,
+}
+
+/// An answer of the HTTP API.
+#[derive(Clone, Debug, PartialEq)]
+pub struct HttpReply {
+    /// The HTTP status.
+    pub status: u16,
+    /// Its JSON, or else its text.
+    pub body: Value,
+}
+
+impl HttpReply {
+    /// True for a success, a deferral or a rejection.
+    pub fn is_decided(&self) -> bool {
+        matches!(self.status, 200 | 409 | 422 | 429)
+    }
+
+    /// True if it lets a call through in an outage.
+    pub fn is_ungated(&self) -> bool {
+        self.body["ungated"] == true
+    }
+
+    /// That of its problem; empty for a success.
+    pub fn reason(&self) -> &str {
+        self.body["reason"].as_str().unwrap_or("")
+    }
+
+    /// The value of a field in milliseconds; zero if it is missing.
+    pub fn time(&self, field: &str) -> Duration {
+        let millis = self.body[field].as_f64().unwrap_or(0.0);
+        Duration::from_micros((millis * 1_000.0).round() as u64)
+    }
+}
+
+impl fmt::Display for HttpReply {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.status, self.body)
+    }
 }
 
 /// A request of the gRPC API.
@@ -213,6 +270,15 @@ impl Record {
                 ));
             }
         }
+        for it in &self.http {
+            let (number, node) = (it.sent.order, it.node + 1);
+            let request = format!("request {number} to node {node}: {} {}", it.path, it.body);
+            lines.push((it.sent.at_us, request));
+            if let Some((received, reply)) = &it.reply {
+                let reply = format!("reply {number} of node {node}: {reply}");
+                lines.push((received.at_us, reply));
+            }
+        }
         for Call {
             admission,
             target,
@@ -254,7 +320,7 @@ impl fmt::Display for Record {
 }
 
 /// A duration in microseconds.
-pub(crate) fn micros(duration: std::time::Duration) -> u64 {
+pub(crate) fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 

@@ -97,6 +97,7 @@ pub(super) fn start(scene: &Rc<Scene>, client: &Client) {
 
 async fn keep_calling(scene: Rc<Scene>, client: Client, (tenant, waits): (Tenant, Waits)) {
     let target = &scene.targets.followed;
+    scene.accounts_opened().await;
     while scene.goes_on_scoped()
         && let Some((api, model, family)) = scene.choose(&ROUTES)
     {

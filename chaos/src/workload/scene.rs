@@ -3,13 +3,15 @@
 use super::changing_provider::ChangingProvider;
 use super::provider::Provider;
 use super::record::{
-    Exchange, Expect, Moment, Prepaid, Record, Reply, Request, Responded, micros, now_us,
+    Exchange, Expect, HttpExchange, HttpReply, Moment, Prepaid, Record, Reply, Request, Responded,
+    micros, now_us,
 };
 use super::targets::{REQUESTS, Targets, Tenant};
 use super::{SCOPED_DRAIN, Setting};
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{Rng, SeedableRng};
+use serde_json::Value;
 use std::cell::{Cell, RefCell};
 use std::ops::Range;
 use std::time::Duration;
@@ -28,8 +30,10 @@ pub(super) struct Scene {
     record: RefCell<Record>,
     /// Numbers moments and admissions.
     serial: Cell<u64>,
-    /// True once all targets exist.
+    /// True once the targets exist ...
     is_open: watch::Sender<bool>,
+    /// ... and false while those with accounts wait for an upgrade.
+    has_accounts: watch::Sender<bool>,
 }
 
 /// Where a call is in the record.
@@ -39,6 +43,10 @@ pub(super) struct CallId(usize);
 /// Where an exchange is in the record.
 #[derive(Clone, Copy)]
 pub(super) struct ExchangeId(usize);
+
+/// Likewise for one over HTTP.
+#[derive(Clone, Copy)]
+pub(super) struct HttpId(usize);
 
 /// Time and choices.
 impl Scene {
@@ -53,6 +61,7 @@ impl Scene {
             record: RefCell::default(),
             serial: Cell::new(0),
             is_open: watch::Sender::new(false),
+            has_accounts: watch::Sender::new(!setting.upgrades),
         }
     }
 
@@ -63,6 +72,18 @@ impl Scene {
     pub(super) async fn opened(&self) {
         // It cannot fail, because the sender is here.
         let _ = self.is_open.subscribe().wait_for(|is_open| *is_open).await;
+    }
+
+    pub(super) fn open_accounts(&self) {
+        self.has_accounts.send_replace(true);
+    }
+
+    pub(super) fn has_accounts(&self) -> bool {
+        *self.has_accounts.borrow()
+    }
+
+    pub(super) async fn accounts_opened(&self) {
+        let _ = self.has_accounts.subscribe().wait_for(|has| *has).await;
     }
 
     /// True while new calls may begin.
@@ -167,6 +188,24 @@ impl Scene {
 
     pub(super) fn replied(&self, id: ExchangeId, reply: Reply) {
         if let Some(exchange) = self.record.borrow_mut().exchanges.get_mut(id.0) {
+            exchange.reply = Some((self.moment(), reply));
+        }
+    }
+
+    pub(super) fn posted(&self, node: usize, path: &'static str, body: Value) -> HttpId {
+        let exchanges = &mut self.record.borrow_mut().http;
+        exchanges.push(HttpExchange {
+            node,
+            sent: self.moment(),
+            path,
+            body,
+            reply: None,
+        });
+        HttpId(exchanges.len() - 1)
+    }
+
+    pub(super) fn answered(&self, id: HttpId, reply: HttpReply) {
+        if let Some(exchange) = self.record.borrow_mut().http.get_mut(id.0) {
             exchange.reply = Some((self.moment(), reply));
         }
     }

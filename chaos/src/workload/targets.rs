@@ -57,10 +57,13 @@ pub(crate) struct Targets {
     pub(crate) followed: String,
     /// For prepayers, if the run has any: high caps, a quota and prices.
     pub(crate) prepaid: String,
+    /// For HTTP callers, if the run has any: two sliding limits.
+    pub(crate) http: String,
     /// For probes, one on each shard: a budget that is never used up.
     pub(crate) roomy: Vec<String>,
     has_followed: bool,
     has_prepaid: bool,
+    has_http: bool,
     shards: u32,
     spread_us: u64,
 }
@@ -84,6 +87,8 @@ impl Targets {
             has_followed: setting.follows_providers,
             prepaid: name("prepaid", 1),
             has_prepaid: setting.prepays,
+            http: name("http", 0),
+            has_http: setting.calls_over_http,
             roomy: (0..shards).map(|shard| name("roomy", shard)).collect(),
             shards,
             spread_us: Provider::spread_us(setting.tick),
@@ -116,7 +121,7 @@ impl Targets {
     }
 
     /// Each target with its first policy.
-    pub(super) fn policies(&self) -> Vec<(&str, v1::Policy)> {
+    pub(crate) fn policies(&self) -> Vec<(&str, v1::Policy)> {
         let only = |kind, cap, seconds| self.policy(vec![limit(REQUESTS, kind, cap, seconds)]);
         let mut policies = vec![
             (self.raw.as_str(), self.raw_policy(1)),
@@ -135,15 +140,19 @@ impl Targets {
             self.has_prepaid
                 .then(|| (self.prepaid.as_str(), self.prepaid_policy())),
         );
+        if self.has_http {
+            let limits = vec![
+                limit(REQUESTS, LimitKind::Sliding, 3, 1),
+                limit(TOKENS, LimitKind::Sliding, 400, 2),
+            ];
+            policies.push((self.http.as_str(), self.policy(limits)));
+        }
         policies
     }
 
-    /// The targets whose policies change, each with this version.
-    pub(super) fn changed_policies(&self, version: u64) -> Vec<(&str, v1::Policy)> {
-        let mut policies = vec![
-            (self.raw.as_str(), self.raw_policy(version)),
-            (&self.metered, self.metered_policy(version)),
-        ];
+    /// The targets with accounts whose policies change, each with this version.
+    pub(super) fn changed_scoped_policies(&self, version: u64) -> Vec<(&str, v1::Policy)> {
+        let mut policies = vec![(self.metered.as_str(), self.metered_policy(version))];
         policies.extend(self.followed_with_policy(version));
         policies
     }
@@ -178,7 +187,7 @@ impl Targets {
             send_spread_us: Some(self.spread_us),
             // The cap is promised only if no call uses more than it was charged.
             estimate: v1::Estimate::Reserve.into(),
-            // This key makes a shard switch to the newest rules first: the model knows no others.
+            // This key makes a shard leave the first rules before any call: the model does not know them.
             hold_max_us: Some(500_000),
             ..v1::Policy::default()
         }

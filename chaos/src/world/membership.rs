@@ -175,7 +175,7 @@ async fn edit(
     edited?.await.ok()?.ok()?.ok()
 }
 
-fn newest_catalog(stage: &Stage) -> Option<Arc<Catalog>> {
+pub(super) fn newest_catalog(stage: &Stage) -> Option<Arc<Catalog>> {
     let copies = stage
         .cluster
         .nodes()

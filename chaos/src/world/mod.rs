@@ -15,7 +15,8 @@
 //! `links` keeps all impairments, so that the end of one fault does not end another.
 //!
 //! Beside the faults, `health` restarts nodes as systemd would, and checks what only a look inside a node shows, such as
-//! two votes in one term. With the fault `membership`, an operator adds, removes and replaces nodes all the while.
+//! two votes in one term. With the fault `membership`, an operator adds, removes and replaces nodes all the while. With
+//! `upgrade`, another brings a cluster of the last release to the newest feature level.
 //!
 //! A run that passes must have shown something. Each fault therefore reports whether it *took hold*, which means that it
 //! is known to have met the cluster. One that keeps missing gets the cluster to itself for a while, and a run in which
@@ -32,6 +33,7 @@ mod report;
 mod run;
 mod scenario;
 mod stage;
+mod upgrade;
 
 pub use fault::Fault;
 pub use plan::Plan;

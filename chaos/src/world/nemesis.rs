@@ -117,7 +117,7 @@ impl Nemesis<'_> {
     fn not_taken_hold(&self) -> impl Iterator<Item = Fault> {
         self.plan.faults.iter().copied().filter(|fault| {
             // Callers try again by themselves, also after the faults.
-            let is_of_callers = fault.is_of_workload() && *fault != Fault::Membership;
+            let is_of_callers = fault.is_of_workload() && !fault.is_of_operator();
             !is_of_callers && !self.stage.has_taken_hold(*fault)
         })
     }

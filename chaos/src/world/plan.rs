@@ -26,6 +26,10 @@ const PROVIDERS_EVERY: u64 = 5;
 const PREPAID_EVERY: u64 = 7;
 /// Likewise for quiet spells.
 const QUIET_EVERY: u64 = 6;
+/// Likewise for callers of the HTTP API.
+const HTTP_EVERY: u64 = 8;
+/// Likewise for an upgrade.
+const UPGRADE_EVERY: u64 = 11;
 
 /// The shape of a run.
 #[derive(Clone)]
@@ -50,6 +54,8 @@ pub struct Plan {
     pub follows_providers: bool,
     /// True if a target has callers that prepay.
     pub prepays: bool,
+    /// True if a target has callers that use the HTTP API.
+    pub calls_over_http: bool,
     /// True if the last faults strike in quiet spells, or right after them.
     pub falls_quiet: bool,
     /// Played beside the faults.
@@ -61,6 +67,8 @@ impl Plan {
     pub fn draw(seed: u64) -> Plan {
         let mut rng = StdRng::seed_from_u64(seed);
         let kinds = rng.random_range(KINDS);
+        let mut drawn = Fault::value_variants().to_vec();
+        drawn.retain(|fault| *fault != Fault::Upgrade);
         let mut plan = Plan {
             seed,
             nodes: if rng.random_bool(0.7) { 3 } else { 5 },
@@ -74,17 +82,18 @@ impl Plan {
                 cache_bytes: rng.random_range(8..=128) * 1024,
                 ..Retention::default()
             },
-            faults: Fault::value_variants()
-                .choose_multiple(&mut rng, kinds)
-                .copied()
-                .collect(),
+            faults: drawn.choose_multiple(&mut rng, kinds).copied().collect(),
             overlap: rng.random_range(2..=3),
             // Not drawn, so that all other seeds mean the runs that they meant without it.
             follows_providers: seed % PROVIDERS_EVERY == 1,
             prepays: seed % PREPAID_EVERY == 2,
+            calls_over_http: seed % HTTP_EVERY == 4,
             falls_quiet: seed % QUIET_EVERY == 4,
             scenario: None,
         };
+        if seed % UPGRADE_EVERY == 3 {
+            plan.faults.insert(Fault::Upgrade);
+        }
         if plan.changes_members() {
             // It would never take hold.
             plan.faults.remove(&Fault::EmptyDisk);
@@ -98,6 +107,10 @@ impl Plan {
 
     pub(super) fn changes_members(&self) -> bool {
         self.faults.contains(&Fault::Membership)
+    }
+
+    pub(super) fn upgrades(&self) -> bool {
+        self.faults.contains(&Fault::Upgrade)
     }
 
     /// True if a majority of each shard's voters has the right time throughout.
@@ -151,6 +164,9 @@ impl fmt::Display for Plan {
         }
         if self.prepays {
             writeln!(f, "a target has callers that prepay")?;
+        }
+        if self.calls_over_http {
+            writeln!(f, "a target has callers that use the HTTP API")?;
         }
         if self.falls_quiet {
             writeln!(f, "the last faults meet shards that rest")?;

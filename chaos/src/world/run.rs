@@ -3,11 +3,11 @@
 use super::links::LATENCY_MIN;
 use super::plan::{END, FAULTS};
 use super::stage::Stage;
-use super::{Fault, Plan, Report, Violation, health, membership, nemesis};
+use super::{Fault, Plan, Report, Violation, health, membership, nemesis, upgrade};
 use crate::judge::{self, Logs};
 use crate::sim::{Cluster, ClusterOptions};
 use crate::workload::{Record, Setting, Workload};
-use futures::future::{join, join_all, join3, join5, select};
+use futures::future::{join_all, join3, join4, join5, select};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use std::cell::Cell;
@@ -65,13 +65,13 @@ pub fn run(plan: &Plan, set_clocks: fn(Duration)) -> Run {
     let setting = setting(plan, &cluster, &mut rng);
     let workload = Workload::in_turmoil(&mut sim, &setting);
     let stage = Stage::new(sim, cluster, &workload.hosts(), plan, rng);
-    stage.report.borrow_mut().faults = plan
-        .faults
-        .iter()
-        .map(|fault| (fault.to_string(), 0))
-        .collect();
+    let wanted = plan.faults.iter().map(|fault| (fault.to_string(), 0));
+    stage.report.borrow_mut().faults = wanted.collect();
     if plan.changes_members() {
         membership::found_with_few(&stage);
+    }
+    if plan.upgrades() {
+        upgrade::found_with_old_program(&stage);
     }
     play(&stage, plan, set_clocks);
 
@@ -93,10 +93,9 @@ pub fn run(plan: &Plan, set_clocks: fn(Duration)) -> Run {
     require_faults(plan, &mut report);
     let mut hasher = DefaultHasher::new();
     (&record, &timeline, logs.fingerprint()).hash(&mut hasher);
-    stage
-        .cluster
-        .nodes()
-        .for_each(|node| stage.cluster.files(node).hash(&mut hasher));
+    for node in stage.cluster.nodes() {
+        stage.cluster.files(node).hash(&mut hasher);
+    }
     report.fingerprint = hasher.finish();
     Run {
         report,
@@ -130,6 +129,8 @@ fn setting(plan: &Plan, cluster: &Cluster, rng: &mut StdRng) -> Setting {
         clocks_are_right: plan.keeps_most_clocks_right(),
         follows_providers: plan.follows_providers,
         prepays: plan.prepays,
+        calls_over_http: plan.calls_over_http,
+        upgrades: plan.upgrades(),
     }
 }
 
@@ -138,7 +139,11 @@ fn play(stage: &Stage, plan: &Plan, set_clocks: fn(Duration)) {
     // Faults go first in each tick: they may wait for an exit, which the supervisor clears.
     let mut all = pin!(join5(
         inject_faults(stage, plan),
-        join(membership::check_settled(stage), health::check_peers(stage)),
+        join3(
+            membership::check_settled(stage),
+            health::check_peers(stage),
+            upgrade::check_switched(stage)
+        ),
         join_all(cluster.nodes().map(|node| health::supervise(stage, node))),
         join_all(
             cluster
@@ -176,7 +181,12 @@ async fn inject_faults(stage: &Stage, plan: &Plan) {
             membership::change_members(stage).await;
         }
     };
-    let faults = Box::pin(join3(script, operator, nemesis::run(stage, plan)));
+    let upgrader = async {
+        if plan.upgrades() {
+            upgrade::upgrade(stage).await;
+        }
+    };
+    let faults = Box::pin(join4(script, operator, upgrader, nemesis::run(stage, plan)));
     // Dropping the faults that are still in force mends them.
     drop(select(pin!(stage.sleep_until(FAULTS.end)), faults).await);
     stage.note("all is mended".into());

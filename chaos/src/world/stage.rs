@@ -160,6 +160,10 @@ impl Stage {
         Undo::new(|| self.ended.update(|count| count + 1))
     }
 
+    pub(super) fn is_any_fault_in_force(&self) -> bool {
+        self.begun.get() > self.ended.get()
+    }
+
     /// For a fault that has just begun: tells from now on whether it has had a whole cluster to itself.
     pub(super) fn watch_for_other_faults(&self) -> impl Fn() -> bool {
         let begun = self.begun.get();

@@ -1,5 +1,6 @@
 //! The judge of simulations finds nothing in a healthy run, and each violation that is planted in its record.
 
+use serde_json::{Value, json};
 use std::rc::Rc;
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use weir_chaos::Cluster;
 use weir_chaos::judge::logs::{Accounts, Entry, Log, Shards};
 use weir_chaos::judge::{Check, Finding, Logs, simulated};
 use weir_chaos::sim::ClusterOptions;
-use weir_chaos::workload::record::{Exchange, Expect, Reply, Request};
+use weir_chaos::workload::record::{Exchange, Expect, HttpExchange, HttpReply, Reply, Request};
 use weir_chaos::workload::{Record, Setting, Workload};
 use weir_client::Mode;
 use weir_client::provider::Verdict;
@@ -29,8 +30,12 @@ struct Run {
     shards: Shards,
 }
 
-/// Its only fault is that all callers are cut off for a while. The logs of one node are enough to plant in.
-static HEALTHY: LazyLock<Run> = LazyLock::new(|| {
+static HEALTHY: LazyLock<Run> = LazyLock::new(|| simulate(false));
+static OVER_HTTP: LazyLock<Run> = LazyLock::new(|| simulate(true));
+
+/// A run with HTTP callers, or else with reporters and prepayers. Its only fault is that all callers are cut off for a while.
+/// The logs of one node are enough to plant in.
+fn simulate(calls_over_http: bool) -> Run {
     let tick = Duration::from_millis(5);
     let mut sim = turmoil::Builder::new()
         .rng_seed(1)
@@ -58,8 +63,10 @@ static HEALTHY: LazyLock<Run> = LazyLock::new(|| {
         policy_changes: vec![20 * SECOND, 24 * SECOND],
         overloads: Vec::new(),
         clocks_are_right: true,
-        follows_providers: true,
-        prepays: true,
+        follows_providers: !calls_over_http,
+        prepays: !calls_over_http,
+        calls_over_http,
+        upgrades: false,
     };
     let workload = Workload::in_turmoil(&mut sim, &setting);
     while sim.elapsed() < setting.end {
@@ -78,7 +85,7 @@ static HEALTHY: LazyLock<Run> = LazyLock::new(|| {
         record: workload.finish(),
         shards,
     }
-});
+}
 
 impl Run {
     fn findings(self) -> Vec<Finding> {
@@ -161,6 +168,16 @@ impl Run {
             .filter(|it| it.expect == Expect::Pass && it.answer().is_some())
     }
 
+    /// The last request over HTTP whose answer has this field, and that answer.
+    fn http_with(&mut self, path: &str, field: &str) -> (&mut Value, &mut HttpReply) {
+        let exchanges = self.record.http.iter_mut().filter(|it| it.path == path);
+        let mut answered = exchanges
+            .filter_map(|HttpExchange { body, reply, .. }| Some((body, &mut reply.as_mut()?.1)));
+        answered
+            .rfind(|(_, reply)| reply.body.get(field).is_some())
+            .unwrap()
+    }
+
     fn calls(&mut self, mode: Option<Mode>) -> impl Iterator<Item = &mut Call> {
         self.record
             .history
@@ -176,7 +193,12 @@ impl Run {
 
 #[track_caller]
 fn finds(check: Check, plant: impl FnOnce(&mut Run)) {
-    let mut run = HEALTHY.clone();
+    finds_in(&HEALTHY, check, plant);
+}
+
+#[track_caller]
+fn finds_in(healthy: &Run, check: Check, plant: impl FnOnce(&mut Run)) {
+    let mut run = healthy.clone();
     plant(&mut run);
     let findings = run.findings();
     assert!(
@@ -317,6 +339,9 @@ fn sends_that_nothing_allowed() {
     let closed = Some(Mode::Closed);
     finds(Check::SentInTime, |run| {
         run.sends(closed).last().unwrap().sent_us += 50_000
+    });
+    finds(Check::SentInTime, |run| {
+        run.sends(None).last().unwrap().sent_us -= 100_000
     });
     finds(Check::SentInTime, |run| {
         run.sends(Some(Mode::Open))
@@ -580,4 +605,64 @@ fn prepaid_calls_that_are_too_dense_too_late_or_not_booked() {
         run.record.prepaid.insert(0, twice);
     });
     finds(Check::LedgerAddsUp, |run| _ = run.record.prepaid.pop());
+}
+
+#[test]
+fn a_healthy_run_over_http_breaks_no_promise() {
+    assert_eq!(OVER_HTTP.clone().findings(), []);
+    let counts = OVER_HTTP.record.counts();
+    for event in ["http-call-granted", "http-hedged-call", "http-unnamed-call"] {
+        assert!(counts.contains_key(event), "no {event} in {counts:?}");
+    }
+}
+
+#[test]
+fn http_answers_that_the_log_does_not_bear_out() {
+    let finds = |check, plant: fn(&mut Run)| finds_in(&OVER_HTTP, check, plant);
+    finds(Check::AcknowledgedSurvives, |run| {
+        run.http_with("/v1/admit", "charged").1.body["charged"]["tokens"] = 1.into()
+    });
+    finds(Check::AcknowledgedSurvives, |run| {
+        run.http_with("/v1/admit", "place").1.body["place"] = 99.into()
+    });
+    finds(Check::AcknowledgedSurvives, |run| {
+        run.http_with("/v1/release", "status").1.body["status"] = "expired".into()
+    });
+    finds(Check::RefusedNeverHappens, |run| {
+        let (_, reply) = run.http_with("/v1/release", "status");
+        (reply.status, reply.body) = (503, json!({"reason": "NO_QUORUM"}));
+    });
+    finds(Check::NoPhantom, |run| {
+        run.record.http.retain(|it| it.path != "/v1/extend")
+    });
+    finds(Check::Expected, |run| {
+        run.http_with("/v1/admit", "place").1.status = 500
+    });
+}
+
+#[test]
+fn http_calls_that_are_too_dense_ungated_or_charged_twice() {
+    let finds = |check, plant: fn(&mut Run)| finds_in(&OVER_HTTP, check, plant);
+    finds(Check::CapByArrivals, |run| {
+        let calls = run.calls(None).filter(|it| it.target.ends_with("/http"));
+        calls
+            .flat_map(|it| &mut it.arrivals)
+            .for_each(|it| it.at_us /= 3)
+    });
+    finds(Check::OutageMode, |run| {
+        run.http_with("/v1/admit", "charged").1.body["ungated"] = true.into()
+    });
+    finds(Check::OneEffect, |run| {
+        let named = run
+            .record
+            .http
+            .iter_mut()
+            .filter_map(|it| it.body.get_mut("attempt"));
+        named.for_each(|attempt| *attempt = "1".into())
+    });
+}
+
+#[test]
+fn a_target_that_never_gets_its_policy() {
+    finds(Check::UpgradeEnds, |run| run.setting.calls_over_http = true);
 }

@@ -80,7 +80,7 @@ impl Target {
     /// A sleeper that has to return before its start is not expected while it is due.
     pub(super) fn unexpected_for(&self, outlook: &Outlook, charge: &Charge) -> u64 {
         let is_early = self.expected(outlook, charge) > self.longest_absence(outlook, charge);
-        u64::from(is_early) * self.lapse()
+        u64::from(is_early && !self.trusts_sleepers) * self.lapse()
     }
 
     /// A sleeper allows for the average lateness.

@@ -120,7 +120,9 @@ impl<'a> Register<'a> {
             "an ask gets a grant that it does not hold",
         ))?;
         // An election in between may have held cluster time back.
-        charge.started_by_us = charge.started_by_us.max(at.applied_us + admitted.start_in);
+        let told_us = at.applied_us + admitted.start_in;
+        charge.starts_after_us = charge.starts_after_us.min(told_us);
+        charge.started_by_us = charge.started_by_us.max(told_us);
         attempt.ask = ask.ask;
         Ok(())
     }

@@ -26,7 +26,9 @@ pub(crate) struct Charge<'a> {
     /// The policy that was in force.
     pub(crate) policy: &'a Policy,
     pub(crate) start_us: u64,
-    /// The simulated time by which that start had come.
+    /// The simulated time before which no answer has let it start ...
+    pub(crate) starts_after_us: u64,
+    /// ... and the one by which that start had come.
     pub(crate) started_by_us: u64,
     /// How much later it may be sent: its reply window, or what its caller has confirmed.
     pub(crate) within_us: u64,
@@ -58,6 +60,7 @@ impl<'a> Charge<'a> {
             signs_of_life_us: vec![at.applied_us],
             policy,
             start_us: at.now_us + admitted.start_in,
+            starts_after_us: at.applied_us + admitted.start_in,
             started_by_us: at.applied_us + admitted.start_in,
             within_us: admitted.reply_window,
             ended_us: None,
@@ -80,6 +83,7 @@ impl<'a> Charge<'a> {
             signs_of_life_us: Vec::new(),
             policy,
             start_us: at.now_us.saturating_sub(report.age),
+            starts_after_us: 0,
             started_by_us: at.applied_us,
             within_us: policy.reply_window.unwrap_or(0),
             ended_us: Some(at.now_us),

@@ -38,7 +38,9 @@ pub(super) fn start(scene: &Rc<Scene>) -> turmoil::Result<Client> {
 }
 
 async fn keep_calling(scene: Rc<Scene>, client: Client, tenant: Tenant) {
-    for begins_at in (1..).map(|burst| BURST_EVERY * burst) {
+    scene.accounts_opened().await;
+    let bursts = (1..).map(|burst| BURST_EVERY * burst);
+    for begins_at in bursts.skip_while(|at| until(*at + BURST).is_zero()) {
         sleep(until(begins_at)).await;
         if !scene.goes_on_scoped() {
             return;

@@ -36,6 +36,7 @@ async fn keep_calling(
     (tenant, waits, runs_ms): (Tenant, Waits, Range<u64>),
 ) {
     let target = &scene.targets.hosted;
+    scene.accounts_opened().await;
     while scene.goes_on_scoped() {
         let call = Call::new(target, tenant.name, tenant.priority)
             .id(scene.new_admission())

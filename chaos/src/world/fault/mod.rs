@@ -93,6 +93,8 @@ pub enum Fault {
     WrongWalls,
     /// All wall clocks jump together, and the lead moves. Later they jump back.
     AllWallsJump,
+    /// The nodes know only feature level 3, and get the new program one at a time. Then the level is raised.
+    Upgrade,
 }
 
 /// Where a fault strikes.
@@ -162,16 +164,18 @@ impl Fault {
             Fault::QuietRestart => peers::quiet_restart(stage, aim).await,
             Fault::WrongWalls => walls::set_minority_wrong(stage, aim).await,
             Fault::AllWallsJump => walls::set_all_wrong(stage, aim).await,
-            Fault::PolicyChange | Fault::Overload | Fault::Membership => false,
+            Fault::PolicyChange | Fault::Overload | Fault::Membership | Fault::Upgrade => false,
         }
     }
 
     /// True if callers or the operator bring it about, at times of their own.
     pub(super) fn is_of_workload(self) -> bool {
-        matches!(
-            self,
-            Fault::PolicyChange | Fault::Overload | Fault::Membership
-        )
+        self.is_of_operator() || matches!(self, Fault::PolicyChange | Fault::Overload)
+    }
+
+    /// True if an operator brings it about, who stops when the faults end.
+    pub(super) fn is_of_operator(self) -> bool {
+        matches!(self, Fault::Membership | Fault::Upgrade)
     }
 
     /// True if a node may lose a snapshot to it and yet keep running.

@@ -2,6 +2,7 @@
 //!
 //! A seed means another run after almost any change of the code; a scenario keeps its meaning.
 
+mod features;
 mod peers;
 mod rest;
 
@@ -29,6 +30,8 @@ pub struct Scenario {
     pub about: &'static str,
     /// The checks that it must fail, because it takes Weir beyond what it promises.
     pub(super) breaks: &'static [Check],
+    /// Adds to its plan what the usual workload lacks.
+    prepare: fn(&mut Plan),
     /// `None` if it did not get the cluster where it wanted it.
     pub(super) script: for<'a> fn(&'a Stage) -> LocalBoxFuture<'a, Option<()>>,
 }
@@ -39,93 +42,123 @@ pub static SCENARIOS: &[Scenario] = &[
         name: "leader-killed",
         about: "a leader is killed, and returns ten seconds later",
         breaks: &[],
+        prepare: as_usual,
         script: |stage| Box::pin(strike_leader(stage, Fault::Kill, 10 * SECOND)),
     },
     Scenario {
         name: "refused-after-unknown",
         about: "asks commit after their callers were refused in closed mode; none was told that nothing happened",
         breaks: &[],
+        prepare: as_usual,
         script: |stage| Box::pin(refused_after_unknown(stage)),
     },
     Scenario {
         name: "drift-beyond-guard",
         about: "a leader's clock runs 50 % fast: windows exceed the cap, and nothing else breaks",
         breaks: &[Check::CapByArrivals, Check::TimeNotFast],
+        prepare: as_usual,
         script: |stage| Box::pin(drift_beyond_guard(stage)),
     },
     Scenario {
         name: "purge-before-apply",
         about: "a deposed, starved leader gets a snapshot while it still has entries to apply; no shard dies",
         breaks: &[],
+        prepare: as_usual,
         script: |stage| Box::pin(purge_before_apply(stage)),
     },
     Scenario {
         name: "transfer-to-dying-node",
         about: "the next leader dies in a transfer, and the third node is drained; the old leader leads again",
         breaks: &[],
+        prepare: as_usual,
         script: |stage| Box::pin(transfer_to_dying_node(stage, false)),
     },
     Scenario {
         name: "drain-to-dying-node",
         about: "the same during a drain, which must fail and let its node lead again",
         breaks: &[],
+        prepare: as_usual,
         script: |stage| Box::pin(transfer_to_dying_node(stage, true)),
     },
     Scenario {
         name: "empty-majority",
         about: "two nodes start on empty disks; they found no new cluster beside the third",
         breaks: &[],
+        prepare: as_usual,
         script: |stage| Box::pin(empty_majority(stage)),
     },
     Scenario {
         name: "empty-disks-in-turn",
         about: "two nodes lose their disks, one after the other; they do not go on from an old snapshot",
         breaks: &[],
+        prepare: as_usual,
         script: |stage| Box::pin(empty_disks_in_turn(stage)),
     },
     Scenario {
         name: "addresses-swapped",
         about: "nodes swap their addresses again and again; each time they find each other, and none stays refused",
         breaks: &[],
+        prepare: as_usual,
         script: |stage| Box::pin(peers::again_and_again(stage, Fault::AddressSwap)),
     },
     Scenario {
         name: "names-stale",
         about: "for a while names lead to the wrong nodes; nodes and clients give up the connections that they made then",
         breaks: &[],
+        prepare: as_usual,
         script: |stage| Box::pin(peers::again_and_again(stage, Fault::StaleNames)),
     },
     Scenario {
         name: "peer-port-closed",
         about: "nothing can connect to a leader's peer port; all nodes know it, and the others take over",
         breaks: &[],
+        prepare: as_usual,
         script: |stage| Box::pin(peers::leader_behind_firewall(stage)),
     },
     Scenario {
         name: "quiet-rolling-restart",
         about: "leaders restart without a pause while nobody calls, and each gets its shards back",
         breaks: &[],
+        prepare: as_usual,
         script: |stage| Box::pin(peers::quiet_rolling_restart(stage)),
     },
     Scenario {
         name: "leader-lost-at-rest",
         about: "the leader of a shard that rests gets slow links, is cut off, dies and goes deaf; each time another takes over",
         breaks: &[],
+        prepare: as_usual,
         script: |stage| Box::pin(rest::leader_lost(stage)),
     },
     Scenario {
         name: "leader-kept-at-rest",
         about: "a shard that rests keeps its leader whatever a follower does, and writes and hands over at the first attempt",
         breaks: &[],
+        prepare: as_usual,
         script: |stage| Box::pin(rest::leader_kept(stage)),
     },
+    Scenario {
+        name: "long-polls-lose-their-nodes",
+        about: "the nodes under HTTP callers die, pause, stop, lose power and lose their quorum; each call is charged once",
+        breaks: &[],
+        prepare: features::with_http,
+        script: |stage| Box::pin(features::long_polls_lose_their_nodes(stage)),
+    },
+    Scenario {
+        name: "leader-misses-the-switch",
+        about: "a leader dies as the feature level is raised and catches up by a snapshot, and then all lose power; replicas agree",
+        breaks: &[],
+        prepare: features::with_upgrade,
+        script: |stage| Box::pin(features::leader_misses_the_switch(stage)),
+    },
 ];
+
+fn as_usual(_: &mut Plan) {}
 
 impl Scenario {
     /// Its plan. The seed decides all that the script leaves open.
     pub fn plan(&'static self, seed: u64) -> Plan {
         let drawn = Plan::draw(seed);
-        Plan {
+        let mut plan = Plan {
             nodes: 3,
             retention: Retention {
                 snapshot_entries: 50,
@@ -134,10 +167,13 @@ impl Scenario {
             faults: BTreeSet::new(),
             follows_providers: false,
             prepays: false,
+            calls_over_http: false,
             falls_quiet: false,
             scenario: Some(self),
             ..drawn
-        }
+        };
+        (self.prepare)(&mut plan);
+        plan
     }
 }
 
