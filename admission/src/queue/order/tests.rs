@@ -1,5 +1,6 @@
 //! Tests the tree against a sorted list, and its bounds on size and height.
 
+use super::node::NODE_ENTRIES_MAX;
 use super::*;
 use proptest::prelude::*;
 
