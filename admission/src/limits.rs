@@ -41,8 +41,8 @@ pub const HORIZON_MAX: Micros = SECOND;
 pub const HORIZON_DEFAULT: Micros = 30_000;
 /// Largest safety margin for estimated costs, in thousandths of a standard deviation.
 pub const SIGMAS_MILLI_MAX: u32 = 10_000;
-/// Default safety margin, likewise. Measured: with 0, 0.6 % of calls get a 429; 1250 is enough for fixed
-/// windows.
+/// Default safety margin, likewise. Without one, some calls get a 429. A provider with sliding windows
+/// needs more than one with fixed windows.
 pub const SIGMAS_MILLI_DEFAULT: u32 = 2_500;
 /// Longest deadline, Retry-After or age that a caller may send.
 pub const CALLER_DURATION_MAX: Micros = PERIOD_MAX;
@@ -75,7 +75,7 @@ pub const BATCH_OPERATIONS_MAX: usize = 512;
 /// Operations whose records are prefetched together: enough to overlap the reads, few enough for the records,
 /// about 1 KiB per operation, to stay in the cache until they are used.
 pub(crate) const PREFETCH_MAX: usize = 64;
-/// Queues whose digests are kept during such a run. Searching them all costs a sixth of computing one.
+/// Queues whose digests are kept during such a run. Searching them all costs less than computing one.
 pub(crate) const QUEUE_DIGESTS_MAX: usize = 8;
 /// Expired records of each kind that one operation sweeps. Bounds the cost of an operation.
 pub const SWEEP_PER_OPERATION_MAX: usize = 64;
@@ -115,7 +115,7 @@ pub const RETURN_SAMPLES: u32 = 16;
 /// lost, and early returns cost asks.
 pub const MISSING_USUAL: u32 = 128;
 /// After this many callers in a row that returned in time, nobody starts out of order. With 4, a fleet that loses a
-/// fifth of its callers would leave 2 % of the cap unused.
+/// fifth of its callers would leave a part of the cap unused.
 pub const PUNCTUAL_MIN: u32 = 16;
 /// From this average of oversleeping on, a priority keeps its claim while its queue is empty. One caller that is very
 /// late does not reach it.
@@ -156,7 +156,7 @@ pub const RETRY_IN_MIN: Micros = 1_000;
 /// Credit that an idle priority can save, in nanoseconds of cap time.
 pub const PRIORITY_CREDIT_NS: i128 = 200_000_000;
 /// How far a priority or tenant that waits can fall behind and still catch up, likewise. Others use what its callers
-/// sleep through: with the credit of an idle one, shares would be off by 5 to 13 %.
+/// sleep through: with the credit of an idle one, it would not get its share.
 pub const WAITING_CREDIT_NS: i128 = 2_000_000_000;
 /// A priority that is this far behind, likewise, keeps lower ones from being granted beyond the horizon: half of what
 /// it can still catch up.
@@ -266,6 +266,8 @@ pub const STARVATION_LIMIT_MAX: u32 = 10_000;
 pub const STARVATION_TURNS_MAX: u64 = 64;
 /// Accounts with use, per target: about 200 MB. Beyond it, calls that would open another are rejected.
 pub const ACCOUNTS_MAX: usize = 1 << 20;
+/// Accounts up to which a new policy opens more, for copies of use. The rest of the table is left to new tenants.
+pub const ACCOUNTS_COPIED_MAX: usize = ACCOUNTS_MAX / 4 * 3;
 /// Calls per target that wait for accounts of their own tenants: the other half of the tickets is for those with quota.
 pub const BLOCKED_MAX: u64 = TICKETS_PER_TARGET_MAX / 2;
 /// Tenants per target with a tier or an exception [of their own](crate::UpdateTenant).

@@ -227,8 +227,8 @@ impl Rules {
 
 /// Version 4, for upgrades.
 impl Rules {
-    /// An upgrade from version 1 forgets how far callers have overslept. Before, a replica kept what it had measured,
-    /// which version 1 does not store, so it could differ from one that had begun with a snapshot.
+    /// The upgrade forgets how far callers have overslept. Before, a replica kept what it had measured under version 1,
+    /// which does not store that, so it could differ from one that had begun with a snapshot.
     pub(crate) const fn forgets_unstored_returns(self) -> bool {
         self.includes(Rules::V4)
     }

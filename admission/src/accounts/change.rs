@@ -3,7 +3,7 @@
 //! A scope keeps its accounts if the new policy has the same one, or one that overlaps it. Within a scope, a limit goes
 //! on with the use of an old one that counted the same dimension in the same way, whatever its name and its caps. Names
 //! only decide among several such limits. If it replaces one of another kind or period, what that counted at the change
-//! counts as started then.
+//! counts as started then. `successors.rs` does the same between scopes with `each`.
 
 use super::limit::{Shape, Tracked};
 use super::scope::{Scope, shared_account};
@@ -76,13 +76,21 @@ fn with_limits(policy: &Policy, limits: Vec<Limit>) -> Policy {
 /// The limits before a change that no new one has continued, each with the time at which it was retired, if it was.
 type Unclaimed = Vec<(Option<Time>, Tracked)>;
 
+/// What the nearest limit of a shared scope says about a new one that overlaps it.
+struct Overlap {
+    scope: u64,
+    used: u64,
+    spent_until: Time,
+}
+
 impl Accounts {
     pub(crate) fn reply_windows(&self) -> Option<ReplyWindows> {
         self.reply_windows
     }
 
     /// Follows a new `policy` instead of the `former` one, and drops all queues. The `dimensions` are already those of the
-    /// new one, and `traffic` is the target's. Linear in the accounts if a limit with `each` changes its kind or period.
+    /// new one, and `traffic` is the target's. Linear in the accounts if a limit with `each` changes its kind, its
+    /// period or its scope.
     pub(crate) fn put(
         &mut self,
         now: Time,
@@ -94,7 +102,9 @@ impl Accounts {
         self.setup.secret.get_or_insert(secret);
         self.setup.retired.retain(|(until, _)| *until > now);
         let overlapping = self.used_by_overlapping(now, policy);
+        let predecessors = self.predecessors(policy);
         let scopes = self.setup.put_scopes(policy);
+        let succession = self.succession(now, predecessors, &scopes);
         let names = former.scoped_limits.iter().map(|limit| &limit.name);
         let ids: BTreeMap<_, _> = names
             .zip(self.setup.limits.iter().map(|it| it.id))
@@ -122,10 +132,8 @@ impl Accounts {
                 .iter()
                 .filter(|(retired, old)| !was_in_force && retired.is_none() && replaces(old));
             let replaced: Vec<_> = replaced.map(|(_, old)| old).collect();
-            let overlapping = overlapping.into_iter().filter(|(other, _)| other != scope);
-            let others = overlapping
-                .map(|(_, used)| used)
-                .reduce(u64::saturating_add);
+            let overlapping = || overlapping.iter().filter(|it| it.scope != *scope);
+            let others = overlapping().map(|it| it.used).reduce(u64::saturating_add);
             // Only a limit of whose calls nothing is known assumes its `initial_use`.
             let is_unknown = is_new && replaced.is_empty() && others.is_none();
             let meter = with_limits(policy, vec![limit.as_limit()]);
@@ -133,6 +141,11 @@ impl Accounts {
             tracked.follow(limit, dimensions);
             let others = others.unwrap_or(0).saturating_add(lost);
             self.inherit(now, (&mut tracked, limit.cap), &replaced, others);
+            for other in overlapping() {
+                self.keep_closed(now, &mut tracked, other.spent_until);
+            }
+            let position = self.setup.limits.len();
+            self.succeed(now, (&mut tracked, limit.cap), &succession, position);
             self.setup.limits.push(tracked);
         }
         self.setup.retire(now, old);
@@ -141,8 +154,8 @@ impl Accounts {
         self.queues.clear(policy, dimensions.width());
     }
 
-    /// For each shared limit whose scope is new, what the scopes that overlap it have used in its dimension, by their ids.
-    fn used_by_overlapping(&self, now: Time, policy: &Policy) -> Vec<Vec<(u64, u64)>> {
+    /// For each shared limit whose scope is new, what the scopes that overlap it have used in its dimension.
+    fn used_by_overlapping(&self, now: Time, policy: &Policy) -> Vec<Vec<Overlap>> {
         let Setup { scopes, limits, .. } = &self.setup;
         let used = |limit: &ScopedLimit| {
             let is_known = scopes
@@ -160,10 +173,11 @@ impl Accounts {
                         .iter()
                         .filter(|old| old.scope == scope.id && old.shape.is_related_to(&shape));
                     let nearest = related.min_by_key(|old| old.shape.per.abs_diff(shape.per))?;
-                    Some((
-                        scope.id,
-                        nearest.used(now, self.table.get(shared_account(scope.id))),
-                    ))
+                    Some(Overlap {
+                        scope: scope.id,
+                        used: nearest.used(now, self.table.get(shared_account(scope.id))),
+                        spent_until: nearest.spent_until,
+                    })
                 });
             used.collect()
         };
@@ -186,7 +200,7 @@ impl Accounts {
             return self.table.assume(now, (tracked, cap), account, now, others);
         };
         tracked.roll(now);
-        tracked.spent_until = tracked.spent_until.max(old.spent_until);
+        self.keep_closed(now, tracked, old.spent_until);
         let beyond = |account: Option<&Account>| {
             old.used(now, account)
                 .saturating_sub(tracked.used(now, account))
@@ -206,8 +220,29 @@ impl Accounts {
         });
     }
 
+    /// Closes a limit whose predecessor a restore has closed `until` then, but for no more than a period of its own.
+    pub(super) fn keep_closed(&self, now: Time, tracked: &mut Tracked, until: Time) {
+        let at_most = self.latest_start(now).after(tracked.shape.longest_period());
+        tracked.spent_until = tracked.spent_until.max(until.min(at_most));
+    }
+
+    /// No call that has been granted by now starts later.
+    fn latest_start(&self, now: Time) -> Time {
+        now.after(HORIZON_MAX)
+            .after(self.reply_windows.map_or(WINDOW_KNOB_MAX, |it| it.longest))
+    }
+
+    /// What the shared limit at this position hands over to a limit of the whole target: at least its cap while a restore
+    /// has closed it.
+    pub(crate) fn handed_over(&self, now: Time, policy: &Policy, position: usize) -> Option<u64> {
+        let is_closed = self.setup.limits.get(position)?.spent_until > now;
+        let cap = policy.scoped_limits.get(position)?.cap;
+        let used = self.shared_use(now, position)?;
+        Some(if is_closed { used.max(cap) } else { used })
+    }
+
     /// What counts in the shared limit at this position of the policy.
-    pub(crate) fn shared_use(&self, now: Time, position: usize) -> Option<u64> {
+    fn shared_use(&self, now: Time, position: usize) -> Option<u64> {
         let tracked = self.setup.limits.get(position)?;
         Some(tracked.used(now, self.table.get(shared_account(tracked.scope))))
     }
@@ -245,9 +280,7 @@ impl Accounts {
     /// does not know, so a limit with counters closes all of them.
     pub(crate) fn assume_spent(&mut self, now: Time, per_max: Micros) {
         self.providers.assume_spent(now, per_max);
-        let latest = now
-            .after(HORIZON_MAX)
-            .after(self.reply_windows.map_or(WINDOW_KNOB_MAX, |it| it.longest));
+        let latest = self.latest_start(now);
         for tracked in self
             .setup
             .limits
@@ -358,7 +391,7 @@ impl Shape {
     }
 
     /// True if the use of one says something about that of the other.
-    fn is_related_to(&self, other: &Shape) -> bool {
+    pub(super) fn is_related_to(&self, other: &Shape) -> bool {
         self.dimension == other.dimension && ![self.kind, other.kind].contains(&ScopedKind::Slots)
     }
 }

@@ -297,9 +297,11 @@ impl Accounts {
     ) -> Time {
         let open = now.max(tracked.held_until);
         if let Some(shared) = &tracked.meter {
+            // It may have replaced a counter that a restore has closed.
+            let is_closed = tracked.spent_until > open && at(&charge.units, tracked.index) > 0;
             return shared
                 .earliest(now, caller.policy, charge, &ahead.units)
-                .max(open);
+                .max(if is_closed { tracked.spent_until } else { open });
         }
         let cap = self.cap(limit, caller);
         // A ticket that has outgrown a lowered cap has to get to the front, where its caller is woken and rejected.

@@ -16,7 +16,8 @@ pub struct UpdateTenant {
     pub caps: BTreeMap<LimitName, Option<u64>>,
     /// The limits with `each` whose use is forgotten.
     pub reset: BTreeSet<LimitName>,
-    /// Whether that is done in all limits with `each`, except slots, which are held by running calls.
+    /// Whether that is done in all limits with `each`, except slots, which are held by running calls. Where a limit has an
+    /// account for each value of a label that `labels` lacks, only the account of the calls without that label is reset.
     pub reset_all: bool,
     /// Selects the account that is reset where a limit has one for each value of a label.
     pub labels: Labels,

@@ -28,7 +28,7 @@
 //!
 //! # Adding a key
 //!
-//! 1. Append a row to its table in `keys.rs`, with the version of the rules that is not yet released. Its default must
+//! 1. Append a row to its table in `keys.rs`, under a version of the rules that no release has. Its default must
 //!    mean what the rules did before.
 //! 2. Add a field to `targets.proto`, and pair the two in `convert/admin/policy.rs` of `weir-proto`, which does not
 //!    compile until then.

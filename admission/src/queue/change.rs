@@ -22,6 +22,9 @@ impl FairQueue {
         if !old.learns_from_returns() {
             self.returns.begin(rules);
         }
+        if rules.forgets_unstored_returns() && !old.forgets_unstored_returns() {
+            self.returns.forget_oversleeping();
+        }
         if !old.doubts_sleepers() {
             self.returns.begin_doubting();
         }

@@ -141,9 +141,11 @@ impl Returns {
     pub(super) fn begin(&mut self, rules: Rules) {
         self.rules = rules;
         self.punctual = PUNCTUAL_MIN - 1;
-        if rules.forgets_unstored_returns() {
-            self.overslept = 0;
-        }
+    }
+
+    /// Forgets how far callers have overslept, in which replicas that began under rules 1 may differ.
+    pub(super) fn forget_oversleeping(&mut self) {
+        self.overslept = 0;
     }
 
     pub(crate) fn check(&self) -> Checked {

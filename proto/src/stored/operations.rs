@@ -1,7 +1,7 @@
 //! The kinds of operations in a batch, and their fields in the order of their bytes.
 //!
 //! What is listed for a released format must never change. A new kind gets the next number, and a new field goes at the
-//! end of its list, both under the version of the rules that is not yet released.
+//! end of its list, both under a version of the rules that no release has.
 
 use super::fault::Fault;
 use super::reader::Reader;

@@ -67,7 +67,7 @@ impl Target {
             let used = if limit.is_scoped {
                 self.meters.used(now).nth(from)
             } else {
-                self.accounts.shared_use(now, from)
+                self.accounts.handed_over(now, old, from)
             }?;
             Some(Crossing {
                 is_scoped: limit.is_scoped,

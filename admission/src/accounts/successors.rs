@@ -1,0 +1,134 @@
+//! Carries the use of a limit with `each` over to the limits that count its calls under another `only`.
+//!
+//! A scope's accounts can go on in one new scope only, so a limit that is split, or joined with another, needs copies. An
+//! account does not know which of its use was for which value. So each successor counts all of it, and one with several
+//! predecessors counts as much as the fullest. A sum would double every tenant's use when a split is rolled back.
+//!
+//! A limit that stays in the policy has no successors: a small cap for one model that is added beside a tenant's quota
+//! must not begin with the use of all models.
+
+use super::Accounts;
+use super::limit::{Shape, Tracked};
+use super::scope::{AccountKey, Scope, shared_account};
+use crate::limits::ACCOUNTS_COPIED_MAX;
+use crate::types::time::Time;
+use crate::{Policy, ScopedLimit};
+use std::collections::BTreeMap;
+
+/// A limit with `each` that leaves the policy, and has counted calls that a new one selects.
+pub(super) struct Predecessor {
+    limit: u64,
+    scope: u64,
+    spent_until: Time,
+}
+
+/// What the limits of a new policy take over from other scopes.
+pub(super) struct Succession {
+    /// For each limit, in the policy's order.
+    predecessors: Vec<Vec<Predecessor>>,
+    /// By the id of a predecessor: the owners of its accounts, each with its use.
+    used: BTreeMap<u64, Vec<(AccountKey, u64)>>,
+}
+
+impl Accounts {
+    /// Before the scopes change: for each limit of a new policy, the one that it succeeds in each scope that overlaps its own.
+    pub(super) fn predecessors(&self, policy: &Policy) -> Vec<Vec<Predecessor>> {
+        let scopes = self.setup.scopes.iter().filter(|it| it.each.is_some());
+        let in_force = scopes.flat_map(|scope| {
+            let limits = scope.limits.iter();
+            limits.filter_map(move |position| Some((scope, self.setup.limits.get(*position)?)))
+        });
+        let mut leaving: Vec<(&Scope, &Tracked)> = in_force.collect();
+        let mut are_new = Vec::new();
+        for limit in &policy.scoped_limits {
+            let shape = Shape::of(limit);
+            let same = leaving
+                .iter()
+                .position(|(scope, old)| scope.is_that_of(limit) && old.shape.counts_like(&shape));
+            are_new.push(same.map(|index| leaving.remove(index)).is_none());
+        }
+        let limits = policy.scoped_limits.iter().zip(are_new);
+        limits
+            .map(|(limit, is_new)| {
+                if is_new {
+                    nearest_of_each_scope(&leaving, limit)
+                } else {
+                    Vec::new()
+                }
+            })
+            .collect()
+    }
+
+    /// Once the limits have their `scopes`, but before they change: reads the use that has to be copied. Sorts all
+    /// accounts if there is any.
+    pub(super) fn succession(
+        &self,
+        now: Time,
+        mut predecessors: Vec<Vec<Predecessor>>,
+        scopes: &[u64],
+    ) -> Succession {
+        let mut used: BTreeMap<u64, Vec<(AccountKey, u64)>> = BTreeMap::new();
+        for (list, scope) in predecessors.iter_mut().zip(scopes) {
+            list.retain(|old| old.scope != *scope);
+            used.extend(list.iter().map(|old| (old.limit, Vec::new())));
+        }
+        if !used.is_empty() {
+            for (key, limit, counter) in self.table.counters() {
+                if let Some(owners) = used.get_mut(&limit)
+                    && let Some(old) = self.setup.limit(limit)
+                {
+                    let owner = key ^ shared_account(old.scope);
+                    owners.push((owner, counter.used(&old.gauge(now, 0))));
+                }
+            }
+        }
+        Succession { predecessors, used }
+    }
+
+    /// Counts as started now what the predecessors of the limit at this position count beyond its own use.
+    pub(super) fn succeed(
+        &mut self,
+        now: Time,
+        (tracked, cap): (&mut Tracked, u64),
+        succession: &Succession,
+        position: usize,
+    ) {
+        for old in succession.predecessors.get(position).into_iter().flatten() {
+            self.keep_closed(now, tracked, old.spent_until);
+            for (owner, used) in succession.used.get(&old.limit).into_iter().flatten() {
+                let key = *owner ^ shared_account(tracked.scope);
+                let account = self.table.get(key);
+                if account.is_some() || self.table.len() < ACCOUNTS_COPIED_MAX {
+                    let lacking = used.saturating_sub(tracked.used(now, account));
+                    self.table
+                        .assume(now, (&mut *tracked, cap), key, now, lacking);
+                }
+            }
+        }
+    }
+}
+
+/// Of the `leaving` limits that say something about a new one, the most similar of each scope.
+fn nearest_of_each_scope(leaving: &[(&Scope, &Tracked)], limit: &ScopedLimit) -> Vec<Predecessor> {
+    let (new, shape) = (Scope::of(0, limit), Shape::of(limit));
+    let mut related: Vec<&Tracked> = leaving
+        .iter()
+        .filter(|(scope, old)| scope.overlaps(&new) && old.shape.is_related_to(&shape))
+        .map(|(_, old)| *old)
+        .collect();
+    related.sort_by_key(|old| {
+        let is_of_other_kind = old.shape.kind != shape.kind;
+        (
+            old.scope,
+            old.shape.per.abs_diff(shape.per),
+            is_of_other_kind,
+        )
+    });
+    related.dedup_by_key(|old| old.scope);
+    let predecessors = related.into_iter().map(|old| Predecessor {
+        limit: old.id,
+        scope: old.scope,
+        spent_until: old.spent_until,
+    });
+    predecessors.collect()
+}
