@@ -27,7 +27,10 @@ pub const OPERATOR_PROBE_WITHIN: Duration = Duration::from_millis(1500);
 pub const HISTORY_NODES_AT_ONCE: usize = 8;
 /// Targets in a policy file that is applied over HTTP. Each takes three commits, and the caller hears nothing until the last.
 pub const APPLY_TARGETS_MAX: usize = 1000;
-/// Those that are put at once, and share their syncs.
+/// Dots and opening brackets in such a file, each of which can open a table. The parser takes nearly 2 kB for a table, so a body
+/// full of them would take gigabytes. This is enough for 30 limits in each of the most targets.
+pub const APPLY_OPENINGS_MAX: usize = 100_000;
+/// Targets that are put at once, and share their syncs.
 pub const APPLY_AT_ONCE: usize = 16;
 /// Mistakes of a policy file that an answer lists: more than anyone mends in one go.
 pub const APPLY_MISTAKES_MAX: usize = 100;

@@ -2,6 +2,8 @@
 //! TOML parser only says what it expected instead.
 
 use toml::de::DeTable;
+use toml_parser::Source;
+use toml_parser::lexer::TokenKind;
 
 /// Decodes a file.
 ///
@@ -16,6 +18,19 @@ pub fn decode(bytes: &[u8]) -> Result<&str, String> {
         format!("line {line}: not UTF-8; save the file as UTF-8")
     })?;
     explain_syntax(text).map_or(Ok(text), Err)
+}
+
+/// The dots and opening brackets outside strings and comments. The file has no more tables and arrays than that, and counting
+/// them takes none of the memory that parsing does.
+pub(crate) fn openings(bytes: &[u8]) -> usize {
+    const OPENINGS: [TokenKind; 3] = [
+        TokenKind::Dot,
+        TokenKind::LeftCurlyBracket,
+        TokenKind::LeftSquareBracket,
+    ];
+    let text = String::from_utf8_lossy(bytes);
+    let tokens = Source::new(&text).lex();
+    tokens.filter(|it| OPENINGS.contains(&it.kind())).count()
 }
 
 /// The line and perhaps the column with which an error of [`decode`], of the TOML parser or of a policy begins.
@@ -115,6 +130,12 @@ impl Impostor {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_what_can_open_a_table_is_counted() {
+        assert_eq!(openings(b"[[a.b]]\nc.d = [{ e = 1 }]"), 6);
+        assert_eq!(openings(b"'a.b' = \"{[\" # c.d [e]"), 0);
+    }
 
     #[test]
     fn the_cause_is_named_with_its_place() {

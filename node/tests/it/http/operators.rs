@@ -257,6 +257,7 @@ async fn a_mistake_in_a_policy_file_is_named_with_its_place() {
         (good.replace('\n', ""), "--data-binary"),
         ("{}".into(), "PUT /v1/target takes JSON"),
         (String::new(), "must have 1 to 1000 [[target]], has 0"),
+        ("a.b = 1\n".repeat(100_001), "at most 100000 dots"),
     ] {
         let problem = caller
             .operate("POST policy", body)

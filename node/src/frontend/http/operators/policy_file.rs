@@ -5,7 +5,9 @@ use super::{Failure, Operators};
 use crate::access::{Caller, Method};
 use crate::admin::targets::summary::Planned;
 use crate::admin::targets::warnings;
-use crate::limits::{APPLY_AT_ONCE, APPLY_MISTAKES_MAX, APPLY_TARGETS_MAX, REPLAY_TARGETS_MAX};
+use crate::limits::{
+    APPLY_AT_ONCE, APPLY_MISTAKES_MAX, APPLY_OPENINGS_MAX, APPLY_TARGETS_MAX, REPLAY_TARGETS_MAX,
+};
 use crate::request::error::malformed;
 use crate::text::plural::counted;
 use crate::text::toml_text;
@@ -182,6 +184,14 @@ impl Operators {
 
 /// The targets of a file, or its mistakes by line.
 fn read(file: &[u8], targets_max: usize) -> Result<Vec<FileTarget>, Failure> {
+    let openings = toml_text::openings(file);
+    if openings > APPLY_OPENINGS_MAX {
+        let rule = format!(
+            "must have at most {APPLY_OPENINGS_MAX} dots and opening brackets outside strings and comments, has {openings}; \
+             split the file, or use `weir ctl apply`"
+        );
+        return Err(Failure::malformed("body", &rule));
+    }
     let text = toml_text::decode(file).map_err(|it| mistaken(vec![it]))?;
     if text.trim_start().starts_with('{') {
         let rule = "must be a policy file in TOML; PUT /v1/target takes JSON";
