@@ -39,9 +39,12 @@ pub fn open(path: &Path) -> io::Result<File> {
 /// # Errors
 /// Those of [`open`]; reading fails; or it has more than `bytes_max`.
 pub fn read(path: &Path, bytes_max: usize) -> io::Result<Vec<u8>> {
+    let file = open(path)?;
+    // A file tells its length, so the wrong one is refused unread.
+    let is_known_too_large = file.metadata().is_ok_and(|it| it.len() > bytes_max as u64);
     let mut bytes = Vec::new();
-    let mut limited = open(path)?.take((bytes_max as u64).saturating_add(1));
-    if limited.read_to_end(&mut bytes)? > bytes_max {
+    let mut limited = file.take((bytes_max as u64).saturating_add(1));
+    if is_known_too_large || limited.read_to_end(&mut bytes)? > bytes_max {
         let rule = format!("must be at most {bytes_max} bytes; is it the right file?");
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, rule));
     }

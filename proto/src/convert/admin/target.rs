@@ -5,6 +5,7 @@ use crate::convert::fields::Fields;
 use crate::convert::{RequestContext, Violations, amounts, outcome};
 use crate::error::{Reason, WireError};
 use crate::v1;
+use weir_admission::limits::TARGETS_MAX;
 use weir_admission::{
     AccountsView, AdminOutcome, LimitUse, LoanView, Outcome, PolicyOutcome, PolicyVersion,
     PriorityUse, PutPolicy, ShardId, TargetName, TargetView, Violation,
@@ -129,7 +130,10 @@ fn policy_outcome(outcome: Outcome, target: &TargetName) -> Result<Changed, Wire
         }
         PolicyOutcome::Full => Err(WireError::new(
             Reason::Full,
-            "the target's shard has as many targets as it may",
+            format!(
+                "the target's shard has {TARGETS_MAX} targets already; delete some, or use another pool, \
+                 which is the part of the name before the first /"
+            ),
         )),
         PolicyOutcome::Invalid { violation } => Err(invalid(&violation)),
     }
