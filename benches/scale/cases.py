@@ -24,7 +24,10 @@ class Size:
 
 @dataclass(frozen=True)
 class Count:
-    """A bound of what a node holds. `says` is a pattern for the refusal, or for what has given way."""
+    """A bound of what a node holds. `says` is a pattern for the refusal, or for what has given way.
+
+    The cap on memory is about twice what the node needs.
+    """
 
     row: str
     bound: int
@@ -102,17 +105,17 @@ SIZES = [
 ]
 
 COUNTS = [
-    Count("Targets of a shard", 10_000, loads.TARGETS, "10000 targets.*another pool", 1024),
-    Count("Waiting calls", 100_000, loads.WAITING, "QUEUE_FULL.*ask again", 512),
+    Count("Targets of a shard", 10_000, loads.TARGETS, "10000 targets.*another pool", 512),
+    Count("Waiting calls", 100_000, loads.WAITING, "QUEUE_FULL.*ask again"),
     Count("Waiting calls of a tenant", 10_000, loads.WAITING_OF_ONE_TENANT, "this tenant.*10000.*ask again"),
     Count("Calls that wait for their own accounts", 50_000, loads.BLOCKED, "QUEUE_FULL.*ask again"),
-    Count("Idle tenants", 100_000, loads.IDLE_TENANTS, "^100000 tenants", 512),
-    Count("Accounts", 1_048_576, loads.ACCOUNTS, "1048576.*more targets.*ACCOUNTS_FULL", 1024),
-    Count("Tenants with terms", 250_000, loads.TERMS, "250000 tenants.*remove", 512),
-    Count("Rows of a ledger", 100_000, loads.LEDGER_ROWS, "^100001 rows, and calls in the overflow row: [1-9]", 512),
+    Count("Idle tenants", 100_000, loads.IDLE_TENANTS, "^100000 tenants"),
+    Count("Accounts", 1_048_576, loads.ACCOUNTS, "1048576.*more targets.*ACCOUNTS_FULL", 768),
+    Count("Tenants with terms", 250_000, loads.TERMS, "250000 tenants.*remove", 384),
+    Count("Rows of a ledger", 100_000, loads.LEDGER_ROWS, "^100001 rows, and calls in the overflow row: [1-9]", 384),
     Count("Models that are followed", 128, loads.MODELS, "check the labels"),
     Count("Versions of a policy", 16, loads.VERSIONS, "16 versions are kept, from version 2 on"),
-    Count("Long polls", 65_536, loads.LONG_POLLS, "OVERLOADED.*long polls.*ask another", 1536),
+    Count("Long polls", 65_536, loads.LONG_POLLS, "OVERLOADED.*long polls.*ask another", 1024),
     Count("Members", 64, loads.MEMBERS, "64 members.*weir ctl member remove"),
     Count("Tokens of a principal", 8, loads.TOKENS, "8 tokens: revoke one"),
 ]

@@ -151,9 +151,12 @@ def wait_until(what: str, holds: Callable[[], bool]) -> None:
 
 @contextmanager
 def running(directory: Path, *, shards: int = 1, memory_mib: int = MEMORY_MIB) -> Iterator[Node]:
-    """A new cluster of one node. It has the default settings, and so also keeps a history and records calls."""
+    """A new cluster of one node. It keeps a history and records calls, as by default.
+
+    Each thread keeps memory of its own, so with their default number the caps would depend on the machine.
+    """
     directory.mkdir(exist_ok=True)
-    cluster = Cluster(directory, 1, shards=shards, settings="")
+    cluster = Cluster(directory, 1, shards=shards, settings="[threads]\ncount = 1\n")
     with asyncio.Runner() as loop, ExitStack() as kept:
         kept.callback(lambda: loop.run(cluster.close()))
         loop.run(cluster.start())
