@@ -195,6 +195,7 @@ impl Auditor {
                 Operation::Admin(AdminOperation::PutPolicy(put)),
                 Outcome::Admin(AdminOutcome::Policy(PolicyOutcome::Put { changed: true, .. })),
             ) => {
+                self.follow_limits(&put.policy);
                 self.policy = put.policy.clone();
                 self.resets
                     .resize_with(self.policy.scoped_limits.len(), Resets::default);
@@ -294,6 +295,34 @@ impl Auditor {
             }
         }
         Ok(())
+    }
+
+    /// Moves the starts of each limit to the limit of a new policy that counts alike: the one with its name, or else the
+    /// first that is left.
+    fn follow_limits(&mut self, policy: &Policy) {
+        let (old, new) = (&self.policy.scoped_limits, &policy.scoped_limits);
+        let counts_alike = |one: &ScopedLimit, other: &ScopedLimit| {
+            (&one.each, &one.only, &one.dimension) == (&other.each, &other.only, &other.dimension)
+                && (one.kind, one.per) == (other.kind, other.per)
+                && (one.calendar, &one.zone) == (other.calendar, &other.zone)
+        };
+        let mut successors: Vec<Option<usize>> = vec![None; old.len()];
+        for needs_name in [true, false] {
+            for (to, limit) in new.iter().enumerate() {
+                let is_continued = |from: &usize| {
+                    successors[*from].is_none()
+                        && counts_alike(&old[*from], limit)
+                        && (old[*from].name == limit.name || !needs_name)
+                };
+                let found = (0..old.len()).find(is_continued);
+                if let Some(from) = found.filter(|_| !successors.contains(&Some(to))) {
+                    successors[from] = Some(to);
+                }
+            }
+        }
+        for start in &mut self.starts {
+            start.account.0 = successors[start.account.0].unwrap();
+        }
     }
 
     fn tell_the_time(&mut self) {

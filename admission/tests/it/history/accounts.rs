@@ -214,12 +214,7 @@ pub(super) fn count_like(policy: &mut Policy, first: &Policy) {
     let others = std::mem::replace(&mut policy.scoped_limits, first.scoped_limits.clone());
     policy.limits.clone_from(&first.limits);
     policy.tiers.entry(gold()).or_default();
-    // Among limits that count alike, use follows the name, while the auditor follows the position.
-    let shapes = first.scoped_limits.iter();
-    let shapes = shapes.map(|it| (&it.each, &it.only, &it.dimension, it.kind, it.per));
-    let has_twins = BTreeSet::from_iter(shapes).len() < first.scoped_limits.len();
-    let shift = if has_twins { 0 } else { others.len() };
-    let names = LIMIT_NAMES.iter().cycle().skip(shift);
+    let names = LIMIT_NAMES.iter().cycle().skip(others.len());
     for (limit, name) in policy.scoped_limits.iter_mut().zip(names) {
         limit.name = LimitName::new(name).unwrap();
     }
