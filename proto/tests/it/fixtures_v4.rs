@@ -3,10 +3,10 @@
 use crate::fixtures::{Fixture, admit, amounts, batch, batches_v3};
 use crate::generate_providers::VERDICTS;
 use weir_admission::{
-    Admit, Calendar, CalendarPeriod, CalendarUnit, Certainty, EnforcedBy, GrantId, InitialUse,
-    Labels, LedgerRow, Operation, Policy, Priority, ProviderCounts, ProviderLimit, ProviderWindow,
-    PutPolicy, Reading, Release, Report, Response, Rules, ScopedKind, ScopedLimit, SystemOperation,
-    TakeLedger, UpdateTenant, Verdict, WhenFull,
+    Admit, BranchId, Calendar, CalendarPeriod, CalendarUnit, Certainty, EnforcedBy, Estimate,
+    GrantId, Headroom, InitialUse, Labels, LedgerRow, Operation, Policy, Priority, ProviderCounts,
+    ProviderLimit, ProviderWindow, PutPolicy, Reading, Release, Renew, Report, Response, Rules,
+    ScopedKind, ScopedLimit, SystemOperation, TakeLedger, UpdateTenant, Verdict, WhenFull,
 };
 
 macro_rules! name {
@@ -34,7 +34,71 @@ pub(crate) fn batches_v4() -> Vec<Fixture> {
         batch("put_provider", 7, vec![put_provider().into()]),
         batch("release_response", 8, releases()),
         batch("prepaid", 9, prepaid()),
+        batch("renew_by_age", 10, vec![renew().into()]),
+        batch("put_choices", 11, put_choices()),
+        batch("update_tier", 12, update_tier()),
     ]
+}
+
+fn renew() -> Renew {
+    Renew {
+        target: name!(TargetName, "api"),
+        branch: BranchId { node: 4, start: 5 },
+        region: name!(RegionName, "eu"),
+        number: 7,
+        answered: 6,
+        policy_version: 2,
+        call: amounts(&[("tokens", 500)]),
+        holds: amounts(&[("tokens", 70_000)]),
+        used: vec![2_016, 0],
+        used_by_age: vec![std::array::from_fn(|slice| slice as u64), [0; 64]],
+        alone: false,
+    }
+}
+
+/// The choices and flags that the other policies leave out.
+fn put_choices() -> Vec<Operation> {
+    let input = || name!(DimensionName, "input");
+    let sliding = ScopedLimit {
+        per: Some(60_000_000),
+        ..ScopedLimit::new(name!(LimitName, "minute"), input(), 600)
+    };
+    let daily = ScopedLimit {
+        kind: ScopedKind::Fixed,
+        calendar: Some(CalendarUnit::Day),
+        ..ScopedLimit::new(name!(LimitName, "day"), input(), 9_000)
+    };
+    let choices = [
+        (ProviderWindow::Sliding, Headroom::On, Estimate::Reserve),
+        (ProviderWindow::Bucket, Headroom::Off, Estimate::Learned),
+    ];
+    let puts = choices.map(|(window, headroom, estimate)| {
+        let mut put = put_provider();
+        let known = &mut put.policy.provider_limits[0];
+        (known.window, known.provider_counts) = (Some(window), Some(ProviderCounts::Use));
+        put.policy = Policy {
+            scoped_limits: vec![sliding.clone(), daily.clone()],
+            queue_max: Some(8),
+            when_full: WhenFull::DropOldest,
+            headroom,
+            estimate,
+            rejected_counts: headroom == Headroom::On,
+            prepaid: false,
+            ..put.policy
+        };
+        Operation::from(put)
+    });
+    puts.into()
+}
+
+/// One that returns a tenant to the tier that the policy gives it, and one that leaves its tier alone.
+fn update_tier() -> Vec<Operation> {
+    let updates = [Some(None), None].map(|tier| UpdateTenant {
+        tier,
+        reset_all: false,
+        ..update()
+    });
+    updates.map(Operation::from).into()
 }
 
 /// An ask for many calls, and a step of its grant.

@@ -3,6 +3,7 @@
 use crate::fixtures::{Fixture, batches_v1, batches_v2, batches_v3};
 use crate::fixtures_v4::batches_v4;
 use std::path::PathBuf;
+use weir_admission::{Key, KeyRange, Limit, Policy, Priority, ProviderLimit, ScopedLimit};
 use weir_proto::stored::{BATCH_FORMAT, decode_batch, encode_batch};
 
 /// All fixtures, with their formats.
@@ -65,5 +66,68 @@ fn every_fixture_file_has_a_value() {
             "{} is read by no test",
             path.display()
         );
+    }
+}
+
+/// What `Debug` shows of the fixtures of the newest format, in small letters and without underscores.
+fn newest() -> String {
+    let newest = fixtures().filter(|(format, _)| *format == BATCH_FORMAT);
+    let operations = Vec::from_iter(newest.flat_map(|(_, fixture)| fixture.operations));
+    plain(&format!("{operations:?}"))
+}
+
+fn plain(text: &str) -> String {
+    text.to_lowercase().replace('_', "")
+}
+
+#[test]
+fn the_newest_format_has_a_fixture_for_every_kind_of_operation() {
+    let text = newest();
+    // Rows such as `3, since V1: Worker(WorkerOperation::Extend(extend));`
+    let source = include_str!("../../src/stored/operations.rs");
+    let rows = Vec::from_iter(source.lines().filter(|line| line.contains(", since V")));
+    assert!(!rows.is_empty());
+    for row in rows {
+        let words = Vec::from_iter(row.split([':', '(', ')']).map(str::trim));
+        let kind = plain(&format!("{}({}", words[1], words[4]));
+        assert!(text.contains(&kind), "no fixture has {row}");
+    }
+}
+
+#[test]
+fn the_newest_format_has_a_fixture_for_every_key_and_choice_of_a_policy() {
+    let text = newest();
+    let tables: [&[Key]; 5] = [
+        Policy::KEYS,
+        Limit::KEYS,
+        Priority::KEYS,
+        ScopedLimit::KEYS,
+        ProviderLimit::KEYS,
+    ];
+    for key in tables.into_iter().flatten() {
+        let values = Vec::from_iter(text.split(&plain(&format!(" {}: ", key.name))).skip(1));
+        let is_blank = |value: &str| {
+            ["none", "[]", "{}", "0"]
+                .iter()
+                .any(|it| value.starts_with(*it))
+        };
+        assert!(
+            values.iter().any(|it| !is_blank(it)),
+            "no fixture sets {}",
+            key.name
+        );
+        let words: Vec<&str> = match &key.range {
+            KeyRange::Choice(words) => words.iter().map(|(word, _)| *word).collect(),
+            KeyRange::Flag => vec!["true", "false"],
+            _ => Vec::new(),
+        };
+        for word in words.into_iter().map(plain) {
+            let is_it = |value: &&str| value.trim_start_matches("some(").starts_with(&word);
+            assert!(
+                values.iter().any(is_it),
+                "no fixture has {} = {word}",
+                key.name
+            );
+        }
     }
 }
