@@ -1,7 +1,13 @@
 //! The ways in which Unicode writes the same name: `é` is one character, or `e` and an accent.
 
+use std::borrow::Cow;
 use unicode_normalization::UnicodeNormalization;
 use weir_admission::limits::NAME_BYTES_MAX;
+
+/// The one spelling by which names are compared: [`Spellings::composed`], or the name itself if it has no other.
+pub fn composed(name: &str) -> Cow<'_, str> {
+    Spellings::of(name).map_or(name.into(), |all| all.composed.into())
+}
 
 /// The spellings of a name that has more than one.
 #[derive(Debug, PartialEq, Eq)]

@@ -206,7 +206,7 @@ pub const PEER_SNAPSHOT_WITHIN: Duration = Duration::from_secs(120);
 pub const PEER_CHUNK_WITHIN: Duration = Duration::from_secs(5);
 
 /// States with more records have no digest in their status: all of the state is read for it, and nothing else runs on
-/// the node meanwhile. By the size of a remembered call (docs/performance.md) this many take about 6 MB.
+/// the node meanwhile. This many take a few megabytes.
 pub const DIGEST_RECORDS_MAX: usize = 16_384;
 
 /// How often a group's log size and leader are checked, and whether a snapshot or newer rules are due.
@@ -245,7 +245,7 @@ pub const REPLICAS: [u32; 3] = [1, 3, 5];
 pub const MOVES: u32 = 4;
 /// ... and at most: one for each node of the largest cluster.
 pub const MOVES_MAX: u32 = MEMBERS_MAX as u32;
-/// MiB per second that a node sends for moves by default: half of a gigabit connection ...
+/// MiB per second that a node sends for moves by default: half of a gigabit link ...
 pub const MOVE_MIB_PER_S: u32 = 64;
 /// ... and at most: the largest snapshot in a second.
 pub const MOVE_MIB_PER_S_MAX: u32 = 1024;

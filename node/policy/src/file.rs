@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use toml::de::DeTable;
 use weir_admission::{Principal, Violation};
 use weir_proto::convert::{self, RequestContext};
-use weir_proto::spelling::Spellings;
+use weir_proto::spelling::composed;
 use weir_proto::v1 as wire;
 
 /// One target of a file in wire format, with the lines of its parts.
@@ -93,8 +93,7 @@ pub fn parse(text: &str) -> Result<Vec<FileTarget>, String> {
     let mut targets = Vec::new();
     for (item, target) in items(list).zip(reader.tables::<Target>("target", list)?) {
         let (name, place) = (target.name, Place::of(&reader, item));
-        let composed = Spellings::of(&name).map_or_else(|| name.clone(), |all| all.composed);
-        if let Some(first) = first_lines.insert(composed, place.line) {
+        if let Some(first) = first_lines.insert(composed(&name).into_owned(), place.line) {
             let message = format!("target {name:?} is defined twice, first in line {first}");
             return Err(reader.error(item, message));
         }

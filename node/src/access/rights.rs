@@ -1,9 +1,8 @@
 //! What a principal may do, and with which targets and tenants.
 
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 use weir_admission::TenantName;
-use weir_proto::spelling::Spellings;
+use weir_proto::spelling::composed;
 
 /// A set of methods; `methods.rs` says which.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,17 +52,13 @@ impl Patterns {
     }
 
     pub(super) fn contains(&self, name: &str) -> bool {
+        // All spellings of a name reach the same target, so they must get the same answer here.
         let name = composed(name);
         self.0.iter().any(|entry| match entry.strip_suffix('*') {
             Some(prefix) => name.starts_with(prefix),
             None => *entry == name,
         })
     }
-}
-
-/// All spellings of a name reach the same target, so they must get the same answer here.
-fn composed(name: &str) -> Cow<'_, str> {
-    Spellings::of(name).map_or(name.into(), |all| all.composed.into())
 }
 
 /// The tenants of a principal.

@@ -15,6 +15,7 @@ mod regions;
 
 pub use self::members::ChangeError;
 pub use self::network::Network;
+pub use self::ports::base_port_max;
 
 use self::node::{NodeError, Running, Sockets};
 use crate::config::{Config, HistoryConfig, LogConfig, LogFormat, MembershipConfig, TraceConfig};

@@ -14,6 +14,14 @@ const UNASSIGNED: Range<u32> = 28_500..32_766;
 /// Sets of a client, a peer and an admin port in that range.
 const SETS: u32 = (UNASSIGNED.end - UNASSIGNED.start) / 3;
 
+/// The highest `base_port` of [`ClusterOptions`](super::ClusterOptions) at which so many nodes, edge nodes included, have all
+/// their ports.
+pub fn base_port_max(nodes: usize) -> u16 {
+    let last = u16::try_from(nodes.saturating_sub(1)).unwrap_or(u16::MAX);
+    // The admin port of a node is two above its first.
+    (u16::MAX - 2).saturating_sub(last.saturating_mul(PORTS_PER_NODE))
+}
+
 /// The addresses to try for the node with this number, from 0, until all three are free. With a `base_port` there is no choice.
 pub(super) fn candidates(base_port: Option<u16>, number: u16) -> impl Iterator<Item = Member> {
     let given = base_port.map(|base| base.saturating_add(number.saturating_mul(PORTS_PER_NODE)));

@@ -36,6 +36,10 @@ pub(crate) enum HandOverError {
     TooLong,
     #[error("node {0} is too old to take the spend and the waits")]
     TooOld(NodeId),
+    #[error(
+        "the spend is cut short: node {0} has history.spend_days = {1}, and no other that answers has more"
+    )]
+    FewerDays(NodeId, u32),
 }
 
 impl History {
@@ -46,10 +50,11 @@ impl History {
             return Ok(());
         }
         let until = Instant::now() + HISTORY_HAND_OVER_WITHIN - HISTORY_ADD_WITHIN;
-        let successor = Successor::find(groups, until).await;
+        let successor = Successor::find(groups, self.spend_days(), until).await;
         let mut successor = successor.ok_or(HandOverError::NoSuccessor)?;
         let tables = if successor.takes_tables {
-            Vec::from_iter([None].into_iter().chain(Table::ALL.map(Some)))
+            let spend = (successor.spend_days > 0).then_some(None);
+            Vec::from_iter(spend.into_iter().chain(Table::ALL.map(Some)))
         } else {
             // The series is only dropped: it would count twice if the removal were taken back.
             vec![Some(Table::Minutes), Some(Table::Tenants)]
@@ -69,8 +74,20 @@ impl History {
                 }
             }
         }
-        let too_old = HandOverError::TooOld(successor.node);
-        successor.takes_tables.then_some(()).ok_or(too_old)
+        if !successor.takes_tables {
+            Err(HandOverError::TooOld(successor.node))
+        } else if successor.spend_days < self.spend_days() {
+            Err(HandOverError::FewerDays(
+                successor.node,
+                successor.spend_days,
+            ))
+        } else {
+            Ok(())
+        }
+    }
+
+    fn spend_days(&self) -> u32 {
+        self.shared.as_ref().map_or(0, |it| it.spend_days)
     }
 
     /// Removes the newest rows of a table, or without one of the spend. `None` if the store is unavailable.
@@ -143,17 +160,19 @@ struct Successor {
     client: HistoryHandOverServiceClient<Channel>,
     /// False for an older program.
     takes_tables: bool,
+    /// For how long it keeps spend.
+    spend_days: u32,
 }
 
 impl Successor {
-    /// The first node that says that it would take them. Edge nodes come later, since they are given up more lightly, and older
-    /// programs last.
-    async fn find(groups: &Groups, until: Instant) -> Option<Successor> {
+    /// The first node that says that it would take them, and keeps spend for `spend_days`. Edge nodes come later, since they
+    /// are given up more lightly. Then come those that keep less, and older programs last.
+    async fn find(groups: &Groups, spend_days: u32, until: Instant) -> Option<Successor> {
         let answering = groups.peers();
         let mut members = Vec::from_iter(groups.members());
         members.retain(|(node, _)| answering.contains_key(node));
         members.sort_by_key(|(_, profile)| profile.edge);
-        let mut older = None;
+        let mut best: Option<Successor> = None;
         for (node, profile) in members.into_iter().take_while(|_| Instant::now() < until) {
             let Ok(endpoint) = Endpoint::from_shared(format!("http://{}", profile.peer)) else {
                 continue;
@@ -164,15 +183,27 @@ impl Successor {
                 node,
                 client,
                 takes_tables: false,
+                spend_days: 0,
             };
-            if successor.add(groups, Vec::new()).await.is_ok() {
-                if successor.takes_tables {
-                    return Some(successor);
-                }
-                older.get_or_insert(successor);
+            if successor.add(groups, Vec::new()).await.is_err() {
+                continue;
+            }
+            if successor.keeps() >= (true, spend_days) {
+                return Some(successor);
+            }
+            if best
+                .as_ref()
+                .is_none_or(|it| it.keeps() < successor.keeps())
+            {
+                best = Some(successor);
             }
         }
-        older
+        best
+    }
+
+    /// Is greater for a node that keeps more.
+    fn keeps(&self) -> (bool, u32) {
+        (self.takes_tables, self.spend_days)
     }
 
     async fn add(&mut self, groups: &Groups, rows: Vec<HistoryRow>) -> Result<(), HandOverError> {
@@ -181,6 +212,7 @@ impl Successor {
         let why = match tokio::time::timeout(HISTORY_ADD_WITHIN, added).await {
             Ok(Ok(answer)) => {
                 self.takes_tables = answer.get_ref().takes_tables;
+                self.spend_days = answer.get_ref().spend_days;
                 return Ok(());
             }
             Ok(Err(status)) => status.message().to_owned(),
@@ -211,6 +243,9 @@ impl HistoryHandOverService for Intake {
             return Err(Status::failed_precondition("this node is leaving too"));
         }
         self.history.take_over(&rows).await?;
-        Ok(Response::new(AddRowsResponse { takes_tables: true }))
+        Ok(Response::new(AddRowsResponse {
+            takes_tables: true,
+            spend_days: self.history.spend_days(),
+        }))
     }
 }

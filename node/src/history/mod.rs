@@ -80,6 +80,8 @@ enum Command {
 struct Shared {
     recorded: Mutex<Recorded>,
     wall: WallClock,
+    /// See [`HistoryConfig::spend_days`].
+    spend_days: u32,
 }
 
 impl Shared {
@@ -115,6 +117,7 @@ impl History {
                 ..Recorded::default()
             }),
             wall: Arc::clone(&host.wall),
+            spend_days: config.spend_days,
         });
         let worker = StoreWorker::new(dir, config, shared.clone(), metrics);
         let thread = host.threads.spawn("history", move || worker.run(&received));

@@ -7,8 +7,8 @@ use super::{Answered, Handler};
 use crate::request::batch::Decided;
 use crate::request::wakes::{TargetQueue, TicketRef, Waiters, ask_name};
 use weir_admission::{
-    AdmitOutcome, AskName, CallOutcome, Operation, Outcome, RegionName, ReleaseOutcome, ShardId,
-    WorkerOperation, WorkerOutcome,
+    AdmitOutcome, AskName, CallOutcome, DimensionName, LimitName, Operation, Outcome, Policy,
+    RegionName, Rejected, ReleaseOutcome, ShardId, WorkerOperation, WorkerOutcome,
 };
 use weir_proto::call::Answer;
 
@@ -41,6 +41,7 @@ impl Handler {
         let answered = Answer::of(operation, outcome, shard);
         answered
             .map(|it| self.with_usage_rules(operation, it.or_meaning(metadata.meaning())))
+            .map(|it| self.with_money_marked(operation, it))
             .map_err(|error| {
                 let Operation::Worker(WorkerOperation::Admit(ask)) = operation else {
                     return error;
@@ -58,6 +59,21 @@ impl Handler {
         {
             let setting = Setting::of_grant(&self.shards, &ask.target, grant);
             decision.usage_rules = Some(Box::new(setting.usage_rules(&self.shards, &ask.target)));
+        }
+        answer
+    }
+
+    /// Marks the rejection of a call that costs more than a whole budget, so that its message is in dollars.
+    fn with_money_marked(&self, operation: &Operation, mut answer: Answer) -> Answer {
+        if let Answer::Admit(decision) = &mut answer
+            && let AdmitOutcome::Rejected(Rejected::NeverFits { limit, .. }) = &decision.outcome
+            && let Operation::Worker(WorkerOperation::Admit(ask)) = operation
+            && let Some(replica) = self.shards.replica(decision.shard)
+        {
+            decision.is_above_budget = replica.peek(|state| {
+                let policy = state.policy(&ask.target);
+                policy.is_some_and(|it| counts_money(it, limit))
+            });
         }
         answer
     }
@@ -141,6 +157,13 @@ impl Handler {
             waiters.check_leads(&self.shards, shard);
         }
     }
+}
+
+fn counts_money(policy: &Policy, limit: &LimitName) -> bool {
+    let plain = policy.limits.iter().map(|it| (&it.name, &it.dimension));
+    let scoped = policy.scoped_limits.iter();
+    let mut all = plain.chain(scoped.map(|it| (&it.name, &it.dimension)));
+    all.any(|(name, dimension)| name == limit && dimension.as_str() == DimensionName::MICRO_USD)
 }
 
 fn ticket_of(outcome: &Outcome) -> Option<u64> {

@@ -6,7 +6,7 @@ use crate::request::shards::Shards;
 use crate::text::plural::{counted, named};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep_until};
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
@@ -96,7 +96,8 @@ pub fn is_shut_out(refused_by: usize, members: usize) -> bool {
 /// Tracks the leaders of all shards and reports readiness.
 #[derive(Clone)]
 pub struct Health {
-    reporter: HealthReporter,
+    /// Locked from a change of the readiness until all of it is reported, so that no earlier report follows that of the stop.
+    reporter: Arc<Mutex<HealthReporter>>,
     readiness: Arc<watch::Sender<Readiness>>,
 }
 
@@ -114,7 +115,7 @@ impl Health {
             .await;
         let (readiness, _) = watch::channel(Readiness::Leaderless(Vec::new()));
         Health {
-            reporter,
+            reporter: Arc::new(Mutex::new(reporter)),
             readiness: Arc::new(readiness),
         }
     }
@@ -127,8 +128,9 @@ impl Health {
     /// Reports from now on that the node is stopping.
     pub async fn stopping(&self) {
         self.readiness.send_replace(Readiness::Stopping);
+        let reporter = self.reporter.lock().await;
         for service in [ADMISSION_SERVICE, envoy::SERVICE, ""] {
-            self.report(service, false).await;
+            report(&reporter, service, false).await;
         }
     }
 
@@ -197,6 +199,7 @@ impl Health {
 
     async fn update(&self, shards: u32, next: Readiness) {
         let (is_ready, serves_any) = (next == Readiness::Ready, next.serves_any(shards));
+        let reporter = self.reporter.lock().await;
         let changed = self.readiness.send_if_modified(|now| {
             if *now == Readiness::Stopping || *now == next {
                 return false;
@@ -205,19 +208,19 @@ impl Health {
             true
         });
         if changed {
-            self.report(ADMISSION_SERVICE, is_ready).await;
-            self.report(envoy::SERVICE, serves_any).await;
+            report(&reporter, ADMISSION_SERVICE, is_ready).await;
+            report(&reporter, envoy::SERVICE, serves_any).await;
         }
     }
+}
 
-    async fn report(&self, service: &str, serves: bool) {
-        let status = if serves {
-            ServingStatus::Serving
-        } else {
-            ServingStatus::NotServing
-        };
-        self.reporter.set_service_status(service, status).await;
-    }
+async fn report(reporter: &HealthReporter, service: &str, serves: bool) {
+    let status = if serves {
+        ServingStatus::Serving
+    } else {
+        ServingStatus::NotServing
+    };
+    reporter.set_service_status(service, status).await;
 }
 
 /// A shard whose leader is followed.
@@ -276,6 +279,36 @@ fn log_leader(shard: ShardId, own: NodeId, now: Leadership) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tonic_health::pb::health_server::Health as _;
+    use tonic_health::pb::{HealthCheckRequest, health_check_response};
+    use tonic_health::server::HealthService;
+
+    /// A task yields when its budget of 128 steps is spent, so each round interrupts the update at another step.
+    #[tokio::test]
+    async fn no_service_serves_again_once_the_node_stops() {
+        for spent in 0..=128 {
+            let reporter = HealthReporter::new();
+            let checked = HealthService::from_health_reporter(reporter.clone());
+            let health = Health::new(reporter).await;
+            let follower = health.clone();
+            let update = tokio::spawn(async move {
+                for _ in 0..spent {
+                    tokio::task::coop::consume_budget().await;
+                }
+                follower.update(1, Readiness::Ready).await;
+            });
+            let stop = tokio::spawn(async move { health.stopping().await });
+            tokio::try_join!(update, stop).unwrap();
+            for service in [ADMISSION_SERVICE, envoy::SERVICE] {
+                let request = tonic::Request::new(HealthCheckRequest {
+                    service: service.into(),
+                });
+                let status = checked.check(request).await.unwrap().get_ref().status();
+                let stopped = health_check_response::ServingStatus::NotServing;
+                assert_eq!(status, stopped, "{service} after {spent} steps");
+            }
+        }
+    }
 
     #[test]
     fn a_node_is_shut_out_if_it_can_be_part_of_no_quorum() {

@@ -2,6 +2,7 @@
 
 mod commands;
 mod ledger;
+mod peek;
 mod prepaid;
 mod prepaid_client;
 mod prepaid_usage;

@@ -104,6 +104,12 @@ async fn a_policy_is_applied_as_shown_and_rolled_back() {
     let stale = ["apply", "-f", &large, "--expect-version", "7"];
     let (code, stdout, _) = ctl(&cluster, &stale).await;
     assert_eq!(code, 1, "{stdout}");
+    for (version, warns) in [("7", true), ("1", false)] {
+        let trial = [&stale[..4], &[version, "--dry-run"]].concat();
+        let (code, _, stderr) = ctl(&cluster, &trial).await;
+        let has_warned = stderr.contains("but the target is at version 1");
+        assert_eq!((code, has_warned), (0, warns), "{stderr}");
+    }
     let applied = ctl_json(&cluster, &["apply", "-f", &large, "--expect-version", "1"]).await;
     assert_eq!(applied["targets"][0]["version"], 2);
     let change = &applied["targets"][0]["changes"][0];

@@ -135,6 +135,9 @@ async fn a_history_can_be_plotted_and_invalid_ranges_name_their_fields() {
     assert_eq!(code, 0, "{stderr}");
     assert!(stdout.contains("current cap of 100 requests"), "{stdout}");
     assert!(stdout.contains('#') && !stdout.contains('\x1b'), "{stdout}");
+    let (code, json, stderr) = run(&[&plot[..], &["--output", "json"]].concat()).await;
+    assert!(code == 0 && stderr.contains("--plot has no"), "{stderr}");
+    assert_eq!(sum(&serde_json::from_str(&json).unwrap(), &["admitted"]), 4);
     let tokens = [&plot[..], &["--dimension", "tokens"]].concat();
     let (_, stdout, _) = run(&tokens).await;
     assert!(stdout.contains("current cap of 10000 tokens"), "{stdout}");

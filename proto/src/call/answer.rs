@@ -37,6 +37,8 @@ pub struct Decision {
     pub leader_within_us: Micros,
     /// With a prepaid grant, how the usage of its calls is read.
     pub usage_rules: Option<Box<v1::UsageRules>>,
+    /// True if the call can never fit a limit that counts money. The rules' rejection has only numbers.
+    pub is_above_budget: bool,
 }
 
 impl Decision {
@@ -47,6 +49,7 @@ impl Decision {
             shard,
             leader_within_us: 0,
             usage_rules: None,
+            is_above_budget: false,
         }
     }
 

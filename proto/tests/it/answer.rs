@@ -3,10 +3,11 @@
 use crate::fixtures::amounts;
 use weir_admission::{
     AdminOutcome, AdmitOutcome, Admitted, Amounts, BranchId, CancelOutcome, Deferred,
-    DimensionName, ExtendOutcome, GrantId, LimitName, LimitUse, LoanView, Outcome, PolicyOutcome,
-    PriorityName, PriorityUse, Refusal, RegionName, Rejected, ReleaseOutcome, ReportOutcome,
-    ShardId, TargetName, TargetView, WorkerOutcome,
+    DimensionName, ExtendOutcome, Extent, GrantId, LabelName, LimitName, LimitUse, LoanView,
+    Outcome, PolicyOutcome, PriorityName, PriorityUse, Refusal, RegionName, Rejected,
+    ReleaseOutcome, ReportOutcome, ShardId, TargetName, TargetView, WorkerOutcome,
 };
+use weir_proto::call;
 use weir_proto::convert;
 use weir_proto::error::{Reason, WireError};
 use weir_proto::v1;
@@ -433,4 +434,58 @@ fn a_target_is_converted() {
         provider_accounts: Vec::new(),
     };
     assert_eq!(convert::target::write(&view, SHARD), expected);
+}
+
+#[test]
+fn a_cost_above_a_budget_is_in_dollars_also_behind_a_link() {
+    let never = Rejected::NeverFits {
+        limit: LimitName::new("budget").unwrap(),
+        cap: 5_000_000,
+        cost: 6_250_000,
+        policy_version: 1,
+    };
+    let mut decision = call::Decision::new(AdmitOutcome::Rejected(never), SHARD);
+    decision.is_above_budget = true;
+    let Some(Decision::Rejected(rejected)) = convert::admit::write(decision.clone()).decision
+    else {
+        panic!("{decision:?}")
+    };
+    let message = r#"the cost of $6.25 is above the cap of $5.00 of limit "budget""#;
+    assert_eq!((&*rejected.message, rejected.cap), (message, 5_000_000));
+    let answer = Ok(call::Answer::Admit(decision));
+    let sent = convert::session::write_answer(1, answer.clone());
+    assert_eq!(convert::link::read_answer(sent, SHARD), Some(answer));
+}
+
+#[test]
+fn a_limit_that_lets_no_calls_wait_tells_what_it_lacks_and_for_how_long() {
+    let (money, room) = (
+        "less money left for this tenant than the call may cost",
+        "too little room left for this tenant",
+    );
+    for (dimension, lack, earliest_in, wait) in [
+        ("tokens", room, 1, "1 s"),
+        ("tokens", room, 119_000_001, "2 min"),
+        ("micro_usd", money, 7_199_000_000, "2 h 0 min"),
+        ("micro_usd", money, 30_000_000_000, "8 h 20 min"),
+        ("micro_usd", money, 2_000_000_000_000, "23 days 4 h"),
+    ] {
+        let full = Rejected::QueueMax {
+            limit: Some(limit()),
+            own_limit: Some(Extent {
+                each: LabelName::new("tenant").ok(),
+                only: None,
+                room_in: None,
+                dimension: DimensionName::new(dimension).ok(),
+            }),
+            earliest_in,
+        };
+        let Some(Decision::Rejected(it)) = answered(AdmitOutcome::Rejected(full)).decision else {
+            panic!("it is rejected")
+        };
+        let expected = format!(
+            "limit \"rpm\" has {lack}, and lets no more calls wait; the earliest start is in {wait}"
+        );
+        assert_eq!(it.message, expected);
+    }
 }

@@ -415,10 +415,11 @@ impl Identity {
             (false, RAISED) => self
                 .seal(disk, dir, level)
                 .map_err(|source| IdentityError::Io { path, source }),
-            (true, SEALED) => Err(IdentityError::Format {
+            (true, SEALED) => Err(IdentityError::Unreadable {
                 path,
-                found: RAISED,
-                newest: SEALED,
+                why: "this directory has had a higher feature level than its file `catalog` has, so that is an old copy; \
+                      copy `catalog` from a running member of this cluster, or if there is none, use `weir recover`"
+                    .to_owned(),
             }),
             _ => Ok(()),
         }

@@ -156,6 +156,8 @@ async fn a_raise_is_refused_until_every_member_has_restarted_with_a_program_that
     assert_eq!(world.group(one, 0).rules(), Rules::V3);
     let unraised = identity(&world, one);
     assert!(unraised.contains("format 2"));
+    let catalog_file = world.data_dir(one).join("catalog");
+    let old_catalog = std::fs::read(&catalog_file).unwrap();
 
     restart(&mut world, three, NEW).await;
     assert_eq!(raise(&world, two, &[]).await, (FOURTH, true));
@@ -171,6 +173,11 @@ async fn a_raise_is_refused_until_every_member_has_restarted_with_a_program_that
     std::fs::write(world.data_dir(one).join("identity"), unraised).unwrap();
     world.start(one).await;
     assert!(identity(&world, one).contains("format 3"));
+
+    world.kill(one).await;
+    std::fs::write(catalog_file, old_catalog).unwrap();
+    let refusal = world.try_start(one).await.unwrap_err().to_string();
+    assert!(refusal.contains("so that is an old copy"), "{refusal}");
 }
 
 #[tokio::test]

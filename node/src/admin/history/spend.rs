@@ -3,6 +3,7 @@
 use super::read_error;
 use crate::access::{Caller, Method};
 use crate::admin::Admin;
+use crate::history::OTHER;
 use crate::history::spend::{Day, ReadSpend};
 use crate::limits::{
     SPEND_DAYS_MAX, SPEND_PAGE_DEFAULT, SPEND_PAGE_MAX, SPEND_ROWS_BYTES_MAX, SPEND_ROWS_MAX,
@@ -175,6 +176,7 @@ impl Sheet {
             day.sort_by_cached_key(|it| Reverse(it.micro_usd));
         }
         whole.matching = rows.len() as u64;
+        whole.has_other_tenants = rows.iter().any(|it| it.tenant == OTHER);
         for row in &rows {
             whole.micro_usd = whole.micro_usd.saturating_add(row.micro_usd);
             whole.calls = whole.calls.saturating_add(row.calls);
@@ -254,6 +256,15 @@ mod tests {
         lacking.trouble = "removed".into();
         let whole = Sheet::of(vec![(1, Some(lacking))]).whole;
         assert_eq!((whole.micro_usd, whole.missing_nodes), (5, vec![1]));
+    }
+
+    #[test]
+    fn each_page_tells_whether_a_row_stands_for_other_tenants() {
+        for (last, has_other) in [("b", false), (OTHER, true)] {
+            let rows = part(&[("", "a", 5), ("", last, 1)]);
+            let first = Sheet::of(vec![(1, rows)]).page(0, 1);
+            assert_eq!(first.has_other_tenants, has_other);
+        }
     }
 
     #[test]

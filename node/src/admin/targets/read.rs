@@ -105,7 +105,7 @@ impl Admin {
         let read = |state: &State, _| (state.explain(&ask), state.rules());
         let (explained, rules) = self.read_shard(target, read).await?;
         let explanation = explained.map_err(|it| convert::explain::refused(it, target))?;
-        let mut answer = convert::explain::answer(explanation, target, shard)?;
+        let mut answer = convert::explain::answer(explanation, shard);
         answer.returns_percent = if_counted(answer.returns_percent, rules);
         Ok(answer)
     }

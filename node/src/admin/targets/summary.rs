@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use weir_admission::{DimensionName, LabelName, ProviderName};
 use weir_client::LedgerRow;
 use weir_policy::diff::{Change, changes};
-use weir_proto::spelling::Spellings;
+use weir_proto::spelling::composed;
 use weir_proto::v1 as wire;
 use weir_proto::v1::admit_response::Decision;
 
@@ -127,7 +127,7 @@ pub fn provider_account_of<'a>(
 ) -> Option<&'a wire::ProviderAccount> {
     let label = |name| {
         let value = labels.get(name)?;
-        Some(Spellings::of(value).map_or_else(|| value.clone(), |all| all.composed))
+        Some(composed(value).into_owned())
     };
     let provider = match target.policy.as_ref()?.provider.as_deref()? {
         ProviderName::ANY => label(LabelName::PROVIDER).unwrap_or_default(),

@@ -41,8 +41,8 @@ pub(crate) struct Call {
 pub(crate) enum Admission {
     /// It is to be sent now.
     Granted(Permit),
-    /// It has a place in the queue, which the ticket keeps.
-    Deferred(v1::Deferred, String),
+    /// It has a place in the queue, which the ticket keeps. A peek has neither.
+    Deferred(v1::Deferred, Option<String>),
     /// It has no place.
     Rejected(v1::Rejected),
 }

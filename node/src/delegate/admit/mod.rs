@@ -347,14 +347,17 @@ impl<'a> Admitting<'a> {
         sleep(told.unwrap_or(half) + self.delegate.part_of(half)).await;
     }
 
-    pub(super) fn ticket(&self) -> String {
-        self.delegate.seal.write(&Ticket {
+    pub(super) fn ticket(&self) -> Option<String> {
+        if self.terms.dry_run {
+            return None;
+        }
+        Some(self.delegate.seal.write(&Ticket {
             target: self.terms.target.clone(),
             tenant: self.terms.tenant.clone(),
             id: self.identity.id.clone(),
             attempt: self.identity.attempt,
             ask: self.identity.last_ask(),
-        })
+        }))
     }
 
     /// Cancels whatever the asks so far have got.

@@ -40,7 +40,8 @@ impl Admitting<'_> {
     /// The answer that the cluster would give to a call that is known not to fit yet.
     fn held(&self, hold: &Hold, now: Instant, waits: bool) -> Option<Admission> {
         let (limit, wait) = (hold.limit.to_string(), hold.until - now);
-        let message = format!("the cluster does not answer, but limit {limit:?} was used up");
+        let message =
+            format!("the cluster does not answer, but limit {limit:?} had too little room left");
         let mut rejected = v1::Rejected {
             limit,
             message,

@@ -55,16 +55,19 @@ impl Admission {
     }
 }
 
-fn deferral(deferred: &v1::Deferred, ticket: String) -> Failure {
+fn deferral(deferred: &v1::Deferred, ticket: Option<String>) -> Failure {
     let cause = match &*deferred.limit {
         "" => "the call cannot start now".into(),
         limit => format!("limit {limit:?} has no room for the call now"),
     };
-    let detail = format!("{cause}; it keeps its place in the queue");
+    let detail = match ticket {
+        Some(_) => format!("{cause}; it keeps its place in the queue"),
+        None => format!("{cause}; a peek gets no place in the queue"),
+    };
     let mut failure = Failure::new(StatusCode::TOO_MANY_REQUESTS, "DEFERRED", detail);
     let details = failure.details();
     details.earliest_in_ms = Some(Millis::from_micros(deferred.earliest_in_us));
-    (details.place, details.ticket) = (Some(deferred.place), Some(ticket));
+    (details.place, details.ticket) = (Some(deferred.place), ticket);
     failure.retry_in(Millis::from_micros(deferred.retry_in_us))
 }
 

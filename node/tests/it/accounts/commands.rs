@@ -5,7 +5,8 @@ use crate::ctl::{ctl, ctl_json};
 use crate::observe::http;
 use weir_client::{Error, TenantUpdate};
 use weir_node::dev::ClusterOptions;
-use weir_raft::FeatureLevel;
+use weir_proto::v1::spend_service_client::SpendServiceClient;
+use weir_raft::{FeatureLevel, NodeId};
 
 /// Runs a command, and expects its exit code and some texts, with single spaces.
 pub(super) async fn expect(cluster: &Cluster, line: &str, code: i32, texts: &[&str]) -> String {
@@ -270,5 +271,30 @@ async fn an_older_cluster_names_the_keys_and_the_upgrade() {
     );
     let quota = client.quota(QuotaQuery::new(TARGET, "acme")).await.unwrap();
     assert_eq!(quota.limit("requests").unwrap().remaining, 100);
+    cluster.shutdown().await;
+}
+
+#[tokio::test]
+async fn spend_is_not_handed_to_a_node_that_keeps_none() {
+    let mut cluster = start(1).await;
+    let gate = Gate::with(&cluster, "api", PLANS).await;
+    let mut call = gate.call("paid", "acme", &[("input", 1000)]);
+    call.labels.insert("model".into(), "large".into());
+    gate.admitted(&mut call).await;
+    let none = cluster.add(|config| config.history.spend_days = 0).await;
+    none.unwrap();
+    let keeper = cluster.add(|_| {}).await.unwrap();
+    cluster.settled(PATIENCE).await.unwrap();
+    cluster.remove(NodeId(1), PATIENCE).await.unwrap();
+
+    // Two days, since one may have ended meanwhile.
+    let yesterday = time::UtcDateTime::now().date().previous_day().unwrap();
+    let query = wire::ReadSpendRequest {
+        from_day: yesterday.to_string(),
+        ..Default::default()
+    };
+    let mut service = SpendServiceClient::new(channel(&cluster, keeper));
+    let spend = service.read_spend(query).await.unwrap().into_inner();
+    assert_eq!((spend.micro_usd, spend.calls), (3000, 1));
     cluster.shutdown().await;
 }

@@ -64,6 +64,10 @@ async fn every_input_may_be_a_pipe() {
             "only one of --ca and --token-file may read standard input",
         ),
         (
+            "cat input | weir restore - --config /dev/stdin",
+            "only one of the backup and --config may read standard input",
+        ),
+        (
             "weir ctl policy-keys --token-file /dev/zero",
             "must be at most",
         ),

@@ -50,6 +50,12 @@ async fn admit_goes_to_the_next_node_of_the_region_and_then_home() {
     admit().await;
     assert_eq!(fleet.used().await, [2, 0]);
 
+    let numbered = "admit demo/chat --region eu --ask 7 --dry-run --output json";
+    let answer: serde_json::Value = serde_json::from_str(&ctl(&home, numbered).await).unwrap();
+    // A try that is repeated takes the next number.
+    let number = answer["ask"].as_u64().unwrap();
+    assert!((7..100).contains(&number), "{answer}");
+
     let mistyped = ["ctl", "--server", &home, "admit", TARGET, "--region", "ue"];
     let (code, _, stderr) = run(&mistyped).await;
     assert_eq!(code, 2, "{stderr}");

@@ -1,12 +1,13 @@
 //! Conversion of explanations.
 
+use crate::call;
 use crate::convert::call::admit;
 use crate::convert::{RequestContext, Violations, grant};
 use crate::error::WireError;
 use crate::v1;
 use weir_admission::{
-    Admit, Explanation, Holds, KnownAdmission, LimitAhead, Outcome, PriorityAhead, ShardId,
-    TargetName, WorkerOutcome,
+    Admit, AdmitOutcome, DimensionName, Explanation, Holds, KnownAdmission, LimitAhead, Outcome,
+    PriorityAhead, Rejected, ShardId, TargetName,
 };
 
 /// Reads the ask to explain, as a dry run. `new_id` makes an id if the request has none.
@@ -36,29 +37,24 @@ pub fn read(
     admit::read(ask, context)
 }
 
-/// The response to an explanation for `target`, by `shard`.
-///
-/// # Errors
-/// Currently none.
-pub fn answer(
-    explanation: Explanation,
-    target: &TargetName,
-    shard: ShardId,
-) -> Result<v1::ExplainResponse, WireError> {
-    Ok(v1::ExplainResponse {
+/// The response to an explanation by `shard`.
+pub fn answer(explanation: Explanation, shard: ShardId) -> v1::ExplainResponse {
+    let mut limits = explanation.limits.iter().chain(&explanation.scoped_limits);
+    let mut decision = call::Decision::new(explanation.outcome, shard);
+    if let AdmitOutcome::Rejected(Rejected::NeverFits { limit, .. }) = &decision.outcome {
+        decision.is_above_budget =
+            limits.any(|it| it.name == *limit && it.dimension.as_str() == DimensionName::MICRO_USD);
+    }
+    v1::ExplainResponse {
         waits: explanation.waits,
         known: explanation.known.map(|known| write_known(known, shard)),
         held_for_us: explanation.held_for,
         limits: explanation.limits.iter().map(write_limit).collect(),
         scoped_limits: explanation.scoped_limits.iter().map(write_limit).collect(),
         priorities: explanation.priorities.iter().map(write_priority).collect(),
-        answer: Some(admit::answer(
-            Outcome::Worker(WorkerOutcome::Admit(explanation.outcome)),
-            target,
-            shard,
-        )?),
+        answer: Some(admit::write(decision)),
         returns_percent: Some(explanation.returns_percent),
-    })
+    }
 }
 
 /// The error of an ask that cannot be explained.

@@ -1,5 +1,6 @@
 //! Conversion of what a target knows of its provider's limits.
 
+use super::accounts::text_of;
 use super::keys::wire_number;
 use crate::v1;
 use weir_admission::{Bound, FollowedLimit, HoldCause, ProviderAccount};
@@ -12,10 +13,10 @@ pub(super) fn write(account: &ProviderAccount) -> v1::ProviderAccount {
         Some(HoldCause::Unpaid) => v1::HoldCause::Unpaid,
     };
     v1::ProviderAccount {
-        provider: text(account.provider.as_ref()),
+        provider: text_of(account.provider.as_ref()),
         models: account.models.iter().map(ToString::to_string).collect(),
         limits: account.limits.iter().map(write_limit).collect(),
-        binding: text(account.binding.as_ref()),
+        binding: text_of(account.binding.as_ref()),
         waiting: account.waiting,
         pace_percent: account.pace_percent,
         hold: hold.into(),
@@ -25,10 +26,6 @@ pub(super) fn write(account: &ProviderAccount) -> v1::ProviderAccount {
         outvoted_for_us: account.outvoted_for,
         silent_for_us: account.silent_for,
     }
-}
-
-fn text(name: Option<&impl ToString>) -> String {
-    name.map(ToString::to_string).unwrap_or_default()
 }
 
 fn write_limit(limit: &FollowedLimit) -> v1::FollowedLimit {

@@ -5,13 +5,16 @@ use crate::convert::admin::accounts::text_of;
 use crate::convert::fields::Fields;
 use crate::convert::{RequestContext, Violations, amounts, grant, labels, outcome};
 use crate::error::WireError;
+use crate::money;
 use crate::name_cache::NameCache;
 use crate::v1;
 use v1::admit_response::Decision;
-use weir_admission::limits::{ADMISSION_ID_BYTES_MAX, CALLER_DURATION_MAX};
+use weir_admission::limits::{
+    ACCOUNTS_MAX, ADMISSION_ID_BYTES_MAX, CALLER_DURATION_MAX, TICKETS_PER_TENANT_MAX,
+};
 use weir_admission::{
-    Admit, AdmitOutcome, Admitted, Deferred, Extent, Labels, LimitName, Micros, Outcome,
-    PriorityName, Rejected, ShardId, TargetName, TenantName, WorkerOutcome,
+    Admit, AdmitOutcome, Admitted, Deferred, DimensionName, Extent, Labels, LimitName, Micros,
+    Outcome, PriorityName, Rejected, ShardId, TargetName, TenantName, WorkerOutcome,
 };
 
 impl From<v1::AdmitRequest> for call::Ask {
@@ -183,7 +186,8 @@ pub fn write(decided: call::Decision) -> v1::AdmitResponse {
         }
         AdmitOutcome::Rejected(rejected) => {
             let version = version_of(&rejected);
-            (Decision::Rejected(write_rejected(&rejected)), version)
+            let rejected = write_rejected(&rejected, decided.is_above_budget);
+            (Decision::Rejected(rejected), version)
         }
     };
     v1::AdmitResponse {
@@ -261,6 +265,33 @@ fn queue_full(cause: v1::QueueFullCause, message: &str) -> v1::Rejected {
     }
 }
 
+/// The message for a call whose cost is above the cap of a limit.
+pub(super) fn never_fits(limit: &str, cap: u64, cost: u64, is_money: bool) -> String {
+    let [cap, cost] = [cap, cost].map(|units| {
+        if is_money {
+            money::micro_usd(units)
+        } else {
+            units.to_string()
+        }
+    });
+    format!("the cost of {cost} is above the cap of {cap} of limit {limit:?}")
+}
+
+/// A wait for people to read, rounded up.
+fn wait_text(wait: Micros) -> String {
+    let seconds = wait.div_ceil(1_000_000);
+    let (minutes, hours) = (seconds.div_ceil(60), seconds.div_ceil(3_600));
+    if seconds < 120 {
+        format!("{seconds} s")
+    } else if minutes < 120 {
+        format!("{minutes} min")
+    } else if hours < 48 {
+        format!("{} h {} min", minutes / 60, minutes % 60)
+    } else {
+        format!("{} days {} h", hours / 24, hours % 24)
+    }
+}
+
 fn queue_max(limit: Option<&LimitName>, own: Option<&Extent>, earliest_in: Micros) -> v1::Rejected {
     let message = match limit {
         Some(limit) => {
@@ -268,9 +299,16 @@ fn queue_max(limit: Option<&LimitName>, own: Option<&Extent>, earliest_in: Micro
             let whose = whose
                 .map(|each| format!(" for this {each}"))
                 .unwrap_or_default();
-            let seconds = earliest_in.div_ceil(1_000_000);
+            // It need not be used up: all that the call may cost has to fit.
+            let dimension = own.and_then(|extent| extent.dimension.as_ref());
+            let lack = if dimension.is_some_and(|it| it.as_str() == DimensionName::MICRO_USD) {
+                format!("less money left{whose} than the call may cost")
+            } else {
+                format!("too little room left{whose}")
+            };
+            let wait = wait_text(earliest_in);
             format!(
-                "limit {limit:?} is used up{whose}; it has room in {seconds} s, and lets no more calls wait"
+                "limit {limit:?} has {lack}, and lets no more calls wait; the earliest start is in {wait}"
             )
         }
         None => {
@@ -303,7 +341,7 @@ fn deadline(
     }
 }
 
-fn write_rejected(rejected: &Rejected) -> v1::Rejected {
+fn write_rejected(rejected: &Rejected, is_above_budget: bool) -> v1::Rejected {
     match rejected {
         Rejected::NeverFits {
             limit,
@@ -311,8 +349,7 @@ fn write_rejected(rejected: &Rejected) -> v1::Rejected {
             cost,
             policy_version: _,
         } => {
-            let message =
-                format!("the cost of {cost} is above the cap of {cap} of limit {limit:?}");
+            let message = never_fits(limit.as_str(), *cap, *cost, is_above_budget);
             v1::Rejected {
                 limit: limit.to_string(),
                 cap: *cap,
@@ -322,11 +359,14 @@ fn write_rejected(rejected: &Rejected) -> v1::Rejected {
         }
         Rejected::QueueFull { tenant: false } => rejection(
             v1::RejectReason::QueueFull,
-            "too many calls wait at this target",
+            "too many calls wait at this target; ask again in some seconds, or start fewer calls at once",
         ),
         Rejected::QueueFull { tenant: true } => rejection(
             v1::RejectReason::TenantQueueFull,
-            "too many calls of this tenant wait at this target",
+            &format!(
+                "too many calls of this tenant wait at this target, which holds {TICKETS_PER_TENANT_MAX} of each priority; \
+                 ask again in some seconds, or start fewer calls at once"
+            ),
         ),
         Rejected::QueueMax {
             limit,
@@ -339,7 +379,10 @@ fn write_rejected(rejected: &Rejected) -> v1::Rejected {
         ),
         Rejected::AccountsFull => queue_full(
             v1::QueueFullCause::AccountsFull,
-            "the call needs a new account, and the target has as many in use as it can have",
+            &format!(
+                "the call needs a new account, and the target has all {ACCOUNTS_MAX} in use; ask again later, \
+                 or spread the tenants over more targets"
+            ),
         ),
         Rejected::ModelsFull => queue_full(
             v1::QueueFullCause::ModelsFull,

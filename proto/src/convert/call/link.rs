@@ -1,5 +1,6 @@
 //! Reads what the leader answers a node that has asked it on a worker's behalf.
 
+use super::admit::never_fits;
 use super::release::read_receipt;
 use crate::call;
 use crate::convert::amounts;
@@ -24,6 +25,7 @@ pub fn read_answer(
             outcome: read_decision(&response)?,
             shard,
             leader_within_us: response.home_within_us,
+            is_above_budget: is_above_budget(&response),
             usage_rules: match response.decision? {
                 Decision::Admitted(admitted) => admitted.usage_rules,
                 Decision::Deferred(_) | Decision::Rejected(_) => None,
@@ -54,6 +56,15 @@ pub fn read_answer(
         }),
         Answer::Error(error) => return WireError::from_session(error).map(Err),
     }))
+}
+
+/// Only the message of a rejection tells that its numbers are money.
+fn is_above_budget(response: &v1::AdmitResponse) -> bool {
+    let Some(Decision::Rejected(it)) = &response.decision else {
+        return false;
+    };
+    it.reason() == v1::RejectReason::NeverFits
+        && it.message == never_fits(&it.limit, it.cap, it.cost, true)
 }
 
 fn read_decision(response: &v1::AdmitResponse) -> Option<AdmitOutcome> {

@@ -61,9 +61,10 @@ pub(super) struct AdmitArgs {
     /// The attempt number from an earlier answer; random by default.
     #[arg(long)]
     pub(super) attempt: Option<u64>,
-    /// Number of this ask within its attempt.
-    #[arg(long, default_value_t = 1)]
-    pub(super) ask: u32,
+    /// Number of this ask within its attempt. Default: 1, or for a new attempt with --region 1024, which lets the call
+    /// start on the branch's block.
+    #[arg(long)]
+    pub(super) ask: Option<u32>,
     /// Ask as a worker of this region does: at its branch.
     #[arg(long)]
     pub(super) region: Option<String>,

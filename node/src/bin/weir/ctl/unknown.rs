@@ -13,7 +13,7 @@ use weir_node::admin::targets::warnings::of_home;
 use weir_node::limits::TARGETS_NAMED_MAX;
 use weir_node::plural::quoted;
 use weir_proto::error::Reason;
-use weir_proto::spelling::Spellings;
+use weir_proto::spelling::composed;
 use weir_proto::v1 as wire;
 
 /// How long a command waits for its look-ups: time for a few thousand targets, and little beside a person's typing.
@@ -86,7 +86,7 @@ impl LookUps<'_> {
             Reference::Targets(pattern) => {
                 let names = self.targets().await?;
                 let fits = |name: &String| match pattern.strip_suffix('*') {
-                    Some(prefix) => composed(name).starts_with(&composed(prefix)),
+                    Some(prefix) => composed(name).starts_with(&*composed(prefix)),
                     None => composed(name) == composed(pattern),
                 };
                 (pattern != "*" && !names.iter().any(fits)).then(|| {
@@ -184,10 +184,6 @@ fn choices(wanted: &str, names: &[String]) -> String {
 
 fn is_among(name: &str, known: &[&str]) -> bool {
     known.iter().any(|it| composed(it) == composed(name))
-}
-
-fn composed(name: &str) -> String {
-    Spellings::of(name).map_or_else(|| name.to_owned(), |all| all.composed)
 }
 
 #[cfg(test)]

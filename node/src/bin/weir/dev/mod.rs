@@ -35,8 +35,6 @@ const SAMPLE: &str = include_str!("sample.toml");
 const LLM: &str = "[[target]]\nname = \"llm\"\nprovider = \"any\"\n";
 /// Client port of the first node, the default of `weir ctl`.
 const BASE_PORT: u16 = 7400;
-/// Highest base port: that of the last of five nodes is 42 higher.
-const PORT_MAX: i64 = u16::MAX as i64 - 42;
 /// Timeout for the first election, beside the time for a few failed ones.
 const READY_WITHIN: Duration = Duration::from_secs(10);
 /// All nodes start and stop together, so replication's messages about lost peers are noise.
@@ -52,7 +50,7 @@ pub(crate) struct DevArgs {
     #[arg(long, value_name = "DIR", value_parser = PathBufValueParser::new().try_map(expand_home))]
     data: Option<PathBuf>,
     /// Client port of the first node. Its peer and admin ports follow; the next node's are ten higher.
-    #[arg(long, value_name = "BASE", default_value_t = BASE_PORT, value_parser = clap::value_parser!(u16).range(1..=PORT_MAX))]
+    #[arg(long, value_name = "BASE", default_value_t = BASE_PORT, value_parser = clap::value_parser!(u16).range(1..))]
     port: u16,
     /// Directory of further profiles of providers, as `node.profiles_dir` of a server.
     #[arg(long, value_name = "DIR", value_parser = PathBufValueParser::new().try_map(expand_home))]
@@ -64,6 +62,22 @@ pub(crate) struct DevArgs {
     regions: RegionArgs,
     #[command(flatten)]
     provider: ProviderArgs,
+}
+
+impl DevArgs {
+    /// The rules that involve several flags.
+    fn check(&self) -> Result<(), String> {
+        self.regions.check()?;
+        let nodes = self.nodes + self.regions.others().len();
+        let port_max = weir_node::dev::base_port_max(nodes);
+        if self.port > port_max {
+            let nodes = counted(nodes, "node");
+            return Err(format!(
+                "--port must be at most {port_max}, to leave room for the ports of {nodes}"
+            ));
+        }
+        Ok(())
+    }
 }
 
 fn expand_home(path: PathBuf) -> Result<PathBuf, String> {
@@ -98,7 +112,7 @@ fn read_environment() -> Result<DevConfig, ConfigError> {
 
 /// Runs a cluster until it is interrupted or a node fails.
 pub(crate) async fn run(args: DevArgs) -> anyhow::Result<Exit> {
-    if let Err(rule) = args.regions.check() {
+    if let Err(rule) = args.check() {
         eprintln!("error: {rule}");
         return Ok(Exit::Usage);
     }
@@ -363,6 +377,26 @@ Target {name} allows {limits}. Try in another terminal:
 #[cfg(test)]
 mod tests {
     use super::*;
+    use clap::Parser as _;
+
+    #[derive(clap::Parser)]
+    struct Line {
+        #[command(flatten)]
+        args: DevArgs,
+    }
+
+    #[test]
+    fn the_ports_of_edge_nodes_have_to_exist_too() {
+        for (flags, port_max) in [("--nodes 5", 65_493), ("--nodes 5 --regions 5", 65_453)] {
+            let check = |port: u16| {
+                let line = format!("dev {flags} --port {port}");
+                Line::try_parse_from(line.split(' ')).unwrap().args.check()
+            };
+            assert_eq!(check(port_max), Ok(()));
+            let rule = check(port_max + 1).unwrap_err();
+            assert!(rule.contains(&format!("at most {port_max}")), "{rule}");
+        }
+    }
 
     #[test]
     fn the_policy_in_force_is_described() {

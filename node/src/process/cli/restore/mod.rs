@@ -9,6 +9,7 @@ use self::findings::Findings;
 use super::{ServerArgs, block_on, overlays};
 use crate::config::{Config, ConfigError, Purpose, Stated};
 use crate::process::exit::Exit;
+use crate::process::file_arg;
 use crate::text::plural::named;
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -95,6 +96,10 @@ enum Error {
         "nothing was written; stop every node of the old cluster for good, then run this again with --yes"
     )]
     NotConfirmed,
+    #[error(
+        "only one of the backup and --config may read standard input; name a file for the other"
+    )]
+    StdinTwice,
     #[error("stdout: {0}")]
     Output(#[from] io::Error),
 }
@@ -105,6 +110,7 @@ impl Error {
             Error::Source(error) => error.exit(),
             Error::Config(_)
             | Error::NotLost(_)
+            | Error::StdinTwice
             | Error::Restore(RestoreError::Unfit { .. } | RestoreError::Setup(_)) => Exit::Usage,
             Error::Restore(_)
             | Error::Survivor(_)
@@ -139,6 +145,10 @@ fn run(command: &str, args: &RecoverArgs) -> Exit {
 }
 
 async fn try_run(command: &str, args: &RecoverArgs) -> Result<(), Error> {
+    let is_stdin = |path: &Option<PathBuf>| path.as_deref().is_some_and(file_arg::is_stdin);
+    if is_stdin(&args.backup) && is_stdin(&args.common.node.config) {
+        return Err(Error::StdinTwice);
+    }
     let (config, provenance) = Config::read(overlays(&args.common.node)?, Purpose::Restore)?;
     let stated = Stated::new(&config, &provenance);
     let (config, host) = (config.raft(), Host::real());

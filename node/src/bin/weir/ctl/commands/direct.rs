@@ -5,7 +5,7 @@ use crate::ctl::args::{AdmitArgs, CallArgs, CancelArgs, ExplainArgs, Outcome, Re
 use crate::ctl::{CtlError, Form, show};
 use std::collections::BTreeSet;
 use std::time::Duration;
-use weir_admission::{DimensionName, TargetName};
+use weir_admission::TargetName;
 use weir_client::{Client, Error};
 use weir_node::admin::targets::summary::{cost_dimensions, dimensions};
 use weir_node::exit::Exit;
@@ -22,6 +22,7 @@ pub(in crate::ctl) async fn admit(
 ) -> Result<(String, Exit), CtlError> {
     let priority = priority_of(client, &args.call).await?;
     let may_use_block = args.region.is_some() && args.attempt.is_none();
+    let first_ask = if may_use_block { ASK_STRIDE } else { 1 };
     let mut request = wire::AdmitRequest {
         target: args.call.target.clone(),
         tenant: args.call.tenant.clone(),
@@ -30,7 +31,7 @@ pub(in crate::ctl) async fn admit(
             .id
             .unwrap_or_else(|| format!("ctl-{:016x}", rand::random::<u64>())),
         attempt: args.attempt.unwrap_or_else(rand::random),
-        ask: if may_use_block { ASK_STRIDE } else { args.ask },
+        ask: args.ask.unwrap_or(first_ask),
         cost: (*args.call.cost).clone(),
         cost_max: (*args.call.cost_max).clone(),
         labels: args.call.labels.read()?,
@@ -45,19 +46,13 @@ pub(in crate::ctl) async fn admit(
     if let Some(region) = &args.region {
         check_region(client, region).await?;
     }
-    let mut answer = match client.send_admit(&mut request).await {
+    let answer = match client.send_admit(&mut request).await {
         Ok(answer) => answer,
         Err(error) => {
             let error = with_retry_hint(error, &request);
             return Err(with_known_names(client, &args.call, error).await);
         }
     };
-    if form == Form::Table
-        && let Some(Decision::Rejected(rejected)) = &mut answer.decision
-        && counts_money(client, &request.target, rejected).await
-    {
-        rejected.message = show::above_budget(rejected);
-    }
     let exit = match answer.decision {
         Some(Decision::Admitted(_)) => Exit::Success,
         Some(Decision::Deferred(_)) if !args.quiet => Exit::Success,
@@ -72,19 +67,6 @@ pub(in crate::ctl) async fn admit(
         show::decision(&request, &answer, form)
     };
     Ok((text, exit))
-}
-
-/// True if the call's cost is above the cap of a budget. A rejection does not say what its limit counts.
-async fn counts_money(client: &Client, target: &str, rejected: &wire::Rejected) -> bool {
-    if rejected.reason() != wire::RejectReason::NeverFits {
-        return false;
-    }
-    let policy = client.get_target(target).await.unwrap_or_default().policy;
-    let policy = policy.unwrap_or_default();
-    let plain = policy.limits.iter().map(|it| (&it.name, &it.dimension));
-    let scoped = policy.scoped_limits.iter();
-    let mut all = plain.chain(scoped.map(|it| (&it.name, &it.dimension)));
-    all.any(|(name, dimension)| *name == rejected.limit && dimension == DimensionName::MICRO_USD)
 }
 
 /// Refuses a region without a node. A worker would ask the leader, but here it is more likely a typing error.

@@ -76,6 +76,13 @@ pub(in crate::ctl) async fn history(
     } else {
         Exit::Unavailable
     };
+    if args.plot && form == Form::Json {
+        let flags = match args.dimension {
+            Some(_) => "--plot and --dimension have",
+            None => "--plot has",
+        };
+        eprintln!("warning: {flags} no effect on JSON; for a plot, use --output table");
+    }
     if !args.plot || form == Form::Json {
         return Ok((show::history(&range, &history, form), exit));
     }

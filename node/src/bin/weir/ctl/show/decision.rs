@@ -88,13 +88,6 @@ fn text(request: &wire::AdmitRequest, answer: &wire::AdmitResponse) -> String {
     lines.iter().map(|line| format!("{line}\n")).collect()
 }
 
-/// The message of a call whose price is above the cap of a budget. The cluster's own has millionths of a dollar.
-pub(in crate::ctl) fn above_budget(rejected: &wire::Rejected) -> String {
-    let [cost, cap] = [rejected.cost, rejected.cap].map(money::micro_usd);
-    let limit = &rejected.limit;
-    format!("the cost of {cost} is above the cap of {cap} of limit {limit:?}")
-}
-
 /// What an admitted call was charged, and what follows from the limits that count it.
 fn charges(admitted: &wire::Admitted) -> Vec<String> {
     let mut charged = admitted.charged.clone();

@@ -3,9 +3,8 @@
 use super::accounts::amount;
 use super::hold::{held, reason, reason_of_limit};
 use super::target::{by_limit, if_counted};
-use super::{above_budget, hold, json, json_text, lines, providers, span, table};
+use super::{hold, json, json_text, lines, providers, span, table};
 use crate::ctl::Form;
-use weir_admission::DimensionName;
 use weir_node::admin::names::grant_text;
 use weir_node::admin::targets::summary::{binding_limit, earliest_by, provider_account_of};
 use weir_node::plural::counted;
@@ -34,7 +33,7 @@ fn text(
     let version = decision.map_or(0, |decision| decision.policy_version);
     let decision = decision.and_then(|decision| decision.decision.as_ref());
     let ahead: u64 = answer.priorities.iter().map(|one| one.ahead).sum();
-    let mut rows = vec![("answer", sentence(decision, answer))];
+    let mut rows = vec![("answer", sentence(decision))];
     rows.push(("binds", binds(decision, answer)));
     if answer.held_for_us > 0 {
         rows.push(("hold", hold_text(request, answer, decision, target)));
@@ -125,13 +124,7 @@ fn known_text(known: &wire::KnownCall) -> String {
     format!("--attempt {} --ask {}, {holds}", known.attempt, known.ask)
 }
 
-fn sentence(decision: Option<&Decision>, answer: &wire::ExplainResponse) -> String {
-    let is_above_budget = |rejected: &wire::Rejected| {
-        let mut limits = answer.limits.iter().chain(&answer.scoped_limits);
-        rejected.reason() == wire::RejectReason::NeverFits
-            && limits
-                .any(|it| it.name == rejected.limit && it.dimension == DimensionName::MICRO_USD)
-    };
+fn sentence(decision: Option<&Decision>) -> String {
     match decision {
         Some(Decision::Admitted(admitted)) if !admitted.would_hold.is_empty() => format!(
             "admitted, start in {}; limit {} would hold it if it were enforced",
@@ -146,9 +139,6 @@ fn sentence(decision: Option<&Decision>, answer: &wire::ExplainResponse) -> Stri
             span(deferred.earliest_in_us),
             span(deferred.retry_in_us)
         ),
-        Some(Decision::Rejected(rejected)) if is_above_budget(rejected) => {
-            format!("rejected, {}", above_budget(rejected))
-        }
         Some(Decision::Rejected(rejected)) => format!("rejected, {}", rejected.message),
         None => "none: the cluster is newer than this program".into(),
     }

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use weir_admission::DimensionName;
 use weir_client::{Client, Quota, QuotaQuery, TenantUpdate};
 use weir_proto::money;
-use weir_proto::spelling::Spellings;
+use weir_proto::spelling::composed;
 
 /// Stands for all limits in `--reset`.
 const ALL: &str = "*";
@@ -45,7 +45,7 @@ pub(in crate::ctl) struct TenantArgs {
     /// Remove its own cap in this limit. May be repeated.
     #[arg(long, value_name = "LIMIT")]
     remove_cap: Vec<String>,
-    /// Forget its use of this limit, or of all limits with `each` except slots. The ledger stays. May be repeated.
+    /// Forget its use of this limit, or of all limits with `each` except slots. Accounts by label are reset one by one, with --label. The ledger stays. May be repeated.
     #[arg(long, value_name = "LIMIT", num_args = 0..=1, default_missing_value = ALL)]
     reset: Vec<String>,
     #[command(flatten)]
@@ -141,10 +141,6 @@ fn update(args: &TenantArgs, quota: &Quota) -> Result<TenantUpdate, CtlError> {
         update = update.label(name, value);
     }
     Ok(update)
-}
-
-fn composed(name: &str) -> String {
-    Spellings::of(name).map_or_else(|| name.to_owned(), |all| all.composed)
 }
 
 fn parse_cap(text: &str) -> Result<Cap, String> {

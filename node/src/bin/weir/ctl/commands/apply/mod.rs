@@ -271,6 +271,17 @@ async fn carry_out(
     });
     unknown::warn(client, &Vec::from_iter(homes)).await;
     if args.dry_run {
+        for Planned {
+            target, in_force, ..
+        } in &planned
+        {
+            if let Some(expected) = args.expect_version.filter(|it| it != in_force) {
+                eprintln!(
+                    "warning: {target}: --expect-version is {expected}, but the target is at version {in_force}, so a \
+                     change would be refused"
+                );
+            }
+        }
         return Ok((show::planned(&planned, args.defaults, form), Exit::Success));
     }
     let changed = planned.iter().filter(|one| !one.changes.is_empty()).count();
