@@ -156,8 +156,18 @@ impl Seal {
     /// # Errors
     /// `MALFORMED` unless this cluster has written the text, and `NO_QUORUM` if this node lacks the key to tell.
     pub(super) fn read<T: Sealed>(&self, text: &str) -> Result<T, WireError> {
-        self.keys().read(text)
+        let groups = self.shards.groups();
+        // The key comes from the catalog. Asked first, so that one that arrives meanwhile does not make a refusal final.
+        let lacks_key = groups.catalog().get().is_none()
+            && (!groups.is_founded() || groups.catalog().is_behind());
+        let read = self.keys().read(text);
+        read.map_err(|error| if lacks_key { no_key() } else { error })
     }
+}
+
+fn no_key() -> WireError {
+    let message = "this node does not have the cluster's key yet; ask another";
+    WireError::new(Reason::NoQuorum, message)
 }
 
 impl Keys {
@@ -205,10 +215,7 @@ impl Keys {
         };
         let key = match (*which, &self.open, &self.secret) {
             (OPEN_KEY, Some(key), _) | (SECRET_KEY, _, Some(key)) => key,
-            (SECRET_KEY, _, None) => {
-                let message = "this node does not have the cluster's key yet; ask another";
-                return Err(WireError::new(Reason::NoQuorum, message));
-            }
+            (SECRET_KEY, _, None) => return Err(no_key()),
             _ => return Err(foreign()),
         };
         // In constant time. ring verifies only whole tags.

@@ -18,14 +18,16 @@ pub(super) fn with_upgrade(plan: &mut Plan) {
 
 /// Long polls wait at all nodes, so each of these faults meets some.
 pub(super) async fn long_polls_lose_their_nodes(stage: &Stage) -> Option<()> {
-    for (fault, at_follower) in [
-        (Fault::Kill, false),
+    for (fault, at_follower, seconds) in [
+        (Fault::Kill, false, 2),
         // What it has read before goes to the leader after the requests that have replaced it.
-        (Fault::Pause, true),
-        (Fault::Restart, true),
-        (Fault::Crash, false),
+        (Fault::Pause, true, 3),
+        (Fault::Restart, true, 1),
+        // It lacks the key of the grants that are released there, and must not call them malformed.
+        (Fault::EmptyDisk, true, 6),
+        (Fault::Crash, false, 2),
     ] {
-        let mut aim = at_leader(stage, 3 * SECOND).await?;
+        let mut aim = at_leader(stage, seconds * SECOND).await?;
         if at_follower {
             aim.node = stage.others(aim.node).pop()?;
         }

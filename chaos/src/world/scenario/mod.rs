@@ -138,7 +138,7 @@ pub static SCENARIOS: &[Scenario] = &[
     },
     Scenario {
         name: "long-polls-lose-their-nodes",
-        about: "the nodes under HTTP callers die, pause, stop, lose power and lose their quorum; each call is charged once",
+        about: "the nodes under HTTP callers die, pause, stop, and lose their disks, power and quorum; each call is charged once",
         breaks: &[],
         prepare: features::with_http,
         script: |stage| Box::pin(features::long_polls_lose_their_nodes(stage)),
