@@ -340,7 +340,7 @@ impl Model {
             Operation::System(SystemOperation::Upgrade(rules)) => {
                 if *rules >= Rules::V4 && std::mem::take(&mut self.trusts_sleepers) {
                     for target in self.targets.values_mut() {
-                        (target.trusts_sleepers, target.doubt) = (false, 8);
+                        (target.trusts_sleepers, target.doubt, target.overslept) = (false, 8, 0);
                     }
                 }
                 Ok(Outcome::System(SystemOutcome::Upgraded))

@@ -140,7 +140,7 @@ impl Group<'_> {
             let Some((_, answer)) = exchange.answer() else {
                 continue;
             };
-            let Some(claimed) = unclaimed.iter().position(|reply| *reply == answer) else {
+            let Some(claimed) = unclaimed.iter().position(|reply| agree(reply, answer)) else {
                 let what = format!(
                     "request {} got {answer:?}, but the log has {unclaimed:?}",
                     exchange.sent.order
@@ -187,7 +187,7 @@ impl Group<'_> {
             let mut fitting = self
                 .logged
                 .iter()
-                .filter(|(_, reply)| reply == answer)
+                .filter(|(_, reply)| agree(reply, answer))
                 .map(|(at, _)| *at);
             if let Some(first) = fitting.next() {
                 add(
@@ -198,6 +198,20 @@ impl Group<'_> {
             }
         }
     }
+}
+
+/// True if two replies are equal, but for the words of a rejection. A node chooses those by the policy.
+fn agree(one: &Reply, other: &Reply) -> bool {
+    let without_words = |reply: &Reply| {
+        let mut reply = reply.clone();
+        if let Reply::Admit(response) = &mut reply
+            && let Some(Decision::Rejected(rejected)) = &mut response.decision
+        {
+            rejected.message.clear();
+        }
+        reply
+    };
+    one == other || without_words(one) == without_words(other)
 }
 
 /// The part of the log in which a target was as a read saw it. Reads see whole entries.

@@ -118,9 +118,10 @@ impl Plan {
         let has = |fault| self.faults.contains(&fault);
         let drifts = |scenario: &Scenario| scenario.breaks.contains(&Check::TimeNotFast);
         // Several single jumps can overlap, and a minority of the machines can be a majority of the members.
+        // After an upgrade, a shard's first calendar may meet one wrong clock and one silent one, with no earlier time to go by.
         !(has(Fault::WallJump)
             || has(Fault::AllWallsJump)
-            || (has(Fault::WrongWalls) && self.changes_members())
+            || (has(Fault::WrongWalls) && (self.changes_members() || self.upgrades()))
             || self.scenario.is_some_and(drifts))
     }
 
