@@ -2,15 +2,20 @@
 //! and they must decode.
 //!
 //! Changing them requires a new version of the rules. `UPDATE_GOLDENFILES=1` writes the file of a new one.
+//!
+//! Format 4 has more parts than one state can show. Most of its states come from the scripts in `fixtures/v4`, whose
+//! command `freeze NAME` compares the state with `NAME.bin` beside them.
+
+mod coverage;
 
 use crate::make::{amounts, limit, policy, principal, priority, target, tenant};
 use weir_admission::{
-    Admit, AskName, CallOutcome, DeletePolicy, EnforcedBy, GrantId, InitialUse, Kind, Limit,
-    Operation, Policy, ProviderCounts, Release, Report, Rules, Stamp, State, SystemOperation,
-    WorkerOperation,
+    Admit, AskName, Blocks, CallOutcome, DeletePolicy, EnforcedBy, Estimate, GrantId, Headroom,
+    InitialUse, Kind, Limit, Operation, Policy, ProviderCounts, ProviderLimit, ProviderWindow,
+    Release, Report, Rules, Stamp, State, SystemOperation, WorkerOperation,
 };
 
-const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures");
+pub(crate) const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures");
 const SECOND: u64 = 1_000_000;
 
 fn put(name: &str) -> Operation {
@@ -141,22 +146,79 @@ fn history() -> State {
 
 /// Compares a state with the file of its rules, and returns what that holds.
 fn frozen(state: &State) -> String {
+    let name = format!("state_v{}", state.rules());
+    format!("{:?}", thawed(state, &name))
+}
+
+/// Compares a state with the file of this name, and decodes that.
+pub(crate) fn thawed(state: &State, name: &str) -> State {
     state.check().unwrap();
-    let path = format!("{FIXTURES}/state_v{}.bin", state.rules());
+    let path = format!("{FIXTURES}/{name}.bin");
     if std::env::var_os("UPDATE_GOLDENFILES").is_some() && !std::fs::exists(&path).unwrap() {
         std::fs::write(&path, state.encode()).unwrap();
     }
     let frozen = std::fs::read(path).unwrap();
     assert!(
         state.encode() == frozen,
-        "the same history makes other bytes"
+        "the same history makes other bytes than {name}"
     );
     let again = State::decode(&frozen).unwrap();
     assert!(
         again.encode() == frozen,
         "the frozen bytes read back as others"
     );
-    format!("{again:?}")
+    again
+}
+
+/// An upgraded state, with the keys of a policy that scripts cannot set.
+#[test]
+fn format_4_is_unchanged() {
+    let mut state = history();
+    let mut batch = vec![Operation::System(SystemOperation::Upgrade(Rules::V4))];
+    for (name, window, headroom) in [
+        ("api/a", ProviderWindow::Sliding, Headroom::Auto),
+        ("api/b", ProviderWindow::Bucket, Headroom::On),
+        ("api/c", ProviderWindow::Fixed, Headroom::Off),
+    ] {
+        let tokens = limit("tokens", 1, SECOND);
+        let known = ProviderLimit {
+            cap: Some(9_000),
+            start_cap: Some(800),
+            min_cap: Some(70),
+            window: Some(window),
+            provider_counts: Some(ProviderCounts::Reservation),
+            ..ProviderLimit::new(tokens.name, tokens.dimension, 60 * SECOND)
+        };
+        let followed = Policy {
+            default_tenant_weight: 7,
+            reply_window: Some(SECOND / 10),
+            send_spread: Some(SECOND / 20),
+            headroom,
+            estimate: Estimate::Reserve,
+            rejected_counts: false,
+            estimate_sigmas_milli: 1_500,
+            hold_max: Some(90 * SECOND),
+            blocks: Blocks::Off,
+            home: weir_admission::RegionName::new("us").ok(),
+            provider: weir_admission::ProviderName::new("generic").ok(),
+            share: 75,
+            slow_after: Some(20 * SECOND),
+            provider_limits: vec![known],
+            prepaid: headroom == Headroom::Auto,
+            ..policy(Vec::new(), &[("high", 3)])
+        };
+        batch.push(crate::make::put(name, followed));
+    }
+    state.apply(20, Stamp::from_micros(670 * SECOND), &batch);
+    let parts = frozen(&state);
+    for part in [
+        "window: Some(Sliding)",
+        "window: Some(Bucket)",
+        "window: Some(Fixed)",
+        "prepaid: false",
+    ] {
+        assert!(parts.contains(part), "nothing in the state says {part}");
+    }
 }
 
 #[test]

@@ -3,6 +3,8 @@
 //! The logs come from a generator of their own, which must never change. The histories of the other tests grow with each
 //! feature. `UPDATE_GOLDENFILES=1` writes the digests of a version that has none yet.
 
+mod accounts;
+
 use crate::make::{self, amounts, limit, principal, priority, target, tenant};
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -34,6 +36,18 @@ struct Fleet {
 }
 
 impl Fleet {
+    fn new(rules: Rules, log: u64) -> Fleet {
+        Fleet {
+            state: State::with_rules(rules),
+            random: log,
+            now: 0,
+            gap: [50 * MS, 200 * MS, SECOND][log as usize % 3],
+            planned: BTreeMap::new(),
+            renewals: 0,
+            digest: 0xcbf2_9ce4_8422_2325,
+        }
+    }
+
     /// SplitMix64.
     fn below(&mut self, end: u64) -> u64 {
         self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -218,21 +232,17 @@ fn released_part(outcome: &AdmitOutcome) -> String {
 fn assert_unchanged(rules: Rules) {
     let mut digests = String::new();
     for log in 0..LOGS {
-        let mut fleet = Fleet {
-            state: State::with_rules(rules),
-            random: log,
-            now: 0,
-            gap: [50 * MS, 200 * MS, SECOND][log as usize % 3],
-            planned: BTreeMap::new(),
-            renewals: 0,
-            digest: 0xcbf2_9ce4_8422_2325,
-        };
+        let mut fleet = Fleet::new(rules, log);
         (1..=ENTRIES).for_each(|index| fleet.step(index));
         writeln!(digests, "{:016x}", fleet.digest).unwrap();
     }
-    let path = format!("{FIXTURES}/replay_v{rules}.txt");
+    assert_frozen(&format!("replay_v{rules}.txt"), &digests);
+}
+
+fn assert_frozen(file: &str, digests: &str) {
+    let path = format!("{FIXTURES}/{file}");
     if std::env::var_os("UPDATE_GOLDENFILES").is_some() && !std::fs::exists(&path).unwrap() {
-        std::fs::write(&path, &digests).unwrap();
+        std::fs::write(&path, digests).unwrap();
     }
     assert_eq!(digests, std::fs::read_to_string(path).unwrap());
 }
@@ -253,7 +263,12 @@ fn rules_3_replay_unchanged() {
 }
 
 #[test]
-fn replicas_agree_after_an_upgrade_from_rules_1_whether_or_not_they_had_a_snapshot() {
+fn rules_4_replay_unchanged() {
+    assert_unchanged(Rules::V4);
+}
+
+/// A state under rules 1 that has measured what these do not store.
+fn overslept_under_rules_1() -> State {
     let put = |cap| {
         let limits = vec![limit("requests", cap, 10 * SECOND)];
         make::put("api/x", make::policy(limits, &PRIORITIES))
@@ -288,10 +303,20 @@ fn replicas_agree_after_an_upgrade_from_rules_1_whether_or_not_they_had_a_snapsh
     let now = Stamp::from_micros(deferred.retry_in + 100 * MS);
     state.apply(2, now, &[ask(2, 2)]);
     assert!(format!("{state:?}").contains("overslept: 6250"));
+    state
+}
 
-    let mut restored = State::decode(&state.encode()).unwrap();
-    let upgrade = [Operation::System(SystemOperation::Upgrade(Rules::V4))];
-    state.apply(3, now, &upgrade);
-    restored.apply(3, now, &upgrade);
-    assert_eq!(state.digest(), restored.digest());
+#[test]
+fn replicas_that_began_under_rules_1_agree_under_rules_4_whether_or_not_they_had_a_snapshot() {
+    for between in [Rules::V2, Rules::V3, Rules::V4] {
+        let mut state = overslept_under_rules_1();
+        let mut restored = State::decode(&state.encode()).unwrap();
+        let now = state.now();
+        for (index, rules) in [(3, between), (4, Rules::V4)] {
+            let upgrade = [Operation::System(SystemOperation::Upgrade(rules))];
+            state.apply(index, now, &upgrade);
+            restored.apply(index, now, &upgrade);
+        }
+        assert_eq!(state.digest(), restored.digest(), "by way of {between}");
+    }
 }

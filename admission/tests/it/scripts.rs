@@ -36,6 +36,22 @@ fn scripts() {
     }
 }
 
+#[test]
+fn states_of_format_4_are_unchanged() {
+    let folder = std::fs::read_dir(format!("{}/v4", crate::frozen::FIXTURES)).unwrap();
+    let paths = folder.map(|entry| entry.unwrap().path());
+    let (mut states, scripts): (Vec<_>, Vec<_>) = paths.partition(|it| it.extension().is_some());
+    for path in scripts {
+        let mut script = Script {
+            state: State::with_rules(weir_admission::Rules::V4),
+            ..Script::default()
+        };
+        goldenscript::run(&mut script, &path).unwrap();
+        states.retain(|it| !script.frozen.iter().any(|file| it.ends_with(file)));
+    }
+    assert!(states.is_empty(), "no script freezes {states:?}");
+}
+
 /// Runs operations on a target `api/x`.
 #[derive(Default)]
 struct Script {
@@ -48,6 +64,8 @@ struct Script {
     draft: Policy,
     /// The ledger as it was last shown.
     rows: Vec<LedgerRow>,
+    /// The files that `freeze` has read.
+    frozen: Vec<String>,
 }
 
 impl goldenscript::Runner for Script {
@@ -71,6 +89,13 @@ impl goldenscript::Runner for Script {
             }
             "admit" => self.apply(admit(args)?),
             "release" => self.apply(release(args)?),
+            // `freeze NAME`: the state is that of a file, from which the script goes on
+            "freeze" => {
+                let name = format!("v{}/{}", self.state.rules(), args[0].value);
+                self.state = crate::frozen::thawed(&self.state, &name);
+                self.frozen.push(format!("{name}.bin"));
+                return Ok(String::new());
+            }
             "counts" => self.counts(),
             "extend" => self.apply(Operation::from(Extend {
                 target: target(),

@@ -1,19 +1,24 @@
-//! A data directory that a program with version 1 of the rules wrote opens whole.
+//! Data directories and backups that releases have written open whole.
 //!
 //! `fixtures/data_v1` is that of a single node and must never change. Its snapshot holds two policies, a released
 //! call, a grant and a waiting call; the log after it a cancel, a new policy, and such three calls again. The
 //! expected values are those that the program reported before it was stopped.
+//!
+//! `fixtures/data_v4` is that of a single node at feature level 4, and must never change either. Its snapshot and the log
+//! after it both hold terms of a tenant and priced calls under a budget. `fixtures/backup_v4` is the backup that the node
+//! gave before it was stopped. The snapshot that it wrote for that is left out, so that the log is needed.
 
 use crate::store::batches;
 use crate::world::{eventually, propose, target};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tempfile::TempDir;
 use weir_admission::{
-    Amounts, CallOutcome, GrantId, Operation, Outcome, Principal, Release, ReleaseOutcome, Rules,
-    ShardId, State, WorkerOutcome,
+    Amounts, CallOutcome, GrantId, Labels, Operation, Outcome, Principal, Release, ReleaseOutcome,
+    Rules, ShardId, State, SystemOperation, TenantName, WorkerOutcome,
 };
 use weir_proto::stored::decode_batch;
+use weir_raft::backup::BackupFile;
 use weir_raft::disk::RealDisk;
 use weir_raft::snapshot::SnapshotStore;
 use weir_raft::{Config, Groups, Host, NodeId};
@@ -34,31 +39,76 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-fn fixture() -> TempDir {
+fn frozen(name: &str) -> PathBuf {
+    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures");
+    fixtures.join(name)
+}
+
+fn fixture(name: &str) -> TempDir {
     let dir = tempfile::tempdir().unwrap();
-    let frozen = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/data_v1");
-    copy(&frozen, dir.path());
+    copy(&frozen(name), dir.path());
     dir
 }
 
-#[tokio::test]
-async fn snapshot_and_log_give_the_same_state_bit_for_bit() {
-    let dir = fixture();
+/// The state of the first shard as of the entry `last`.
+async fn replayed(name: &str, last: u64) -> State {
+    let dir = fixture(name);
     let snapshots = SnapshotStore::open(Arc::new(RealDisk), dir.path(), ShardId(0)).unwrap();
     let snapshot = snapshots.newest(0).unwrap().unwrap();
     let mut state = State::decode(&snapshot.state).unwrap();
     for (index, bytes) in batches(dir.path()).await {
-        if index > snapshot.meta.last_log_id.unwrap().index {
+        if index > snapshot.meta.last_log_id.unwrap().index && index <= last {
             let (stamp, operations) = decode_batch(&bytes).unwrap();
             state.apply(index, stamp, &operations);
         }
     }
+    state
+}
+
+#[tokio::test]
+async fn snapshot_and_log_give_the_same_state_bit_for_bit() {
+    let state = replayed("data_v1", u64::MAX).await;
     assert_eq!((state.rules(), state.digest()), (Rules::V1, DIGEST));
 }
 
 #[tokio::test]
+async fn snapshot_and_log_of_rules_4_give_the_state_in_the_backup() {
+    let backup = BackupFile::open(&RealDisk, &frozen("backup_v4")).unwrap();
+    let (position, saved) = backup.shard(ShardId(0)).unwrap();
+    let state = replayed("data_v4", position.index).await;
+    assert_eq!((state.rules(), state.digest()), (Rules::V4, saved.digest()));
+    assert_ne!(replayed("data_v4", 0).await.digest(), saved.digest());
+}
+
+#[tokio::test]
+async fn a_node_at_feature_level_4_starts_with_its_catalog_its_terms_and_its_ledger() {
+    let dir = fixture("data_v4");
+    // Name and address are part of the directory's identity. Nothing listens there.
+    let peers = [(NodeId(1), "127.0.0.1:24411".into())].into();
+    let config = Config::founder(dir.path().to_owned(), NodeId(1), peers, 1);
+    let groups = Groups::start(config, Host::real()).await.unwrap();
+    let group = groups.group(ShardId(0)).unwrap();
+    let tick = Operation::System(SystemOperation::Tick);
+    eventually("a leader", async || {
+        propose(group, vec![tick.clone()]).await.ok()
+    })
+    .await;
+    let catalog = eventually("the catalog", async || groups.catalog().read().await.ok()).await;
+    assert_eq!(catalog.level.rules(), Rules::V4);
+    group.peek(|state| {
+        let (llm, acme) = (target("llm"), TenantName::new("acme").unwrap());
+        let quota = state.quota(&llm, &acme, None, &Labels::NONE, state.now());
+        let caps = Vec::from_iter(quota.unwrap().limits.iter().map(|it| it.cap));
+        assert_eq!(caps, [7_000_000]);
+        let rows = state.ledger(&llm, 0, usize::MAX).unwrap().rows;
+        assert_eq!(Vec::from_iter(rows.iter().map(|it| it.calls)), [2, 2]);
+    });
+    groups.shutdown().await;
+}
+
+#[tokio::test]
 async fn policies_use_places_and_grants_outlive_the_switch() {
-    let dir = fixture();
+    let dir = fixture("data_v1");
     // Name and address are part of the directory's identity. Nothing listens there.
     let config = Config {
         cluster: "t24400".into(),

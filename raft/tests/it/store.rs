@@ -62,7 +62,8 @@ pub(crate) async fn all(log: &mut GroupLog) -> Vec<Entry> {
 
 /// The batches in the log of a stopped node with one shard, each with its index.
 pub(crate) async fn batches(dir: &std::path::Path) -> Vec<(u64, Bytes)> {
-    let store = open(dir, 1);
+    // The catalog, if there is one, is stored like a second shard.
+    let store = open(dir, 2);
     let entries = all(&mut group(&store, 0)).await;
     store.close().await.unwrap();
     let batch = |entry: Entry| match entry.payload {

@@ -104,7 +104,7 @@ fn respond(args: &[Argument]) -> Result<Operation, Failure> {
     }))
 }
 
-/// `DIMENSION/PERIOD/LIMIT/REMAINING`, and any of `/bucket`, `/reservation`, `/usual` and `/at_least`.
+/// `DIMENSION/PERIOD/LIMIT/REMAINING`, and any of `/bucket`, `/fixed`, `/reservation`, `/usual` and `/at_least`.
 fn reading(text: &str) -> Result<Reading, Failure> {
     let parts: Vec<_> = text.split('/').collect();
     let [dimension, per, limit, remaining, words @ ..] = &parts[..] else {
@@ -117,6 +117,7 @@ fn reading(text: &str) -> Result<Reading, Failure> {
     for word in words {
         match *word {
             "bucket" => reading.window = ProviderWindow::Bucket,
+            "fixed" => reading.window = ProviderWindow::Fixed,
             "reservation" => reading.counts = ProviderCounts::Reservation,
             "usual" => reading.per_is = Certainty::Usual,
             "at_least" => reading.per_is = Certainty::AtLeast,
