@@ -123,7 +123,8 @@ impl TenantUpdate {
         self
     }
 
-    /// Forgets its use of all limits with `each`, except slots.
+    /// Forgets its use of all limits with `each`, except slots. Of the accounts for the values of a label, such as its
+    /// users, only the one that the update's labels select is reset.
     pub fn reset_all(mut self) -> TenantUpdate {
         self.0.reset_all = true;
         self
