@@ -119,6 +119,17 @@ test("spend adds up, filters by click and downloads, in any time zone", async (t
   await total(tab, "$3.25");
 });
 
+test("the row of other tenants is not counted as a tenant", async (t) => {
+  const target = `spend/${unique()}`;
+  await api.apply(priced(target));
+  // A node adds up a tenant of this name with those beyond its bounds.
+  for (const tenant of ["north", "(other)"]) await api.call({ target, tenant, cost: { tokens: 1000 } });
+  await api.hasSpent(target, 2_000_000);
+  const tab = await Tab.open(t, browser, api.url);
+  await tab.go(link("spend", { target, range: "week" }));
+  await tab.page.locator(".stat", { hasText: "and more as (other)" }).getByText("1", { exact: true }).waitFor();
+});
+
 test("a budget that is used up is listed", async (t) => {
   const target = `budget/${unique()}`;
   await api.apply(priced(target).replace('per = "1d"', 'per = "31d", kind = "fixed"'));

@@ -32,6 +32,20 @@ async function open(t: TestContext, more = "") {
   };
 }
 
+test("discarding loses no text that was set aside before", async (t) => {
+  const { tab, press, replace, shows } = await open(t);
+  for (const cap of ["cap = 111", "cap = 222"]) {
+    await shows("cap = 6000");
+    await replace("cap = 6000", cap);
+    await press("Discard");
+  }
+  await tab.sees("Behind it: 1 more text.");
+  for (const cap of ["cap = 222", "cap = 111", "cap = 222"]) {
+    await press("Bring it back");
+    await shows(cap);
+  }
+});
+
 test("a policy is edited, previewed, applied and rolled back", async (t) => {
   const { target, tab, area, press, replace, shows, exported, apply } = await open(t);
   const original = await exported();

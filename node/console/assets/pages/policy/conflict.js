@@ -4,6 +4,7 @@ import { button } from "../../components/controls.js";
 import { loaded, notice } from "../../components/notice.js";
 import { name } from "../../components/text.js";
 import { h } from "../../lib/dom.js";
+import { plural } from "../../lib/format.js";
 import { linesView } from "./changes.js";
 
 /** @import { Poll } from "../../lib/poll.js" */
@@ -52,13 +53,14 @@ export function conflictNotice(draft, inForce, author, theirs) {
 /** @param {Draft} draft */
 export function draftNotices(draft) {
   const back = button({ icon: "undo", onclick: () => draft.bringBack() }, "Bring it back");
-  const forget = button({ kind: "quiet", onclick: () => (draft.aside = undefined) }, "Forget it");
+  const forget = button({ kind: "quiet", onclick: () => draft.aside.shift() }, "Forget it");
   return [
     draft.isRestored && draft.isChanged && notice({ tone: "info" }, "This is the text that you had not applied yet."),
-    draft.aside &&
+    draft.aside.length > 0 &&
       notice(
         { tone: "info", role: "status", action: h("div", { class: "row" }, back, forget) },
         "Your earlier text is set aside until you leave this page.",
+        draft.aside.length > 1 && ` Behind it: ${plural(draft.aside.length - 1, "more text")}.`,
       ),
   ];
 }

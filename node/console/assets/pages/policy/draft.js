@@ -15,8 +15,8 @@ export class Draft {
   base;
   /** Rises with each change of the text. */
   revision = 0;
-  /** Unsaved text that the user has had replaced, and can bring back. @type {Source | undefined} */
-  aside;
+  /** Unsaved texts that the user has had replaced, and can bring back; the latest first. @type {Source[]} */
+  aside = [];
   /** True if the text is from before a reload or a sign-in. */
   isRestored = false;
   #key;
@@ -57,16 +57,16 @@ export class Draft {
 
   /** The same, but the text can be brought back. @param {Source} base */
   setAside(base) {
-    this.aside = { text: this.text, version: this.base.version };
+    this.aside.unshift({ text: this.text, version: this.base.version });
     this.reset(base);
   }
 
-  /** Swaps the text with the one that was set aside, so that neither is lost. */
+  /** Resumes the text that was set aside last. Changed text goes behind the others, so that each comes up in turn. */
   bringBack() {
-    const { aside } = this;
-    if (!aside) return;
-    this.aside = this.isChanged ? { text: this.text, version: this.base.version } : undefined;
-    this.#resume(aside);
+    const latest = this.aside.shift();
+    if (!latest) return;
+    if (this.isChanged) this.aside.push({ text: this.text, version: this.base.version });
+    this.#resume(latest);
   }
 
   /** Text from an earlier version stays tied to that one, and so meets its conflict. @param {Source} earlier */

@@ -5,7 +5,7 @@ import { button } from "../../components/controls.js";
 import { icon } from "../../components/icon.js";
 import { empty, failure, loaded, notice } from "../../components/notice.js";
 import { pager } from "../../components/table.js";
-import { name } from "../../components/text.js";
+import { OTHER, name } from "../../components/text.js";
 import { asApiError, getFile } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
 import { NONE, count, dollars } from "../../lib/format.js";
@@ -56,7 +56,7 @@ export default function spend(page) {
       fault && notice({ tone: "bad", role: "alert" }, fault),
       confinement(page),
       missing,
-      !fault && loaded(poll, (it) => summary(it.day, it.tenant.matching, forecast.poll.data)),
+      !fault && loaded(poll, (it) => summary(it.day, it.tenant, forecast.poll.data)),
       forecast.view(),
       Boolean(poll.data?.day.matching) && h("div", { class: "columns" }, tenants, h("div", { class: "stack" }, others)),
       h(
@@ -84,13 +84,19 @@ function confinement(page) {
   );
 }
 
-/** @param {Spend} spend @param {number} tenants @param {ReadBudgetsResponse | undefined} forecast */
+/** The row "(other)" is no tenant, and does not tell for how many it stands. @param {Spend} spend Split by tenant. */
+function tenantCount({ matching, has_other_tenants }) {
+  const note = has_other_tenants ? `by name, and more as ${OTHER}` : "with spend on these days";
+  return stat({ label: "Tenants", value: count(matching - Number(has_other_tenants)), note });
+}
+
+/** @param {Spend} spend @param {Spend} tenants @param {ReadBudgetsResponse | undefined} forecast */
 function summary(spend, tenants, forecast) {
   const { micro_usd, calls, days } = spend;
   const figures = stats(
     stat({ label: "Total spend", value: dollars(micro_usd), note: `${describe(days)} (UTC)` }),
     stat({ label: "Calls", value: count(calls), note: calls > 0 && `${dollars(micro_usd / calls)} on average` }),
-    stat({ label: "Tenants", value: count(tenants), note: "with spend on these days" }),
+    tenantCount(tenants),
     stat({
       label: "Budgets that run out",
       value: forecast ? count(forecast.at_risk) : NONE,
