@@ -116,11 +116,12 @@ fn the_newest_format_has_a_fixture_for_every_key_and_choice_of_a_policy() {
             "no fixture sets {}",
             key.name
         );
-        let words: Vec<&str> = match &key.range {
-            KeyRange::Choice(words) => words.iter().map(|(word, _)| *word).collect(),
-            KeyRange::Flag => vec!["true", "false"],
-            _ => Vec::new(),
-        };
+        let mut words: Vec<&str> = Vec::new();
+        if let KeyRange::Choice(choices) = &key.range {
+            words.extend(choices.iter().map(|(word, _)| *word));
+        } else if key.range == KeyRange::Flag {
+            words.extend(["true", "false"]);
+        }
         for word in words.into_iter().map(plain) {
             let is_it = |value: &&str| value.trim_start_matches("some(").starts_with(&word);
             assert!(
