@@ -142,8 +142,8 @@ impl Targets {
         );
         if self.has_http {
             let limits = vec![
-                limit(REQUESTS, LimitKind::Sliding, 3, 1),
-                limit(TOKENS, LimitKind::Sliding, 400, 2),
+                limit(REQUESTS, LimitKind::Sliding, 2, 1),
+                limit(TOKENS, LimitKind::Sliding, 500, 2),
             ];
             policies.push((self.http.as_str(), self.policy(limits)));
         }

@@ -44,6 +44,7 @@ impl<'a> Register<'a> {
         )?;
         charge.hear(at, release.sent_late);
         charge.response = release.response.as_deref();
+        charge.is_returned = release.outcome == CallOutcome::NotSent;
         match release.outcome {
             CallOutcome::Ok | CallOutcome::Failed => charge.settle(&release.actual, at.now_us),
             CallOutcome::Throttled { .. } => charge.end(Status::Settled, at.now_us),
@@ -98,6 +99,10 @@ impl<'a> Register<'a> {
         // The place is dropped, unless it is another attempt's.
         admission.place = admission.place.map(|(ticket, _)| (ticket, at.now_us));
         let (attempt, charge) = self.attempt(&report.admission_id, report.attempt);
+        // A node reports an ungated answer that was lost too. If the attempt has ended as not sent, that is the last word.
+        if outcome == ReportOutcome::Already && charge.as_ref().is_some_and(|it| it.is_returned) {
+            return Ok(());
+        }
         let charge = charge.filter(|it| it.status != Status::Refunded);
         if outcome != ReportOutcome::Charged {
             let charge = charge.ok_or((Check::OneEffect, "a reported call is never charged"))?;
