@@ -155,8 +155,8 @@ fn the_newest_states_have_every_stored_field_and_variant() {
     for (owner, lists) in stored.iter().filter(|(it, _)| !excused.contains(*it)) {
         let name = |field: &String| format!("{owner}.{field}");
         for list in lists {
-            let fields = Vec::from_iter(list.iter().filter(|it| !excused.contains(&name(*it))));
-            needed.extend(fields.iter().map(|field| name(*field)));
+            let fields = Vec::from_iter(list.iter().filter(|it| !excused.contains(&name(it))));
+            needed.extend(fields.iter().map(|field| name(field)));
             let both = pairs(&fields).into_iter();
             needed.extend(both.map(|(one, other)| pair(owner, one, other)));
         }
