@@ -29,7 +29,7 @@
 //! | `debit.rs`, `slots.rs` | what a grant has charged, and when its slots lapse |
 //! | `prepaid.rs` | how many calls one grant may have, and what its steps correct |
 //! | `provider.rs` | the stop for the limits that [follow the provider](crate::providers) |
-//! | `change.rs`, `successors.rs`, `view.rs` | new policies, and what operators see |
+//! | `change/`, `view.rs` | new policies, and what operators see |
 //!
 //! # Invariants
 //!
@@ -47,7 +47,6 @@ mod queues;
 mod scope;
 mod seat;
 mod slots;
-mod successors;
 mod table;
 mod terms;
 mod view;

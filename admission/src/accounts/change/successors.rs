@@ -7,9 +7,9 @@
 //! A limit that stays in the policy has no successors: a small cap for one model that is added beside a tenant's quota
 //! must not begin with the use of all models.
 
-use super::Accounts;
-use super::limit::{Shape, Tracked};
-use super::scope::{AccountKey, Scope, shared_account};
+use crate::accounts::Accounts;
+use crate::accounts::limit::{Shape, Tracked};
+use crate::accounts::scope::{AccountKey, Scope, shared_account};
 use crate::limits::ACCOUNTS_COPIED_MAX;
 use crate::types::time::Time;
 use crate::{Policy, ScopedLimit};

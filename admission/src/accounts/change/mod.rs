@@ -5,6 +5,8 @@
 //! only decide among several such limits. If it replaces one of another kind or period, what that counted at the change
 //! counts as started then. `successors.rs` does the same between scopes with `each`.
 
+mod successors;
+
 use super::limit::{Shape, Tracked};
 use super::scope::{Scope, shared_account};
 use super::table::Account;
@@ -221,7 +223,7 @@ impl Accounts {
     }
 
     /// Closes a limit whose predecessor a restore has closed `until` then, but for no more than a period of its own.
-    pub(super) fn keep_closed(&self, now: Time, tracked: &mut Tracked, until: Time) {
+    fn keep_closed(&self, now: Time, tracked: &mut Tracked, until: Time) {
         let at_most = self.latest_start(now).after(tracked.shape.longest_period());
         tracked.spent_until = tracked.spent_until.max(until.min(at_most));
     }
@@ -391,7 +393,7 @@ impl Shape {
     }
 
     /// True if the use of one says something about that of the other.
-    pub(super) fn is_related_to(&self, other: &Shape) -> bool {
+    fn is_related_to(&self, other: &Shape) -> bool {
         self.dimension == other.dimension && ![self.kind, other.kind].contains(&ScopedKind::Slots)
     }
 }
