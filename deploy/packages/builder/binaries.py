@@ -33,6 +33,18 @@ PROGRAM = Binary("weir-node", "release", is_module=False)
 MODULE = Binary("weir-python", "python", is_module=True, features=("--features", "extension"))
 
 
+def system_unwinder() -> Path:
+    """libgcc, which a module has to use in place of the unwinder that Zig brings.
+
+    At its exit, Python ends daemon threads with `pthread_exit`, and glibc unwinds their stacks with libgcc. A frame of
+    the module that reads that state with another unwinder crashes the process.
+    """
+    path = Path(run("cc", "-print-file-name=libgcc_s.so.1").strip())
+    if not path.is_absolute():
+        raise ReleaseError("cc does not find libgcc_s.so.1: install libgcc, which the Python module is linked to")
+    return path.resolve()
+
+
 def compile_binary(binary: Binary, workspace: Path, platform: Platform) -> Path:
     """Builds for the oldest supported system. Sets no RUSTFLAGS, which would replace those of .cargo/config.toml."""
     arguments = ["--locked", "--package", binary.package, "--profile", binary.profile, *binary.features]
@@ -44,7 +56,10 @@ def compile_binary(binary: Binary, workspace: Path, platform: Platform) -> Path:
     if strips_afterwards:
         env[f"CARGO_PROFILE_{binary.profile.upper()}_STRIP"] = "none"
     if platform.is_linux:
-        command = ["cargo-zigbuild", "zigbuild", "--target", f"{platform.rust_target}.{OLDEST_GLIBC}", *arguments]
+        subcommand = "rustc" if binary.is_module else "zigbuild"
+        command = ["cargo-zigbuild", subcommand, "--target", f"{platform.rust_target}.{OLDEST_GLIBC}", *arguments]
+        if binary.is_module:
+            command += ["--", "-C", f"link-arg={system_unwinder()}"]
     else:
         env["MACOSX_DEPLOYMENT_TARGET"] = OLDEST_MACOS
         command = ["cargo", "rustc", "--target", platform.rust_target, *arguments]

@@ -33,6 +33,24 @@ from installed import (
 )
 from support import run, until
 
+# Python ends these threads while they are in the module, which crashes one that has an unwinder of its own.
+EXIT_UNDER_THREADS = """
+import sys, threading
+from weir_client import Call, sync
+
+client = sync.Client(sys.argv[1:])
+
+def ask():
+    while True:
+        client.try_admit(Call("demo/chat", priority="interactive", cost={"requests": 1, "tokens": 1}))
+
+for _ in range(8):
+    threading.Thread(target=ask, daemon=True).start()
+while client.stats().deferred < 50:
+    pass
+print("exiting")
+"""
+
 
 def names_in(folder: Path) -> set[str]:
     return {path.name for path in folder.iterdir()}
@@ -72,6 +90,7 @@ def test_the_wheels_without_rust(tmp_path: Path) -> None:
     with weir_dev(tmp_path, env) as address:
         program = with_addresses(program_in(metadata.read_text()), address)
         assert "admitted:" in run("python", "-c", program, cwd=tmp_path, env=env)
+        assert run("python", "-c", EXIT_UNDER_THREADS, address, cwd=tmp_path, env=env) == "exiting\n"
     assert [names_in(folder) for folder in venv.glob("lib/*/*/weir_*.dist-info/licenses")] == [NOTICES, NOTICES]
 
 
