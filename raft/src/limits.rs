@@ -28,6 +28,10 @@ pub const COALESCE_BYTES: usize = 128 * 1024;
 /// cache instead of the disk.
 pub const LOG_CACHE_BYTES: usize = 64 * MIB;
 
+/// Entries of one group that are cached in memory: two seconds at 1 000 entries/s. A light load writes small entries,
+/// which take twice their encoded size, and of which the bytes alone would keep many minutes that no peer asks for.
+pub const LOG_CACHE_ENTRIES: usize = 2_048;
+
 /// Bytes of one log file. Files are deleted or reused whole, so small files free space early; each rotation costs
 /// two fsyncs. Part of the stored format: an older file that is shorter counts as cut, so this must never grow.
 pub const LOG_FILE_BYTES: u64 = 16 * MIB as u64;

@@ -7,6 +7,7 @@
 //! - Entries that may not be in the engine yet (from `written` on) are in the cache.
 
 use super::record::{self, RecordError};
+use crate::limits::LOG_CACHE_ENTRIES;
 use crate::types::{Entry, LogId, Vote};
 use std::collections::VecDeque;
 use std::io;
@@ -42,7 +43,8 @@ pub(super) struct View {
 }
 
 impl GroupState {
-    /// An empty log. Its cache holds at most `cache_limit` bytes of entries that are in the engine too.
+    /// An empty log. Of the entries that are in the engine too, its cache holds at most `cache_limit` bytes, and at most
+    /// [`LOG_CACHE_ENTRIES`].
     pub(super) fn new(cache_limit: usize, start: u64) -> Self {
         Self {
             cache_limit,
@@ -129,8 +131,12 @@ impl GroupState {
         }
     }
 
+    fn cache_is_overfull(&self) -> bool {
+        self.cache_bytes > self.cache_limit || self.cache.len() > LOG_CACHE_ENTRIES
+    }
+
     fn evict(&mut self) {
-        while self.cache_bytes > self.cache_limit && self.cached_from() < self.written {
+        while self.cache_is_overfull() && self.cached_from() < self.written {
             let size = self.size(self.cached_from());
             if self.cache.pop_front().is_none() {
                 break;
@@ -234,4 +240,30 @@ impl GroupState {
 
 fn invalid(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, error)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::limits::LOG_CACHE_BYTES;
+    use crate::types::Payload;
+
+    #[test]
+    fn small_entries_leave_the_cache_by_their_number_once_they_are_written() {
+        let end = LOG_CACHE_ENTRIES as u64 + 10;
+        let blank = |index| Entry {
+            log_id: LogId::new_term_index(1, index),
+            payload: Payload::Blank,
+        };
+        let entries: Vec<Entry> = (0..end).map(blank).collect();
+        let mut log = GroupState::new(LOG_CACHE_BYTES, 0);
+        log.append(&entries).unwrap();
+
+        for (written, evicted) in [(0, 0), (4, 4), (end, 10)] {
+            log.written(written, log.truncations());
+            let view = log.view(0..end, None);
+            assert_eq!(view.stored, 0..evicted);
+            assert_eq!(view.cached.len() as u64, end - evicted);
+        }
+    }
 }
