@@ -15,6 +15,12 @@ from support import DEPLOY, WEIR, CommandError, run, server, until
 RELEASED = "0c2d0f9"
 
 
+def pytest_collection_modifyitems(items):
+    for item in items:
+        if {"engine", "api"} & set(item.fixturenames):
+            item.add_marker(pytest.mark.containers)
+
+
 def engine_answers():
     with suppress(CommandError):
         return run("docker", "ps")
