@@ -140,6 +140,7 @@ def app(weir: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Itera
         yield App(weir, tmp_path, stack)
 
 
+@pytest.mark.slow
 def test_celery(app: App) -> None:
     broker = app.stack.enter_context(valkey(app.directory))
     # The pool replaces its process on the way.
@@ -258,6 +259,7 @@ def never_in_place(prompt):
 
 
 @pytest.mark.timeout(300)
+@pytest.mark.slow
 def test_celery_on_quorum_queues(app: App, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("BACKEND", app.stack.enter_context(valkey(app.directory)))
     monkeypatch.setenv("BROKER", app.stack.enter_context(rabbitmq(app.directory)))
@@ -344,6 +346,7 @@ def test_a_function_and_its_client_must_match(weir: Cluster, call: Call) -> None
         dbos.gated(sync.Client(weir.seeds), call, queue="chat")(function)
 
 
+@pytest.mark.slow
 def test_restate(app: App) -> None:
     ingress, admin, service = (f"127.0.0.1:{free_port()}" for _ in range(3))
     (app.directory / "restate.toml").write_text(f"""
@@ -399,6 +402,7 @@ def test_restate(app: App) -> None:
 
 
 @pytest.mark.parametrize("asynchronous", [False, True])
+@pytest.mark.slow
 def test_dbos(app: App, monkeypatch: pytest.MonkeyPatch, asynchronous: bool) -> None:
     monkeypatch.syspath_prepend(app.directory)
     example = runpy.run_path(str(app.directory / "dbos_workflow.py"))
@@ -437,6 +441,7 @@ def test_the_dbos_example_as_it_is(tmp_path: Path) -> None:
 
 
 @pytest.mark.timeout(300)
+@pytest.mark.slow
 def test_airflow(app: App) -> None:
     port = free_port()
     env = {
