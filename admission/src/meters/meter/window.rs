@@ -189,7 +189,8 @@ impl Window {
         if over == 0 {
             now
         } else {
-            self.freed_at(over).unwrap_or(now)
+            // The log of a shared limit is only expired by a charge, so it may have bins that no longer count.
+            self.freed_at(over).map_or(now, |at| at.max(now))
         }
     }
 
