@@ -131,11 +131,13 @@ impl Groups {
     ) -> Result<NodeId, Status> {
         check_certificate(extensions, introduction)?;
         // A node can be the branch of a shard that it leads.
-        let node = self.identity().node;
+        let (me, node) = (self.inner.connections.me(), self.identity().node);
         let own = self.introduce(node);
         if (introduction.from, introduction.directory) == (own.from, own.directory) {
+            // After addresses were swapped, the one that it knows for a peer may be its own.
+            me.check_receiver(introduction)?;
             return Ok(node);
         }
-        self.inner.connections.me().check(introduction)
+        me.check(introduction)
     }
 }

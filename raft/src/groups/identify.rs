@@ -8,8 +8,43 @@ use crate::membership::{bootstrap, join};
 use crate::storage::identity::{self, Identity, IdentityError};
 use crate::{Config, Host};
 
+/// Whether a starting node has yet to join its cluster.
+#[derive(Clone, Copy)]
+pub(super) enum Joining {
+    No,
+    Yes,
+    /// Its identity is both that of a founder and that of a founder's successor whose join was interrupted. Only the
+    /// founder can have entries in its log.
+    IfEmpty,
+}
+
+impl Joining {
+    /// Decides it, once the log is open and it is known whether any group `has_entries`.
+    ///
+    /// # Errors
+    /// The node stays a founder, and its list of founders is wrong.
+    pub(super) fn is_due(self, config: &Config, has_entries: bool) -> Result<bool, StartError> {
+        match self {
+            Joining::No => Ok(false),
+            Joining::IfEmpty if has_entries => {
+                bootstrap::check_founders(config).map_err(StartError::Config)?;
+                tracing::warn!(
+                    target: LOG,
+                    "cluster.join is not used: this data directory was begun with the founders in cluster.member, and \
+                     stays with them; to join another cluster, start the node on an empty directory"
+                );
+                Ok(false)
+            }
+            Joining::Yes | Joining::IfEmpty => Ok(true),
+        }
+    }
+}
+
 /// Which node of which cluster the data directory has to belong to, and whether it has yet to join that cluster.
-pub(super) async fn identify(config: &Config, host: &Host) -> Result<(Identity, bool), StartError> {
+pub(super) async fn identify(
+    config: &Config,
+    host: &Host,
+) -> Result<(Identity, Joining), StartError> {
     let (disk, dir, node) = (&*host.disk, &config.data_dir, config.node);
     let as_founder = Identity {
         cluster_id: bootstrap::cluster_id(config),
@@ -30,23 +65,18 @@ pub(super) async fn identify(config: &Config, host: &Host) -> Result<(Identity, 
                 node,
                 ..found.clone()
             },
-            false,
+            Joining::No,
         ));
     }
-    if config.join.is_empty() || found.as_ref() == Some(&as_founder) {
+    if config.join.is_empty() {
         bootstrap::check_founders(config).map_err(StartError::Config)?;
-        if !config.join.is_empty() {
-            tracing::warn!(
-                target: LOG,
-                "cluster.join is not used: this data directory was begun with the founders in cluster.member, and stays \
-                 with them; to join another cluster, start the node on an empty directory"
-            );
-        }
-        return Ok((as_founder, false));
+        return Ok((as_founder, Joining::No));
     }
-    // A join that was interrupted.
-    if let Some(found) = found {
-        return Ok((Identity { node, ..found }, true));
+    match found {
+        Some(found) if found == as_founder => return Ok((found, Joining::IfEmpty)),
+        // A join that was interrupted.
+        Some(found) => return Ok((Identity { node, ..found }, Joining::Yes)),
+        None => {}
     }
     let accepted = join::request(config, &config.join, None, &host.connector).await?;
     Ok((
@@ -55,7 +85,7 @@ pub(super) async fn identify(config: &Config, host: &Host) -> Result<(Identity, 
             node,
             shards: accepted.catalog.shards.len() as u32,
         },
-        true,
+        Joining::Yes,
     ))
 }
 

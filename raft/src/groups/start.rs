@@ -6,7 +6,7 @@ use crate::consensus::leadership_gate::LeadershipGate;
 use crate::consensus::rest::pulse::Pacemaker;
 use crate::consensus::state_machine::{Machine, ShardMachine};
 use crate::consensus::supervisor::Supervisor;
-use crate::groups::identify::identify;
+use crate::groups::identify::{Joining, identify};
 use crate::groups::{Groups, Inner};
 use crate::host::Spawner;
 use crate::limits::{SNAPSHOT_GROUP_BYTES_MAX, SNAPSHOT_GROUP_BYTES_MIN};
@@ -51,9 +51,9 @@ pub(crate) async fn start(config: Config, host: Host) -> Result<Groups, StartErr
     {
         endpoint(address)?;
     }
-    let (identity, joins) = identify(&config, &host).await?;
+    let (identity, joining) = identify(&config, &host).await?;
     let mut starter = Starter::open(Arc::new(config), identity, host)?;
-    match starter.start_all(joins).await {
+    match starter.start_all(joining).await {
         Ok((context, groups)) => Ok(starter.finish(context, groups)),
         Err(error) => {
             starter.abandon().await;
@@ -122,17 +122,20 @@ impl Starter {
         })
     }
 
-    async fn start_all(&mut self, joins: bool) -> Result<(MemberContext, Vec<Group>), StartError> {
+    async fn start_all(
+        &mut self,
+        joining: Joining,
+    ) -> Result<(MemberContext, Vec<Group>), StartError> {
         let Cores {
             config,
             host,
             connections,
         } = self.cores.clone();
         let shards = (0..self.identity.shards).map(ShardId);
-        let has_data = shards
-            .clone()
-            .filter_map(|shard| self.log.group(shard))
-            .any(|log| log.range().end > 0);
+        let has_entries = |shard| self.log.group(shard).is_some_and(|it| it.range().end > 0);
+        let has_data = shards.clone().any(has_entries);
+        let has_begun_catalog = has_entries(ShardId(self.identity.shards));
+        let joins = joining.is_due(&config, has_data || has_begun_catalog)?;
         let others = OtherClusters {
             config: Arc::clone(&config),
             connector: host.connector.clone(),

@@ -8,7 +8,8 @@ use std::time::Instant;
 use tokio::time::timeout;
 use weir_admission::{Rules, State};
 use weir_raft::catalog::{Catalog, CatalogError, MemberError};
-use weir_raft::{FeatureLevel, NodeId, Raise, RaiseError, Role};
+use weir_raft::disk::RealDisk;
+use weir_raft::{DataDir, DirectoryId, FeatureLevel, NodeId, Raise, RaiseError, Role};
 
 const NODES: [NodeId; 5] = [NodeId(1), NodeId(2), NodeId(3), NodeId(4), NodeId(5)];
 
@@ -119,6 +120,39 @@ async fn one_node_grows_to_five_and_its_founder_leaves() {
     assert_eq!(digests(&world).await, before);
     let refused = world.try_start(NODES[0]).await.unwrap_err().to_string();
     assert!(refused.contains("was removed"), "{refused}");
+}
+
+#[tokio::test]
+async fn a_sole_founder_that_returns_goes_on_with_an_interrupted_join() {
+    let (mut world, before) = with_data(1, 1).await;
+    let [founder, other, ..] = NODES;
+    let identity = world.groups(founder).identity().clone();
+    world.join(other).await;
+    settled(&world, &NODES[..2]).await;
+    edit(&world, |catalog| catalog.remove(founder)).await;
+    stop_when_removed(&mut world, founder).await;
+    world.wipe(founder);
+    // What a join leaves behind if the node dies before its second request is answered.
+    let dir = world.data_dir(founder);
+    drop(DataDir::open(&RealDisk, &dir, &identity, DirectoryId::FIRST).unwrap());
+    world.joined.insert(founder);
+    world.start(founder).await;
+    assert_eq!(
+        world.groups(founder).cluster_id(),
+        world.groups(other).cluster_id()
+    );
+    settled(&world, &NODES[..2]).await;
+    assert_eq!(digests(&world).await, before);
+}
+
+#[tokio::test]
+async fn a_node_that_dials_itself_for_a_peer_refuses_the_call() {
+    let world = World::new(3, 1).await;
+    let groups = world.groups(NODES[0]);
+    let check = |to| groups.check_peer(&Default::default(), &groups.introduce(to));
+    assert_eq!(check(NODES[0]).unwrap(), NODES[0]);
+    let refused = check(NODES[1]).unwrap_err();
+    assert_eq!(refused.code(), tonic::Code::FailedPrecondition);
 }
 
 #[tokio::test]

@@ -50,7 +50,7 @@ pub(crate) struct World {
     /// Replication sessions that nodes have been asked to open. Each heartbeat and each pulse is one.
     pub(crate) sessions: Arc<AtomicU64>,
     /// The nodes of the configuration that are no founders.
-    joined: BTreeSet<NodeId>,
+    pub(crate) joined: BTreeSet<NodeId>,
     nodes: BTreeMap<NodeId, Node>,
 }
 
