@@ -35,7 +35,10 @@ pub(super) fn check(run: &Run<'_>, registers: &Registers<'_>, found: &mut Findin
                 let Some((charge, cap)) = grants.get(grant) else {
                     continue;
                 };
-                if catching_up.iter().any(|it| it.contains(&sent.sent_us)) {
+                if catching_up
+                    .iter()
+                    .any(|it| it.has(grant.index, sent.sent_us))
+                {
                     continue;
                 }
                 let wall_us = EPOCH_US + sent.sent_us;
@@ -57,26 +60,42 @@ pub(super) fn check(run: &Run<'_>, registers: &Registers<'_>, found: &mut Findin
     }
 }
 
-/// The simulated times in which the rules do not know the wall time. Cluster time stands still while most nodes are down,
-/// and they learn of that only from the next calendar.
-fn catching_up(log: &Log) -> Vec<Range<u64>> {
-    let entries: Vec<&Entry> = log.batches().map(|(_, entry)| entry).collect();
+/// A span in which the rules do not know the wall time. Cluster time stands still while most nodes are down, and they
+/// learn of that only from the next calendar.
+struct CatchingUp {
+    entries: Range<u64>,
+    /// In simulated time.
+    times_us: Range<u64>,
+}
+
+impl CatchingUp {
+    /// True if a call was granted or sent within it.
+    fn has(&self, granted_in: u64, sent_us: u64) -> bool {
+        self.entries.contains(&granted_in) || self.times_us.contains(&sent_us)
+    }
+}
+
+fn catching_up(log: &Log) -> Vec<CatchingUp> {
+    let entries: Vec<(u64, &Entry)> = log.batches().collect();
     let lag = |entry: &Entry| i128::from(entry.at_us) - i128::from(entry.stamp_us);
     // With one right clock silent and another wrong, a calendar keeps the time that was known.
-    let is_told = |entry: &&&Entry| {
+    let is_told = |(_, entry): &&(u64, &Entry)| {
         entry.operations.iter().any(|it| {
             matches!(it, Operation::System(SystemOperation::Calendar(calendar))
                 if calendar.wall + STALL_MIN_US >= EPOCH_US + entry.at_us)
         })
     };
     let (mut spans, mut least_lag) = (Vec::new(), i128::MAX);
-    for (next, [before, after]) in (1..).zip(entries.array_windows()) {
+    for (next, [(_, before), (index, after)]) in (1..).zip(entries.array_windows()) {
         // The last entries of a term may be applied only after the stall.
         least_lag = least_lag.min(lag(before));
         if before.term != after.term {
             if lag(after) > least_lag + i128::from(STALL_MIN_US) {
                 let told = entries.iter().skip(next).find(is_told);
-                spans.push(after.at_us..told.map_or(u64::MAX, |it| it.at_us));
+                spans.push(CatchingUp {
+                    entries: *index..told.map_or(u64::MAX, |(index, _)| *index),
+                    times_us: after.at_us..told.map_or(u64::MAX, |(_, it)| it.at_us),
+                });
             }
             least_lag = i128::MAX;
         }

@@ -25,6 +25,8 @@ pub struct Record {
     pub responses: Vec<Responded>,
     /// The calls that were sent to the target for prepaid calls. They have no ids, and are not in the history.
     pub prepaid: Vec<Prepaid>,
+    /// Releases and cancels that the clients of these calls gave up.
+    pub prepaid_releases_lost: u64,
     pub(super) counts: BTreeMap<&'static str, u64>,
 }
 

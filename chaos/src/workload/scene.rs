@@ -163,6 +163,10 @@ impl Scene {
         self.record.borrow_mut().reports_lost += count;
     }
 
+    pub(super) fn prepaid_releases_lost(&self, count: u64) {
+        self.record.borrow_mut().prepaid_releases_lost += count;
+    }
+
     pub(super) fn responded(&self, responded: Responded) {
         self.record.borrow_mut().responses.push(responded);
     }

@@ -32,6 +32,8 @@ struct Grant<'a> {
     /// Its reply window, until its caller says when it sent the last call.
     within_us: u64,
     calls: u32,
+    /// Those of them whose end no release has told.
+    unsettled: u32,
     units: [u64; 2],
 }
 
@@ -111,6 +113,7 @@ impl<'a> Grants<'a> {
                 told_us: (told_us, told_us),
                 within_us: admitted.reply_window,
                 calls: admitted.calls.max(1),
+                unsettled: admitted.calls.max(1),
                 units: units(&[&admitted.charged]),
             };
             self.all.insert(position, grant);
@@ -131,6 +134,8 @@ impl<'a> Grants<'a> {
         let ask: &'a Admit = grant.ask;
         self.unused.remove(&(&*ask.admission_id, ask.attempt));
         grant.sent(release.sent_late);
+        let running = release.prepaid.as_ref().map(|it| it.started - it.ended);
+        grant.unsettled = running.unwrap_or(0);
         (grant.calls, grant.units) = match &release.prepaid {
             Some(step) => (step.started, units(&[&release.actual, &step.running])),
             None if release.outcome == CallOutcome::NotSent => (0, [0, 0]),
@@ -163,6 +168,12 @@ impl<'a> Grants<'a> {
                 it.calls,
             )
         })
+    }
+
+    /// The most calls of a tenant that may have been sent, and that the ledger will only book when their grants expire.
+    pub(super) fn unsettled(&self, tenant: &str) -> u64 {
+        let own = (self.all.values()).filter(|it| it.ask.tenant.as_str() == tenant);
+        own.map(|it| u64::from(it.unsettled)).sum()
     }
 
     /// The longest time over which a grant of this tenant has started calls.

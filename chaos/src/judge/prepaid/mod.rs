@@ -41,7 +41,10 @@ pub(super) fn check(run: &Run<'_>, found: &mut Findings) {
         let own = Vec::from_iter(all.iter().copied().filter(|it| it.tenant == tenant));
         add(Check::AccountCaps, over_quota(&grants, tenant, &own));
         add(Check::SentInTime, grants.uncovered(tenant, &own));
-        add(Check::LedgerAddsUp, unbooked(run, log, tenant, &own));
+        add(
+            Check::LedgerAddsUp,
+            unbooked(run, log, &grants, tenant, &own),
+        );
     }
 }
 
@@ -91,8 +94,15 @@ fn over_quota(grants: &Grants<'_>, tenant: &str, calls: &[&Prepaid]) -> Option<S
     })
 }
 
-/// The bursts end long before the run, and the library delivers every release that is not refused.
-fn unbooked(run: &Run<'_>, log: &Log, tenant: &str, calls: &[&Prepaid]) -> Option<String> {
+/// The bursts end long before the run, so the ledger is exact unless the library has given up a release in a long outage.
+/// Even then it may lack only calls whose grants are still open.
+fn unbooked(
+    run: &Run<'_>,
+    log: &Log,
+    grants: &Grants<'_>,
+    tenant: &str,
+    calls: &[&Prepaid],
+) -> Option<String> {
     let mut shown = log.batches().rev().flat_map(|(_, entry)| &entry.accounts);
     let last = shown.find(|it| it.target.as_str() == run.targets.prepaid);
     let rows = last.into_iter().flat_map(|it| &it.ledger.rows);
@@ -102,7 +112,10 @@ fn unbooked(run: &Run<'_>, log: &Log, tenant: &str, calls: &[&Prepaid]) -> Optio
     });
     let tokens: u64 = calls.iter().map(|it| it.tokens).sum();
     let due = (calls.len() as u64, u128::from(tokens * PREPAID_PRICE));
-    (booked != due).then(|| {
+    let awaits_expiry = run.record.prepaid_releases_lost > 0
+        && (booked.0 + 1..=booked.0 + grants.unsettled(tenant)).contains(&due.0)
+        && booked.1 < due.1;
+    (booked != due && !awaits_expiry).then(|| {
         format!("the ledger has {booked:?} calls and pico-USD of {tenant}, but {due:?} arrived")
     })
 }

@@ -84,6 +84,7 @@ pub(super) async fn run(scene: &Rc<Scene>, mode: Mode) -> turmoil::Result {
     }
     if let Some(client) = &prepaying {
         scene.add("prepaid-call", client.prepaid_stats().calls);
+        scene.prepaid_releases_lost(client.stats().releases_lost);
     }
     std::future::pending().await
 }
