@@ -128,6 +128,8 @@ impl Bucket {
         (start, old): (Start, u64),
         (sent, new): (Start, u64),
     ) {
+        // The bucket of a shared limit is not swept. Taking the charge after its correction would forgive that.
+        self.take_aside(spec, now);
         let spent = self.pacer.spent_until();
         match aside_until(spec, start) {
             Some(date) if date > now => {

@@ -94,7 +94,7 @@ impl Sliding {
         let quarter = cap.checked_div(4).unwrap_or(0);
         // Headroom never excludes a call that fits alone.
         let room = need.room.min(quarter).min(cap.saturating_sub(need.cost));
-        let allowance = allowance(self.window.variance(), need, quarter);
+        let allowance = allowance(self.window.variance_at(now), need, quarter);
         let full = need
             .cost
             .min(cap.saturating_sub(allowance))

@@ -70,6 +70,12 @@ impl Window {
         self.variance
     }
 
+    /// The same of those that still count at `now`, even if the log was not expired up to then.
+    pub(super) fn variance_at(&self, now: Time) -> u128 {
+        let expired = (self.bins.iter()).take_while(|bin| self.expires_at(bin.number) <= now);
+        expired.fold(self.variance, |sum, bin| sum.saturating_sub(bin.variance))
+    }
+
     fn number(&self, at: Time) -> u64 {
         at.since(Time::ZERO).checked_div(self.quantum).unwrap_or(0)
     }
@@ -289,6 +295,7 @@ mod tests {
             (time(9_000), absurd),
             (time(9_000), Cost::exact(7)),
         );
+        assert_eq!(window.variance_at(time(period + 2_000)), 2);
         window.expire(time(period + 6_000));
         assert_eq!((window.units(), window.variance()), (7, 0));
         window.expire(time(2 * period));
