@@ -38,6 +38,16 @@ impl Joining {
             Joining::Yes | Joining::IfEmpty => Ok(true),
         }
     }
+
+    /// Logs the other way in, if there may be one, for a node that could not join.
+    pub(super) fn advise(self) {
+        if matches!(self, Joining::IfEmpty) {
+            tracing::warn!(
+                target: LOG,
+                "if this node is a founder that has not been removed or replaced, start it without --join"
+            );
+        }
+    }
 }
 
 /// Which node of which cluster the data directory has to belong to, and whether it has yet to join that cluster.

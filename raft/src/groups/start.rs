@@ -157,7 +157,8 @@ impl Starter {
                 Some(connections.me()),
                 &host.connector,
             )
-            .await?;
+            .await
+            .inspect_err(|_| joining.advise())?;
             tracing::info!(target: LOG, cluster = %accepted.catalog.id, "joined the cluster");
             connections
                 .catalog()
