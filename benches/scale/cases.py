@@ -55,7 +55,7 @@ SIZES = [
     Size("Labels of a call", 8, in_call(lambda n: {"labels": dict.fromkeys(names(n), "x")}), "labels.*8"),
     Size("Dimensions", 8, inputs.cost_dimensions, "cost.*8"),
     Size("Dimensions", 8, in_policy(lambda n: {"limit": [limit(dimension=it) for it in names(n)]}), "8 dim"),
-    Size("Units of a cost or a cap", 2**46, inputs.cost_units, "cost.*70368744177664"),
+    Size("Units of a cost or a cap", 2**46, inputs.cost_units, "cost.*at most 70368744177664"),
     Size("Units of a cost or a cap", 2**46, in_policy(lambda n: {"limit": [limit(cap=n)]}), "cap.*70368744177664"),
     Size("A long poll", 120_000, in_call(lambda n: {"wait_ms": n}), "wait_ms.*120"),
     Size("Calls in a report", 256, lambda node, n: node.post("/v1/report", report(n)), "calls.*256"),

@@ -609,6 +609,10 @@ fn prepaid_calls_that_are_too_dense_too_late_or_not_booked() {
         run.record.prepaid_releases_lost = 1;
         run.record.prepaid.last_mut().unwrap().tokens += 1;
     });
+    finds(Check::LedgerAddsUp, |run| {
+        run.record.prepaid_releases_lost = 1;
+        run.record.prepaid.extend_from_within(..);
+    });
 }
 
 #[test]

@@ -112,9 +112,12 @@ fn unbooked(
     });
     let tokens: u64 = calls.iter().map(|it| it.tokens).sum();
     let due = (calls.len() as u64, u128::from(tokens * PREPAID_PRICE));
+    let missing = due.0.saturating_sub(booked.0);
+    let largest = calls.iter().map(|it| it.tokens).max().unwrap_or(0);
+    let missing_price_max = u128::from(missing * largest * PREPAID_PRICE);
     let awaits_expiry = run.record.prepaid_releases_lost > 0
-        && (booked.0 + 1..=booked.0 + grants.unsettled(tenant)).contains(&due.0)
-        && booked.1 < due.1;
+        && missing <= grants.unsettled(tenant)
+        && (booked.1 + 1..=booked.1 + missing_price_max).contains(&due.1);
     (booked != due && !awaits_expiry).then(|| {
         format!("the ledger has {booked:?} calls and pico-USD of {tenant}, but {due:?} arrived")
     })
