@@ -159,16 +159,13 @@ impl<'a> Register<'a> {
         };
         let (account, _) = self.account((position, limit), caller);
         let per = limit.nominal_period().or(limit.ttl)?;
-        let arrived_within = |span_us| {
-            self.sum(account, limit, |it| {
-                it.arrived_by_us() + span_us > at.now_us
-            })
-        };
         let ((least, if_less), (most, if_more)) = match limit.kind {
             ScopedKind::Sliding => {
                 let least = self.sum(account, limit, |it| it.start_us + per > at.now_us);
                 // Accounts count in coarser steps than the limits of a whole target.
-                let most = arrived_within(per + per / 8);
+                let most = self.sum(account, limit, |it| {
+                    it.arrived_by_us() + per + per / 8 > at.now_us
+                });
                 ((least, Check::UseAddsUp), (most, Check::UseAddsUp))
             }
             ScopedKind::Fixed if clocks_are_right => {
@@ -176,7 +173,11 @@ impl<'a> Register<'a> {
                 // can therefore be as much overdue, and what was carried over counts until the next.
                 let has_stood_still = at.applied_us.saturating_sub(at.now_us) > per / 2;
                 let overdue_us = if has_stood_still { per / 2 } else { 0 };
-                let most = arrived_within(per + WINDOW_OVERLAP_US + overdue_us);
+                // The grant decides whether a call is carried over. That it was sent sooner does not take that back.
+                let most = self.sum(account, limit, |it| {
+                    let latest_us = it.arrived_by_us() + (it.window_us - it.within_us);
+                    latest_us + per + WINDOW_OVERLAP_US + overdue_us > at.now_us
+                });
                 ((0, Check::WindowCaps), (most, Check::WindowsReset))
             }
             ScopedKind::Slots => {

@@ -32,6 +32,8 @@ pub(crate) struct Charge<'a> {
     pub(crate) started_by_us: u64,
     /// How much later it may be sent: its reply window, or what its caller has confirmed.
     pub(crate) within_us: u64,
+    /// The same when it was charged.
+    pub(super) window_us: u64,
     /// True if its release has said that the call was not sent.
     pub(super) is_returned: bool,
     /// `None` while it is open.
@@ -65,6 +67,7 @@ impl<'a> Charge<'a> {
             starts_after_us: at.applied_us + admitted.start_in,
             started_by_us: at.applied_us + admitted.start_in,
             within_us: admitted.reply_window,
+            window_us: admitted.reply_window,
             is_returned: false,
             ended_us: None,
             charged: &admitted.charged,
@@ -89,6 +92,7 @@ impl<'a> Charge<'a> {
             starts_after_us: 0,
             started_by_us: at.applied_us,
             within_us: policy.reply_window.unwrap_or(0),
+            window_us: policy.reply_window.unwrap_or(0),
             is_returned: false,
             ended_us: Some(at.now_us),
             charged: &report.actual,
