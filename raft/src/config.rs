@@ -73,7 +73,7 @@ impl Config {
         crate::membership::bootstrap::cluster_id(self)
     }
 
-    /// The interval of this node's heartbeats and pulses. openraft gives up on a heartbeat when the next is due, so it is
+    /// The interval of this node's heartbeats and pulses. The answer to one counts only until the next is due, so it is
     /// also the longest round trip to a follower.
     pub(crate) fn heartbeat_ms(&self) -> u64 {
         if self.profile().region.is_empty() {

@@ -25,7 +25,9 @@ impl RaftTypeConfig for TypeConfig {
     type Term = u64;
     type LeaderId = openraft::impls::leader_id_std::LeaderId<u64, u64>;
     type Vote = openraft::impls::Vote<Self::LeaderId>;
-    type Payload = openraft::EntryPayload<Batch, u64, openraft::BasicNode>;
+    type Membership = openraft::Membership<u64, openraft::BasicNode>;
+    type MembershipEdit = openraft::ChangeMembers<u64, openraft::BasicNode>;
+    type Payload = openraft::EntryPayload<Batch, Self::Membership>;
     type Entry = openraft::Entry<<Self::LeaderId as RaftLeaderId>::Committed, Self::Payload>;
     type AsyncRuntime = HostRuntime;
     type Responder<T>
@@ -64,6 +66,8 @@ pub(crate) type CommittedLeaderId = alias::CommittedLeaderIdOf<TypeConfig>;
 pub(crate) type Metrics = openraft::RaftMetrics<TypeConfig>;
 
 pub(crate) type AppendRequest = openraft::raft::AppendEntriesRequest<TypeConfig>;
+pub(crate) type AppendResult = openraft::raft::AppendResult<TypeConfig>;
+/// An [`AppendResult`] on the wire, where a conflict has no hint.
 pub(crate) type AppendAnswer = openraft::raft::StreamAppendResult<TypeConfig>;
 pub(crate) type VoteRequest = openraft::raft::VoteRequest<TypeConfig>;
 pub(crate) type VoteResponse = openraft::raft::VoteResponse<TypeConfig>;

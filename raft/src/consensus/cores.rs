@@ -83,8 +83,7 @@ pub(crate) fn raft_config(config: &Config) -> Result<openraft::Config, StartErro
         // Lets a peer whose log was lost be replicated to again, instead of ending the leader with an error. Only a
         // peer that deleted its replica, or lost its directory before any contact, gets this far.
         allow_log_reversion: Some(true),
-        // A leader that restarts within its term would stamp from the start of the term again, so time would go
-        // back.
+        // A former leader would campaign as it starts, whatever its gate and its vote fence say.
         enable_leader_restore: Some(false),
         install_snapshot_timeout: PEER_SNAPSHOT_WITHIN.as_millis() as u64,
         max_payload_entries: APPEND_ENTRIES,

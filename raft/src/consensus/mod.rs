@@ -21,7 +21,7 @@
 //! A node campaigns only while its [`leadership_gate`] is open, which it is not when the node is stopping, drained or out
 //! of disk space, and only if its log reaches the group's vote fence. The gate does not keep it from voting.
 //!
-//! An idle group neither ticks nor sends heartbeats of its own ([`rest`]), and the periodic [`checks`] of all groups share
+//! An idle group has no timers and sends no heartbeats of its own ([`rest`]), and the periodic [`checks`] of all groups share
 //! a few moments of each second.
 //!
 //! Apart from the vote fence, none of this bears on safety. A wrong guess here costs an election, never an entry.
@@ -44,7 +44,7 @@ use crate::consensus::rest::Rest;
 use crate::membership::bootstrap;
 use crate::membership::catalog::{GroupId, LogPosition, VoteFence};
 use crate::transport::Connections;
-use crate::types::{ForwardToLeader, Metrics, Raft, StoredMembership};
+use crate::types::{ForwardToLeader, Metrics, Raft, StoredMembership, Vote};
 use crate::{Config, Leadership, NodeId, ProposeError};
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::ForwardReason;
@@ -142,6 +142,11 @@ impl Consensus {
         self.raft().metrics().borrow_watched().clone()
     }
 
+    /// The core's vote, as it was last published.
+    pub(crate) fn vote(&self) -> Vote {
+        self.raft().server_metrics().borrow_watched().vote
+    }
+
     /// Follows changes of the leader.
     pub(crate) fn leadership(&self) -> watch::Receiver<Leadership> {
         self.inner.leadership.clone()
@@ -221,10 +226,14 @@ impl Consensus {
         LogPosition::at(last) >= self.vote_fence()
     }
 
-    /// Lets the core campaign, or not, as is right now.
+    /// Lets the core campaign, or not, as is right now. One that rests gets no heartbeats, and must not miss them.
     pub(crate) fn update_campaigning(&self) {
         let _turn = self.inner.campaigning.lock();
-        self.raft().runtime_config().elect(self.may_campaign());
+        let (raft, campaigns) = (self.raft(), self.may_campaign() && !self.is_resting());
+        // Setting it wakes the core, even if nothing changes.
+        if raft.runtime_config().is_elect_enabled() != campaigns {
+            raft.runtime_config().elect(campaigns);
+        }
     }
 
     fn may_campaign(&self) -> bool {

@@ -80,8 +80,8 @@ impl Consensus {
         leader.is_some_and(|leader| leader.0 != *self.raft().node_id())
     }
 
-    /// Ends a transfer that has not ended by itself. openraft's leader would wait for ever, without serving or
-    /// campaigning, and no other node may be able to win.
+    /// Ends a transfer that has not ended by itself. openraft's leader ends it by campaigning, so one that may not
+    /// campaign would wait for ever without serving, and no other node may be able to win.
     ///
     /// It has no call to step down, so it gets the vote request that the chosen node did not send. That is safe: the
     /// vote counts for nobody until that node does ask, and its log is checked then.
@@ -100,7 +100,7 @@ impl Consensus {
             let request = VoteRequest {
                 vote: Vote::new(term + 1, to.0),
                 last_log_id,
-                leadership_transfer: true,
+                leadership_transfer_from: Some(Vote::new_committed(term, self.node().0)),
             };
             // A refusal means that the term has moved on, an error that the group has ended.
             drop(self.raft().vote(request).await);

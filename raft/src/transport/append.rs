@@ -2,11 +2,10 @@
 
 use super::body;
 use super::client::{ForcedPurge, unreachable, within};
-use super::closable::{StreamCloser, closable};
 use super::coalesce::Coalesce;
 use super::connection::Connection;
 use crate::limits::READY_LAG_ENTRIES;
-use crate::types::{AppendAnswer, AppendRequest, RpcError};
+use crate::types::{AppendAnswer, AppendRequest, AppendResult, RpcError};
 use futures::{Stream, StreamExt, stream};
 use openraft::OptionalSend;
 use openraft::base::BoxStream;
@@ -32,17 +31,16 @@ pub(super) async fn run<'s, S>(
     connection: Connection,
     session: Session,
     mut input: S,
-) -> Result<BoxStream<'s, Result<AppendAnswer, RpcError>>, RpcError>
+) -> Result<BoxStream<'s, Result<AppendResult, RpcError>>, RpcError>
 where
     S: Stream<Item = AppendRequest> + OptionalSend + Unpin + 'static,
 {
-    // openraft's retry delay is inside this stream. Connecting before the first request is there would retry a dead
-    // peer in a busy loop.
+    // The first request names the group, so a peer would refuse a stream without one.
     let Some(first) = input.next().await else {
         return Ok(Box::pin(stream::empty()));
     };
     let stored = Arc::new(AtomicU64::new(0));
-    let (closer, input) = closable(Coalesce::new(input, Arc::clone(&stored)));
+    let input = Coalesce::new(input, Arc::clone(&stored));
     let sent = Arc::new(AtomicU64::new(0));
     let requests = requests(&connection, session.group, first, input, Arc::clone(&sent));
     let mut client = connection.client();
@@ -59,7 +57,6 @@ where
         sent,
         stored,
         answered: 0,
-        _closer: closer,
     };
     Ok(Box::pin(stream::unfold(Some(reader), |reader| async {
         let mut reader = reader?;
@@ -68,11 +65,7 @@ where
         match answer {
             Ok(None) => None,
             Ok(Some(answer)) => Some((Ok(answer), Some(reader))),
-            Err(status) => {
-                // Dropping it also closes the requests, before openraft learns that the session ended.
-                drop(reader);
-                Some((Err(unreachable(&status)), None))
-            }
+            Err(status) => Some((Err(unreachable(&status)), None)),
         }
     })))
 }
@@ -148,12 +141,10 @@ struct Reader {
     /// Index of the last entry that the peer has acknowledged.
     stored: Arc<AtomicU64>,
     answered: u64,
-    /// Closes the requests together with the answers.
-    _closer: StreamCloser,
 }
 
 impl Reader {
-    async fn next(&mut self) -> Result<Option<AppendAnswer>, Status> {
+    async fn next(&mut self) -> Result<Option<AppendResult>, Status> {
         let Some(envelope) = self.receive().await? else {
             return Ok(None);
         };
@@ -177,7 +168,7 @@ impl Reader {
                 ));
             }
         }
-        Ok(Some(answer))
+        Ok(Some(answer.map_err(Into::into)))
     }
 
     /// The next answer. Fails if the peer leaves a request unanswered for `answer_within`.

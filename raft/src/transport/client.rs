@@ -4,6 +4,7 @@ use super::append;
 use super::body;
 use super::snapshot;
 use super::throttle::throttled;
+use super::vote::VoteMessage;
 use super::{Connection, Connections, Method};
 use crate::NodeId;
 use crate::consensus::rest::Rest;
@@ -13,11 +14,11 @@ use crate::limits::{
 };
 use crate::membership::catalog::GroupId;
 use crate::types::{
-    AppendAnswer, AppendRequest, RpcError, Snapshot, SnapshotResponse, StreamingError,
+    AppendRequest, AppendResult, RpcError, Snapshot, SnapshotResponse, StreamingError,
     TransferRequest, TransferResponse, TypeConfig, Vote, VoteRequest, VoteResponse,
 };
 use bytes::Bytes;
-use futures::Stream;
+use futures::{Stream, StreamExt};
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{ReplicationClosed, Unreachable};
 use openraft::network::{
@@ -31,6 +32,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
 use tonic::{Code, Status};
 
 /// The released name of this module in log filters.
@@ -138,6 +140,12 @@ pub(crate) async fn within<T>(
     }
 }
 
+/// Leaves out the answer to a heartbeat if it comes after `late_at`. openraft would count it, but sends no other heartbeat
+/// meanwhile. Over slow links its leader would thus lack a lease most of the time, and yet never be replaced.
+fn unless_late<'s, T: Send + 's>(answers: BoxStream<'s, T>, late_at: Instant) -> BoxStream<'s, T> {
+    Box::pin(answers.filter(move |_| std::future::ready(Instant::now() <= late_at)))
+}
+
 impl PeerClient {
     fn new(
         connections: &Connections,
@@ -235,7 +243,7 @@ impl NetStreamAppend<TypeConfig> for PeerClient {
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendAnswer, RpcError>>, RpcError>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult, RpcError>>, RpcError>>
     where
         S: Stream<Item = AppendRequest> + OptionalSend + Unpin + 'static,
     {
@@ -250,20 +258,19 @@ impl NetStreamAppend<TypeConfig> for PeerClient {
             if !self.heartbeats.as_ref().is_none_or(Rest::allows_heartbeat) {
                 return Err(unreachable(&Status::unavailable("no quorum answers")));
             }
-            let connection = match self.connections.to(self.to) {
-                Ok(connection) => connection,
-                Err(status) => {
-                    // openraft's retry delay is inside the input, which is not read here.
-                    tokio::time::sleep(PEER_RETRY_AFTER).await;
-                    return Err(unreachable(&status));
-                }
-            };
+            let connection = self.connections.to(self.to);
+            let connection = connection.map_err(|status| unreachable(&status))?;
             let input = throttled(
                 input,
                 self.connections.throttle(self.group, self.to),
                 append::backlog_bytes,
             );
-            append::run(connection, session, input).await
+            let late_at = Instant::now() + option.hard_ttl();
+            let answers = append::run(connection, session, input).await?;
+            Ok(match self.heartbeats {
+                Some(_) => unless_late(answers, late_at),
+                None => answers,
+            })
         })
     }
 }
@@ -274,7 +281,8 @@ impl NetVote<TypeConfig> for PeerClient {
         request: VoteRequest,
         option: RPCOption,
     ) -> Result<VoteResponse, RpcError> {
-        self.call(Method::Vote, &request, option).await
+        self.call(Method::Vote, &VoteMessage::from(request), option)
+            .await
     }
 
     async fn pre_vote(
@@ -282,7 +290,8 @@ impl NetVote<TypeConfig> for PeerClient {
         request: VoteRequest,
         option: RPCOption,
     ) -> Result<VoteResponse, RpcError> {
-        self.call(Method::PreVote, &request, option).await
+        self.call(Method::PreVote, &VoteMessage::from(request), option)
+            .await
     }
 }
 

@@ -14,7 +14,7 @@
 //! # Sending
 //!
 //! [`Connections`] has one [`Connection`] per member, and gossip keeps their addresses current. [`client`] is the network
-//! that openraft sees for one group and peer. It sends votes and transfers as single calls, a [`snapshot`] in chunks, and
+//! that openraft sees for one group and peer. It sends a [`vote`] or a transfer as one call, a [`snapshot`] in chunks, and
 //! entries on an [`append`] stream. On that stream, [`coalesce`] merges the appends that no commit waits for, and
 //! [`throttle`] slows those to a replica that is catching up after a move. Idle groups share one message in place of
 //! their heartbeats, the [pulse](crate::consensus::rest).
@@ -30,7 +30,6 @@
 mod append;
 pub(crate) mod body;
 pub(crate) mod client;
-mod closable;
 mod coalesce;
 pub(crate) mod connection;
 mod connections;
@@ -41,6 +40,7 @@ mod server;
 mod service;
 mod snapshot;
 mod throttle;
+mod vote;
 
 pub(crate) use client::{ForcedPurge, PeerFactory};
 pub(crate) use connection::{Connection, Method, endpoint};

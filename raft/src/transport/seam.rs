@@ -2,6 +2,7 @@
 
 use super::envelope::{BODY_VERSION, PeerIdentity};
 use super::snapshot::{Header, receive};
+use super::vote::VoteMessage;
 use super::{append, body};
 use crate::NodeId;
 use crate::consensus::rest::pulse::Pulse;
@@ -92,7 +93,7 @@ impl PeerBody {
             body::encode(&body::decode::<T>(v, bytes)?, bytes.len())
         }
         match self {
-            PeerBody::Vote => again::<VoteRequest>(version, bytes),
+            PeerBody::Vote => again::<VoteMessage>(version, bytes),
             PeerBody::VoteAnswer => again::<VoteResponse>(version, bytes),
             PeerBody::Append => {
                 let request: AppendRequest = body::decode(version, bytes)?;
@@ -187,7 +188,7 @@ pub fn samples(batch: Bytes, state: &[u8]) -> Result<Vec<(PeerBody, Bytes)>, Sta
     Ok(vec![
         (
             PeerBody::Vote,
-            body::encode(&VoteRequest::new(vote, Some(id(9))), 0)?,
+            body::encode(&VoteMessage::from(VoteRequest::new(vote, Some(id(9)))), 0)?,
         ),
         (
             PeerBody::VoteAnswer,

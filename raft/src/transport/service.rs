@@ -3,6 +3,7 @@
 mod session;
 
 use self::session::append_session;
+use super::vote::VoteMessage;
 use super::{Connection, Connections, body, check_certificate, snapshot};
 use crate::consensus::Consensus;
 use crate::consensus::rest::pulse;
@@ -132,8 +133,9 @@ impl PeerHandler {
         &self,
         request: &Request<Envelope>,
     ) -> Result<(&Consensus, VoteRequest), Status> {
-        let (group, vote) = self.open::<VoteRequest>(request)?;
+        let (group, message) = self.open::<VoteMessage>(request)?;
         self.await_vote_fences(request.get_ref()).await?;
+        let vote = message.into_request(group.vote());
         if LogPosition::at(vote.last_log_id) < group.vote_fence() {
             return Err(below_vote_fence());
         }
@@ -208,7 +210,7 @@ impl PeerService for PeerHandler {
         let (group, vote) = self.open_vote(&request).await?;
         let answer = match group
             .refusal_at_rest()
-            .filter(|_| !vote.leadership_transfer)
+            .filter(|_| vote.leadership_transfer_from.is_none())
         {
             Some(refusal) => refusal,
             None => group.raft().vote(vote).await.map_err(stopped)?,

@@ -1,7 +1,7 @@
 //! Lets idle groups rest, so that they cost next to nothing.
 //!
-//! A core ticks five times per heartbeat, and a leader sends each follower heartbeats of its own. A group whose log has
-//! stood still for [`REST_AFTER`](crate::limits::REST_AFTER) does without both. Instead, its leader's node names it in
+//! A core *ticks* while its timers run: a leader's sends each follower heartbeats, and a follower's waits for them. A group
+//! whose log has stood still for [`REST_AFTER`](crate::limits::REST_AFTER) does without. Instead, its leader's node names it in
 //! the *pulse*, one message per heartbeat and peer for all such groups ([`pulse`]). A follower confirms the groups in which
 //! it has the same vote and has applied the same log, and stops their ticks. Once all followers confirm, so does the leader.
 //!
@@ -106,7 +106,10 @@ impl Consensus {
         rest.note_transfer(self.contact().last_transfer().map(|(_, term)| term));
         let result = f(&mut rest);
         if let Some(ticks) = rest.change_of_ticks() {
+            // This is the timer for heartbeats. That for elections has a switch of its own, which depends on more.
             self.raft().runtime_config().tick(ticks);
+            drop(rest);
+            self.update_campaigning();
         }
         result
     }

@@ -161,7 +161,7 @@ impl Pacemaker {
     }
 
     fn note(&self, exchange: &Exchange) {
-        // openraft would have given up on a heartbeat by now, so the core could not renew its lease over this link.
+        // The answer to a heartbeat would no longer count, so the core could not renew its lease over this link.
         if exchange.answer.is_some() && exchange.sent.elapsed() > self.interval() {
             return;
         }

@@ -158,7 +158,7 @@ impl Mover<'_> {
                 .map(NodeId)
                 .collect(),
             is_joint: membership.get_joint_config().len() > 1,
-            learners: membership.learner_ids().map(NodeId).collect(),
+            learners: membership.non_write_voter_ids().map(NodeId).collect(),
             ready: nodes
                 .filter(|node| *node == leader || self.consensus.is_ready(metrics, *node))
                 .collect(),

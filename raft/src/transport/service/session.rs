@@ -4,7 +4,7 @@ use super::{ANSWER_BYTES, Answers, PeerHandler, certified_stream, check_leader, 
 use crate::NodeId;
 use crate::transport::envelope::PULSE_GROUP;
 use crate::transport::{append, body};
-use crate::types::AppendRequest;
+use crate::types::{AppendAnswer, AppendRequest};
 use futures::{Stream, StreamExt, stream};
 use std::sync::{Arc, Mutex, PoisonError};
 use tonic::{Request, Status, Streaming};
@@ -34,7 +34,7 @@ pub(super) async fn append_session(
         .stream_append(appends)
         .enumerate()
         .map(move |(number, answer)| {
-            let answer = answer.map_err(stopped)?;
+            let answer: AppendAnswer = answer.map_err(stopped)?.map_err(Into::into);
             let body = body::encode(&answer, ANSWER_BYTES)?;
             Ok(handler
                 .inner
