@@ -64,6 +64,7 @@ pub(crate) type ReadError = openraft::errors::LinearizableReadError<TypeConfig>;
 pub(crate) type RaftError<E> = openraft::errors::RaftError<TypeConfig, E>;
 pub(crate) type CommittedLeaderId = alias::CommittedLeaderIdOf<TypeConfig>;
 pub(crate) type Metrics = openraft::RaftMetrics<TypeConfig>;
+pub(crate) type ServerMetrics = openraft::metrics::RaftServerMetrics<TypeConfig>;
 
 pub(crate) type AppendRequest = openraft::raft::AppendEntriesRequest<TypeConfig>;
 pub(crate) type AppendResult = openraft::raft::AppendResult<TypeConfig>;

@@ -72,8 +72,8 @@ pub(crate) fn raft_config(config: &Config) -> Result<openraft::Config, StartErro
         heartbeat_interval: heartbeat_ms,
         election_timeout_min: timing.election_min_ms,
         election_timeout_max: timing.election_max_ms,
-        // Appends count as heartbeats while a group is busy. A follower may then hear nothing for a little more than
-        // two intervals, so the election timeout must have room for three.
+        // Appends count as heartbeats while a group is busy. A follower may then hear nothing for two intervals, so
+        // the election timeout must have room for three.
         heartbeat_min_interval: (timing.election_min_ms / 3 >= heartbeat_ms)
             .then_some(heartbeat_ms),
         // A restarted node must not disrupt a working leader.

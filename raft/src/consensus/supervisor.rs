@@ -5,15 +5,22 @@ use crate::consensus::leader_balance::{Balance, Check};
 use crate::limits::{MOVE_CHECK_EVERY, SILENCE_LEASES, SUPERVISE_EVERY};
 use crate::membership::catalog::CatalogHandle;
 use crate::membership::placement::mover::Mover;
+use crate::types::{LogId, ServerMetrics, Vote};
 use crate::{Failure, Leadership, NodeId};
-use openraft::Instant;
 use openraft::async_runtime::WatchReceiver;
 use openraft::vote::RaftLeaderId;
+use openraft::{Instant, ServerState};
 use tokio::sync::watch;
 use tokio::time::{sleep, sleep_until};
 
 /// The released name of this module in log filters.
 const LOG: &str = "weir_raft::supervisor";
+
+/// What the leader that is published depends on: a core's vote, role, leader and membership.
+fn standing(server: &ServerMetrics) -> (Vote, ServerState, Option<u64>, Option<LogId>) {
+    let membership = *server.membership_config.log_id();
+    (server.vote, server.state, server.current_leader, membership)
+}
 
 /// Supervises one group.
 pub(crate) struct Supervisor {
@@ -49,13 +56,21 @@ impl Supervisor {
     async fn publish_leaders(&self) {
         let mut server = self.group.raft().server_metrics();
         loop {
+            let published = standing(&server.borrow_watched());
             self.group.follow_core();
             let is_unconfirmed = server.borrow_watched().current_leader.is_some()
                 && self.group.is_voter()
                 && !self.has_met_leader();
             self.publish(true);
+            // On a follower these metrics also change with every append.
+            let changed = async {
+                while standing(&server.borrow_watched()) == published {
+                    server.changed().await.ok()?;
+                }
+                Some(())
+            };
             tokio::select! {
-                changed = server.changed() => if changed.is_err() {
+                changed = changed => if changed.is_none() {
                     return;
                 },
                 () = sleep(MOVE_CHECK_EVERY), if is_unconfirmed => {}

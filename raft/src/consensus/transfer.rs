@@ -80,8 +80,8 @@ impl Consensus {
         leader.is_some_and(|leader| leader.0 != *self.raft().node_id())
     }
 
-    /// Ends a transfer that has not ended by itself. openraft's leader ends it by campaigning, so one that may not
-    /// campaign would wait for ever without serving, and no other node may be able to win.
+    /// Ends a transfer that has not ended by itself. openraft's leader ends it by campaigning. One that may not, or
+    /// that loses the pre-vote, would wait for ever without serving, and no other node may be able to win.
     ///
     /// It has no call to step down, so it gets the vote request that the chosen node did not send. That is safe: the
     /// vote counts for nobody until that node does ask, and its log is checked then.
@@ -132,7 +132,7 @@ impl Consensus {
                 error,
                 TransferError::Timeout(_) | TransferError::NotLeader { .. }
             ) {
-                // This node has nothing left to transfer; an election decides.
+                // The term is over and an election decides. If this node wins it, the caller tries again.
                 return drop(self.successor().await);
             }
         }

@@ -12,8 +12,8 @@ use tokio::sync::watch;
 use tonic::{Extensions, Status};
 use weir_proto::peer::v1::Envelope;
 
-/// Version of the message bodies. They are openraft's types without field names, so any change to those types needs
-/// a new version.
+/// Version of the message bodies. They have no field names, and most are openraft's types, so any change to those types
+/// needs a new version.
 pub(crate) const BODY_VERSION: u32 = 1;
 
 /// The receiver of a gossip message that is for whichever member has an address.

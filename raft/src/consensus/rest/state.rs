@@ -2,10 +2,10 @@
 
 use super::pulse::Position;
 use crate::limits::{QUORUM_PROBE_LEASES, REST_AFTER, SUPERVISE_EVERY};
-use crate::types::{LogId, Raft, TypeConfig, Vote, VoteResponse};
+use crate::types::{LogId, Raft, ServerMetrics, TypeConfig, Vote, VoteResponse};
 use crate::{NodeId, Timing};
 use openraft::async_runtime::WatchReceiver;
-use openraft::metrics::{RaftDataMetrics, RaftServerMetrics};
+use openraft::metrics::RaftDataMetrics;
 use openraft::type_config::alias::WatchReceiverOf;
 use openraft::{Instant as _, ServerState};
 use std::collections::BTreeMap;
@@ -37,7 +37,7 @@ pub(super) struct State {
 
 struct Core {
     data: WatchReceiverOf<TypeConfig, RaftDataMetrics<TypeConfig>>,
-    server: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
+    server: WatchReceiverOf<TypeConfig, ServerMetrics>,
 }
 
 /// The time for which the core keeps its vote, role and membership. No pulse counts beyond it.

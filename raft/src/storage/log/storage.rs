@@ -149,7 +149,8 @@ impl RaftLogReader<TypeConfig> for GroupLog {
         self.read(start..end, Some(limits::LOG_READ_BYTES))
     }
 
-    /// Reads in chunks: after a restart the range can be the whole log.
+    /// Reads in chunks, so that a purge meanwhile repeats only one. openraft keeps all that it is about to apply in memory,
+    /// which only the size of the log bounds.
     async fn entries_stream<R>(
         &mut self,
         range: R,
