@@ -226,7 +226,7 @@ impl Consensus {
         LogPosition::at(last) >= self.vote_fence()
     }
 
-    /// Lets the core campaign, or not, as is right now. One that rests gets no heartbeats, and must not miss them.
+    /// Lets the core campaign, or not, as is right now. One that rests gets no heartbeats, so it would campaign in vain.
     pub(crate) fn update_campaigning(&self) {
         let _turn = self.inner.campaigning.lock();
         let (raft, campaigns) = (self.raft(), self.may_campaign() && !self.is_resting());
