@@ -352,6 +352,10 @@ const _: () = assert!(
     BRANCH_WINDOW_MAX <= PERIOD_MIN,
     "home allows every window that a branch gives"
 );
+const _: () = assert!(
+    HORIZON_MAX <= PERIOD_MIN,
+    "grants alone never make an account's bucket refill faster than its cap"
+);
 const _: () = assert!(HOME_SILENCE_BY_AGE <= HOME_SILENCE);
 const _: () = assert!(ALONE_PERIOD_MIN > BRANCH_SILENCE);
 const _: () = assert!(

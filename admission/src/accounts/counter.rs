@@ -301,11 +301,14 @@ impl Bucket {
         };
     }
 
-    /// Takes units out. It refills within two periods however many they are: one wrong number must not close an account
-    /// for days.
+    /// Takes units out. A debt of more than about two periods refills faster than the cap: one wrong number must not
+    /// close an account for days.
     fn take(&mut self, gauge: &Gauge, at: Time, units: u64) {
         let owed = self.owed(at).saturating_add(product(units, gauge.per));
-        let least = divided_up(owed, gauge.per.saturating_add(gauge.depth));
+        // Granted calls alone are paid for within this time, also those that start later. The rate is rounded down to
+        // take at least as long, or overdrawing would make room sooner than they allow.
+        let span = gauge.per.saturating_add(gauge.depth);
+        let least = narrow(owed.checked_div(span.into()).unwrap_or(0));
         self.owe(at, owed, gauge.cap.max(least));
     }
 }

@@ -168,7 +168,7 @@ fn lacking(limit: &ScopedLimit, starts: &[&Start], at: u64) -> (u64, u64) {
         {
             lacks = (lacks - (i128::from(start.at) - since) * rate).max(0)
                 + i128::from(units(start)) * per;
-            rate = i128::from(start.cap.max(1)).max((lacks + per + depth - 1) / (per + depth));
+            rate = i128::from(start.cap.max(1)).max(lacks / (per + depth));
             since = start.at.into();
             rates.push(rate);
         }
