@@ -15,6 +15,8 @@ const FREED_WITHIN_US: u64 = 2_000_000;
 /// How long a start may count beyond a fixed window's period. The reset comes late for a provider whose clock is behind,
 /// starts before the boundary are carried over for one that is ahead, and the cluster's own clock is not exact.
 const WINDOW_OVERLAP_US: u64 = 4 * WALL_SKEW;
+/// A sliding account counts a start for at most this part of its period too long.
+const SLIDING_BINS: u64 = 16;
 
 /// Whose call it is.
 #[derive(Clone, Copy)]
@@ -114,9 +116,28 @@ impl<'a> Register<'a> {
         limit: &ScopedLimit,
         count: impl Fn(&Charge<'a>) -> bool,
     ) -> u64 {
-        let is_in = |charge: &&Charge<'a>| charge.accounts.iter().any(|(it, _)| *it == account);
-        let charges = self.charges.values().filter(|it| count(it)).filter(is_in);
+        let charges = self.charges_of(account).filter(|it| count(it));
         charges.map(|it| it.units(&limit.dimension)).sum()
+    }
+
+    fn charges_of(&self, account: Account<'a>) -> impl Iterator<Item = &Charge<'a>> {
+        let charges = self.charges.values();
+        charges.filter(move |charge| charge.accounts.iter().any(|(it, _)| *it == account))
+    }
+
+    /// The units that a sliding account may still count although they were refunded. A start counts as long as the latest
+    /// one in its bin, but a refund reaches it only for its own period.
+    fn refunded_late(&self, at: At, account: Account<'a>, limit: &ScopedLimit, per: u64) -> u64 {
+        let is_late = |it: &&Charge<'a>| {
+            let expired_us = it.start_us + per;
+            it.ended_us.is_some_and(|ended_us| ended_us >= expired_us)
+                && at.now_us < expired_us + per.div_ceil(SLIDING_BINS)
+        };
+        let refund = |it: &Charge<'a>| {
+            let charged = it.charged.get(&limit.dimension).unwrap_or(0);
+            charged.saturating_sub(it.units(&limit.dimension))
+        };
+        self.charges_of(account).filter(is_late).map(refund).sum()
     }
 
     /// The slots of the calls that were heard of within this time.
@@ -165,7 +186,7 @@ impl<'a> Register<'a> {
                 // Accounts count in coarser steps than the limits of a whole target.
                 let most = self.sum(account, limit, |it| {
                     it.arrived_by_us() + per + per / 8 > at.now_us
-                });
+                }) + self.refunded_late(at, account, limit, per);
                 ((least, Check::UseAddsUp), (most, Check::UseAddsUp))
             }
             ScopedKind::Fixed if clocks_are_right => {
