@@ -203,12 +203,13 @@ async fn a_connection_with_too_many_sessions_does_not_lock_out_others() {
 }
 
 #[tokio::test]
-async fn a_session_without_a_hello_is_closed() {
+async fn a_session_without_a_hello_is_closed_and_may_be_opened_again() {
     let cluster = start(1).await;
     let begun = Instant::now();
     let mut session = open(&cluster, leader(&cluster)).await;
     let status = session.end().await.unwrap();
-    assert_eq!(error(&status).violations[0].field, "hello");
+    assert_eq!(error(&status).reason, Reason::DeadlineExceeded);
+    assert!(error(&status).message.starts_with("hello must arrive"));
     assert!(begun.elapsed() >= SESSION_HELLO_WITHIN);
     cluster.shutdown().await;
 }

@@ -138,8 +138,10 @@ impl Session {
             first = timeout(SESSION_HELLO_WITHIN, incoming.next()) => first,
         };
         let first = first.map_err(|_| {
+            // The network or a pause of the client can cause this. For a malformed hello, a client would fail its calls.
             let within = SESSION_HELLO_WITHIN.as_secs();
-            refused("hello", format!("must arrive within {within} s"))
+            let message = format!("hello must arrive within {within} s; open another session");
+            End::Refused(WireError::new(Reason::DeadlineExceeded, message).into())
         })?;
         let hello = match self.received(first)? {
             Some(Request::Hello(hello)) => hello,
