@@ -23,7 +23,7 @@ use weir_admission::{
 };
 use weir_kit::stats::median;
 
-/// Counts what is allocated. It wraps the system's allocator, so times do not compare with those of `decide`.
+/// Counts what is allocated. It wraps the system's allocator, so times do not compare with those of `race`.
 #[global_allocator]
 static ALLOCATOR: peak_alloc::PeakAlloc = peak_alloc::PeakAlloc;
 
