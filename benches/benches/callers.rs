@@ -1,7 +1,7 @@
 //! What callers get who sleep, answer late or die: `cargo bench -p weir-benches --bench callers`.
 //!
-//! Prints the tables of `docs/performance.md`, with means over four seeds. Time is simulated, so they are the same on
-//! every machine.
+//! Prints the tables that `benches/simulations.md` explains, with means over four seeds. Time is simulated, so they are
+//! the same on every machine.
 
 use weir_admission::{Kind, Rules};
 use weir_benches::fleet::loads::{self, Table};

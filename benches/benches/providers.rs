@@ -1,7 +1,7 @@
 //! How a target follows its provider: `cargo bench -p weir-benches --bench providers [-- WORD]`.
 //!
-//! Prints the table of `docs/performance.md`, with means over three seeds; with a word, only the rows that contain it.
-//! Time is simulated, so it is the same on every machine.
+//! Prints the table that `benches/simulations.md` explains, with means over three seeds; with a word, only the rows
+//! that contain it. Time is simulated, so it is the same on every machine.
 
 use weir_benches::fleet::providers::{Case, cases};
 

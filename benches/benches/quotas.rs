@@ -1,7 +1,7 @@
 //! What tenants get under scoped limits: `cargo bench -p weir-benches --bench quotas`.
 //!
-//! Prints the table of `docs/performance.md`, with means over four seeds. Time is simulated, so it is the same on every
-//! machine.
+//! Prints the table that `benches/simulations.md` explains, with means over four seeds. Time is simulated, so it is the
+//! same on every machine.
 
 use weir_benches::fleet::Back;
 use weir_benches::fleet::quotas::{self, Costs};

@@ -1,7 +1,7 @@
 //! What a fleet in three regions gets from blocks: `cargo bench -p weir-benches --bench regions [-- FIRST..END]`.
 //!
-//! Prints the tables of `docs/performance.md`, with means over three seeds. With a range of seeds it runs random mixes of
-//! faults instead, and fails if a window holds more than its cap. Time is simulated.
+//! Prints the tables that `benches/simulations.md` explains, with means over three seeds. With a range of seeds it runs
+//! random mixes of faults instead, and fails if a window holds more than its cap. Time is simulated.
 
 use anyhow::{Context, ensure};
 use peak_alloc::PeakAlloc;

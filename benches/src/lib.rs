@@ -1,4 +1,4 @@
-//! Measures the rules and whole clusters. `docs/performance.md` has the results and their commands.
+//! Measures the rules and whole clusters. `docs/performance.md` has the results, and `benches/README.md` the methods.
 //!
 //! - [`fleet`] simulates thousands of callers around the rules, to show what they get: use of the cap, fairness and waits.
 //! - The programs in `benches/` print those figures, and what tenants and accounts cost in time and memory.

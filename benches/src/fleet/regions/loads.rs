@@ -1,4 +1,4 @@
-//! The loads of `docs/performance.md`. Unless a name says otherwise, the cap is 600 requests a minute.
+//! The loads of the benchmark `regions`. Unless a name says otherwise, the cap is 600 requests a minute.
 
 use super::{Fault, Group, Load, REGIONS};
 use crate::fleet::random::Random;
