@@ -55,8 +55,9 @@
 //!
 //! The scripts in `tests/scripts` tell one rule each, as operations with their exact answers, and are the quickest way
 //! to learn the behaviour. Properties over generated histories check the promises above. The crate in `model/` is a
-//! second, naive implementation that has to give the same answers, and frozen states and logs keep the released
-//! versions fixed.
+//! second, naive implementation that has to give the same answers for a target's own limits. For the accounts that Weir
+//! enforces it only audits the answers, and it does not cover following a provider. Frozen states and logs keep the
+//! released versions fixed.
 #![cfg_attr(
     not(test),
     deny(
