@@ -1,12 +1,12 @@
 //! How near a replay comes. Each fleet runs for 100 s, and gets a new leader after 40 s, so that its recording begins in the
-//! middle of its traffic. The table in `docs/guides/what-if.md` must have the rows that they print.
+//! middle of its traffic. The table in `docs/reference/replay.md` must have the rows that they print.
 
 use crate::fleet::{Call, Fleet};
 use crate::names::*;
 use weir_admission::*;
 use weir_replay::Summary;
 
-const GUIDE: &str = include_str!("../../../../docs/guides/what-if.md");
+const REFERENCE: &str = include_str!("../../../../docs/reference/replay.md");
 const RECORDED_FROM: Micros = 40 * SECOND;
 const END: Micros = 100 * SECOND;
 
@@ -68,8 +68,8 @@ fn check(name: &str, (old, new): (&Policy, &Policy), calls: &[Call], prepare: im
     }
     for row in rows {
         assert!(
-            GUIDE.contains(&row),
-            "put this into the guide's table: {row}"
+            REFERENCE.contains(&row),
+            "put this into the reference's table: {row}"
         );
     }
 }
