@@ -44,7 +44,7 @@ func TestTheGuideRunsAsWritten(t *testing.T) {
 	}
 	installs := blocks(t, "sh")
 	same(t, []int{len(installs), len(programs)}, []int{2, 3})
-	for at, want := range []string{"sent\n", "sent\n", "200 OK\n"} {
+	for at, want := range []string{"200 OK\n", "sent\n", "sent\n"} {
 		directory, err := os.MkdirTemp(root, "program")
 		succeeds(t, err)
 		succeeds(t, os.WriteFile(filepath.Join(directory, "main.go"), []byte(programs[at]), 0o600))

@@ -58,7 +58,7 @@ fn the_guide_shows_exactly_the_programs_that_are_run() {
     let middleware = include_str!("guide_middleware.rs");
     assert_eq!(
         shown,
-        [&first_call, middleware, include_str!("guide_deferral.rs")]
+        [middleware, &first_call, include_str!("guide_deferral.rs")]
     );
 }
 
