@@ -1,5 +1,5 @@
 # Makes and tries the packages on four platforms, and publishes them if a tag started it.
-# docs/internals/releasing.md says what has to be set up first, and what has never run.
+# docs/internals/releasing.md says what has to be set up first.
 name: release
 
 on:
