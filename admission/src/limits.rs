@@ -133,7 +133,8 @@ pub const DOUBT_SLEEP_MIN: Micros = SECOND;
 pub const LARGE_GUESS_PART: u64 = 16;
 /// Until a target has learned what calls use, waits are guesses, and sleepers return after this time at the latest.
 pub const LEARNING_SLEEP: Micros = SECOND;
-/// They sleep this much longer for each ticket ahead, so that a long queue asks 16 times a second.
+/// While a target learns what calls use, sleepers sleep this much longer for each ticket ahead, so that a long queue
+/// asks 16 times a second.
 pub const LEARNING_SLEEP_PER_PLACE: Micros = SECOND / 16;
 /// Headroom is kept for a higher priority that asked within this time, or within the longest period if that
 /// is more.
@@ -161,7 +162,8 @@ pub const WAITING_CREDIT_NS: i128 = 2_000_000_000;
 /// A priority that is this far behind, likewise, keeps lower ones from being granted beyond the horizon: half of what
 /// it can still catch up.
 pub const UNDERSERVED_NS: i128 = WAITING_CREDIT_NS / 2;
-/// It does so for this long after its last ask: longer than a slow timer keeps its callers asleep.
+/// A priority that is behind by [`UNDERSERVED_NS`] holds back lower ones for this long after its last ask. That is
+/// longer than a slow timer keeps its callers asleep.
 pub const UNDERSERVED_MEMORY: Micros = 2 * SECOND;
 /// Credit that an idle tenant can save, in nanoseconds of cap time.
 pub const TENANT_CREDIT_NS: i128 = 100_000_000;
@@ -193,8 +195,9 @@ pub const LOAN_SLACK: Micros = HORIZON_MAX + BRANCH_WINDOW_MAX;
 pub const LOAN_DRIFT_PART: u64 = 500;
 /// The leader keeps a branch's use for it from this long after the last answer that it knows to have arrived.
 pub const HOME_SILENCE: Micros = 5 * SECOND;
-/// It begins sooner if it knows the ages of the branch's starts, since that costs little at first: after one more
-/// extension than is ever unconfirmed. Each second that it waits takes a second's worth of starts from the branch.
+/// Replaces [`HOME_SILENCE`] if the leader knows the ages of the branch's starts. Keeping the use then costs little at
+/// first, so it begins sooner: after one more extension than is ever unconfirmed. Each second that the leader waits
+/// takes a second's worth of starts from the branch.
 pub const HOME_SILENCE_BY_AGE: Micros = 3 * RENEW_EVERY;
 /// The branch relies on that from this long after it sent that extension.
 pub const BRANCH_SILENCE: Micros = 7 * SECOND;
@@ -284,11 +287,11 @@ pub const PROVIDER_KNOWN_LIMITS_MAX: usize = 8;
 pub const PROVIDER_USUAL_PERIOD: Micros = 60 * SECOND;
 /// The pace at which a search begins, in requests: that of the lowest paid tiers.
 pub const START_REQUESTS_PER_SECOND: u64 = 1;
-/// The same in tokens or any other units.
+/// The pace at which a search begins, in tokens or any other units but requests.
 pub const START_UNITS_PER_SECOND: u64 = 1_000;
 /// How long an idle provider account is remembered.
 pub const PROVIDER_ACCOUNT_MEMORY: Micros = 86_400 * SECOND;
-/// The same if the provider has answered, but never served a call.
+/// How long an idle provider account is remembered if the provider has answered, but never served a call.
 pub const UNSERVED_ACCOUNT_MEMORY: Micros = 60 * SECOND;
 /// Provider accounts are checked this often for what time has changed, all in one operation.
 pub const PROVIDER_ADVANCE_EVERY: Micros = SECOND / 4;
@@ -296,13 +299,15 @@ pub const PROVIDER_ADVANCE_EVERY: Micros = SECOND / 4;
 pub const REPORTERS_MAX: usize = 7;
 /// A response counts until this many others have come, so that a dead worker soon has no say.
 pub const REPORTER_RESPONSES: u64 = 32;
-/// And at most this long, which is more than a worker waits for its probe in a small fleet.
+/// A reporter's response counts for at most this long, which is more than a worker waits for its probe in a small
+/// fleet.
 pub const REPORTER_MEMORY: Micros = 600 * SECOND;
 /// Time between two probes of an account that is held.
 pub const PROBE_EVERY: Micros = 60 * SECOND;
 /// Shortest time that a caller is made to return after because a cap is rising fast: one doubling.
 pub const RISING_SLEEP: Micros = SECOND;
-/// Those far back in the queue return later, so that each doubling of its length adds only this many asks a second.
+/// While a cap rises fast, callers far back in the queue return later, so that each doubling of the queue's length adds
+/// only this many asks a second.
 pub const RISING_ASKS_PER_SECOND: u64 = 256;
 /// Readings of one response. No provider reports more than six limits.
 pub const READINGS_MAX: usize = 8;

@@ -60,7 +60,7 @@ pub enum Bug {
 
 #[cfg(not(feature = "planted-bugs"))]
 impl Bug {
-    /// Always false.
+    /// Always false, since this build plants no bugs.
     #[inline(always)]
     pub fn is_planted(self) -> bool {
         false

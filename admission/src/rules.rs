@@ -36,7 +36,7 @@ impl Rules {
     /// The newest version that this program knows.
     pub const NEWEST: Rules = Rules::V4;
 
-    /// Its number, from 1: as stored, sent and shown.
+    /// The version's number, from 1, as it is stored, sent and shown.
     pub const fn number(self) -> u32 {
         match self {
             Rules::V1 => 1,
@@ -169,7 +169,7 @@ impl Rules {
     }
 }
 
-/// Version 4: it limits each customer, and counts money.
+/// Version 4, which limits each customer and counts money.
 impl Rules {
     /// A target has accounts, terms of tenants and a ledger, and calls carry their labels. Before, the rules saw only
     /// a digest of the labels.

@@ -10,11 +10,11 @@ use crate::{
 /// ones that were not swept yet; use never does.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TargetView<P = Policy> {
-    /// Its name.
+    /// The target's name.
     pub name: TargetName,
-    /// Version of its policy.
+    /// The version of the target's policy.
     pub version: u64,
-    /// Its policy, or a reference to it.
+    /// The target's policy, or a reference to it.
     pub policy: P,
     /// Use of each limit, in the policy's order.
     pub limits: Vec<LimitUse>,
@@ -34,9 +34,9 @@ pub struct TargetView<P = Policy> {
     pub reply_window: Micros,
     /// The longest reply window that a caller can get.
     pub reply_window_max: Micros,
-    /// Its loans, in order of their branches.
+    /// The target's loans, in order of their branches.
     pub loans: Vec<LoanView>,
-    /// Its scoped limits, accounts and ledger.
+    /// The target's scoped limits, accounts and ledger.
     pub accounts: AccountsView,
     /// Under a policy with a provider, what is known of each model, in order of provider and model.
     pub provider_accounts: Vec<ProviderAccount>,
@@ -57,7 +57,7 @@ pub struct ProviderAccount {
     pub waiting: u64,
     /// The part of the pace that is left while the provider is overloaded, in percent: 6 to 100.
     pub pace_percent: u32,
-    /// Why it is held, if it is.
+    /// Why the provider account is held, if it is.
     pub hold: Option<HoldCause>,
     /// Time left of the hold.
     pub held_for: Micros,
@@ -65,7 +65,7 @@ pub struct ProviderAccount {
     pub probe_in: Micros,
     /// Number of workers whose newest responses count.
     pub reporters: u32,
-    /// For how long one of them has been saying what the others do not confirm; 0 if none does.
+    /// For how long one reporter has been saying what the others do not confirm; 0 if none does.
     pub outvoted_for: Micros,
     /// Time since the last response; `None` before the first.
     pub silent_for: Option<Micros>,
@@ -85,17 +85,17 @@ pub enum HoldCause {
 /// One of the provider's limits. All amounts are units per period.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FollowedLimit {
-    /// Its name in the policy, or else one like `provider:tokens` or `provider:requests/1d`.
+    /// The limit's name in the policy, or else one like `provider:tokens` or `provider:requests/1d`.
     pub name: LimitName,
     /// The dimension that it counts.
     pub dimension: DimensionName,
-    /// Its period.
+    /// The limit's period.
     pub per: Micros,
     /// How the provider is taken to count.
     pub window: ProviderWindow,
     /// The limit that the provider reports.
     pub reported: Option<u64>,
-    /// What others are inferred to use of it.
+    /// The inferred outside use: what the provider counts beyond the calls of this target.
     pub outside: u64,
     /// How far the search for the cap has got.
     pub found: u64,
@@ -116,7 +116,7 @@ pub enum Bound {
     Policy,
     /// The reported limit, or the policy's `share` of it.
     Reported,
-    /// What outside use leaves of that.
+    /// The part of the reported limit that outside use leaves.
     Outside,
     /// The search, which begins at `start_cap` and falls back after a 429.
     Search,
@@ -124,7 +124,7 @@ pub enum Bound {
     Backoff,
 }
 
-/// What a target has beyond the limits that count all calls alike. Empty if its policy uses none of it.
+/// The state of a target's scoped limits, accounts and ledger. Empty if its policy uses none of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AccountsView {
     /// Each scoped limit, in the policy's order.
@@ -148,7 +148,7 @@ pub struct AccountsView {
 /// Use of one scoped limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScopedUse {
-    /// Its name.
+    /// The limit's name.
     pub name: LimitName,
     /// The cap in units, without exceptions.
     pub cap: u64,
@@ -160,7 +160,7 @@ pub struct ScopedUse {
     pub held_for: Micros,
     /// Asks that it has deferred or rejected since it was added to the policy.
     pub held: u64,
-    /// Calls that it would have held if it were enforced, likewise.
+    /// Calls that the limit would have held if it were enforced, since it was added to the policy.
     pub would_hold: u64,
     /// The tenants of the latest of those calls, newest first, each with its number of them since it entered this list.
     pub would_hold_tenants: Vec<(TenantName, u64)>,
@@ -169,9 +169,9 @@ pub struct ScopedUse {
 /// What one tenant has left at a target.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Quota {
-    /// Its tier, from its terms or else from the policy.
+    /// The tenant's tier, from its terms or else from the policy.
     pub tier: Option<TierName>,
-    /// What is set for it outside the policy.
+    /// The tier and the caps that are set for the tenant outside the policy.
     pub terms: Terms,
     /// The policy's `limits`, then those of its `scoped_limits` that can count the tenant's calls.
     pub limits: Vec<LimitLeft>,
@@ -182,17 +182,17 @@ pub struct Quota {
 /// What is left of one limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LimitLeft {
-    /// Its name.
+    /// The limit's name.
     pub name: LimitName,
     /// The dimension that it counts.
     pub dimension: DimensionName,
-    /// Its kind.
+    /// The limit's kind.
     pub kind: ScopedKind,
-    /// Who shares the account.
+    /// Which calls share the account.
     pub extent: Extent,
     /// The value of the label in `each` whose account this is; `None` without such a label.
     pub value: Option<LabelValue>,
-    /// False if it holds nobody.
+    /// False if the limit only counts, and makes no call wait.
     pub enforce: bool,
     /// The account's cap in units, after tiers and exceptions.
     pub cap: u64,
@@ -205,7 +205,7 @@ pub struct LimitLeft {
     pub resets_in: Option<Micros>,
 }
 
-/// Some rows of a ledger.
+/// One page of a ledger's rows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LedgerPage {
     /// The rows, in an order that stays the same but means nothing.
@@ -216,20 +216,20 @@ pub struct LedgerPage {
     pub takes: u64,
 }
 
-/// What is lent to one branch.
+/// The loan of one branch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoanView {
     /// The branch.
     pub branch: BranchId,
-    /// Its region.
+    /// The branch's region.
     pub region: RegionName,
     /// The block that it was given last; empty once it can no longer use that.
     pub size: Amounts,
     /// Units that count against each limit, in the policy's order.
     pub counts: Vec<u64>,
-    /// Time since its last extension.
+    /// The time since the loan's last extension.
     pub silent_for: Micros,
-    /// True if its earlier use counts too, because it may have gone on alone.
+    /// True if the branch's earlier use counts too, because it may have gone on alone.
     pub alone: bool,
     /// Time until the loan is forgotten, unless it is extended.
     pub ends_in: Micros,
@@ -238,7 +238,7 @@ pub struct LoanView {
 /// Use of one limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LimitUse {
-    /// Its name.
+    /// The limit's name.
     pub name: LimitName,
     /// Units that count against the cap now.
     pub used: u64,
@@ -253,7 +253,7 @@ pub struct LimitUse {
 /// One priority's queue and counters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PriorityUse {
-    /// Its name.
+    /// The priority's name.
     pub name: PriorityName,
     /// Number of tickets in the queue.
     pub waiting: u64,
@@ -267,9 +267,9 @@ pub struct PriorityUse {
     pub rejected: u64,
     /// Grants released as throttled, likewise.
     pub throttled: u64,
-    /// Grants replaced because they came too late to be used, likewise.
+    /// Grants that were replaced because they came too late to be used, since the priority was added.
     pub late: u64,
-    /// Those of them whose callers name no reply window.
+    /// The `late` grants whose callers name no reply window.
     pub late_unnamed: u64,
     /// Dominant share served, in nanoseconds of cap time.
     pub served_ns: u64,
@@ -278,11 +278,11 @@ pub struct PriorityUse {
 /// One version of a target's policy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PolicyVersion {
-    /// Its number, from 1.
+    /// The version's number, from 1.
     pub version: u64,
-    /// Its author.
+    /// The principal that put this version.
     pub put_by: Principal,
-    /// Time since it was put, in cluster time as of the last log entry.
+    /// The time since this version was put, in cluster time as of the last log entry.
     pub age: Micros,
     /// The policy.
     pub policy: Policy,
@@ -312,24 +312,24 @@ pub struct Explanation {
 /// What is remembered of an admission: enough to cancel it by hand.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KnownAdmission {
-    /// Its newest attempt.
+    /// The call's newest attempt.
     pub attempt: u64,
     /// The highest ask of that attempt.
     pub ask: u32,
-    /// What it has.
+    /// The call's place or grant, if it has one.
     pub holds: Holds,
 }
 
-/// What an admission has.
+/// The place or the grant that a call has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Holds {
-    /// Nothing: it was cancelled, rejected or dropped.
+    /// Nothing: the call was cancelled, rejected or dropped.
     Nothing,
     /// A place in the queue.
     Place,
     /// A live grant.
     Grant(GrantId),
-    /// Nothing: its grant was released, cancelled or expired.
+    /// Nothing: the call's grant was released, cancelled or expired.
     EndedGrant(GrantId),
     /// A charge: its client sent it ungated and reported it.
     Charge,
@@ -338,7 +338,7 @@ pub enum Holds {
 /// How one limit affects an ask.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LimitAhead {
-    /// Its name.
+    /// The limit's name.
     pub name: LimitName,
     /// The dimension that it counts.
     pub dimension: DimensionName,
@@ -359,7 +359,7 @@ pub struct LimitAhead {
 /// What one priority puts ahead of an ask.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PriorityAhead {
-    /// Its name.
+    /// The priority's name.
     pub name: PriorityName,
     /// Number of tickets in its queue.
     pub waiting: u64,
@@ -367,7 +367,7 @@ pub struct PriorityAhead {
     pub here: u64,
     /// Number of tickets ahead.
     pub ahead: u64,
-    /// How many of their callers are active.
+    /// How many of the tickets ahead have active callers.
     pub ahead_here: u64,
     /// Dominant share of the tickets ahead, in nanoseconds of cap time.
     pub share_ns: u64,
@@ -389,7 +389,7 @@ pub struct TenantCalls {
 pub struct Settlement {
     /// The tenant that is charged.
     pub tenant: TenantName,
-    /// Its priority.
+    /// The priority of the call.
     pub priority: PriorityName,
     /// The call's value of the priced label; `None` without prices or without that label.
     pub priced: Option<LabelValue>,
@@ -404,14 +404,14 @@ pub struct Settlement {
 /// Numbers of calls on a prepaid grant.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PrepaidCalls {
-    /// Those that have started.
+    /// The calls that have started.
     pub started: u32,
-    /// Those that have ended.
+    /// The calls that have ended.
     pub ended: u32,
-    /// Those that have ended with a 429.
+    /// The calls that have ended with a 429.
     pub throttled: u32,
-    /// Those that have failed in another way.
+    /// The calls that have failed in another way.
     pub failed: u32,
-    /// Those that were served and have reported their use.
+    /// The calls that were served and have reported their use.
     pub reported: u32,
 }

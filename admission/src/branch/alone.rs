@@ -14,7 +14,8 @@ use crate::{
 pub(super) struct Alone(State);
 
 impl Alone {
-    /// Its logs begin with the recent starts, and are full.
+    /// Starts deciding alone, in a private state. Each cap is the branch's recent use, up to what the leader keeps for
+    /// it. The logs begin with the recent starts, so they are full.
     pub(super) fn begin(
         now: Stamp,
         target: &TargetName,
@@ -68,14 +69,14 @@ impl Alone {
             AdmitOutcome::Deferred(deferred) => {
                 (deferred.policy_version, deferred.ticket) = (terms.policy_version(), None);
             }
-            // It may well fit the whole cap.
+            // The caps here are only the branch's part, and the call may well fit the whole cap.
             AdmitOutcome::Rejected(Rejected::NeverFits { .. }) => return None,
             AdmitOutcome::Rejected(_) => {}
         }
         Some(outcome)
     }
 
-    /// `None` unless it is a release, an extend or a cancel.
+    /// Applies a release, an extend or a cancel to the branch's own state. Returns `None` for other operations.
     pub(super) fn settle(
         &mut self,
         now: Stamp,
@@ -124,7 +125,7 @@ fn released(policy: &Policy, release: &Release, reports: &mut Reports) {
     }
 }
 
-/// What the provider counts of a call. A report cannot name a reservation, so it names the larger number.
+/// The units that the provider counts for a call. A report cannot name a reservation, so it names the larger number.
 fn counted(policy: &Policy, charged: &Amounts, actual: &Amounts) -> Amounts {
     limited(policy, |dimension| {
         let charged = charged.get(dimension).unwrap_or(0);

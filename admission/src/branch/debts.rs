@@ -17,7 +17,8 @@ pub(super) struct Debts {
     open: BTreeMap<Debt, (Time, Amounts)>,
     /// The sum of their costs, without zeros.
     owed: BTreeMap<DimensionName, u64>,
-    /// Those that are granted, by the starts of their grants. The leader has room for a call only from then on.
+    /// The debts that the leader has granted, by the starts of their grants. The leader has room for a call only from
+    /// then on.
     granted: BTreeSet<(Time, Debt)>,
 }
 
@@ -59,7 +60,7 @@ impl Debts {
         }
     }
 
-    /// Removes those whose grants have started.
+    /// Removes the debts whose grants have started.
     pub(super) fn settle(&mut self, now: Time) {
         while let Some(&(start, debt)) = self.granted.first()
             && start <= now
@@ -69,7 +70,7 @@ impl Debts {
         }
     }
 
-    /// Removes and returns those that were made by this time.
+    /// Removes and returns the debts that were made no later than `made_by`.
     pub(super) fn expire(&mut self, made_by: Time) -> Vec<Debt> {
         let old = self
             .open

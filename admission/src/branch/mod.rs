@@ -53,13 +53,13 @@ use terms::Terms;
 
 pub use debts::Debt;
 
-/// Who answers an ask.
+/// How a branch answers an ask: from its block, through the leader, or alone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Route {
     /// The call starts on the block. Ask the leader for it until it is [granted](Branch::repay): without a deadline,
     /// and with the answer's reply window as `answer_within`.
     Block {
-        /// What the call owes.
+        /// The call's debt, which lasts until the leader's grant for it starts.
         debt: Debt,
         /// The answer for the worker. It has no grant id.
         admitted: Admitted,
@@ -95,7 +95,7 @@ pub struct Branch {
 struct Sent {
     number: u64,
     at: Time,
-    /// True if it gives the loan back.
+    /// True if the request gives the loan back.
     is_last: bool,
 }
 
@@ -358,7 +358,7 @@ impl Branch {
 
 /// Alone.
 impl Branch {
-    /// True if it was deciding alone at the last ask or extension.
+    /// True if the branch was deciding alone at the last ask or extension.
     pub fn is_alone(&self) -> bool {
         self.alone.is_some()
     }

@@ -26,7 +26,7 @@ struct Call {
     units: Amounts,
     /// The end of its reply window.
     sent_by: Time,
-    /// When it is reported next.
+    /// When the call is reported next.
     due: Time,
 }
 
@@ -94,7 +94,7 @@ impl Reports {
         }
     }
 
-    /// Those of the oldest reports that are not under way.
+    /// The reports to send now: those among the oldest [`REPORTS_AT_ONCE_MAX`] that are not already under way.
     pub(super) fn due(
         &mut self,
         now: Time,

@@ -133,8 +133,8 @@ impl Terms {
         size.filter(|_| self.is_block_usable(now)).unwrap_or(0)
     }
 
-    /// What the leader will probably charge for a call, given the `last` charge of its tenant and priority. `None` if
-    /// only the leader can tell, or if it would refuse the call.
+    /// The units that the leader will probably charge for a call, given the `last` charge of its tenant and priority.
+    /// `None` if only the leader can tell, or if it would refuse the call.
     pub(super) fn charge(&self, admit: &Admit, last: Option<&Amounts>) -> Option<Amounts> {
         let policy = self.policy();
         let only_bounded = admit

@@ -25,7 +25,7 @@ pub(crate) struct AskId {
 /// One logical call, identified by the caller's admission id. Only [`Calls`](super::Calls) can change one.
 #[derive(Debug)]
 pub(crate) struct Admission {
-    /// Its tenant and priority; 0 before the first ask.
+    /// The call's tenant and priority; 0 before the first ask.
     pub(crate) queue: QueueKey,
     /// Digest of everything that the id stands for; 0 before the first ask.
     pub(crate) body: u64,
@@ -37,15 +37,15 @@ pub(crate) struct Admission {
     /// Earlier attempts, oldest first, and whether each left a charge.
     closed: Vec<(u64, bool)>,
     pub(crate) state: AdmissionState,
-    /// When to forget it, while it is inactive or reported.
+    /// When to forget the call, if it is inactive or reported.
     pub(crate) forget_at: Time,
     epoch: Epoch,
 }
 
-/// What an admission has.
+/// Whether a call waits, has a grant, or neither.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum AdmissionState {
-    /// Nothing: it was cancelled, dropped or rejected.
+    /// The call was cancelled, dropped or rejected.
     Inactive,
     /// A place in the queue. Boxed, because most remembered admissions do not wait.
     Waiting(Box<Ticket>),

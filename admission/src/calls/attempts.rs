@@ -8,7 +8,7 @@ use crate::planted::Bug;
 use crate::queue::QueueKey;
 use crate::{GrantId, Refusal};
 
-/// What an ask is to its call.
+/// How an ask relates to the earlier asks of its call.
 pub(crate) enum Asked {
     /// The first, or the next of a call that has no grant.
     Next,
@@ -24,7 +24,7 @@ pub(crate) enum Asked {
     Conflict,
 }
 
-/// What a cancel finds.
+/// The state in which a cancel finds its call.
 pub(crate) enum Cancelled {
     /// A call that was not known. Its ask may still arrive.
     Unknown,
@@ -34,13 +34,13 @@ pub(crate) enum Cancelled {
     Place,
     /// The attempt's grant, live or ended.
     Grant(GrantId),
-    /// Nothing that it could take back.
+    /// The call has nothing that this cancel could take back.
     Nothing,
     /// A newer ask or attempt.
     Stale,
 }
 
-/// What a report of an ungated call finds.
+/// The state in which the report of an ungated call finds that attempt.
 pub(crate) enum Reported {
     /// The newest attempt, not charged yet.
     Newest,
@@ -50,7 +50,7 @@ pub(crate) enum Reported {
     Granted(GrantId),
     /// An earlier attempt that left a charge.
     Settled,
-    /// The same report.
+    /// The attempt was reported before.
     Already,
 }
 

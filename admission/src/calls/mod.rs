@@ -42,7 +42,7 @@ pub(crate) use attempts::{Asked, Cancelled, Reported};
 #[derive(Debug, Default)]
 pub(crate) struct Calls {
     admissions: DigestMap<Admission>,
-    /// Exactly those that wait. Not stored.
+    /// The calls that have tickets, by when each ticket is to be checked. Not stored.
     due: Due,
     /// Inactive and reported admissions, by when to forget them.
     forgetting: PagedQueue<(Time, AdmissionKey)>,
@@ -96,7 +96,7 @@ impl Calls {
         waiting.filter_map(|admission| Some((admission.queue, admission.ticket()?)))
     }
 
-    /// The same with the keys of their calls.
+    /// All tickets with the keys of their calls and their queues.
     pub(crate) fn keyed_tickets(&self) -> impl Iterator<Item = (AdmissionKey, QueueKey, &Ticket)> {
         self.due(Time::MAX).filter_map(|key| {
             let admission = self.get(key)?;
@@ -133,7 +133,7 @@ impl Calls {
     }
 }
 
-/// What a call has.
+/// The tickets and grants of calls.
 impl Calls {
     /// Remembers a call, and what its id stands for.
     pub(crate) fn open(&mut self, id: AskId, queue: QueueKey, body: u64) {

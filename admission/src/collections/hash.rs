@@ -142,7 +142,7 @@ pub(crate) fn keyed<const N: usize>(key: u128, tag: u8, parts: [&[u8]; N]) -> u1
     sip.finish()
 }
 
-/// For parts longer than any valid name or id, with 8-byte lengths.
+/// Hashes parts that are longer than any valid name or id, each after its length in 8 bytes.
 #[cold]
 fn long<const N: usize>(key: u128, tag: u8, parts: [&[u8]; N]) -> u128 {
     let mut bytes = vec![tag];

@@ -26,7 +26,7 @@ pub(crate) struct PagedQueue<T, const PAGE: usize = PAGE_ITEMS> {
 struct Progress {
     /// Items at the front that were copied.
     copied: usize,
-    /// Items after them that remain to be copied.
+    /// Items behind the copied ones that remain to be copied.
     remaining: usize,
     encoded: Writer,
 }

@@ -14,7 +14,7 @@ use std::fmt;
 pub struct DecodeError {
     /// Byte offset at which reading stopped.
     pub offset: usize,
-    /// What was expected there.
+    /// What the decoder expected at that offset.
     pub expected: &'static str,
 }
 
@@ -175,7 +175,7 @@ macro_rules! stored_fields {
         }
 
         impl<F> Fields<F> {
-            /// All of them, in the order of their list.
+            /// All fields, in the order in which they are listed.
             #[allow(dead_code, reason = "the first format of a target has another order")]
             pub(crate) fn all(self) -> impl Iterator<Item = F> {
                 [$(self.$field),*].into_iter()

@@ -13,7 +13,7 @@ pub(crate) struct Holding(Micros);
 canonical_newtype!(Holding);
 
 impl Holding {
-    /// That of one call.
+    /// The holding time of a single call, at least 1 µs, since 0 means unknown.
     pub(crate) fn of(time: Micros) -> Holding {
         Holding(time.max(1))
     }

@@ -20,7 +20,7 @@ const MEAN_ERROR_PART: u128 = 10;
 /// The longest calls are missing from the samples while these are few beside the running calls, and a new target first
 /// fills its cap just then. So the error grows by this many times the ratio of the two.
 const UNSEEN_FACTOR: u128 = 16;
-/// And by at most this many times itself.
+/// The most that [`UNSEEN_FACTOR`] adds to the error of the mean, as a multiple of that error.
 const UNSEEN_MAX: u128 = 3;
 /// Where long calls cost more, costs have a heavy tail, and their sum exceeds a margin more often than a normal one would.
 /// To make up for it, the variance grows by this many times the square of what running calls cost more than others.
@@ -65,8 +65,8 @@ impl Learned {
         blend(span, prior, learned, samples)
     }
 
-    /// The same for a call that has not ended, beside this many `running` ones. It is never below the plain mean, which
-    /// follows a rise sooner.
+    /// The cost to expect between 0 and `span` of a call that has not ended, beside this many `running` ones. It is
+    /// never below the plain mean, which follows a rise sooner.
     pub(super) fn while_running(
         &self,
         span: u64,
@@ -200,11 +200,11 @@ fn blend(
 struct Weighted {
     /// Times [`MEAN_SCALE`].
     mean: i64,
-    /// The same with equal weights.
+    /// The mean with equal weights.
     even_mean: i64,
     /// Times [`VARIANCE_SCALE`].
     variance: i128,
-    /// What is left of the weights of all samples.
+    /// The sum of the samples' weights, in which older samples count less and less.
     weight: Micros,
     samples: u32,
 }

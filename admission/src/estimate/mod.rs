@@ -48,7 +48,7 @@ impl Cost {
         Cost { units, variance: 0 }
     }
 
-    /// What is left without `other`, if anything.
+    /// This cost less `other`, but not below 0.
     pub(crate) fn minus(self, other: Cost) -> Cost {
         Cost {
             units: self.units.saturating_sub(other.units),
@@ -56,7 +56,7 @@ impl Cost {
         }
     }
 
-    /// What is assumed of a cost between 0 and `span` that nothing is known of: half of it, give or take a quarter.
+    /// The cost to assume between 0 and `span` when nothing is known: half of the span, give or take a quarter.
     fn guess(span: u64) -> Cost {
         let deviation = u128::from(span / 4);
         Cost {
@@ -66,16 +66,16 @@ impl Cost {
     }
 }
 
-/// What a limit counts of one call, in its dimension.
+/// The units that one limit counts for one call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Counted {
-    /// What sets the pace: the charge, or the real use.
+    /// The units that set the pace: the charge, or the real use.
     pub(crate) paced: u64,
-    /// What takes room under the cap: the running cost, or the real use.
+    /// The units that take room under the cap: the running cost, or the real use.
     pub(crate) cost: Cost,
-    /// What every provider counts when the call arrives.
+    /// The units that every provider counts when the call arrives.
     pub(crate) at_start: u64,
-    /// What a provider may count only when the call ends; 0 until then.
+    /// The units that a provider may count only when the call ends; 0 until then.
     pub(crate) at_end: u64,
 }
 
@@ -91,13 +91,13 @@ impl Counted {
         }
     }
 
-    /// True if a part of it is known only at the call's end.
+    /// True if a part of the cost is known only at the call's end.
     pub(crate) fn is_late(&self) -> bool {
         self.at_start != self.cost.units
     }
 }
 
-/// What some calls have used, and how many of them run now.
+/// The learned use of a group of calls, such as a tenant's, and how many of them run now.
 #[derive(Clone, Copy)]
 pub(crate) struct Experience<'a> {
     pub(crate) usage: &'a Usage,
@@ -191,14 +191,14 @@ impl Charge {
         }
     }
 
-    /// What the call uses at least.
+    /// The units that the call uses at least.
     pub(crate) fn certain(&self) -> &Units {
         self.uncertain
             .as_ref()
             .map_or(&self.units, |part| &part.lower)
     }
 
-    /// What a limit of this dimension counts while the call runs.
+    /// The units that a limit counts while the call runs, in the dimension with this index.
     #[inline(always)]
     pub(crate) fn at(&self, index: usize) -> Counted {
         let mut counted = Counted::exact(at(&self.units, index));
@@ -212,7 +212,8 @@ impl Charge {
         counted
     }
 
-    /// What it counts once the call has ended, and has `used` these units.
+    /// The units that a limit counts once the call has ended and has `used` this many, in the dimension with this
+    /// index.
     pub(crate) fn settled(&self, index: usize, used: u64) -> Counted {
         let mut counted = Counted::exact(used);
         if let Some(part) = &self.uncertain
@@ -245,7 +246,8 @@ impl Charge {
 pub(crate) struct Weights([Micros; DIMENSIONS_MAX]);
 
 impl Weights {
-    /// Of a call that ends `now`. `period` is the longest of a dimension's limits, if it has any.
+    /// The weights of a call that ran from `start` until `now`. `period` is the longest of a dimension's limits, if it
+    /// has any.
     pub(crate) fn of(start: Time, now: Time, period: impl Fn(usize) -> Option<Micros>) -> Weights {
         let ran = now.since(start);
         Weights(std::array::from_fn(|index| {
@@ -255,7 +257,8 @@ impl Weights {
     }
 }
 
-/// What calls have used above their lower bounds, by index. Empty until a call with an estimated cost is settled.
+/// The learned use of calls above their lower bounds, by the index of the dimension. Empty until a call with an
+/// estimated cost is settled.
 #[derive(Debug, Default)]
 pub(crate) struct Usage(Vec<Learned>);
 

@@ -5,16 +5,16 @@ use crate::encoding::codec::canonical;
 use crate::limits::DIMENSIONS_MAX;
 use crate::types::units::{DimensionSet, Units, at, part_of};
 
-/// What a step has left of a prepaid grant's charge.
+/// A prepaid grant's charge as the latest step has revised it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Tab {
     /// The use of the calls that have ended.
     pub(crate) ended: Units,
-    /// The same as the limits that follow the provider count it, such as without cached prompts.
+    /// The use of the ended calls as the limits that follow the provider count it, such as without cached prompts.
     pub(crate) counted: Units,
     /// The part of either that falls to calls which the provider has refused.
     pub(crate) refused: Units,
-    /// False if that part is refunded.
+    /// False if the use of refused calls is refunded.
     pub(crate) refused_counts: bool,
     /// The part that a provider may count only when calls end. It never falls, since it is logged as it is reported.
     pub(crate) late: Units,
@@ -43,7 +43,7 @@ impl Tab {
         }
     }
 
-    /// What counts of the calls that have ended.
+    /// The use of the ended calls without refunds, in the dimension with this index.
     pub(crate) fn used(&self, index: usize) -> u64 {
         at(&self.ended, index).saturating_sub(self.refunded(index))
     }
@@ -53,7 +53,7 @@ impl Tab {
         std::array::from_fn(|index| self.used(index).saturating_add(at(&self.running, index)))
     }
 
-    /// The same for the limits that follow the provider.
+    /// A copy for the limits that follow the provider, in which `counted` takes the place of `ended`.
     pub(crate) fn of_provider(&self) -> Tab {
         let mut tab = Tab {
             ended: self.counted,
@@ -83,7 +83,7 @@ impl Tab {
 /// How a step changes a charge.
 #[derive(Clone, Copy)]
 pub(crate) struct Revision<'a> {
-    /// As it was granted.
+    /// The charge as it was granted.
     pub(crate) charge: &'a Charge,
     /// `None` in the first step.
     pub(crate) old: Option<&'a Tab>,
@@ -91,7 +91,7 @@ pub(crate) struct Revision<'a> {
 }
 
 impl Revision<'_> {
-    /// What a limit of this dimension has counted so far, and what it counts from now on.
+    /// The units that a limit has counted before the step and counts after it, in the dimension with this index.
     pub(crate) fn counted(&self, index: usize, counts_reservations: bool) -> (Counted, Counted) {
         let of = |tab: &Tab| {
             let (counted, reserved) = (self.charge.under(tab, index), at(&tab.reserved, index));
@@ -115,7 +115,7 @@ impl Revision<'_> {
         (self.old.map_or(0, of), of(self.new))
     }
 
-    /// What this step refunds of refused calls.
+    /// The units that this step refunds for refused calls, in the dimension with this index.
     pub(crate) fn refunds(&self, index: usize) -> u64 {
         let before = self.old.map_or(0, |old| old.refunded(index));
         self.new.refunded(index).saturating_sub(before)
@@ -150,13 +150,14 @@ impl Charge {
         counted.paced.max(counted.cost.units)
     }
 
-    /// True if it is an estimate in this dimension.
+    /// True if the charge is an estimate in the dimension with this index.
     pub(crate) fn is_open(&self, index: usize) -> bool {
         let part = self.uncertain.as_ref();
         part.is_some_and(|part| part.dimensions.contains(index))
     }
 
-    /// What a limit counts after a step: the use of the ended calls, and the others' part of the running cost.
+    /// The units that a limit counts after a step: the use of the ended calls, and the others' part of the running
+    /// cost.
     fn under(&self, tab: &Tab, index: usize) -> Counted {
         let (whole, used, running) = (self.at(index), tab.used(index), at(&tab.running, index));
         let (within, beyond) = (
@@ -179,16 +180,16 @@ impl Charge {
     }
 }
 
-/// In one dimension, the calls of a prepaid grant that have reported their use.
+/// Sums in one dimension over the calls of a prepaid grant that have reported their use.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sums {
-    /// At least 1.
+    /// The number of calls; at least 1.
     pub(crate) calls: u64,
-    /// What they have used above their lower bounds.
+    /// The units that the calls have used above their lower bounds.
     pub(crate) above: i64,
-    /// What their upper bounds were above those.
+    /// The units by which the calls' upper bounds exceed their lower bounds.
     pub(crate) span: u64,
-    /// Those that have ended since the last step.
+    /// The number of calls that have ended since the last step.
     pub(crate) new_calls: u64,
     pub(crate) new_above: u64,
 }

@@ -12,9 +12,9 @@ use crate::encoding::codec::{Field, Writer, encoded};
 pub(super) enum Stage {
     /// No checkpoint, or done.
     Idle,
-    /// It must begin before the target changes.
+    /// The target is part of a checkpoint, and copying must begin before the target changes.
     Pending,
-    /// It has these copies of the fields; `None` for those that are copied in steps.
+    /// Copying has begun. Each field has its copy here, or `None` if it is copied in steps.
     Copying(Vec<Option<Copied>>),
 }
 

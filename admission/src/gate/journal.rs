@@ -17,7 +17,8 @@ impl Target {
         }
     }
 
-    /// That of a grant whose charge was `charged` so far. It counts no prepaid calls.
+    /// The settlement of a grant that was `charged` these units so far and has `used` those. It counts no prepaid
+    /// calls.
     pub(super) fn settlement(
         &self,
         grant: &Grant,

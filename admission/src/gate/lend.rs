@@ -45,7 +45,8 @@ impl Target {
         }))
     }
 
-    /// In each dimension, the least that its limits allow. The `loan` is not among the target's at this point.
+    /// The block to offer a branch: in each dimension, the least that any of its limits allows. The `loan` is not among
+    /// the target's at this point.
     fn offer(&self, now: Time, renew: &Renew, loan: &Loan) -> Offer {
         let policy_version = self.policies.version();
         let logged: Vec<u64> = self.meters.used(now).collect();
@@ -86,7 +87,8 @@ impl Target {
         least.max(spare.min(milli(of.limit.cap, BLOCK_IDLE_MILLI).max(call)))
     }
 
-    /// What a branch has used, as far as the logs bear it out. Under a lowered cap it is its share of that.
+    /// The units to keep for a branch in each limit: its reported use, as far as the logs bear it out. Under a lowered
+    /// cap they shrink in proportion.
     fn kept(&self, renew: &Renew, logged: &[u64]) -> Vec<u64> {
         let policy = self.policies.settings();
         let applies = renew.policy_version == self.policies.version()

@@ -76,7 +76,7 @@ pub(crate) use settle::{CallEnd, Ungated};
 /// A target.
 #[derive(Debug)]
 pub(crate) struct Target {
-    /// Those of its state.
+    /// The version of the rules, copied from the shard's state.
     rules: Rules,
     /// The policy in force, and earlier ones.
     policies: Policies,
@@ -86,21 +86,21 @@ pub(crate) struct Target {
     meters: MeterSet,
     /// The latest start, the largest costs, and the hold after a 429.
     traffic: Traffic,
-    /// Who waits, in which order, and how they come back.
+    /// The deferred calls in their fair order, and how punctually their callers return.
     fair_queue: FairQueue,
     /// Ids and attempts, and what each call has.
     calls: Calls,
-    /// Which grants are live, until when.
+    /// The live grants with their expiries, and the ended ones that are still remembered.
     grants: Grants,
-    /// What branches may start without waiting.
+    /// The blocks that branches may start without waiting for the leader.
     loans: Loans,
     /// Scoped limits, their use, and who waits for them.
     accounts: Accounts,
-    /// What tenants have spent.
+    /// The money that each tenant has spent.
     ledger: Ledger,
     /// Calls that were shed from a full queue.
     shed: u64,
-    /// After its deletion, it is remembered at least until then, for its ledger.
+    /// A deleted target is remembered at least until this time, for the sake of its ledger.
     kept_until: Time,
     checkpoint: Stage,
 }
@@ -150,7 +150,7 @@ impl Target {
         &self.calls
     }
 
-    /// False after deletion, while the use is still remembered.
+    /// False once the target is deleted, while its use is still remembered.
     pub(crate) fn has_policy(&self) -> bool {
         self.policies.in_force().is_some()
     }

@@ -9,7 +9,7 @@ use crate::types::time::Time;
 use crate::types::units::Units;
 use std::collections::BTreeSet;
 
-/// What a search has skipped.
+/// The tickets that a search for callers to wake has skipped.
 #[derive(Default)]
 struct Skips {
     /// Delayed tickets, by the index of the dimension that delays them.
@@ -71,7 +71,7 @@ impl Target {
                 };
                 match self.meters.binding(earliest) {
                     _ if starts => near.push(place.serial),
-                    // It leaves room for sleepers, or for a higher priority.
+                    // The ticket waits only to leave room for sleepers, or for a higher priority.
                     _ if wait <= self.farthest_reach() => {
                         skips.passed = skips.passed.saturating_add(1)
                     }

@@ -19,15 +19,15 @@ use crate::{
 
 /// A call sent ungated, with its names resolved.
 pub(crate) struct Ungated<'a> {
-    /// Its number is above that of any ask.
+    /// The call's attempt, with an ask number above that of any real ask.
     pub(crate) id: AskId,
     pub(crate) member: Member<'a>,
     pub(crate) known: Known,
-    /// The same by name, as prices need it.
+    /// The units in `known` by the names of their dimensions, as prices need them.
     pub(crate) actual: &'a Amounts,
-    /// Its accounts and prices; `None` under a policy without either.
+    /// The call's accounts and prices; `None` under a policy without either.
     pub(crate) scoped: Option<&'a Scoped>,
-    /// How long ago it was sent.
+    /// How long ago the call was sent.
     pub(crate) age: Micros,
 }
 
@@ -35,7 +35,7 @@ pub(crate) struct Ungated<'a> {
 #[derive(Clone, Copy)]
 pub(crate) struct CallEnd<'a> {
     pub(crate) known: &'a Known,
-    /// The same by name, as prices need it.
+    /// The units in `known` by the names of their dimensions, as prices need them.
     pub(crate) actual: &'a Amounts,
     pub(crate) outcome: CallOutcome,
     /// See [`crate::Release::sent_late`].
@@ -147,7 +147,7 @@ impl Target {
         }
     }
 
-    /// What a call has used; `None` if the provider has not counted it.
+    /// The units that a call has used; `None` if the provider has not counted the call.
     fn used(&self, grant: &Grant, known: &Known, outcome: CallOutcome) -> Option<Units> {
         let mut used = grant.charge.units;
         let policy = self.policies.settings();

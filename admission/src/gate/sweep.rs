@@ -29,7 +29,8 @@ impl Target {
         self.sweep_accounts(now) && none_due && none_ended && none_over
     }
 
-    /// False if it is time for none. The charge of an expired grant stays until it leaves the log.
+    /// Takes one step through the schedule of expiries, and returns false if nothing is due. The charge of an expired
+    /// grant stays until it leaves the log.
     fn expire_next_grant(&mut self, now: Time) -> bool {
         let next = self.grants.next_expiry(now);
         if let Expiry::Of(id) = next
@@ -65,7 +66,7 @@ impl Target {
         self.trim_schedules();
     }
 
-    /// False if no ended grant is remembered.
+    /// Forgets the oldest ended grant and its call. Returns false if no ended grant is remembered.
     fn forget_oldest_ended(&mut self) -> bool {
         let forgotten = self.grants.forget_oldest_ended();
         forgotten
@@ -73,7 +74,7 @@ impl Target {
             .is_some()
     }
 
-    /// False if no grant is live.
+    /// Revokes the live grant that would expire first, and forgets its call. Returns false if no grant is live.
     fn forget_oldest_grant(&mut self, now: Time) -> bool {
         let next = self.grants.next_expiry(Time::MAX);
         if let Expiry::Of(id) = next

@@ -24,7 +24,7 @@ const _: () = assert!(
 #[derive(Clone, Copy)]
 pub(super) struct Return {
     pub(super) due: Time,
-    /// True if that is before the start that it can expect.
+    /// True if `due` is before the start that the caller can expect.
     pub(super) is_early: bool,
 }
 
@@ -38,7 +38,7 @@ pub(super) struct Appointment {
 }
 
 impl Appointment {
-    /// That of a ticket.
+    /// The appointment that a ticket has now.
     pub(super) fn of(ticket: &Ticket) -> Appointment {
         let &Ticket {
             due,
@@ -100,7 +100,7 @@ impl Target {
         self.add_ticket(now, key, ask.member.queue, appointment.ticket(claim, None));
     }
 
-    /// Call it before a ticket is added.
+    /// Notes that a queue forms, if no call waits yet. Call this before a ticket is added.
     pub(super) fn note_new_queue(&mut self) {
         if !self.fair_queue.is_anyone_waiting() && self.accounts.queues().blocked() == 0 {
             self.fair_queue.returns_mut().queue_forms();

@@ -59,19 +59,19 @@ stored_fields!(Grants {
 pub(crate) enum NotOwned {
     Released,
     Expired,
-    /// It never existed, or is forgotten.
+    /// The grant never existed, or is forgotten.
     Unknown,
-    /// It belongs to another principal.
+    /// The grant belongs to another principal.
     Foreign,
 }
 
 /// One step through the schedule of expiries.
 pub(crate) enum Expiry {
-    /// Nothing is scheduled that early.
+    /// No expiry is scheduled that early.
     None,
     /// The next grants had ended or were extended.
     Skipped,
-    /// This one's time has come.
+    /// This grant is due to expire.
     Of(GrantId),
 }
 
@@ -91,7 +91,7 @@ impl Grants {
         self.table.get(id)?.live()
     }
 
-    /// What was booked for an ended grant, in pico-USD.
+    /// The price that was booked for an ended grant, in pico-USD.
     pub(crate) fn price(&self, id: GrantId) -> Option<u64> {
         let GrantRecord::Booked(booked) = self.table.get(id)? else {
             return None;

@@ -18,7 +18,7 @@ pub(crate) struct Prepaid {
     pub(crate) last: Option<Step>,
 }
 
-/// What the steps so far have said.
+/// The totals that the steps of a prepaid grant have reported so far.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Step {
     pub(crate) number: u32,
@@ -29,19 +29,19 @@ pub(crate) struct Step {
     /// The use of those that have ended and the charge of the others. Prices need it by name.
     pub(crate) units: ByName,
     pub(crate) tab: Tab,
-    /// What the reported calls have used above their lower bounds.
+    /// The units that the reported calls have used above their lower bounds.
     pub(crate) above: Units,
     pub(crate) money: Money,
 }
 
-/// In pico-USD.
+/// The money of a prepaid grant, in pico-USD.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Money {
-    /// What the ledger has for the calls that have ended.
+    /// The amount booked in the ledger for the calls that have ended.
     pub(crate) booked: u64,
     /// The part of that which is no estimate.
     pub(crate) settled: u64,
-    /// What the others cost if the grant expires.
+    /// The cost of the calls that still run, should the grant expire.
     pub(crate) owed: u64,
 }
 

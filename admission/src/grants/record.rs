@@ -26,16 +26,16 @@ pub(crate) struct Grant {
     pub(crate) share: Share,
     /// The place that the call had, and gets back if the start is undone.
     pub(crate) place: Place,
-    /// When it ends unless it is released or extended.
+    /// When the grant expires unless it is released or extended.
     pub(crate) expires: Time,
-    /// What it has charged to accounts, and its bill; `None` under a policy without either.
+    /// The grant's charges to accounts, and its bill; `None` under a policy without either.
     pub(crate) debits: Option<Box<Debits>>,
     /// `None` for a single call.
     pub(crate) prepaid: Option<Box<Prepaid>>,
 }
 
 impl Grant {
-    /// `None` if its calls have no prices.
+    /// The grant's bill; `None` if its calls have no prices.
     pub(crate) fn bill(&self) -> Option<&Bill> {
         self.debits.as_ref()?.bill.as_ref()
     }
@@ -65,10 +65,10 @@ pub(super) enum GrantRecord {
         admission: AdmissionKey,
         /// Digest of the principal that owned it.
         owner: u64,
-        /// True if it expired.
+        /// True if the grant expired.
         expired: bool,
     },
-    /// The same with a price. Boxed, so that records without one stay small.
+    /// An ended grant with a price. Boxed, so that records without one stay small.
     Booked(Box<Booked>),
 }
 
@@ -78,7 +78,7 @@ pub(super) struct Booked {
     pub(super) admission: AdmissionKey,
     pub(super) owner: u64,
     pub(super) expired: bool,
-    /// In pico-USD.
+    /// The price that was booked, in pico-USD.
     pub(super) price: u64,
 }
 

@@ -19,9 +19,9 @@ pub(crate) struct Bill {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Line {
     dimension: DimensionName,
-    /// In pico-USD for each unit.
+    /// The price of one unit, in pico-USD.
     price: u64,
-    /// What the call was charged, which stands until it reports its use.
+    /// The units that the call was charged, which stand until it reports its use.
     units: u64,
 }
 
@@ -32,7 +32,7 @@ canonical!(Line {
     units
 });
 
-/// What a call costs.
+/// The price of one call.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Price {
     /// Saturates at 18 million dollars.
@@ -79,8 +79,8 @@ impl Bill {
         }
     }
 
-    /// The same for a call that was sent already, and so cannot be refused. Without a price of its own it gets the one
-    /// at which its use costs most.
+    /// The bill of a call that was sent already, and so cannot be refused. If its label has no price, it gets the
+    /// prices at which its use costs most.
     pub(crate) fn of_ungated(policy: &Policy, labels: &Labels, actual: &Amounts) -> Option<Bill> {
         Bill::of(policy, labels).unwrap_or_else(|_| {
             let (label, by_value) = policy.prices.first_key_value()?;
@@ -133,7 +133,7 @@ impl Bill {
         }
     }
 
-    /// What the call was charged in each priced dimension, also if a later policy lacks that.
+    /// The units that the call was charged in each priced dimension, even one that a later policy lacks.
     pub(crate) fn charged(&self) -> impl Iterator<Item = (&DimensionName, u64)> {
         self.lines.iter().map(|line| (&line.dimension, line.units))
     }

@@ -47,9 +47,9 @@ struct Row {
 
 #[derive(Debug, Default)]
 struct Totals {
-    /// In pico-USD.
+    /// All money that was ever booked, in pico-USD.
     booked: u128,
-    /// Likewise.
+    /// All money that operators have taken, in pico-USD.
     taken: u128,
     /// Number of takes.
     takes: u64,
@@ -94,7 +94,7 @@ impl LedgerRow {
         self.settled.saturating_add(self.estimated)
     }
 
-    /// What is left of it without another; `None` if that has more of anything.
+    /// This row less `other`; `None` if `other` has more of anything.
     fn minus(&self, other: &LedgerRow) -> Option<LedgerRow> {
         Some(LedgerRow {
             calls: self.calls.checked_sub(other.calls)?,
@@ -110,7 +110,7 @@ impl Ledger {
         self.rows.len()
     }
 
-    /// True while it has rows, or an operator may still ask whether the last take was applied.
+    /// True while the ledger has rows, or an operator may still ask whether the last take was applied.
     pub(crate) fn is_needed(&self, now: Time) -> bool {
         self.rows.len() > 0
             || (self.totals.takes > 0 && now.since(self.totals.last_taken_at) < TAKE_MEMORY)

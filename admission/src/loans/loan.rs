@@ -11,7 +11,7 @@ use crate::{Amounts, BranchId, DimensionName, Limit, LoanView, Micros, Policy, R
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-/// What the leader answers to an extension.
+/// The leader's answer to a branch that extends its loan.
 pub(crate) struct Offer {
     pub(crate) policy_version: u64,
     /// The block that the branch should have. What is not free yet is kept free, and lent at a later extension.
@@ -20,7 +20,7 @@ pub(crate) struct Offer {
     pub(crate) size: Amounts,
     /// See [`crate::Lent::kept`].
     pub(crate) kept: Vec<u64>,
-    /// For each of those limits, the branch's starts that are in its log. Empty if they are unknown.
+    /// For each limit in `kept`, the branch's starts that are in the limit's log. Empty if they are unknown.
     pub(crate) logged: Vec<Logged>,
 }
 
@@ -45,10 +45,10 @@ pub(crate) struct Loan {
     /// The block of the newest answer, and the version of the policy under which it was lent.
     size: Amounts,
     policy_version: u64,
-    /// These two count, whichever is larger: see [`Offer::wanted`] and [`Renew::holds`].
+    /// The larger of `wanted` and `holds` counts against the limits: see [`Offer::wanted`] and [`Renew::holds`].
     wanted: Amounts,
     holds: Amounts,
-    /// That of the newest answer.
+    /// The promise of the newest answer.
     newest: Promise,
     /// The earliest time and the largest units of all answers on which the branch may rely.
     open: Promise,
@@ -75,13 +75,13 @@ canonical!(Loan {
     memory
 });
 
-/// What the leader keeps for a branch that falls silent.
+/// The capacity that the leader keeps for a branch in case it falls silent.
 #[derive(Clone, Debug)]
 struct Promise {
     made: Time,
     /// By dimension and period, units that the branch does not exceed alone.
     kept: BTreeMap<(DimensionName, Micros), u64>,
-    /// Likewise, how they begin to count. Without an entry, all count at once.
+    /// By dimension and period, how the kept units begin to count. Without an entry, all count at once.
     ramps: BTreeMap<(DimensionName, Micros), Ramp>,
 }
 
@@ -115,7 +115,7 @@ impl Promise {
         promise
     }
 
-    /// What covers both this promise and a `newer` one.
+    /// A promise that covers both this one and a `newer` one.
     fn or(&self, newer: &Promise, limits: &[Limit]) -> Promise {
         let either = limits
             .iter()
@@ -246,17 +246,17 @@ impl Loan {
         })
     }
 
-    /// When it stops counting against a limit.
+    /// When the loan stops counting against a limit.
     pub(super) fn ends(&self, of: Metered<'_>) -> Time {
         self.last.after(outlasting(of.period))
     }
 
-    /// When it is forgotten.
+    /// When the loan is forgotten.
     pub(super) fn until(&self) -> Time {
         self.last.after(self.memory)
     }
 
-    /// Notes that its branch allows no more starts.
+    /// Notes that the loan's branch allows no more starts.
     pub(super) fn stop(&mut self, now: Time) {
         self.last = self.last.min(now);
     }

@@ -63,7 +63,7 @@ impl Kind {
 #[derive(Debug, Default)]
 pub(crate) struct Loans {
     by_branch: BTreeMap<BranchId, Loan>,
-    /// When one of them next counts differently, unless it is extended.
+    /// The next time at which a loan counts differently, unless it is extended.
     changes_at: Option<Time>,
     /// Nothing is lent before this: a call waits that does not fit beside the smallest blocks.
     recalled_until: Time,
@@ -122,7 +122,7 @@ impl Loans {
             .unwrap_or(Time::ZERO)
     }
 
-    /// True if it is time to [review](Loans::review) them.
+    /// True if it is time to [review](Loans::review) the loans.
     pub(crate) fn have_changed(&self, now: Time) -> bool {
         self.changes_at.is_some_and(|at| at <= now)
     }

@@ -14,8 +14,8 @@ use std::collections::BTreeMap;
 pub(crate) struct Logged(Vec<(Time, u64)>);
 
 impl Logged {
-    /// From [`Renew::used_by_age`](crate::Renew::used_by_age), for a limit with this period. It leaves out starts that may
-    /// be gone by the time the branch counts as silent: keeping those would stall the others at that moment.
+    /// Reads [`Renew::used_by_age`](crate::Renew::used_by_age) for a limit with the period `per`. It leaves out starts
+    /// that may be gone by the time the branch counts as silent: keeping those would stall the others at that moment.
     pub(crate) fn new(now: Time, per: Micros, by_age: &[u64; AGE_SLICES]) -> Logged {
         let width = per.div_ceil(AGE_SLICES as u64).max(1);
         let slices = (1u64..).zip(by_age).map(|(number, units)| {
@@ -43,7 +43,7 @@ pub(super) struct Ramp(BTreeMap<Time, u64>);
 canonical_newtype!(Ramp);
 
 impl Ramp {
-    /// These units from the beginning.
+    /// A ramp on which all `units` count from the beginning.
     pub(super) fn flat(units: u64) -> Ramp {
         Ramp([(Time::ZERO, units)].into())
     }
@@ -59,7 +59,7 @@ impl Ramp {
         Ramp::of_steps(now, steps)
     }
 
-    /// At each time from `now` on, the larger of two.
+    /// The ramp that is the larger of this one and `other` at each time from `now` on.
     pub(super) fn max(&self, now: Time, other: &Ramp) -> Ramp {
         let steps = self.0.iter().chain(&other.0);
         Ramp::of_steps(now, steps.map(|(from, units)| (*from, *units)).collect())
@@ -82,7 +82,7 @@ impl Ramp {
         last.map_or(0, |(_, units)| *units)
     }
 
-    /// When it next rises.
+    /// When the ramp next rises after `now`.
     pub(super) fn next_step(&self, now: Time) -> Option<Time> {
         self.0.range(now.after(1)..).next().map(|(from, _)| *from)
     }

@@ -13,7 +13,7 @@ pub(super) const NO_INDEX: usize = DIMENSIONS_MAX;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Dimensions {
     by_index: [Option<DimensionName>; DIMENSIONS_MAX],
-    /// The same in the order in which answers list them. Not stored.
+    /// The dimensions and their indices, in the order in which answers list them. Not stored.
     by_name: Vec<(DimensionName, usize)>,
 }
 

@@ -15,16 +15,18 @@ const CLOCK_RATE_PPM: u64 = 200;
 /// When a call may be sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Start {
-    /// Not before this.
+    /// The earliest time at which the call may be sent.
     pub(crate) at: Time,
-    /// And at most this much later: its caller's own reply window, or how late it really was. `None` for the policy's.
+    /// How long after `at` the call may still be sent: its caller's own reply window, or how late it really was. `None`
+    /// stands for the policy's window.
     pub(crate) within: Option<Micros>,
 }
 
 canonical!(Start { at; V2: within });
 
 impl Start {
-    /// The same start once its caller has said how late it sent the call. Only a window of its own can shrink.
+    /// This start, narrowed by how `late` its caller says it sent the call. Only a caller's own reply window can
+    /// shrink.
     pub(crate) fn sent(self, late: Option<Micros>) -> Start {
         let within = self.within.map(|window| window.min(late.unwrap_or(window)));
         Start { within, ..self }

@@ -16,19 +16,19 @@ pub(crate) struct Sizing<'a> {
     pub(crate) horizon: Micros,
     /// The charge of one of its calls.
     pub(crate) one: &'a Charge,
-    /// True if it has to leave room for others in the limits that are paced.
+    /// True if the grant has to leave room for others in the limits that are paced.
     pub(crate) is_contended: bool,
 }
 
 impl Sizing<'_> {
-    /// The same where others wait if `is_wanted`.
+    /// Marks the sizing as contended if `is_wanted`, which says that other calls wait.
     pub(crate) fn contended_if(mut self, is_wanted: bool) -> Self {
         self.is_contended |= is_wanted;
         self
     }
 }
 
-/// What a limit has to give now, in units.
+/// The capacity that a limit can give now, in units.
 #[derive(Clone, Copy)]
 pub(crate) struct Supply {
     pub(crate) kind: ScopedKind,
@@ -37,9 +37,9 @@ pub(crate) struct Supply {
     pub(crate) largest: u64,
     /// The part of that which is not in use.
     pub(crate) left: u64,
-    /// What it frees in one horizon at an even pace.
+    /// The units that the limit frees in one horizon at an even pace.
     pub(crate) slice: u64,
-    /// What its pacer has saved up; `u64::MAX` without one.
+    /// The units that the limit's pacer has saved up; `u64::MAX` without a pacer.
     pub(crate) credit: u64,
 }
 

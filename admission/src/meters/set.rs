@@ -32,7 +32,7 @@ stored_fields!(MeterSet { in_force, retired });
 #[derive(Debug)]
 pub(super) struct Retired {
     pub(super) meter: Meter,
-    /// When its last use expires.
+    /// When the last use that the meter has counted expires.
     pub(super) until: Time,
     /// The part of the time until then, beyond its period, for which late starts count.
     pub(super) overhang: Micros,
@@ -40,7 +40,7 @@ pub(super) struct Retired {
 
 canonical!(Retired { meter, until; V2: overhang });
 
-/// What a call needs of all limits.
+/// The room that a call needs in all limits.
 pub(crate) struct Demand<'a> {
     pub(crate) charge: &'a Charge,
     /// Cost of the calls ahead of it.
@@ -49,7 +49,8 @@ pub(crate) struct Demand<'a> {
     pub(crate) room: Units,
     /// Allowance for estimates, in thousandths of a standard deviation.
     pub(crate) sigmas_milli: u32,
-    /// True if it waits only for room under the caps: not for an even pace, nor for calls that were granted before.
+    /// True if the call waits only for room under the caps: not for an even pace, nor for calls that were granted
+    /// before.
     pub(crate) unpaced: bool,
 }
 
@@ -138,7 +139,7 @@ impl MeterSet {
         Micros::try_from(times.max().unwrap_or(0) / 1_000).unwrap_or(Micros::MAX)
     }
 
-    /// These units, but at least those `reserved` where a limit counts reservations.
+    /// A copy of `units`, raised to `reserved` in the dimensions where a limit counts reservations.
     pub(crate) fn with_reservations(&self, units: &Units, reserved: &Units) -> Units {
         let mut counted = *units;
         for meter in &self.in_force {
@@ -261,7 +262,7 @@ impl MeterSet {
         })
     }
 
-    /// What any tenant has left of each.
+    /// The room that is left in each limit, which is the same for all tenants.
     pub(crate) fn left(&self, now: Time) -> impl Iterator<Item = LimitLeft> {
         self.in_force
             .iter()
@@ -315,7 +316,7 @@ impl MeterSet {
         self.in_force.iter().map(explain).collect()
     }
 
-    /// `limits` are those of the policy in force.
+    /// Checks the invariants of the meters against `limits`, which are those of the policy in force.
     pub(crate) fn check(&self, limits: &[Limit], dimensions: &Dimensions) -> Checked {
         let metered = self.in_force.iter().map(Meter::limit);
         ensure(metered.eq(limits), "one meter for each limit")?;

@@ -10,7 +10,7 @@ use crate::types::units::{DimensionSet, Units};
 pub(crate) struct Traffic {
     /// The latest start of any grant. It may lie in the future.
     last_start: Time,
-    /// Nothing starts before this, after a Retry-After.
+    /// The end of the hold after a Retry-After. Nothing starts before it.
     held_until: Time,
     /// The largest cost charged so far, in each dimension.
     largest: Units,

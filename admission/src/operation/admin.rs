@@ -46,16 +46,16 @@ impl AdminOperation {
 /// The answer to an [`AdminOperation`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AdminOutcome {
-    /// To [`AdminOperation::PutPolicy`] and [`AdminOperation::DeletePolicy`].
+    /// The answer to [`AdminOperation::PutPolicy`] and [`AdminOperation::DeletePolicy`].
     Policy(PolicyOutcome),
-    /// To [`AdminOperation::Resume`].
+    /// The answer to [`AdminOperation::Resume`].
     Resumed {
-        /// What was left of the hold; 0 if the target was not held.
+        /// The time that was left of the hold; 0 if the target was not held.
         held_for: Micros,
     },
-    /// To [`AdminOperation::UpdateTenant`].
+    /// The answer to [`AdminOperation::UpdateTenant`].
     Tenant(TenantOutcome),
-    /// To [`AdminOperation::TakeLedger`].
+    /// The answer to [`AdminOperation::TakeLedger`].
     Taken(TakeOutcome),
 }
 
@@ -86,7 +86,7 @@ pub struct DeletePolicy {
 pub enum PolicyOutcome {
     /// The policy is in force.
     Put {
-        /// Its version, from 1. Not reused while the target's use is remembered.
+        /// The policy's version, from 1. Not reused while the target's use is remembered.
         version: u64,
         /// False if an equal policy was already in force.
         changed: bool,

@@ -2,7 +2,7 @@
 
 use crate::{LabelValue, TargetName, TenantName};
 
-/// What one tenant has spent on one priced value.
+/// The money that one tenant has spent on calls with one value of the priced label, such as one model.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LedgerRow {
     /// The tenant; `None` in the overflow row, which has all calls that found the ledger full.
@@ -24,7 +24,7 @@ pub struct TakeLedger {
     pub target: TargetName,
     /// One more than the [`takes`](crate::LedgerPage::takes) of the page that the rows are from.
     pub number: u64,
-    /// At most [`LEDGER_PAGE_MAX`](crate::limits::LEDGER_PAGE_MAX) different rows.
+    /// The rows to subtract: at most [`LEDGER_PAGE_MAX`](crate::limits::LEDGER_PAGE_MAX), all different.
     pub rows: Vec<LedgerRow>,
 }
 

@@ -47,7 +47,7 @@ pub enum Operation {
     Worker(WorkerOperation),
     /// An operator's change to a target.
     Admin(AdminOperation),
-    /// From a node, on behalf of the cluster.
+    /// A node's operation on behalf of the cluster.
     System(SystemOperation),
 }
 
@@ -82,11 +82,11 @@ impl Operation {
 /// The answer to one operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// To [`Operation::Worker`].
+    /// The answer to [`Operation::Worker`].
     Worker(WorkerOutcome),
-    /// To [`Operation::Admin`].
+    /// The answer to [`Operation::Admin`].
     Admin(AdminOutcome),
-    /// To [`Operation::System`].
+    /// The answer to [`Operation::System`].
     System(SystemOutcome),
     /// The operation is invalid; nothing changed.
     Refused(Refusal),
@@ -113,7 +113,7 @@ pub enum Refusal {
     Malformed {
         /// The field's name.
         field: &'static str,
-        /// What it must be.
+        /// The rule that the field breaks.
         rule: &'static str,
     },
     /// The grant or admission belongs to another principal.

@@ -2,17 +2,17 @@
 
 use crate::Amounts;
 
-/// What has become of the calls of a prepaid grant, once no further one can start. All counts and sums are totals since
-/// the grant began, so a step that is lost is made up for by the next.
+/// One step of a prepaid grant: a report on its calls, once no further one can start. All counts and sums are totals
+/// since the grant began, so a step that is lost is made up for by the next.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PrepaidUse {
-    /// Its number, from 1. One that is not above the last applied one changes nothing.
+    /// The step's number, from 1. A step whose number is not above the last applied one changes nothing.
     pub step: u32,
     /// Calls started, at most those that were granted.
     pub started: u32,
-    /// Those of them that have ended. It never falls, and the grant ends with the last.
+    /// The started calls that have ended. The number never falls, and the grant ends with the last call.
     pub ended: u32,
-    /// What the calls that still run are charged meanwhile. In a missing dimension, their part of the charge.
+    /// The charge of the calls that still run. In a missing dimension, they keep their part of the grant's charge.
     pub running: Amounts,
     /// Ended calls that the provider answered with 429.
     pub throttled: u32,
@@ -24,7 +24,8 @@ pub struct PrepaidUse {
     pub cost_max: Amounts,
     /// The sum of their use.
     pub used: Amounts,
-    /// Their number. With 0 and a sum of costs, it is that of all ended calls that were served.
+    /// The number of calls in `cost`, `cost_max` and `used`. If it is 0 and `cost` has a sum, the sums are over all
+    /// ended calls that were served.
     pub reported: u32,
     /// The part of the release's `actual` that falls to the throttled calls. In a missing dimension, they have the mean size.
     pub refused: Amounts,
@@ -58,8 +59,8 @@ impl PrepaidUse {
         }
     }
 
-    /// The same for what it says beside the `actual` of its release, on a grant for this many `calls`, of which earlier
-    /// steps have `ended` some.
+    /// The first field that contradicts the `actual` of the release, the number of `calls` granted, or the number that
+    /// earlier steps have `ended`, and what that field must be.
     pub(crate) fn contradiction(
         &self,
         actual: &Amounts,

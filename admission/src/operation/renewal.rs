@@ -18,9 +18,9 @@ pub struct BranchId {
 pub struct Renew {
     /// The target.
     pub target: TargetName,
-    /// Who asks.
+    /// The branch that asks.
     pub branch: BranchId,
-    /// Its region. It is only shown.
+    /// The branch's region. It is only for display.
     pub region: RegionName,
     /// Number of this request, from 1. It voids the answers to earlier ones that have not arrived.
     pub number: u64,
@@ -35,10 +35,10 @@ pub struct Renew {
     /// Units of its granted starts within the last period, for each limit of that policy in its order. Empty if it
     /// will not go on alone.
     pub used: Vec<u64>,
-    /// Those units again, by the part of the period that their age is at most: the first entry for 1/64 and so on. Empty if
-    /// the branch does not tell. Ignored before [`Rules::V4`](crate::Rules::V4).
+    /// The units in `used`, by the part of the period that their age is at most: the first entry for 1/64 and so on.
+    /// Empty if the branch does not tell. Ignored before [`Rules::V4`](crate::Rules::V4).
     pub used_by_age: Vec<[u64; AGE_SLICES]>,
-    /// True while it decides alone, and until all that it started alone is reported.
+    /// True while the branch decides alone, and until all that it started alone is reported.
     pub alone: bool,
 }
 
@@ -73,13 +73,13 @@ pub enum RenewOutcome {
 pub struct Lent {
     /// Number of the request.
     pub number: u64,
-    /// Its block: the units that it may start before their grants arrive. Without zeros.
+    /// The branch's block: the units that it may start before their grants arrive. Without zeros.
     pub size: Amounts,
     /// Units per period that the leader keeps for it if it is cut off, for each limit in the policy's order. Empty if
     /// it may not go on alone.
     pub kept: Vec<u64>,
     /// Version of the policy in force.
     pub policy_version: u64,
-    /// That policy, unless the branch has it.
+    /// The policy in force, unless the branch already has it.
     pub policy: Option<Policy>,
 }

@@ -9,7 +9,7 @@ pub struct Response {
     /// Stands for the worker that passes it on: a digest of its principal and address. What only one of several
     /// reporters says is not believed.
     pub reporter: u64,
-    /// What became of the call.
+    /// What the provider did with the call.
     pub verdict: Verdict,
     /// How long the provider asks to wait; 0 if it does not say.
     pub wait: Micros,
@@ -19,20 +19,20 @@ pub struct Response {
     pub headers_after: Micros,
     /// True if the body broke off. The call then counts for at least its charge.
     pub is_partial: bool,
-    /// What the provider's limits count of the call, which may differ from what it bills. In other dimensions the
-    /// charge stands.
+    /// The units that the provider's limits count for the call, which may differ from what it bills. In other
+    /// dimensions the charge stands.
     pub counted: Amounts,
-    /// At most [`READINGS_MAX`].
+    /// The state of the provider's limits, in at most [`READINGS_MAX`] readings.
     pub readings: Vec<Reading>,
 }
 
 /// What a provider did with a call.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Verdict {
-    /// It served it.
+    /// The provider served the call.
     #[default]
     Ok,
-    /// It failed for a reason that has nothing to do with limits.
+    /// The call failed for a reason that has nothing to do with limits.
     Failed,
     /// A rate limit of ours refused it.
     Throttled,
@@ -40,24 +40,24 @@ pub enum Verdict {
     Overloaded,
     /// A quota for a day or longer is used up.
     Exhausted,
-    /// Billing refused it, as it will every call to this provider.
+    /// The provider's billing refused the call, as it will every other.
     Unpaid,
-    /// It is larger than a limit, so no wait would help.
+    /// The call is larger than a limit, so no wait would help.
     TooLarge,
 }
 
 /// The state of one of the provider's limits when a call arrived.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reading {
-    /// What the limit counts.
+    /// The dimension that the limit counts.
     pub dimension: DimensionName,
-    /// Its period: [`PERIOD_MIN`] to [`PERIOD_MAX`].
+    /// The limit's period, from [`PERIOD_MIN`] to [`PERIOD_MAX`].
     pub per: Micros,
     /// How well that is known.
     pub per_is: Certainty,
-    /// How its capacity returns.
+    /// How the limit's capacity returns.
     pub window: ProviderWindow,
-    /// Whether it counts what a call uses or what it may use.
+    /// Whether the limit counts what a call uses or what it may use.
     pub counts: ProviderCounts,
     /// Units per period: 1 to [`UNITS_MAX`].
     pub limit: u64,
@@ -74,9 +74,9 @@ pub struct Reading {
 pub enum Certainty {
     /// The response names it, or it follows from its numbers.
     Stated,
-    /// It is the provider's usual one.
+    /// The period is the provider's usual one.
     Usual,
-    /// It is the shortest that the reset allows.
+    /// The period is the shortest that the reset allows.
     AtLeast,
 }
 
@@ -106,7 +106,7 @@ impl Response {
 }
 
 impl Reading {
-    /// True if all its numbers are in their ranges.
+    /// True if all numbers of the reading are in their ranges.
     pub fn is_valid(&self) -> bool {
         (PERIOD_MIN..=PERIOD_MAX).contains(&self.per)
             && (1..=UNITS_MAX).contains(&self.limit)

@@ -43,12 +43,12 @@ impl SystemOperation {
 /// The answer to a [`SystemOperation`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SystemOutcome {
-    /// To [`SystemOperation::Seed`].
+    /// The answer to [`SystemOperation::Seed`].
     Seeded,
-    /// To [`SystemOperation::Upgrade`], whether or not it had an effect.
+    /// The answer to [`SystemOperation::Upgrade`], whether or not it had an effect.
     Upgraded,
-    /// To [`SystemOperation::Renew`].
+    /// The answer to [`SystemOperation::Renew`].
     Renew(RenewOutcome),
-    /// To [`SystemOperation::Calendar`] and [`SystemOperation::Tick`].
+    /// The answer to [`SystemOperation::Calendar`] and [`SystemOperation::Tick`].
     Noted,
 }

@@ -10,9 +10,10 @@ pub struct UpdateTenant {
     pub target: TargetName,
     /// The tenant. It need not have called yet.
     pub tenant: TenantName,
-    /// Its tier from now on, instead of the one in the policy; `Some(None)` returns to that, and `None` changes nothing.
+    /// The tenant's tier from now on, instead of the one in the policy. `Some(None)` returns to the policy's, and
+    /// `None` changes nothing.
     pub tier: Option<Option<TierName>>,
-    /// Its own caps in limits with `each`; `None` removes an exception. Other limits keep theirs.
+    /// The tenant's own caps in limits with `each`; `None` removes one. Limits that are not listed keep theirs.
     pub caps: BTreeMap<LimitName, Option<u64>>,
     /// The limits with `each` whose use is forgotten.
     pub reset: BTreeSet<LimitName>,
@@ -23,12 +24,12 @@ pub struct UpdateTenant {
     pub labels: Labels,
 }
 
-/// What is set for one tenant.
+/// The tier and the caps that are set for one tenant outside the policy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Terms {
-    /// Its tier, instead of the one in the policy.
+    /// The tenant's tier, instead of the one in the policy.
     pub tier: Option<TierName>,
-    /// Its own caps, in units.
+    /// The tenant's own caps, in units.
     pub caps: BTreeMap<LimitName, u64>,
 }
 

@@ -42,17 +42,17 @@ impl WorkerOperation {
 /// The answer to a [`WorkerOperation`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WorkerOutcome {
-    /// To [`WorkerOperation::Admit`].
+    /// The answer to [`WorkerOperation::Admit`].
     Admit(AdmitOutcome),
-    /// To [`WorkerOperation::Release`].
+    /// The answer to [`WorkerOperation::Release`].
     Release(Released),
-    /// To [`WorkerOperation::Cancel`].
+    /// The answer to [`WorkerOperation::Cancel`].
     Cancel(CancelOutcome),
-    /// To [`WorkerOperation::Extend`].
+    /// The answer to [`WorkerOperation::Extend`].
     Extend(ExtendOutcome),
-    /// To [`WorkerOperation::Report`].
+    /// The answer to [`WorkerOperation::Report`].
     Report(ReportOutcome),
-    /// To [`WorkerOperation::Unwake`], whether or not it had an effect.
+    /// The answer to [`WorkerOperation::Unwake`], whether or not it had an effect.
     Unwoken,
 }
 
@@ -100,13 +100,14 @@ pub struct Admit {
     pub answer_within: Micros,
     /// The labels that have a value. Ignored before [`Rules::V4`](crate::Rules::V4).
     pub labels: Labels,
-    /// From 2: asks for a prepaid grant for up to this many calls, each with the costs above. Asks of one admission may
-    /// differ in it. Ignored before [`Rules::V4`](crate::Rules::V4).
+    /// With 2 or more, asks for a prepaid grant for up to this many calls, each with the costs above. Asks of one
+    /// admission may differ in it. Ignored before [`Rules::V4`](crate::Rules::V4).
     pub calls: u32,
 }
 
 impl Admit {
-    /// True if it asks for a prepaid grant. No caller sees the rejection of such an ask, so it is not counted as one.
+    /// True if the ask is for a prepaid grant. No caller sees the rejection of such an ask, so it is not counted as
+    /// one.
     pub fn is_for_many(&self) -> bool {
         self.calls > 1
     }
@@ -142,8 +143,8 @@ pub struct Admitted {
     pub charged: Amounts,
     /// Version of the policy used.
     pub policy_version: u64,
-    /// From 1: the grant is prepaid for this many calls, which may start until the reply window ends. The charge is
-    /// for all of them. 0: an ordinary grant.
+    /// The number of prepaid calls, which may start until the reply window ends; 0 for an ordinary grant. The charge is
+    /// for all of them.
     pub calls: u32,
     /// The part of the reply window that was added for starting prepaid calls; 0 in an ordinary grant.
     pub validity: Micros,
@@ -183,7 +184,7 @@ pub struct Extent {
     /// In an answer that names a scoped limit: the time until the account has room for the call with nobody ahead.
     /// It counts on no refund, so it may be longer than the answer's own wait.
     pub room_in: Option<Micros>,
-    /// In such an answer too: what the limit counts.
+    /// In an answer that names a scoped limit: the dimension that the limit counts.
     pub dimension: Option<DimensionName>,
 }
 
@@ -253,7 +254,7 @@ pub struct Release {
     /// How long after its start the call was sent, at most. It then counts for that time instead of its whole reply
     /// window. `None`: unknown. Ignored by [`Rules::V1`](crate::Rules::V1).
     pub sent_late: Option<Micros>,
-    /// What the provider answered. Ignored before [`Rules::V4`](crate::Rules::V4).
+    /// The provider's response to the call. Ignored before [`Rules::V4`](crate::Rules::V4).
     pub response: Option<Box<Response>>,
     /// What became of the calls of a prepaid grant. `actual` is then the total of those that have ended, and
     /// `sent_late` that of the last start. `outcome` and `response` describe one of them.
@@ -268,12 +269,12 @@ pub enum CallOutcome {
     Ok,
     /// The provider answered 429.
     Throttled {
-        /// Its Retry-After.
+        /// The response's Retry-After.
         retry_after: Micros,
     },
-    /// It was sent and failed in another way.
+    /// The call was sent and failed in another way.
     Failed,
-    /// It was certainly not sent; the charge is refunded.
+    /// The call was certainly not sent, so the charge is refunded.
     NotSent,
 }
 
@@ -282,13 +283,13 @@ pub enum CallOutcome {
 pub struct Released {
     /// What became of the grant.
     pub outcome: ReleaseOutcome,
-    /// What the ledger has booked for the call, in pico-USD, also if that was done before. `None` if the call had no
-    /// price or is unknown.
+    /// The price booked in the ledger for the call, in pico-USD, also if it was booked before. `None` if the call had
+    /// no price or is unknown.
     pub price: Option<u64>,
 }
 
 impl From<ReleaseOutcome> for Released {
-    /// Of a call without a price.
+    /// The answer for a call without a price.
     fn from(outcome: ReleaseOutcome) -> Released {
         Released {
             outcome,
@@ -350,7 +351,7 @@ pub struct Extend {
     pub principal: Principal,
     /// The grant.
     pub grant: GrantId,
-    /// As [`Release::sent_late`].
+    /// How late the call was sent, as in [`Release::sent_late`].
     pub sent_late: Option<Micros>,
 }
 
@@ -359,7 +360,7 @@ pub struct Extend {
 pub enum ExtendOutcome {
     /// The grant was extended.
     Extended {
-        /// Time until it expires, from now.
+        /// The time from now until the grant expires.
         expires_in: Micros,
     },
     /// The grant was released or expired before.
@@ -385,9 +386,9 @@ pub struct Report {
     pub attempt: u64,
     /// Units used. Dimensions without a limit are ignored.
     pub actual: Amounts,
-    /// How long ago it was sent.
+    /// How long ago the call was sent.
     pub age: Micros,
-    /// As [`Admit::labels`].
+    /// The call's labels, as in [`Admit::labels`].
     pub labels: Labels,
 }
 

@@ -107,7 +107,8 @@ impl Policy {
     }
 }
 
-/// What `since` means for an optional key. The version needed and the bytes are side by side, since they must agree.
+/// How an optional key is stored, given the version `since` which it exists. The version needed and the bytes are side
+/// by side, since they must agree.
 impl Key {
     pub(super) fn oldest_format<T: Stored + PartialEq>(&self, value: &T, default: &T) -> Rules {
         if value == default {

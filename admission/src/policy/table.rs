@@ -11,15 +11,15 @@ use std::ops::RangeInclusive;
 pub struct Key {
     /// The name of its field: `per`.
     pub name: &'static str,
-    /// Its name on the wire and in violations, where times have their unit: `per_us`.
+    /// The key's name on the wire and in violations, where times have their unit: `per_us`.
     pub field: &'static str,
     /// The first version of the rules that has it.
     pub since: Rules,
-    /// What it may be.
+    /// The values that the key may have.
     pub range: KeyRange,
-    /// Its default, as users are told it.
+    /// The key's default, as the manual states it.
     pub default: fn() -> KeyDefault,
-    /// What it does, as a paragraph of the manual.
+    /// What the key does, as a paragraph of the manual.
     pub doc: &'static str,
 }
 
@@ -30,7 +30,7 @@ pub enum KeyRange {
     Name,
     /// A name that no other table of its list has.
     UniqueName {
-        /// What a policy file that gives no name gets instead; `None` if it has to give one.
+        /// The name that a policy file gets if it gives none; `None` if it has to give one.
         in_files: Option<&'static str>,
     },
     /// A plain number.
@@ -47,7 +47,7 @@ pub enum KeyRange {
     Choice(&'static [(&'static str, u8)]),
     /// A weight for each of some tenants.
     Weights {
-        /// What a weight may be.
+        /// The range of each weight.
         each: RangeInclusive<u32>,
         /// Most tenants.
         max: usize,
@@ -79,10 +79,10 @@ impl KeyRange {
     }
 }
 
-/// What a key is where it is not set.
+/// The value of a key that is not set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyDefault {
-    /// It must be set.
+    /// The key must be set.
     Required,
     /// A number in the unit of its range, the number of a choice, or 1 for true and 0 for false.
     Number(u64),

@@ -14,7 +14,7 @@ use std::iter::Peekable;
 struct Cursor<'a, I: Iterator> {
     rank: Rank,
     priority: &'a PriorityQueue,
-    /// Those that are left.
+    /// The priority's tickets that the walk has not passed yet.
     tickets: Peekable<I>,
     /// Sum of the shares of the others.
     passed: i128,
@@ -32,7 +32,7 @@ impl FairQueue {
         ahead
     }
 
-    /// The same for each priority.
+    /// For each priority, how many of its tickets wait, and how many of them are served before a place.
     pub(crate) fn explain(&self, rank: Rank, place: Place) -> Vec<PriorityAhead> {
         let explain = |(index, priority): (usize, &PriorityQueue)| {
             let [ahead, active] = [Among::All, Among::Active].map(|among| {
@@ -101,8 +101,8 @@ impl FairQueue {
         }
     }
 
-    /// The same under a policy with strict priorities. The position among the calls below each of them says how many of
-    /// its own go first.
+    /// Visits what the other priorities have ahead of a place, under a policy with strict priorities. The place's
+    /// position among the calls below each strict priority says how many of that priority's calls go first.
     fn visit_with_strict(
         &self,
         rank: Rank,
@@ -228,7 +228,7 @@ impl FairQueue {
         priority.tag.within(credit, self.virtual_time)
     }
 
-    /// The same after tickets with this sum of shares were served.
+    /// The start tag of a priority after it has served tickets whose shares sum to `share_ns`.
     fn tag_after(&self, priority: &PriorityQueue, share_ns: i128) -> Tag {
         let weight = priority.weight_among(self.total_weight);
         self.start_tag(priority)

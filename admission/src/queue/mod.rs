@@ -86,14 +86,14 @@ pub(crate) struct FairQueue {
     virtual_time: Tag,
     /// Serial number of the next place.
     next_serial: u64,
-    /// What the calls of all tenants have used.
+    /// The learned use of the calls of all tenants.
     usage: Usage,
     returns: Returns,
-    /// From the policy: the number of strict priorities.
+    /// The number of strict priorities in the policy.
     strict_count: usize,
-    /// From the policy: the sum of the weights of the others.
+    /// The sum of the weights of the priorities that are not strict.
     total_weight: u64,
-    /// From the policy: the weight of tenants that it does not name.
+    /// The weight of tenants that the policy does not name.
     usual_weight: u64,
 }
 
@@ -107,7 +107,7 @@ stored_fields!(FairQueue {
     returns
 });
 
-/// For a queue that is stored whole. [`FairQueue::reset`] has to follow its decoding.
+/// The encoding of a queue that is stored whole. [`FairQueue::reset`] has to follow its decoding.
 impl Canonical for FairQueue {
     fn put(&self, out: &mut Writer) {
         self.fields().all().for_each(|field| field.write(out));
@@ -135,9 +135,9 @@ pub(crate) struct Member<'a> {
 /// What becomes of a call whose grant ends.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Ending {
-    /// It is over.
+    /// The call is over.
     Over,
-    /// It waits again at its old place, so its tenant's later calls keep theirs.
+    /// The call waits again at its old place, so its tenant's later calls keep theirs.
     Undone,
 }
 
@@ -181,7 +181,7 @@ impl FairQueue {
         sums
     }
 
-    /// What a tenant's calls have used, if it is known.
+    /// The learned use of a tenant's calls and the number that run; `None` if the tenant has no queue.
     pub(crate) fn usage(&self, key: QueueKey) -> Option<Experience<'_>> {
         self.tenants.get(key).map(|queue| Experience {
             usage: &queue.usage,
@@ -189,7 +189,7 @@ impl FairQueue {
         })
     }
 
-    /// What the calls of all tenants have used.
+    /// The learned use of the calls of all tenants.
     pub(crate) fn usage_of_all(&self) -> &Usage {
         &self.usage
     }

@@ -17,11 +17,11 @@ pub(crate) struct Rank(pub(super) usize);
 canonical_newtype!(Rank);
 
 impl Rank {
-    /// Of a priority that the policy does not name. Out of range, so every lookup misses.
+    /// The rank of a priority that the policy does not name. Out of range, so every lookup misses.
     pub(crate) const NONE: Rank = Rank(usize::MAX);
     pub(crate) const FIRST: Rank = Rank(0);
 
-    /// Its entry in a list by rank.
+    /// This rank's entry in a list that is ordered by rank.
     pub(crate) fn of<T>(self, priorities: &[T]) -> Option<&T> {
         priorities.get(self.0)
     }
@@ -32,11 +32,11 @@ impl Rank {
 pub(crate) enum Among {
     /// All in the queue.
     All,
-    /// Those whose callers are active.
+    /// Only the tickets whose callers are active.
     Active,
 }
 
-/// What is counted for operators.
+/// An event that is counted for operators.
 #[derive(Clone, Copy)]
 pub(crate) enum Event {
     Admitted,
@@ -55,13 +55,13 @@ pub(crate) enum Event {
 pub(super) struct PriorityQueue {
     pub(super) name: PriorityName,
     pub(super) weight: u32,
-    /// If it is strict. Its weight and its tag then mean nothing.
+    /// The state of a strict priority, whose weight and tag mean nothing; `None` for a weighted one.
     pub(super) strict: Option<Strict>,
-    /// Start tag of its next call.
+    /// The start tag of the priority's next call.
     pub(super) tag: Tag,
     /// Largest start tag with which one of its tenants was served.
     pub(super) virtual_time: Tag,
-    /// Its tickets, except lapsed ones.
+    /// The priority's tickets, except lapsed ones.
     pub(super) tickets: TicketTree,
     active: Active,
     /// Time and cost of its last ask.

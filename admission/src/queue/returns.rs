@@ -13,7 +13,7 @@ use crate::{Micros, Rules};
 /// Shares of callers count in parts of this.
 const ALL: u32 = 1_024;
 
-/// What a target has seen of its callers' returns.
+/// Statistics on how punctually a target's deferred callers return.
 #[derive(Debug)]
 pub(crate) struct Returns {
     /// Rules 1 store only the lateness. Once decoded under them, it counts nothing else; a new one does under all rules.
@@ -104,7 +104,7 @@ impl Returns {
             .overslept
             .saturating_sub(self.overslept.div_ceil(samples));
         if lapsed {
-            // It was counted as missing.
+            // The caller was counted as missing when its ticket lapsed.
             self.missing = self.missing.saturating_sub(ALL / RETURN_SAMPLES);
             self.overslept = self
                 .overslept

@@ -12,7 +12,7 @@ use crate::encoding::codec::canonical;
 pub(super) struct Strict {
     /// The starvation limit.
     limit: Option<u32>,
-    /// Its grants in a row while lower calls waited, up to that limit.
+    /// The priority's grants in a row while lower calls waited, up to the starvation limit.
     run: u32,
 }
 
@@ -31,7 +31,7 @@ impl Strict {
         self.limit == Some(self.run)
     }
 
-    /// Counts one of its grants.
+    /// Counts one grant of this priority.
     pub(super) fn served(&mut self, lower_calls_wait: bool) {
         let limit = self.limit.filter(|_| lower_calls_wait);
         self.run = self.run.saturating_add(1).min(limit.unwrap_or(0));
@@ -48,7 +48,7 @@ impl Strict {
         self.limit.map(u64::from).and_then(turns).unwrap_or(0)
     }
 
-    /// Its own calls that go before the lower call with this index, if there are enough.
+    /// How many calls of this priority, if it has enough, go before the lower call at the index `lower`.
     pub(super) fn own_before(self, lower: u64) -> u64 {
         self.limit.map_or(u64::MAX, |limit| {
             let runs = lower.saturating_add(1).saturating_mul(limit.into());

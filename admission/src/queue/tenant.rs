@@ -21,21 +21,21 @@ pub(crate) struct TenantQueue {
     pub(super) priority: PriorityName,
     pub(super) rank: Rank,
     weight: u32,
-    /// Finish tag of its last place.
+    /// The finish tag of the tenant's last place.
     pub(super) finish: Tag,
-    /// Start tag of its next call, whichever of its callers gets that.
+    /// The start tag of the tenant's next call, whichever of its callers gets that.
     pub(super) tag: Tag,
     /// Number of tickets, lapsed ones included.
     pub(super) tickets: u32,
     /// Number of tickets that wait for an account instead, lapsed ones included.
     pub(super) blocked: u32,
-    /// How long its calls keep their slots.
+    /// The mean time for which the tenant's calls keep their slots.
     pub(super) holding: Holding,
     /// Number of live grants.
     pub(super) grants: u32,
     pub(super) usage: Usage,
     pub(super) idle_since: Time,
-    /// True while it is among the idle queues.
+    /// True while this queue is in the list of idle queues.
     pub(super) listed: bool,
     epoch: Epoch,
 }
@@ -143,7 +143,7 @@ impl TenantQueue {
         }
     }
 
-    /// Takes its rank and weight from a new policy.
+    /// Takes the queue's rank and weight from a new policy.
     pub(super) fn follow(&mut self, policy: &Policy) {
         if self.rank == Rank::NONE {
             // The priority was removed in between: it starts anew, and all of its tenants start equal.

@@ -29,14 +29,14 @@ pub(crate) struct Ticket {
     /// this as it is.
     pub(crate) check_at: Time,
     pub(crate) presence: Presence,
-    /// While it is sleeping: when it becomes active.
+    /// When a sleeping ticket becomes active.
     pub(crate) active_from: Time,
-    /// Its places in account queues; `None` under a policy without accounts.
+    /// The call's position in the queue of each account that counts it; `None` under a policy without accounts.
     pub(crate) passage: Option<Box<Passage>>,
 }
 
 impl Ticket {
-    /// True if it waits for an account. Its tag then means nothing: it has no place in the target's queue.
+    /// True if the call waits for an account. Its tag then means nothing: it has no place in the target's queue.
     pub(crate) fn is_blocked(&self) -> bool {
         self.passage
             .as_ref()
@@ -47,11 +47,12 @@ impl Ticket {
 /// Whether others have to leave room for a ticket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Presence {
-    /// They do: its caller can be woken, or is due back and not late yet.
+    /// Others leave room: the caller can be woken, or is due back and not late yet.
     Active,
-    /// Its caller sleeps, or has died. Others may use what it cannot.
+    /// The caller sleeps, or has died. Others may use the capacity that passes meanwhile.
     Sleeping,
-    /// It has left the queue, because its caller is late or its cost no longer fits. It keeps its place for a while.
+    /// The ticket has left the queue, because its caller is late or its cost no longer fits. It keeps its place for a
+    /// while.
     Lapsed,
 }
 

@@ -46,7 +46,7 @@ impl State {
                 let now = Time::from(self.now);
                 let target = self.with_policy(target)?;
                 let held_for = target.resume(now);
-                // Those who were blocked by a hold can be woken only once they are eligible.
+                // Calls that a hold has blocked can be woken only once they are eligible.
                 target.balance(now);
                 Ok(AdminOutcome::Resumed { held_for })
             }

@@ -17,7 +17,7 @@ pub(super) struct Dispatch<'a> {
     pub(super) now: Time,
     pub(super) secret: u128,
     pub(super) rules: Rules,
-    /// False if nobody reads the outcomes.
+    /// False on replicas that apply the operations but build no replies, such as followers.
     pub(super) is_heard: bool,
 }
 

@@ -56,7 +56,7 @@ use targets::Targets;
 /// The default state has the newest rules. A replica begins [with](State::with_rules) [`Rules::V1`], as every log does.
 #[derive(Debug, Default)]
 pub struct State {
-    /// Their number is that of the format.
+    /// The version of the rules in force. Its number is also that of the stored format.
     rules: Rules,
     now: Stamp,
     secret: Option<u128>,

@@ -58,7 +58,7 @@ impl State {
         self.targets.get(target)?.view(target, now, Policy::clone)
     }
 
-    /// The same without a copy of the policy, which can be far larger than the rest.
+    /// Like [`State::view`], but without a copy of the policy, which can be far larger than the rest.
     pub fn borrowed_view(&self, target: &TargetName, now: Stamp) -> Option<TargetView<&Policy>> {
         let now = self.now.max(now).into();
         self.targets.get(target)?.view(target, now, |policy| policy)

@@ -119,7 +119,8 @@ pub(super) fn scoped_of(
     }))
 }
 
-/// The same for a report, which is never refused for its labels.
+/// The accounts and prices of a reported call; `None` under a policy without either. Unlike an ask, a report is never
+/// refused for its labels.
 pub(super) fn scoped_of_report(target: &Target, report: &Report) -> Option<Scoped> {
     let policy = target.policies().settings();
     policy.has_accounts().then(|| Scoped {
@@ -152,8 +153,8 @@ pub(super) fn rank_of(target: &Target, priority: &PriorityName) -> Result<Rank, 
     rank.ok_or_else(|| Refusal::PriorityUnknown(priority.clone()))
 }
 
-/// What a finished call used, by index; `None` where that is unknown. Dimensions that no limit counts are ignored: the
-/// policy may have changed since the call began, and its charge must be settled anyway.
+/// The units that a finished call used, by index; `None` where that is unknown. Dimensions that no limit counts are
+/// ignored: the policy may have changed since the call began, and its charge must be settled anyway.
 pub(super) fn settled(target: &Target, actual: &Amounts) -> Known {
     let mut known = [None; DIMENSIONS_MAX];
     for (dimension, units) in actual.iter() {
@@ -255,7 +256,8 @@ pub(super) struct Digests {
 }
 
 impl Digests {
-    /// As these rules see them. Digests are computed ahead, and an upgrade may come in between.
+    /// The digests as this version of the rules sees them. Digests are computed ahead, and an upgrade may come in
+    /// between.
     pub(super) fn under(mut self, rules: Rules) -> Digests {
         self.owner.anonymous = self.owner.anonymous.filter(|_| rules.exempts_anonymous());
         self

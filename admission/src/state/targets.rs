@@ -78,7 +78,7 @@ impl Targets {
         self.change_where(|_| true, change);
     }
 
-    /// Changes some of them. A checkpoint need not copy the others early.
+    /// Changes the targets for which `is_concerned` is true. A checkpoint need not copy the others early.
     pub(super) fn change_where(
         &mut self,
         is_concerned: impl Fn(&Target) -> bool,

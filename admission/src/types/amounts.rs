@@ -56,12 +56,13 @@ impl Amounts {
         }
     }
 
-    /// From a list that is valid and sorted already.
+    /// Makes amounts from a list that is valid and sorted already.
     pub(crate) fn from_sorted(list: Vec<(DimensionName, u64)>) -> Amounts {
         Amounts(list.into_boxed_slice())
     }
 
-    /// From distinct dimensions of one policy. Units are clamped to [`UNITS_MAX`].
+    /// Makes amounts from distinct dimensions of one policy, and leaves out those with 0 units. Units are clamped to
+    /// [`UNITS_MAX`].
     pub(crate) fn without_zeros<'a>(
         list: impl IntoIterator<Item = (&'a DimensionName, u64)>,
     ) -> Amounts {

@@ -30,13 +30,13 @@ impl Labels {
         label.map(|(_, value)| value)
     }
 
-    /// The same by the text of its name.
+    /// Like [`Labels::get`], with the label's name as plain text.
     pub fn named(&self, name: &str) -> Option<&LabelValue> {
         let label = self.as_slice().iter().find(|(it, _)| it.as_str() == name);
         label.map(|(_, value)| value)
     }
 
-    /// True if there is none.
+    /// True if there are no labels.
     pub fn is_empty(&self) -> bool {
         self.0.is_none()
     }

@@ -15,7 +15,7 @@ pub enum NameError {
     Empty,
     /// The text has more than [`NAME_BYTES_MAX`] bytes.
     TooLong {
-        /// Its length in bytes.
+        /// The text's length in bytes.
         bytes: usize,
     },
     /// The text contains a control character.
@@ -68,7 +68,7 @@ impl PartialEq for Text {
     }
 }
 
-/// As that of `str`.
+/// The order is that of `str`.
 impl Ord for Text {
     #[inline]
     fn cmp(&self, other: &Text) -> Ordering {

@@ -78,7 +78,7 @@ canonical_newtype!(Share);
 
 impl Share {
     pub(crate) const NONE: Share = Share(0);
-    /// What even the smallest call takes, so that every call moves a tag.
+    /// The share of even the smallest call, so that every call moves a tag.
     pub(crate) const LEAST: Share = Share(1);
 
     /// Saturates at 292 years.

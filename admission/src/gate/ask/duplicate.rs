@@ -10,13 +10,13 @@ use crate::{AdmitOutcome, GrantId, Micros, Rejected};
 
 const STALE: AdmitOutcome = AdmitOutcome::Rejected(Rejected::Stale);
 
-/// What a call's earlier asks mean for this one.
+/// Whether the earlier asks of a call already answer a new one.
 pub(in crate::gate) enum Recognised {
-    /// They determine its answer.
+    /// The earlier asks determine this answer.
     Answered(AdmitOutcome),
-    /// It has to be decided. The call has a ticket or nothing.
+    /// The ask has to be decided. The call has a ticket or nothing.
     Open,
-    /// Likewise, with this reply window: the call's grant came too late and was undone.
+    /// The ask has to be decided with this reply window, because the call's grant came too late and was undone.
     Late { window: Option<Micros> },
 }
 

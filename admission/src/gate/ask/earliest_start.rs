@@ -17,17 +17,17 @@ use crate::{Headroom, Micros, Rejected};
 
 /// When a call can start.
 pub(in crate::gate) enum EarliestStart {
-    /// So soon that it is granted.
+    /// The start is so soon that the call is granted.
     WithinReach(Start),
     /// Later.
     Later(Wait),
-    /// After its deadline.
+    /// The start would be after the call's deadline.
     AfterDeadline(Rejected),
 }
 
-/// What a call waits for.
+/// How long a call has to wait, and when its caller should return.
 pub(in crate::gate) struct Wait {
-    /// Its first possible start behind all tickets ahead.
+    /// The call's first possible start behind all tickets ahead.
     pub(in crate::gate) earliest: Earliest,
     /// The time until then.
     pub(in crate::gate) longest: Micros,
@@ -44,7 +44,7 @@ pub(in crate::gate) struct Wait {
 }
 
 impl Wait {
-    /// True if its caller has to return before that is worth it.
+    /// True if the caller has to return before it is worth asking again.
     pub(in crate::gate) fn is_cut_short(&self) -> bool {
         self.expected > self.return_within
     }
@@ -188,8 +188,8 @@ impl Target {
         self.meters.earliest(now, not_before, &demand)
     }
 
-    /// What a charge needs of the limits behind the tickets `ahead`. A priority that is behind its share, has nothing
-    /// ahead and leaves no headroom is not paced.
+    /// The demand that a charge puts on the limits, behind the tickets `ahead`. A priority that is behind its share,
+    /// has nothing ahead and leaves no headroom is not paced.
     pub(in crate::gate) fn demand<'a>(
         &self,
         now: Time,

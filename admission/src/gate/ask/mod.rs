@@ -42,9 +42,9 @@ pub(crate) struct Ask<'a> {
     pub(crate) body: u64,
     /// Equal in dimensions in which the upper bound is reserved.
     pub(crate) bounds: Bounds,
-    /// True if they leave a cost open that too few calls have reported.
+    /// True if the bounds leave a cost open, and too few calls have reported their use to estimate it.
     pub(crate) is_guess: bool,
-    /// True if it asks for several calls, whether or not they can be prepaid.
+    /// True if the ask is for several calls, whether or not they can be prepaid.
     pub(crate) is_for_many: bool,
     /// Reject the ask if it cannot start within this time from now.
     pub(crate) deadline: Option<Micros>,
@@ -54,13 +54,13 @@ pub(crate) struct Ask<'a> {
     pub(crate) window: Option<Micros>,
     /// The number of calls to prepay, each within `bounds`; 0 for an ordinary grant.
     pub(crate) calls: u32,
-    /// Its accounts and prices; `None` under a policy without either.
+    /// The call's accounts and prices; `None` under a policy without either.
     pub(crate) scoped: Option<&'a Scoped>,
-    /// False if nobody reads the answer. No decision depends on it.
+    /// False on replicas that apply the ask but build no reply, such as followers. No decision depends on this.
     pub(crate) is_heard: bool,
 }
 
-/// What a call wants, and where it stands.
+/// A call's charge and its place in the queue.
 pub(super) struct Claim {
     pub(super) place: Place,
     pub(super) charge: Charge,

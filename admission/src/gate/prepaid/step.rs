@@ -274,7 +274,7 @@ impl Target {
     }
 }
 
-/// With what the ledger has for the grant's calls so far, if they have prices.
+/// The answer to a step, with the price booked for the grant's calls so far, if they have prices.
 fn answer(outcome: ReleaseOutcome, grant: &Grant) -> Released {
     let step = grant.bill().and(grant.last_step());
     let price = step.map(|step| step.money.booked);

@@ -9,7 +9,7 @@ use crate::planted::Bug;
 use crate::types::units::{Known, Units, at, part_of};
 use crate::{Amounts, DimensionName, PrepaidCalls, PrepaidUse};
 
-/// The same units in a map.
+/// Converts amounts into a map from dimension to units.
 pub(super) fn by_name(amounts: &Amounts) -> ByName {
     amounts
         .iter()
@@ -18,7 +18,7 @@ pub(super) fn by_name(amounts: &Amounts) -> ByName {
 }
 
 impl Target {
-    /// What a grant was charged in the dimensions that the policy or its bill has.
+    /// The units that a grant was charged, in the dimensions that the policy or the grant's bill has.
     pub(super) fn granted_by_name(&self, grant: &Grant) -> ByName {
         let mut granted = by_name(&self.dimensions.amounts(&grant.charge.units));
         let priced = grant.bill().into_iter().flat_map(Bill::charged);
@@ -32,7 +32,7 @@ pub(super) struct Totals<'a> {
     target: &'a Target,
     grant: &'a Grant,
     told: &'a PrepaidUse,
-    /// What the ended calls have used and what the others are charged, in all dimensions of the grant.
+    /// The use of the ended calls plus the charge of the others, in all dimensions of the grant.
     actual: ByName,
     running: ByName,
     granted: ByName,
@@ -198,13 +198,13 @@ impl<'a> Totals<'a> {
         })
     }
 
-    /// The same where a missing dimension is 0.
+    /// Like `known`, but a dimension for which `units` gives nothing is 0.
     fn units(&self, units: impl Fn(&DimensionName) -> Option<u64>) -> Units {
         self.known(|it| units(it).or(Some(0)))
             .map(Option::unwrap_or_default)
     }
 
-    /// What this many calls were granted on average.
+    /// The part of the `granted` units that falls to this many of the grant's calls.
     fn granted_to(&self, calls: u32, granted: u64) -> u64 {
         part_of(granted, calls.into(), self.grant.charge.calls.into())
     }
@@ -230,7 +230,7 @@ impl<'a> Totals<'a> {
         part_of(rest, throttled.into(), among.into()).min(self.granted_to(throttled, granted))
     }
 
-    /// What the provider bills of the calls that have ended.
+    /// The units that the provider bills for the ended calls: their use without that of the refused ones.
     fn billed(&self, dimension: &DimensionName) -> Option<u64> {
         Some(
             self.actual
@@ -239,7 +239,7 @@ impl<'a> Totals<'a> {
         )
     }
 
-    /// Without what is late or reserved.
+    /// The grant's charge after this step, without its `late` and `reserved` parts.
     fn tab(&self) -> Tab {
         let mut ended = self.units(|it| self.actual.get(it).copied());
         let mut refused = self.units(|it| Some(self.refused(it)));
@@ -276,8 +276,8 @@ impl<'a> Totals<'a> {
         above.saturating_add(part_of(rest, estimated, granted))
     }
 
-    /// What the started calls have reserved: the sum of the `upper` bounds that is known, and the mean for the others,
-    /// unless they have used more than that (`unsummed`).
+    /// The units that the started calls have reserved: the sum of the `upper` bounds that is known, and the mean for
+    /// the others, unless they have used more than that (`unsummed`).
     fn reserved(&self, index: usize, tab: &Tab, upper: u64, unsummed: u64) -> u64 {
         let granted = at(&self.grant.charge.units, index);
         let refunded = if tab.refused_counts {
@@ -294,7 +294,7 @@ impl<'a> Totals<'a> {
         ended.saturating_add(at(&tab.running, index)).min(granted)
     }
 
-    /// Nothing that was booked is taken back.
+    /// The grant's money after this step. Nothing that was booked before, in `old`, is taken back.
     fn money(&self, old: Money) -> Money {
         let pico_usd = |price: Option<Price>| price.map_or(0, |it| it.pico_usd);
         let booked = pico_usd(self.price(|it| self.billed(it))).max(old.booked);

@@ -15,7 +15,7 @@ use crate::queue::ticket::{Presence, Ticket};
 use crate::types::time::Time;
 use crate::{AdmitOutcome, Admitted, Deferred, GrantId, LimitAhead, Micros, Rejected};
 
-/// What an ask would lead to.
+/// The decision that an ask would get.
 enum Plan {
     Grant(Start),
     Defer {

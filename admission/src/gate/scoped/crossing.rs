@@ -15,15 +15,15 @@ struct Whole<'a> {
     per: Micros,
 }
 
-/// What a limit of a new policy takes over.
+/// The use that a limit of a new policy takes over, when a plain limit becomes a scoped one or the reverse.
 pub(in crate::gate) struct Crossing {
     is_scoped: bool,
-    /// In its list of the policy.
+    /// The limit's position in the policy's `scoped_limits` or `limits`.
     position: usize,
     used: u64,
 }
 
-/// Those of a policy, each with its position in its list.
+/// The limits of a policy that count all calls, other than slots, each with its position in its list.
 fn wholes(policy: &Policy) -> impl Iterator<Item = (usize, Whole<'_>)> {
     let plain = policy.limits.iter().map(|limit| Whole {
         is_scoped: false,
@@ -51,7 +51,8 @@ fn wholes(policy: &Policy) -> impl Iterator<Item = (usize, Whole<'_>)> {
 }
 
 impl Target {
-    /// Before a change of the policy: for each new limit, the use of the one of the other sort that it replaces.
+    /// The use that each new limit takes over from the one it replaces, where one is scoped and the other is not. Call
+    /// this before the policy changes.
     pub(in crate::gate) fn crossings(&self, now: Time, new: &Policy) -> Vec<Crossing> {
         let old = self.policies.settings();
         let lacks =
@@ -78,7 +79,8 @@ impl Target {
         crossings.collect()
     }
 
-    /// After it: counts that as started now, as far as the new limit does not count as much already.
+    /// Counts the use in `crossings` as started now, as far as the new limits do not count as much already. Call this
+    /// after the policy has changed.
     pub(in crate::gate) fn cross(&mut self, now: Time, crossings: &[Crossing]) {
         for &Crossing {
             is_scoped,

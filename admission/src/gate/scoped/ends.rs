@@ -14,7 +14,7 @@ use crate::types::units::Units;
 use crate::{Amounts, CallOutcome, GrantId, Micros};
 
 impl Target {
-    /// The same values by index, but for the one of `micro_usd`.
+    /// A copy of `values` with `money` at the index of `micro_usd`, if the target has that dimension.
     pub(crate) fn with_money<T: Copy>(
         &self,
         values: &[T; DIMENSIONS_MAX],

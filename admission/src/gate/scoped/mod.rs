@@ -38,7 +38,7 @@ pub(crate) struct Scoped {
     pub(crate) route: Route,
     /// `None` under a policy without prices.
     pub(crate) bill: Option<Bill>,
-    /// What it uses at least, whatever is reserved for it; `None` if it names no upper bounds.
+    /// The units that the call uses at least, whatever is reserved for it; `None` if it names no upper bounds.
     pub(crate) least: Option<Units>,
 }
 
@@ -48,7 +48,7 @@ struct Call<'a> {
     member: Member<'a>,
     route: &'a Route,
     claim: &'a Claim,
-    /// How long its tenant's calls keep their slots.
+    /// The mean time for which calls of this tenant keep their slots.
     holding: Holding,
 }
 

@@ -28,7 +28,7 @@ pub(super) struct Progress {
     pub(super) room_in: Micros,
     /// The tightest `queue_max` that is reached in any of them.
     pub(super) full: Option<QueueMax>,
-    /// Its first possible start, if none blocks it.
+    /// The call's first possible start, if no account blocks it.
     pub(super) start: Time,
 }
 
@@ -260,8 +260,8 @@ impl Target {
         passages
     }
 
-    /// After it: sends them along their new routes, oldest first. One from a policy without accounts has no labels until
-    /// its caller returns.
+    /// After a change of the policy, enters all tickets into the queues of their new accounts, oldest first. A ticket
+    /// from a policy without accounts has no labels until its caller returns.
     pub(in crate::gate) fn enter_accounts(
         &mut self,
         now: Time,

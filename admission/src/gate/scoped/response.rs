@@ -21,7 +21,7 @@ impl Target {
         }
     }
 
-    /// What is known of the use of a call whose response broke off: only where that exceeds its charge.
+    /// The reported use of a call whose response broke off, in only those dimensions where it exceeds the charge.
     pub(in crate::gate) fn beyond_charge(
         &self,
         grant: &Grant,

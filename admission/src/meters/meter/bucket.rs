@@ -20,7 +20,7 @@ const DATE_STEP: Micros = 4_000;
 /// The use of a bucket.
 #[derive(Clone, Debug)]
 pub(super) struct Bucket {
-    /// Its level.
+    /// The bucket's level, kept as the time until which its refill is spent.
     pub(super) pacer: Pacer,
     /// Units of slow callers, by their dates.
     pub(super) aside: BTreeMap<Time, u64>,
@@ -90,7 +90,7 @@ impl Bucket {
             .min(spec.limit.cap)
     }
 
-    /// Cap time that it lacks at `now`, in nanoseconds.
+    /// How far the bucket is from full at `now`, in nanoseconds of cap time.
     fn lacking(&self, spec: &Spec, now: Time) -> i128 {
         self.pacer
             .spent_until()
@@ -170,7 +170,7 @@ impl Bucket {
         }
     }
 
-    /// Counts it as empty when a call that is sent at `latest` has arrived.
+    /// Counts the bucket as empty at the time when a call that is sent at `latest` has arrived.
     pub(super) fn assume_spent(&mut self, spec: &Spec, latest: Time) {
         let empty = latest.after(spec.total_margin());
         self.pacer.spend_until(empty.as_nanos());

@@ -6,7 +6,7 @@ use crate::types::time::Time;
 use crate::{EnforcedBy, Limit, Micros, Policy, Rules};
 use std::cmp::Reverse;
 
-/// What an old meter is to a new one.
+/// Whether a new meter can take over the use that an old one has counted.
 impl Meter {
     /// True if the old record of use can be continued as it is.
     pub(in crate::meters) fn counts_like(&self, old: &Meter, rules: Rules) -> bool {
@@ -23,7 +23,8 @@ impl Meter {
         is_alike && self.period() == old.period()
     }
 
-    /// True if it is the old limit in another size, and meters over other periods know less about its use.
+    /// True if this meter's limit is the old one in another size, and meters over other periods know less about its
+    /// use.
     fn is_resized(&self, old: &Meter, rules: Rules) -> bool {
         match (&self.counter, &old.counter) {
             (Counter::Bucket(_), Counter::Bucket(_)) => {
@@ -147,7 +148,7 @@ impl Meter {
     ) -> Option<Micros> {
         match &mut self.counter {
             Counter::Sliding(_) => {}
-            // Its dates come from the old margin, and a successor sees only the level.
+            // The units set aside are dated by the old margin, and a successor sees only the level.
             Counter::Bucket(bucket) => bucket.take_aside(&self.spec, Time::MAX),
         }
         let mut changed = Meter::new(self.limit().clone(), self.dimension_index, policy);

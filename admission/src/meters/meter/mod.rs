@@ -37,7 +37,7 @@ use spec::Spec;
 #[derive(Debug)]
 pub(super) struct Meter {
     pub(super) spec: Spec,
-    /// Index of its dimension in [`Units`].
+    /// The index of the limit's dimension in [`Units`].
     pub(super) dimension_index: usize,
     /// The variant is that of the limit's kind.
     counter: Counter,
@@ -56,14 +56,15 @@ enum Counter {
     Bucket(Bucket),
 }
 
-/// What a call needs of one limit, in units of its dimension.
+/// The room that a call needs in one limit, in units of the limit's dimension.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Need {
     /// The call's cost.
     pub(super) cost: u64,
     /// Cost of the calls ahead of it.
     pub(super) ahead: u64,
-    /// What it would add to their wait for the pacer by passing them, if it has to allow for that.
+    /// The units that the call would add to the wait of those ahead for the pacer by passing them, if it has to allow
+    /// for that.
     pub(super) passing: u64,
     /// Headroom for a higher priority.
     pub(super) room: u64,
@@ -75,7 +76,7 @@ pub(super) struct Need {
     pub(super) skip_pacer: bool,
 }
 
-/// What decides how much credit a paced limit may have saved up at a start.
+/// The inputs that decide how much credit a paced limit may have saved up at a start.
 #[derive(Clone, Copy)]
 pub(crate) struct Pace<'a> {
     /// The largest cost charged so far, in each dimension.
@@ -108,7 +109,7 @@ impl Meter {
         &self.spec.limit
     }
 
-    /// Its cap and its pace, in units per period.
+    /// The limit's cap and pace, in units per period.
     pub(super) fn rates(&self) -> (u64, u64) {
         (self.limit().cap, self.spec.pace)
     }
@@ -151,7 +152,7 @@ impl Meter {
         }
     }
 
-    /// What it has to give to a prepaid grant.
+    /// The capacity that the limit can give to a prepaid grant.
     pub(super) fn supply(&self, now: Time, horizon: Micros) -> Supply {
         let (limit, largest) = (self.limit(), self.largest_fitting());
         let freed = |time| freed_in(time, self.spec.pace, self.spec.period);
@@ -268,7 +269,7 @@ impl Meter {
                 sliding.pacer.cap_debt(self.spec.debt_max(now));
                 (self.spec.limit.cap, self.spec.pace) = (cap, pace);
             }
-            // Its level would stand for other units.
+            // A bucket's level would stand for other units under another cap.
             Counter::Bucket(_) => {}
         }
     }
@@ -281,7 +282,7 @@ impl Meter {
                 sliding.pacer.correct(self.spec.cap_time(units));
                 sliding.pacer.cap_debt(self.spec.debt_max(now));
             }
-            // Its pacer is its whole record.
+            // A bucket's pacer is its whole record of use, so a delay would count as use.
             Counter::Bucket(_) => {}
         }
     }

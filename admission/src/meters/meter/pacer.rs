@@ -14,7 +14,7 @@ use std::collections::VecDeque;
 /// A start, and how far its credit was below the burst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Mark {
-    /// Not before the start of the previous mark.
+    /// The time of the start, which is not before that of the previous mark.
     start: Time,
     /// Missing credit in nanoseconds of cap time; 0 if it was full.
     deficit: i128,

@@ -26,22 +26,22 @@ pub(super) struct Sliding {
     pub(super) pacer: Pacer,
     /// The log of the starts that still count.
     pub(super) window: Window,
-    /// The same calls with the certain part of each cost at its start, and the rest at its end. `None` while that makes
-    /// no difference.
+    /// A second log, with the certain part of each cost at the call's start and the rest at its end. `None` while that
+    /// makes no difference.
     pub(super) by_ends: Option<Box<Window>>,
 }
 
 /// The most that the pacer may have saved up at a start.
 #[derive(Clone, Copy)]
 pub(super) struct Credit {
-    /// In nanoseconds of cap time.
+    /// The credit, in nanoseconds of cap time.
     burst: i128,
-    /// True if it also makes up for the slowness of the caller.
+    /// True if the credit also makes up for the slowness of the caller.
     for_slow_caller: bool,
 }
 
 impl Sliding {
-    /// Without use. Each start counts for the limit's period and the whole margin.
+    /// A sliding limit without use. Each start counts for the limit's period and the whole margin.
     pub(super) fn new(limit: &Limit, margin: Margin) -> Sliding {
         Sliding {
             pacer: Pacer::new(),
@@ -77,7 +77,7 @@ impl Sliding {
         let whole = spec.limit.cap.max(1);
         let left = whole.saturating_sub(lent);
         let (cap, soonest) = if lent > 0 && need.cost.max(1) > left {
-            // It has to wait for loans to come back, and nobody knows when they will.
+            // The call has to wait for loans to come back, and nobody knows when they will.
             (whole, now.after(RECALL_TAKES))
         } else {
             (left, now)
@@ -108,7 +108,7 @@ impl Sliding {
             .window
             .room_at(now, rest.saturating_add(allowance), cap);
         if let Some(log) = &self.by_ends {
-            // It has no estimates, and needs room only for the calls that end while this one is on its way.
+            // This log has no estimates, and needs room only for the calls that end while this one is on its way.
             fits = fits.max(log.room_at(now, rest.saturating_add(allowance / 2), cap));
         }
         let logged = fits.after(cycles.saturating_mul(spec.period));

@@ -50,7 +50,8 @@ impl Spec {
         Share::from_nanos(share)
     }
 
-    /// What counts of a call that has `used` these units and `reserved` those.
+    /// The units that the limit counts for a call: those `used`, or at least those `reserved` if the provider counts
+    /// reservations.
     pub(in crate::meters) fn counted(&self, used: u64, reserved: u64) -> u64 {
         match self.limit.provider_counts {
             ProviderCounts::Use => used,

@@ -25,7 +25,7 @@ struct Stored {
     unknown_until: Option<Time>,
     lent: u64,
     by_ends: Option<Box<Window>>,
-    /// `None` if it is the cap.
+    /// The pace, in units per period; `None` if it equals the cap.
     pace: Option<u64>,
 }
 

@@ -70,7 +70,7 @@ impl Window {
         self.variance
     }
 
-    /// The same of those that still count at `now`, even if the log was not expired up to then.
+    /// The variance of the estimates that still count at `now`, even if the log was not expired up to then.
     pub(super) fn variance_at(&self, now: Time) -> u128 {
         let expired = (self.bins.iter()).take_while(|bin| self.expires_at(bin.number) <= now);
         expired.fold(self.variance, |sum, bin| sum.saturating_sub(bin.variance))
@@ -215,8 +215,8 @@ impl Window {
         None
     }
 
-    /// The same starts under another period. Each is dated to the end of its quantum, or to `latest`, when the last
-    /// one was, so no use expires early, and then `delay` later.
+    /// A copy of this log under another period. Each start is dated to the end of its quantum, or to `latest`, when the
+    /// last one was, so no use expires early, and then `delay` later.
     pub(super) fn with_period(&self, period: Micros, latest: Time, delay: Micros) -> Window {
         let mut other = Window::new(period);
         for &Bin {
