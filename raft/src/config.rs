@@ -83,7 +83,7 @@ impl Config {
         }
     }
 
-    /// What this node says about itself.
+    /// This node's addresses, zone and region, as it tells them to the cluster.
     pub(crate) fn profile(&self) -> Profile {
         self.members.get(&self.node).cloned().unwrap_or_default()
     }

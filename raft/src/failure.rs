@@ -4,7 +4,7 @@
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{what}: {why}")]
 pub struct Failure {
-    /// What failed, such as a group's core or the log writer.
+    /// The part that failed, such as a group's core or the log writer.
     pub what: String,
     /// The cause.
     pub why: String,

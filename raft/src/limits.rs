@@ -272,7 +272,7 @@ pub const CATALOG_RETRY_AFTER: Duration = Duration::from_millis(20);
 pub const CATALOG_SNAPSHOT_ENTRIES: u64 = 128;
 /// Records of the audit trail; the oldest go first. Part of the stored format, like the next two: replicas must agree.
 pub const TRAIL_RECORDS: usize = 20_000;
-/// Bytes of their texts. Each snapshot of group 0 writes them all.
+/// Bytes of the texts in the audit trail. Each snapshot of group 0 writes them all.
 pub const TRAIL_BYTES: usize = 8 * MIB;
 /// Changes whose ids group 0 remembers: more than it commits while one is sent again.
 pub const CHANGES_REMEMBERED: usize = 4096;

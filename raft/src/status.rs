@@ -67,7 +67,7 @@ pub enum Role {
 pub struct Leadership {
     /// The leader, if one is known and was heard from recently.
     pub leader: Option<NodeId>,
-    /// Its term, or the last term seen.
+    /// The leader's term, or the last term seen.
     pub term: u64,
 }
 

@@ -103,7 +103,7 @@ pub struct Applied {
     pub operations: Vec<Operation>,
     /// One outcome per operation.
     pub outcomes: Vec<Outcome>,
-    /// With each outcome its settlement, if this node proposed the entry; otherwise empty.
+    /// The settlement of each outcome, if this node proposed the entry; otherwise empty.
     pub settlements: Vec<Option<Settlement>>,
 }
 

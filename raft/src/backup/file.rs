@@ -26,7 +26,7 @@ use weir_admission::{ShardId, State};
 const MAGIC: &[u8] = b"WEIRBACK";
 const FORMAT: u32 = 1;
 const HEADER_BYTES: usize = 60;
-/// Where in a header the length of the body is.
+/// The offset in a header at which the length of the body is stored.
 const LENGTH_AT: usize = 48;
 
 /// The head or one shard.
@@ -39,7 +39,7 @@ pub(super) struct Part {
 }
 
 impl Part {
-    /// Its bytes in the file: header and body.
+    /// The part's bytes in the file: header and body.
     pub(super) fn encode(&self) -> [Bytes; 2] {
         let mut header = MAGIC.to_vec();
         header.put_u32_le(FORMAT);
@@ -114,7 +114,7 @@ pub struct BackupFile {
     file: Arc<dyn DiskFile>,
     path: PathBuf,
     head: Head,
-    /// Where the part of each shard begins.
+    /// The offset in the file at which each shard's part begins.
     offsets: Vec<u64>,
 }
 
@@ -182,7 +182,7 @@ impl BackupFile {
         })
     }
 
-    /// What it holds besides the shards.
+    /// Everything that the backup holds besides the shards.
     pub fn head(&self) -> &Head {
         &self.head
     }

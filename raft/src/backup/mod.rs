@@ -59,7 +59,7 @@ pub enum RestoreError {
     Unfit {
         /// The file or directory.
         path: PathBuf,
-        /// What is wrong.
+        /// What is wrong with the file or directory.
         why: String,
     },
     /// The new node's configuration or clock is wrong.

@@ -18,13 +18,13 @@ pub struct Remains {
 /// The newest copy of a shard.
 #[derive(Debug)]
 pub struct ShardCopy {
-    /// Its state.
+    /// The shard's state.
     pub state: State,
-    /// Its last entry.
+    /// The position of the last entry in the copy.
     pub position: LogPosition,
-    /// Where it was found.
+    /// Where the copy was found.
     pub origin: Origin,
-    /// True if it certainly holds all that the shard has answered.
+    /// True if the copy certainly holds all that the shard has answered.
     pub is_complete: bool,
 }
 
@@ -158,7 +158,8 @@ fn merge(head: Head, other: Head) -> Result<Head, String> {
     })
 }
 
-/// True if the other voters cannot have committed anything alone. A group that is moving has two sets of them.
+/// True if the voters other than the `witnesses` cannot have committed anything alone. A group that is moving has two
+/// sets of voters.
 fn meet_every_quorum(witnesses: &BTreeSet<u64>, voters: &[BTreeSet<u64>]) -> bool {
     let meet = |voters: &BTreeSet<u64>| 2 * voters.intersection(witnesses).count() >= voters.len();
     !voters.is_empty() && voters.iter().all(meet)

@@ -90,7 +90,7 @@ impl Groups {
 async fn snapshot_from(raft: &Raft, index: u64) -> io::Result<Snapshot> {
     let is_taken = |metrics: &Metrics| metrics.snapshot.is_some_and(|id| id.index >= index);
     loop {
-        // It is ignored while another is taken, which may have begun too early.
+        // The trigger is ignored while another snapshot is taken, which may have begun too early.
         raft.trigger().snapshot().await.map_err(io::Error::other)?;
         if raft
             .wait(Some(SUPERVISE_EVERY))

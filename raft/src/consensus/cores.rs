@@ -14,7 +14,7 @@ use openraft::SnapshotPolicy;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What all cores of a node share. Cheap to clone.
+/// The resources that all Raft cores of a node share. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Cores {
     pub(crate) config: Arc<Config>,

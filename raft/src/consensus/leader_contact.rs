@@ -27,7 +27,7 @@ impl LeaderContact {
         *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }
 
-    /// True if that was less than `silence` ago.
+    /// True if entries or a heartbeat arrived less than `silence` ago.
     pub(crate) fn heard_within(&self, silence: Duration) -> bool {
         self.last_heard().is_some_and(|at| at.elapsed() < silence)
     }

@@ -13,7 +13,7 @@ use std::io;
 /// The released name of this module in log filters.
 const LOG: &str = "weir_raft::machine";
 
-/// What a group replicates.
+/// The state machine of a group: a shard's, or the catalog's.
 #[derive(Clone)]
 pub(crate) enum Machine {
     Shard(ShardMachine),

@@ -16,7 +16,7 @@ use tokio::time::{sleep, sleep_until};
 /// The released name of this module in log filters.
 const LOG: &str = "weir_raft::supervisor";
 
-/// What the leader that is published depends on: a core's vote, role, leader and membership.
+/// The metrics on which the published leader depends: a core's vote, role, leader and membership.
 fn standing(server: &ServerMetrics) -> (Vote, ServerState, Option<u64>, Option<LogId>) {
     let membership = *server.membership_config.log_id();
     (server.vote, server.state, server.current_leader, membership)
@@ -140,8 +140,8 @@ impl Supervisor {
         matches!(heard, Ok(Ok(Some(at))) if at.elapsed() < silence_max)
     }
 
-    /// False after a start, while the core names the leader of its stored vote. A rolling restart must not take that for
-    /// readiness.
+    /// True if this node leads, or has heard from a leader since it started. Until then the core names the leader of
+    /// its stored vote, which a rolling restart must not take for readiness.
     fn has_met_leader(&self) -> bool {
         self.group.contact().last_heard().is_some() || self.group.leads()
     }

@@ -44,7 +44,7 @@ impl Consensus {
             Some(false) if self.connections().peer_view().gossip_arrives(to) => {
                 return Err(TransferError::Declined(to));
             }
-            // One whose gossip does not arrive has declined because it could not ask for votes.
+            // A node whose gossip does not arrive has declined because it could not ask for votes.
             Some(false) | None => return Err(TransferError::NotReady(to)),
         }
         let term = self.metrics().current_term;

@@ -13,8 +13,8 @@ use crate::{Config, Host};
 pub(super) enum Joining {
     No,
     Yes,
-    /// Its identity is both that of a founder and that of a founder's successor whose join was interrupted. Only the
-    /// founder can have entries in its log.
+    /// The node joins only if its log is empty. Its identity fits both a founder and a founder's successor whose join
+    /// was interrupted, and only the founder can have entries in its log.
     IfEmpty,
 }
 

@@ -84,7 +84,7 @@ impl Groups {
         Box::pin(start::start(config, host))
     }
 
-    /// What this node runs on.
+    /// The disks, clocks, threads and network on which this node runs.
     pub fn host(&self) -> &Host {
         &self.inner.host
     }

@@ -62,7 +62,7 @@ pub(crate) async fn start(config: Config, host: Host) -> Result<Groups, StartErr
     }
 }
 
-/// What all groups share during start.
+/// The resources that all groups share while the node starts.
 struct Starter {
     cores: Cores,
     identity: Identity,
@@ -260,7 +260,7 @@ impl Starter {
             forced_purge,
             machines,
         };
-        // It starts the next core, if the replica is deleted.
+        // The maintenance task starts the next core, if the replica is deleted.
         self.spawn_on(&thread, maintenance.run());
         Ok(group)
     }

@@ -12,15 +12,15 @@ pub trait Observer: Send + Sync {
 /// A committed entry and its effect on one replica.
 #[derive(Clone, Copy)]
 pub struct AppliedEntry<'a> {
-    /// Whose log it is in.
+    /// The shard whose log has the entry.
     pub shard: ShardId,
     /// The term of the leader that wrote it.
     pub term: u64,
-    /// Its position in the log.
+    /// The entry's position in the log.
     pub index: u64,
-    /// As the leader wrote it; zero without operations.
+    /// The cluster time that the leader stamped on the entry; zero for an entry without operations.
     pub stamp: Stamp,
-    /// Empty for Raft's own entries.
+    /// The entry's operations; empty for Raft's own entries.
     pub operations: &'a [Operation],
     /// One for each operation.
     pub outcomes: &'a [Outcome],

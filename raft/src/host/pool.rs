@@ -42,13 +42,13 @@ pub struct Spawner(Option<Arc<Runtime>>);
 
 #[derive(Debug)]
 struct Runtime {
-    /// Among the threads of its kind, from 0.
+    /// The thread's number among those of its kind, from 0.
     number: usize,
     handle: Handle,
 }
 
 impl Spawner {
-    /// That of the calling thread, if that is one which serves only clients.
+    /// The spawner of the calling thread, if that thread serves only clients.
     pub fn of_client_thread() -> Option<Spawner> {
         CLIENT_THREAD.with(|it| it.get().cloned())
     }
@@ -109,7 +109,8 @@ pub struct Spawners {
 }
 
 impl Threads {
-    /// Where one of so many shards runs. Call it, and use the result, on the main thread.
+    /// The spawner of the thread that runs `shard`, out of this many `shards`. Call it, and use the result, on the main
+    /// thread.
     pub fn of_shard(&self, shard: ShardId, shards: u32) -> Spawner {
         let Threads::Pooled(spawners) = self else {
             return Spawner::default();
@@ -127,7 +128,7 @@ impl Threads {
         ThreadPlan { shards, clients }
     }
 
-    /// Where the connections of clients are served: at least one, in the order of their numbers.
+    /// The spawners of the threads that serve the connections of clients: at least one, in the order of their numbers.
     pub fn of_clients(&self) -> Vec<Spawner> {
         match self {
             Threads::Pooled(spawners) if !spawners.clients.is_empty() => spawners.clients.clone(),
@@ -156,10 +157,10 @@ fn thread_of(shard: ShardId, shards: u32, threads: usize) -> usize {
 /// A task may hold a timer or a socket of another thread's runtime, and panics if it polls one whose runtime is gone. So all
 /// threads pause before any runtime ends, and the main thread must poll no task after it has dropped the pool.
 pub struct ThreadPool {
-    /// Dropping these makes the threads pause, and then end.
+    /// Dropping the senders in `pause` makes the threads pause, and dropping those in `end` makes them end.
     pause: Vec<oneshot::Sender<()>>,
     end: Vec<SyncSender<()>>,
-    /// Nothing is sent on these. They are disconnected once all threads have paused, and ended.
+    /// Nothing is sent on `paused` and `ended`. They are disconnected once all threads have paused, and ended.
     paused: Receiver<()>,
     ended: Receiver<()>,
     end_within: Duration,

@@ -16,7 +16,7 @@ impl Random {
         Random(Arc::new(Mutex::new(StdRng::from_os_rng())))
     }
 
-    /// The same sequence for the same seed, so its secrets are none: for simulation.
+    /// A generator for simulations. The same seed gives the same sequence, so nothing that it makes is secret.
     pub fn seeded(seed: u64) -> Random {
         Random(Arc::new(Mutex::new(StdRng::seed_from_u64(seed))))
     }

@@ -13,12 +13,12 @@ use tokio::time::{Sleep, sleep};
 /// A host's threads.
 #[derive(Clone)]
 pub enum Threads {
-    /// Those of the operating system, for what blocks. All tasks run on the thread that starts the node.
+    /// Threads of the operating system do the work that blocks. All tasks run on the thread that starts the node.
     Real,
-    /// The same, and those of a [`ThreadPool`](super::ThreadPool) for shards and clients.
+    /// Like `Real`, with the threads of a [`ThreadPool`](super::ThreadPool) for shards and clients.
     Pooled(Arc<Spawners>),
-    /// None, since their order cannot be replayed. Everything runs on the node's runtime, and takes as long as the
-    /// scheduler says.
+    /// There are no threads, since their order cannot be replayed. Everything runs on the node's runtime, and takes as
+    /// long as the scheduler says.
     Simulated(Arc<dyn Scheduler>),
 }
 
@@ -28,7 +28,7 @@ pub trait Scheduler: Send + Sync {
     fn delay(&self, work: Work) -> Duration;
 }
 
-/// What a [`Scheduler`] can delay.
+/// A kind of work that a [`Scheduler`] can delay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Work {
     /// One step of a task, up to its next wait.
@@ -84,7 +84,7 @@ impl Threads {
         poll_fn(|cx| scheduler_wait.poll(work, cx)).await;
     }
 
-    /// The same task, with each step up to the scheduler.
+    /// Wraps a task so that the scheduler of a simulation can delay each of its steps.
     pub(crate) fn scheduled<F: Future>(&self, task: F) -> impl Future<Output = F::Output> + use<F> {
         let mut scheduler_wait = self.scheduler_wait();
         async move {
@@ -97,7 +97,7 @@ impl Threads {
         }
     }
 
-    /// For something that is polled by hand, such as a socket.
+    /// Lets the scheduler delay something that is polled by hand, such as a socket.
     pub fn scheduler_wait(&self) -> SchedulerWait {
         SchedulerWait {
             threads: self.clone(),

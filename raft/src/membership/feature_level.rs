@@ -20,8 +20,8 @@ const _: () = assert!(
     "no shard can switch to the newest rules until a feature level names them"
 );
 
-/// What all nodes of a cluster understand. A level never goes back; until it is raised, any node can be rolled back to a
-/// program that knows it.
+/// The number that says which rules, formats and features all nodes of a cluster understand. A level never goes back;
+/// until it is raised, any node can be rolled back to a program that knows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct FeatureLevel(pub u32);
 
@@ -63,7 +63,7 @@ impl fmt::Display for FeatureLevel {
 pub struct FeatureLevels(&'static [(FeatureLevel, Rules)]);
 
 impl FeatureLevels {
-    /// Those of this program.
+    /// The levels that this program knows.
     pub const KNOWN: FeatureLevels = FeatureLevels(LEVELS);
 
     /// The highest of them.

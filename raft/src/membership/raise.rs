@@ -25,7 +25,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// An operator's request to raise the feature level to the highest that every member allows.
 #[derive(Clone, Debug, Default)]
 pub struct Raise {
-    /// Who makes it, for the audit trail.
+    /// The principal that makes the request, for the audit trail.
     pub who: String,
     /// Members that are lost for good. They are not asked, and are removed if the level is raised.
     pub lost: BTreeSet<NodeId>,
@@ -33,13 +33,13 @@ pub struct Raise {
     pub verbatim_targets: BTreeSet<String>,
 }
 
-/// What came of a [`Raise`] that was not refused.
+/// The result of a [`Raise`] that was not refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RaiseOutcome {
     /// The cluster's level now.
     pub level: FeatureLevel,
-    /// True if this request raised it. Otherwise nothing was written, and no member was removed.
+    /// True if this request raised the level. Otherwise nothing was written, and no member was removed.
     pub was_raised: bool,
 }
 
@@ -62,14 +62,14 @@ impl RaiseOutcome {
 /// Why the feature level was not raised.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RaiseError {
-    /// Nothing happened.
+    /// Not every member says that it allows the next level, so nothing was changed.
     #[error("not every member says that it allows feature level {level}")]
     Members {
         /// The next level that the cluster could be raised to.
         level: FeatureLevel,
-        /// Those with an older program, or that are configured to stay below that level.
+        /// The members that run an older program, or are configured to stay below that level.
         older: Vec<NodeId>,
-        /// Those that do not answer.
+        /// The members that do not answer.
         silent: Vec<NodeId>,
     },
     /// A lost member cannot be removed. Nothing happened.
@@ -146,7 +146,7 @@ impl Raise {
 
     fn remove_lost(&self, catalog: &mut Catalog) -> Result<(), MemberError> {
         for &node in &self.lost {
-            // One that is being replaced keeps its invitation to return.
+            // A member that is being replaced keeps its invitation to return.
             let state = catalog.members.get(&node).map(|member| member.state);
             if !matches!(state, Some(MemberState::Leaving { .. })) {
                 catalog.remove(node)?;
@@ -177,7 +177,7 @@ struct Survey<'a> {
     own: NodeId,
     /// The catalog from before the question.
     asked: &'a Catalog,
-    /// Of this node, and of the peers that answered.
+    /// The highest level that this node allows, and that of each peer that answered.
     allowed: BTreeMap<NodeId, FeatureLevel>,
 }
 

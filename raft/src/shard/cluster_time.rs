@@ -19,7 +19,7 @@ pub(crate) struct Anchor {
     pub(crate) term: u64,
     /// The last stamp before the term.
     stamp: Stamp,
-    /// When it was applied or loaded here, on the local clock.
+    /// When that stamp was applied or loaded on this node, on the local clock.
     at: Duration,
 }
 

@@ -68,7 +68,7 @@ impl ReplicaMaintenance {
         drop(consensus.raft().shutdown().await);
         // Applying and snapshots go on for a moment after the core.
         self.machines.closed().await;
-        // It may have been called back meanwhile.
+        // The replica may have been placed on this node again meanwhile.
         if !consensus.is_replica() {
             self.log.clear().await?;
             let (snapshots, state) = (Arc::clone(&self.snapshots), self.group.clear());

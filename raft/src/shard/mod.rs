@@ -242,9 +242,9 @@ impl Group {
         self.consensus().leadership()
     }
 
-    /// Where to send callers. It gives up on a silent leader sooner than [`Group::leadership`], whose changes wake all
-    /// waiting calls and decide readiness. Callers would otherwise go back and forth between this node and a dead one.
-    /// They are not told that there is no quorum, since only this node may be cut off.
+    /// The leader to which callers are sent. This gives up on a silent leader sooner than [`Group::leadership`], whose
+    /// changes wake all waiting calls and decide readiness. Callers would otherwise go back and forth between this node
+    /// and a dead one. They are not told that there is no quorum, since only this node may be cut off.
     pub fn route(&self) -> Leadership {
         self.consensus().route()
     }
@@ -290,7 +290,7 @@ impl Group {
                 self.consensus().redirect(forward)
             }
             RaftError::APIError(_) => ProposeError::NoQuorum,
-            // Its core is being replaced.
+            // The group's core is being replaced.
             RaftError::Fatal(_) if !self.is_replica() => ProposeError::NotLeader {
                 leader: self.consensus().leader(),
             },

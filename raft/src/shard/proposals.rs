@@ -66,7 +66,7 @@ impl Proposals {
         }
     }
 
-    /// Takes what these bytes decode to, if it is kept.
+    /// Takes the stamp and the operations that these bytes decode to, if that proposal is still kept.
     pub(crate) fn take(&self, encoded: &[u8]) -> Option<(Stamp, Vec<Operation>)> {
         let all = &mut self.lock().by_number;
         let (&number, _) = all.iter().find(|(_, kept)| kept.encoded == encoded)?;

@@ -15,7 +15,7 @@ use weir_admission::{Operation, Outcome, Settlement, Stamp};
 /// A committed and applied batch.
 #[derive(Debug)]
 pub struct Committed {
-    /// Index of its log entry. Index and offset identify each grant in it.
+    /// The index of the batch's log entry. Index and offset identify each grant in it.
     pub index: u64,
     /// The entry's stamp.
     pub stamp: Stamp,
@@ -23,7 +23,7 @@ pub struct Committed {
     pub operations: Vec<Operation>,
     /// One outcome per operation.
     pub outcomes: Vec<Outcome>,
-    /// With each outcome its settlement, if the operation ended a grant.
+    /// The settlement of each operation that ended a grant, in the order of the outcomes.
     pub settlements: Vec<Option<Settlement>>,
 }
 

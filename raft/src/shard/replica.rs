@@ -63,7 +63,7 @@ struct Inner {
     time: ClusterTime,
     /// Applied since the last snapshot began.
     unsaved: Unsaved,
-    /// What the snapshot in progress covers; unsaved again if it fails.
+    /// The part of the log that the snapshot in progress covers. It counts as unsaved again if the snapshot fails.
     saving: Unsaved,
     /// Bytes of the state in the last snapshot.
     snapshot_bytes: u64,

@@ -21,7 +21,7 @@ pub(crate) struct ShardMachine {
     replica: Arc<Replica>,
     snapshots: Arc<SnapshotStore>,
     log: GroupLog,
-    /// Its sender learns when nothing writes to the replica or its snapshots any more.
+    /// Tells its sender, by being dropped, that nothing writes to the replica or its snapshots any more.
     _alive: watch::Receiver<()>,
 }
 
@@ -114,7 +114,7 @@ impl ShardMachine {
         {
             Ok(newest) => Ok(newest.map(Snapshot::from)),
             Err(error) => {
-                // It would end the group, although the state in memory is intact.
+                // Returning the error would end the group, although the state in memory is intact.
                 let shard = self.replica.shard().0;
                 tracing::warn!(target: LOG, shard, %error, "no snapshot can be read, so a new one is taken");
                 self.take_snapshot().await.map(Some)

@@ -21,9 +21,9 @@ pub enum UpgradeError {
     /// Not every voter says that it knows the newest rules.
     #[error("not every voter says that it knows the newest rules")]
     Voters {
-        /// Those that know only older ones.
+        /// The voters that know only older rules.
         older: Vec<NodeId>,
-        /// Those that do not answer.
+        /// The voters that do not answer.
         silent: Vec<NodeId>,
     },
     /// The switch was not committed, or not in time.
@@ -122,8 +122,8 @@ impl Group {
         }
     }
 
-    /// None if there is a catalog. Otherwise the others by the applied membership, which is complete once an entry of the
-    /// leader's term is applied.
+    /// The voters to ask which rules they know: none if there is a catalog, and otherwise all others in the applied
+    /// membership. That membership is complete once an entry of the leader's term is applied.
     fn voters_to_ask(&self) -> Vec<NodeId> {
         if self.consensus().connections().catalog().get().is_some() {
             return Vec::new();

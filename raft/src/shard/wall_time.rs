@@ -15,7 +15,7 @@ use weir_admission::WallTime;
 /// Microseconds by which a wall clock is ahead of this node's monotonic clock.
 type Offset = i128;
 
-/// What the answers say about the median of all voters' clocks. Those that are silent might show any time.
+/// The median of all voters' wall clocks, as far as the answers tell it. A voter that is silent might show any time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Median {
     /// The latest time that a majority of the voters has reached.

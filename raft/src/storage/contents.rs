@@ -11,11 +11,11 @@ use std::path::Path;
 pub enum Contents {
     /// No node has started on it.
     Empty,
-    /// It has no catalog: its founding or join is not complete, or its cluster is below feature level 3.
+    /// The directory has no catalog: its founding or join is not complete, or its cluster is below feature level 3.
     NoCatalog,
-    /// It belongs to a cluster, of which this is the last catalog that its node saw.
+    /// The directory belongs to a cluster, of which this is the last catalog that its node saw.
     Catalog(Box<Catalog>),
-    /// It cannot be read. Starting on it tells why.
+    /// The directory cannot be read. Starting on it tells why.
     Unreadable,
 }
 

@@ -42,7 +42,7 @@ pub(crate) const NAME: &str = "identity";
 pub(crate) const LOCK: &str = "lock";
 /// Hex digits of a cluster id.
 const CLUSTER_DIGITS: usize = 32;
-/// What to do with a node whose directory is of no use.
+/// The advice for a node whose directory is of no use.
 const REPLACE: &str = "treat it as lost, as docs/operate/runbook.md describes: run `weir ctl member replace` with its id, and \
                        start it with --join on an empty directory";
 
@@ -78,7 +78,7 @@ impl DirectoryId {
         drawn.unwrap_or(DirectoryId::FIRST)
     }
 
-    /// As sent over the wire.
+    /// The id as it is sent over the wire.
     pub fn number(self) -> u64 {
         self.0.get()
     }
@@ -144,7 +144,7 @@ pub enum IdentityError {
     Dismissed {
         /// The file that says so.
         path: PathBuf,
-        /// Its text.
+        /// The text of that file.
         why: String,
     },
     /// The file is damaged.
@@ -152,7 +152,7 @@ pub enum IdentityError {
     Unreadable {
         /// The identity file.
         path: PathBuf,
-        /// What is wrong.
+        /// What is wrong with the file.
         why: String,
     },
     /// The directory was written by a newer version.
@@ -163,7 +163,7 @@ pub enum IdentityError {
     Format {
         /// The identity file.
         path: PathBuf,
-        /// Its format.
+        /// The file's format.
         found: u32,
         /// The newest format that this version reads.
         newest: u32,
@@ -194,7 +194,7 @@ pub enum IdentityError {
     },
 }
 
-/// What lets a node start on a directory in which `what` is `found`.
+/// The advice that lets a node start on a directory in which `what` is `found`.
 fn remedy_for_other(what: &str, found: &str) -> String {
     if what == "node" {
         return format!("start it with --node-id {found}");

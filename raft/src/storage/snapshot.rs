@@ -56,7 +56,7 @@ pub enum SnapshotError {
     Damaged {
         /// The file.
         path: PathBuf,
-        /// What is wrong.
+        /// What is wrong with the file.
         why: String,
     },
     /// The file was written by a newer version.
@@ -64,7 +64,7 @@ pub enum SnapshotError {
     Format {
         /// The file.
         path: PathBuf,
-        /// Its format.
+        /// The file's format.
         found: u32,
         /// The newest format that this version reads.
         newest: u32,
@@ -96,7 +96,7 @@ impl From<SnapshotError> for io::Error {
 /// A snapshot read from disk.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Loaded {
-    /// Its position and membership.
+    /// The snapshot's position and membership.
     pub meta: SnapshotMeta,
     /// The state's bytes.
     pub state: Bytes,
@@ -149,7 +149,7 @@ impl SnapshotStore {
             damaged: Mutex::default(),
             saving: Mutex::default(),
         };
-        // Their names contain the position, so no later snapshot would overwrite them.
+        // The names of temporary files contain the position, so no later snapshot would overwrite them.
         for name in store.names(TEMPORARY)? {
             store.remove(&name)?;
         }

@@ -418,7 +418,7 @@ mod tests {
     async fn the_reason_for_a_failed_snapshot_is_logged_once() {
         let lines = Arc::new(AtomicUsize::new(0));
         let _scope = tracing::subscriber::set_default(Lines(Arc::clone(&lines)));
-        // It has no address, so sending fails at once.
+        // Node 3 has no address, so sending fails at once.
         let mut client = client(&connections(), 3);
         for _attempt in 0..3 {
             let sending = Box::pin(send(&mut client, Bytes::new()));

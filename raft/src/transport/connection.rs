@@ -56,12 +56,12 @@ pub(crate) struct Connection {
     peer: Arc<Peer>,
 }
 
-/// What outlives a connection to a peer, and its address.
+/// The state of a peer that outlives a connection to it, and a change of its address.
 #[derive(Default)]
 struct Peer {
-    /// It has said that it knew this node with another directory. Silence does not take that back.
+    /// True once the peer has said that it knew this node with another directory. Silence does not take that back.
     knew_other_directory: AtomicBool,
-    /// Notified when it should get gossip before the next is due.
+    /// Notified when the peer should get gossip before the next is due.
     gossip_now: Notify,
 }
 
@@ -196,7 +196,7 @@ impl Connection {
             .store(knew_other, Ordering::Relaxed);
     }
 
-    /// What a failed call says about the peer.
+    /// Why the peer gave no answer, judged by the status of the failed call.
     pub(crate) fn miss(&self, status: &Status) -> Miss {
         let code = status.code();
         // This founder was removed. A node that has a catalog may only be ahead of the peer.

@@ -67,7 +67,7 @@ impl Connections {
         &self.inner.peer_view
     }
 
-    /// What a group knows of pulses.
+    /// The rest state of a group, which records its pulses. It is created on first use.
     pub(crate) fn rest(&self, group: GroupId) -> Rest {
         let rests = self.inner.rests.lock();
         let mut rests = rests.unwrap_or_else(PoisonError::into_inner);
@@ -84,7 +84,7 @@ impl Connections {
         Arc::clone(&self.inner.snapshots)
     }
 
-    /// What limits the bytes to a peer, if the group is moving there.
+    /// The throttle for the bytes to a peer, if the group is moving there.
     pub(super) fn throttle(&self, group: GroupId, peer: NodeId) -> Option<Throttle> {
         let is_new = self
             .catalog()

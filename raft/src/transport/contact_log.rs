@@ -16,7 +16,7 @@ impl MissLog {
     /// Takes the error of an exchange, or `None` if it was answered.
     pub(crate) fn note(&mut self, connection: &Connection, error: Option<Status>) {
         let miss = error.as_ref().map(|status| connection.miss(status));
-        // That is usual while a node joins or leaves. A refusal by this node is logged where it is made.
+        // An unusable peer is usual while a node joins or leaves. A refusal by this node is logged where it is made.
         if miss == Some(Miss::Unusable) || std::mem::replace(&mut self.0, miss) == miss {
             return;
         }

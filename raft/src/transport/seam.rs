@@ -24,19 +24,19 @@ use weir_proto::peer::v1::Envelope;
 pub enum PeerBody {
     /// A request for a vote or a pre-vote.
     Vote,
-    /// Its answer.
+    /// The answer to a request for a vote or a pre-vote.
     VoteAnswer,
     /// An append request.
     Append,
-    /// Its answer.
+    /// The answer to an append request.
     AppendAnswer,
     /// A leadership transfer.
     Transfer,
-    /// Its answer.
+    /// The answer to a leadership transfer.
     TransferAnswer,
     /// The question whether a node accepts leadership, which has an empty body.
     TakesLead,
-    /// Its answer.
+    /// The answer to whether a node accepts leadership.
     TakesLeadAnswer,
     /// The header of a snapshot.
     SnapshotHeader,
@@ -46,17 +46,17 @@ pub enum PeerBody {
     RulesAnswer,
     /// A gossip message.
     GossipMessage,
-    /// Its answer.
+    /// The answer to a gossip message.
     GossipResponse,
     /// A request to join.
     JoinRequest,
     /// A request to the leader of group 0.
     Catalog,
-    /// Its answer.
+    /// The answer of the leader of group 0.
     CatalogAnswer,
     /// A pulse.
     Pulse,
-    /// Its answer.
+    /// The answer to a pulse.
     PulseAnswer,
 }
 

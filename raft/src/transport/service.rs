@@ -36,7 +36,7 @@ struct Inner {
     connections: Connections,
     gossip: Gossip,
     catalog: CatalogHandle,
-    /// In order of their numbers.
+    /// All groups, in order of their numbers.
     groups: Vec<Consensus>,
     snapshots: Semaphore,
     host: Host,

@@ -38,7 +38,7 @@ impl Throttle {
     }
 }
 
-/// The same messages, each after the time that its `bytes` take, if there is a throttle.
+/// Delays each message by the time that its `bytes` take, if there is a throttle.
 pub(super) fn throttled<T: Send + 'static>(
     messages: impl Stream<Item = T> + Send + 'static,
     throttle: Option<Throttle>,

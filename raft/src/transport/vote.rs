@@ -7,7 +7,7 @@
 use crate::types::{LogId, Vote, VoteRequest};
 use serde::{Deserialize, Serialize};
 
-/// Its fields, in their order, are on the wire.
+/// A request for a vote or a pre-vote. Its fields, in their order, are on the wire.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct VoteMessage {
     vote: Vote,

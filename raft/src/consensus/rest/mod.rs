@@ -35,7 +35,7 @@ use crate::types::VoteResponse;
 use openraft::ReadPolicy;
 use std::time::Duration;
 
-/// While it lives, a leader ticks, and so repeats heartbeats that were lost.
+/// While this guard lives, a leader's core ticks, and so repeats heartbeats that were lost.
 pub(crate) struct Awake<'a>(&'a Consensus);
 
 impl Drop for Awake<'_> {
@@ -63,7 +63,8 @@ impl Consensus {
         self.with_rest(State::note_life);
     }
 
-    /// For as long as something waits for the answers to heartbeats, as a linearizable read does.
+    /// Keeps a leader's core ticking until the guard is dropped. Hold the guard while something waits for the answers
+    /// to heartbeats, as a linearizable read does.
     pub(crate) fn keep_awake(&self) -> Awake<'_> {
         self.with_rest(State::hold);
         Awake(self)

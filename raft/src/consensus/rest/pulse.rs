@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
-/// Where an idle group stands. Its fields, in their order, are on the wire.
+/// The vote and the last log entry of an idle group. Its fields, in their order, are on the wire.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Position {
     pub(super) vote: Vote,
@@ -144,7 +144,8 @@ impl Pacemaker {
         }
     }
 
-    /// Its timeout bounds the exchanges that are under way. It spans several pulses, so that one late answer wakes no group.
+    /// Sends a pulse to a peer and waits for the answer. The timeout bounds the exchanges that are under way. It spans
+    /// several pulses, so that one late answer wakes no group.
     async fn exchange(&self, peer: NodeId, pulse: Pulse) -> Exchange {
         let within = Duration::from_millis(self.config.timing.election_min_ms);
         let sent = Instant::now();

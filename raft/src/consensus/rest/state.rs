@@ -30,7 +30,7 @@ pub(super) struct State {
     transfer: Option<u64>,
     /// When the group last showed that it does not hang.
     alive_at: Option<Instant>,
-    /// True if there has been a holder since.
+    /// True if there has been a holder since `alive_at`.
     was_held: bool,
     timing: Timing,
 }
@@ -48,7 +48,7 @@ struct Period {
     began: Instant,
     /// The other voters.
     peers: Vec<NodeId>,
-    /// False in an empty core.
+    /// True if the membership has voters, which that of an empty core has not.
     has_voters: bool,
     is_resting: bool,
     /// When this follower last confirmed a pulse, or this leader sent the last one that a quorum confirmed.
@@ -152,7 +152,8 @@ impl State {
         self.ticks = None;
     }
 
-    /// Nothing but silence lets a resting follower tick, because its core would campaign at once.
+    /// True if the core has to tick. Nothing but silence lets a resting follower tick, because its core would campaign
+    /// at once.
     fn needs_ticks(&self) -> bool {
         self.period.as_ref().is_none_or(|period| {
             let is_held = period.role.is_leader() && self.holders > 0;
@@ -160,7 +161,7 @@ impl State {
         })
     }
 
-    /// What the core has to be told about its ticks, if anything.
+    /// Whether the core has to start (`true`) or stop (`false`) ticking; `None` if it was already told.
     pub(super) fn change_of_ticks(&mut self) -> Option<bool> {
         let needed = self.needs_ticks();
         (self.ticks.replace(needed) != Some(needed)).then_some(needed)
@@ -276,7 +277,8 @@ impl State {
         self.period.as_ref().filter(|it| it.role.is_leader())
     }
 
-    /// What leader and follower both need for a rest.
+    /// True if the conditions for a rest that leader and follower share are met: the group has recently shown life, no
+    /// transfer is under way, and `last` is applied.
     fn may_rest_at(&self, last: LogId) -> bool {
         let silence_max = SUPERVISE_EVERY + self.election_min();
         self.alive_at.is_some_and(|at| at.elapsed() < silence_max)

@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 /// Ends a text that was too long.
 const CUT: &str = " [cut]";
 
-/// What somebody did. Texts above [`AUDIT_NAME_BYTES`], or [`AUDIT_VALUE_BYTES`] for the values, are cut and say so.
+/// One action for the audit trail. Texts above [`AUDIT_NAME_BYTES`], or [`AUDIT_VALUE_BYTES`] for the values, are cut
+/// and say so.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Audit {
     /// The principal, or a node as `node 3`.
@@ -16,14 +17,14 @@ pub struct Audit {
     pub what: String,
     /// The subject's value before; empty if it had none.
     pub before: String,
-    /// Its value afterwards.
+    /// The subject's value afterwards.
     pub after: String,
 }
 
 /// An entry of the trail.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditRecord {
-    /// From 1, without gaps.
+    /// The record's number, from 1 and without gaps.
     pub number: u64,
     /// The node that took the request.
     pub node: NodeId,
@@ -34,7 +35,7 @@ pub struct AuditRecord {
 }
 
 impl Audit {
-    /// What a node did by itself.
+    /// The audit of something that a node did by itself.
     pub fn by_node(node: NodeId, what: String, before: String, after: String) -> Audit {
         Audit {
             who: format!("node {node}"),
@@ -53,7 +54,7 @@ impl Audit {
         }
     }
 
-    /// Bytes of its texts.
+    /// The total length of the audit's texts, in bytes.
     pub(super) fn bytes(&self) -> usize {
         self.who.len() + self.what.len() + self.before.len() + self.after.len()
     }

@@ -270,7 +270,7 @@ impl CatalogHandle {
         Ok(Some(next))
     }
 
-    /// False if another change came first.
+    /// Writes a new catalog, audits or both through group 0. Returns false if another change came first.
     async fn write(
         &self,
         catalog: Option<Box<Catalog>>,

@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 pub(crate) struct Change {
     /// Random, so that a change that is sent twice is applied once.
     pub(super) id: u64,
-    /// Refused unless its version is the next one.
+    /// The new catalog, if any. The change is refused unless its version is the next one.
     pub(super) catalog: Option<Box<Catalog>>,
     /// Where the change was made ...
     pub(super) node: NodeId,
@@ -20,7 +20,7 @@ pub(crate) struct Change {
     pub(super) audits: Vec<Audit>,
 }
 
-/// What group 0 replicates. Applying a [`Change`] is its only operation.
+/// The state that group 0 replicates: the catalog and the audit trail. Applying a [`Change`] is its only operation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Ledger {
     pub(super) catalog: Option<Catalog>,

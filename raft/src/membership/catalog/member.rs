@@ -9,17 +9,17 @@ use weir_proto::address::{Address, is_same};
 /// What a node says about itself when it starts. All of it may change from one start to the next.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Profile {
-    /// Where clients reach it, as `host:port`.
+    /// The address at which clients reach the node, as `host:port`.
     pub client: String,
-    /// Where other nodes reach it.
+    /// The address at which other nodes reach the node.
     pub peer: String,
-    /// Where its metrics and probes are.
+    /// The address of the node's metrics and health probes.
     pub admin: String,
-    /// Its failure domain; empty if it names none.
+    /// The node's failure domain; empty if it names none.
     pub zone: String,
-    /// Its region; empty if it names none.
+    /// The node's region; empty if it names none.
     pub region: String,
-    /// True if it carries no replica.
+    /// True for an edge node, which carries no replica.
     pub edge: bool,
 }
 
@@ -73,13 +73,13 @@ impl Profile {
 /// A node in the catalog.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// Empty while it is invited.
+    /// The member's addresses, zone and region; empty while it is only invited.
     pub profile: Profile,
-    /// Whether it comes, stays or goes.
+    /// Whether the member is invited, active or leaving.
     pub state: MemberState,
     /// The only data directory with which it is accepted; `None` until it has been seen.
     pub directory: Option<DirectoryId>,
-    /// True if it has been a member since the founding.
+    /// True if the node has been a member since the founding.
     pub founder: bool,
 }
 
@@ -91,11 +91,11 @@ pub enum MemberState {
         /// The member whose replicas it then takes over, and which then leaves.
         replaces: Option<NodeId>,
     },
-    /// It takes part.
+    /// The member takes part in the cluster.
     Active,
-    /// Its replicas move away; then it is removed.
+    /// The member's replicas move away, and then it is removed.
     Leaving {
-        /// True if its id is then invited again.
+        /// True if the member's id is invited again after the removal.
         returns: bool,
     },
 }
@@ -120,12 +120,12 @@ impl Member {
         }
     }
 
-    /// True unless it is only invited.
+    /// True unless the member is only invited.
     pub fn has_joined(&self) -> bool {
         !matches!(self.state, MemberState::Invited { .. })
     }
 
-    /// True if replicas are placed on it.
+    /// True if replicas may be placed on this member.
     pub fn takes_replicas(&self) -> bool {
         self.state == MemberState::Active && !self.profile.edge
     }

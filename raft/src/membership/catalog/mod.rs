@@ -71,7 +71,7 @@ pub enum GroupId {
 }
 
 impl GroupId {
-    /// Its number between peers.
+    /// The group's number in messages between peers: 0 for the catalog, and a shard's number plus one.
     pub(crate) fn number(self) -> u32 {
         match self {
             GroupId::Catalog => 0,
@@ -102,23 +102,24 @@ impl fmt::Display for GroupId {
 /// One version of the catalog. Its fields and those of its parts, in their order, are stored format 1.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Catalog {
-    /// From 1; each change adds one.
+    /// The catalog's version, from 1. Each change adds one.
     pub version: u64,
     /// The cluster's id. One that was founded without a catalog keeps the id that it had.
     pub id: ClusterId,
     /// The cluster's name.
     pub name: String,
-    /// What all nodes understand. It never goes back.
+    /// The feature level, which all nodes understand. It never goes back.
     pub level: FeatureLevel,
     /// Every node, also those that are invited or leaving; at most [`MEMBERS_MAX`](crate::limits::MEMBERS_MAX).
     pub members: BTreeMap<NodeId, Member>,
     /// How replicas are placed and moved.
     pub settings: Settings,
-    /// Where group 0 itself is.
+    /// The placement of group 0 itself.
     pub own: Placement,
-    /// Where each shard is, in order of shard.
+    /// The placement of each shard, in order of shard.
     pub shards: Vec<Placement>,
-    /// Who may do what, in a format of the node; at most [`ACCESS_BYTES`](crate::limits::ACCESS_BYTES). Empty until it is set.
+    /// The access policy, in a format of the node; at most [`ACCESS_BYTES`](crate::limits::ACCESS_BYTES). Empty until
+    /// it is set.
     pub access: Bytes,
     /// When the cluster was restored or recovered, in milliseconds since 1970; 0 if it never was.
     pub restored_at_ms: u64,
@@ -155,7 +156,7 @@ impl Catalog {
         }
     }
 
-    /// Where a group is; `None` if there is no such shard.
+    /// The placement of a group; `None` if there is no such shard.
     pub fn placement(&self, group: GroupId) -> Option<&Placement> {
         match group {
             GroupId::Catalog => Some(&self.own),
@@ -171,7 +172,7 @@ impl Catalog {
         }
     }
 
-    /// Where every group is, the catalog's first.
+    /// The placement of every group, the catalog's first.
     pub fn placements(&self) -> impl Iterator<Item = (GroupId, &Placement)> {
         (0..)
             .map(GroupId::from_number)

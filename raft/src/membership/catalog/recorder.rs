@@ -10,7 +10,7 @@ use tokio::sync::{Mutex, mpsc, oneshot};
 
 type Written = Result<(), CatalogError>;
 
-/// At most [`AUDITS_AT_ONCE`] records of one caller. They stay together.
+/// One caller's records that wait to be written, at most [`AUDITS_AT_ONCE`]. They stay together.
 struct Waiting {
     audits: Vec<Audit>,
     written: oneshot::Sender<Written>,

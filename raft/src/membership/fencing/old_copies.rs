@@ -35,7 +35,7 @@ struct Seen {
 #[derive(Default)]
 pub(crate) struct OldCopies {
     seen: Mutex<BTreeMap<NodeId, Seen>>,
-    /// What the file holds. Locked while it is written.
+    /// The copy of `seen` that the file holds. Locked while it is written.
     saved: Mutex<BTreeMap<NodeId, Seen>>,
 }
 

@@ -141,7 +141,7 @@ impl OtherClusters {
         answers.into_iter().flatten().collect()
     }
 
-    /// Those of the addresses that belong neither to this node nor to a member.
+    /// The `addresses` that belong neither to this node nor to a member.
     fn strangers<'a>(
         &self,
         own: &Catalog,

@@ -16,7 +16,7 @@ pub type VoteFence = LogPosition;
 pub struct LogPosition {
     /// The entry's term.
     pub term: u64,
-    /// Its index.
+    /// The entry's index.
     pub index: u64,
 }
 

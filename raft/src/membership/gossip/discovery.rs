@@ -55,7 +55,8 @@ impl Gossip {
         members.map(|(_, it)| it.profile.peer.clone()).collect()
     }
 
-    /// Whoever answers tells its address, at which it is then reached like any peer.
+    /// Sends gossip to an address. The node that answers tells its own address, at which it is then reached like any
+    /// peer.
     async fn discover(&self, address: &str) -> Option<Reply> {
         let connection = self.connections.to_unlisted(ANY_NODE, address)?;
         let answer = connection

@@ -8,15 +8,15 @@ use crate::membership::peer_view::{Leads, PeerStatus};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// What a node tells another.
+/// The gossip that one node sends to another.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct GossipMessage {
     pub(crate) status: PeerStatus,
-    /// Its peer address.
+    /// The sender's peer address.
     pub(crate) address: String,
     pub(crate) leads: Leads,
-    /// Where it reaches peers that are not at their address in the catalog. If most nodes move at once, they need this to
-    /// form the quorum that can change it.
+    /// The addresses at which the sender reaches peers that are not at their address in the catalog. If most nodes move
+    /// at once, they need this to form the quorum that can change it.
     pub(crate) moved: BTreeMap<NodeId, String>,
 }
 
@@ -29,7 +29,7 @@ pub(crate) enum GossipResponse {
     Dismissed(Dismissal),
 }
 
-/// What a refused node should do, if this node knows.
+/// The answer that tells a refused node that it is dismissed or invited; `None` if this node cannot tell.
 pub(super) fn verdict(
     refused: &PeerRefused,
     status: PeerStatus,
@@ -42,7 +42,8 @@ pub(super) fn verdict(
     };
     let catalog = catalog?;
     let member = catalog.members.get(peer);
-    // It was a member in its version, and is none in a later one. A founder's id has had no other holder.
+    // The peer was a member in its version of the catalog, and is none in a later one. A founder's id has had no other
+    // holder.
     let is_gone = member.is_none_or(|member| {
         !member.has_joined() || (!member.founder && matches!(refused, PeerRefused::Replaced { .. }))
     });

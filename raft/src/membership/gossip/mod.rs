@@ -61,7 +61,7 @@ pub(crate) struct Gossip {
 }
 
 impl Gossip {
-    /// Also sets up a connection to each member.
+    /// Creates this node's gossip, and sets up a connection to each member.
     pub(crate) fn new(
         connections: Connections,
         config: Arc<Config>,
@@ -158,7 +158,7 @@ impl Gossip {
     /// Notes a member's message. If it did not answer before, it may have just started, and gets one back at once.
     fn note_received(&self, envelope: &Envelope, report: PeerReport) {
         let (peer, peer_view) = (NodeId(envelope.from), self.connections.peer_view());
-        // One that discovers peers has found this node, but not at the address that it has for it.
+        // A peer that sends to any node has found this one by discovery, not at the address that it has for it.
         if envelope.to != ANY_NODE.0 {
             peer_view.received(peer, report);
         }
@@ -317,7 +317,7 @@ impl Gossip {
             run: 0,
             leads: Leads::new(),
         };
-        // That it sends none says nothing about its way to this node.
+        // An older program sends no gossip, so its silence says nothing about whether it reaches this node.
         self.connections
             .peer_view()
             .received(connection.to, report());

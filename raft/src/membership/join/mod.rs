@@ -31,7 +31,7 @@ const LOG: &str = "weir_raft::peer::join";
 
 /// The sequence number of an inquiry. Older programs ignore it, and answer as to a first request to join.
 const INQUIRY: u64 = 1;
-/// What to do about an address that leads to the wrong port, or nowhere.
+/// The advice for an address that leads to the wrong port, or nowhere.
 const NAME_A_PEER: &str = "--join takes the peer address of a running member, which `weir ctl member list` shows under PEERS";
 
 /// Why a node did not join.
@@ -42,10 +42,10 @@ pub enum JoinError {
     Refused {
         /// The member that was asked.
         address: String,
-        /// Its reason.
+        /// The member's reason.
         why: String,
     },
-    /// No member let it in within [`JOIN_WITHIN`].
+    /// No member let the node in within [`JOIN_WITHIN`].
     #[error(
         "gave up after {} s; the last answer was from {address}: {why}; {NAME_A_PEER}",
         JOIN_WITHIN.as_secs()
@@ -53,7 +53,7 @@ pub enum JoinError {
     Timeout {
         /// The member that was asked last.
         address: String,
-        /// What came of it.
+        /// The member's answer, or the error in reaching it.
         why: String,
     },
 }
@@ -65,7 +65,7 @@ pub(crate) struct JoinRequest {
     pub(crate) level_max: FeatureLevel,
 }
 
-/// What a member tells a node that may join.
+/// A member's answer to a node that may join.
 pub(crate) struct Accepted {
     /// See [`Identity::cluster_id`](crate::Identity::cluster_id).
     pub(crate) lineage: String,
@@ -257,7 +257,7 @@ pub(crate) async fn respond(
 /// Answers an inquiry. A node that is left over from a cluster without a quorum grants nothing, and does not speak for it.
 async fn describe(handle: &CatalogHandle) -> Result<Catalog, Status> {
     let catalog = match handle.get() {
-        // It is its own quorum, and need not wait for its election.
+        // A sole member is its own quorum, and need not wait for its election.
         Some(catalog) if catalog.joined().count() == 1 => catalog,
         Some(_) | None => handle.read().await.map_err(failure)?,
     };

@@ -12,11 +12,11 @@ use tokio::time::Instant;
 /// Why a gossip message got no answer from its peer that this node accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Miss {
-    /// Nothing answers at its address.
+    /// Nothing answers at the peer's address.
     Silent,
-    /// Another node does.
+    /// Another node answers at the peer's address.
     OtherNode,
-    /// It refuses this node.
+    /// The peer refuses this node.
     Refused,
     /// Anything else: for instance, one of the two does not count the other as a member.
     Unusable,
@@ -34,9 +34,9 @@ pub(super) enum Direction {
 /// The state of both directions between this node and one peer.
 #[derive(Debug, Default)]
 pub(super) struct Contact {
-    /// What it last said, and the id of the run that said it.
+    /// The status that the peer last reported, and the id of the run that reported it.
     report: Option<(PeerStatus, u64)>,
-    /// Since when that run has accepted leadership.
+    /// Since when the peer's current run has accepted leadership.
     available_since: Option<Instant>,
     answered_at: Option<Instant>,
     received_at: Option<Instant>,
@@ -44,7 +44,7 @@ pub(super) struct Contact {
     missed: Option<(Miss, Instant)>,
     /// The direction that fails while the other works, and since when.
     failing: Option<(Direction, Instant)>,
-    /// That direction, once it has failed for longer than a start or a stop explains.
+    /// The failing direction, once it has failed for longer than a start or a stop explains.
     blocked: Option<Direction>,
 }
 
@@ -88,7 +88,7 @@ impl Contact {
         self.blocked = lasting.map(|(direction, _)| direction);
     }
 
-    /// What the peer last said, if it answered this node's last message.
+    /// The status that the peer last reported, if it answered this node's last message.
     pub(super) fn status(&self) -> Option<PeerStatus> {
         let answers = self.answered_at.is_some() && self.missed.is_none();
         self.report.filter(|_| answers).map(|(status, _)| status)
@@ -108,13 +108,13 @@ impl Contact {
             .is_some_and(|at| now - at < GOSSIP_ARRIVES_WITHIN)
     }
 
-    /// True if its gossip has gone on since it stopped answering: it is not dead.
+    /// True if the peer's gossip has gone on since it stopped answering, so it is not dead.
     pub(super) fn only_gossip_arrives(&self, now: Instant) -> bool {
         let missed_since = self.missed.map(|(_, since)| since);
         missed_since.is_some() && self.received_at > missed_since && self.gossip_arrives(now)
     }
 
-    /// True if it answered less than `silence` ago, and no direction is blocked.
+    /// True if the peer answered less than `silence` ago, and no direction is blocked.
     pub(super) fn is_up(&self, silence: Duration, now: Instant) -> bool {
         self.blocked.is_none() && self.answered_at.is_some_and(|at| now - at < silence)
     }
@@ -125,7 +125,7 @@ impl Contact {
             .is_some_and(|(_, since)| now - since >= GOSSIP_EVERY)
     }
 
-    /// True if this node has not got through to it for [`BLOCKED_AFTER`].
+    /// True if this node has not got through to the peer for [`BLOCKED_AFTER`].
     pub(super) fn is_silent(&self, now: Instant) -> bool {
         self.missed.is_some_and(|(miss, since)| {
             matches!(miss, Miss::Silent | Miss::OtherNode) && now - since >= BLOCKED_AFTER

@@ -23,11 +23,11 @@ use tokio::time::Instant;
 pub struct PeerStatus {
     /// The highest level that it knows and allows.
     pub level_max: FeatureLevel,
-    /// False while it is stopping or drained.
+    /// False while the peer is stopping or drained.
     pub accepts_leadership: bool,
     /// The version of its copy of the catalog; 0 if it has none.
     pub catalog_version: u64,
-    /// False while its directory is empty and belongs to no cluster.
+    /// False while the peer's directory is empty and belongs to no cluster.
     pub founded: bool,
 }
 
@@ -79,7 +79,7 @@ struct Inner {
 #[derive(Default)]
 struct Heard {
     contacts: BTreeMap<NodeId, Contact>,
-    /// Those of the peers, and this node's.
+    /// The groups that each node leads, this node included.
     leads: BTreeMap<NodeId, Leads>,
 }
 

@@ -27,7 +27,7 @@ impl Departures {
                 since: Instant::now(),
                 version: catalog.version,
             });
-            // One that cannot store the catalog, on a full disk for example, never begins.
+            // A leaving node that cannot store the catalog, on a full disk for example, never begins to leave.
             let knows = peers
                 .get(node)
                 .is_some_and(|peer| peer.catalog_version >= departure.version);

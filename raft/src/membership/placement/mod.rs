@@ -73,12 +73,12 @@ impl Settings {
     }
 }
 
-/// Where one group is. Only `home` is for others to set.
+/// The nodes that have one group's replicas, and the one that should lead. Only `home` is for others to set.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Placement {
     /// The voters after the last move.
     pub voters: BTreeSet<NodeId>,
-    /// From where in its log on the group had these voters.
+    /// The position in the group's log from which on it had these voters.
     pub vote_fence: VoteFence,
     /// The move under way.
     pub moving: Option<Move>,
@@ -86,7 +86,7 @@ pub struct Placement {
     pub wanted: BTreeSet<NodeId>,
     /// The one of them that should lead.
     pub leader: Option<NodeId>,
-    /// Where that one should be.
+    /// The zone or region in which the leader should be.
     pub home: Option<Home>,
 }
 
@@ -97,7 +97,7 @@ pub struct Move {
     pub number: u64,
     /// The voters at its end. The same as before if it was turned back.
     pub to: BTreeSet<NodeId>,
-    /// These, and the nodes to which it led before it was turned.
+    /// The nodes in `to`, and those to which the move led before it was turned.
     pub involved: BTreeSet<NodeId>,
 }
 
@@ -108,7 +108,7 @@ pub struct Home {
     pub place: String,
     /// The pool for which it was chosen; empty if for the whole shard.
     pub pool: String,
-    /// Who chose it.
+    /// Who chose this home.
     pub chosen: Chosen,
 }
 

@@ -54,7 +54,7 @@ pub(crate) fn schedule(catalog: &mut Catalog, view: &View) {
         .filter(|(group, placement)| placement.moving.is_some() && view.led.contains(group));
     let mut room = (catalog.settings.moves as usize).saturating_sub(under_way.count());
     let mut placements: Vec<_> = catalog.placements_mut().collect();
-    // Those that are closest to losing their quorum go first.
+    // The groups that are closest to losing their quorum go first.
     placements.sort_by_key(|(_, placement)| placement.voters.intersection(&view.up).count());
     for (group, placement) in placements {
         let to = destination(placement, &view.up);

@@ -20,7 +20,7 @@ const TOTAL_BYTES: u64 = 1 << 40;
 /// A fault to inject.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Fault {
-    /// Nothing.
+    /// No fault.
     #[default]
     None,
     /// Every read.

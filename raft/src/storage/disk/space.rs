@@ -12,7 +12,7 @@ use tokio::sync::watch;
 pub struct Capacity {
     /// Bytes that an unprivileged process can still write.
     pub available: u64,
-    /// All of its bytes; 0 if it does not tell.
+    /// The size of the whole file system in bytes; 0 if it does not tell.
     pub total: u64,
 }
 
@@ -96,7 +96,7 @@ impl Space {
         });
     }
 
-    /// Nothing measures any more, as the node has ended.
+    /// Forgets the last measurement, because the node has ended and nothing measures any more.
     pub(crate) fn unwatched(&self) {
         self.change(|report| report.capacity = None);
     }

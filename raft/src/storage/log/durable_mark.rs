@@ -101,7 +101,7 @@ impl DurableMark {
         lock(&self.mark_file).appended()
     }
 
-    /// From which byte on a file may not be durable; `None` if all of it is, or if it is not a log file.
+    /// The offset from which on a file may not be durable; `None` if all of it is, or if it is not a log file.
     pub(super) fn unsynced_from(&self, path: &Path) -> Option<u64> {
         let file = LogFile::parse(path)?;
         let mark_file = lock(&self.mark_file);

@@ -17,7 +17,7 @@ pub(crate) struct Extent {
 }
 
 impl Extent {
-    /// What is durable; 0 until the first write after opening.
+    /// How much of the log is durable; 0 until the first write after opening.
     pub(crate) fn written(&self) -> u64 {
         self.written.load(Ordering::Acquire)
     }

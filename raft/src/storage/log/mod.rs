@@ -62,7 +62,7 @@ pub(crate) enum Trace {
     None,
     /// A mark by which nothing was ever written.
     New,
-    /// Anything else; opening it tells whether it is whole.
+    /// Anything else. Only opening the log tells whether it is whole.
     Used,
 }
 

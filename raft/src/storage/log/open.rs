@@ -27,7 +27,7 @@ pub struct LogOptions {
     pub shards: u32,
     /// The disk that holds the directory.
     pub disk: Arc<dyn Disk>,
-    /// What runs the writer.
+    /// The threads that run the writer.
     pub threads: Threads,
     /// Bytes of one log file; see [`limits::LOG_FILE_BYTES`].
     pub file_bytes: u64,
@@ -97,9 +97,9 @@ pub enum OpenError {
     Damaged {
         /// The log file.
         path: PathBuf,
-        /// Where the last read of it started; the damage is in this block.
+        /// The offset at which the last read of the file started. The damage is in this block.
         near: u64,
-        /// What is wrong.
+        /// What is wrong with the file.
         why: String,
     },
     /// The engine failed before it read anything; most likely another process has the log open.
@@ -117,7 +117,7 @@ pub enum OpenError {
         dir: PathBuf,
         /// The shard.
         group: u64,
-        /// What is wrong.
+        /// What is wrong with the group's data.
         why: String,
     },
     /// There is a log, but no durable mark that says how much of it was durable.
@@ -142,7 +142,7 @@ pub enum OpenError {
     MarkFormat {
         /// The mark.
         path: PathBuf,
-        /// Its format.
+        /// The mark's format.
         found: u32,
         /// The newest format that this version reads.
         newest: u32,

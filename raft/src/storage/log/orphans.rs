@@ -12,7 +12,7 @@ use std::path::Path;
 /// The released name of this module in log filters.
 const LOG: &str = "weir_raft::log::orphans";
 
-/// What follows the number in the name of a log file. Each kind is numbered by itself.
+/// The suffixes that follow the number in the name of a log file. Each kind is numbered by itself.
 const KINDS: [&str; 3] = ["raftlog", "rewrite", "raftlog.reserved"];
 
 /// Deletes the files before a gap. A failure costs only space, so it is logged, and the next start tries again.

@@ -39,7 +39,7 @@ pub(crate) enum RecordError {
     /// A blank entry with a body.
     #[error("a blank entry with {0} bytes")]
     NotBlank(usize),
-    /// Not the requested entry.
+    /// The entry is not the one that was requested.
     #[error("entry {found} where {expected} was expected")]
     Index {
         /// The requested index.

@@ -196,7 +196,7 @@ impl RaftLogStorage<TypeConfig> for GroupLog {
             .await
     }
 
-    /// Only updates memory; the group's next write makes it durable.
+    /// Keeps the committed position in memory only. The group's next write makes it durable.
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
         lock(&self.state).committed = committed;
         Ok(())

@@ -10,7 +10,7 @@ use std::time::Duration;
 enum Event {
     /// The leader appends an entry of so many bytes.
     Append(usize),
-    /// It commits all entries.
+    /// The leader commits all entries.
     Commit,
     /// The follower acknowledges all entries.
     Stored,

@@ -10,7 +10,8 @@
 use std::cmp::Reverse;
 use std::collections::VecDeque;
 
-/// What a swap can add to the number of moves. It takes one back if it returns a group to a node that had it.
+/// The amounts that a swap can add to the number of moves. It takes one back if it returns a group to a node that had
+/// it.
 const COSTS: [isize; 3] = [-1, 0, 1];
 
 /// Chooses `count` different nodes for each group, or all if there are fewer.

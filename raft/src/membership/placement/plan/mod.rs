@@ -17,10 +17,11 @@ use crate::NodeId;
 use assign::assign;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Where a node runs. Nodes without a region count as one region, and those of a region without a zone as one zone.
+/// The region and zone in which a node runs. Nodes without a region count as one region, and those of a region without
+/// a zone as one zone.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Site<'a> {
-    /// Empty if there is none.
+    /// The node's region; empty if it names none.
     pub(crate) region: &'a str,
     /// A part of the region; empty if there is none.
     pub(crate) zone: &'a str,

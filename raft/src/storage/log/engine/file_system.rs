@@ -127,7 +127,7 @@ pub(super) struct FileHandle {
     disk: Arc<dyn Disk>,
     /// End of the last write since the file was opened.
     written: AtomicU64,
-    /// Whether its directory entry is durable.
+    /// Whether the file's directory entry is durable.
     named: AtomicBool,
 }
 

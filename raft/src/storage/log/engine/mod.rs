@@ -244,7 +244,7 @@ fn catch_panic<T>(run: impl FnOnce() -> T) -> Result<T, String> {
     })
 }
 
-/// What one write puts on disk.
+/// The batch that one write puts on disk.
 #[derive(Default)]
 pub(super) struct Round(LogBatch);
 
