@@ -28,7 +28,7 @@ use weir_proto::v1::{
 pub(crate) struct BackgroundJob {
     pub(crate) target: TargetName,
     pub(crate) kind: BackgroundJobKind,
-    /// True if it was sent before and not answered.
+    /// True if the request was sent before and not answered.
     pub(crate) again: bool,
     /// Dropped after this, when the cluster may have forgotten the first try. A release outlasts a wait in a crowd.
     pub(crate) until: Instant,
@@ -98,7 +98,7 @@ pub(crate) async fn run(shared: Arc<Shared>, mut queue: mpsc::Receiver<Backgroun
             },
             () = shared.wake_background.notified() => {}
             () = tokio::time::sleep(TICK), if busy => {}
-            // It ends only by tokio's panic when no thread can be started to read the files.
+            // The reload task ends only by tokio's panic when no thread can be started to read the files.
             Some(_) = reload.join_next() => follow_certificates(&shared, &mut reload),
             _ = refresh.tick() => background.refresh_routes(),
         }

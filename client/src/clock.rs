@@ -32,9 +32,9 @@ pub(crate) struct Moment {
 /// Times since arbitrary origins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct MachineClocks {
-    /// Never adjusted. `None` where that holds for the timer's clock.
+    /// A clock that is never adjusted; `None` where the timer's clock is one already.
     raw: Option<Duration>,
-    /// Like the timer's clock, but goes on during suspension.
+    /// A clock that is like the timer's, but goes on during suspension.
     boot: Duration,
 }
 
@@ -45,7 +45,7 @@ impl Moment {
         Moment { timer, machine }
     }
 
-    /// The same point, for timers.
+    /// This moment on the clock of timers.
     pub(crate) fn instant(self) -> Instant {
         self.timer
     }

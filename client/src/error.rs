@@ -8,7 +8,7 @@ pub enum Error {
     /// The request is malformed: a name, a cost, a policy. Never retried.
     #[error("invalid request: {message}")]
     Invalid {
-        /// What is wrong, field by field.
+        /// What is wrong with the request, field by field.
         message: String,
     },
     /// No target has this name. Never retried.

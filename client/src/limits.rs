@@ -53,7 +53,7 @@ pub const RETRY_SAVED_MAX: u32 = 100;
 pub const LATENCY_SAMPLES: usize = 100;
 /// The longest of them that are ignored: replacing a rare late grant costs less than a long window for all.
 pub const LATENCY_OUTLIERS: usize = 2;
-/// While there are few answers, only one in so many is ignored.
+/// While there are few answers, only one in this many is ignored as an outlier.
 pub const LATENCY_SAMPLES_PER_OUTLIER: usize = 8;
 /// The reply window before a shard's first answer: enough within a region.
 pub const REPLY_WINDOW_FIRST: Duration = Duration::from_millis(50);
@@ -239,7 +239,7 @@ pub const DRAIN_MAX: Duration = Duration::from_secs(2);
 
 /// Interval of heartbeats under the shortest TTL. A [resumed](crate::Client::resume) guard uses it under any.
 pub const HEARTBEAT_EVERY_MIN: Duration = Duration::from_micros(TTL_MIN / HEARTBEATS_PER_TTL);
-/// Their interval under the longest TTL.
+/// Interval of heartbeats under the longest TTL.
 pub const HEARTBEAT_EVERY_MAX: Duration = Duration::from_micros(TTL_MAX / HEARTBEATS_PER_TTL);
 /// How often [`Guard::keep_alive`](crate::Guard::keep_alive) extends a grant, which lasts ten minutes at least: two may fail.
 pub const EXTEND_EVERY: Duration = Duration::from_secs(180);
@@ -320,7 +320,8 @@ pub const PREPAID_OUTSIZE_PART: u64 = 4;
 pub const PREPAID_WAITERS_MAX: usize = 16_384;
 /// How long a key asks singly after an ask that brought no prepaid grant.
 pub const PREPAID_PAUSE_US: u64 = 500_000;
-/// That pause doubles up to this while the answers are ordinary grants. A new policy is noticed within this time.
+/// [`PREPAID_PAUSE_US`] doubles up to this while the answers are ordinary grants. A new policy is noticed within this
+/// time.
 pub const PREPAID_PAUSE_MAX_US: u64 = 8_000_000;
 /// Profiles whose tables about usage are kept, each of a few kilobytes: as many as a node can have, with its built-in ones.
 pub const PREPAID_PROFILES_MAX: usize = 512;

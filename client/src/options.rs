@@ -18,15 +18,14 @@ pub type Connector = Arc<dyn Fn(Endpoint) -> Channel + Send + Sync>;
 /// rejected as the cluster last answered, until the time that it named.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Mode {
-    /// They go out, and are counted and reported later: only the provider's own limit remains. For work that is
-    /// worth the risk of a 429.
+    /// Calls go out, and are counted and reported later: only the provider's own limit remains. For work that is worth
+    /// the risk of a 429.
     #[default]
     Open,
-    /// They go out if they fit this client's share of the last known caps ([`Options::local_share_ppm`]) and
-    /// are deferred otherwise. If no policy was read before the outage they are refused, as in
-    /// [`Mode::Closed`].
+    /// Calls go out if they fit this client's share of the last known caps ([`Options::local_share_ppm`]) and are
+    /// deferred otherwise. If no policy was read before the outage they are refused, as in [`Mode::Closed`].
     Local,
-    /// They are refused with [`crate::Error::Unavailable`]. For limits that must never be exceeded.
+    /// Calls are refused with [`crate::Error::Unavailable`]. For limits that must never be exceeded.
     Closed,
 }
 
@@ -286,7 +285,7 @@ pub enum OptionsError {
     Seed {
         /// The seed as given.
         seed: String,
-        /// What is wrong with it.
+        /// What is wrong with the seed.
         reason: String,
     },
     /// An option is out of range, or names a file that cannot be used.
@@ -294,7 +293,7 @@ pub enum OptionsError {
     Range {
         /// Name of the option.
         option: &'static str,
-        /// What it must be.
+        /// What the option's value must be.
         range: &'static str,
     },
     /// The client was created outside a tokio runtime, which its background task needs.

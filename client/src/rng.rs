@@ -12,7 +12,8 @@ use std::time::Duration;
 /// simulations.
 pub(crate) struct ClientRng {
     numbers: Mutex<StdRng>,
-    /// Only with a seed. A stream of its own, so that naming a call does not change the timing of a simulation.
+    /// The source of admission ids if the caller gave a seed. It is a stream of its own, so that naming a call does not
+    /// change the timing of a simulation.
     admission_ids: Option<Mutex<StdRng>>,
 }
 

@@ -65,7 +65,7 @@ struct SingleAsk {
 
 struct Numbers {
     last: u32,
-    /// True if a try with that number may have been decided.
+    /// True if a try with the number `last` may have been decided.
     is_spent: bool,
 }
 

@@ -185,7 +185,8 @@ impl Ledger {
     }
 }
 
-/// What one tenant has spent on one priced value. A dollar is 10^12 pico-USD.
+/// The money that one tenant has spent on calls with one value of the priced label, such as one model. A dollar is
+/// 10^12 pico-USD.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LedgerRow {
@@ -202,7 +203,7 @@ pub struct LedgerRow {
 }
 
 impl LedgerRow {
-    /// Prices of all its calls.
+    /// The sum of the prices of the row's calls, settled and estimated, in pico-USD.
     pub fn total_pico_usd(&self) -> u128 {
         self.settled_pico_usd
             .saturating_add(self.estimated_pico_usd)

@@ -46,7 +46,7 @@ impl Client {
     }
 }
 
-/// Whose quota [`Client::quota`] tells.
+/// The question that [`Client::quota`] answers: which tenant's quota, and for which calls.
 #[derive(Clone, Debug, PartialEq)]
 #[must_use]
 pub struct QuotaQuery(wire::GetQuotaRequest);
@@ -74,8 +74,8 @@ impl QuotaQuery {
     }
 }
 
-/// What [`Client::update_tenant`] changes. Whatever it does not mention stays. Of two calls that contradict each other,
-/// the later one counts.
+/// The changes that [`Client::update_tenant`] makes. Whatever it does not mention stays. Of two calls that contradict
+/// each other, the later one counts.
 #[derive(Clone, Debug, PartialEq)]
 #[must_use]
 pub struct TenantUpdate(wire::UpdateTenantRequest);
@@ -96,7 +96,7 @@ impl TenantUpdate {
         self
     }
 
-    /// Returns it to the tier that the policy gives it, if any.
+    /// Returns the tenant to the tier that the policy gives it, if any.
     pub fn no_tier(self) -> TenantUpdate {
         self.tier("")
     }
@@ -109,7 +109,7 @@ impl TenantUpdate {
         self
     }
 
-    /// Removes its own cap in a limit.
+    /// Removes the tenant's own cap in a limit.
     pub fn remove_cap(mut self, limit: impl Into<String>) -> TenantUpdate {
         let limit = limit.into();
         self.0.caps.remove(&limit);
@@ -147,9 +147,9 @@ fn add_once(names: &mut Vec<String>, name: String) {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Quota {
-    /// Its tier, from its terms or else from the policy.
+    /// The tenant's tier, from its terms or else from the policy.
     pub tier: Option<String>,
-    /// What is set for it outside the policy.
+    /// The tier and the caps that are set for the tenant outside the policy.
     pub terms: Terms,
     /// The limits that can count its calls, including those that it shares with other tenants.
     pub limits: Vec<LimitLeft>,
@@ -164,13 +164,13 @@ impl Quota {
     }
 }
 
-/// What is set for one tenant outside the policy.
+/// The tier and the caps that are set for one tenant outside the policy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Terms {
-    /// Its tier; `None` if the policy decides.
+    /// The tenant's tier; `None` if the policy decides.
     pub tier: Option<String>,
-    /// Its own caps in units, by the name of a limit.
+    /// The tenant's own caps in units, by the name of a limit.
     pub caps: BTreeMap<String, u64>,
 }
 
@@ -178,11 +178,12 @@ pub struct Terms {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LimitLeft {
-    /// Its name.
+    /// The limit's name.
     pub name: String,
     /// The dimension that it counts. `micro_usd` is money, in millionths of a US dollar.
     pub dimension: String,
-    /// As in a policy file: `sliding`, `bucket`, `fixed` or `slots`; `unknown` if the cluster is newer than this client.
+    /// The limit's kind as in a policy file: `sliding`, `bucket`, `fixed` or `slots`; `unknown` if the cluster is newer
+    /// than this client.
     pub kind: &'static str,
     /// `tenant` or the name of a label if the account is the tenant's own; `None` if all tenants share it.
     pub each: Option<String>,
@@ -190,7 +191,7 @@ pub struct LimitLeft {
     pub value: Option<String>,
     /// The label, or `priority`, of which the limit counts only some values.
     pub only: Option<String>,
-    /// False if the limit only counts, and holds nobody.
+    /// False if the limit only counts, and makes no call wait.
     pub enforce: bool,
     /// The account's cap in units, after tiers and exceptions.
     pub cap: u64,

@@ -41,7 +41,7 @@ pub struct Deferral {
     pub limit: String,
     /// How long the place in the queue is kept. Zero if unknown.
     pub place_until: Duration,
-    /// For the next [`crate::Client::try_admit`] of the same call.
+    /// The ticket to pass to the next [`crate::Client::try_admit`] of the same call.
     pub ticket: Ticket,
     /// What deferred the call.
     pub origin: Origin,
@@ -147,7 +147,7 @@ impl QueueFullCause {
         Self::ModelsFull,
     ];
 
-    /// Its name: `queue_max`, `shed`, `accounts_full` or `models_full`.
+    /// The cause's name: `queue_max`, `shed`, `accounts_full` or `models_full`.
     pub fn as_str(self) -> &'static str {
         match self {
             QueueFullCause::QueueMax => "queue_max",
@@ -196,7 +196,7 @@ impl Rejection {
         }
     }
 
-    /// In an outage: the cluster's last answers had no place for such a call.
+    /// A rejection in an outage, when the cluster's last answers had no place for such a call.
     pub(crate) fn known_full(limit: &str, earliest_in: Duration) -> Rejection {
         let rejected = v1::Rejected {
             cause: v1::QueueFullCause::QueueMax.into(),
@@ -213,7 +213,7 @@ impl Rejection {
         }
     }
 
-    /// In an outage: by the cluster's last answers, the call cannot start before its deadline.
+    /// A rejection in an outage, when by the cluster's last answers the call cannot start before its deadline.
     pub(crate) fn known_late(earliest_in: Duration) -> Rejection {
         let rejected = v1::Rejected {
             message: "the cluster does not answer, but a limit was spent until after the deadline"

@@ -22,15 +22,15 @@ pub(crate) struct Lateness {
     /// The reply window that was asked for, and the one that was granted.
     wanted: Duration,
     window: Duration,
-    /// At the last check, or at the first that failed. Never decreases.
+    /// How late the call was at the last check, or at the first that failed. Never decreases.
     late_by: Duration,
     /// True once the window was seen to be over, without a check.
     closed: bool,
 }
 
 impl Lateness {
-    /// Of a grant whose answer came `took` after its ask. The sleep until its start is still to come, so the call is
-    /// that late already.
+    /// The lateness of a grant whose answer came `took` after its ask. The sleep until its start is still to come, so
+    /// the call is that late already.
     pub(crate) fn new(
         asked_at: Moment,
         took: Duration,

@@ -49,7 +49,7 @@ use weir_proto::v1::{AdmitRequest, CancelRequest};
 #[derive(Clone, Debug)]
 pub struct Call {
     terms: Terms,
-    /// True if it must not start on a prepaid grant.
+    /// True if the call must not start on a prepaid grant.
     is_single: bool,
     pub(crate) deadline: Option<Duration>,
     pub(crate) traceparent: Option<Arc<AsciiMetadataValue>>,
@@ -189,12 +189,12 @@ impl CheckedCall {
         }
     }
 
-    /// True if it asks for a prepaid grant.
+    /// True if the call asks for a prepaid grant.
     pub(crate) fn is_for_many(&self) -> bool {
         self.terms.calls > 0
     }
 
-    /// The same admission, for one call.
+    /// A copy with the same id that asks for one call instead of a prepaid grant.
     pub(crate) fn for_one(&self) -> CheckedCall {
         let mut call = self.clone();
         call.terms.to_mut().calls = 0;
@@ -206,7 +206,7 @@ impl CheckedCall {
         self.terms.ask()
     }
 
-    /// Its names, costs and labels.
+    /// The call's names, costs and labels, with its id.
     pub(crate) fn subject(&self) -> Subject<'_, Fields> {
         Subject {
             terms: &self.terms,

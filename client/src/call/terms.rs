@@ -91,12 +91,12 @@ impl Terms {
         }
     }
 
-    /// Empty if it is yet to be drawn.
+    /// The call's id; empty if it is yet to be drawn.
     pub(super) fn id(&self) -> &str {
         std::str::from_utf8(self.id_bytes().unwrap_or_default()).unwrap_or_default()
     }
 
-    /// `None` if it is yet to be drawn.
+    /// The call's id as bytes; `None` if it is yet to be drawn.
     pub(super) fn id_bytes(&self) -> Option<&[u8]> {
         match &self.given_id {
             Some(id) => Some(id.as_bytes()),
@@ -159,7 +159,7 @@ impl PartialEq for Terms {
 }
 
 impl Fields {
-    /// Without costs and labels.
+    /// The fields of a call that has no costs or labels yet.
     #[inline]
     pub(super) fn new(target: String, tenant: String, priority: String) -> Fields {
         Fields {

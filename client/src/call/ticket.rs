@@ -20,7 +20,7 @@ pub struct Ticket {
     pub(crate) attempt: u64,
     /// The highest ask number sent.
     pub(crate) ask: u32,
-    /// True if it was read from text, so that another run of the same work may have used it since.
+    /// True if the ticket was read from text, so that another run of the same work may have used it since.
     pub(crate) stored: bool,
     pub(crate) held: Option<HeldUntil>,
 }
@@ -29,7 +29,7 @@ pub struct Ticket {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct HeldUntil {
     instant: Instant,
-    /// For the text: processes share no other clock.
+    /// The time in milliseconds since 1970, for the ticket's text: processes share no other clock.
     unix_ms: u64,
 }
 

@@ -33,7 +33,7 @@ struct WakeSignal {
 pub(crate) enum WakeReason {
     /// The cluster says that its turn is near.
     Turn(Duration),
-    /// Its session ended: it can no longer be woken.
+    /// The call's session ended, so it can no longer be woken.
     SessionEnded(Duration),
     /// A session is open at last that the call had given up waiting for.
     SessionOpened,

@@ -33,7 +33,7 @@ enum State {
     },
 }
 
-/// What a call does now.
+/// Whether a call asks the shard, or is decided by the mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     /// Ask; without an answer the call is deferred locally.
@@ -48,7 +48,7 @@ pub(crate) enum Verdict {
 /// An outage that has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct EndedOutage {
-    /// Since the first unanswered ask.
+    /// The length of the outage, from the first unanswered ask.
     pub(crate) lasted: Duration,
     /// Calls let through without a decision.
     pub(crate) ungated: u64,

@@ -49,12 +49,12 @@ struct Shares {
     asked_at: Instant,
     /// `None` until the policy was first read.
     policy_version: Option<u64>,
-    /// With the scoped limits that are enforced.
+    /// The target's policy, with those of its scoped limits that are enforced.
     policy: Policy,
     limits: Vec<Bucket>,
     /// The provider accounts that have buckets.
     accounts: Vec<Models>,
-    /// By the name of a limit of slots.
+    /// The slots that ungated calls hold, by the name of their limit.
     occupied: BTreeMap<String, Occupied>,
 }
 
@@ -79,18 +79,18 @@ struct Bucket {
 enum Counts {
     All,
     Account(Models),
-    /// Those of all provider accounts that were unknown when the target was read.
+    /// The calls of all provider accounts that were unknown when the target was read.
     OtherAccounts,
 }
 
 /// Whether a call fits the share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Take {
-    /// It fits and was charged.
+    /// The call fits and was charged.
     Go,
-    /// It may fit after this; zero if it waits only for a slot.
+    /// The call may fit after this time; zero if it waits only for a slot.
     Wait(Duration),
-    /// It never fits: a cap or the share is zero, or no policy is known.
+    /// The call never fits: a cap or the share is zero, or no policy is known.
     Never,
 }
 

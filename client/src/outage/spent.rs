@@ -23,9 +23,9 @@ use weir_proto::v1::{AdmitRequest, Deferred, Extent, RejectReason, Rejected};
 
 /// A call, as far as limits tell calls apart.
 pub struct Subject<'a, T = AdmitRequest> {
-    /// Its target, tenant, priority and labels.
+    /// The call's target, tenant, priority and labels.
     pub terms: &'a T,
-    /// Its id.
+    /// The call's id.
     pub id: &'a str,
 }
 
@@ -41,13 +41,13 @@ impl<T> Clone for Subject<'_, T> {
 pub struct Shown<'a> {
     /// The limit's name.
     pub limit: &'a str,
-    /// Whom it counts together with the call.
+    /// Which other calls the limit counts together with this one.
     pub extent: &'a Extent,
     /// The call's first possible start.
     pub earliest_in: Duration,
     /// The calls ahead; `None` if the call was rejected.
     pub place: Option<u64>,
-    /// True if it was rejected because too many wait, which holds for calls with any deadline.
+    /// True if the call was rejected because too many wait, which holds for calls with any deadline.
     pub is_full: bool,
 }
 
@@ -84,14 +84,14 @@ impl<'a> Shown<'a> {
 /// Why a call cannot go out ungated.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hold {
-    /// When it can.
+    /// When the call can go out.
     pub until: Instant,
-    /// Empty if unknown.
+    /// The name of the limit that is spent; empty if unknown.
     pub limit: Arc<str>,
     /// True if the cluster would reject the call, because too many wait.
     pub rejects: bool,
-    /// True if a ticket may carry it. Only a scoped limit's is: released clients cannot read such a ticket, and may share
-    /// tickets with this one as long as the policy has no key that they do not know.
+    /// True if a ticket may carry the hold. That is so only for the hold of a scoped limit: released clients cannot
+    /// read such a ticket, and may share tickets with this one as long as the policy has no key that they do not know.
     pub travels: bool,
 }
 
@@ -101,7 +101,8 @@ pub struct Spent {
     /// The last answer of each call. It stays after its time, to show that the call is no new one.
     calls: Recent<Hold, SPENT_CALLS_MAX>,
     accounts: Recent<Account, SPENT_ACCOUNTS_MAX>,
-    /// By target, its limits that have shown to be spent, the latest last. A target is removed with its last account.
+    /// The limits of each target that have shown to be spent, the latest last. A target is removed with its last
+    /// account.
     targets: BTreeMap<Arc<str>, Scopes>,
 }
 
@@ -114,7 +115,7 @@ struct Scopes {
 struct Account {
     target: Arc<str>,
     hold: Hold,
-    /// What its limit counts; empty if unknown.
+    /// The dimension that the account's limit counts; empty if unknown.
     dimension: String,
     learned_at: Instant,
 }
@@ -244,7 +245,7 @@ impl Spent {
         }
     }
 
-    /// What holds a call in an outage. `ticket_until` is the time in its ticket.
+    /// The hold that keeps a call from going out in an outage, if any. `ticket_until` is the time in the call's ticket.
     pub fn hold(
         &self,
         call: Subject<'_, impl CallTerms>,

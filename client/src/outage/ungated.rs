@@ -46,19 +46,19 @@ pub(crate) struct UngatedUse {
 #[derive(Debug)]
 struct Record {
     call: UngatedUse,
-    /// True while a report of it is in flight.
+    /// True while a report of the call is in flight.
     in_flight: bool,
     /// When the first report that may have charged it was sent.
     maybe_charged: Option<Instant>,
 }
 
 impl Record {
-    /// True if no report of it can have reached the cluster.
+    /// True if no report of the call can have reached the cluster.
     fn is_unsent(&self) -> bool {
         !self.in_flight && self.maybe_charged.is_none()
     }
 
-    /// True if the cluster may have charged it and forgotten that since.
+    /// True if the cluster may have charged the call and forgotten that since.
     fn has_expired(&self, now: Instant) -> bool {
         self.maybe_charged
             .is_some_and(|first| now.saturating_duration_since(first) >= RETRY_MAX)
@@ -84,7 +84,7 @@ struct Pool {
 /// Whether a call is kept for reporting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kept {
-    /// It will be reported.
+    /// The call will be reported.
     Yes,
     /// The queue is full: it will never be reported.
     Full,
@@ -96,7 +96,8 @@ pub(crate) struct Batch {
     pub(crate) target: TargetName,
     pub(crate) keys: Vec<UngatedKey>,
     pub(crate) calls: Vec<UngatedCall>,
-    /// Not sent after this: the cluster may then have forgotten that it charged some of the calls.
+    /// The report is not sent after this time, since the cluster may then have forgotten that it charged some of the
+    /// calls.
     pub(crate) until: Option<Instant>,
 }
 

@@ -22,9 +22,9 @@ pub struct AskId(u64);
 /// An ask for a prepaid grant. Repeat it while it is deferred, and tell the stock how it ends.
 #[derive(Debug)]
 pub struct Ask {
-    /// For the stock.
+    /// Identifies the ask when its end is passed back.
     pub id: AskId,
-    /// Without id, attempt and numbers. Give it an admission id that nothing else has.
+    /// The request, without id, attempt and numbers. Give it an admission id that nothing else has.
     pub request: AdmitRequest,
 }
 
@@ -33,7 +33,7 @@ pub struct Ask {
 pub enum Refusal {
     /// The answer was an ordinary grant: calls like this are not prepaid.
     Ordinary,
-    /// It was rejected, failed, or was given up.
+    /// The ask was rejected, failed, or was given up.
     Failed,
 }
 
@@ -42,7 +42,7 @@ pub(super) struct Pending {
     calls: u32,
     pub(super) costs: Costs,
     sent_at: Micros,
-    /// Its estimated start, once it was deferred.
+    /// The ask's estimated start, once it was deferred.
     pub(super) expected_at: Option<Micros>,
 }
 
@@ -50,7 +50,8 @@ pub(super) struct Pending {
 pub(super) struct Asks {
     pending: BTreeMap<AskId, Pending>,
     sent: u64,
-    /// True from a prepaid grant until the next pause. Otherwise only a call's own ask may find out.
+    /// True from a prepaid grant until the next pause, while the key is known to be prepaid. Otherwise only a call's
+    /// own ask may find that out.
     is_proven: bool,
     not_before: Micros,
     /// The last pause after an ordinary grant; zero after a prepaid one.

@@ -19,7 +19,7 @@ pub(super) struct Demand {
     last_arrivals: u64,
     /// The calls that the key could start in one validity.
     calls: u64,
-    /// Until then, the key has enough calls to be worth a grant.
+    /// Until this time, the key has enough calls to be worth a grant.
     busy_until: Micros,
     mean: Costs,
     /// A call above this asks singly.

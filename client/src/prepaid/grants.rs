@@ -17,17 +17,17 @@ use weir_proto::v1::{self, ProviderResponse, ReleaseRequest};
 /// A prepaid grant whose start has come.
 #[derive(Clone, Debug)]
 pub struct Granted {
-    /// As in the answer.
+    /// The grant's id, from the answer.
     pub grant: v1::Grant,
-    /// As in the answer: at least 1.
+    /// The number of calls that the answer has prepaid; at least 1.
     pub calls: u32,
-    /// As in the answer.
+    /// The units that the answer has charged for all calls together, by dimension.
     pub charged: BTreeMap<String, u64>,
-    /// As in the answer.
+    /// The answer's reply window.
     pub reply_window_us: Micros,
-    /// As in the answer.
+    /// The answer's validity, within which the calls may start.
     pub validity_us: Micros,
-    /// As in the answer.
+    /// The limit that would have held the ask if it were enforced, if the answer names one.
     pub would_hold: Option<Arc<str>>,
     /// The time since the ask that it answers was sent, less `start_in_us`. Too small a value breaks the cap.
     pub late_us: Micros,
@@ -52,11 +52,12 @@ impl Permit {
 /// How a call has ended.
 #[derive(Debug)]
 pub struct End {
-    /// With a response, the caller's own reading of it.
+    /// The call's outcome. With a response, it is the caller's own reading of that.
     pub outcome: Outcome,
     /// Valid amounts. In other dimensions the call counts for its part of the charge.
     pub used: Used,
-    /// Its usage is not read here. If it is partial, the call counts for at least its part of the charge.
+    /// The provider's response, whose usage is not read here. If it is partial, the call counts for at least its part
+    /// of the charge.
     pub response: Option<Box<ProviderResponse>>,
 }
 
@@ -270,7 +271,7 @@ impl Grants {
         }
     }
 
-    /// The same, and no step waits for an earlier one.
+    /// Lets no further call be sent on any grant, like `seal_all`, and lets no step wait for an earlier one.
     pub(super) fn flush(&mut self, now: Micros) {
         self.live.values_mut().for_each(|it| it.not_before = 0);
         self.seal_all(now);

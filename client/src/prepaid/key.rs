@@ -124,7 +124,7 @@ impl Key {
     }
 }
 
-/// For texts that are often empty: `memcmp` is slow on the dangling pointer of an empty one.
+/// Compares texts that are often empty. `memcmp` is slow on the dangling pointer of an empty one.
 fn is_equal(one: &str, other: &str) -> bool {
     one.len() == other.len() && (one.is_empty() || one == other)
 }
@@ -181,21 +181,23 @@ impl Costs {
     }
 }
 
-/// What one call has reported as its use. The default reports nothing.
+/// The use that one call has reported. The default reports nothing.
 #[derive(Debug, Default)]
 pub struct Used {
-    /// In the key's dimensions. Each call's use is moved several times, so it is kept small.
+    /// The units used, in the order of the key's dimensions. Each call's use is moved several times, so it is kept
+    /// small.
     units: Units,
     is_known: [bool; DIMENSIONS_MAX],
     pub(super) further: Option<Box<Further>>,
 }
 
-/// What few calls have.
+/// The parts of a call's use that few calls have.
 #[derive(Debug, Default)]
 pub(super) struct Further {
     /// The use in dimensions that the key lacks.
     pub(super) others: BTreeMap<String, u64>,
-    /// What the provider's limits count instead; `None` for the call's part of the charge.
+    /// The units that the provider's limits count instead of the use, by dimension; `None` for the call's part of the
+    /// charge.
     pub(super) counted: Vec<(String, Option<u64>)>,
 }
 
@@ -210,7 +212,7 @@ impl Used {
         used
     }
 
-    /// In the order of the key's dimensions.
+    /// The units used in each of the key's dimensions, in their order; `None` where the call reported none.
     pub(super) fn known(&self) -> impl Iterator<Item = Option<u64>> {
         let both = self.is_known.iter().zip(&self.units);
         both.map(|(is_known, units)| is_known.then_some(*units))
@@ -254,7 +256,7 @@ impl Used {
         }
     }
 
-    /// True if it is certainly valid.
+    /// True if the use is certainly valid.
     #[inline]
     pub(crate) fn is_plain(&self) -> bool {
         self.further.is_none() && self.units.iter().all(|it| *it <= UNITS_MAX)

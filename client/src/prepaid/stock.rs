@@ -19,19 +19,20 @@ pub enum Miss {
     Single,
     /// A grant is coming, for which it may [wait](Stock::wait).
     Dry,
-    /// It is not known whether its key is prepaid. The call should send this ask, which has its costs, in place of its own.
-    /// If the answer is an ordinary grant, that is the call's. If it is prepaid, the call [takes](Stock::take) its part.
+    /// It is not known yet whether the call's key is prepaid. The call should send this ask, which has its costs, in
+    /// place of its own. If the answer is an ordinary grant, that is the call's. If it is prepaid, the call
+    /// [takes](Stock::take) its part.
     First(Box<Ask>),
 }
 
 /// What the owner of a stock has to do.
 #[derive(Debug)]
 pub enum Action<W> {
-    /// Send it.
+    /// Send this ask.
     Ask(Ask),
-    /// Give up its place or grant. The stock expects no answer.
+    /// Give up the place or grant of this ask. The stock expects no answer.
     Cancel(AskId),
-    /// Send it. It is safe to repeat.
+    /// Send this step. It is safe to repeat.
     Step(ReleaseRequest),
     /// This waiter's call has started.
     Start(W, Permit),
@@ -52,13 +53,13 @@ pub struct Stock<W> {
     /// The calls that can start before another ask may be due.
     spare: u64,
     has_news: bool,
-    /// True once it asks for nothing more.
+    /// True once no further grants are asked for.
     is_closed: bool,
 }
 
 impl<W> Stock<W> {
-    /// For a key that has just become hot by a call with the costs `first`. `margin` is the time that a call may take from
-    /// its start until it is sent; ask for a reply window that includes it.
+    /// Begins without grants, for a key that has just become hot by a call with the costs `first`. `margin` is the time
+    /// that a call may take from its start until it is sent; ask for a reply window that includes it.
     pub fn new(key: Arc<Key>, first: &Costs, margin: Micros, now: Micros) -> Stock<W> {
         Stock {
             key,

@@ -26,7 +26,8 @@ pub(super) struct Sums {
     dimensions: [Ended; DIMENSIONS_MAX],
     /// Dimensions that calls have reported, although their key has none of that name.
     others: BTreeMap<String, Ended>,
-    /// Of the calls that a provider counts differently: what they add to the total, and what it counts instead.
+    /// By dimension, two sums over the calls that a provider counts differently: what they add to the total, and what
+    /// the provider counts instead.
     recounted: BTreeMap<String, (u64, u64)>,
     /// True if a dimension was left out for lack of room.
     has_overflowed: bool,
@@ -56,7 +57,7 @@ impl Ended {
 }
 
 impl Sums {
-    /// Of a grant for `calls` calls that each cost `each`.
+    /// The sums of a new grant for `calls` calls that each cost `each`.
     pub(super) fn new(calls: u32, each: &Costs, charged: BTreeMap<String, u64>) -> Sums {
         let granted = each.map(|units| units.saturating_mul(calls.into()));
         Sums {
@@ -97,7 +98,8 @@ impl Sums {
         fitting.fold(self.calls() - self.started(), u64::min)
     }
 
-    /// Never more calls than were granted, even small ones: the policy may charge each in a dimension that it does not name.
+    /// Starts a call with these costs if it fits, and says whether it did. No more calls start than were granted, even
+    /// small ones: the policy may charge each in a dimension that the call does not name.
     pub(super) fn start(&mut self, costs: &Costs) -> bool {
         let fits = self.started < self.calls && costs.fits(&self.left);
         if fits {
@@ -108,7 +110,7 @@ impl Sums {
         fits
     }
 
-    /// With `is_partial`, the call may have used more than it says.
+    /// Adds a call that has ended to the sums. With `is_partial`, the call may have used more than it says.
     pub(super) fn end(
         &mut self,
         key: &Key,
@@ -201,7 +203,7 @@ impl Sums {
         self.charged.keys().map(part).collect()
     }
 
-    /// The same in one dimension.
+    /// The part of the charge in the dimension `name` that belongs to `calls` calls with these costs together.
     fn part_of(&self, key: &Key, name: &str, calls: u32, costs: &Costs) -> u64 {
         let index = key.index_of(name);
         let costs = (at(&costs.cost, index), at(&costs.max, index));

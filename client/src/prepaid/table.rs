@@ -11,7 +11,7 @@ use weir_proto::frame::CallTerms;
 
 /// The hot keys, each with a `T` that holds its stock. Other keys share a fixed number of counters, and allocate nothing.
 pub struct Table<T> {
-    /// By digest. Of two keys with the same one, the second asks singly.
+    /// The hot keys by their digests. Of two keys with the same digest, the second asks singly.
     hot: BTreeMap<u64, (Arc<Key>, T)>,
     counters: Vec<Counter>,
 }

@@ -34,9 +34,9 @@ pub(super) fn counts_reservations(provider: &str) -> bool {
 /// What a request asks a model to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Work {
-    /// To write an answer.
+    /// The model writes an answer.
     Generates,
-    /// Only to read, as for embeddings.
+    /// The model only reads, as for embeddings.
     Reads,
     /// Nothing: tokens are counted, under other limits than the model's.
     Counts,
@@ -104,7 +104,7 @@ pub(super) fn github_resource_of(path: &str) -> Option<&'static str> {
     }
 }
 
-/// Without percent-encoding, which the ids and ARNs of Bedrock have.
+/// Decodes percent-encoding, which the ids and ARNs of Bedrock have.
 fn decoded(text: &str) -> String {
     let mut parts = text.split('%');
     let mut bytes = Vec::from(parts.next().unwrap_or_default());

@@ -6,7 +6,7 @@ use crate::limits::{ERROR_DEPTH_MAX, FIELD_NAME_BYTES_MAX, JSON_TEXT_BYTES_MAX};
 use serde_json::{Map, Value};
 use weir_proto::limits::{RESPONSE_ERROR_BYTES_MAX, RESPONSE_USAGE_BYTES_MAX};
 
-/// What is being copied.
+/// The part of a response that an excerpt copies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Subject {
     /// Numbers, in the object and in those directly in it.
@@ -40,7 +40,7 @@ impl Excerpt {
         }
     }
 
-    /// True if the next [`Token::Close`] ends it.
+    /// True if the next [`Token::Close`] ends the excerpt.
     pub(super) fn is_at_top(&self) -> bool {
         self.open.len() == 1
     }
@@ -74,7 +74,7 @@ impl Excerpt {
         true
     }
 
-    /// What it has, also if the JSON broke off.
+    /// The fields that were copied so far, even if the JSON broke off.
     pub(super) fn finish(mut self) -> Map<String, Value> {
         while self.open.len() > 1 {
             self.leave();

@@ -12,10 +12,10 @@ use serde_json::{Map, Value};
 /// How far a stream has got by its own events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Progress {
-    /// It has no events that say so.
+    /// The stream has no events that tell its progress.
     #[default]
     Unknown,
-    /// It is of a kind that has a last event.
+    /// The stream has begun, and is of a kind that has a last event.
     Begun,
     Finished,
 }
@@ -25,10 +25,10 @@ pub(super) enum Progress {
 enum Field {
     Usage,
     Error,
-    /// GraphQL's list of them.
+    /// GraphQL's list of errors.
     Errors,
     Type,
-    /// What OpenAI calls the kind of a document.
+    /// The field in which OpenAI names the kind of a document.
     Object,
     Other,
 }

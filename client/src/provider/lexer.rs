@@ -22,7 +22,8 @@ pub(super) enum Container {
 
 /// Takes tokens.
 pub(super) trait Sink {
-    /// For [`Token::Open`], false skips the container with its `Close`. At most 64 may be entered at a time.
+    /// Takes the next token. For [`Token::Open`], returning false skips the container with its `Close`. At most 64
+    /// containers may be entered at a time.
     fn take(&mut self, token: Token<'_>) -> bool;
 }
 

@@ -1,6 +1,6 @@
 //! Which parts of an error or a header may reach Weir. The module above promises the result to users.
 
-/// What stands in place of removed text.
+/// The text that replaces whatever is removed.
 const REMOVED: &str = "...";
 
 /// Fields in which errors repeat the request or the answer.

@@ -3,28 +3,28 @@
 use crate::limits::ATTACHMENT_BYTES_MIN;
 use memchr::{memchr, memmem};
 
-/// What a body says.
+/// The facts in a request's body that bear on its cost.
 #[derive(Debug, Default)]
 pub(super) struct RequestBody {
     pub(super) model: Option<String>,
-    /// True if it has a field in which models take their input.
+    /// True if the body has a field in which models take their input.
     pub(super) has_prompt: bool,
     /// The most tokens of one answer.
     pub(super) output_max: Option<u64>,
-    /// How many answers it asks for.
+    /// How many answers the request asks for.
     pub(super) answers: Option<u64>,
-    /// Its size without attachments and numbers of tokens.
+    /// The body's size without attachments and numbers of tokens.
     pub(super) text_bytes: u64,
     /// Images, sounds and files in base64.
     pub(super) attachments: u64,
-    /// Tokens that it gives by their numbers, which are not among its text.
+    /// The number of tokens that the body gives by their numbers, which are not among its text.
     pub(super) token_ids: u64,
-    /// True if it asks the provider to cache its prompt.
+    /// True if the request asks the provider to cache its prompt.
     pub(super) is_cached: bool,
     /// The text of its messages after their last marker for caching, which no cache has.
     pub(super) uncached_bytes: u64,
     pub(super) is_stream: bool,
-    /// True if it asks for the usage at the end of a stream.
+    /// True if the request asks for the usage at the end of a stream.
     pub(super) includes_usage: bool,
 }
 

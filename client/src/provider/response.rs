@@ -68,7 +68,8 @@ impl Response {
         self
     }
 
-    /// For a call that was sent, or may have been, and got no response. It counts for at least its estimate.
+    /// Stands for the response to a call that was sent, or may have been, and got none. The call counts for at least
+    /// its estimate.
     pub fn missing() -> Response {
         Response::new("", 0, [("", ""); 0], Duration::ZERO)
     }
@@ -133,9 +134,9 @@ impl From<Response> for v1::ProviderResponse {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Verdict {
-    /// It served it.
+    /// The provider served the call.
     Ok,
-    /// It failed for a reason that has nothing to do with limits.
+    /// The call failed for a reason that has nothing to do with limits.
     Failed,
     /// A rate limit refused it. Ask for a new grant and send it again.
     Throttled,
@@ -143,12 +144,12 @@ pub enum Verdict {
     Overloaded,
     /// Billing refused it, or a quota for a day or longer. Sending it again soon does not help.
     Exhausted,
-    /// It is larger than a limit. Sending it again never helps.
+    /// The call is larger than a limit. Sending it again never helps.
     TooLarge,
 }
 
 impl Verdict {
-    /// Its name: `ok`, `failed`, `throttled`, `overloaded`, `exhausted` or `too_large`.
+    /// The verdict's name: `ok`, `failed`, `throttled`, `overloaded`, `exhausted` or `too_large`.
     pub fn as_str(self) -> &'static str {
         match self {
             Verdict::Ok => "ok",

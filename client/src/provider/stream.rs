@@ -36,7 +36,7 @@ pub(super) struct Stream {
     plain: Vec<u8>,
 }
 
-/// What a body had.
+/// The usage and the error that were found in a body.
 #[derive(Debug, Default)]
 pub(super) struct Found {
     pub(super) usage: String,

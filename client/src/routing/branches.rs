@@ -19,9 +19,9 @@ const LOG: &str = "weir_client::branches";
 #[derive(Debug)]
 pub(crate) struct Branches {
     region: String,
-    /// With their ids. Empty if the whole cluster is in this region: there is no distance to hide.
+    /// The region's nodes with their ids. Empty if the whole cluster is in this region: there is no distance to hide.
     nodes: BTreeMap<Address, u64>,
-    /// Left out until they answer a request that no caller waits for.
+    /// The nodes that are left out until they answer a request that no caller waits for.
     down: BTreeSet<Address>,
     /// Nodes that run but could not get a decision from a shard, and until when another way is tried.
     bypassed: BTreeMap<(ShardId, Address), Instant>,

@@ -58,7 +58,7 @@ impl Departure {
         (now < due).then(|| due - now)
     }
 
-    /// True if its last session has ended, and it has opened no other.
+    /// True if the node's last session has ended, and no other was opened.
     pub(crate) fn has_no_session(&self) -> bool {
         self.ended_at.is_some()
     }

@@ -8,12 +8,12 @@ use crate::limits::{
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// What a client has measured of one shard.
+/// The latency that a client has measured for one shard.
 #[derive(Debug, Default)]
 pub(crate) struct Latency {
     /// Times from an ask to the use of its answer, in microseconds, the newest first.
     samples_us: VecDeque<u32>,
-    /// The same in ascending order, since every ask needs both ends.
+    /// The samples in ascending order, since every ask needs both ends.
     sorted_us: Vec<u32>,
     /// Samples ever taken.
     taken: u64,
@@ -24,7 +24,8 @@ pub(crate) struct Latency {
     is_slowed_by_crowd: bool,
     /// The round trip to a node, if it was measured since the last answer; or zero.
     round_trip_ns: u64,
-    /// What a branch last said that an ask needs if it goes to the leader; or zero. Answers from its block say nothing of that.
+    /// The time that a branch last said an ask needs if it goes to the leader, or zero. Answers from its block say
+    /// nothing of that.
     home_within_ns: u64,
 }
 
@@ -32,7 +33,7 @@ pub(crate) struct Latency {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SampleId(u64);
 
-/// What to expect of the next ask.
+/// The times to expect of the next ask.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Forecast {
     /// The reply window to ask for.
@@ -118,7 +119,8 @@ impl Latency {
         self.round_trip_ns = nanos(round_trip);
     }
 
-    /// What is known about a shard that was never asked, if this is known about its cluster.
+    /// The latency to assume for a shard that was never asked, if `self` is that of its cluster. Only the round trip
+    /// carries over.
     pub(crate) fn inherited(&self) -> Latency {
         Latency {
             round_trip_ns: self.round_trip_ns,

@@ -151,7 +151,7 @@ impl Routes {
             .filter(|it| it.drawn_id != drawn_id(routes))
         {
             known.check_successor(routes)?;
-            // Its terms say nothing about those of the cluster before.
+            // The terms of the new cluster say nothing about those of the cluster before.
             self.guesses.clear();
         }
         for route in &routes.routes {

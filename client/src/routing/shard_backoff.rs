@@ -147,7 +147,7 @@ mod tests {
             let mut backoff = ShardBackoff::default();
             let (mut rounds, mut free_at) = (0, 0);
             for (ends, started) in decisions {
-                // The same rule, written naively in milliseconds.
+                // The rule of the backoff, written naively in milliseconds.
                 if rounds == 0 || started >= free_at {
                     rounds += 1;
                     let doublings = u32::saturating_sub(rounds, SHARD_BACKOFF_AFTER).min(SHARD_BACKOFF_DOUBLINGS_MAX);

@@ -80,7 +80,7 @@ impl Shared {
             };
             may_have_happened |= failure.may_have_happened;
             if failure.cause == Cause::CutShort {
-                // It says less than the try before it.
+                // A try that was cut short says less than the try before it.
                 failure.message = reason.take().unwrap_or(failure.message);
             }
             let remaining = until.saturating_duration_since(Instant::now());

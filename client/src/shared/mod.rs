@@ -48,7 +48,7 @@ pub(crate) struct Shared {
     pub(crate) ungated: Mutex<Ungated>,
     pub(crate) shares: Mutex<LocalShares>,
     pub(crate) spent: Mutex<Spent>,
-    /// False while `spent` is empty. Spares most answers its lock.
+    /// False while `spent` is empty, which spares most answers the lock on it.
     pub(crate) knows_spent: AtomicBool,
     /// The targets of which the log has said that their frequent calls are not prepaid.
     pub(crate) not_prepaid: Mutex<BTreeSet<TargetName>>,

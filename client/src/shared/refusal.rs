@@ -15,9 +15,9 @@ const ALL: &str = "";
 /// The recent [unconfirmed](crate::transport::failure::Cause::Unconfirmed) refusals.
 #[derive(Default)]
 pub(crate) struct Refusals {
-    /// True while there is one for [`ALL`]. Spares every answer the lock.
+    /// True while there is a refusal for [`ALL`]. Spares every answer the lock.
     has_general: AtomicBool,
-    /// By the target or tenant that was refused.
+    /// The refusals by the target or tenant that was refused.
     by_name: Mutex<BTreeMap<Box<str>, Refusal>>,
 }
 

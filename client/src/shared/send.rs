@@ -250,7 +250,7 @@ impl Shared {
                 true
             }
             Cause::Full => {
-                // It may be the only node that can answer, so most clients return to it; but it may no longer
+                // The full node may be the only one that can answer, so most clients return to it; but it may no longer
                 // lead.
                 let try_another = shard.is_none() || self.rng.jitter() < FULL_TRIES_OTHER_NODE;
                 if try_another {

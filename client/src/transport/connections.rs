@@ -64,7 +64,7 @@ struct Connection {
     reopen_at: Instant,
     /// The node does not support sessions; they are not tried again before this.
     unary_until: Option<Instant>,
-    /// Shared with its sessions, and kept when it is replaced.
+    /// The node's departure state, which is shared with the sessions and kept when the connection is replaced.
     departure: Arc<Mutex<Departure>>,
 }
 
@@ -72,7 +72,7 @@ struct Connection {
 enum SendPath {
     Session(Caller),
     Unary,
-    /// Not possible now.
+    /// The operation cannot be sent now.
     Closed(Failure),
 }
 
@@ -290,7 +290,7 @@ impl Connection {
             self.silent_since = asked_at;
         }
         self.unanswered = self.unanswered.saturating_add(1);
-        // One that is still being opened fails by itself if it cannot be.
+        // A session that is still being opened fails by itself if it cannot be.
         let is_established = session.is_none_or(Session::was_open);
         let life_min = if self.reconnects == 0 && is_established {
             Duration::ZERO
@@ -303,11 +303,11 @@ impl Connection {
             && now.saturating_duration_since(self.silent_since) >= patience
     }
 
-    /// Its session has ended: sets when the next one may be opened.
+    /// Notes that the connection's session has ended, and sets when the next one may be opened.
     fn session_ended(&mut self, end: SessionEnd, rng: &ClientRng, now: Instant) {
         match end.reason {
             CallFailure::Unimplemented => self.unary_until = Some(now + UNARY_FOR),
-            // It worked, so it ended for its own reasons: the next one may open at once.
+            // The session worked, so it ended for its own reasons: the next one may open at once.
             CallFailure::Failed(_) if end.was_open => {
                 self.failures = 0;
                 self.failure = None;

@@ -66,7 +66,8 @@ impl Options {
     }
 }
 
-/// The same file after the process has changed its directory. Links are not resolved: they may be swapped.
+/// Makes a path absolute, so that it names the same file after the process has changed its directory. Links are not
+/// resolved: they may be swapped.
 fn pinned(file: PathBuf) -> PathBuf {
     std::path::absolute(&file).unwrap_or(file)
 }

@@ -7,7 +7,7 @@ use crate::limits::{
 use crate::transport::failure::{Cause, Failure, Silence};
 use std::time::Duration;
 
-/// What to do next.
+/// Whether to retry a request that has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Next {
     /// Retry after this pause.
@@ -16,7 +16,7 @@ pub(crate) enum Next {
     Stop,
 }
 
-/// What is being sent.
+/// Why a request is sent, which decides what overload does to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// A decision: overload ends it with a deferral, to free the caller's slot.
@@ -39,7 +39,7 @@ pub(crate) struct RetryState {
 }
 
 impl RetryState {
-    /// Before the first send.
+    /// The state before the first send.
     pub(crate) fn new(purpose: Purpose) -> RetryState {
         RetryState {
             purpose,

@@ -14,7 +14,7 @@ use crate::limits::{RETRY_RESERVE, RETRY_SAVED_MAX, TRIES_PER_RETRY};
 /// The retries that one client may still make at one shard.
 #[derive(Debug)]
 pub(crate) struct Budget {
-    /// In fractions of a retry: a try earns one, and a retry costs [`TRIES_PER_RETRY`].
+    /// The balance, in fractions of a retry: a try earns one, and a retry costs [`TRIES_PER_RETRY`].
     parts: u32,
 }
 

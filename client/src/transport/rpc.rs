@@ -21,28 +21,28 @@ pub(crate) trait Rpc: Clone + Send + Sync + 'static {
     /// True if an answer proves that the shard can commit, which is what ends an outage.
     const COMMITS: bool;
 
-    /// True if it returns capacity or charges actual use: it is retried even without retry budget.
+    /// True if the request returns capacity or charges actual use, so that it is retried even without retry budget.
     const MUST_ARRIVE: bool = false;
 
-    /// True if it has to find the next leader at once, even in a crowd, because a grant expires without it.
+    /// True if the request has to find the next leader at once, even in a crowd, because a grant expires without it.
     const IS_URGENT: bool = false;
 
-    /// Sends it once, as a unary call.
+    /// Sends the request once, as a unary call.
     fn send(
         request: Request<Self>,
         channel: Channel,
     ) -> impl Future<Output = Result<Response<Self::Answer>, Status>> + Send;
 
-    /// True if it can be sent in a session.
+    /// True if the request can be sent in a session.
     const IN_SESSIONS: bool = false;
 
-    /// True if a branch serves it: all that workers send about their calls.
+    /// True if a branch serves the request, as it does all that workers send about their calls.
     const AT_BRANCH: bool = Self::IN_SESSIONS || Self::MUST_ARRIVE;
 
-    /// True if it is an ask that is delivered like other requests.
+    /// True if the request is an ask that is delivered like other requests.
     const IS_ASK: bool = false;
 
-    /// Encodes it for a session.
+    /// Encodes the request for a session.
     fn write(&self, _: &mut Operation) {}
 
     /// The attempt that wants to be woken, if any.
@@ -164,7 +164,8 @@ macro_rules! rpc {
 
 pub(crate) use rpc;
 
-/// For services that older programs lack. Their refusal would otherwise pass for a node that does not answer.
+/// Turns `Unimplemented`, from an older program that lacks a service, into an error that says so. The refusal would
+/// otherwise pass for a node that does not answer.
 pub(crate) fn too_old(status: Status) -> Status {
     if status.code() != Code::Unimplemented {
         return status;

@@ -22,7 +22,7 @@ use weir_proto::frame::{AskAnswer, AskNumbers, Decision};
 use weir_proto::region::next_stride;
 use weir_proto::v1;
 
-/// What a decision does next.
+/// The next step of a decision.
 pub(super) enum Step {
     /// Ask, unless the mode decides or it is another call's turn.
     Ask,

@@ -106,7 +106,7 @@ impl AttemptDriver {
                     Origin::LateAnswer | Origin::NoAnswer | Origin::LocalShare => NextTry::Repeated,
                 };
             }
-            // Its calls ask singly next.
+            // The calls of a rejected prepaid ask go on to ask singly, so none of them is rejected yet.
             Answer::Rejected(_) if self.call.is_for_many() => {}
             Answer::Rejected(_) => counters.rejected.add(1),
         }
@@ -150,7 +150,7 @@ impl AttemptDriver {
         let (shared, now) = (&self.owner.shared, Instant::now());
         let (shard, asked_at) = (decision.shard, decision.asked_at);
         decision.silent_since = match failure.cause {
-            // It counts as a missing answer only if no leader is found.
+            // A refusal by a follower counts as a missing answer only if no leader is found.
             Cause::NotLeader(_) => Some(decision.silent_since.unwrap_or(asked_at)),
             Cause::Silent(_) => {
                 let since = decision.silent_since.unwrap_or(asked_at);

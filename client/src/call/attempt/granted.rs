@@ -34,7 +34,7 @@ pub(super) struct Exchange {
     pub(super) wanted: Duration,
     pub(super) asked_at: Moment,
     pub(super) received_at: Moment,
-    /// From the one to the other, at most.
+    /// An upper bound of the time from `asked_at` to `received_at`.
     pub(super) took: Duration,
     pub(super) sample: SampleId,
 }
@@ -47,7 +47,7 @@ pub(super) struct EarlyGrant {
     admitted: Admitted,
 }
 
-/// What an attempt needs to go on if its guard comes back unused.
+/// The state with which an attempt goes on if its guard comes back unused.
 pub(crate) struct Resumption {
     call: Arc<CheckedCall>,
     ticket: Ticket,

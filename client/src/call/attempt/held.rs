@@ -19,7 +19,7 @@ impl AttemptDriver {
         let shown = match decision {
             Decision::Admitted(_) => None,
             Decision::Deferred(it) => Shown::of_deferral(it),
-            // It is about the ask, and not about the call.
+            // A stale rejection is about the ask, and says nothing about the call.
             Decision::Rejected(it) if it.reason() == RejectReason::Stale => return,
             Decision::Rejected(it) => Shown::of_rejection(it),
         };

@@ -58,7 +58,7 @@ pub(crate) struct AttemptDriver {
     state: AttemptState,
     paced_by: PacedBy,
     next_try: NextTry,
-    /// True if no call stands behind it, so that the mode has nothing to let through.
+    /// True if the ask is for prepaid calls and no caller waits for it, so that the mode has nothing to let through.
     is_for_stock: bool,
     /// Set if the caller waits in this process and can be woken.
     waiting: Option<Waiting>,
@@ -82,9 +82,9 @@ enum PacedBy {
 /// How the retry budget counts the next decision.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum NextTry {
-    /// As a new try, which earns retries.
+    /// The decision counts as a new try, which earns retries.
     New,
-    /// Not at all: it follows a missing or late answer, or a deferral whose reason is unknown.
+    /// The decision does not count: it follows a missing or late answer, or a deferral whose reason is unknown.
     Repeated,
 }
 
@@ -149,7 +149,7 @@ impl AttemptDriver {
         }
     }
 
-    /// For an ask that only refills a stock. It fails in an outage.
+    /// Marks the ask as one that only gets more prepaid calls, for which no caller waits. It fails in an outage.
     pub(crate) fn for_stock(mut self) -> AttemptDriver {
         self.is_for_stock = true;
         self

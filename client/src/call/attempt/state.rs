@@ -11,10 +11,11 @@
 /// What the cluster may have done for the attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Progress {
-    /// Nothing that the caller was not told of: nothing was asked, or the cluster's last word was a deferral.
+    /// The cluster has done nothing that the caller was not told of: nothing was asked, or the last answer was a
+    /// deferral.
     Clear,
-    /// It may have a grant or a place that its caller does not know of, because the outcome of an ask is unknown or a
-    /// grant came too late.
+    /// The attempt may have a grant or a place that its caller does not know of, because the outcome of an ask is
+    /// unknown or a grant came too late.
     InDoubt,
     /// The call was admitted, and so may have been sent. A further ask of this attempt would refund it.
     Admitted,
@@ -23,11 +24,11 @@ enum Progress {
 /// Who knows the attempt's id, and so can send asks or cancels for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum KnownTo {
-    /// No ticket for it came from the caller or went there.
+    /// Only the driver: no ticket for the attempt came from the caller or went there.
     DriverOnly,
     /// The caller has its ticket, or may have.
     Caller,
-    /// Its ticket came from the caller, and no answer has shown yet that no other run of the same work has used it.
+    /// The ticket came from the caller, and no answer has shown yet that no other run of the same work has used it.
     PerhapsAnotherRun,
 }
 
@@ -51,12 +52,12 @@ pub(super) struct AttemptState {
 /// How an attempt came to its driver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Start {
-    /// Without a ticket.
+    /// The attempt is new, and has no ticket.
     Fresh,
-    /// With a ticket, whose attempt goes on.
+    /// The caller gave a ticket, whose attempt goes on.
     Ticket,
-    /// With a ticket that was stored as text. A new attempt inherits its place, because an earlier run of the work may have
-    /// sent the call.
+    /// The caller gave a ticket that was stored as text. A new attempt inherits its place, because an earlier run of
+    /// the work may have sent the call.
     StoredTicket,
 }
 

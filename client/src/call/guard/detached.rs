@@ -72,7 +72,8 @@ impl Client {
     }
 }
 
-/// Without `sent_late_us`: only the process that was granted a call knows how late it was sent.
+/// The request that extends a detached grant. It has no `sent_late_us`, since only the process that was granted a call
+/// knows how late it was sent.
 pub(super) fn extend_request(target: &TargetName, grant: v1::Grant) -> ExtendRequest {
     ExtendRequest {
         target: target.as_str().to_owned(),

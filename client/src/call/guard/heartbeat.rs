@@ -32,7 +32,7 @@ struct ShardHeartbeats {
     searching: tokio::sync::Mutex<()>,
     /// Searches that ended with an answer.
     found: AtomicU64,
-    /// True from a refusal until the next answer, so that it is logged once.
+    /// True from a refusal until the next answer, so that the refusal is logged once.
     is_refused: AtomicBool,
 }
 
@@ -57,7 +57,7 @@ pub(super) struct Schedule {
 }
 
 impl Schedule {
-    /// As the cluster asked for with a grant; `None` if that has no slots.
+    /// The schedule that the cluster asked for with a grant; `None` if the grant has no slots.
     pub(super) fn of_granted(extend_every_us: u64) -> Option<Schedule> {
         let every = Duration::from_micros(extend_every_us);
         let every =
@@ -68,13 +68,13 @@ impl Schedule {
         })
     }
 
-    /// For a grant without slots that only must not expire.
+    /// The schedule for a grant without slots, which only must not expire.
     pub(super) const KEEP_ALIVE: Schedule = Schedule {
         first_in: EXTEND_EVERY,
         every: EXTEND_EVERY,
     };
 
-    /// For a grant whose TTL and last heartbeat are unknown.
+    /// The schedule for a grant whose TTL and last heartbeat are unknown.
     pub(super) const RESUMED: Schedule = Schedule {
         first_in: Duration::ZERO,
         every: HEARTBEAT_EVERY_MIN,

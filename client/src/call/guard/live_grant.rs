@@ -19,7 +19,7 @@ const LOG: &str = "weir_client::guard::held";
 pub(crate) struct LiveGrant {
     pub(crate) id: v1::Grant,
     pub(crate) shard: ShardKey,
-    /// Zero unless the grant is prepaid.
+    /// The number of prepaid calls; 0 for an ordinary grant.
     pub(crate) calls: u32,
     pub(crate) validity_us: u64,
     pub(crate) usage_rules: Option<Box<v1::UsageRules>>,
@@ -52,7 +52,7 @@ impl LiveGrant {
     /// True if the call may be sent now.
     pub(super) fn check(&self, shared: &Shared) -> bool {
         let is_current = lock(&self.lateness).check(Moment::now());
-        // One that fails counts only when the grant is given back: it may have been made long after the call.
+        // A check that fails counts only when the grant is given back: it may have been made long after the call.
         if is_current {
             self.count_last_check(shared);
         }

@@ -54,7 +54,7 @@ struct Parts {
     target: TargetName,
     right: Right,
     charged: Charged,
-    /// What to release on drop; `None` when nothing is left to do.
+    /// The outcome to release when the guard is dropped; `None` when nothing is left to do.
     end: Option<End>,
     /// True once a release was sent.
     released: bool,
@@ -65,7 +65,7 @@ struct Parts {
     would_hold: Option<Box<str>>,
 }
 
-/// What permits the call.
+/// The permission on which a guard's call is sent.
 #[expect(clippy::large_enum_variant, reason = "it is in its guard's box")]
 enum Right {
     Granted {
@@ -86,10 +86,10 @@ enum Right {
 pub enum Extension {
     /// The grant now expires after this.
     Extended {
-        /// From now.
+        /// The time from now until the grant expires.
         expires_in: Duration,
     },
-    /// It was settled or had expired before; its charge stays.
+    /// The grant was settled or had expired before; its charge stays.
     Ended,
     /// The cluster no longer remembers the grant.
     Unknown,
@@ -132,7 +132,7 @@ impl Guard {
         guard
     }
 
-    /// Its estimate is already queued for the report.
+    /// The guard of a call that goes out without a decision. The call's estimate is already queued for the report.
     pub(crate) fn ungated(
         owner: Arc<Owner>,
         target: TargetName,
@@ -310,7 +310,7 @@ impl Guard {
             Right::Granted { grant } => grant.extend_request(),
             Right::Resumed { id } => detached::extend_request(&self.0.target, *id),
             Right::Ungated { .. } => return Ok(Extension::Ungated),
-            // Its grant is extended at this interval for as long as a call runs on it.
+            // The prepaid grant is extended at this interval for as long as a call runs on it.
             Right::Prepaid(_) => {
                 return Ok(Extension::Extended {
                     expires_in: EXTEND_EVERY,

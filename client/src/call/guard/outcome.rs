@@ -14,14 +14,14 @@ pub enum Outcome {
     Ok,
     /// The provider answered 429 or equivalent.
     Throttled {
-        /// Its Retry-After; zero if absent.
+        /// The response's Retry-After; zero if absent.
         retry_after: Duration,
         /// The dimension it named, for example `tokens`, if any. For statistics only.
         dimension: Option<String>,
     },
-    /// It was sent, or may have been, and failed for another reason.
+    /// The call was sent, or may have been, and failed for another reason.
     Failed,
-    /// It was certainly not sent: its whole charge is refunded.
+    /// The call was certainly not sent, so its whole charge is refunded.
     NotSent,
 }
 
@@ -48,8 +48,8 @@ impl Outcome {
 pub enum Settlement {
     /// The actual use replaced the estimate.
     Applied,
-    /// It had been settled before; nothing changed. Or the call went out ungated, and was reported with its upper bound while
-    /// it ran.
+    /// The grant had been settled before, and nothing changed. Or the call went out ungated, and was reported with its
+    /// upper bound while it ran.
     Already,
     /// The grant had expired; its charge stayed.
     Expired,
@@ -68,8 +68,8 @@ pub enum Settlement {
 pub struct Receipt {
     /// What became of the grant.
     pub settlement: Settlement,
-    /// What the ledger has booked for the call, in 10^-12 USD. `None` if the policy has no prices, or the settlement is
-    /// unknown, pending or that of an ungated or prepaid call.
+    /// The price booked in the ledger for the call, in 10^-12 USD. `None` if the policy has no prices, or the
+    /// settlement is unknown, pending or that of an ungated or prepaid call.
     pub price_pico_usd: Option<u64>,
 }
 
@@ -81,7 +81,7 @@ impl Receipt {
         }
     }
 
-    /// Without an answer, the release is pending.
+    /// The receipt for the answer to a release. Without an answer, the release is pending.
     pub(super) fn of_release(answer: Option<&v1::ReleaseResponse>) -> Receipt {
         answer.map_or(Receipt::without_price(Settlement::Pending), Receipt::of)
     }

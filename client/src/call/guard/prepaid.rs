@@ -33,7 +33,7 @@ impl Guard {
         matches!(&self.0.right, Right::Granted { grant } if grant.calls > 0)
     }
 
-    /// Its grant as of now, if it is [for the stock](Guard::is_for_stock).
+    /// The guard's grant as of now, if this is the guard of a whole prepaid grant.
     pub(crate) fn as_granted(&self) -> Option<Granted> {
         let Right::Granted { grant } = &self.0.right else {
             return None;
@@ -109,7 +109,7 @@ pub(super) fn end(
     (step.map(Box::new), checked)
 }
 
-/// What a call's own end is answered with. Only its whole grant has a price.
+/// The receipt for one call on a prepaid grant. It has no price, because only the whole grant has one.
 pub(super) fn receipt(outcome: &Outcome) -> Receipt {
     Receipt::without_price(match outcome {
         Outcome::NotSent => Settlement::Applied,

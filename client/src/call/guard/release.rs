@@ -19,12 +19,12 @@ use weir_proto::v1::{self, CallOutcome, ReleaseRequest};
 pub(super) struct End {
     outcome: Outcome,
     actual: BTreeMap<String, u64>,
-    /// With it, `outcome` is only this client's guess.
+    /// The provider's response, if it is passed on. `outcome` is then only this client's guess.
     response: Option<Box<v1::ProviderResponse>>,
 }
 
 impl End {
-    /// Until the caller says more, assume that the call was sent: the estimate stays.
+    /// The end to assume until the caller says more: the call was sent, so its estimate stays.
     pub(super) fn unknown() -> End {
         End {
             outcome: Outcome::Failed,

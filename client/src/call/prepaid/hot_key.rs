@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use weir_admission::{Micros, TargetName};
 use weir_proto::v1::ReleaseRequest;
 
-/// Dropping it tells the waiting call to ask singly.
+/// The channel on which a waiting call gets its permit. Dropping it tells the call to ask singly.
 pub(super) type Waiter = oneshot::Sender<Permit>;
 
 /// Shared by the table, the key's keeper and its running calls.
@@ -29,7 +29,7 @@ pub(crate) struct HotKey {
     /// The keeper drops these when it has done all that is due.
     pub(super) flushes: Mutex<Vec<oneshot::Sender<()>>>,
     profiles: Arc<Profiles>,
-    /// That of the newest grant: a node, too, reads a response by the policy that it has then.
+    /// The usage reader of the newest grant. A node, too, reads a response by the policy that it has at that time.
     reader: Mutex<Arc<UsageReader>>,
     was_detached: AtomicBool,
 }

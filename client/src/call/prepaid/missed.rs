@@ -18,7 +18,7 @@ struct Unserved {
     costs: Costs,
     /// Set if the call is to send the key's first ask, and until that has ended.
     first: Option<Box<Ask>>,
-    /// Set while it waits in the stock.
+    /// The call's place while it waits for a prepaid grant, and the channel on which its permit comes.
     place: Option<(WaiterId, oneshot::Receiver<Permit>)>,
 }
 
@@ -31,7 +31,7 @@ impl Missed {
         }
     }
 
-    /// For a call whose permit came too late.
+    /// Lets a call whose permit came too late wait for another.
     pub(crate) fn again(key: Arc<HotKey>, costs: Costs) -> Missed {
         Missed::new(key, costs, None)
     }
@@ -67,7 +67,7 @@ impl Missed {
         };
         match attempt.wait_with(|it| note(&unserved.key, ask, it)).await {
             Ok(guard) => Ok(unserved.granted(ask, guard, call, deadline_at)),
-            // It may be about the size of the ask.
+            // The rejection may be due to the size of the ask, so a single call may still be admitted.
             Err(Error::Rejected(_)) => Ok(None),
             Err(error) => Err(error),
         }

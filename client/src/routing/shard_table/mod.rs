@@ -207,7 +207,7 @@ impl ShardTable {
         self.with(key, |record| act(&mut record.latency))
     }
 
-    /// What to expect of the next ask.
+    /// The times to expect of the next ask to a shard.
     pub(crate) fn forecast(&self, key: ShardKey) -> Forecast {
         self.with(key, |record| record.latency.forecast())
     }

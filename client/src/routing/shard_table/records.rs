@@ -3,7 +3,8 @@
 use super::{ShardKey, ShardRecord};
 use crate::limits::SHARDS_MAX;
 
-/// In order of their keys. Every call looks up its record several times, so that is only an index.
+/// The records of the shards, in order of their keys. Every call looks up its record several times, so a look-up is
+/// only an index.
 #[derive(Default)]
 pub(super) struct Records(Vec<Option<Box<(ShardKey, ShardRecord)>>>);
 

@@ -46,7 +46,7 @@ pub(crate) struct Timed<A> {
 }
 
 impl<A> Timed<A> {
-    /// `None` if it is the answer to another kind of request.
+    /// Reads an answer as that to a request of the kind `R`; `None` if it answers another kind.
     #[inline]
     fn read<R: Rpc<Answer = A>>(
         TimedAnswer { handed_at, answer }: TimedAnswer,

@@ -41,7 +41,7 @@ pub(crate) enum Cause {
     /// A grant came after the reply window that was asked for. The next ask undoes it, keeps the place in the queue, and
     /// asks for a longer window.
     WindowTooShort,
-    /// The same, but the cluster gives no longer window.
+    /// A grant came after its reply window, and the cluster gives no longer one.
     Late,
     /// The cluster has seen a newer ask or attempt.
     Stale,
@@ -142,7 +142,7 @@ impl Failure {
         )
     }
 
-    /// The same failure for a request that was certainly not sent. A fault stays as its error says.
+    /// Marks this failure as that of a request that was certainly not sent. A fault stays as its error says.
     pub(crate) fn unsent(mut self) -> Failure {
         self.may_have_happened &= self.is_fault();
         self
@@ -172,12 +172,12 @@ impl Failure {
             || matches!(&self.cause, Cause::Fault(error) if matches!(**error, Error::Denied { .. }))
     }
 
-    /// True if it did not come from a Weir node.
+    /// True if the failure did not come from a Weir node.
     pub(crate) fn is_from_transport(&self) -> bool {
         matches!(self.cause, Cause::Silent(silence) if silence != Silence::Shard)
     }
 
-    /// True if it shows that the shard works: the request was read and judged.
+    /// True if the failure shows that the shard works: the request was read and judged.
     pub(crate) fn is_answer(&self) -> bool {
         match &self.cause {
             Cause::Overloaded | Cause::WindowTooShort | Cause::Late | Cause::Stale => true,
@@ -213,7 +213,7 @@ impl Failure {
         may_have_cost && self.retry_in.is_none()
     }
 
-    /// What the caller is told if this is the last try.
+    /// The error that the caller gets if this is the last try.
     pub(crate) fn into_error(self) -> Error {
         if let Cause::Fault(error) = self.cause {
             *error

@@ -22,9 +22,10 @@ pub(crate) struct Caller(pub(super) Arc<Shared>);
 pub(crate) struct Call {
     shared: Arc<Shared>,
     id: CallId,
-    /// Its attempt, if that wants wakes.
+    /// The operation's attempt, if that wants wakes.
     waiter: Option<u64>,
-    /// False if the caller is in another runtime. The session's may be blocked or gone, and its timer with it.
+    /// True if the call has set the session's alarm. One from another runtime does not: the session's runtime may be
+    /// blocked or gone, and its timer with it.
     has_set_alarm: bool,
 }
 
@@ -118,7 +119,7 @@ impl Call {
             |cause| Failure::new(cause, format!("not sent within {} ms", timeout.as_millis()));
         match stage {
             Stage::Sent(at) if !is_fair(at.elapsed(), timeout) => {
-                // It was queued behind others for most of its time.
+                // The operation was queued behind others for most of its time.
                 Failure::cut_short(at.elapsed().max(Duration::from_micros(1)))
             }
             Stage::Sent(_) => Failure::timed_out(timeout),

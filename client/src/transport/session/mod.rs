@@ -96,7 +96,7 @@ impl Session {
         lock(&self.shared.queue).received_at()
     }
 
-    /// How it ended, if it has.
+    /// How the session ended, if it has.
     pub(crate) fn end(&self) -> Option<SessionEnd> {
         let queue = lock(&self.shared.queue);
         let reason = queue.end_reason()?.clone();

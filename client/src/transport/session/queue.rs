@@ -55,7 +55,7 @@ struct InFlight {
 /// The operations of one session, from their submission to their answers.
 pub(super) struct OperationQueue {
     queue: VecDeque<Queued>,
-    /// In order of their sequence numbers, which is mostly that of their answers.
+    /// The operations that await answers, in order of their sequence numbers, which is mostly that of their answers.
     in_flight: VecDeque<InFlight>,
     next_sequence: u64,
     /// The node's limits; `None` until its hello has arrived. Nothing is sent before that.
@@ -67,7 +67,7 @@ pub(super) struct OperationQueue {
     pub(super) calls: Slots,
     /// When the session's timer fires: no later than the timeout of any call that it watches.
     alarm_at: Option<Instant>,
-    /// It watches no call up to this sequence number.
+    /// The timer watches only calls with a higher sequence number than this.
     watched_after: u64,
     /// No further calls are accepted; the session ends with the last one.
     retired: bool,
@@ -338,8 +338,8 @@ impl OperationQueue {
 }
 
 impl CallFailure {
-    /// The same failure for further calls: it counts against the node only once. Hundreds are in flight in a session,
-    /// and a node must not be avoided for one lost connection.
+    /// A copy of this failure for further calls, so that it counts against the node only once. Hundreds are in flight
+    /// in a session, and a node must not be avoided for one lost connection.
     fn counted_once(&self) -> CallFailure {
         let mut repeated = self.clone();
         if let CallFailure::Failed(Failure { cause, .. }) = &mut repeated
@@ -359,7 +359,7 @@ fn without_error(other: Option<Box<session_answer::Answer>>) -> Result<Answer, F
     Ok(Answer::Other(Some(other)))
 }
 
-/// Zero would mean no timeout.
+/// The microseconds until `until`, but at least 1, since zero would mean no timeout.
 fn micros_left(until: Instant, now: Instant) -> u64 {
     let left: Duration = until.saturating_duration_since(now);
     u64::try_from(left.as_micros()).unwrap_or(u64::MAX).max(1)

@@ -8,7 +8,7 @@ use weir_proto::frame::Operation;
 /// Identifies a call in its session. Once the call has ended it matches no slot, so a late answer reaches nobody.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct CallId {
-    /// That of its operation. Never zero.
+    /// The sequence number of the call's operation. Never zero.
     pub(super) sequence: u64,
     slot: usize,
 }
@@ -21,7 +21,7 @@ pub(super) struct Slots {
 
 #[derive(Default)]
 struct Slot {
-    /// Zero while it is free.
+    /// The sequence number of the call in this slot; zero while the slot is free.
     sequence: u64,
     operation: Operation,
     /// Set while the caller waits.
