@@ -13,9 +13,9 @@ pub struct Address {
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Host {
-    /// With the zone of an IPv6 address, which may be empty.
+    /// An IP address with the zone of an IPv6 address, which may be empty.
     Ip(IpAddr, String),
-    /// In lower case, without a final dot.
+    /// A host name in lower case, without a final dot.
     Name(String),
 }
 
@@ -23,10 +23,10 @@ enum Host {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum AddressError {
-    /// It is a URL.
+    /// The text is a URL.
     #[error("leave out the scheme")]
     Scheme,
-    /// It does not end in a colon and a port.
+    /// The text does not end in a colon and a port.
     #[error("it has no port")]
     NoPort,
     /// The port is out of range, or no number.

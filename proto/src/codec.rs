@@ -39,7 +39,7 @@ impl<M: Message> Encoded<M> {
     }
 }
 
-/// What the codec can send.
+/// A message that the codec can send.
 pub(crate) trait Encode {
     fn encode_to(&self, buffer: &mut EncodeBuf<'_>) -> Result<(), prost::EncodeError>;
 }
@@ -57,7 +57,7 @@ impl<M> Encode for Encoded<M> {
     }
 }
 
-/// What the codec can receive.
+/// A message that the codec can receive.
 pub(crate) trait Decode: Sized {
     fn decode_from(bytes: Bytes) -> Result<Self, prost::DecodeError>;
 }

@@ -27,7 +27,7 @@ pub const LABEL_VALUE_BYTES_MAX: usize = NAME_BYTES_MAX;
 pub const RESPONSE_HEADERS_MAX: usize = 32;
 /// Bytes of the name of such a header: twice the longest known.
 pub const RESPONSE_HEADER_NAME_BYTES_MAX: usize = 128;
-/// Bytes of its value: a list of several limits with their parameters.
+/// Bytes of the value of a response's header: enough for a list of several limits with their parameters.
 pub const RESPONSE_HEADER_VALUE_BYTES_MAX: usize = 512;
 /// Bytes of the beginning of a provider's error. Google's name the quota and the wait only after 1 KB.
 pub const RESPONSE_ERROR_BYTES_MAX: usize = 4096;
@@ -43,7 +43,8 @@ pub const RESPONSE_BYTES_MAX: usize = RESPONSE_HEADERS_MAX
 pub const PAGE_TARGETS_MAX: u32 = 1000;
 /// Bytes of the targets in one page: half of what gRPC clients accept by default, and more than the largest policy.
 pub const PAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
-/// The same for a request that names no page: all that those clients accept, less room for the shards and the token.
+/// Bytes of the targets in the answer to a request that names no page: all that gRPC clients accept by default, less
+/// room for the shards and the token.
 pub const UNPAGED_BYTES_MAX: usize = 4 * 1024 * 1024 - 4096;
 /// Steps in one history request: a day of minutes.
 pub const HISTORY_STEPS_MAX: u64 = 1440;

@@ -18,24 +18,24 @@ const GROUP: usize = 3;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MoneyError {
-    /// It is no number.
+    /// The text is not a number.
     #[error("must be an amount of US dollars, such as 49.99 or $1,000")]
     Malformed,
-    /// It has a minus sign.
+    /// The text has a minus sign.
     #[error("must not be negative")]
     Negative,
-    /// It has a comma that may stand for the decimal point.
+    /// The text has a comma that may stand for the decimal point.
     #[error(
         "must have a point before its decimals, as in 49.99, and commas only between thousands, as in 1,000.50"
     )]
     AmbiguousComma,
-    /// It is finer than the scale.
+    /// The amount is finer than the scale.
     #[error("must have at most {scale} decimals; round it")]
     TooManyDecimals {
         /// The scale.
         scale: u32,
     },
-    /// It does not fit into 64 bits at the scale.
+    /// The amount does not fit into 64 bits at the scale.
     #[error("must be at most {}", dollars(u64::MAX.into(), *scale))]
     TooLarge {
         /// The scale.

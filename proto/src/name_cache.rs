@@ -30,7 +30,7 @@ pub struct NameCache {
 /// The last `SLOTS` distinct names of one kind.
 #[derive(Debug)]
 pub(crate) struct Recent<N, const SLOTS: usize> {
-    /// Each with whether it is ASCII.
+    /// The names, each with whether it is ASCII.
     slots: [Option<(N, bool)>; SLOTS],
     oldest: usize,
 }

@@ -12,7 +12,7 @@ pub fn composed(name: &str) -> Cow<'_, str> {
 /// The spellings of a name that has more than one.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Spellings<'a> {
-    /// As it was written: one of the others, or a mixture.
+    /// The name as it was written: one of the other spellings, or a mixture.
     pub given: &'a str,
     /// Normalization form C, which keyboards produce.
     pub composed: String,

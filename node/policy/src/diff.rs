@@ -15,9 +15,9 @@ use weir_proto::v1 as wire;
 /// A field that changes.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Change {
-    /// Its path as in a policy file, for example `limit["rpm"].per`.
+    /// The field's path as in a policy file, for example `limit["rpm"].per`.
     pub key: String,
-    /// Its path on the wire, for JSON: `limits["rpm"].per_us`.
+    /// The field's path on the wire, for JSON: `limits["rpm"].per_us`.
     pub field: String,
     /// The old value; `None` if the field is new.
     pub old: Option<Field>,
@@ -32,9 +32,9 @@ pub struct Change {
 /// The value of a field, as in a policy file and as JSON.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Field {
-    /// As in a file, without quotes.
+    /// The value as in a policy file, without quotes.
     pub text: String,
-    /// As on the wire.
+    /// The value as on the wire.
     pub json: Value,
 }
 

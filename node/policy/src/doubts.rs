@@ -17,7 +17,7 @@ use weir_proto::v1 as wire;
 const DOUBTS_MAX: usize = 20;
 /// A budget in micro-USD below this, a cent, was probably meant in dollars.
 const BUDGET_MIN: u64 = 10_000;
-/// What people call the dimension of money if they do not know `micro_usd`.
+/// Words that people use for the dimension of money if they do not know `micro_usd`.
 const WORDS_FOR_MONEY: [&str; 7] = ["usd", "dollar", "cost", "spend", "budget", "price", "money"];
 
 /// A sentence for each such key or name of a policy as it was written, in the terms of a file.
@@ -97,7 +97,8 @@ fn without_effect(policy: &wire::Policy, limits: &[wire::ScopedLimit]) -> Vec<St
     ])
 }
 
-/// Whoever writes out `estimate = "learned"` has chosen, and is not warned.
+/// The warning that learned estimates can overshoot an enforced budget. A policy that writes out `estimate = "learned"`
+/// has chosen that, and gets none.
 fn soft_budget(policy: &wire::Policy, limits: &[wire::ScopedLimit]) -> Option<String> {
     let mut enforced = limits.iter().filter(|it| it.enforce != Some(false));
     let budget = enforced.find(|it| {

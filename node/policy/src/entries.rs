@@ -10,7 +10,7 @@ use weir_proto::v1 as wire;
 
 pub(crate) const PRICES_EXAMPLE: &str =
     "prices.model.large = { input = \"1.25\", output = \"10\" }";
-/// The same for a target with a provider, whose calls name other dimensions.
+/// Replaces [`PRICES_EXAMPLE`] for a target with a provider, whose calls name other dimensions.
 pub(crate) const PROVIDER_PRICES_EXAMPLE: &str =
     "prices.model.large = { input_tokens = \"1.25\", output_tokens = \"10\" }";
 

@@ -17,9 +17,9 @@ use weir_proto::v1 as wire;
 /// One target of a file in wire format, with the lines of its parts.
 #[derive(Clone, Debug)]
 pub struct FileTarget {
-    /// Its name as written. Validated by [`FileTarget::violations`] and the cluster.
+    /// The target's name as written. Validated by [`FileTarget::violations`] and the cluster.
     pub name: String,
-    /// Its policy.
+    /// The target's policy.
     pub policy: wire::Policy,
     place: Place,
     origins: Origins,
@@ -36,7 +36,7 @@ impl FileTarget {
         let Ok(principal) = Principal::new("file") else {
             return Vec::new();
         };
-        // These rules depend on neither the caller nor the shard.
+        // The checks of a policy depend on neither the caller nor the shard.
         let caller = RequestContext {
             principal: &principal,
             shards: 1,
@@ -48,7 +48,7 @@ impl FileTarget {
         }
     }
 
-    /// What is valid, but has no effect or is probably a slip; a sentence for each.
+    /// A sentence for each setting that is valid, but has no effect or is probably a slip.
     pub fn warnings(&self) -> Vec<String> {
         crate::doubts::of(&self.name, &self.policy)
     }

@@ -14,7 +14,7 @@ pub(crate) const TIME: &str = "time";
 pub struct Description {
     /// The table it belongs to, as written in a file: `[[target]]`.
     pub table: &'static str,
-    /// Its name.
+    /// The key's name.
     pub name: &'static str,
     /// The type of its value.
     pub kind: &'static str,
@@ -22,16 +22,16 @@ pub struct Description {
     pub range: &'static str,
     /// The default; `None` if the key is required.
     pub default: Option<&'static str>,
-    /// What it does.
+    /// What the key does.
     pub what: &'static str,
 }
 
-/// What a table of a policy file is read into.
+/// The type into which a table of a policy file is read.
 pub(crate) trait Table: WireTable + Default + 'static {
-    /// As written in a file.
+    /// The table's header as written in a file.
     const HEADER: &'static str;
 
-    /// In the order of the reference.
+    /// The table's keys, in the order of the reference.
     fn keys() -> &'static [Key];
 
     /// Reads a key whose form in files is not that of its field. Returns false for all others.

@@ -20,7 +20,7 @@ pub fn reference() -> Vec<Description> {
     keys.chain(FilePriority::described()).collect()
 }
 
-/// What a `[[target]]` holds.
+/// The contents of a `[[target]]`.
 #[derive(Default)]
 pub(crate) struct Target {
     pub(crate) name: String,

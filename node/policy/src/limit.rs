@@ -13,7 +13,7 @@ use weir_proto::convert::policy::{Field, WireTable};
 use weir_proto::money;
 use weir_proto::v1 as wire;
 
-/// What stands before a tier's name in `caps`.
+/// The prefix of a tier's name in `caps`.
 pub(crate) const TIER: &str = "tier:";
 
 /// The words for `per` that follow the calendar.
@@ -31,7 +31,7 @@ pub(crate) struct FileLimit {
     pub(crate) dollars: Option<(&'static str, usize)>,
     /// The fields of [`followed::KEYS`].
     followed_keys: wire::ProviderLimit,
-    /// What it is instead of `keys`, if it follows the provider.
+    /// Set if the limit follows the provider, and then used instead of `keys`.
     pub(crate) followed: Option<Followed>,
 }
 

@@ -5,9 +5,9 @@ use crate::read::{Item, Reader};
 /// A value with its line and its parts.
 #[derive(Clone, Debug)]
 pub(crate) struct Place {
-    /// From 1.
+    /// The value's line in the file, from 1.
     pub(crate) line: usize,
-    /// In the order of the file. Each has its key or, in a list, its text or else its index.
+    /// The value's parts, in the order of the file. Each has its key or, in a list, its text or else its index.
     parts: Vec<(String, Place)>,
 }
 

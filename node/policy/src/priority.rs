@@ -7,7 +7,7 @@ use weir_admission::Priority;
 use weir_proto::convert::policy::{Field, WireTable};
 use weir_proto::v1 as wire;
 
-/// What a `[[target.priority]]` holds.
+/// The contents of a `[[target.priority]]`.
 #[derive(Clone, Default)]
 pub(crate) struct FilePriority {
     pub(crate) keys: wire::Priority,
@@ -24,7 +24,7 @@ impl FilePriority {
         }
     }
 
-    /// Those of a policy, highest first.
+    /// The priorities of a policy, highest first.
     pub(crate) fn all_of(policy: &wire::Policy) -> impl Iterator<Item = FilePriority> {
         policy.priorities.iter().enumerate().map(|(rank, keys)| {
             let strict = policy.strict_priorities.get(rank);
@@ -61,7 +61,8 @@ impl Table for FilePriority {
         &KEYS
     }
 
-    /// With a `starvation_limit`, it is `strict` that is missing.
+    /// A strict priority needs no `weight`. Nor does one with a `starvation_limit`, where it is `strict` that is
+    /// missing.
     fn can_omit(&self, key: &str) -> bool {
         key == "weight" && (self.strict || self.starvation_limit.is_some())
     }

@@ -15,7 +15,7 @@ pub(crate) type Item<'a> = Spanned<DeValue<'a>>;
 /// The keys that a file gives in one table.
 pub(crate) struct Entries<'a, 'i> {
     table: &'a Item<'i>,
-    /// In the order of the file.
+    /// All keys with their values, in the order of the file.
     all: Vec<(&'a str, &'a Item<'i>)>,
 }
 
@@ -162,7 +162,7 @@ impl Reader<'_> {
                     at.insert(tenant.get_ref().to_string(), weight);
                 }
             }
-            // Their tables read these themselves.
+            // Lists and maps are read by the tables that have them.
             Field::Priorities(_)
             | Field::Limits(_)
             | Field::ScopedLimits(_)

@@ -32,7 +32,7 @@ pub fn settings(policy: &wire::Policy) -> Vec<Setting> {
     if policy.provider.is_none() {
         all.retain(|it| !["provider", "share", "slow_after"].contains(&it.key));
     }
-    // They are shown in the order of the wire, from which that of the reference departs.
+    // Settings are shown in the order of the wire, from which that of the reference departs.
     all.sort_by_key(|setting| Policy::KEYS.iter().position(|key| key.name == setting.key));
     all
 }
@@ -85,7 +85,7 @@ pub(crate) fn file_limit_settings(
     all
 }
 
-/// Without prices, `micro_usd` is a dimension like any other.
+/// True if a limit counts money. Without prices, `micro_usd` is a dimension like any other.
 pub(crate) fn is_budget(limit: &wire::ScopedLimit, policy: &wire::Policy) -> bool {
     limit.dimension == DimensionName::MICRO_USD && !policy.prices.is_empty()
 }

@@ -68,7 +68,7 @@ fn limit_keys(limit: &wire::ScopedLimit, policy: &wire::Policy) -> String {
         text += &format!("name = {}\n", quoted(&limit.name));
     }
     let mut settings = file_limit_settings(limit, policy);
-    // These defaults depend on other keys.
+    // The defaults of `enforced_by` and `initial_use` depend on other keys.
     let enforcer = limit.each.as_ref().map_or("provider", |_| "us");
     let is_ours = limit.enforced_by() == wire::EnforcedBy::Us;
     let initial_use = if is_ours { "empty" } else { "full" };

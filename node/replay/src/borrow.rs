@@ -10,7 +10,7 @@ use weir_admission::{Amounts, CallOutcome, LabelName, LabelValue, Micros, Priori
 
 type Kind<'a> = (&'a PriorityName, &'a [(LabelName, LabelValue)]);
 
-/// What calls have to lend.
+/// Values of recorded calls, which calls that lack their own can borrow.
 struct Lenders<'a, T> {
     callers: &'a [Caller],
     by_caller: BTreeMap<usize, Vec<T>>,

@@ -17,13 +17,13 @@ pub struct Comparison {
     pub calls: u64,
     /// The time over which they are.
     pub span: Micros,
-    /// What really happened.
+    /// The summary of what really happened.
     pub observed: Summary,
     /// The replay under the policy in force.
     pub current: Summary,
     /// The replay under the other policy.
     pub proposed: Summary,
-    /// What limits the comparison, in sentences.
+    /// Sentences on what limits the comparison.
     pub notes: Vec<String>,
 }
 
@@ -31,7 +31,7 @@ pub struct Comparison {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ReplayError {
-    /// It had to stop before any call was compared.
+    /// The replay had to stop before any call was compared.
     Stopped,
     /// The rules did not accept a step, such as an invalid policy.
     Broken(String),
@@ -118,7 +118,8 @@ pub fn compare(
     Ok(comparison)
 }
 
-/// Always takes the earlier step. Returns the time up to which both are complete, if they have stopped before the end.
+/// Runs two replays side by side, always taking the earlier step next. Returns the time up to which both are complete,
+/// if they have stopped before the end.
 fn run_together(
     runs: &mut [Run<'_>; 2],
     must_stop: &dyn Fn() -> bool,

@@ -10,7 +10,7 @@ use weir_admission::{Amounts, CallOutcome, DimensionName, LimitName, Micros, Pol
 /// What a target's callers wanted during a recording, and what became of it.
 #[derive(Debug)]
 pub struct Demand {
-    /// From here on, the recording has every call.
+    /// The time from which on the recording has every call.
     pub(crate) recorded_from: Micros,
     /// The first arrival.
     pub(crate) start: Micros,
@@ -55,22 +55,22 @@ impl Demand {
 pub(crate) struct Call {
     /// The number of prepaid calls: those that started, as far as that is known. `None` for a single one.
     pub(crate) prepaid: Option<u32>,
-    /// What those have used together, since their mean is rounded.
+    /// The use of all prepaid calls together, since their mean is rounded.
     pub(crate) total: Option<Amounts>,
     pub(crate) arrival: Micros,
     /// A position in [`Demand::callers`].
     pub(crate) caller: usize,
     pub(crate) wish: Wish,
     pub(crate) deadline: Option<Micros>,
-    /// When its caller stops waiting.
+    /// When and how the caller stops waiting.
     pub(crate) leaves: Option<(Micros, Leaving)>,
     /// The time from its start to its release, or to its last heartbeat.
     pub(crate) lasts: Micros,
-    /// `None` if it is never released.
+    /// How the call ends; `None` if it is never released.
     pub(crate) ending: Option<Ending>,
-    /// True if it was refused, and so may name dimensions that no policy had.
+    /// True if the call was refused, and so may name dimensions that no policy had.
     pub(crate) is_refused: bool,
-    /// True if it really arrived before the recording began.
+    /// True if the call really arrived before the recording began.
     pub(crate) is_early: bool,
 }
 
@@ -80,7 +80,7 @@ impl Call {
         self.prepaid.unwrap_or(1)
     }
 
-    /// What this many of its calls use, if that is its `ending`.
+    /// The units that this many of the calls use, if `ending` is how they end.
     pub(crate) fn use_of(&self, calls: u32, ending: &Ending) -> Amounts {
         match &self.total {
             Some(total) => scaled(total, calls, self.count()),
@@ -102,7 +102,7 @@ pub(crate) fn scaled(amounts: &Amounts, times: u32, parts: u32) -> Amounts {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Leaving {
     Cancels,
-    /// It just does not ask again.
+    /// The caller just does not ask again.
     Vanishes,
 }
 
@@ -122,7 +122,7 @@ pub(crate) struct Fate {
     /// The limits that its first and its last deferral or rejection named.
     first_limit: Option<LimitName>,
     last_limit: Option<LimitName>,
-    /// When and how its wait ended.
+    /// When and how the call's wait ended.
     pub(crate) decided: Option<(Micros, Decision)>,
     pub(crate) released: Option<Micros>,
     /// In a replay, the prepaid calls that have got grants so far. They may need several.
@@ -190,7 +190,7 @@ impl Fate {
     }
 }
 
-/// The same units with their price, under a policy that has prices.
+/// Adds the price of `units` to them as `micro_usd`, under a policy that has prices.
 pub(crate) fn priced(units: Amounts, caller: &Caller, policy: &Policy) -> Amounts {
     let price = policy.reported_micro_usd(&caller.labels, &units);
     let money = price.and_then(|it| Some((DimensionName::new(DimensionName::MICRO_USD).ok()?, it)));

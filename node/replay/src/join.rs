@@ -17,7 +17,7 @@ type LabelList = Vec<(LabelName, LabelValue)>;
 /// What is known of a call's caller while events are read.
 struct Presence {
     attempt: u16,
-    /// When it was last heard of, and for how long it may then be silent.
+    /// When the caller was last heard from, and for how long it may then be silent.
     heard: Micros,
     silent_for: Option<Micros>,
 }

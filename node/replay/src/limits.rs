@@ -9,7 +9,7 @@ pub(crate) const DAY: Micros = 86_400 * SECOND;
 pub const SPAN_MAX: Micros = 600 * SECOND;
 /// Asks, releases, cancels and reports of one target. That is 50,000 calls that never wait, which replay in about a second.
 pub const EVENTS_MAX: usize = 100_000;
-/// Bytes of those. Usual calls reach [`EVENTS_MAX`] first.
+/// Bytes of one target's events. Usual calls reach [`EVENTS_MAX`] first.
 pub const BYTES_MAX: usize = 4 << 20;
 /// Repeated asks and heartbeats of one target are kept apart, in this part of both bounds, so that they displace no call.
 pub const REPEATS_PART: usize = 4;
@@ -20,7 +20,8 @@ pub(crate) const CHUNK_BYTES_MAX: usize = 16 << 10;
 
 /// The number of a call's first ask if its caller leaves a branch the numbers below. Other clients begin with 1.
 pub const FIRST_ASK_IN_STRIDES: u32 = 1_024;
-/// From here on, a node has numbered an ask by its clock, and it may or may not be the first of its call.
+/// An ask with this number or a higher one was numbered by a node's clock, so it may or may not be the first of its
+/// call.
 pub const CLOCK_ASKS_FROM: u32 = 1 << 31;
 
 /// The longest lead-in: the usual period of a limit. It fills the limits and the queue of a recording that begins in the
@@ -30,7 +31,7 @@ pub const LEAD_IN_MAX: Micros = 60 * SECOND;
 pub const LEAD_IN_PART: u64 = 4;
 /// Callers whose accounts and terms are read, the busiest first. That happens on the thread that decides calls.
 pub const CALLERS_READ_MAX: usize = 20_000;
-/// Those that are read in one turn of that thread: about half a millisecond.
+/// Callers that are read in one turn of the thread that decides calls: about half a millisecond.
 pub const CALLERS_PER_READ: usize = 250;
 /// Calls from which estimates learn before a replay begins.
 pub(crate) const WARM_UP_CALLS: usize = 128;

@@ -124,7 +124,8 @@ pub(crate) fn of_unnamed(demand: &Demand, proposed: &Policy) -> Vec<String> {
     of_dimensions.chain(of_labels).take(NAMED_MAX).collect()
 }
 
-/// What the recording lacks, if the replays have ended at `end`, and the use of some limits at its start is `unknown`.
+/// Notes on what the recording lacks, if the replays have ended at `end`, and the use of some limits at its start is
+/// `unknown`.
 pub(crate) fn of_recording(
     demand: &Demand,
     present: &Present,

@@ -14,15 +14,15 @@ const PROVIDER_EVERY: Micros = SECOND / 4;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LimitResult {
-    /// Its name.
+    /// The limit's name.
     pub name: LimitName,
-    /// What it counts.
+    /// The dimension that the limit counts.
     pub dimension: DimensionName,
     /// The cap in units, of the account that came nearest to it.
     pub cap: u64,
     /// The highest use of that account.
     pub peak: u64,
-    /// Calls that it deferred or rejected.
+    /// Calls that the limit deferred or rejected.
     pub held: u64,
 }
 

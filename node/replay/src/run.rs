@@ -14,7 +14,7 @@ use weir_admission::{
     SystemOperation, WorkerOutcome,
 };
 
-/// From an answer or a wake to the next ask of its caller.
+/// The time from an answer or a wake to the next ask of its caller.
 const ROUND_TRIP: Micros = 1_000;
 /// A leader looks for callers to wake this often. Any part of the horizon gives the same starts, and looking is most of the work.
 const WAKE_EVERY_MIN: Micros = 5_000;
@@ -30,7 +30,7 @@ enum Event {
     Leave(usize),
     /// A call that runs sends a heartbeat, and the next one after this time unless that is 0.
     Extend(usize, GrantId, Micros),
-    /// With the number of calls that were prepaid.
+    /// A grant is released. The last field is the number of calls that were prepaid.
     Release(usize, GrantId, u32),
     Report(usize),
     Wake,
@@ -40,7 +40,7 @@ enum Event {
 #[derive(Clone, Copy, Default)]
 struct Waiter {
     asks: u32,
-    /// While it listens for a wake.
+    /// The call's ticket, while it listens for a wake.
     ticket: Option<u64>,
 }
 
@@ -50,7 +50,7 @@ pub(crate) struct Run<'a> {
     /// The policy after the lead-in.
     policy: &'a Policy,
     world: World<'a>,
-    /// By time, and then in the order in which they were scheduled.
+    /// The events to come, by time, and then in the order in which they were scheduled.
     events: BinaryHeap<Reverse<(Micros, u64, Event)>>,
     scheduled: u64,
     waiters: Vec<Waiter>,

@@ -18,7 +18,7 @@ pub struct Summary {
     pub priorities: Vec<Calls>,
     /// Up to [`TENANTS_MAX`] tenants, those for which the proposed policy changes most first.
     pub tenants: Vec<Calls>,
-    /// Empty for what was observed.
+    /// What each limit did in the replay; empty in the summary of what was observed.
     pub limits: Vec<LimitResult>,
     /// The units of the admitted calls.
     pub used: BTreeMap<DimensionName, u64>,
@@ -28,19 +28,19 @@ pub struct Summary {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Calls {
-    /// Their priority or their tenant; empty for all calls.
+    /// The priority or the tenant of these calls; empty for all calls.
     pub name: String,
-    /// Their number: the sum of the next four.
+    /// The number of calls: the sum of `admitted`, `rejected`, `given_up` and `waiting`.
     pub calls: u64,
-    /// Those that got a grant.
+    /// Calls that got a grant.
     pub admitted: u64,
-    /// Those that were rejected or refused.
+    /// Calls that were rejected or refused.
     pub rejected: u64,
-    /// Those whose callers stopped waiting.
+    /// Calls whose callers stopped waiting.
     pub given_up: u64,
-    /// Those that still waited at the end.
+    /// Calls that still waited at the end.
     pub waiting: u64,
-    /// Those that were deferred at least once.
+    /// Calls that were deferred at least once.
     pub deferred: u64,
     /// The median time from the first ask to the start, over admitted and waiting calls.
     pub wait_p50: Micros,

@@ -19,7 +19,7 @@ pub(crate) struct World<'a> {
     /// The time of the [`Present`].
     end: Micros,
     index: u64,
-    /// When it last got a calendar.
+    /// When the state last got a calendar.
     calendar_at: Micros,
 }
 

@@ -85,7 +85,7 @@ pub struct FieldError {
 }
 
 impl FieldError {
-    /// One that has no place in a file.
+    /// An error that has no place in a file.
     pub fn new(field: impl Into<String>, detail: impl Into<String>) -> FieldError {
         FieldError {
             field: field.into(),

@@ -49,12 +49,12 @@ impl<'de> Deserialize<'de> for Units {
 pub struct Millis(pub Duration);
 
 impl Millis {
-    /// So many microseconds.
+    /// Converts from microseconds.
     pub fn from_micros(micros: u64) -> Millis {
         Millis(Duration::from_micros(micros))
     }
 
-    /// In whole microseconds.
+    /// The duration in whole microseconds.
     pub fn micros(self) -> u64 {
         u64::try_from(self.0.as_micros()).unwrap_or(u64::MAX)
     }
@@ -105,7 +105,7 @@ impl<V> Default for Map<V> {
 }
 
 impl Map<Units> {
-    /// The same with plain numbers.
+    /// The map with plain numbers as its values.
     pub fn numbers(self) -> BTreeMap<String, u64> {
         let pairs = self.0.into_iter();
         pairs.map(|(name, Units(units))| (name, units)).collect()

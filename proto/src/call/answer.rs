@@ -68,7 +68,7 @@ impl Decision {
 pub struct Receipt {
     /// What became of the grant.
     pub outcome: ReleaseOutcome,
-    /// What the ledger has booked for the call, in pico-USD; `None` if it had no price or is unknown.
+    /// The price booked in the ledger for the call, in pico-USD; `None` if the call had no price or is unknown.
     pub price: Option<u64>,
     /// `None` unless the release had the response to a call that was sent.
     pub meaning: Option<Meaning>,
@@ -101,7 +101,7 @@ pub struct Meaning {
 }
 
 impl Meaning {
-    /// That of a parsed response.
+    /// The meaning of a parsed response.
     pub fn of(response: &Response) -> Meaning {
         Meaning {
             verdict: response.verdict,

@@ -9,22 +9,22 @@ use weir_admission::{
 
 /// A request about one target.
 pub trait Named<F: Form = Unchecked> {
-    /// Its fields that hold names.
+    /// The request's fields that hold names.
     fn names(&mut self) -> Names<'_, F>;
 }
 
 /// The fields of a request that hold names; `None` where its kind has no such field.
 #[non_exhaustive]
 pub struct Names<'a, F: Form = Unchecked> {
-    /// Its target.
+    /// The request's target.
     pub target: &'a mut F::Target,
-    /// Its tenant.
+    /// The request's tenant.
     pub tenant: Option<&'a mut F::Tenant>,
-    /// Its priority.
+    /// The request's priority.
     pub priority: Option<&'a mut F::Priority>,
     /// A single dimension.
     pub dimension: Option<&'a mut String>,
-    /// Its cost or its use.
+    /// The request's cost or use.
     pub units: Option<&'a mut F::Units>,
     /// The upper bounds of its cost.
     pub units_max: Option<&'a mut F::Units>,
@@ -33,7 +33,7 @@ pub struct Names<'a, F: Form = Unchecked> {
 }
 
 impl<'a, F: Form> Names<'a, F> {
-    /// Those of a request that names only its target.
+    /// The names of a request that has only a target.
     pub fn only(target: &'a mut F::Target) -> Self {
         Names {
             target,
@@ -62,13 +62,13 @@ impl<'a, F: Form> Names<'a, F> {
 pub trait Form {
     /// True if the target already has the spelling in which it is stored.
     const HAS_STORED_TARGET: bool;
-    /// Of the target.
+    /// The type of the target's field.
     type Target: NameField;
-    /// Of the tenant.
+    /// The type of the tenant's field.
     type Tenant: NameField;
-    /// Of the priority.
+    /// The type of the priority's field.
     type Priority: NameField;
-    /// Of units by dimension.
+    /// The type of the fields with units by dimension.
     type Units: UnitsField;
 }
 

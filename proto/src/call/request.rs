@@ -59,9 +59,9 @@ impl Request {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Ask {
-    /// What is called.
+    /// The target that is called.
     pub target: String,
-    /// Who is charged.
+    /// The tenant that is charged.
     pub tenant: String,
     /// A priority of the target's policy. May be empty if the policy has only one.
     pub priority: String,
@@ -85,7 +85,7 @@ pub struct Ask {
     pub wake: bool,
     /// The reply window that the caller wants; 0 lets the cluster choose.
     pub answer_within_us: u64,
-    /// From 2: asks for a prepaid grant for up to this many calls, each with the costs above.
+    /// With 2 or more, asks for a prepaid grant for up to this many calls, each with the costs above.
     pub calls: u32,
 }
 
@@ -95,7 +95,7 @@ pub struct Ask {
 pub struct Grant {
     /// The shard of its target.
     pub shard: ShardId,
-    /// Its id within that shard.
+    /// The grant's id within its shard.
     pub id: GrantId,
 }
 
@@ -114,9 +114,9 @@ pub enum Ending {
     Ok,
     /// The provider answered 429.
     Throttled,
-    /// It was sent and failed in another way.
+    /// The call was sent and failed in another way.
     Failed,
-    /// It was certainly not sent, so its charge is refunded.
+    /// The call was certainly not sent, so its charge is refunded.
     NotSent,
 }
 
@@ -138,9 +138,9 @@ pub struct Release {
     pub throttled_dimension: String,
     /// How long after its start the call was sent, at most; 0 if unknown.
     pub sent_late_us: u64,
-    /// What the provider answered. The other fields win over what it tells.
+    /// The provider's response. The other fields win over what it tells.
     pub response: Option<Box<ProviderResponse>>,
-    /// For a prepaid grant. `actual` is then the total of its ended calls, and the outcome that of one of them.
+    /// A step of a prepaid grant. `actual` is then the total of its ended calls, and the outcome that of one of them.
     pub prepaid: Option<Box<PrepaidUse>>,
 }
 
@@ -152,9 +152,9 @@ pub struct PrepaidUse {
     pub step: u32,
     /// Calls started.
     pub started: u32,
-    /// Those of them that have ended.
+    /// The started calls that have ended.
     pub ended: u32,
-    /// What the calls that still run are charged meanwhile, by dimension.
+    /// The charge of the calls that still run, by dimension.
     pub running: BTreeMap<String, u64>,
     /// Ended calls that the provider answered with 429.
     pub throttled: u32,
@@ -166,7 +166,8 @@ pub struct PrepaidUse {
     pub cost_max: BTreeMap<String, u64>,
     /// The sum of their use.
     pub used: BTreeMap<String, u64>,
-    /// Their number. With 0 and a sum of costs, it is that of all ended calls that were served.
+    /// The number of calls in `cost`, `cost_max` and `used`. If it is 0 and `cost` has a sum, the sums are over all
+    /// ended calls that were served.
     pub reported: u32,
     /// The part of the release's `actual` that falls to the throttled calls.
     pub refused: BTreeMap<String, u64>,
@@ -212,13 +213,13 @@ pub struct ProviderResponse {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Cancel {
-    /// As in the ask.
+    /// The target of the ask.
     pub target: String,
-    /// As in the ask.
+    /// The tenant of the ask.
     pub tenant: String,
-    /// As in the ask.
+    /// The call's id, as in the ask.
     pub admission_id: String,
-    /// As in the ask.
+    /// The attempt, as in the ask.
     pub attempt: u64,
     /// The number of the last ask that was sent. Newer ones are not affected.
     pub ask: u32,
@@ -232,7 +233,7 @@ pub struct Extend {
     pub target: String,
     /// Required.
     pub grant: Option<Grant>,
-    /// As in a [`Release`].
+    /// How late the call was sent, as in a [`Release`].
     pub sent_late_us: u64,
 }
 
@@ -240,21 +241,21 @@ pub struct Extend {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct UngatedCall {
-    /// What was called.
+    /// The target that was called.
     pub target: String,
-    /// Who is charged.
+    /// The tenant that is charged.
     pub tenant: String,
-    /// Empty for the lowest priority of the target's policy.
+    /// The call's priority; empty for the lowest of the target's policy.
     pub priority: String,
-    /// As in an [`Ask`].
+    /// The call's id, as in an [`Ask`].
     pub admission_id: String,
-    /// As in an [`Ask`].
+    /// The call's attempt, as in an [`Ask`].
     pub attempt: u64,
     /// Units used, by dimension, or the estimate if the call has not ended.
     pub actual: BTreeMap<String, u64>,
     /// How long ago the call was sent.
     pub age_us: u64,
-    /// As in an [`Ask`].
+    /// The call's labels, as in an [`Ask`].
     pub labels: BTreeMap<String, String>,
 }
 
@@ -263,9 +264,9 @@ pub struct UngatedCall {
 pub struct Numbered {
     /// Identifies the request in its answer.
     pub sequence: u64,
-    /// How long its caller waits; 0 for no limit.
+    /// How long the caller waits for the answer; 0 for no limit.
     pub timeout_us: u64,
-    /// What it asks for.
+    /// The operation that is requested.
     pub operation: Requested,
 }
 

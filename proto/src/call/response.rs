@@ -10,7 +10,7 @@ use weir_admission::{Amounts, CallOutcome, DimensionName, Micros, Release, Respo
 pub struct Unparsed {
     /// Within the bounds of [`v1::ProviderResponse::trim`].
     pub(crate) response: v1::ProviderResponse,
-    /// Never [`CallOutcome::NotSent`].
+    /// The outcome that the caller has named, if any. It is never [`CallOutcome::NotSent`].
     pub(crate) outcome: Option<CallOutcome>,
     /// 0 if the caller names none.
     pub(crate) retry_after: Micros,

@@ -18,7 +18,7 @@ pub(super) fn read(fields: &mut Fields<'_>, labels: &(impl Map<str> + ?Sized)) -
     Labels::new(list).unwrap_or_default()
 }
 
-/// Only checks the labels.
+/// Checks the labels without collecting them.
 pub(super) fn check(fields: &mut Fields<'_>, labels: &(impl Map<str> + ?Sized)) {
     visit(fields, labels, |_, _| {});
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 /// A map from texts to `V`.
 pub(crate) trait Map<V: ?Sized> {
-    /// In order of their keys, each of which occurs once.
+    /// The map's entries in order of their keys, each of which occurs once.
     fn entries<'a>(&'a self) -> impl ExactSizeIterator<Item = (&'a str, &'a V)>
     where
         V: 'a;

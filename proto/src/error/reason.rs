@@ -39,7 +39,7 @@ macro_rules! reasons {
                 match self { $(Reason::$reason => $text),+ }
             }
 
-            /// Its gRPC code.
+            /// The reason's gRPC code.
             pub const fn code(self) -> Code {
                 match self { $(Reason::$reason => Code::$code),+ }
             }

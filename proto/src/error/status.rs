@@ -53,9 +53,9 @@ pub struct LeaderHint {
 /// What an error refers to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Resource {
-    /// Its kind, such as `target`.
+    /// The kind of resource, such as `target`.
     pub kind: String,
-    /// Its name.
+    /// The resource's name.
     pub name: String,
 }
 

@@ -16,18 +16,18 @@ pub struct Answers {
 }
 
 impl Answers {
-    /// None yet, with room for about so many.
+    /// An empty list with room for about this many answers.
     pub fn with_capacity(answers: usize) -> Answers {
         let fields = Writer::with_capacity(answers.saturating_mul(ANSWER_BYTES));
         Answers { fields, count: 0 }
     }
 
-    /// Their number.
+    /// The number of answers.
     pub fn count(&self) -> usize {
         self.count
     }
 
-    /// Their length in bytes.
+    /// The length of the encoded answers in bytes.
     pub fn size(&self) -> usize {
         self.fields.0.len()
     }

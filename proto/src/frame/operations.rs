@@ -68,7 +68,7 @@ pub struct AskNumbers {
 }
 
 impl AskNumbers {
-    /// Those of a request.
+    /// The numbers of a request.
     pub fn of(request: &v1::AdmitRequest) -> AskNumbers {
         // Every field is named, so that a new one cannot be forgotten. The others are the id and the `CallTerms`.
         let &v1::AdmitRequest {
@@ -127,7 +127,7 @@ pub trait SessionMessage {
 }
 
 impl Operation {
-    /// Makes it an ask of `call`. The id has to be UTF-8.
+    /// Makes this operation an ask of `call`. The id has to be UTF-8.
     pub fn set_ask(&mut self, call: &impl CallTerms, admission_id: &[u8], numbers: AskNumbers) {
         self.emptied().nested(3, |ask| {
             ask.text(1, call.target());
@@ -156,7 +156,7 @@ impl Operation {
         });
     }
 
-    /// Its length in bytes.
+    /// The length of the encoded operation in bytes.
     pub fn size(&self) -> usize {
         self.0.0.len()
     }

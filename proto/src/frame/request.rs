@@ -30,11 +30,11 @@ impl From<v1::SessionOperation> for Numbered {
 
 /// Reads the messages of one caller.
 pub struct RequestReader<'a> {
-    /// Names that it may have used before.
+    /// The names that the caller may have used before.
     pub names: &'a mut NameCache,
-    /// Who sends them.
+    /// The caller's principal, and the rest of the context of its requests.
     pub context: RequestContext<'a>,
-    /// True if it may name this target and this tenant.
+    /// Tells whether the caller may name a target and a tenant.
     pub allows: &'a dyn Fn(&str, &str) -> bool,
 }
 

@@ -48,7 +48,7 @@ impl Writer {
 
     pub(super) fn message(&mut self, field: u8, message: &impl Message) {
         self.0.push(key(field, DELIMITED));
-        // It fails only for lack of room, and a vector grows.
+        // Encoding fails only for lack of room, and a vector grows.
         let _ = message.encode_length_delimited(&mut self.0);
     }
 

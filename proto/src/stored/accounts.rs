@@ -10,7 +10,7 @@ use weir_admission::limits::{
 };
 use weir_admission::{CalendarPeriod, CalendarUnit, Labels, LedgerRow, LimitName, WallTime};
 
-/// What the entries of a map or a set are ordered by.
+/// A key by which the entries of a map or a set are ordered.
 pub(super) trait MapKey: Stored + Ord {
     /// Most entries.
     const MOST: usize;

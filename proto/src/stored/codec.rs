@@ -19,7 +19,7 @@ const CAPACITY: usize = 256;
 /// A kind of stored value and its current format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Kind {
-    /// Its name in errors, such as "snapshot meta".
+    /// The kind's name in errors, such as "snapshot meta".
     pub name: &'static str,
     /// The format, from 1. Incremented whenever the encoding changes.
     pub format: u32,

@@ -54,7 +54,7 @@ pub enum StoredError {
     Malformed {
         /// The kind of value.
         what: &'static str,
-        /// What is wrong.
+        /// What is wrong with the bytes.
         detail: String,
     },
     /// A field has a value that the rules do not allow.
@@ -64,7 +64,7 @@ pub enum StoredError {
         what: &'static str,
         /// Path of the field, for example `operations[3].tenant`.
         field: String,
-        /// What is required of it.
+        /// The rule that the field breaks.
         rule: String,
     },
 }

@@ -13,9 +13,9 @@ use weir_admission::{
 
 /// A value that a batch can hold.
 pub(super) trait Stored: Sized {
-    /// Writes it. What `read` would refuse has to fail a [`Writer::check`].
+    /// Writes the value. What `read` would refuse has to fail a [`Writer::check`].
     fn write(&self, w: &mut Writer<impl Output>);
-    /// Reads it; `field` is its name in errors.
+    /// Reads a value; `field` is its name in errors.
     fn read(r: &mut Reader<'_>, field: &'static str) -> Result<Self, Fault>;
 }
 

@@ -69,7 +69,7 @@ impl<O: Output> Writer<O> {
     }
 }
 
-/// Where the fields go.
+/// The destination of the written fields.
 pub(super) trait Output {
     /// An integer of a field whose values go up to `max`.
     fn integer(&mut self, value: u64, max: u64);

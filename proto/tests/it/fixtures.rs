@@ -11,7 +11,7 @@ use weir_admission::{
 
 /// A stored batch.
 pub(crate) struct Fixture {
-    /// Its file name.
+    /// The fixture's file name.
     pub(crate) name: &'static str,
     pub(crate) stamp: Stamp,
     pub(crate) operations: Vec<Operation>,

@@ -91,7 +91,7 @@ fn put_choices() -> Vec<Operation> {
     puts.into()
 }
 
-/// One that returns a tenant to the tier that the policy gives it, and one that leaves its tier alone.
+/// An update that returns a tenant to the tier that the policy gives it, and one that leaves its tier alone.
 fn update_tier() -> Vec<Operation> {
     let updates = [Some(None), None].map(|tier| UpdateTenant {
         tier,

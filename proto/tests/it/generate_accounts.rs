@@ -42,7 +42,7 @@ pub(crate) fn labels() -> impl Strategy<Value = Labels> {
 }
 
 prop_compose! {
-    /// Its exception for a tier is for `premium`.
+    /// Any scoped limit. If it has a cap for a tier, that tier is `premium`.
     fn scoped_limit()(
         (name, cap, shape, enforce) in (limit_name(), units(), 0..5, any::<bool>()),
         (per, ttl, unit, zone) in (PROVIDER_WINDOW_MIN..=PERIOD_MAX, TTL_MIN..=TTL_MAX, unit(), option::of(zone())),

@@ -23,17 +23,17 @@ use tokio_rustls::TlsAcceptor;
 /// Who has connected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Caller {
-    /// It does not use TLS.
+    /// The caller does not use TLS.
     Plain,
-    /// It has shown no certificate.
+    /// The caller has shown no certificate.
     Anonymous,
-    /// It has a valid certificate, and its key.
+    /// The caller has a valid certificate, and its key.
     Verified(Holder),
-    /// Its certificate is not valid. The connection serves only to tell it so.
+    /// The caller's certificate is not valid. The connection serves only to tell it so.
     Refused(CertificateError),
 }
 
-/// What a port offers in a handshake, by ALPN.
+/// The protocols that a port offers in a handshake, by ALPN.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Protocols {

@@ -111,10 +111,10 @@ pub(crate) struct Certificate {
     pub(crate) der: CertificateDer<'static>,
     pub(crate) subject: Name,
     pub(crate) issuer: Name,
-    /// Its SubjectPublicKeyInfo in DER.
+    /// The certificate's SubjectPublicKeyInfo in DER.
     pub(crate) public_key: Vec<u8>,
     pub(crate) validity: Validity,
-    /// What its basic constraints say; `None` if it has none.
+    /// Whether the certificate's basic constraints make it an authority; `None` if it has none.
     pub(crate) is_authority: Option<bool>,
 }
 
@@ -202,10 +202,10 @@ impl Validity {
 /// Why a certificate is refused. Its text follows "the certificate", and tells nothing that the holder does not have.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CertificateError {
-    /// It, or an intermediate that it needs, was valid until this Unix second.
+    /// The certificate, or an intermediate that it needs, was valid until this Unix second.
     #[error("expired on {}; renew it, or the intermediate that expired then", date(*.0))]
     Expired(u64),
-    /// It is valid from this Unix second.
+    /// The certificate is valid from this Unix second.
     #[error("is not valid before {}; check the clocks", date(*.0))]
     NotYetValid(u64),
     /// No chain leads to one of the authorities.
@@ -213,33 +213,33 @@ pub enum CertificateError {
         "is not signed by a trusted authority; compare `ca` on both sides, and append any intermediates to `cert`"
     )]
     UnknownAuthority,
-    /// Its extended key usage forbids this use.
+    /// The certificate's extended key usage forbids this use.
     #[error(
         "is not for this use: clients need clientAuth, nodes also serverAuth; issue it, and its intermediates, with that extended key usage"
     )]
     Usage,
-    /// It has no name that a client may have.
+    /// The certificate has no name that a client may have.
     #[error(
         "needs a name of 1 to {NAME_BYTES_MAX} bytes without control characters; issue it with such a common name"
     )]
     Nameless,
-    /// It would be a client that looks like a node.
+    /// The certificate would make a client look like a node.
     #[error(
         "has a node's name, but not as a DNS name; issue it with that name as a subject alternative name"
     )]
     NodeAsClient,
-    /// It would let one node speak for another.
+    /// The certificate would let one node speak for another.
     #[error("names several nodes; each needs its own")]
     SeveralNodes,
-    /// It is valid, but not the node's that is meant.
+    /// The certificate is valid, but not that of the node that is meant.
     #[error("belongs to {holder}, and lacks the DNS name {}; check that the node has its own files and address, or issue it with that name", meant.map_or("node-N.weir".into(), node_name))]
     WrongHolder {
-        /// Whose it is.
+        /// The holder that the certificate names.
         holder: Holder,
         /// `None` for any node.
         meant: Option<u64>,
     },
-    /// It cannot be parsed.
+    /// The certificate cannot be parsed.
     #[error("is malformed; issue it again")]
     Malformed,
     /// Another rule of X.509: the cause and the remedy.

@@ -31,7 +31,7 @@ use tower::{BoxError, Service, ServiceExt};
 pub struct Untrusted(String);
 
 impl Untrusted {
-    /// Finds it among the causes of a channel's error or status.
+    /// Finds an `Untrusted` among the causes of a channel's error or status.
     pub fn behind<'a>(error: &'a (dyn Error + 'static)) -> Option<&'a Untrusted> {
         std::iter::successors(Some(error), |it| (*it).source()).find_map(|it| it.downcast_ref())
     }

@@ -53,7 +53,7 @@ impl Issuer {
         })
     }
 
-    /// What its files hold that is left out or may cause trouble.
+    /// Warnings on what the issuer's files hold that is left out or may cause trouble.
     pub fn warnings(&self) -> &[String] {
         &self.warnings
     }
@@ -63,7 +63,7 @@ impl Issuer {
         self.pair.certificate.validity.until
     }
 
-    /// Its subject key identifier, if it has one.
+    /// The issuer's subject key identifier, if it has one.
     pub fn key_identifier(&self) -> Option<Vec<u8>> {
         let parsed = parse(&self.pair.certificate.der).ok()?;
         parsed.iter_extensions().find_map(|it| {
@@ -122,15 +122,15 @@ fn pem(der: &[u8]) -> String {
     format!("-----BEGIN CERTIFICATE-----\n{body}\n-----END CERTIFICATE-----\n")
 }
 
-/// What a renewal has to keep of a certificate. None of it is verified.
+/// The parts of a certificate that a renewal has to keep. None of them is verified.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Issued {
-    /// Whom it names; `None` if nobody.
+    /// The holder that the certificate names; `None` if it names nobody.
     pub holder: Option<Holder>,
-    /// Its subject alternative names.
+    /// The certificate's subject alternative names.
     pub names: Vec<AltName>,
-    /// Seconds from its start to its end.
+    /// Seconds from the start of the certificate's validity to its end.
     pub lifetime_s: u64,
     subject: Vec<u8>,
 }
@@ -145,7 +145,7 @@ pub enum AltName {
     Uri(String),
     /// A mail address.
     Mail(String),
-    /// One of another kind.
+    /// A name of another kind.
     Other,
 }
 

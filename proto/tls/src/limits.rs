@@ -19,7 +19,7 @@ pub const OVERDUE_WITHIN: Duration = Duration::from_secs(14 * 86_400);
 /// Nor is it overdue while more than the lifetime divided by this is left. cert-manager renews with a third left, and
 /// SPIRE with half.
 pub const OVERDUE_DIVISOR: u64 = 5;
-/// The same for an authority. SPIRE signs with one until a sixth is left.
+/// Replaces [`OVERDUE_DIVISOR`] for the certificate of an authority. SPIRE signs with one until a sixth is left.
 pub const AUTHORITY_OVERDUE_DIVISOR: u64 = 10;
 /// Length of a client's name, like that of all names in Weir.
 pub const NAME_BYTES_MAX: usize = 256;

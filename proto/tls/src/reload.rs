@@ -112,8 +112,8 @@ impl Tls {
         Some(validity.overdue_from(OVERDUE_DIVISOR))
     }
 
-    /// The same for the authority in `ca` that vouches for that certificate, if one does. The others may be on their
-    /// way out.
+    /// The Unix second from which the renewal of the authority in `ca` that vouches for this side's certificate is
+    /// overdue, if there is such an authority. The others may be on their way out.
     pub fn ca_overdue_from(&self) -> Option<u64> {
         let validity = self.current().own.as_ref()?.authority?;
         Some(validity.overdue_from(AUTHORITY_OVERDUE_DIVISOR))
@@ -124,7 +124,8 @@ impl Tls {
         self.callers.overdue()
     }
 
-    /// What the files in force hold that is left out or may cause trouble. Each begins with `ca`, `cert` or `key`.
+    /// Warnings on what the files in force hold that is left out or may cause trouble. Each begins with `ca`, `cert` or
+    /// `key`.
     pub fn warnings(&self) -> Vec<String> {
         self.current().warnings.clone()
     }

@@ -22,7 +22,7 @@ pub struct Established {
 }
 
 impl Established {
-    /// One that lasts until either side closes it.
+    /// A connection that lasts until either side closes it.
     pub fn new(io: impl AsyncRead + AsyncWrite + Send + 'static) -> Established {
         Established {
             io: Box::pin(io),
@@ -36,7 +36,7 @@ impl Established {
         self.claimed.as_ref()
     }
 
-    /// Makes it fail when `end` resolves, in place of an earlier condition.
+    /// Makes the connection fail when `end` resolves, in place of an earlier condition.
     pub fn until(self, end: impl Future<Output = ()> + Send + 'static) -> Established {
         let end = end.boxed();
         Established { end, ..self }
@@ -58,7 +58,7 @@ enum State<T> {
 }
 
 impl<T> Stream<T> {
-    /// One that is ready.
+    /// A stream whose connection is established already.
     pub fn new(connection: Established, found: T) -> Stream<T> {
         Stream {
             is_write_vectored: connection.io.is_write_vectored(),
@@ -67,7 +67,7 @@ impl<T> Stream<T> {
         }
     }
 
-    /// One that is ready after `handshake`.
+    /// A stream that is ready after `handshake`.
     pub fn after(
         handshake: impl Future<Output = io::Result<(Established, T)>> + Send + 'static,
     ) -> Stream<T> {

@@ -10,7 +10,7 @@ const CACHE_WRITE: &str = "cache_write";
 /// What a response says of its call's use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ended {
-    /// `None` if it has none that can be read.
+    /// The tokens used; `None` if the response has no usage that can be read.
     pub usage: Option<Usage>,
     /// What the provider did with the call.
     pub verdict: Verdict,
@@ -19,7 +19,7 @@ pub struct Ended {
 }
 
 impl Ended {
-    /// Of a response with this HTTP status, or 0 if none came. `is_cut` says that its body was not read to its end.
+    /// Judges a response with this HTTP status, or 0 if none came. `is_cut` says that its body was not read to its end.
     pub fn new(status: u32, is_cut: bool, verdict: Verdict, usage: Option<Usage>) -> Ended {
         let has_failed = matches!(verdict, Verdict::Failed | Verdict::Overloaded);
         let has_error_event = (100..400).contains(&status) && verdict != Verdict::Ok;
@@ -64,7 +64,8 @@ impl Ended {
         })
     }
 
-    /// What the provider's limits count of the call in one dimension. `None` if that is unknown, so that the charge stands.
+    /// The units that the provider's limits count for the call in one dimension. `None` if that is unknown, so that the
+    /// charge stands.
     pub fn counted(&self, counting: &Counting) -> Option<u64> {
         let keeps_charge = match self.verdict {
             _ if self.usage.is_some() || self.is_partial => None,

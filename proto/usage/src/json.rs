@@ -7,9 +7,9 @@ use std::fmt;
 /// A string or number, and where it stands. The items of an array stand where the array does.
 #[derive(Debug)]
 pub struct Leaf<'a> {
-    /// Where it stands.
+    /// Where the leaf stands in the document.
     pub place: Place<'a>,
-    /// What it is.
+    /// The leaf's string or number.
     pub value: Value<'a>,
 }
 
@@ -18,15 +18,15 @@ pub struct Leaf<'a> {
 pub struct Place<'a> {
     /// The key of its object; empty at the top.
     pub parent: &'a str,
-    /// Its own key.
+    /// The leaf's own key.
     pub key: &'a str,
     /// The objects and arrays around it.
     pub depth: u8,
-    /// The same for all leaves of an object.
+    /// A number that all leaves of one object share.
     pub object: u32,
 }
 
-/// What a leaf is.
+/// The value of a leaf.
 #[derive(Debug)]
 pub enum Value<'a> {
     /// A string, without escapes.
@@ -36,7 +36,7 @@ pub enum Value<'a> {
 }
 
 impl Leaf<'_> {
-    /// True if its key is one of these, in any case.
+    /// True if the leaf's key is one of `fields`, ignoring case.
     pub fn is_in(&self, fields: &[String]) -> bool {
         fields
             .iter()

@@ -10,12 +10,12 @@ use std::collections::BTreeMap;
 pub struct Tables {
     /// The first form that applies counts.
     pub usage: Vec<UsageFormat>,
-    /// By the names of the provider's dimensions.
+    /// How the provider's limits count a call, by the names of its dimensions.
     pub dimension: BTreeMap<String, Counting>,
 }
 
 impl Tables {
-    /// As a prepaid grant has them.
+    /// The tables as JSON, in which form a prepaid grant carries them.
     pub fn to_json(&self) -> String {
         serde_json::to_string(self).unwrap_or_default()
     }
@@ -36,7 +36,7 @@ pub struct UsageFormat {
     /// Tokens of the prompt.
     #[serde(skip_serializing_if = "is_empty")]
     pub input: List<Field>,
-    /// Added to those.
+    /// Fields with further input tokens, which are added to `input`.
     #[serde(skip_serializing_if = "is_empty")]
     pub more_input: List<Field>,
     /// Input that was read from a cache.
@@ -71,7 +71,7 @@ fn is_empty(fields: &List<Field>) -> bool {
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Field {
-    /// Empty at the top.
+    /// The key of the object that has the number; empty at the top.
     pub(crate) parent: String,
     pub(crate) key: String,
 }
@@ -109,7 +109,7 @@ pub struct Counting {
     pub weights: Option<Weights>,
     /// True if a refused call without usage keeps its charge.
     pub counts_refused: bool,
-    /// The same for a call that failed or met overload.
+    /// True if a call without usage that failed or met overload keeps its charge.
     pub counts_failed: bool,
 }
 

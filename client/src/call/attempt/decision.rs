@@ -150,7 +150,7 @@ impl AttemptDriver {
         let (shared, now) = (&self.owner.shared, Instant::now());
         let (shard, asked_at) = (decision.shard, decision.asked_at);
         decision.silent_since = match failure.cause {
-            // A refusal by a follower counts as a missing answer only if no leader is found.
+            // A refusal by a node that does not lead counts as a missing answer only if no leader is found.
             Cause::NotLeader(_) => Some(decision.silent_since.unwrap_or(asked_at)),
             Cause::Silent(_) => {
                 let since = decision.silent_since.unwrap_or(asked_at);

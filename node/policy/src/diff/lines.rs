@@ -102,7 +102,8 @@ pub(super) fn lines(policy: &wire::Policy, scoped: &BTreeSet<&str>) -> Vec<Line>
     lines
 }
 
-/// What a limit that follows the provider sets. All else is left to the provider, so nothing has a default.
+/// The lines for the keys that a limit which follows the provider sets. All else is left to the provider, so nothing
+/// has a default.
 fn provider_limit(limit: &wire::ProviderLimit) -> Vec<Line> {
     let key = format!("limit[{:?}].", limit.name);
     let field = format!("provider_limits[{:?}].", limit.name);

@@ -21,7 +21,8 @@ const FOREIGN_KEYS: [&str; 9] = [
     "queue_max",
 ];
 
-/// Such a limit. Which mistake it has depends on the target's `provider`, which may stand later in the file.
+/// A limit that follows the provider. Which mistake it has depends on the target's `provider`, which may stand later in
+/// the file.
 pub(crate) struct Followed {
     limit: Result<wire::ProviderLimit, String>,
     without_provider: String,

@@ -23,7 +23,7 @@ const PROVIDER_KINDS: [(&str, &str); 2] = [
 /// Tokens of these kinds cost as much as other input where a model has no price for them.
 pub(crate) const CACHE_KINDS: [&str; 2] = ["cache_read", "cache_write"];
 
-/// What to take from a table.
+/// Which prices to import from a table, and how to name them.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Options {
@@ -49,9 +49,9 @@ pub struct Options {
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Import {
-    /// By model: 1 to [`PRICED_VALUES_MAX`] of them.
+    /// The prices by model, for 1 to [`PRICED_VALUES_MAX`] models.
     pub prices: wire::LabelPrices,
-    /// What was left out or simplified.
+    /// Notes on what was left out or simplified.
     pub notes: Vec<Note>,
 }
 

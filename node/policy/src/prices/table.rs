@@ -27,19 +27,19 @@ type Object<'a> = BTreeMap<String, &'a RawValue>;
 pub(super) struct Model {
     pub(super) provider: String,
     pub(super) id: String,
-    /// Which other names it has.
+    /// The rule that gives the model's other names.
     pub(super) rule: Option<Rule>,
     pub(super) rates: Rates,
-    /// What its rates leave out, or why the entry cannot be used.
+    /// Remarks on what the rates leave out, or why the entry cannot be used.
     pub(super) remarks: Result<Vec<String>, String>,
 }
 
 /// A price in pico-USD for each unit.
 #[derive(Clone, Copy)]
 pub(super) struct Rate {
-    /// For short prompts.
+    /// The price for short prompts.
     pub(super) first: u64,
-    /// For any prompt.
+    /// The highest price for a prompt of any size.
     pub(super) highest: u64,
     pub(super) is_rounded: bool,
 }
@@ -148,7 +148,8 @@ fn of_providers(providers: Vec<Provider<'_>>, date: &str) -> Vec<Model> {
     models
 }
 
-/// Of a list of prices, the last that applies counts. Returns the remarks.
+/// Reads a model's prices on `date` into `rates`, and returns remarks on them. Of a list of prices, the last that
+/// applies counts.
 fn read_rates(prices: &str, date: &str, rates: &mut Rates) -> Result<Vec<String>, String> {
     let always = |prices| {
         let constraint = None;
@@ -186,7 +187,7 @@ fn read_rates(prices: &str, date: &str, rates: &mut Rates) -> Result<Vec<String>
 }
 
 fn of_litellm(entries: Object<'_>) -> Vec<Model> {
-    // That entry documents the others.
+    // The entry `sample_spec` is no model: it documents the others.
     let entries = entries.into_iter().filter(|(id, _)| id != "sample_spec");
     Vec::from_iter(entries.map(|(id, entry)| {
         let fields: Object<'_> = serde_json::from_str(entry.get()).unwrap_or_default();

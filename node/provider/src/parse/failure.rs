@@ -40,7 +40,8 @@ fn header_wait(profile: &Profile, headers: &Headers<'_>) -> Option<Micros> {
     first(&wait.headers_ms, ResetUnit::Ms).or_else(|| first(&wait.headers, ResetUnit::S))
 }
 
-/// As much of an error as is read.
+/// The part of an error that is read: its first [`ERROR_BYTES_MAX`] bytes, without a byte order mark and surrounding
+/// space.
 pub(super) fn trimmed(error: &str) -> &str {
     let start = error.get(..error.floor_char_boundary(ERROR_BYTES_MAX));
     start

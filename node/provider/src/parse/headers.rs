@@ -21,11 +21,11 @@ pub(super) struct Headers<'a> {
 /// The time until a limit resets.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Reset {
-    /// From the call's arrival.
+    /// The time from the call's arrival until the reset.
     pub(super) time: Micros,
     /// How far that may be off.
     pub(super) slack: Micros,
-    /// From the response, if the provider named an instant.
+    /// The time from the response until the reset, if the provider named an instant.
     pub(super) from_date: Option<Micros>,
     /// True if the call may have arrived long before the date from which `time` counts.
     pub(super) may_be_longer: bool,
@@ -121,7 +121,7 @@ impl<'a> Headers<'a> {
 }
 
 impl Reset {
-    /// True if a server has written the same time for both, apart from the moment between them.
+    /// True if a server has written the same time for both resets, apart from the moment between them.
     pub(super) fn is_with(self, other: Reset) -> bool {
         self.time.abs_diff(other.time) <= 2 * MILLISECOND
     }

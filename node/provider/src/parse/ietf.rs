@@ -18,7 +18,7 @@ pub(super) struct Item<'a> {
     pub(super) name: Option<&'a str>,
     pub(super) limit: Option<u64>,
     pub(super) per: Option<Micros>,
-    /// What it counts, unless that is requests.
+    /// The unit that the limit counts, unless that is requests.
     pub(super) unit: Option<&'a str>,
     pub(super) remaining: Option<u64>,
     pub(super) reset: Option<&'a str>,

@@ -41,14 +41,14 @@ pub struct Raw<'a> {
 /// What a response means.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Parsed {
-    /// For the log. Its reporter is 0, and it has no [`Response::violation`].
+    /// The response as it goes into the log. Its reporter is 0, and it has no [`Response::violation`].
     pub response: Response,
     /// The tokens that the call used, if the response says.
     pub usage: Option<Usage>,
 }
 
 impl Parsed {
-    /// What a policy with these dimensions counts of the call, as [`Ended::actual`] says.
+    /// The units that a policy with these dimensions counts for the call, as [`Ended::actual`] says.
     pub fn actual(&self, dimensions: &[DimensionName]) -> Amounts {
         let ended = Ended {
             usage: self.usage,
@@ -62,7 +62,7 @@ impl Parsed {
 }
 
 impl Profile {
-    /// What a response of this provider means. What cannot be understood, or is beyond a bound, is left out.
+    /// Parses a response of this provider. What cannot be understood, or is beyond a bound, is left out.
     pub fn parse(&self, raw: &Raw<'_>) -> Parsed {
         let headers_after = Some(raw.headers_after_us).filter(|it| *it <= CALLER_DURATION_MAX);
         let headers_after = headers_after.unwrap_or(0);

@@ -106,7 +106,7 @@ fn line_at(bytes: &[u8], offset: usize) -> usize {
     1 + bytes.iter().take(offset).filter(|it| **it == b'\n').count()
 }
 
-/// What to write instead of an unknown word.
+/// Advice on an unknown word: the nearest known one, or else a list of them.
 pub(super) fn advice<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> String {
     let known: Vec<&str> = known.into_iter().collect();
     let word = word.to_lowercase();

@@ -45,7 +45,7 @@ macro_rules! inherited {
 inherited! {
     /// How the provider counts in one dimension.
     Dimension {
-        /// What errors call it.
+        /// The words by which the provider's errors name this dimension.
         words: List<String>,
         weights: Weights,
         window: Window,
@@ -75,9 +75,9 @@ inherited! {
         reset: List<Header>,
         /// `3/40`.
         used_of_limit: List<Header>,
-        /// As the IETF field `RateLimit`.
+        /// Headers in the format of the IETF field `RateLimit`.
         state: List<Header>,
-        /// As the IETF field `RateLimit-Policy`.
+        /// Headers in the format of the IETF field `RateLimit-Policy`.
         policy: List<Header>,
         /// Holds the period in seconds, or a key of `per_values`.
         per_header: List<Header>,
@@ -126,7 +126,7 @@ pub(crate) struct ErrorRule {
     pub(crate) nothing_remains: Option<bool>,
     pub(crate) has_wait: Option<bool>,
     pub(crate) verdict: Meaning,
-    /// What the provider asks for in its documentation, for errors that name no wait.
+    /// The wait that the provider's documentation asks for, for errors that name none.
     pub(crate) wait: Option<Period>,
 }
 
@@ -134,9 +134,9 @@ pub(crate) struct ErrorRule {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct QuotaRule {
-    /// Its groups are among [`QuotaRule::GROUPS`].
+    /// The pattern to find, whose groups are among [`QuotaRule::GROUPS`].
     pub(crate) pattern: Spanned<Pattern>,
-    /// Where to look instead of the messages.
+    /// The fields to search instead of the messages.
     #[serde(default)]
     pub(crate) fields: List<String>,
     /// Fields of the same object that hold the limit.
@@ -153,7 +153,7 @@ impl QuotaRule {
     pub(crate) const GROUPS: [&str; 5] = ["dimension", "per", "limit", "used", "requested"];
 }
 
-/// What a reset without a unit counts.
+/// The unit of a reset that names none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum ResetUnit {

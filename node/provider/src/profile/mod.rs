@@ -21,7 +21,7 @@ use values::Header;
 use weir_admission::DimensionName;
 use weir_usage::Tables;
 
-/// What is known of one provider's responses.
+/// The description of how to read one provider's responses.
 #[derive(Debug, Default)]
 pub struct Profile {
     name: String,
@@ -31,7 +31,7 @@ pub struct Profile {
     /// The indexes in `limits` of those that a header gives the limit or remainder of. A success costs one look-up for
     /// each header, however many limits the profile knows.
     pub(crate) by_header: BTreeMap<String, Vec<usize>>,
-    /// The same for headers that end in a period, by what comes before it.
+    /// Like `by_header`, for headers whose names end in a period. The key is the part of the name before that.
     pub(crate) by_stem: BTreeMap<String, Vec<usize>>,
     pub(crate) usage: Tables,
     usage_json: String,
@@ -78,7 +78,8 @@ impl Profile {
         &self.name
     }
 
-    /// Its [`Tables`] as JSON, for a client that reads usage itself. `None` if they exceed [`USAGE_TABLES_BYTES_MAX`].
+    /// The profile's [`Tables`] as JSON, for a client that reads usage itself. `None` if they exceed
+    /// [`USAGE_TABLES_BYTES_MAX`].
     pub fn usage_tables(&self) -> Option<&str> {
         Some(self.usage_json.as_str()).filter(|it| it.len() <= USAGE_TABLES_BYTES_MAX)
     }

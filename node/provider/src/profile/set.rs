@@ -13,7 +13,7 @@ use weir_admission::limits::NAME_BYTES_MAX;
 
 /// The profile for unknown providers, which the others extend unless they say otherwise.
 const HTTP: &str = "http";
-/// As `extends`, inherits nothing.
+/// The value of `extends` with which a profile inherits nothing.
 const NOTHING: &str = "nothing";
 
 macro_rules! built_in {
@@ -34,7 +34,7 @@ pub struct Profiles(Arc<Set>);
 #[derive(Debug, Default)]
 struct Set {
     by_name: BTreeMap<String, Arc<Profile>>,
-    /// In the order in which they are tried.
+    /// The hosts with their profiles, in the order in which they are tried.
     hosts: Vec<(String, Arc<Profile>)>,
     http: Arc<Profile>,
 }
@@ -177,7 +177,7 @@ impl Layer {
         })
     }
 
-    /// Its file with all that it inherits.
+    /// This layer's file with all that it inherits.
     fn resolve(&self, layers: &[Layer]) -> Result<File, ProfileError> {
         let mut whole = self.file.clone();
         let mut child = self;

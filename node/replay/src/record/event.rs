@@ -37,7 +37,7 @@ pub(crate) struct Caller {
     pub(crate) labels: Labels,
 }
 
-/// What an ask wants.
+/// The costs and options of an ask.
 #[derive(Clone, Debug)]
 pub(crate) struct Wish {
     pub(crate) cost: Amounts,
@@ -51,7 +51,7 @@ pub(crate) struct Ask {
     pub(crate) key: CallKey,
     /// Enough of the attempt's number to tell it from the one before.
     pub(crate) attempt: u16,
-    /// False if its number shows that the call has asked before.
+    /// False if the ask's number shows that the call has asked before.
     pub(crate) may_be_first: bool,
     pub(crate) caller: Caller,
     pub(crate) wish: Wish,
@@ -87,7 +87,7 @@ pub(crate) struct Ending {
     pub(crate) outcome: CallOutcome,
     pub(crate) actual: Amounts,
     pub(crate) sent_late: Option<Micros>,
-    /// What the provider has counted, if its response was passed on.
+    /// The units that the provider has counted, if its response was passed on.
     pub(crate) counted: Option<Amounts>,
     /// The dimensions in which it counts upper bounds.
     pub(crate) reserved: Vec<DimensionName>,

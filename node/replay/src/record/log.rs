@@ -49,7 +49,7 @@ impl Log {
         }
     }
 
-    /// Its memory in bytes, with that of its name and of its places in two maps.
+    /// The log's memory in bytes, with that of its name and of its places in two maps.
     pub(super) fn size(&self) -> usize {
         size_of::<Log>() + 256 + self.calls.size() + self.repeats.size()
     }
@@ -144,7 +144,7 @@ impl Log {
             // An earlier grant was given again.
             AdmitOutcome::Admitted(admitted) if admitted.grant != Some(own) => {}
             AdmitOutcome::Rejected(Rejected::Stale | Rejected::IdConflict) => {}
-            // Its calls ask singly next, and are recorded then.
+            // The calls of a rejected prepaid ask go on to ask singly, and are recorded then.
             AdmitOutcome::Rejected(_) if ask.is_for_many() => {}
             AdmitOutcome::Deferred(deferred)
                 if ask.ask > 1 && deferred.ticket <= self.newest_ticket =>

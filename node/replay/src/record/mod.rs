@@ -26,15 +26,15 @@ use weir_admission::{Micros, Operation, Outcome, Refusal, ShardId, Stamp, Target
 /// A committed entry that this node has proposed.
 #[derive(Clone, Copy, Debug)]
 pub struct Entry<'a> {
-    /// Its shard.
+    /// The entry's shard.
     pub shard: ShardId,
     /// The term in which it was proposed.
     pub term: u64,
-    /// Its position in the log.
+    /// The entry's position in the log.
     pub index: u64,
-    /// Its cluster time.
+    /// The entry's cluster time.
     pub stamp: Stamp,
-    /// Its operations.
+    /// The entry's operations.
     pub operations: &'a [Operation],
     /// One outcome for each.
     pub outcomes: &'a [Outcome],

@@ -44,7 +44,7 @@ pub(super) struct Tape {
     /// The entry of the last event in `open`.
     position: Position,
     until: Micros,
-    /// By the hash of a name, where `open` spells it out.
+    /// The offsets at which `open` spells out recent names, by the hash of each name.
     names: [u16; RECENT_NAMES],
     /// The latest stamp of the events that were dropped.
     pub(super) lost_until: Option<Micros>,
@@ -141,7 +141,7 @@ impl Tape {
         while self.closed.front().map_or(self.until, |it| it.until) < stamp && self.drop_oldest() {}
     }
 
-    /// All its events. Copies only the open chunk.
+    /// The chunks with all recorded events. Only the open chunk is copied.
     pub(super) fn chunks(&self) -> Vec<Chunk> {
         let closed = self.closed.iter().cloned();
         closed.chain([self.open_chunk()]).collect()

@@ -20,14 +20,14 @@ pub(super) struct Counter<'a> {
     pub(super) per: Micros,
     pub(super) each: Option<&'a LabelName>,
     pub(super) only: Option<(&'a LabelName, &'a BTreeSet<LabelValue>)>,
-    /// What started from then on counted at the start of the recording.
+    /// The earliest start that the limit still counted when the recording began.
     pub(super) from: Micros,
-    /// The same at its end.
+    /// The earliest start that the limit still counted when the recording ended.
     pub(super) from_at_end: Micros,
 }
 
 impl<'a> Counter<'a> {
-    /// Those of the policy in force: the narrowest accounts first, and of those the shortest periods.
+    /// The counters of the policy in force: the narrowest accounts first, and of those the shortest periods.
     pub(super) fn all(world: &World<'a>, demand: &Demand) -> Vec<Counter<'a>> {
         let policy = &world.present.policy;
         let plain = policy.limits.iter().map(|limit| Counter {

@@ -37,7 +37,7 @@ pub(super) struct Report {
 }
 
 pub(super) struct Plan {
-    /// In the order of their times.
+    /// The reports to make, in the order of their times.
     pub(super) reports: Vec<Report>,
     pub(super) unknown: Vec<LimitName>,
 }
@@ -49,7 +49,7 @@ struct Planner<'a> {
     demand: &'a Demand,
     policy: &'a Policy,
     counters: &'a [Counter<'a>],
-    /// What each counter still lacks.
+    /// The use that each counter still lacks.
     lacks: Vec<Steps>,
     reports: Vec<Report>,
 }
@@ -101,7 +101,7 @@ pub(super) fn plan(
     })
 }
 
-/// What the recording charged: the start, the caller and the units of each call.
+/// The charges in the recording: the start, the caller and the units of each call.
 fn charges(demand: &Demand, policy: &Policy) -> Vec<(Micros, usize, Amounts)> {
     let calls = demand.calls.iter().zip(&demand.observed);
     let granted = calls.filter_map(|(call, fate)| {

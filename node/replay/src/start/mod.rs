@@ -123,7 +123,8 @@ fn boundless<'a>(of: impl Iterator<Item = &'a DimensionName>) -> impl Iterator<I
     })
 }
 
-/// The same limits without prices and provider, so that a report can name money, and counts for nothing that it does not name.
+/// A copy of a policy without prices and provider, so that a report can name money, and counts for nothing that it does
+/// not name.
 fn for_reports(policy: &Policy) -> Policy {
     let mut plain = Policy {
         prices: Default::default(),

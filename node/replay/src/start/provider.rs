@@ -13,7 +13,7 @@ use weir_admission::{
 };
 
 pub(crate) struct Provider {
-    /// For each provider account.
+    /// The readings of each provider account.
     readings: Vec<Vec<Reading>>,
     /// For each caller, the position of its account.
     accounts: Vec<Option<usize>>,

@@ -14,9 +14,9 @@ pub(crate) struct Call {
     pub(crate) ask: Admit,
     pub(crate) tokens: u64,
     pub(crate) lasts: Micros,
-    /// Its caller cancels it after this time.
+    /// The caller cancels the call after this time.
     pub(crate) patience: Option<Micros>,
-    /// Its caller dies after the first answer.
+    /// True if the caller dies after the first answer.
     pub(crate) dies: bool,
 }
 

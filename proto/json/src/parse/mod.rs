@@ -115,7 +115,7 @@ pub(crate) fn explain(error: &serde_json::Error, path: Option<&str>) -> Unreadab
     } else if let Some(rest) = message.strip_prefix("unknown variant `") {
         unreadable(field, format!("has an unknown value; {}", remedy(rest)))
     } else if message.starts_with("has ") {
-        // It quotes a key, which may look like any other message.
+        // This message quotes a key, which may look like any other message.
         unreadable(field, cut(message))
     } else if let Some((found, expected)) = message.rsplit_once(", expected ") {
         let found = cut(found.split_once(": ").map_or(found, |it| it.1));
@@ -125,7 +125,7 @@ pub(crate) fn explain(error: &serde_json::Error, path: Option<&str>) -> Unreadab
     }
 }
 
-/// From "NAME`, expected one of `A`, `B`".
+/// The advice for an unknown value, from the rest of serde's message, which has that value and then the expected ones.
 fn remedy(rest: &str) -> String {
     let (given, expected) = rest.rsplit_once("`, expected ").unwrap_or_default();
     let known = Vec::from_iter(expected.split('`').skip(1).step_by(2));

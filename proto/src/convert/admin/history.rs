@@ -32,9 +32,9 @@ pub enum HistoryBy {
 pub struct ReadHistory {
     /// The target.
     pub target: TargetName,
-    /// Only this tenant.
+    /// If set, only the use of this tenant is read.
     pub tenant: Option<TenantName>,
-    /// Only this priority.
+    /// If set, only the use of this priority is read.
     pub priority: Option<PriorityName>,
     /// Start of the range in Unix time.
     pub from_s: u64,
@@ -47,12 +47,13 @@ pub struct ReadHistory {
 }
 
 impl ReadHistory {
-    /// True if whole minutes cannot answer it. Its times are then multiples of [`FINE_STEP_S`], and it is not about tenants.
+    /// True if whole minutes cannot answer the request. Its times are then multiples of [`FINE_STEP_S`], and it is not
+    /// about tenants.
     pub fn is_fine(&self) -> bool {
         is_fine([self.from_s, self.to_s, self.step_s])
     }
 
-    /// True if it names a tenant or is split by tenant.
+    /// True if the request names a tenant or is split by tenant.
     pub fn is_about_tenants(&self) -> bool {
         self.tenant.is_some() || self.by == HistoryBy::Tenant
     }

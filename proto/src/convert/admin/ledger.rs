@@ -23,7 +23,7 @@ const TOKEN_DIGITS: usize = 32;
 pub struct LedgerQuery {
     /// The target.
     pub target: TargetName,
-    /// Where the page begins.
+    /// The key at which the page begins.
     pub from: u128,
     /// Most rows: 1 to [`LEDGER_PAGE_MAX`].
     pub most: usize,

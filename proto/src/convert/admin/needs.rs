@@ -16,7 +16,7 @@ pub fn needs_rules(operation: &Operation) -> String {
     sentence(&listed(&what), needed)
 }
 
-/// The same for the put of a policy.
+/// The first half of the refusal of a policy, which names the keys that need newer rules.
 pub fn policy_needs(policy: &Policy) -> String {
     sentence(&newest_keys(policy), policy.rules_needed())
 }

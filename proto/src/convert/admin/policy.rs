@@ -168,7 +168,7 @@ pub(in crate::convert) fn read_into(fields: &mut Fields<'_>, wire: &v1::Policy) 
     }
     for (priority, strict) in policy.priorities.iter_mut().zip(&wire.strict_priorities) {
         (priority.strict, priority.starvation_limit) = (true, strict.starvation_limit);
-        // It may leave its weight out.
+        // A strict priority may leave its weight out.
         priority.weight = priority.weight.max(1);
     }
     for violation in policy.violations() {

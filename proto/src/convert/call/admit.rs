@@ -299,7 +299,7 @@ fn queue_max(limit: Option<&LimitName>, own: Option<&Extent>, earliest_in: Micro
             let whose = whose
                 .map(|each| format!(" for this {each}"))
                 .unwrap_or_default();
-            // It need not be used up: all that the call may cost has to fit.
+            // The limit need not be used up: all that the call may cost has to fit.
             let dimension = own.and_then(|extent| extent.dimension.as_ref());
             let lack = if dimension.is_some_and(|it| it.as_str() == DimensionName::MICRO_USD) {
                 format!("less money left{whose} than the call may cost")

@@ -58,7 +58,8 @@ pub fn read_answer(
     }))
 }
 
-/// Only the message of a rejection tells that its numbers are money.
+/// True if a response rejects a call that can never fit a limit on money. Only its message tells that the numbers are
+/// money.
 fn is_above_budget(response: &v1::AdmitResponse) -> bool {
     let Some(Decision::Rejected(it)) = &response.decision else {
         return false;

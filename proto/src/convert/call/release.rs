@@ -113,7 +113,7 @@ pub(crate) fn check(
 /// What a caller says of the end of its call.
 struct End {
     actual: Amounts,
-    /// `None` if it leaves that to the response.
+    /// The call's outcome; `None` if the caller leaves that to the response.
     outcome: Option<CallOutcome>,
     retry_after: Micros,
     dimension: Option<DimensionName>,

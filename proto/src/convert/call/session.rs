@@ -24,7 +24,7 @@ pub struct Hello {
     pub instance: u64,
     /// The client's name, may be empty.
     pub name: String,
-    /// Optional features that it supports.
+    /// The optional features that the client supports.
     pub features: Vec<String>,
 }
 

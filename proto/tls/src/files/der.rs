@@ -30,7 +30,7 @@ pub(crate) fn elements(mut der: &[u8]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// What follows the tag and the length of a sequence. The length may be BER's indefinite one.
+/// The bytes after the tag and the length of a sequence. The length may be BER's indefinite one.
 pub(crate) fn inside(der: &[u8]) -> Option<&[u8]> {
     match der {
         [SEQUENCE, length, rest @ ..] => rest.get(usize::from(length.saturating_sub(LONG_FORM))..),

@@ -27,14 +27,14 @@ macro_rules! kinds {
         }
 
         impl Kind {
-            /// What it is, and what to do about it.
+            /// A description of this kind of content, and what to do about it.
             pub(crate) fn text(self) -> &'static str {
                 match self {
                     $(Kind::$kind => $text,)*
                 }
             }
 
-            /// The same after "must be".
+            /// Like `text`, but worded to follow "must be" in the error about a file that should hold what is `wanted`.
             pub(crate) fn in_place_of(self, wanted: Wanted) -> &'static str {
                 match (self, wanted) {
                     $((Kind::$kind, Wanted::Certificates) => {

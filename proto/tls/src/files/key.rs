@@ -42,7 +42,7 @@ pub(crate) fn load(key: &PrivateKeyDer<'static>) -> Result<Arc<dyn SigningKey>, 
     })
 }
 
-/// What this SubjectPublicKeyInfo is, if its signatures cannot be verified.
+/// A description of the key in this SubjectPublicKeyInfo, if its signatures cannot be verified.
 pub(crate) fn unsupported(public_key: &[u8]) -> Option<&'static str> {
     let names = |name: &[u8]| contains(public_key, name);
     let parsed = SubjectPublicKeyInfo::from_der(public_key).ok();

@@ -39,7 +39,7 @@ use webpki::EndEntityCert;
 pub struct Files {
     /// The trusted authorities, one or more.
     pub ca: PathBuf,
-    /// Its own certificate with any intermediates, and its private key. They may be one file.
+    /// This side's own certificate with any intermediates, and its private key. They may be one file.
     pub cert_and_key: Option<(PathBuf, PathBuf)>,
     /// The node to which one of the authorities must have issued that certificate; `None` for a client.
     pub node: Option<u64>,
@@ -63,9 +63,10 @@ pub(crate) struct Loaded {
 /// This side's certificate.
 pub(crate) struct Own {
     pub(crate) key: Arc<CertifiedKey>,
-    /// With the intermediates that it needs, as far as this side can tell.
+    /// When the certificate and the intermediates that it needs are all valid, as far as this side can tell.
     pub(crate) validity: Validity,
-    /// That of the authority in `ca` that vouches for it. A client's may be missing there.
+    /// The validity of the authority in `ca` that vouches for the certificate. A client's authority may be missing
+    /// there.
     pub(crate) authority: Option<Validity>,
 }
 

@@ -56,7 +56,7 @@ fn text(bytes: &[u8]) -> String {
     text.replace("\r\n", "\n").replace('\r', "\n")
 }
 
-/// Without the escapes of JSON and of environment files.
+/// Removes the escapes of JSON and of environment files.
 fn unescaped(text: &str) -> String {
     let text = text.replace("\\n", " ").replace("\\r", " ");
     text.replace('\\', "")

@@ -30,7 +30,7 @@ pub fn stdin_if_dash(path: &Path) -> PathBuf {
     if is_dash { STDIN.into() } else { path.into() }
 }
 
-/// What a pipe of this name held, which may have been closed since.
+/// The bytes that were read from a pipe of this name, which may have been closed since.
 pub(crate) fn recall(path: &Path) -> Option<Vec<u8>> {
     let all = remembered();
     let found = all.iter().find(|it| it.path == path);
@@ -84,7 +84,7 @@ fn read_in_time(path: PathBuf) -> io::Result<Vec<u8>> {
 }
 
 fn open(path: &Path) -> io::Result<Box<dyn Read>> {
-    // It may be a socket, which cannot be opened by name.
+    // Standard input may be a socket, which cannot be opened by name.
     if path == Path::new(STDIN) {
         return Ok(Box::new(io::stdin()));
     }

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 pub struct FileError {
     /// `ca`, `cert` or `key`.
     pub option: &'static str,
-    /// What is required of it. For a client's files, this also says what is wrong and what helps.
+    /// What is required of the file. For a client's files, this also says what is wrong and what helps.
     pub must_be: &'static str,
     place: String,
     cause: Option<String>,
@@ -119,7 +119,7 @@ impl File {
         }
     }
 
-    /// Its certificates and keys. Anything else adds a warning, or fails if it is of a kind that is `refused`.
+    /// The file's certificates and keys. Anything else adds a warning, or fails if it is of a kind that is `refused`.
     pub(crate) fn items(
         &self,
         wanted: Wanted,

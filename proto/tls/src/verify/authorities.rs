@@ -15,7 +15,8 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use webpki::{EndEntityCert, KeyUsage, VerifiedPath, anchor_from_trusted_cert};
 
-/// Not the process's default provider, which belongs to the program that uses the client.
+/// The provider of all cryptography here. It is not the process's default one, which belongs to the program that uses
+/// the client.
 #[allow(
     deprecated,
     reason = "ring has no post-quantum key exchange, but is small and builds everywhere"
@@ -28,7 +29,7 @@ pub(crate) static CRYPTO: LazyLock<Arc<CryptoProvider>> =
 pub(crate) struct Authorities {
     /// The one that lasts longest comes first, so that a renewed authority counts before its predecessor.
     certificates: Arc<[Certificate]>,
-    /// The same for webpki, in the same order.
+    /// The certificates as trust anchors for webpki, in the same order.
     anchors: Arc<[TrustAnchor<'static>]>,
 }
 
@@ -37,9 +38,9 @@ pub(crate) struct Verified {
     pub(crate) holder: Holder,
     /// Whom it would name if its authorities had no name constraints, if that is someone else.
     pub(crate) claimed: Option<Holder>,
-    /// Of the certificate and the intermediates that it needs.
+    /// The validity of the certificate and the intermediates that it needs.
     pub(crate) validity: Validity,
-    /// Of the authority that vouches for it.
+    /// The validity of the authority that vouches for the certificate.
     pub(crate) authority: Validity,
 }
 
