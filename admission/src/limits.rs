@@ -41,8 +41,8 @@ pub const HORIZON_MAX: Micros = SECOND;
 pub const HORIZON_DEFAULT: Micros = 30_000;
 /// Largest safety margin for estimated costs, in thousandths of a standard deviation.
 pub const SIGMAS_MILLI_MAX: u32 = 10_000;
-/// Default safety margin, likewise. Without one, some calls get a 429. A provider with sliding windows
-/// needs more than one with fixed windows.
+/// Default safety margin for estimated costs, in thousandths of a standard deviation. Without one, some calls get a
+/// 429. A provider with sliding windows needs more than one with fixed windows.
 pub const SIGMAS_MILLI_DEFAULT: u32 = 2_500;
 /// Longest deadline, Retry-After or age that a caller may send.
 pub const CALLER_DURATION_MAX: Micros = PERIOD_MAX;
@@ -75,7 +75,8 @@ pub const BATCH_OPERATIONS_MAX: usize = 512;
 /// Operations whose records are prefetched together: enough to overlap the reads, few enough for the records,
 /// about 1 KiB per operation, to stay in the cache until they are used.
 pub(crate) const PREFETCH_MAX: usize = 64;
-/// Queues whose digests are kept during such a run. Searching them all costs less than computing one.
+/// Queues whose digests are kept during a run of prefetched operations. Searching them all costs less than computing
+/// one.
 pub(crate) const QUEUE_DIGESTS_MAX: usize = 8;
 /// Expired records of each kind that one operation sweeps. Bounds the cost of an operation.
 pub const SWEEP_PER_OPERATION_MAX: usize = 64;
@@ -96,8 +97,8 @@ pub const LAPSE_HORIZONS: u64 = 4;
 pub const BUSY_BURST_HORIZONS: u64 = 4;
 /// How long a lapsed ticket keeps its place at least.
 pub const EXPIRE_MIN: Micros = 10 * SECOND;
-/// How long it does so at most. Until then it counts towards the bounds on tickets, and most callers that are this
-/// late have died.
+/// How long a lapsed ticket keeps its place at most. Until then it counts towards the bounds on tickets, and most
+/// callers that are this late have died.
 pub const EXPIRE_MAX: Micros = 120 * SECOND;
 /// Sliding limits with a longer period are budgets: by default they are not paced, and waiting calls do not limit
 /// their credit. Even pacing would turn a day's budget into a limit for each second.
@@ -108,8 +109,8 @@ pub const TENANT_MEMORY: Micros = 600 * SECOND;
 pub const LATENESS_MAX: Micros = 200_000;
 /// Initial average lateness, before any measurement.
 pub const LATENESS_START: Micros = 35_000;
-/// Callers over which it is averaged how many return, and how much too late. At ten calls a second, a dead worker
-/// shows within two seconds.
+/// The number of callers over which two things are averaged: how many return, and how late. At ten calls a second, a
+/// dead worker shows within two seconds.
 pub const RETURN_SAMPLES: u32 = 16;
 /// The share of callers that may fail to return before others are told to return earlier, in 1/1024: a few are always
 /// lost, and early returns cost asks.
@@ -156,11 +157,11 @@ pub const NEAR_PASSES_MAX: usize = 64;
 pub const RETRY_IN_MIN: Micros = 1_000;
 /// Credit that an idle priority can save, in nanoseconds of cap time.
 pub const PRIORITY_CREDIT_NS: i128 = 200_000_000;
-/// How far a priority or tenant that waits can fall behind and still catch up, likewise. Others use what its callers
-/// sleep through: with the credit of an idle one, it would not get its share.
+/// How far a priority or tenant that waits can fall behind and still catch up, in nanoseconds of cap time. Others use
+/// what its callers sleep through: with the credit of an idle one, it would not get its share.
 pub const WAITING_CREDIT_NS: i128 = 2_000_000_000;
-/// A priority that is this far behind, likewise, keeps lower ones from being granted beyond the horizon: half of what
-/// it can still catch up.
+/// A priority that is this far behind, in nanoseconds of cap time, keeps lower ones from being granted beyond the
+/// horizon. It is half of what the priority can still catch up.
 pub const UNDERSERVED_NS: i128 = WAITING_CREDIT_NS / 2;
 /// A priority that is behind by [`UNDERSERVED_NS`] holds back lower ones for this long after its last ask. That is
 /// longer than a slow timer keeps its callers asleep.
@@ -173,7 +174,8 @@ pub const LOANS_MAX: usize = 64;
 /// All blocks together while calls wait, in thousandths of a cap. This much of it stays unused. At 600 calls a minute
 /// it gives each of three regions two calls, enough for their first priority.
 pub const BLOCKS_BUSY_MILLI: u64 = 12;
-/// Each block while no call waits, likewise: enough for bursts, and for one far region that has all the work.
+/// Each block while no call waits, in thousandths of a cap: enough for bursts, and for one far region that has all the
+/// work.
 pub const BLOCK_IDLE_MILLI: u64 = 50;
 /// The part of a block that priorities below the first may use, in thirds. They would take all of it.
 pub const LOWER_PRIORITY_THIRDS: u64 = 2;
@@ -218,7 +220,7 @@ pub const DEBTS_MAX: usize = TICKETS_PER_TENANT_MAX as usize;
 pub const BRANCH_RECORDS_MAX: usize = 20_000;
 /// Calls started alone that a branch keeps for reporting. It admits no more while all of them still count.
 pub const UNREPORTED_MAX: usize = 100_000;
-/// How long it keeps each at most: no limit counts it by then, and its target may be gone.
+/// How long a branch keeps an unreported call at most: no limit counts the call by then, and its target may be gone.
 pub const UNREPORTED_MEMORY: Micros = 2 * ALONE_FOR_MAX;
 /// Reports that a branch has under way: half a log entry, so that its return does not crowd out asks.
 pub const REPORTS_AT_ONCE_MAX: usize = BATCH_OPERATIONS_MAX / 2;
@@ -229,7 +231,8 @@ pub const SCOPED_LIMITS_MAX: usize = 128;
 pub const TIERS_MAX: usize = 64;
 /// Tenants in all tiers of a policy. Those beyond it get their tiers [one by one](crate::UpdateTenant).
 pub const TIER_TENANTS_MAX: usize = 10_000;
-/// Exceptions in the `caps` of all limits of a policy, likewise.
+/// Exceptions in the `caps` of all limits of a policy. Further tenants get their caps [one by
+/// one](crate::UpdateTenant).
 pub const CAP_EXCEPTIONS_MAX: usize = 10_000;
 /// Label values with prices in a policy: more than the models of all providers.
 pub const PRICED_VALUES_MAX: usize = 4_096;
@@ -279,7 +282,7 @@ pub const TENANT_TERMS_MAX: usize = 250_000;
 pub const WOULD_HOLD_TENANTS_MAX: usize = 16;
 /// Pairs of a provider and a model that a target follows. Each can take 100 KB, which every snapshot copies at once.
 pub const PROVIDER_ACCOUNTS_MAX: usize = 128;
-/// Limits of each of them: the four usual dimensions by the minute, and what the policy and the responses add.
+/// Limits of each provider account: the four usual dimensions by the minute, and what the policy and the responses add.
 pub const PROVIDER_ACCOUNT_LIMITS_MAX: usize = 16;
 /// Limits of one account that the policy names, which leaves room for the usual ones and four from responses.
 pub const PROVIDER_KNOWN_LIMITS_MAX: usize = 8;

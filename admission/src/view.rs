@@ -49,11 +49,11 @@ pub struct ProviderAccount {
     pub provider: Option<LabelValue>,
     /// The models; empty for calls without that label.
     pub models: Vec<LabelValue>,
-    /// The limits that bound its calls. A dimension of which nothing is known has none.
+    /// The limits that bound the account's calls. A dimension of which nothing is known has none.
     pub limits: Vec<FollowedLimit>,
     /// The limit that calls wait for; `None` if none waits, or all wait for a hold.
     pub binding: Option<LimitName>,
-    /// Number of calls that wait for it.
+    /// Number of calls that wait for this provider account.
     pub waiting: u64,
     /// The part of the pace that is left while the provider is overloaded, in percent: 6 to 100.
     pub pace_percent: u32,
@@ -87,7 +87,7 @@ pub enum HoldCause {
 pub struct FollowedLimit {
     /// The limit's name in the policy, or else one like `provider:tokens` or `provider:requests/1d`.
     pub name: LimitName,
-    /// The dimension that it counts.
+    /// The dimension that the limit counts.
     pub dimension: DimensionName,
     /// The limit's period.
     pub per: Micros,
@@ -158,7 +158,7 @@ pub struct ScopedUse {
     pub resets_in: Option<Micros>,
     /// Time left of a hold after a Retry-After.
     pub held_for: Micros,
-    /// Asks that it has deferred or rejected since it was added to the policy.
+    /// Asks that the limit has deferred or rejected since it was added to the policy.
     pub held: u64,
     /// Calls that the limit would have held if it were enforced, since it was added to the policy.
     pub would_hold: u64,
@@ -184,7 +184,7 @@ pub struct Quota {
 pub struct LimitLeft {
     /// The limit's name.
     pub name: LimitName,
-    /// The dimension that it counts.
+    /// The dimension that the limit counts.
     pub dimension: DimensionName,
     /// The limit's kind.
     pub kind: ScopedKind,
@@ -196,7 +196,7 @@ pub struct LimitLeft {
     pub enforce: bool,
     /// The account's cap in units, after tiers and exceptions.
     pub cap: u64,
-    /// Units that count against it now. Reports and corrections can take this above the cap.
+    /// Units that count against the cap now. Reports and corrections can take this above the cap.
     pub used: u64,
     /// Units that could start now, if no call waited and none was paced.
     pub remaining: u64,
@@ -223,7 +223,7 @@ pub struct LoanView {
     pub branch: BranchId,
     /// The branch's region.
     pub region: RegionName,
-    /// The block that it was given last; empty once it can no longer use that.
+    /// The block that the branch was given last; empty once it can no longer use that.
     pub size: Amounts,
     /// Units that count against each limit, in the policy's order.
     pub counts: Vec<u64>,
@@ -257,15 +257,15 @@ pub struct PriorityUse {
     pub name: PriorityName,
     /// Number of tickets in the queue.
     pub waiting: u64,
-    /// How many of their callers are active: they can be woken, or are due back.
+    /// How many of the waiting callers are active: they can be woken, or are due back.
     pub here: u64,
     /// Asks admitted since the priority was added to the policy.
     pub admitted: u64,
-    /// Asks deferred, likewise.
+    /// Asks deferred since the priority was added.
     pub deferred: u64,
-    /// Asks for one call that were rejected, likewise.
+    /// Asks for one call that were rejected since the priority was added.
     pub rejected: u64,
-    /// Grants released as throttled, likewise.
+    /// Grants released as throttled since the priority was added.
     pub throttled: u64,
     /// Grants that were replaced because they came too late to be used, since the priority was added.
     pub late: u64,
@@ -340,7 +340,7 @@ pub enum Holds {
 pub struct LimitAhead {
     /// The limit's name.
     pub name: LimitName,
-    /// The dimension that it counts.
+    /// The dimension that the limit counts.
     pub dimension: DimensionName,
     /// The cap in units.
     pub cap: u64,
@@ -361,9 +361,9 @@ pub struct LimitAhead {
 pub struct PriorityAhead {
     /// The priority's name.
     pub name: PriorityName,
-    /// Number of tickets in its queue.
+    /// Number of tickets in the priority's queue.
     pub waiting: u64,
-    /// How many of their callers are active: they can be woken, or are due back.
+    /// How many of the waiting callers are active: they can be woken, or are due back.
     pub here: u64,
     /// Number of tickets ahead.
     pub ahead: u64,

@@ -32,7 +32,7 @@ use weir_proto::v1::{CancelRequest, CancelStatus, ReleaseRequest};
 #[derive(Clone)]
 pub struct Client {
     pub(crate) owner: Arc<Owner>,
-    /// `None` unless the options ask for it.
+    /// The state of prepaid grants; `None` unless the options ask for them.
     prepaid: Option<Arc<Prepaid>>,
 }
 
@@ -129,7 +129,7 @@ impl Client {
         self.prepaid.as_ref().filter(|_| call.may_be_prepaid())
     }
 
-    /// `None` if the call has to ask singly.
+    /// Decides a call on a prepaid grant. Returns `None` if the call has to ask singly.
     pub(crate) async fn decide_prepaid(
         &self,
         call: &Call,

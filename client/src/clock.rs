@@ -25,7 +25,8 @@ fn moves_on_from(reading: Instant) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Moment {
     timer: Instant,
-    /// `None` if the timer's clock is the only one: in simulated time, and on systems without others.
+    /// The readings of the machine's clocks; `None` if the timer's clock is the only one: in simulated time, and on
+    /// systems without others.
     machine: Option<MachineClocks>,
 }
 
@@ -83,7 +84,7 @@ impl Moment {
 /// The time since its start, by one reading of a clock that goes on during suspension. NTP may still slow it.
 pub(crate) struct Stopwatch {
     timer: Instant,
-    /// `None` if the timer's clock is the only one.
+    /// The start on the clock that counts suspension; `None` if the timer's clock is the only one.
     boot: Option<Duration>,
 }
 

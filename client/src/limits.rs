@@ -51,7 +51,7 @@ pub const RETRY_SAVED_MAX: u32 = 100;
 
 /// Recent answers of a shard from which its reply window is chosen.
 pub const LATENCY_SAMPLES: usize = 100;
-/// The longest of them that are ignored: replacing a rare late grant costs less than a long window for all.
+/// How many of the longest answer times are ignored: replacing a rare late grant costs less than a long window for all.
 pub const LATENCY_OUTLIERS: usize = 2;
 /// While there are few answers, only one in this many is ignored as an outlier.
 pub const LATENCY_SAMPLES_PER_OUTLIER: usize = 8;
@@ -65,7 +65,7 @@ pub const REPLY_WINDOW_MAX: Duration = Duration::from_micros(WINDOW_KNOB_MAX);
 pub const ROUND_TRIPS_PER_FIRST_ANSWER: u32 = 4;
 /// How far slow answers stretch the default timeout of a try: enough for a first answer over a satellite link.
 pub const TRY_STRETCH_MAX: Duration = Duration::from_secs(2);
-/// How far they stretch the default time of a decision. A single one must not amount to an outage.
+/// How far slow answers stretch the default time of a decision. A single one must not amount to an outage.
 pub const DECISION_STRETCH_MAX: Duration = Duration::from_millis(2_500);
 /// Shortest interval between two measurements of the round trip to a node for one shard. They follow timeouts, when
 /// the node may be overloaded.
@@ -168,11 +168,12 @@ pub const UNARY_FOR: Duration = Duration::from_secs(60);
 pub const RESUME_SPREAD: Duration = Duration::from_millis(500);
 /// Longest wait that a crowded node can ask for before the client moves to another: no place in the queue expires meanwhile.
 pub const MOVE_AFTER_MAX: Duration = Duration::from_secs(8);
-/// How long after such a wait a node that still answers can cause another.
+/// How long after a wait for a crowded node that node, if it still answers, can cause another.
 pub const MOVE_AGAIN_AFTER: Duration = Duration::from_secs(10);
 /// How long a client takes timeouts for the work of a crowd that moves. Longer would hide a node that is stuck.
 pub const CROWD_SETTLES_WITHIN: Duration = Duration::from_secs(30);
-/// How long it does so while the node sends nothing at all. This delays the detection of an outage.
+/// How long a client takes timeouts for the work of a crowd while the node sends nothing at all. This delays the
+/// detection of an outage.
 pub const CROWD_SILENCE_MAX: Duration = Duration::from_secs(4);
 /// How long a client that a crowd holds up keeps a connection on which no try is answered. By then, the pings have ended
 /// one whose peer is gone.
@@ -251,7 +252,7 @@ pub const HEARTBEATS_IN_FLIGHT_MAX: usize = 512;
 /// Calls whose last answer is remembered because it named a limit of our own, at about 150 bytes each. Those that have not
 /// asked for the longest time make room.
 pub const SPENT_CALLS_MAX: usize = 32_768;
-/// Accounts that are remembered as spent, likewise.
+/// Accounts that are remembered as spent, with the same bound as for calls.
 pub const SPENT_ACCOUNTS_MAX: usize = 32_768;
 /// Limits of one target in which they are looked up: all that a policy can have.
 pub const SPENT_SCOPES_MAX: usize = LIMITS_MAX + SCOPED_LIMITS_MAX;

@@ -25,7 +25,7 @@ pub const VIOLATION_TEXT_BYTES_MAX: usize = 192;
 pub const LABEL_VALUE_BYTES_MAX: usize = NAME_BYTES_MAX;
 /// Headers of a provider's response in a release. No provider sends more than 20 about limits.
 pub const RESPONSE_HEADERS_MAX: usize = 32;
-/// Bytes of the name of such a header: twice the longest known.
+/// Bytes of the name of a response's header: twice the longest known.
 pub const RESPONSE_HEADER_NAME_BYTES_MAX: usize = 128;
 /// Bytes of the value of a response's header: enough for a list of several limits with their parameters.
 pub const RESPONSE_HEADER_VALUE_BYTES_MAX: usize = 512;

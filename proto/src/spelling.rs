@@ -21,7 +21,7 @@ pub struct Spellings<'a> {
 }
 
 impl<'a> Spellings<'a> {
-    /// `None` if all are the same, as for ASCII, or if the text is too long for a name.
+    /// The spellings of a name; `None` if all are the same, as for ASCII, or if the text is too long for a name.
     #[inline]
     pub fn of(given: &'a str) -> Option<Spellings<'a>> {
         if given.len() > NAME_BYTES_MAX || given.is_ascii() {

@@ -262,7 +262,7 @@ pub const LEAVE_WITHIN: Duration = Duration::from_secs(60);
 
 /// Bytes of the stored catalog. Every change sends all of it to every node.
 pub const CATALOG_BYTES: usize = MIB;
-/// Bytes of the access policy in it; the most members and shards fit into the rest.
+/// Bytes of the access policy in the catalog; the most members and shards fit into the rest.
 pub const ACCESS_BYTES: usize = CATALOG_BYTES / 2;
 /// Time to read or change the catalog: three failovers at the default timing.
 pub const CATALOG_WITHIN: Duration = Duration::from_secs(5);

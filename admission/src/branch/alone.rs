@@ -45,7 +45,7 @@ impl Alone {
         Some(Alone(state))
     }
 
-    /// `None` if the answer has to come from the leader.
+    /// Decides an ask alone. Returns `None` if the answer has to come from the leader.
     pub(super) fn ask(
         &mut self,
         now: Stamp,

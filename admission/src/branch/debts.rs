@@ -15,7 +15,7 @@ pub(super) struct Debts {
     made: u64,
     /// When each was made, and its cost. Oldest first.
     open: BTreeMap<Debt, (Time, Amounts)>,
-    /// The sum of their costs, without zeros.
+    /// The sum of the costs of the open debts, without zeros.
     owed: BTreeMap<DimensionName, u64>,
     /// The debts that the leader has granted, by the starts of their grants. The leader has room for a call only from
     /// then on.
@@ -31,7 +31,7 @@ impl Debts {
         self.owed.get(dimension).copied().unwrap_or(0)
     }
 
-    /// `None` if there are [`DEBTS_MAX`].
+    /// Records a new debt. Returns `None` if there are [`DEBTS_MAX`] already.
     pub(super) fn add(&mut self, now: Time, cost: Amounts) -> Option<Debt> {
         if self.open.len() >= DEBTS_MAX {
             return None;

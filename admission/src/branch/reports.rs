@@ -24,7 +24,7 @@ struct Call {
     priority: PriorityName,
     labels: Labels,
     units: Amounts,
-    /// The end of its reply window.
+    /// The end of the call's reply window.
     sent_by: Time,
     /// When the call is reported next.
     due: Time,

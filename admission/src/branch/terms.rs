@@ -43,7 +43,8 @@ impl Known {
 }
 
 impl Terms {
-    /// `None` if neither the answer nor the earlier terms have a policy.
+    /// The terms that the leader's answer to `request` sets; `None` if neither the answer nor the earlier terms have a
+    /// policy.
     pub(super) fn new(request: Sent, lent: Lent, earlier: Option<Terms>) -> Option<Terms> {
         let known = match lent.policy {
             Some(policy) => Known::new(policy, lent.policy_version),

@@ -85,7 +85,7 @@ impl Admission {
         Some(ticket)
     }
 
-    /// The grant that its attempt has or had.
+    /// The grant that the call's attempt has or had.
     pub(crate) fn grant(&self) -> Option<GrantId> {
         let AdmissionState::Granted(id) = self.state else {
             return None;

@@ -28,7 +28,7 @@ pub(crate) enum Asked {
 pub(crate) enum Cancelled {
     /// A call that was not known. Its ask may still arrive.
     Unknown,
-    /// A call that has nothing, likewise.
+    /// A call without a ticket or a grant. Its ask may still arrive.
     Inactive,
     /// The attempt's place in the queue.
     Place,

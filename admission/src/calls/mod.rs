@@ -80,7 +80,7 @@ impl Calls {
         self.due.until(until)
     }
 
-    /// The first of them, with its ticket.
+    /// The first waiting call that is to be checked on at or before `until`, with its ticket.
     pub(crate) fn next_due(&self, until: Time) -> Option<(AdmissionKey, &Ticket)> {
         let key = self.due(until).next()?;
         Some((

@@ -85,7 +85,7 @@ impl Tab {
 pub(crate) struct Revision<'a> {
     /// The charge as it was granted.
     pub(crate) charge: &'a Charge,
-    /// `None` in the first step.
+    /// The charge as the previous step left it; `None` in the first step.
     pub(crate) old: Option<&'a Tab>,
     pub(crate) new: &'a Tab,
 }

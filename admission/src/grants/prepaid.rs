@@ -12,9 +12,9 @@ pub(crate) type ByName = BTreeMap<DimensionName, u64>;
 /// The record of a prepaid grant. Its charge stays as it was granted, with the number of its calls.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Prepaid {
-    /// The part of its reply window that was added for starting them.
+    /// The part of the grant's reply window that was added for starting its calls.
     pub(crate) validity: Micros,
-    /// `None` while calls may still start.
+    /// The latest step; `None` while calls may still start.
     pub(crate) last: Option<Step>,
 }
 
@@ -26,7 +26,7 @@ pub(crate) struct Step {
     pub(crate) calls: PrepaidCalls,
     /// The calls that still run. One that turns out not to have been sent leaves them without having ended.
     pub(crate) running: u32,
-    /// The use of those that have ended and the charge of the others. Prices need it by name.
+    /// The use of the ended calls plus the charge of the others. Prices need it by name.
     pub(crate) units: ByName,
     pub(crate) tab: Tab,
     /// The units that the reported calls have used above their lower bounds.

@@ -30,7 +30,7 @@ pub(crate) struct Grant {
     pub(crate) expires: Time,
     /// The grant's charges to accounts, and its bill; `None` under a policy without either.
     pub(crate) debits: Option<Box<Debits>>,
-    /// `None` for a single call.
+    /// The record of a prepaid grant; `None` for a single call.
     pub(crate) prepaid: Option<Box<Prepaid>>,
 }
 
@@ -45,7 +45,7 @@ impl Grant {
         self.prepaid.as_ref()?.last.as_ref()
     }
 
-    /// Moves its parts into a new grant, for changing them beside the other parts of the target.
+    /// Moves the grant's parts into a new grant, so that they can be changed beside the other parts of the target.
     pub(crate) fn take_parts(&mut self) -> Grant {
         Grant {
             charge: self.charge.clone(),

@@ -16,7 +16,7 @@ pub(crate) struct Offer {
     pub(crate) policy_version: u64,
     /// The block that the branch should have. What is not free yet is kept free, and lent at a later extension.
     pub(crate) wanted: Amounts,
-    /// The part of it that is lent now.
+    /// The part of `wanted` that is lent now.
     pub(crate) size: Amounts,
     /// See [`crate::Lent::kept`].
     pub(crate) kept: Vec<u64>,
@@ -56,7 +56,7 @@ pub(crate) struct Loan {
     alone: bool,
     /// The latest time at which the branch may allow a start.
     last: Time,
-    /// How long after that it is remembered: as long as any limit that it has known could need it.
+    /// How long after `last` the loan is remembered: as long as any limit that it has known could need it.
     memory: Micros,
 }
 
@@ -196,7 +196,7 @@ impl Loan {
         self.last = self.last.max(now.after(stretched(term)));
     }
 
-    /// The part of its block that needs no new room: it was lent under this policy, and has counted ever since.
+    /// The part of the loan's block that needs no new room: it was lent under this policy, and has counted ever since.
     pub(crate) fn retained(
         &self,
         now: Time,
@@ -223,7 +223,7 @@ impl Loan {
         block.unwrap_or(0).saturating_add(self.kept(now, of.limit))
     }
 
-    /// The units among them that the branch may be starting alone.
+    /// The units that count against a limit because the branch may be starting them alone.
     pub(crate) fn kept(&self, now: Time, limit: &Limit) -> u64 {
         if self.alone || now >= self.silent_from() {
             self.open.ramp(limit).at(now)
@@ -274,7 +274,7 @@ impl Loan {
         }
     }
 
-    /// The times at which it changes by itself.
+    /// The times at which the units that the loan counts change without an extension.
     pub(super) fn changes(&self, now: Time, limits: &[Metered<'_>]) -> impl Iterator<Item = Time> {
         let ends = limits.iter().map(|of| self.ends(*of));
         let steps = self

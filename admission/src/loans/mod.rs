@@ -149,7 +149,7 @@ impl Loans {
         self.by_branch.insert(branch, loan);
     }
 
-    /// Forgets those that are over, and keeps the others as long as the limits in force need them.
+    /// Forgets the loans that are over, and keeps the others as long as the limits in force need them.
     pub(crate) fn review(&mut self, now: Time, limits: &[Metered<'_>], policy_version: u64) {
         self.by_branch.retain(|_, loan| now < loan.until());
         for loan in self.by_branch.values_mut() {

@@ -151,7 +151,7 @@ fn related_to<'a>(limit: &Limit, known: &'a [Retired]) -> (Vec<usize>, Vec<&'a R
 }
 
 impl Retired {
-    /// When it was retired, or the latest start if that was still ahead then.
+    /// When the meter was retired, or the latest start if that was still ahead then.
     fn since(&self) -> Time {
         self.until.before(self.meter.period()).before(self.overhang)
     }

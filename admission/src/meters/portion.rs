@@ -33,7 +33,7 @@ impl Sizing<'_> {
 pub(crate) struct Supply {
     pub(crate) kind: ScopedKind,
     pub(crate) per: Micros,
-    /// The largest cost that it can ever admit.
+    /// The largest cost that the limit can ever admit.
     pub(crate) largest: u64,
     /// The part of that which is not in use.
     pub(crate) left: u64,

@@ -43,7 +43,7 @@ canonical!(Retired { meter, until; V2: overhang });
 /// The room that a call needs in all limits.
 pub(crate) struct Demand<'a> {
     pub(crate) charge: &'a Charge,
-    /// Cost of the calls ahead of it.
+    /// The cost of the calls ahead of this one.
     pub(crate) ahead: &'a Units,
     /// Headroom for a higher priority.
     pub(crate) room: Units,

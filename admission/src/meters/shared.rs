@@ -63,7 +63,7 @@ impl SharedMeter {
 
 /// A sliding limit whose cap moves without a change of the policy.
 impl SharedMeter {
-    /// The cap of its log and its pace, in units per period; zeros before it has a limit.
+    /// The meter's cap and pace, in units per period; zeros before it has a limit.
     pub(crate) fn rates(&self) -> (u64, u64) {
         self.meters.in_force.first().map_or((0, 0), |it| it.rates())
     }

@@ -21,7 +21,7 @@ pub struct Calendar {
 pub struct CalendarPeriod {
     /// Days or months.
     pub unit: CalendarUnit,
-    /// `None` is UTC.
+    /// The time zone; `None` for UTC.
     pub zone: Option<ZoneName>,
 }
 

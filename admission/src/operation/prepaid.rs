@@ -20,9 +20,9 @@ pub struct PrepaidUse {
     pub failed: u32,
     /// The sum of the costs of the ended calls that were served and have reported their use.
     pub cost: Amounts,
-    /// The sum of their upper bounds.
+    /// The sum of the upper bounds of the calls in `cost`.
     pub cost_max: Amounts,
-    /// The sum of their use.
+    /// The sum of the use of the calls in `cost`.
     pub used: Amounts,
     /// The number of calls in `cost`, `cost_max` and `used`. If it is 0 and `cost` has a sum, the sums are over all
     /// ended calls that were served.

@@ -6,7 +6,7 @@ use crate::{Amounts, Policy, RegionName, TargetName};
 /// Identifies one [`Branch`](crate::branch::Branch) of a target, and its loan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BranchId {
-    /// The id of its node.
+    /// The id of the branch's node.
     pub node: u64,
     /// Higher than that of every earlier branch of this node and target, also in earlier processes. It tells the leader
     /// that those have stopped.
@@ -28,12 +28,12 @@ pub struct Renew {
     pub answered: u64,
     /// Version of the policy that the branch knows; 0 if it knows none.
     pub policy_version: u64,
-    /// Cost of one of its calls. Without any unit, it wants no block.
+    /// The cost of one of the branch's calls. Without any unit, the branch wants no block.
     pub call: Amounts,
-    /// The size of its block, or what it owes if that is more.
+    /// The size of the branch's block, or what it owes if that is more.
     pub holds: Amounts,
-    /// Units of its granted starts within the last period, for each limit of that policy in its order. Empty if it
-    /// will not go on alone.
+    /// The units of the branch's granted starts within the last period, for each limit of the policy that it knows, in
+    /// that order. Empty if the branch will not go on alone.
     pub used: Vec<u64>,
     /// The units in `used`, by the part of the period that their age is at most: the first entry for 1/64 and so on.
     /// Empty if the branch does not tell. Ignored before [`Rules::V4`](crate::Rules::V4).

@@ -13,7 +13,7 @@ pub struct Response {
     pub verdict: Verdict,
     /// How long the provider asks to wait; 0 if it does not say.
     pub wait: Micros,
-    /// The dimension in which it refused the call, if it names one.
+    /// The dimension in which the provider refused the call, if it names one.
     pub dimension: Option<DimensionName>,
     /// The time from sending the call to the response's headers; 0 if none came, or its caller passed on only an outcome.
     pub headers_after: Micros,
@@ -72,7 +72,7 @@ pub struct Reading {
 /// Where the period of a [`Reading`] comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Certainty {
-    /// The response names it, or it follows from its numbers.
+    /// The response names the period, or the period follows from its numbers.
     Stated,
     /// The period is the provider's usual one.
     Usual,

@@ -195,7 +195,7 @@ pub enum Rejected {
     NeverFits {
         /// The limit.
         limit: LimitName,
-        /// The largest cost that it can admit, in units.
+        /// The largest cost that the limit can admit, in units.
         cap: u64,
         /// The call's cost in units.
         cost: u64,
@@ -265,7 +265,7 @@ pub struct Release {
 /// How a call ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CallOutcome {
-    /// The provider served it.
+    /// The provider served the call.
     Ok,
     /// The provider answered 429.
     Throttled {

@@ -9,7 +9,7 @@ use std::ops::RangeInclusive;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Key {
-    /// The name of its field: `per`.
+    /// The name of the key's field: `per`.
     pub name: &'static str,
     /// The key's name on the wire and in violations, where times have their unit: `per_us`.
     pub field: &'static str,
@@ -105,7 +105,7 @@ impl KeyDefault {
 pub(super) trait Table: Sized {
     /// Reports the rules that are broken.
     fn check<'a>(&'a self, report: &mut Report<'a>);
-    /// The oldest format that loses nothing of it.
+    /// The oldest format that loses nothing of this table.
     fn oldest_format(&self) -> Rules;
     /// Writes the keys that `format` has.
     fn write(&self, out: &mut impl KeySink, format: Rules);
@@ -269,7 +269,7 @@ macro_rules! choices {
                 /// The word of each choice in policy files, with its number.
                 pub const WORDS: &'static [(&'static str, u8)] = &[$(($word, $number)),+];
 
-                /// The number by which it is stored.
+                /// The number by which this choice is stored.
                 pub const fn number(self) -> u8 {
                     self as u8
                 }

@@ -15,7 +15,7 @@ use std::sync::LazyLock;
 pub(crate) struct Policies {
     /// Version of the policy in force, or of the last one.
     version: u64,
-    /// `None` after deletion, while the use is still remembered.
+    /// The policy in force; `None` after deletion, while the use is still remembered.
     policy: Option<Policy>,
     /// `None` without a policy.
     origin: Option<Origin>,

@@ -143,7 +143,7 @@ pub(crate) enum Ending {
 
 /// Questions.
 impl FairQueue {
-    /// `None` if the policy does not name the priority.
+    /// The rank of a priority; `None` if the policy does not name it.
     pub(crate) fn rank_of(&self, name: &PriorityName) -> Option<Rank> {
         self.priorities
             .iter()

@@ -64,7 +64,7 @@ pub(super) struct PriorityQueue {
     /// The priority's tickets, except lapsed ones.
     pub(super) tickets: TicketTree,
     active: Active,
-    /// Time and cost of its last ask.
+    /// The time and cost of the priority's last ask.
     pub(super) last_ask: Option<(Time, Units)>,
     counts: Counts,
     /// The credit of those who wait, in nanoseconds of cap time, if that is more than [`WAITING_CREDIT_NS`].
@@ -148,7 +148,8 @@ impl PriorityQueue {
         }
     }
 
-    /// How far it, or one of its tenants, can fall behind while waiting and still catch up.
+    /// How far the priority, or one of its tenants, can fall behind while waiting and still catch up, in nanoseconds of
+    /// cap time.
     pub(super) fn waiting_credit_ns(&self) -> i128 {
         WAITING_CREDIT_NS.max(self.credit_ns.into())
     }

@@ -86,7 +86,7 @@ impl TenantQueue {
         &self.priority
     }
 
-    /// `None` if the policy no longer names its priority.
+    /// The rank of the queue's priority; `None` if the policy no longer names it.
     pub(crate) fn rank(&self) -> Option<Rank> {
         Some(self.rank).filter(|rank| *rank != Rank::NONE)
     }
@@ -125,7 +125,7 @@ impl TenantQueue {
         self.tickets == 0 && self.blocked == 0 && self.grants == 0
     }
 
-    /// Notes the time if it is idle. True if it has to be added to the idle queues.
+    /// Notes the time if the queue is idle. Returns true if it has to be added to the idle queues.
     pub(super) fn rest(&mut self, now: Time) -> bool {
         if !self.is_idle() {
             return false;

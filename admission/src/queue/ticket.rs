@@ -19,14 +19,14 @@ pub(crate) struct Place {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Ticket {
     pub(crate) place: Place,
-    /// The cost that it has in the queue.
+    /// The cost that the call has in the queue.
     pub(crate) units: Units,
     /// Dominant share of this cost.
     pub(crate) share: Share,
-    /// When its caller is due back. Under rules 1, after it lapsed, when it is dropped.
+    /// When the caller is due back. Under rules 1, a lapsed ticket has the time at which it is dropped here.
     pub(crate) due: Time,
-    /// When its presence changes next, or it is dropped. That may be too early: an ask that only postpones it leaves
-    /// this as it is.
+    /// When the ticket's presence changes next, or the ticket is dropped. That may be too early: an ask that only
+    /// postpones it leaves this as it is.
     pub(crate) check_at: Time,
     pub(crate) presence: Presence,
     /// When a sleeping ticket becomes active.

@@ -250,7 +250,7 @@ fn entry<'a>(
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Digests {
     pub(super) admission: AdmissionKey,
-    /// `None` for a repeated ask: its admission knows the queue, unless it was forgotten.
+    /// The key of the call's queue; `None` for a repeated ask, whose admission knows the queue unless it was forgotten.
     pub(super) queue: Option<QueueKey>,
     pub(super) owner: Owner,
 }
@@ -328,7 +328,8 @@ impl<'a> Digester<'a> {
         }
     }
 
-    /// Names are recognised by their memory, so that a miss costs next to nothing.
+    /// The key of the queue of a tenant and priority, from a cache if possible. Names are recognised by their address
+    /// in memory, so that a miss costs next to nothing.
     fn queue(&mut self, tenant: &'a TenantName, priority: &'a PriorityName) -> QueueKey {
         let mut known = self.queues.iter();
         let known = known.find(|it| ptr::eq(it.0.as_str(), tenant.as_str()) && it.1 == priority);

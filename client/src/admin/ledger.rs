@@ -39,7 +39,7 @@ impl Client {
         })
     }
 
-    /// `None` if a take came between two pages.
+    /// Reads all pages of a target's ledger. Returns `None` if a take came between two pages.
     async fn read_pages(&self, target: &str) -> Result<Option<Ledger>, Error> {
         let mut request = wire::ReadLedgerRequest {
             target: target.to_owned(),
@@ -164,7 +164,7 @@ impl Ledger {
         self.rows.get(..self.taken).unwrap_or_default()
     }
 
-    /// The rows after those, if their take was sent and its outcome is unknown.
+    /// The rows after the [taken](Ledger::taken) ones, if their take was sent and its outcome is unknown.
     pub fn in_doubt(&self) -> &[LedgerRow] {
         match self.open_tries.load(Ordering::Relaxed) {
             0 => &[],

@@ -101,7 +101,7 @@ impl TenantUpdate {
         self.tier("")
     }
 
-    /// Gives it its own cap, in units, in a limit with `each`. A dollar is 1,000,000 units of `micro_usd`.
+    /// Gives the tenant its own cap, in units, in a limit with `each`. A dollar is 1,000,000 units of `micro_usd`.
     pub fn cap(mut self, limit: impl Into<String>, units: u64) -> TenantUpdate {
         let limit = limit.into();
         self.0.remove_caps.retain(|removed| *removed != limit);
@@ -117,14 +117,14 @@ impl TenantUpdate {
         self
     }
 
-    /// Forgets its use of a limit with `each`. Slots cannot be reset, and the ledger stays as it is.
+    /// Forgets the tenant's use of a limit with `each`. Slots cannot be reset, and the ledger stays as it is.
     pub fn reset(mut self, limit: impl Into<String>) -> TenantUpdate {
         add_once(&mut self.0.reset, limit.into());
         self
     }
 
-    /// Forgets its use of all limits with `each`, except slots. Of the accounts for the values of a label, such as its
-    /// users, only the one that the update's labels select is reset.
+    /// Forgets the tenant's use of all limits with `each`, except slots. Of the accounts for the values of a label,
+    /// such as its users, only the one that the update's labels select is reset.
     pub fn reset_all(mut self) -> TenantUpdate {
         self.0.reset_all = true;
         self
@@ -180,7 +180,7 @@ pub struct Terms {
 pub struct LimitLeft {
     /// The limit's name.
     pub name: String,
-    /// The dimension that it counts. `micro_usd` is money, in millionths of a US dollar.
+    /// The dimension that the limit counts. `micro_usd` is money, in millionths of a US dollar.
     pub dimension: String,
     /// The limit's kind as in a policy file: `sliding`, `bucket`, `fixed` or `slots`; `unknown` if the cluster is newer
     /// than this client.
@@ -195,7 +195,7 @@ pub struct LimitLeft {
     pub enforce: bool,
     /// The account's cap in units, after tiers and exceptions.
     pub cap: u64,
-    /// Units that count against it now. Reports and corrections can take this above the cap.
+    /// Units that count against the cap now. Reports and corrections can take this above the cap.
     pub used: u64,
     /// Units that could start now, if no call waited and none was paced.
     pub remaining: u64,

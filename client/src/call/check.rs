@@ -25,7 +25,7 @@ pub(super) fn check(terms: &Terms) -> Result<TargetName, Error> {
     }
 }
 
-/// `None` if the name is invalid.
+/// The target's name, checked or taken from this thread's last call; `None` if it is invalid.
 fn target_named(name: &str) -> Option<TargetName> {
     LAST_TARGET.with_borrow_mut(|last| {
         if last.as_ref().is_none_or(|it| it.as_str() != name) {

@@ -31,7 +31,7 @@ struct WakeSignal {
 /// Why a call ends its pause early.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WakeReason {
-    /// The cluster says that its turn is near.
+    /// The cluster says that the call's turn is near.
     Turn(Duration),
     /// The call's session ended, so it can no longer be woken.
     SessionEnded(Duration),

@@ -47,7 +47,7 @@ pub(crate) struct LocalShares {
 struct Shares {
     /// When the policy was last requested.
     asked_at: Instant,
-    /// `None` until the policy was first read.
+    /// The policy's version; `None` until the policy was first read.
     policy_version: Option<u64>,
     /// The target's policy, with those of its scoped limits that are enforced.
     policy: Policy,

@@ -52,7 +52,7 @@ pub struct Shown<'a> {
 }
 
 impl<'a> Shown<'a> {
-    /// `None` unless a limit of our own has deferred the call.
+    /// What a deferral shows; `None` unless a limit of our own has deferred the call.
     pub fn of_deferral(deferred: &'a Deferred) -> Option<Shown<'a>> {
         Some(Shown {
             limit: &deferred.limit,
@@ -63,7 +63,7 @@ impl<'a> Shown<'a> {
         })
     }
 
-    /// `None` unless a limit of our own has rejected the call.
+    /// What a rejection shows; `None` unless a limit of our own has rejected the call.
     pub fn of_rejection(rejected: &'a Rejected) -> Option<Shown<'a>> {
         Some(Shown {
             limit: &rejected.limit,

@@ -140,7 +140,7 @@ impl Asks {
         }
     }
 
-    /// `None` if the ask was cancelled.
+    /// Notes that an ask was granted this many `calls`, and returns the ask; `None` if it was cancelled.
     pub(super) fn granted(&mut self, id: AskId, calls: u32, now: Micros) -> Option<Pending> {
         let ask = self.pending.remove(&id)?;
         (self.is_proven, self.pause) = (true, 0);

@@ -15,7 +15,7 @@ use weir_proto::v1::{self, ReleaseRequest};
 /// Why a call has not started on the stock. It may always ask singly instead.
 #[derive(Debug)]
 pub enum Miss {
-    /// No grant is coming for it.
+    /// No grant is coming for the call.
     Single,
     /// A grant is coming, for which it may [wait](Stock::wait).
     Dry,

@@ -21,7 +21,7 @@ pub(super) struct RequestBody {
     pub(super) token_ids: u64,
     /// True if the request asks the provider to cache its prompt.
     pub(super) is_cached: bool,
-    /// The text of its messages after their last marker for caching, which no cache has.
+    /// The bytes of the messages' text after the last marker for caching, which no cache has.
     pub(super) uncached_bytes: u64,
     pub(super) is_stream: bool,
     /// True if the request asks for the usage at the end of a stream.
@@ -29,7 +29,7 @@ pub(super) struct RequestBody {
 }
 
 impl RequestBody {
-    /// `None` unless the body is a JSON object. Malformed JSON is read as far as it goes.
+    /// Reads a request's body; `None` unless it is a JSON object. Malformed JSON is read as far as it goes.
     pub(super) fn read(body: &[u8]) -> Option<RequestBody> {
         let mut rest = body.trim_ascii_start().strip_prefix(b"{")?;
         let mut found = RequestBody {

@@ -22,7 +22,7 @@ pub struct Response {
     status: u16,
     headers_after: Duration,
     headers: BTreeMap<String, String>,
-    /// `None` if the body says nothing about this call.
+    /// The reader of the body; `None` if the body says nothing about this call.
     body: Option<Box<Stream>>,
     has_ended: bool,
 }
@@ -59,7 +59,7 @@ impl Response {
         }
     }
 
-    /// Tells it the request's path. A success is not read either if that changes or cancels a stored answer.
+    /// Sets the request's path. The body of a success is not read if that path changes or cancels a stored answer.
     #[must_use]
     pub fn at_path(mut self, path: &str) -> Response {
         if self.status < 400 && endpoint::is_about_stored_answer(path) {
@@ -138,11 +138,12 @@ pub enum Verdict {
     Ok,
     /// The call failed for a reason that has nothing to do with limits.
     Failed,
-    /// A rate limit refused it. Ask for a new grant and send it again.
+    /// A rate limit refused the call. Ask for a new grant and send it again.
     Throttled,
     /// The provider as a whole has too much to do.
     Overloaded,
-    /// Billing refused it, or a quota for a day or longer. Sending it again soon does not help.
+    /// The provider's billing refused the call, or a quota for a day or longer did. Sending it again soon does not
+    /// help.
     Exhausted,
     /// The call is larger than a limit. Sending it again never helps.
     TooLarge,

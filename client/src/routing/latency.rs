@@ -133,7 +133,8 @@ impl Latency {
         Duration::from_nanos(self.shortest_ns())
     }
 
-    /// Every ask needs it, so it reckons in nanoseconds: a `Duration` is slow to multiply.
+    /// The times to expect of the next ask. Every ask needs them, so this reckons in nanoseconds: a `Duration` is slow
+    /// to multiply.
     pub(crate) fn forecast(&self) -> Forecast {
         let with_margin = |ns: u64| ns * 3 / 2;
         let usual = (self.longest_ns()).map_or(nanos(REPLY_WINDOW_FIRST), with_margin);
@@ -173,7 +174,8 @@ fn micros(time: Duration) -> u32 {
     u32::try_from(time.as_micros()).unwrap_or(u32::MAX)
 }
 
-/// Cut off at an hour, which is beyond every bound of a forecast and cannot overflow in it.
+/// A time in nanoseconds. It is cut off at an hour, which is beyond every bound of a forecast and cannot overflow in
+/// it.
 fn nanos(time: Duration) -> u64 {
     time.as_secs().min(3_600) * 1_000_000_000 + u64::from(time.subsec_nanos())
 }

@@ -20,7 +20,7 @@ use tokio::time::Instant;
 pub(crate) struct ShardBackoff {
     /// Rounds of wasted decisions since the last usable answer.
     rounds: u32,
-    /// When the last of them ended.
+    /// When the last of those rounds ended.
     ended_at: Option<Instant>,
 }
 

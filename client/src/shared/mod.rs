@@ -69,7 +69,7 @@ pub(crate) struct Shared {
     pub(crate) connections: Connections,
     /// Until when a crowd has last held this client up, if ever.
     crowd_wait_ends_at: Mutex<Option<Instant>>,
-    /// `None` without a region.
+    /// The nodes of the client's region; `None` without a region.
     branches: Option<Mutex<Branches>>,
     /// Held by the call that fetches the routes on behalf of all.
     fetching_routes: tokio::sync::Mutex<()>,
@@ -145,7 +145,8 @@ impl Shared {
         self.stretched(self.options.try_timeout, shard)
     }
 
-    /// Timeouts alone stretch it no further than a decision takes, or an outage would slow its own probes.
+    /// The timeout of one try, as slow answers have stretched it. Timeouts alone stretch it no further than a decision
+    /// takes, or an outage would slow its own probes.
     fn stretched(&self, try_timeout: Timeout, shard: ShardKey) -> Duration {
         let forecast = self.shard_table.forecast(shard);
         let decision = self.options.answer_within.given(forecast.per_decision);

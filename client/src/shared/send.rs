@@ -82,7 +82,7 @@ impl Shared {
         }
     }
 
-    /// Updates them after a try that has failed, and returns what that means for its caller.
+    /// Updates routes and circuit breakers after a try that has failed, and returns what that means for its caller.
     pub(crate) fn note_failure<R: Rpc>(
         &self,
         shard: Option<ShardId>,

@@ -55,7 +55,7 @@ struct Connection {
     /// Consecutive unanswered tries, with nothing received from the node since the first of them.
     unanswered: u32,
     silent_since: Instant,
-    /// The session over it, once one was needed.
+    /// The session over this connection, once one was needed.
     session: Option<Session>,
     /// Consecutive sessions that failed to open, and the last reason.
     failures: u32,

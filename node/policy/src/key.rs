@@ -12,11 +12,11 @@ pub(crate) const TIME: &str = "time";
 /// A key as the reference describes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Description {
-    /// The table it belongs to, as written in a file: `[[target]]`.
+    /// The table that the key belongs to, as written in a file: `[[target]]`.
     pub table: &'static str,
     /// The key's name.
     pub name: &'static str,
-    /// The type of its value.
+    /// The type of the key's value.
     pub kind: &'static str,
     /// The allowed values.
     pub range: &'static str,

@@ -29,7 +29,7 @@ impl<'a, 'i> Entries<'a, 'i> {
 /// The text of a file.
 pub(crate) struct Reader<'a> {
     text: &'a str,
-    /// The offsets of its line ends. Each of thousands of tenants and prices has its line looked up.
+    /// The offsets of the text's line ends. Each of thousands of tenants and prices has its line looked up.
     line_ends: Vec<usize>,
 }
 

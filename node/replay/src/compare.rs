@@ -15,7 +15,7 @@ pub struct Comparison {
     pub version: u64,
     /// The calls that are compared. Without any, the summaries are empty.
     pub calls: u64,
-    /// The time over which they are.
+    /// The time over which the calls are compared.
     pub span: Micros,
     /// The summary of what really happened.
     pub observed: Summary,

@@ -64,7 +64,7 @@ pub(crate) struct Call {
     pub(crate) deadline: Option<Micros>,
     /// When and how the caller stops waiting.
     pub(crate) leaves: Option<(Micros, Leaving)>,
-    /// The time from its start to its release, or to its last heartbeat.
+    /// The time from the call's start to its release, or to its last heartbeat.
     pub(crate) lasts: Micros,
     /// How the call ends; `None` if it is never released.
     pub(crate) ending: Option<Ending>,
@@ -75,7 +75,7 @@ pub(crate) struct Call {
 }
 
 impl Call {
-    /// The calls that it stands for.
+    /// The number of calls that this record stands for.
     pub(crate) fn count(&self) -> u32 {
         self.prepaid.unwrap_or(1)
     }
@@ -119,7 +119,7 @@ pub(crate) struct Ungated {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Fate {
     pub(crate) was_deferred: bool,
-    /// The limits that its first and its last deferral or rejection named.
+    /// The limits that the call's first and last deferral or rejection named.
     first_limit: Option<LimitName>,
     last_limit: Option<LimitName>,
     /// When and how the call's wait ended.
@@ -159,7 +159,7 @@ impl Fate {
         }
     }
 
-    /// The units that its call counts for at a time: its charge, and after its release its use.
+    /// The units that the call counts for at a time: its charge, and after its release its use.
     pub(crate) fn units(
         &self,
         at: Micros,

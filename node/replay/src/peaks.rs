@@ -18,7 +18,7 @@ pub struct LimitResult {
     pub name: LimitName,
     /// The dimension that the limit counts.
     pub dimension: DimensionName,
-    /// The cap in units, of the account that came nearest to it.
+    /// The cap in units of the account that came nearest to its cap.
     pub cap: u64,
     /// The highest use of that account.
     pub peak: u64,

@@ -86,7 +86,7 @@ impl Present {
         })
     }
 
-    /// The version of its policy.
+    /// The version of the target's policy.
     pub fn version(&self) -> u64 {
         self.version
     }

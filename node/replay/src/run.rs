@@ -104,7 +104,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// The time of its next step; `None` at the end.
+    /// The time of the replay's next step; `None` at the end.
     pub(crate) fn next_at(&self) -> Option<Micros> {
         self.events.peek().map(|Reverse((at, ..))| *at)
     }

@@ -46,7 +46,7 @@ pub struct Calls {
     pub wait_p50: Micros,
     /// The 95th percentile of the same.
     pub wait_p95: Micros,
-    /// The limit that deferred or rejected most of them.
+    /// The limit that deferred or rejected most of these calls.
     pub limit: Option<LimitName>,
 }
 

@@ -70,7 +70,7 @@ pub struct Receipt {
     pub outcome: ReleaseOutcome,
     /// The price booked in the ledger for the call, in pico-USD; `None` if the call had no price or is unknown.
     pub price: Option<u64>,
-    /// `None` unless the release had the response to a call that was sent.
+    /// What the provider's response means; `None` unless the release had the response to a call that was sent.
     pub meaning: Option<Meaning>,
 }
 

@@ -26,7 +26,7 @@ pub struct Names<'a, F: Form = Unchecked> {
     pub dimension: Option<&'a mut String>,
     /// The request's cost or use.
     pub units: Option<&'a mut F::Units>,
-    /// The upper bounds of its cost.
+    /// The upper bounds of the request's cost.
     pub units_max: Option<&'a mut F::Units>,
     /// The sums in the release of a prepaid grant.
     pub sums: Option<[&'a mut F::Units; 6]>,

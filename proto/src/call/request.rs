@@ -93,7 +93,7 @@ pub struct Ask {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Grant {
-    /// The shard of its target.
+    /// The shard of the grant's target.
     pub shard: ShardId,
     /// The grant's id within its shard.
     pub id: GrantId,
@@ -110,7 +110,7 @@ impl Grant {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Ending {
-    /// The provider served it.
+    /// The provider served the call.
     Ok,
     /// The provider answered 429.
     Throttled,
@@ -126,11 +126,11 @@ pub enum Ending {
 pub struct Release {
     /// The target of the grant.
     pub target: String,
-    /// Required.
+    /// The grant to end. It is required.
     pub grant: Option<Grant>,
     /// Units used, by dimension. A missing dimension keeps its estimate.
     pub actual: BTreeMap<String, u64>,
-    /// Required without a response or `prepaid`.
+    /// How the call ended. It is required without a response or `prepaid`.
     pub outcome: Option<Ending>,
     /// With [`Ending::Throttled`], the provider's Retry-After.
     pub retry_after_us: u64,
@@ -162,9 +162,9 @@ pub struct PrepaidUse {
     pub failed: u32,
     /// The sum of the costs of the ended calls that were served and have reported their use.
     pub cost: BTreeMap<String, u64>,
-    /// The sum of their upper bounds.
+    /// The sum of the upper bounds of the calls in `cost`.
     pub cost_max: BTreeMap<String, u64>,
-    /// The sum of their use.
+    /// The sum of the use of the calls in `cost`.
     pub used: BTreeMap<String, u64>,
     /// The number of calls in `cost`, `cost_max` and `used`. If it is 0 and `cost` has a sum, the sums are over all
     /// ended calls that were served.
@@ -231,7 +231,7 @@ pub struct Cancel {
 pub struct Extend {
     /// The target of the grant.
     pub target: String,
-    /// Required.
+    /// The grant to extend. It is required.
     pub grant: Option<Grant>,
     /// How late the call was sent, as in a [`Release`].
     pub sent_late_us: u64,

@@ -12,7 +12,7 @@ pub struct Unparsed {
     pub(crate) response: v1::ProviderResponse,
     /// The outcome that the caller has named, if any. It is never [`CallOutcome::NotSent`].
     pub(crate) outcome: Option<CallOutcome>,
-    /// 0 if the caller names none.
+    /// The Retry-After that the caller has named; 0 if it names none.
     pub(crate) retry_after: Micros,
     pub(crate) dimension: Option<DimensionName>,
     pub(crate) actual: Amounts,

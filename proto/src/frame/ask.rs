@@ -96,7 +96,7 @@ impl Entries {
         (self.0.len() < DIMENSIONS_MAX).then(|| self.0.push((dimension, units)))
     }
 
-    /// Moves them into a list of their exact size, and keeps its own memory for the next ask.
+    /// Moves the entries into a list of their exact size, and keeps the buffer for the next ask.
     #[inline(always)]
     fn take(&mut self) -> Option<Amounts> {
         if self.0.is_empty() {

@@ -126,7 +126,7 @@ pub(crate) struct Name {
 }
 
 impl Certificate {
-    /// `None` unless `der` is a certificate.
+    /// Parses a certificate; `None` unless `der` is one.
     pub(crate) fn new(der: &[u8]) -> Option<Certificate> {
         let parsed = parse(der).ok()?;
         let name = |name: &X509Name<'_>| Name {
@@ -236,7 +236,7 @@ pub enum CertificateError {
     WrongHolder {
         /// The holder that the certificate names.
         holder: Holder,
-        /// `None` for any node.
+        /// The node that is meant; `None` for any node.
         meant: Option<u64>,
     },
     /// The certificate cannot be parsed.

@@ -16,8 +16,8 @@ pub const PIPE_OPENS_WITHIN: Duration = Duration::from_secs(5);
 pub const PIPE_ENDS_WITHIN: Duration = Duration::from_secs(120);
 /// A renewal is overdue no earlier than this before the expiry: time for a person to react.
 pub const OVERDUE_WITHIN: Duration = Duration::from_secs(14 * 86_400);
-/// Nor is it overdue while more than the lifetime divided by this is left. cert-manager renews with a third left, and
-/// SPIRE with half.
+/// A renewal is not overdue while more than the certificate's lifetime divided by this is left. cert-manager renews
+/// with a third left, and SPIRE with half.
 pub const OVERDUE_DIVISOR: u64 = 5;
 /// Replaces [`OVERDUE_DIVISOR`] for the certificate of an authority. SPIRE signs with one until a sixth is left.
 pub const AUTHORITY_OVERDUE_DIVISOR: u64 = 10;

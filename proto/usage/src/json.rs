@@ -16,7 +16,7 @@ pub struct Leaf<'a> {
 /// Where a leaf stands.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Place<'a> {
-    /// The key of its object; empty at the top.
+    /// The key of the object that has the leaf; empty at the top.
     pub parent: &'a str,
     /// The leaf's own key.
     pub key: &'a str,
@@ -43,7 +43,7 @@ impl Leaf<'_> {
             .any(|it| it.eq_ignore_ascii_case(self.place.key))
     }
 
-    /// `None` for a number.
+    /// The leaf's string; `None` for a number.
     pub fn text(&self) -> Option<&str> {
         match &self.value {
             Value::Text(text) => Some(text),

@@ -20,7 +20,7 @@ impl Tables {
         serde_json::to_string(self).unwrap_or_default()
     }
 
-    /// `None` unless all of the text is understood.
+    /// Parses tables from JSON; `None` unless all of the text is understood.
     pub fn from_json(text: &str) -> Option<Tables> {
         serde_json::from_str(text).ok()
     }
@@ -105,7 +105,7 @@ impl From<Field> for String {
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Counting {
-    /// `None` if a response does not tell.
+    /// The weight of each kind of token; `None` if a response does not tell what is counted.
     pub weights: Option<Weights>,
     /// True if a refused call without usage keeps its charge.
     pub counts_refused: bool,

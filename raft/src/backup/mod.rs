@@ -37,7 +37,7 @@ pub struct Head {
     pub shards: u32,
     /// When the backup began, in microseconds since 1970; 0 if this is from none.
     pub taken_at_us: u64,
-    /// `None` below [`FeatureLevel::CATALOG`](crate::FeatureLevel::CATALOG).
+    /// The cluster's catalog; `None` below [`FeatureLevel::CATALOG`](crate::FeatureLevel::CATALOG).
     pub catalog: Option<Catalog>,
     /// The audit trail, the oldest record first.
     pub trail: Vec<AuditRecord>,

@@ -76,7 +76,7 @@ impl Survivor {
         })
     }
 
-    /// `None` if the node has no replica of the shard.
+    /// Loads the node's replica of a shard; `None` if it has none.
     pub(super) async fn replica(&self, shard: ShardId) -> Result<Option<Replica>, RestoreError> {
         let (log, snapshots) = self.storage(shard)?;
         let newest = snapshots.newest(log.range().start)?;

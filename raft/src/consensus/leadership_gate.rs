@@ -27,7 +27,7 @@ impl LeadershipGate {
         self.inner.stopping.load(Ordering::Relaxed)
     }
 
-    /// Set while an operator has drained the node.
+    /// Records whether an operator has drained the node.
     pub(crate) fn set_drained(&self, drained: bool) {
         self.inner.drained.store(drained, Ordering::Relaxed);
     }

@@ -19,7 +19,7 @@ pub(super) enum Joining {
 }
 
 impl Joining {
-    /// Decides it, once the log is open and it is known whether any group `has_entries`.
+    /// Decides whether the node has to join, once the log is open and it is known whether any group `has_entries`.
     ///
     /// # Errors
     /// The node stays a founder, and its list of founders is wrong.

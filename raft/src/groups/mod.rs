@@ -58,7 +58,7 @@ pub(crate) struct Inner {
     pub(crate) host: Host,
     pub(crate) identity: Identity,
     pub(crate) groups: Vec<Group>,
-    /// The catalog's, then those of `groups`.
+    /// The Raft group of the catalog, and then those of `groups`.
     pub(crate) consensus: Vec<Consensus>,
     pub(crate) context: MemberContext,
     pub(crate) local_member: LocalMember,

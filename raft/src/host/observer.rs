@@ -22,7 +22,7 @@ pub struct AppliedEntry<'a> {
     pub stamp: Stamp,
     /// The entry's operations; empty for Raft's own entries.
     pub operations: &'a [Operation],
-    /// One for each operation.
+    /// One outcome for each operation.
     pub outcomes: &'a [Outcome],
     /// The state afterwards.
     pub state: &'a State,

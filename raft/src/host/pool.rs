@@ -58,7 +58,7 @@ impl Spawner {
         CLIENT_THREAD.with(|it| it.get().map_or(0, Spawner::number))
     }
 
-    /// The position of its thread among those of the same kind, from 0.
+    /// The position of the spawner's thread among those of the same kind, from 0.
     pub fn number(&self) -> usize {
         self.0.as_ref().map_or(0, |it| it.number)
     }

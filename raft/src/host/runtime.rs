@@ -11,7 +11,8 @@ use rand_next::rngs::SmallRng;
 use std::time::Duration;
 
 tokio::task_local! {
-    /// `None` in the tasks that openraft starts for a peer's request. They only pass messages on.
+    /// The host of the current task; `None` in the tasks that openraft starts for a peer's request. They only pass
+    /// messages on.
     static HOST: Option<Host>;
 }
 

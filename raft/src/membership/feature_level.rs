@@ -66,7 +66,7 @@ impl FeatureLevels {
     /// The levels that this program knows.
     pub const KNOWN: FeatureLevels = FeatureLevels(LEVELS);
 
-    /// The highest of them.
+    /// The highest of these levels.
     pub const fn newest(self) -> FeatureLevel {
         match self.0 {
             [.., (level, _)] => *level,

@@ -222,7 +222,8 @@ impl<'a> Survey<'a> {
         }
     }
 
-    /// `None` also for a member that joined after the question: an answer under its id may be that of its predecessor.
+    /// The level that a member has said it allows. It is `None` also for a member that joined after the question: an
+    /// answer under its id may be that of its predecessor.
     fn answer_of(&self, node: NodeId, member: &Member) -> Option<FeatureLevel> {
         let asked = self.asked.members.get(&node)?;
         let is_same = asked.has_joined()

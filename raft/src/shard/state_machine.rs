@@ -132,7 +132,7 @@ pub(crate) struct Checkpointer {
 }
 
 impl Checkpointer {
-    /// `None` if no snapshot was taken, and the group can do without.
+    /// Takes a snapshot. Returns `None` if none was taken, and the group can do without.
     pub(crate) async fn build_snapshot(&self) -> io::Result<Option<Snapshot>> {
         match self.build().await {
             Ok(Ok(snapshot)) => return Ok(Some(snapshot)),

@@ -25,7 +25,7 @@ pub(super) struct Median {
 }
 
 impl Median {
-    /// `None` unless a majority has answered.
+    /// The median of the `answers` of so many `voters`; `None` unless a majority has answered.
     fn of(answers: &mut [Offset], voters: usize) -> Option<Median> {
         answers.sort_unstable();
         let majority = voters / 2 + 1;

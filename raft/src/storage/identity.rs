@@ -67,7 +67,7 @@ impl DirectoryId {
     /// The lowest number.
     pub const FIRST: DirectoryId = DirectoryId(NonZeroU64::MIN);
 
-    /// `None` for 0, which is not a valid number.
+    /// The id with this number; `None` for 0, which is not valid.
     pub fn new(number: u64) -> Option<DirectoryId> {
         NonZeroU64::new(number).map(DirectoryId)
     }

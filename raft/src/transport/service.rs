@@ -107,7 +107,7 @@ impl PeerHandler {
     /// Answers a pulse.
     fn pulse(&self, envelope: &Envelope) -> Result<Envelope, Status> {
         let Inner { groups, host, .. } = &*self.inner;
-        // It is checked like a message for group 0, which every node has.
+        // A pulse is checked like a message for group 0, which every node has.
         let group = 0;
         self.group(&Envelope {
             group,

@@ -31,7 +31,7 @@ impl Throttle {
         Duration::from_secs(bytes as u64) / MIB as u32 / rate.max(1)
     }
 
-    /// Waits that long, after those who came first.
+    /// Waits as long as these bytes take at the catalog's rate, after those who came first.
     async fn wait(&self, bytes: usize) {
         let _turn = self.turn.lock().await;
         tokio::time::sleep(self.time_for(bytes)).await;

@@ -31,11 +31,11 @@ pub(in crate::gate) struct Wait {
     pub(in crate::gate) earliest: Earliest,
     /// The time until then.
     pub(in crate::gate) longest: Micros,
-    /// The time until it could start if none of those who sleep returned.
+    /// The time until the call could start if no sleeping caller returned.
     shortest: Micros,
     /// The time after which it is worth asking again.
     pub(in crate::gate) expected: Micros,
-    /// The time after which its caller has to return at the latest, also one with wakes.
+    /// The time after which the caller has to return at the latest, even if it can be woken.
     pub(in crate::gate) return_within: Micros,
     /// The longest wait that would be granted.
     pub(in crate::gate) reach: Micros,

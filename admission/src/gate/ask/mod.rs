@@ -50,7 +50,7 @@ pub(crate) struct Ask<'a> {
     pub(crate) deadline: Option<Micros>,
     /// The caller will be woken when its earliest start is near.
     pub(crate) wake: bool,
-    /// The reply window of its grant; `None` for the policy's.
+    /// The reply window of the call's grant; `None` for the policy's.
     pub(crate) window: Option<Micros>,
     /// The number of calls to prepay, each within `bounds`; 0 for an ordinary grant.
     pub(crate) calls: u32,

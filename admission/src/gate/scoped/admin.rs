@@ -85,7 +85,7 @@ impl Target {
         is_kept
     }
 
-    /// Tells its fixed windows the calendar that was proposed `at` that time.
+    /// Tells the target's fixed windows the calendar that was proposed at the time `at`.
     pub(crate) fn set_calendar(&mut self, now: Time, at: Time, calendar: &Calendar) {
         self.accounts.set_calendar(now, at, calendar);
         self.balance(now);

@@ -22,9 +22,9 @@ enum Plan {
         answer: Deferred,
         /// See [`Return::is_early`].
         is_early: bool,
-        /// The position on its route of the account that blocks it; `None` if it waits in the target's queue.
+        /// Which of the call's accounts blocks it, as a position among them; `None` if it waits in the target's queue.
         blocked_at: Option<usize>,
-        /// The call whose place it takes.
+        /// The call that is shed to make a place for this one.
         victim: Option<AdmissionKey>,
     },
     Reject(Rejected),

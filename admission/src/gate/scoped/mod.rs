@@ -36,7 +36,7 @@ use crate::types::units::Units;
 /// The accounts and the prices of a call.
 pub(crate) struct Scoped {
     pub(crate) route: Route,
-    /// `None` under a policy without prices.
+    /// The call's bill; `None` under a policy without prices.
     pub(crate) bill: Option<Bill>,
     /// The units that the call uses at least, whatever is reserved for it; `None` if it names no upper bounds.
     pub(crate) least: Option<Units>,

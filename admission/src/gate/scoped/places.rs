@@ -26,7 +26,7 @@ pub(super) struct Progress {
     pub(super) longest: Option<AccountWait>,
     /// The time until that one has room with nobody ahead.
     pub(super) room_in: Micros,
-    /// The tightest `queue_max` that is reached in any of them.
+    /// The tightest `queue_max` that is reached in any of the call's accounts.
     pub(super) full: Option<QueueMax>,
     /// The call's first possible start, if no account blocks it.
     pub(super) start: Time,

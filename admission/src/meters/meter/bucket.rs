@@ -177,13 +177,13 @@ impl Bucket {
         self.pacer.forbid_refunds(empty);
     }
 
-    /// Lets it lack at least these units, as if they had been taken just now. It cannot be more than empty.
+    /// Lets the bucket lack at least these units, as if they had been taken just now. It cannot be more than empty.
     pub(super) fn lack(&mut self, spec: &Spec, now: Time, units: u64) {
         let left = depth(spec).saturating_sub(spec.cap_time(units)).max(0);
         self.pacer.spend_until(now.as_nanos().saturating_sub(left));
     }
 
-    /// Lets it lack as many units at `now` as an old bucket does, but be empty at `empty` at the latest.
+    /// Lets the bucket lack as many units at `now` as an old bucket does, but be empty at `empty` at the latest.
     pub(super) fn inherit_level(
         &mut self,
         spec: &Spec,

@@ -112,8 +112,8 @@ impl Meter {
         }
     }
 
-    /// Replaces its log by the old one, if both have one. Returns how much later the starts count from, so that they
-    /// keep their margin.
+    /// Replaces this meter's log by the old meter's, if both have one. Returns how much later the starts count from, so
+    /// that they keep their margin.
     fn inherit_log(&mut self, change: Change, old: &Meter) -> Micros {
         let has_margin = self.limit().enforced_by == EnforcedBy::Provider;
         let delay = if has_margin && change.rules.keeps_margins() {

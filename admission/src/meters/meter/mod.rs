@@ -61,7 +61,7 @@ enum Counter {
 pub(super) struct Need {
     /// The call's cost.
     pub(super) cost: u64,
-    /// Cost of the calls ahead of it.
+    /// The cost of the calls ahead of this one.
     pub(super) ahead: u64,
     /// The units that the call would add to the wait of those ahead for the pacer by passing them, if it has to allow
     /// for that.

@@ -22,7 +22,7 @@ pub(super) struct Node {
     keys: Vec<Key>,
     /// Sum of the shares up to and including each entry, plus `base`.
     shares: Vec<i128>,
-    /// Number of tickets and units, likewise: one row per entry.
+    /// The number of tickets and their units, summed up like `shares`: one row per entry.
     rows: Vec<u64>,
     /// An offset in all stored sums. Removing the first entry adds to it instead of changing every sum.
     base: Sums,

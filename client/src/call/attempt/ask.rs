@@ -39,7 +39,7 @@ pub(super) enum Step {
 pub(super) struct SentAsk {
     pub(super) sending: Sending,
     pub(super) node: Address,
-    /// The reply window that it asks for.
+    /// The reply window that the ask requests.
     pub(super) window: Duration,
     request: Ask,
     timeout: Duration,

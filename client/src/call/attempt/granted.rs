@@ -30,7 +30,7 @@ const LOG: &str = "weir_client::attempt::granted";
 #[derive(Clone, Copy)]
 pub(super) struct Exchange {
     pub(super) shard: ShardKey,
-    /// The reply window that it asked for.
+    /// The reply window that the ask requested.
     pub(super) wanted: Duration,
     pub(super) asked_at: Moment,
     pub(super) received_at: Moment,

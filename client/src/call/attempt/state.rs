@@ -26,7 +26,7 @@ enum Progress {
 enum KnownTo {
     /// Only the driver: no ticket for the attempt came from the caller or went there.
     DriverOnly,
-    /// The caller has its ticket, or may have.
+    /// The caller has the attempt's ticket, or may have.
     Caller,
     /// The ticket came from the caller, and no answer has shown yet that no other run of the same work has used it.
     PerhapsAnotherRun,

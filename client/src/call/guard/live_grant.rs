@@ -26,7 +26,7 @@ pub(crate) struct LiveGrant {
     pub(crate) resumption: Resumption,
     /// The clock is read under this lock, so that no check succeeds after the lateness was told.
     pub(crate) lateness: Mutex<Lateness>,
-    /// The sample of its answer in the shard's latency.
+    /// The sample that the grant's answer has in the shard's latency.
     pub(crate) sample: Mutex<SampleId>,
 }
 

@@ -58,9 +58,9 @@ struct Parts {
     end: Option<End>,
     /// True once a release was sent.
     released: bool,
-    /// Set while the cluster waits to hear when a long call was sent.
+    /// The task that tells the cluster when a long call was sent, while the cluster waits to hear that.
     confirmation: Option<GuardTask>,
-    /// Set while the call has slots.
+    /// The task that sends heartbeats, while the call has slots.
     heartbeats: Option<GuardTask>,
     would_hold: Option<Box<str>>,
 }

@@ -10,13 +10,13 @@ use weir_proto::v1::{self, ReleaseStatus};
 /// How a call ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The provider served it.
+    /// The provider served the call.
     Ok,
     /// The provider answered 429 or equivalent.
     Throttled {
         /// The response's Retry-After; zero if absent.
         retry_after: Duration,
-        /// The dimension it named, for example `tokens`, if any. For statistics only.
+        /// The dimension that the provider named, for example `tokens`, if any. For statistics only.
         dimension: Option<String>,
     },
     /// The call was sent, or may have been, and failed for another reason.
@@ -111,7 +111,7 @@ pub struct ResponseReceipt {
 }
 
 impl ResponseReceipt {
-    /// `None` unless a node has read the response.
+    /// The receipt with the verdict in a node's answer; `None` unless a node has read the response.
     pub(super) fn read(
         receipt: Receipt,
         answer: Option<&v1::ReleaseResponse>,

@@ -175,7 +175,7 @@ impl HotKey {
 /// A call that runs on a prepaid grant. Dropping it ends the call at its estimate.
 pub(crate) struct PrepaidCall {
     key: Arc<HotKey>,
-    /// `None` once the call has ended.
+    /// The call's permit; `None` once the call has ended.
     permit: Option<Permit>,
     pub(crate) call: Call,
     pub(crate) deadline_at: Option<Instant>,

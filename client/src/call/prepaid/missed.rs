@@ -16,7 +16,7 @@ pub(crate) struct Missed(Box<Unserved>);
 struct Unserved {
     key: Arc<HotKey>,
     costs: Costs,
-    /// Set if the call is to send the key's first ask, and until that has ended.
+    /// The key's first ask, if this call is to send it, until that ask has ended.
     first: Option<Box<Ask>>,
     /// The call's place while it waits for a prepaid grant, and the channel on which its permit comes.
     place: Option<(WaiterId, oneshot::Receiver<Permit>)>,
@@ -104,7 +104,7 @@ impl Missed {
 }
 
 impl Unserved {
-    /// `None` if the call has to ask, singly or as the first.
+    /// Waits for a permit on a prepaid grant. Returns `None` if the call has to ask, singly or as the first.
     async fn permit(&mut self, deadline_at: Option<Instant>) -> Option<Permit> {
         let mut place = None;
         loop {

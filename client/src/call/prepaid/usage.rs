@@ -23,7 +23,7 @@ pub(crate) struct UsageReader {
 }
 
 impl Profiles {
-    /// `None` if the profile's tables have never arrived, or are not understood.
+    /// The reader of usage under these rules; `None` if the profile's tables have never arrived, or are not understood.
     pub(super) fn reader(&self, rules: &UsageRules) -> Option<UsageReader> {
         let mut known = lock(&self.0);
         let is_same = |(text, _): &(String, _)| *text == rules.tables;

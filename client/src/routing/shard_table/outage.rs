@@ -14,7 +14,7 @@ use weir_proto::v1::AdmitRequest;
 /// A probe to send.
 pub(crate) struct Probe {
     pub(crate) shard: ShardKey,
-    /// `None` fetches the routes instead.
+    /// The ask with which to probe; with `None`, the probe fetches the routes instead.
     pub(crate) ask: Option<AdmitRequest>,
 }
 

@@ -86,7 +86,8 @@ impl Call {
         reply.map(|reply| reply?.ok())
     }
 
-    /// `None` if the reply is not wanted, or if the call has to go on waiting with a timer of its own.
+    /// Polls for the call's reply, relying on the session's timer. It is ready with `None` if the reply is not wanted,
+    /// or if the call has to go on waiting with a timer of its own.
     #[inline]
     fn poll_watched(
         &self,

@@ -38,7 +38,7 @@ pub(crate) struct Session {
 struct Shared {
     /// Unique among the sessions of this client.
     id: u64,
-    /// The one that runs its task.
+    /// The runtime that runs the session's task.
     runtime: runtime::Id,
     queue: Mutex<OperationQueue>,
     /// Notified when the queue's alarm is set to an earlier time.
@@ -91,7 +91,7 @@ impl Session {
         lock(&self.shared.queue).was_open()
     }
 
-    /// When the node has last sent anything in it.
+    /// When the node has last sent anything in this session.
     pub(crate) fn received_at(&self) -> Option<Instant> {
         lock(&self.shared.queue).received_at()
     }

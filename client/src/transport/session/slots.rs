@@ -24,9 +24,9 @@ struct Slot {
     /// The sequence number of the call in this slot; zero while the slot is free.
     sequence: u64,
     operation: Operation,
-    /// Set while the caller waits.
+    /// The caller's waker, while it waits.
     waker: Option<Waker>,
-    /// Set until the caller takes it.
+    /// The reply, until the caller takes it.
     reply: Option<Reply>,
 }
 
@@ -67,7 +67,7 @@ impl Slots {
         }
     }
 
-    /// `None` if the call has ended.
+    /// The call's operation; `None` if the call has ended.
     pub(super) fn operation(&mut self, call: CallId) -> Option<&Operation> {
         Some(&self.get(call)?.operation)
     }

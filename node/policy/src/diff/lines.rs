@@ -17,7 +17,7 @@ pub(super) struct Line {
     pub(super) field: String,
     pub(super) value: Field,
     pub(super) among: Option<String>,
-    /// A file could leave it out and have the same line.
+    /// True if a file could leave the field out and have the same line.
     pub(super) has_default: bool,
 }
 

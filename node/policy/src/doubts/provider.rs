@@ -72,7 +72,8 @@ fn is_filled(dimension: &str) -> bool {
     DimensionName::OF_PROVIDERS.contains(&dimension) || CACHE_KINDS.contains(&dimension)
 }
 
-/// A dimension for cached tokens takes them out of the input of every model, also of one that has no price for them.
+/// Warnings about models whose cached tokens would be free. A dimension for cached tokens takes them out of the input
+/// of every model, also of one that has no price for them.
 fn free_cache(policy: &wire::Policy, limits: &[wire::ScopedLimit]) -> Vec<String> {
     let mut known = dimensions(policy, limits);
     known.extend(policy.provider_limits.iter().map(|it| &*it.dimension));
@@ -107,7 +108,8 @@ fn misnamed(dimension: &str) -> Option<String> {
     ))
 }
 
-/// Providers count by model, and such a limit counts the calls to all models of all providers together.
+/// The warning about a limit that counts the calls to all models of all providers together, although providers count by
+/// model.
 fn spans_models(limit: &wire::ScopedLimit) -> Option<String> {
     let selects = |label: &String| [LabelName::MODEL, LabelName::PROVIDER].contains(&&**label);
     let is_providers = limit.each.is_none()

@@ -29,7 +29,7 @@ pub(crate) struct Followed {
 }
 
 impl Followed {
-    /// `None` if the limit has a cap of its own and nothing else.
+    /// Reads a limit as one that follows the provider; `None` if it has a cap of its own and nothing else.
     pub(super) fn of(
         limit: &FileLimit,
         reader: &Reader<'_>,

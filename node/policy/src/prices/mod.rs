@@ -61,7 +61,7 @@ pub struct Import {
 pub struct Note {
     /// What was done, and what else could be.
     pub what: String,
-    /// The models that it concerns, in order of name.
+    /// The models that the note concerns, in order of name.
     pub models: Vec<String>,
 }
 

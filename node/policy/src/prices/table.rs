@@ -69,7 +69,7 @@ impl Rule {
             || (!self.and.is_empty() && self.and.iter().all(|rule| rule.accepts(name)))
     }
 
-    /// The names that it lists in full.
+    /// The names that the rule lists in full.
     pub(super) fn names(&self) -> Vec<&str> {
         let others = self.or.iter().flat_map(Rule::names);
         self.equals.as_deref().into_iter().chain(others).collect()

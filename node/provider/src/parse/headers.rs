@@ -48,7 +48,7 @@ impl<'a> Headers<'a> {
         Headers { list, after, date }
     }
 
-    /// Adds those that an error repeats in its body. The real ones are found first.
+    /// Adds the headers that an error repeats in its body. The real ones are found first.
     pub(super) fn extend(&mut self, more: impl Iterator<Item = (&'a str, &'a str)>) {
         let more = more.filter(|it| it.1.len() <= HEADER_VALUE_BYTES_MAX);
         let more = more.map(|(name, value)| (Cow::Owned(name.to_ascii_lowercase()), value));
@@ -59,7 +59,7 @@ impl<'a> Headers<'a> {
         self.list.iter().map(|it| &*it.0)
     }
 
-    /// The values of those of `names` that are present. [`Header::PER`] stands for `ending`.
+    /// The values of the headers in `names` that are present. [`Header::PER`] stands for `ending`.
     pub(super) fn values(&self, names: &[Header], ending: &str) -> impl Iterator<Item = &'a str> {
         names.iter().filter_map(move |Header(name)| {
             let (stem, ending) = match name.strip_suffix(Header::PER) {

@@ -12,7 +12,7 @@ use crate::times::{self, SECOND};
 use weir_admission::Micros;
 use weir_admission::limits::READINGS_MAX;
 
-/// One member of such a field.
+/// One member of a `RateLimit` or `RateLimit-Policy` field.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Item<'a> {
     pub(super) name: Option<&'a str>,

@@ -100,7 +100,7 @@ struct Implied {
 }
 
 impl Implied {
-    /// `None` if the report tells nothing about that.
+    /// The periods that a report implies; `None` if it tells nothing about them.
     fn of(report: &Report<'_>, is_charged: bool) -> Option<Implied> {
         if report.table.reset_means != Some(ResetMeans::Full) {
             return None;
@@ -129,7 +129,7 @@ impl Implied {
         (self.shortest..=self.longest).contains(&(per as f64))
     }
 
-    /// `None` if the numbers are not those of a bucket.
+    /// The bucket's period and how certain it is; `None` if the numbers are not those of a bucket.
     fn period(&self, report: &Report<'_>) -> Option<(Micros, Certainty)> {
         // An empty bucket may be in debt, by up to a call that takes all of it.
         let may_be = |per: Micros| {

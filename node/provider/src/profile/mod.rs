@@ -73,7 +73,7 @@ impl Profile {
         Profile { file, ..profile }
     }
 
-    /// The name of its file, without `.toml`.
+    /// The name of the profile's file, without `.toml`.
     pub fn name(&self) -> &str {
         &self.name
     }

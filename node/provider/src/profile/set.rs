@@ -199,7 +199,7 @@ impl Layer {
         Err(self.source.error(span.unwrap_or_default(), problem))
     }
 
-    /// The file that it extends. Its own name means the built-in profile that it replaces.
+    /// The layer that this one extends. A layer that names itself extends the built-in profile that it replaces.
     fn parent<'a>(&self, layers: &'a [Layer]) -> Result<Option<&'a Layer>, ProfileError> {
         let extends = self.file.extends.as_ref();
         let name = extends.map_or(HTTP, |it| it.get_ref());

@@ -71,7 +71,7 @@ pub(crate) enum Answer {
     },
     Deferred(Deferral),
     Rejected(Option<LimitName>),
-    /// The policy lacks its priority, its price or a dimension.
+    /// The policy lacks the call's priority, its price or a dimension.
     Refused,
 }
 
@@ -89,7 +89,7 @@ pub(crate) struct Ending {
     pub(crate) sent_late: Option<Micros>,
     /// The units that the provider has counted, if its response was passed on.
     pub(crate) counted: Option<Amounts>,
-    /// The dimensions in which it counts upper bounds.
+    /// The dimensions in which the provider counts upper bounds.
     pub(crate) reserved: Vec<DimensionName>,
 }
 

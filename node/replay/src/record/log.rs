@@ -28,9 +28,9 @@ pub(super) struct Log {
     /// Tickets are numbered upwards, so this tells a call that begins to wait from one that asks again. The number of an ask
     /// does not.
     newest_ticket: Option<u64>,
-    /// The stamp of its last operation.
+    /// The stamp of the log's last operation.
     pub(super) until: Micros,
-    /// The size for which it is counted.
+    /// The size in bytes with which the log counts towards the memory of all logs.
     pub(super) counted: usize,
 }
 
@@ -63,7 +63,7 @@ impl Log {
         }
     }
 
-    /// Gives up some of its oldest events. False if it has none.
+    /// Gives up some of the log's oldest events. Returns false if it has none.
     pub(super) fn shrink(&mut self) -> bool {
         (self.repeats.size() > self.calls.size() / REPEATS_PART && self.repeats.drop_oldest())
             || self.calls.drop_oldest()

@@ -28,7 +28,7 @@ use weir_admission::{Micros, Operation, Outcome, Refusal, ShardId, Stamp, Target
 pub struct Entry<'a> {
     /// The entry's shard.
     pub shard: ShardId,
-    /// The term in which it was proposed.
+    /// The term in which the entry was proposed.
     pub term: u64,
     /// The entry's position in the log.
     pub index: u64,
@@ -51,7 +51,7 @@ pub struct Recorder {
 #[derive(Debug)]
 struct Shard {
     term: u64,
-    /// The stamp of its first recorded entry.
+    /// The stamp of the shard's first recorded entry.
     since: Micros,
     /// The latest stamp of a log that was dropped for lack of room.
     lost_until: Option<Micros>,
@@ -205,7 +205,7 @@ pub(crate) enum Cut {
 /// The recorded events of one target.
 #[derive(Debug)]
 pub struct Recording {
-    /// The stamps between which it has every event.
+    /// The stamps between which the recording has every event.
     pub(crate) from: Micros,
     pub(crate) until: Micros,
     pub(crate) cut: Cut,

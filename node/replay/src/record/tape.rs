@@ -30,7 +30,7 @@ pub(super) type Position = (u64, Micros);
 pub(super) struct Chunk {
     bytes: Arc<[u8]>,
     events: usize,
-    /// The latest stamp in it.
+    /// The latest stamp in the chunk.
     until: Micros,
 }
 
@@ -65,7 +65,7 @@ impl Tape {
         }
     }
 
-    /// The memory that it has allocated, in bytes.
+    /// The memory that is allocated for the events, in bytes.
     pub(super) fn size(&self) -> usize {
         self.closed_bytes + self.closed.capacity() * size_of::<Chunk>() + self.open.capacity()
     }

@@ -68,7 +68,7 @@ impl<'a> Counter<'a> {
         self.each.filter(|it| it.as_str() != LabelName::TENANT)
     }
 
-    /// The account in which it counts a caller, if it does.
+    /// The account in which the limit counts a caller, if it does.
     pub(super) fn account(&self, caller: &Caller) -> Option<Account> {
         let is_counted = self
             .only

@@ -120,7 +120,7 @@ fn charges(demand: &Demand, policy: &Policy) -> Vec<(Micros, usize, Amounts)> {
 }
 
 impl Counter<'_> {
-    /// The time over which its use from before the start expires during the recording.
+    /// The time over which the limit's use from before the start expires during the recording.
     fn expires_over(&self, demand: &Demand) -> Micros {
         match self.kind {
             ScopedKind::Sliding => self.per.min(demand.end - demand.start),

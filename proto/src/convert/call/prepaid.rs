@@ -39,7 +39,7 @@ impl From<v1::PrepaidUse> for call::PrepaidUse {
     }
 }
 
-/// `None` if a sum is invalid. Whatever breaks a rule is reported to `fields`.
+/// Reads a step of a prepaid grant; `None` if a sum is invalid. Whatever breaks a rule is reported to `fields`.
 pub(super) fn read(fields: &mut Fields<'_>, request: &call::PrepaidUse) -> Option<Box<PrepaidUse>> {
     let running = amounts::read(fields, "prepaid.running", &request.running);
     let cost = amounts::read(fields, "prepaid.cost", &request.cost);
@@ -67,7 +67,7 @@ pub(super) fn read(fields: &mut Fields<'_>, request: &call::PrepaidUse) -> Optio
     Some(Box::new(prepaid))
 }
 
-/// The message that stands for it.
+/// Converts a step of a prepaid grant into its message.
 pub fn write(prepaid: &PrepaidUse) -> Box<v1::PrepaidUse> {
     Box::new(v1::PrepaidUse {
         step: prepaid.step,

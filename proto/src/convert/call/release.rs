@@ -120,7 +120,7 @@ struct End {
 }
 
 impl End {
-    /// `None` if the call was not sent, which wins over any response.
+    /// The response, trimmed to its bounds for parsing; `None` if the call was not sent, which wins over any response.
     fn unparsed(&self, response: call::ProviderResponse) -> Option<Unparsed> {
         let mut response = v1::ProviderResponse::from(response);
         response.trim();

@@ -17,7 +17,7 @@ pub(crate) struct Pair {
     pub(crate) certificate: Certificate,
     /// The certificates that may lie between it and an authority, each after one that it has issued.
     pub(crate) issuers: Vec<Certificate>,
-    /// The other certificates in its file.
+    /// The other certificates in the certificate's file.
     pub(crate) unrelated: Vec<Certificate>,
 }
 

@@ -170,7 +170,7 @@ fn chain(pair: &Pair) -> Vec<CertificateDer<'static>> {
     all.map(|it| it.der.clone()).collect()
 }
 
-/// Fails with what it must be if no node could parse it, whichever authorities it trusts.
+/// Fails with what a certificate must be if no node could parse it, whichever authorities that node trusts.
 fn check_form(certificate: &Certificate) -> Result<(), &'static str> {
     match EndEntityCert::try_from(&certificate.der) {
         Ok(_) => Ok(()),

@@ -36,7 +36,7 @@ pub(crate) struct Authorities {
 /// What a valid chain proves.
 pub(crate) struct Verified {
     pub(crate) holder: Holder,
-    /// Whom it would name if its authorities had no name constraints, if that is someone else.
+    /// The holder that the certificate would name if its authorities had no name constraints, if that is someone else.
     pub(crate) claimed: Option<Holder>,
     /// The validity of the certificate and the intermediates that it needs.
     pub(crate) validity: Validity,

@@ -59,7 +59,7 @@ fn has_key(
 #[derive(Debug)]
 pub(crate) struct IsNode {
     pub(crate) authorities: Authorities,
-    /// `None` for any node.
+    /// The node that the server has to be; `None` for any node.
     pub(crate) meant: Option<u64>,
 }
 

@@ -20,7 +20,7 @@ pub(crate) struct Rest(Arc<Mutex<State>>);
 #[derive(Default)]
 pub(super) struct State {
     core: Option<Core>,
-    /// `None` until there is a core.
+    /// The core's current vote, role and membership; `None` until there is a core.
     period: Option<Period>,
     /// Whether the core was last told to tick.
     ticks: Option<bool>,

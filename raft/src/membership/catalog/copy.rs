@@ -116,7 +116,7 @@ impl CatalogCopy {
         drop(self.watch().wait_for(Option::is_some).await);
     }
 
-    /// 0 if there is no catalog.
+    /// The version of this node's copy; 0 if there is no catalog.
     pub(crate) fn version(&self) -> u64 {
         self.get().map_or(0, |catalog| catalog.version)
     }

@@ -88,7 +88,7 @@ pub struct Member {
 pub enum MemberState {
     /// A node with this id and an empty directory may join.
     Invited {
-        /// The member whose replicas it then takes over, and which then leaves.
+        /// The member whose replicas the invited node takes over, and which then leaves.
         replaces: Option<NodeId>,
     },
     /// The member takes part in the cluster.

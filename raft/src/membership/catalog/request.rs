@@ -32,7 +32,7 @@ pub(crate) enum Answer {
 }
 
 impl Request {
-    /// `None` if this node cannot confirm that it leads.
+    /// Performs the request as the leader of group 0; `None` if this node cannot confirm that it leads.
     pub(super) async fn perform(self, raft: &Raft, machine: &CatalogMachine) -> Option<Answer> {
         raft.ensure_linearizable(ReadPolicy::ReadIndex).await.ok()?;
         Some(match self {

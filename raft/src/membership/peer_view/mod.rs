@@ -21,11 +21,11 @@ use tokio::time::Instant;
 /// What a peer last said about itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerStatus {
-    /// The highest level that it knows and allows.
+    /// The highest level that the peer knows and allows.
     pub level_max: FeatureLevel,
     /// False while the peer is stopping or drained.
     pub accepts_leadership: bool,
-    /// The version of its copy of the catalog; 0 if it has none.
+    /// The version of the peer's copy of the catalog; 0 if it has none.
     pub catalog_version: u64,
     /// False while the peer's directory is empty and belongs to no cluster.
     pub founded: bool,

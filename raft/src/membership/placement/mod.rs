@@ -82,9 +82,9 @@ pub struct Placement {
     pub vote_fence: VoteFence,
     /// The move under way.
     pub moving: Option<Move>,
-    /// The voters that it should have.
+    /// The voters that the group should have.
     pub wanted: BTreeSet<NodeId>,
-    /// The one of them that should lead.
+    /// The wanted voter that should lead.
     pub leader: Option<NodeId>,
     /// The zone or region in which the leader should be.
     pub home: Option<Home>,
@@ -95,7 +95,7 @@ pub struct Placement {
 pub struct Move {
     /// The version of the catalog on which it was decided; tells it from an earlier move to the same nodes.
     pub number: u64,
-    /// The voters at its end. The same as before if it was turned back.
+    /// The voters at the end of the move. They are the same as before if the move was turned back.
     pub to: BTreeSet<NodeId>,
     /// The nodes in `to`, and those to which the move led before it was turned.
     pub involved: BTreeSet<NodeId>,
@@ -106,7 +106,7 @@ pub struct Move {
 pub struct Home {
     /// The zone or region.
     pub place: String,
-    /// The pool for which it was chosen; empty if for the whole shard.
+    /// The pool for which the home was chosen; empty if for the whole shard.
     pub pool: String,
     /// Who chose this home.
     pub chosen: Chosen,
@@ -117,9 +117,9 @@ pub struct Home {
 pub enum Chosen {
     /// Most asks come from there.
     Demand,
-    /// A policy names it.
+    /// A policy names the home.
     Policy,
-    /// An operator set it.
+    /// An operator set the home.
     Operator,
 }
 

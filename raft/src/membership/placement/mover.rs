@@ -96,7 +96,7 @@ impl Mover<'_> {
         catalog.placement(self.consensus.id())?.moving.as_ref()
     }
 
-    /// `None` if no step was made.
+    /// Makes the next step of a move; `None` if no step was made.
     async fn step(&self, moving: &Move) -> Option<()> {
         let raft = self.consensus.raft();
         let leader = raft.as_leader().ok()?.to_committed_leader_id();
@@ -136,7 +136,7 @@ impl Mover<'_> {
         self.change(change, leader).await
     }
 
-    /// `None` unless this node leads, with no change of the membership under way.
+    /// The group's present membership; `None` unless this node leads, with no change of the membership under way.
     fn now(&self, metrics: &Metrics) -> Option<Now> {
         if !metrics.state.is_leader()
             || metrics.membership_config != metrics.committed_membership_config

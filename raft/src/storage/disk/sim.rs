@@ -413,7 +413,7 @@ impl Content {
         }
         unsynced.lost += rest.len() as u64;
         for change in changes {
-            // It succeeded once, so it succeeds again.
+            // The change succeeded once, so it succeeds again.
             let _ = change.apply(&mut self.durable);
         }
         self.bytes = self.durable.clone();

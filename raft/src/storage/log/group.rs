@@ -38,7 +38,7 @@ pub(super) struct View {
     pub(super) epoch: u64,
     /// Indices to be fetched from the engine.
     pub(super) stored: Range<u64>,
-    /// The entries after them.
+    /// The entries after the stored ones.
     pub(super) cached: Vec<Entry>,
 }
 

@@ -28,9 +28,9 @@ pub fn hard_state() -> Option<Vec<u8>> {
 /// The log of a shard after a write.
 #[derive(Clone, Copy, Debug)]
 pub struct LogWrite {
-    /// The term of its vote; 0 without one.
+    /// The term of the shard's vote; 0 without one.
     pub term: u64,
-    /// The node that its vote is for.
+    /// The node that the shard's vote is for.
     pub voted_for: Option<u64>,
     /// True if that node is known to have won.
     pub elected: bool,
