@@ -1,0 +1,3 @@
+module weir.invalid/compat
+
+go 1.24

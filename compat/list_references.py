@@ -1,0 +1,72 @@
+"""Lists commands, flags, variables, exit codes, keys and metrics, for compare.py: `python list_references.py ROOT`.
+
+It reads the tables of the generated references, which tests keep equal to the program. Meanings and defaults are left
+to a review.
+"""
+
+import re
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+PAGES = ["cli.md", "config.md", "policy.md", "metrics.md"]
+
+
+def rows(page: str) -> Iterator[tuple[str, dict[str, str]]]:
+    """Each row of each table by the names of its columns, after the heading above that table."""
+    heading = ""
+    columns: list[str] = []
+    for line in page.splitlines():
+        cells = [cell.strip() for cell in re.split(r"(?<!\\)\|", line)[1:-1]]
+        if re.match("#+ ", line):
+            heading = line.lstrip("# ").strip("`")
+        if not line.startswith("|"):
+            columns = []
+        elif not columns:
+            columns = cells
+        elif not line.startswith("|--"):
+            yield heading, dict(zip(columns, cells, strict=True))
+
+
+def names_in(cell: str) -> list[str]:
+    """The first word of each piece of code in a cell: `--file` for `--file <FILE>`."""
+    return re.findall(r"`([^` ]+)[^`]*`", cell)
+
+
+def facts_of_row(heading: str, row: dict[str, str]) -> Iterator[str]:
+    """What one row promises, which is nothing in a table that only explains."""
+    match row:
+        case {"command": link}:
+            yield link.split("`")[1]
+        case {"argument": argument, "default": default}:
+            # The name of a positional argument is only help.
+            names = [name for name in names_in(argument) if name.startswith("-")]
+            yield from (f"{heading} accepts {name}" for name in names)
+            if names and default == "required":
+                yield f"{heading} requires {names[-1]}"
+        case {"code": code}:
+            yield f"the exit code {code}"
+        case {"variable": variable}:
+            yield from (f"the variable {name}" for name in names_in(variable))
+        case {"key": key, "default": default}:
+            yield heading
+            yield f"{heading} has the key {key} of the type {row.get('type') or row['kind']}"
+            yield from (f"{heading} {key} is set by {name}" for name in names_in(row.get("variable, flag", "")))
+            if row.get("kind") == "choice":
+                yield from (f"{heading} {key} may be {choice}" for choice in row["range"].split(", "))
+            if default == "required":
+                yield f"{heading} requires {key}"
+        case {"metric": metric, "type": kind, "labels": labels}:
+            yield f"{metric} is a {kind}"
+            yield from (f"{metric} has the label {label}" for label in names_in(labels))
+
+
+def facts(root: Path) -> Iterator[str]:
+    """The facts of all pages."""
+    for page in PAGES:
+        for heading, row in rows((root / "docs/reference" / page).read_text()):
+            yield from facts_of_row(heading, row)
+
+
+if __name__ == "__main__":
+    print(*facts(Path(sys.argv[1])), sep="\n")

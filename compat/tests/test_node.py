@@ -1,0 +1,89 @@
+"""Changes of the node's routes, of the generated references and of frozen fixtures."""
+
+import pytest
+from changes import Sample, python
+
+ROUTES = Sample(
+    python("list_routes.py"),
+    {
+        "node/src/frontend/http/mod.rs": '"/v1/admit" => admit(),\nlet paths = ["/v1/admit"];',
+        "node/src/frontend/http/check.rs": 'pub(super) const PATH: &str = "/v1/check";',
+        "node/src/frontend/http/operators/routes.rs": 'Get "/v1/target" Read;\nPut "/v1/target" Write;',
+    },
+)
+REFERENCES = Sample(
+    python("list_references.py"),
+    {
+        "docs/reference/cli.md": """
+| command | what it does |
+|---|---|
+| [`weir dev`](#weir-dev) | Runs. |
+
+## `weir dev`
+
+| argument | default | meaning |
+|---|---|---|
+| `-n`, `--nodes <NODES>` | `3` | One \\| three. |
+""",
+        "docs/reference/config.md": """
+## `[node]`
+
+| key | type | default | variable, flag |
+|---|---|---|---|
+| `id` | integer | `1` | `WEIR__NODE__ID` |
+""",
+        "docs/reference/policy.md": """
+## `[[target]]`
+
+| key | kind | range | default |
+|---|---|---|---|
+| `blocks` | choice | on, off | on |
+""",
+        "docs/reference/metrics.md": """
+| metric | type | labels |
+|---|---|---|
+| `weir_calls_total` | counter | `target`, `outcome` |
+""",
+    },
+)
+FIXTURES = Sample(
+    python("list_fixtures.py"),
+    {"raft/tests/fixtures/v1/log": "frozen", "admission/tests/fixtures/coverage.txt": "excused"},
+)
+
+
+@pytest.mark.parametrize(
+    ("sample", "old", "new", "named"),
+    [
+        (ROUTES, '"/v1/admit" => admit(),', "", "/v1/admit"),
+        (ROUTES, "/v1/check", "/v1/ask", "/v1/check"),
+        (ROUTES, "Put ", "// Put ", 'Put "/v1/target"'),
+        (REFERENCES, "[`weir dev`]", "[`weir try`]", "weir dev"),
+        (REFERENCES, "`-n`, ", "", "accepts -n"),
+        (REFERENCES, "`3`", "required", "requires --nodes"),
+        (REFERENCES, "`[node]`", "`[server]`", "[node] has the key `id`"),
+        (REFERENCES, "integer", "text", "of the type integer"),
+        (REFERENCES, "`WEIR__NODE__ID`", "", "WEIR__NODE__ID"),
+        (REFERENCES, "on, off", "on", "may be off"),
+        (REFERENCES, "counter", "gauge", "is a counter"),
+        (REFERENCES, ", `outcome`", "", "the label outcome"),
+        (FIXTURES, "frozen", "thawed", "v1/log"),
+    ],
+)
+def test_a_break_is_named(sample: Sample, old: str, new: str, named: str) -> None:
+    assert named in sample.breaks({old: new})
+
+
+@pytest.mark.parametrize(
+    ("sample", "changes"),
+    [
+        (ROUTES, {"Write;": 'Write;\nGet "/v1/more" More;', "Get ": "Get    "}),
+        (
+            REFERENCES,
+            {"<NODES>": "<COUNT>", "Runs.": "Starts.", "on, off": "on, off, auto", "`target`": "`a`, `target`"},
+        ),
+        (FIXTURES, {"excused": "covered"}),
+    ],
+)
+def test_additions_and_private_changes_pass(sample: Sample, changes: dict[str, str]) -> None:
+    assert sample.breaks(changes) == ""

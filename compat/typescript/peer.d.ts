@@ -1,0 +1,2 @@
+// Stands in for each peer dependency of the client, whose types all become `any`.
+export {};
