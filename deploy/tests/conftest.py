@@ -12,7 +12,7 @@ import pytest
 from control_plane import control_plane
 from support import DEPLOY, WEIR, CommandError, run, server, until
 
-RELEASED = "0c2d0f9"
+RELEASES = re.findall(r"^[0-9a-f]+", (DEPLOY.parent / ".ci/releases").read_text(), re.MULTILINE)
 
 
 def pytest_collection_modifyitems(items):
@@ -51,14 +51,12 @@ def api(tmp_path_factory):
         yield api
 
 
-@pytest.fixture(scope="session")
-def released_chart(tmp_path_factory):
-    """The chart as last released."""
+# The first release has no chart.
+@pytest.fixture(scope="session", params=RELEASES[1:])
+def released_chart(request, tmp_path_factory):
+    """The chart of each release, from the git history."""
     directory = tmp_path_factory.mktemp("released")
-    try:
-        run("git", "archive", "--output", directory / "chart.tar", RELEASED, "deploy/chart", cwd=DEPLOY.parent)
-    except CommandError:
-        pytest.skip(f"the git history does not reach back to {RELEASED}")
+    run("git", "archive", "--output", directory / "chart.tar", request.param, "deploy/chart", cwd=DEPLOY.parent)
     run("tar", "-xf", "chart.tar", cwd=directory)
     return directory / "deploy/chart"
 

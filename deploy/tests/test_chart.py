@@ -22,6 +22,15 @@ def test_helm_finds_nothing():
     run("helm", "lint", "--strict", CHART, "--values=-", input=json.dumps(REQUIRED | MONITORED))
 
 
+def test_the_values_of_a_released_chart_still_make_its_objects(released_chart):
+    # The schema refuses a value that the chart does not know.
+    values = yaml.safe_load((released_chart / "values.yaml").read_text()) | REQUIRED | MONITORED
+    released = run("helm", "template", "weir", released_chart, "--values=-", input=json.dumps(values))
+    objects = {(item["kind"], item["metadata"]["name"]) for item in yaml.safe_load_all(released) if item}
+    assert ("StatefulSet", "weir") in objects
+    assert objects <= render(values).keys()
+
+
 @pytest.mark.parametrize(
     ("values", "field"),
     [

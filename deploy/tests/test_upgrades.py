@@ -6,6 +6,7 @@ from contextlib import suppress
 from itertools import count
 
 import pytest
+import yaml
 
 from control_plane import CORE
 from release import APPS, Release
@@ -49,26 +50,33 @@ class Reported(Release):
         assert self.uids() == before
 
 
-def test_a_release_of_the_last_chart_upgrades_and_rolls_back(api, released_chart):
+def test_a_release_of_an_earlier_chart_upgrades_and_rolls_back(api, released_chart):
     release = Reported(api, "tls.secretName=old,storage.size=10240Mi,config.listen.admin=[::]:7402", released_chart)
     before = release.uids()
     release.take_down(1)
-    release.refuses("nodes=3", f"pod {release.name}-1 is not ready")
+    release.refuses("image.tag=v2", f"pod {release.name}-1 is not ready")
     release.take_down()
-    assert "WARNING" not in release.set("nodes=3")
+    assert "WARNING" not in release.set("image.tag=v2")
     release.until(release.is_rolled_out)
     assert set(release.uids().values()).isdisjoint(before.values())
     api.helm("rollback", release.name)
     release.until(release.is_rolled_out)
 
 
-@pytest.mark.parametrize("is_released", [False, True])
-def test_a_pod_that_needs_the_upgrade_gets_it_first(api, request, is_released):
-    release = Reported(api, chart=request.getfixturevalue("released_chart") if is_released else CHART)
+def test_a_pod_that_needs_the_upgrade_gets_it_first(api):
+    upgrade_the_pod_that_is_down_first(api, CHART)
+
+
+def test_a_pod_of_an_earlier_chart_that_needs_the_upgrade_gets_it_first(api, released_chart):
+    upgrade_the_pod_that_is_down_first(api, released_chart)
+
+
+def upgrade_the_pod_that_is_down_first(api, chart):
+    release = Reported(api, chart=chart)
     before = release.uids()
     release.take_down(2)
     release.refuses("image.tag=v2", "OnDelete")
-    if is_released:
+    if yaml.safe_load((chart / "Chart.yaml").read_text())["version"] == "0.1.0":
         release.refuses("image.tag=v2,updateStrategy=OnDelete", "--cascade=orphan")
         release.orphan()
     release.set("image.tag=v2,updateStrategy=OnDelete")
