@@ -41,8 +41,8 @@ pub const HORIZON_MAX: Micros = SECOND;
 pub const HORIZON_DEFAULT: Micros = 30_000;
 /// Largest safety margin for estimated costs, in thousandths of a standard deviation.
 pub const SIGMAS_MILLI_MAX: u32 = 10_000;
-/// Default safety margin for estimated costs, in thousandths of a standard deviation. Without one, some calls get a
-/// 429. A provider with sliding windows needs more than one with fixed windows.
+/// Default safety margin for estimated costs, in thousandths of a standard deviation. Without one, some calls get
+/// a 429. A provider with sliding windows needs more than one with fixed windows.
 pub const SIGMAS_MILLI_DEFAULT: u32 = 2_500;
 /// Longest deadline, Retry-After or age that a caller may send.
 pub const CALLER_DURATION_MAX: Micros = PERIOD_MAX;
@@ -201,7 +201,7 @@ pub const HOME_SILENCE: Micros = 5 * SECOND;
 /// first, so it begins sooner: after one more extension than is ever unconfirmed. Each second that the leader waits
 /// takes a second's worth of starts from the branch.
 pub const HOME_SILENCE_BY_AGE: Micros = 3 * RENEW_EVERY;
-/// The branch relies on that from this long after it sent that extension.
+/// A branch relies on the leader keeping its use from this long after it sent the last extension that was answered.
 pub const BRANCH_SILENCE: Micros = 7 * SECOND;
 /// Longest `alone_for`. A dead region's part of the cap lies idle that long.
 pub const ALONE_FOR_MAX: Micros = 3_600 * SECOND;
@@ -242,7 +242,7 @@ pub const PRICE_MAX: u64 = 1_000_000_000_000_000_000;
 pub const POLICY_ENTRIES_BYTES_MAX: usize = 1_400_000;
 /// Shortest time for which a slot outlives its last heartbeat: several elections.
 pub const TTL_MIN: Micros = 10 * SECOND;
-/// Longest such time. A grant has to outlive its slots.
+/// Longest time for which a slot outlives its last heartbeat. A grant has to outlive its slots.
 pub const TTL_MAX: Micros = 300 * SECOND;
 /// Heartbeats in one TTL: two can be lost.
 pub const HEARTBEATS_PER_TTL: u64 = 3;

@@ -186,7 +186,8 @@ pub const UNTRUSTED_TRIES_MAX: u32 = 3;
 /// How long the refusal of a node that could not confirm it keeps calls from going out ungated: longer than a search
 /// among nodes that do not answer takes to return to that one.
 pub const REFUSAL_STANDS_FOR: Duration = Duration::from_secs(60);
-/// Targets and tenants for which such refusals are remembered: more than a worker with wrong rights is likely to name.
+/// Targets and tenants for which unconfirmed refusals are remembered: more than a worker with wrong rights is likely to
+/// name.
 pub const REFUSALS_MAX: usize = 256;
 /// The reply window of an ask that is shown and not acted on: this many round trips to the node ...
 pub const SHOWN_WINDOW_ROUND_TRIPS: u32 = 2;
@@ -254,13 +255,13 @@ pub const HEARTBEATS_IN_FLIGHT_MAX: usize = 512;
 pub const SPENT_CALLS_MAX: usize = 32_768;
 /// Accounts that are remembered as spent, with the same bound as for calls.
 pub const SPENT_ACCOUNTS_MAX: usize = 32_768;
-/// Limits of one target in which they are looked up: all that a policy can have.
+/// Limits of one target in which spent accounts are looked up: all that a policy can have.
 pub const SPENT_SCOPES_MAX: usize = LIMITS_MAX + SCOPED_LIMITS_MAX;
 /// Longest time for which a spent limit holds a call in an outage: longer than any period, and every clock can add it.
 pub const HOLD_MAX: Duration = Duration::from_secs(366 * 86_400);
-/// Shortest pause of a call that is held so. It need not hurry: the limit is spent.
+/// Shortest pause of a call that a spent limit holds. It need not hurry: the limit is spent.
 pub const HELD_RETRY_MIN: Duration = Duration::from_secs(2);
-/// Longest such pause. The call is back before its place in the queue expires.
+/// Longest pause of a call that a spent limit holds. The call is back before its place in the queue expires.
 pub const HELD_RETRY_MAX: Duration = Duration::from_secs(5);
 
 /// Output tokens that are expected at most of a request that names no maximum. Few answers are longer.

@@ -126,7 +126,7 @@ pub const CONTACT_WITHIN: Duration = Duration::from_secs(1);
 /// Entries of one group that may be proposed but not yet applied. The batcher keeps 4 in flight; this limits any
 /// other caller, and keeps unapplied entries far fewer than the log's tail.
 pub const IN_FLIGHT_ENTRIES: usize = 64;
-/// Bytes of such entries. A batch of maximum size always fits.
+/// Bytes of one group's entries that are proposed but not yet applied. A batch of maximum size always fits.
 pub const IN_FLIGHT_BYTES: usize = 16 * MIB;
 
 /// Entries after which a group takes a snapshot: every 10 s at 1 000 entries/s, replayed in about one. If the size of the
