@@ -8,12 +8,12 @@ WORKDIR /src
 COPY . .
 # The commit that `weir --version` shows. Needed only if the context is neither a plain checkout nor from `git archive`.
 ARG WEIR_BUILD_COMMIT
-RUN cargo build --release --locked --package weir-node --bin weir
+RUN cargo build --profile dist --locked --package weir-node --bin weir
 
 FROM ${RUN_IMAGE}
 # The data directory must belong to the process's user; a fresh volume mounted here inherits this.
 RUN install --directory --owner=65532 --group=65532 --mode=0750 /var/lib/weir
-COPY --from=build /src/target/release/weir /usr/local/bin/weir
+COPY --from=build /src/target/dist/weir /usr/local/bin/weir
 USER 65532:65532
 VOLUME /var/lib/weir
 # Clients, peers, metrics and health.

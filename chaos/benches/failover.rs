@@ -1,9 +1,9 @@
 //! Prints the time to the first answer after a change of the leader, and fails if it misses its target:
-//! `cargo build --release && cargo bench -p weir-chaos --bench failover`. `WEIR_BIN` names another program.
+//! `cargo build --profile dist && cargo bench -p weir-chaos --bench failover`. `WEIR_BIN` names another program.
 
 use std::time::Duration;
 use weir_chaos::failover::{Change, measure};
-use weir_chaos::release_program;
+use weir_chaos::optimized_program;
 use weir_kit::stats::percentile;
 
 /// Each change, how often it is made, and the target for its 99th percentile.
@@ -18,7 +18,7 @@ async fn main() -> anyhow::Result<()> {
     println!("| change | times | least | median | p90 | p99 |\n|---|--:|--:|--:|--:|--:|");
     let mut missed = Vec::new();
     for (change, times, target) in RUNS {
-        let gaps = measure(&release_program(), change, times).await?;
+        let gaps = measure(&optimized_program(), change, times).await?;
         let cells =
             [0, 50, 90, 99].map(|at| format!("{} ms", percentile(gaps.clone(), at).as_millis()));
         println!("| {change:?} | {times} | {} |", cells.join(" | "));

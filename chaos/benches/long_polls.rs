@@ -1,7 +1,7 @@
 //! Has thousands of long polls wait on one node, first a leader and then a follower: the memory of each, and how fairly they are
 //! served.
 //!
-//! `cargo bench -p weir-chaos --bench long_polls` measures `target/release/weir`, or `$WEIR_BIN`, on loopback.
+//! `cargo bench -p weir-chaos --bench long_polls` measures `target/dist/weir`, or `$WEIR_BIN`, on loopback.
 #![allow(
     clippy::print_stdout,
     reason = "a program that prints what it measured"
@@ -9,7 +9,7 @@
 
 use clap::Parser;
 use weir_chaos::load::long_polls::LongPolls;
-use weir_chaos::release_program;
+use weir_chaos::optimized_program;
 
 #[derive(Parser)]
 struct Plan {
@@ -32,7 +32,7 @@ async fn main() -> anyhow::Result<()> {
     );
     println!("|---|--:|--:|--:|--:|--:|");
     for (role, at_leader) in [("leader", true), ("follower", false)] {
-        let mut waiting = LongPolls::start(release_program(), at_leader).await?;
+        let mut waiting = LongPolls::start(optimized_program(), at_leader).await?;
         let kilobytes = waiting.arrive(polls.into()).await? as f64 / 1e3;
         let served = waiting.serve(polls.into(), rate).await?;
         println!(

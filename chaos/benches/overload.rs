@@ -1,7 +1,7 @@
 //! Overloads three nodes tenfold for two minutes: how much is still decided, how long a light client waits, and how
 //! much memory it takes.
 //!
-//! `cargo bench -p weir-chaos --bench overload -- --seconds 120 --times 10` measures `target/release/weir`, or
+//! `cargo bench -p weir-chaos --bench overload -- --seconds 120 --times 10` measures `target/dist/weir`, or
 //! `$WEIR_BIN`, on loopback. Clients and nodes share the machine, so nodes on separate machines do better.
 #![allow(
     clippy::print_stdout,
@@ -12,7 +12,7 @@ use anyhow::Context;
 use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 use weir_chaos::load::overload::{Load, Loaded, Pace, Results};
-use weir_chaos::release_program;
+use weir_chaos::optimized_program;
 use weir_kit::stats::percentile;
 
 const PEAK_SECONDS: u64 = 10;
@@ -62,7 +62,7 @@ fn spent(cpu: Duration, seconds: u64, decided: u64) -> String {
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> anyhow::Result<()> {
     let plan = plan()?;
-    let loaded = Loaded::start(&release_program()).await?;
+    let loaded = Loaded::start(&optimized_program()).await?;
     let load = |name, sessions, pace, seconds| loaded.load(name, sessions, pace, seconds);
     let closed = |outstanding| Pace::Closed { outstanding };
     let mebibytes = || anyhow::Ok(loaded.resident_bytes()? / (1024 * 1024));

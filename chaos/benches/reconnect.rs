@@ -1,7 +1,7 @@
 //! Kills the leader of thousands of clients, each with its own connections, when all have a call to make: how long
 //! until each is served, and what it costs the next leader.
 //!
-//! `cargo bench -p weir-chaos --bench reconnect -- --clients 10000` measures `target/release/weir`, or `$WEIR_BIN`,
+//! `cargo bench -p weir-chaos --bench reconnect -- --clients 10000` measures `target/dist/weir`, or `$WEIR_BIN`,
 //! on loopback; `--files 256` limits the nodes' file descriptors. Clients and nodes share the machine, and with `--busy` a
 //! thread spins for every core from the kill on.
 #![allow(
@@ -18,7 +18,7 @@ use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::time::Instant;
 use weir_chaos::load::client_fleet::ClientFleet;
 use weir_chaos::load::overload::{TARGET, policy};
-use weir_chaos::release_program;
+use weir_chaos::optimized_program;
 use weir_kit::stats::percentile;
 use weir_kit::{Cluster, Spinners, cpu_time};
 
@@ -237,7 +237,7 @@ async fn main() -> anyhow::Result<()> {
         return part(*number, addresses, &plan).await;
     }
     // One shard, so that one node leads for all clients.
-    let mut cluster = Cluster::new(release_program(), 1)?;
+    let mut cluster = Cluster::new(optimized_program(), 1)?;
     if let Some(files) = plan.files {
         cluster.limit_files(files);
     }

@@ -43,8 +43,8 @@ pub mod world;
 pub use sim::Cluster;
 use std::path::{Path, PathBuf};
 
-/// The server for benchmarks: `$WEIR_BIN`, or else the release build.
-pub fn release_program() -> PathBuf {
-    let built = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/release/weir");
+/// The server for benchmarks: `$WEIR_BIN`, or else that of `cargo build --profile dist`.
+pub fn optimized_program() -> PathBuf {
+    let built = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/dist/weir");
     std::env::var_os("WEIR_BIN").map_or(built, PathBuf::from)
 }

@@ -81,7 +81,7 @@ def built(name, programs, dockerfile, *flags):
 def weir_image(engine):
     """Built by deploy/Dockerfile, on a base whose `cargo` does nothing because the program is already there."""
     programs = {f"/bin/{name}": shutil.which(name) for name in ("sh", "install", "sleep")}
-    programs |= {"/bin/cargo": shutil.which("true"), "/src/target/release/weir": WEIR}
+    programs |= {"/bin/cargo": shutil.which("true"), "/src/target/dist/weir": WEIR}
     with built("base", programs, "FROM scratch\nCOPY . /") as base:
         flags = [f"--build-arg={stage}_IMAGE={base}" for stage in ("BUILD", "RUN")]
         with built("node", {}, (DEPLOY / "Dockerfile").read_text(), *flags) as image:

@@ -1,6 +1,8 @@
 """The source stays laid out so that a newcomer can find the way: small folders, each of which explains itself."""
 
+import re
 import subprocess
+import tomllib
 from collections import Counter
 from pathlib import Path
 
@@ -29,3 +31,14 @@ def test_every_folder_opens_with_a_comment() -> None:
         return any(it.exists() and it.read_text().startswith("//! ") for it in openings)
 
     assert sorted(str(it) for it in folders if not opens_with_a_comment(it)) == []
+
+
+def test_no_unit_test_is_in_a_library_that_runs_none() -> None:
+    def is_never_run(file: Path) -> bool:
+        crate = ROOT.joinpath(*file.parts[: file.parts.index("src")])
+        return not tomllib.loads((crate / "Cargo.toml").read_text()).get("lib", {}).get("test", True)
+
+    rust = [it for it in SOURCES if it.suffix == ".rs"]
+    with_tests = [it for it in rust if re.search(r"#\[(tokio::)?test\b", (ROOT / it).read_text())]
+    assert with_tests
+    assert [str(it) for it in with_tests if is_never_run(it)] == []

@@ -1,6 +1,6 @@
 """What an admission costs one Python process, beside a Lua gate called through redis-py.
 
-    PYTHONPATH=tests WEIR_BIN=../../target/release/weir python benches/one_process.py
+    PYTHONPATH=tests WEIR_BIN=../../target/dist/weir python benches/one_process.py
 
 Starts one node of Weir and a Valkey server on loopback, with caps that never bind. Needs Linux, and a minute or two.
 """

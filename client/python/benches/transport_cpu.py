@@ -1,6 +1,6 @@
 """What the transport costs a call beyond its admission.
 
-    PYTHONPATH=tests WEIR_BIN=../../target/release/weir python benches/transport_cpu.py
+    PYTHONPATH=tests WEIR_BIN=../../target/dist/weir python benches/transport_cpu.py
 
 Makes the same request, once inside `admit` and once through the transport, to a provider in memory and one node of Weir
 on loopback. Needs an optimized module, as `pip install .` builds it, and a minute or two. Fails above 100 us.

@@ -29,8 +29,8 @@ class Binary:
     features: tuple[str, ...] = ()
 
 
-PROGRAM = Binary("weir-node", "release", is_module=False)
-MODULE = Binary("weir-python", "python", is_module=True, features=("--features", "extension"))
+PROGRAM = Binary("weir-node", "dist", is_module=False)
+MODULE = Binary("weir-python", "python-dist", is_module=True, features=("--features", "extension"))
 
 
 def system_unwinder() -> Path:

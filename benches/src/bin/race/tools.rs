@@ -14,14 +14,20 @@ pub(crate) fn own(command: &str) -> anyhow::Result<Program> {
     Ok(Program::from(std::env::current_exe()?).arg(command))
 }
 
-/// A release build of today's code.
+/// Today's code, optimized as in the packages.
 pub(crate) fn weir() -> anyhow::Result<Program> {
     named_or("WEIR_BIN", || {
-        let build = ["build", "--release", "--locked", "--package", "weir-node"];
+        let build = [
+            "build",
+            "--profile=dist",
+            "--locked",
+            "--package",
+            "weir-node",
+        ];
         let mut cargo = Command::new(env!("CARGO"));
         cargo.args(build).arg("--target-dir").arg(target_dir()?);
         run(cargo.current_dir(ROOT))?;
-        Ok(target_dir()?.join("release/weir"))
+        Ok(target_dir()?.join("dist/weir"))
     })
 }
 
@@ -47,6 +53,7 @@ pub(crate) fn python() -> anyhow::Result<Program> {
                 ".",
                 "redis",
             ])
+            .env("MATURIN_PEP517_ARGS", "--profile python-dist")
             .current_dir(Path::new(ROOT).join("client/python")))?;
         Ok(venv.join("bin/python"))
     })
