@@ -81,7 +81,7 @@ func address(port int) string { return fmt.Sprint("127.0.0.1:", port) }
 
 // freePorts returns the first of several, below those that the kernel gives to connections.
 func freePorts(count int) int {
-	base := 20_000 + mathrand.IntN(12_000)
+	base := 22_000 + mathrand.IntN(10_000)
 	for port := base; port < base+count; port++ {
 		listener, err := net.Listen("tcp", address(port))
 		if err != nil {

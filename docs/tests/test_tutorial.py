@@ -35,7 +35,7 @@ REPEATABLE = ("weir ctl status", "weir ctl target ", "weir ctl explain ")
 def free_base_port() -> int:
     """The first of nine free ports, below those that the system gives to outgoing connections."""
     while True:
-        base = random.randrange(10_000, 30_000)
+        base = random.randrange(10_000, 21_900)
         with suppress(OSError), ExitStack() as probes:
             for offset in PORT_OFFSETS:
                 probes.enter_context(socket.create_server(("127.0.0.1", base + offset)))

@@ -10,7 +10,7 @@ export async function globalSetup(): Promise<void> {
   delete process.env.WEIR_TOKEN;
   // Below the ports that the system hands out. One that is taken ends the process, and another is tried.
   for (let tries = 0; tries < 5; tries++) {
-    const base = 20_000 + 200 * randomInt(50);
+    const base = 22_000 + 200 * randomInt(50);
     const { child, output } = start(WEIR_BIN, ["dev", "--port", String(base), "--provider-port", String(base + 100)]);
     cluster = child;
     await until(() => child.exitCode !== null || output().includes("demo/chat"), "weir dev");

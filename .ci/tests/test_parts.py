@@ -1,0 +1,109 @@
+"""How the scripts choose, run and report their parts. Each real script runs in a copy, with stand-ins for its tools."""
+
+import os
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+CI = Path(__file__).resolve().parents[1]
+# These programs and scripts are replaced by one that only notes its call.
+PROGRAMS = ("cargo", "chrt", "git", "shellcheck", "ruff", "pytest")
+SUITES = "compat simulate python typescript go conformance proxies openapi console docs deploy".split()  # noqa: SIM905
+STAND_IN = """#!/bin/sh
+call="${0##*/} $*"
+echo "$call" >>"$CALLS"
+! echo "$call" | grep -Eq -- "$FAILING"
+"""
+
+
+@pytest.fixture
+def run(tmp_path):
+    copy, programs = tmp_path / ".ci", tmp_path / "bin"
+    (copy / "tests").mkdir(parents=True)
+    programs.mkdir()
+    for name in ("run", "nightly", "measure", "parts", "builds"):
+        shutil.copy(CI / name, copy)
+    installers = re.findall(r"^(\w+)\(\) ", (CI / "tools").read_text(), re.MULTILINE)
+    (copy / "tools").write_text("".join(f"{it}() {{ :; }}\n" for it in installers))
+    for path in [copy / it for it in SUITES] + [programs / it for it in PROGRAMS]:
+        path.write_text(STAND_IN)
+        path.chmod(0o755)
+
+    def run(script, *arguments, failing="^$"):
+        """The exit status, the result of each part, and the calls of tools. Calls that match `failing` fail."""
+        calls = tmp_path / "calls"
+        calls.write_text("")
+        path = f"{programs}:{os.defpath}"
+        env = {"PATH": path, "HOME": str(tmp_path), "CALLS": str(calls), "FAILING": failing, "WEIR_BIN": "/bin/true"}
+        done = subprocess.run(["bash", copy / script, *arguments], env=env, capture_output=True, text=True, check=False)
+        results = dict(re.findall(r"^([\w-]+) +(ok|FAILED|skipped) +\d+ s +\d+ s$", done.stdout, re.MULTILINE))
+        return done.returncode, results, [it.strip() for it in calls.read_text().splitlines()]
+
+    return run
+
+
+def parts_of(script):
+    listed = subprocess.run(["bash", CI / script, "--list"], capture_output=True, text=True, check=True).stdout
+    return [line.split()[0] for line in listed.splitlines()]
+
+
+def test_every_listed_part_has_a_place_in_the_schedule(run):
+    status, results, _ = run("run")
+    assert status == 0
+    assert set(results) == {*parts_of("run"), "downloads", "build", "module"}
+
+
+def test_a_part_runs_alone_after_the_builds_that_it_needs(run):
+    assert run("run", "deny") == (
+        0,
+        {"downloads": "ok", "deny": "ok"},
+        ["cargo deny --locked check bans licenses sources"],
+    )
+    assert run("run", "go", "go")[2] == ["cargo test --workspace --locked --no-run", "go"]
+    assert run("run", "conformance")[2] == ["cargo test --workspace --locked --no-run", "python build", "conformance"]
+
+
+@pytest.mark.parametrize(
+    ("part", "call"),
+    [
+        ("format", "fmt --all"),
+        ("rust", "test --workspace --locked$"),
+        ("docs", "^docs"),
+        ("go", "^go"),
+        ("clippy", "clippy --workspace"),
+        ("simulation", "^simulate"),
+    ],
+)
+def test_a_failure_fails_the_run_and_stops_no_other_part(run, part, call):
+    status, results, _ = run("run", "format", "rust", "docs", "go", "proxies", "clippy", "simulation", failing=call)
+    assert status == 1
+    assert {name for name, result in results.items() if result != "ok"} == {part}
+    assert results["proxies"] == "ok"
+
+
+def test_no_test_runs_after_a_failed_build(run):
+    status, results, _ = run("run", "go", "deny", failing="--no-run")
+    assert (status, results) == (1, {"downloads": "ok", "deny": "ok", "build": "FAILED"})
+
+
+@pytest.mark.parametrize("script", ["run", "nightly", "measure"])
+@pytest.mark.parametrize("name", ["nope", "", "--all", "format deny"])
+def test_an_unknown_part_is_refused_before_anything_runs(run, script, name):
+    assert run(script, parts_of(script)[0], name) == (2, {}, [])
+
+
+def test_a_part_without_its_network_is_skipped(run):
+    status, results, calls = run("nightly", "advisories", "rustdoc", failing="^git ls-remote")
+    assert (status, results) == (0, {"advisories": "skipped", "rustdoc": "ok"})
+    assert not any("deny" in it for it in calls)
+
+
+def test_a_part_with_its_network_can_fail(run):
+    assert run("nightly", "advisories", failing="check advisories")[:2] == (1, {"advisories": "FAILED"})
+
+
+def test_a_measurement_never_fails_the_script(run):
+    assert run("measure", "counts", "memory", failing=" counts")[:2] == (0, {"counts": "FAILED", "memory": "ok"})
