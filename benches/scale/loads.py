@@ -8,8 +8,10 @@ from dataclasses import dataclass
 from h2.config import H2Configuration
 from h2.connection import H2Connection
 from runner import Json
+from runner.cluster import PATIENCE_S
+from servers import eventually
 
-from node import Answer, Node, call, chunks, first_refusal, limit, policy, wait_until
+from node import Answer, Node, call, chunks, first_refusal, limit, policy
 from rpc import Session, all_are, ask
 
 TARGET = "load"
@@ -118,7 +120,7 @@ def _long_polls(node: Node, numbers: range) -> Answer:
 
 
 def _wait_for_queue(node: Node, length: int) -> None:
-    wait_until(f"{length} calls wait", lambda: node.target(TARGET)["waiting"] == length)
+    eventually(lambda: node.target(TARGET)["waiting"] == length, f"{length} calls wait", PATIENCE_S, every=0.01)
 
 
 def _terms(node: Node, numbers: range) -> Answer:

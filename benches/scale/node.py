@@ -4,8 +4,7 @@ import asyncio
 import http.client
 import json
 import subprocess
-import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
 from itertools import islice
@@ -13,7 +12,7 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 from runner import Json
-from runner.cluster import PATIENCE_S, POLL_S, WEIR, Cluster
+from runner.cluster import PATIENCE_S, WEIR, Cluster
 from runner.processes import ENVIRONMENT
 
 from usage import MemoryCap
@@ -140,13 +139,6 @@ class Node:
     def target(self, name: str) -> Json:
         target: Json = self.get(f"/v1/target?target={name}&brief=true").json()["target"]
         return target
-
-
-def wait_until(what: str, holds: Callable[[], bool]) -> None:
-    until = time.monotonic() + PATIENCE_S
-    while not holds():
-        assert time.monotonic() < until, f"waited in vain until {what}"
-        time.sleep(POLL_S / 10)
 
 
 @contextmanager

@@ -7,7 +7,8 @@ import urllib.request
 from contextlib import ExitStack, contextmanager
 from datetime import UTC, datetime
 
-from support import fetch, free_ports, run, server, until
+from servers import free_port
+from support import fetch, run, server, until
 
 NAMESPACE = "gate"
 CORE = f"/api/v1/namespaces/{NAMESPACE}"
@@ -68,8 +69,8 @@ class Api:
 @contextmanager
 def control_plane(directory):
     """Six machines in three zones, and a namespace that admits only restricted pods."""
-    port, *etcd_ports = free_ports(3)
-    etcd, etcd_peer = (f"http://127.0.0.1:{port}" for port in etcd_ports)
+    port = free_port()
+    etcd, etcd_peer = (f"http://127.0.0.1:{free_port()}" for _ in range(2))
     api = Api(directory, port)
     (directory / "tokens").write_text(f"{api.token},admin,1,system:masters\n")
     run("openssl", "genrsa", "-out", directory / "accounts.key", 2048)

@@ -1,12 +1,11 @@
 """Commands, servers and waiting."""
 
 import os
-import socket
 import subprocess
-import time
 import urllib.request
-from contextlib import ExitStack, contextmanager
 from pathlib import Path
+
+from servers import eventually, launched
 
 DEPLOY = Path(__file__).resolve().parent.parent
 CHART = DEPLOY / "chart"
@@ -26,38 +25,16 @@ def run(*command, **options):
     return done.stdout
 
 
-@contextmanager
-def server(directory, *command, **options):
-    """Runs a command in a directory, where it also logs."""
-    with open(directory / f"{Path(command[0]).name}.log", "w") as log:
-        process = subprocess.Popen(command, cwd=directory, stdout=log, stderr=log, **options)
-    try:
-        yield process
-    finally:
-        process.terminate()
-        try:
-            process.wait(20)
-        except subprocess.TimeoutExpired:
-            process.kill()
-            process.wait()
+def server(directory, *command, env=os.environ):
+    """Runs a command in a directory, where it starts a new log. At the end it has 20 s to stop by itself."""
+    log = directory / f"{Path(command[0]).name}.log"
+    log.unlink(missing_ok=True)
+    return launched(command, log, env, grace_s=20)
 
 
 def until(attempt):
     """Repeats an attempt until it returns something true, and returns that."""
-    deadline = time.monotonic() + PATIENCE_S
-    while True:
-        try:
-            if result := attempt():
-                return result
-        except (CommandError, OSError) as error:
-            result = error
-        assert time.monotonic() < deadline, f"after {PATIENCE_S} s still: {result}"
-        time.sleep(0.2)
-
-
-def free_ports(count):
-    with ExitStack() as held:
-        return [held.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in range(count)]
+    return eventually(attempt, "a true result", PATIENCE_S, despite=(CommandError, OSError), every=0.2)
 
 
 def fetch(request, tls=None, timeout=30):

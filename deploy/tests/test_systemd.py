@@ -3,7 +3,8 @@
 import socket
 from contextlib import ExitStack
 
-from support import DEPLOY, PATIENCE_S, WEIR, free_ports, run, server, until
+from servers import free_port
+from support import DEPLOY, PATIENCE_S, WEIR, run, server, until
 
 
 def test_systemd_finds_nothing(tmp_path):
@@ -15,11 +16,10 @@ def test_systemd_finds_nothing(tmp_path):
 
 
 def test_the_first_node_starts_without_a_quorum(tmp_path):
-    ports = iter(free_ports(9))
     with open(config := tmp_path / "weir.toml", "w") as file:
         for node in (1, 2, 3):
             file.write(f"[[cluster.member]]\nid = {node}\n")
-            file.writelines(f'{kind} = "127.0.0.1:{next(ports)}"\n' for kind in ("client", "peer", "admin"))
+            file.writelines(f'{kind} = "127.0.0.1:{free_port()}"\n' for kind in ("client", "peer", "admin"))
 
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd, ExitStack() as nodes:
 

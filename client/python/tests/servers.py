@@ -1,4 +1,8 @@
-"""Real servers for tests, on free ports of loopback."""
+"""Real servers for tests, on free ports of loopback.
+
+The tests in `deploy` and `benches/scale` import this file too, and `.ci/python-install` copies it alone into an empty
+environment. So it may import only the standard library.
+"""
 
 import json
 import os
@@ -9,8 +13,8 @@ import socket
 import subprocess
 import time
 import uuid
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -18,6 +22,8 @@ T = TypeVar("T")
 
 PACKAGE = Path(__file__).resolve().parents[1]
 WEIR = os.environ.get("WEIR_BIN", str(PACKAGE.parents[1] / "target/debug/weir"))
+# What a probe raises while a server does not answer yet, or its answer still lacks a field.
+NOT_READY = (OSError, LookupError)
 
 # Below the ports that the system gives to outgoing connections, so that a restarted server finds its own still free.
 _ports = iter(random.SystemRandom().sample(range(12_000, 22_000), 10_000))
@@ -36,25 +42,42 @@ def listens(port: int) -> bool:
         return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
-def eventually(probe: Callable[[], T | None], what: str, within: float = 60) -> T:
-    """The first true result of `probe`."""
+def eventually(
+    probe: Callable[[], T | None],
+    what: str,
+    within: float = 60,
+    *,
+    every: float = 0.05,
+    despite: tuple[type[Exception], ...] = (),
+) -> T:
+    """The first true result of `probe`. Times are in seconds. The exceptions in `despite` count as a false result."""
     until = time.monotonic() + within
-    while not (result := probe()):
-        assert time.monotonic() < until, f"not within {within} s: {what}"
-        time.sleep(0.05)
-    return result
+    while True:
+        try:
+            if result := probe():
+                return result
+            last = repr(result)
+        except despite as error:
+            last = f"{type(error).__name__}: {error}"
+        assert time.monotonic() < until, f"not within {within} s: {what}; the last result was {last}"
+        time.sleep(every)
 
 
 @contextmanager
-def running(command: Sequence[object], log: Path, **env: str) -> Iterator[subprocess.Popen[bytes]]:
-    """Runs a program in the directory of its log, and kills it with all its children at the end."""
-    program = shutil.which(str(command[0]))
-    assert program, f"{command[0]} is missing: .ci/python builds or installs all that the tests need"
+def launched(
+    command: Sequence[object], log: Path, environment: Mapping[str, str], grace_s: float = 0
+) -> Iterator[subprocess.Popen[bytes]]:
+    """Runs a program in the directory of its log, with only this environment.
+
+    At the end it gets `grace_s` seconds to stop after SIGTERM, and is then killed with all its children.
+    """
+    program = shutil.which(str(command[0]), path=environment.get("PATH"))
+    assert program, f"{command[0]} is missing: this suite's script in .ci builds or installs all that it needs"
     with log.open("ab") as output:
         process = subprocess.Popen(
             [os.path.abspath(program), *map(str, command[1:])],
             cwd=log.parent,
-            env=os.environ | env,
+            env=environment,
             stdout=output,
             stderr=output,
             start_new_session=True,
@@ -62,6 +85,10 @@ def running(command: Sequence[object], log: Path, **env: str) -> Iterator[subpro
     try:
         yield process
     finally:
+        if grace_s:
+            process.terminate()
+            with suppress(subprocess.TimeoutExpired):
+                process.wait(grace_s)
         with suppress(ProcessLookupError):
             os.killpg(process.pid, signal.SIGKILL)
         process.wait()
@@ -69,55 +96,82 @@ def running(command: Sequence[object], log: Path, **env: str) -> Iterator[subpro
         print(f"--- {log}\n{log.read_text(errors='replace')[-4000:]}")
 
 
-class Cluster:
-    """Weir with one shard and a process for each node. Nodes are numbered from 1."""
+def running(command: Sequence[object], log: Path, **env: str) -> AbstractContextManager[subprocess.Popen[bytes]]:
+    """Runs a program with these further variables, and kills it with all its children at the end."""
+    return launched(command, log, os.environ | env)
 
-    def __init__(self, directory: Path, nodes: int, flags: Sequence[str] = ()) -> None:
-        self._directory = directory
+
+class Nodes:
+    """Weir with one shard and a process for each node. Nodes are numbered from 1.
+
+    `flags` go to each `weir server`, and `settings` returns further sections for the configuration of a node.
+    """
+
+    def __init__(
+        self, directory: Path, nodes: int, flags: Sequence[str] = (), settings: Callable[[int], str] = lambda _: ""
+    ) -> None:
+        self.directory = directory
+        self.ports = {node: free_port() for node in range(1, nodes + 1)}
+        self.admin_ports = {node: free_port() for node in self.ports}
+        self.seeds = [f"127.0.0.1:{port}" for port in self.ports.values()]
+        # The nodes that have been started, and not killed since.
+        self.processes: dict[int, subprocess.Popen[bytes]] = {}
         self._flags = flags
-        self._running = {node: ExitStack() for node in range(1, nodes + 1)}
-        self.seeds = [f"127.0.0.1:{free_port()}" for _ in self._running]
+        self._running = {node: ExitStack() for node in self.ports}
         members = "".join(
             f'[[cluster.member]]\nid = {node}\nclient = "{seed}"\n'
-            f'peer = "127.0.0.1:{free_port()}"\nadmin = "127.0.0.1:{free_port()}"\n'
+            f'peer = "127.0.0.1:{free_port()}"\nadmin = "127.0.0.1:{self.admin_ports[node]}"\n'
             for node, seed in enumerate(self.seeds, 1)
         )
-        for node in self._running:
+        for node in self.ports:
             (directory / f"node{node}.toml").write_text(
-                f'[node]\nid = {node}\ndata_dir = "node{node}"\n[cluster]\nname = "test"\nshards = 1\n{members}'
+                f'[node]\nid = {node}\ndata_dir = "node{node}"\n{settings(node)}'
+                f'[cluster]\nname = "test"\nshards = 1\n{members}'
             )
 
-    def start(self, node: int) -> None:
-        command = [WEIR, "server", "--config", f"node{node}.toml", *self._flags]
-        self._running[node].enter_context(running(command, self._directory / f"node{node}.log"))
+    def start(self, *nodes: int) -> None:
+        for node in nodes:
+            command = [WEIR, "server", "--config", f"node{node}.toml", *self._flags]
+            log = self.directory / f"node{node}.log"
+            self.processes[node] = self._running[node].enter_context(running(command, log))
 
-    def kill(self, node: int) -> None:
-        self._running[node].close()
+    def kill(self, *nodes: int) -> None:
+        for node in nodes:
+            self.processes.pop(node, None)
+            self._running[node].close()
+
+    def run_ctl(self, servers: Iterable[str], *arguments: str) -> subprocess.CompletedProcess[str]:
+        """Runs `weir ctl` against these addresses, with JSON as its output."""
+        command = [WEIR, "ctl", "--server", ",".join(servers), "--output", "json", *arguments]
+        return subprocess.run(command, capture_output=True, text=True, check=False)
 
     def ctl(self, *arguments: str) -> Any:
-        """The answer of `weir ctl`, as JSON."""
-        command = [WEIR, "ctl", "--server", ",".join(self.seeds), "--output", "json", *arguments]
-        done = subprocess.run(command, capture_output=True, text=True, check=False)
+        """The answer of `weir ctl`, as JSON, even if that is an error."""
+        done = self.run_ctl(self.seeds, *arguments)
         assert done.stdout, done.stderr
         return json.loads(done.stdout)
 
     def leader(self) -> int:
         """The node that leads, once there is one."""
-        return int(eventually(lambda: self.ctl("status")["shards"][0].get("leader"), "a leader"))
+        return int(eventually(lambda: self.ctl("status")["shards"][0]["leader"], "a leader", despite=NOT_READY))
 
     def used(self, target: str) -> dict[str, int]:
         """Units that count against each limit."""
         return {limit["name"]: limit["used"] for limit in self.ctl("target", target)["limits"]}
 
-    def count(self, target: str, what: str) -> int:
-        """Calls of all priorities that are `waiting`, or were `admitted`, `deferred` or `throttled`."""
-        return sum(priority[what] for priority in self.ctl("target", target)["priorities"])
-
     def apply(self, policy: str) -> None:
-        file = self._directory / "policy.toml"
+        file = self.directory / "policy.toml"
         file.write_text(policy)
         answer = self.ctl("apply", "--yes", "--file", str(file))
         assert "error" not in answer, answer
+
+
+class Cluster(Nodes):
+    """Nodes with the targets that the tests of the client need."""
+
+    def count(self, target: str, what: str) -> int:
+        """Calls of all priorities that are `waiting`, or were `admitted`, `deferred` or `throttled`."""
+        return sum(priority[what] for priority in self.ctl("target", target)["priorities"])
 
     def target(
         self,
@@ -154,10 +208,9 @@ def cluster(directory: Path, nodes: int = 1, flags: Sequence[str] = ()) -> Itera
     """A cluster that has elected its leader."""
     weir = Cluster(directory, nodes, flags)
     with ExitStack() as stack:
-        for node in range(1, nodes + 1):
-            stack.callback(weir.kill, node)
-            weir.start(node)
-        eventually(lambda: all(listens(int(seed.split(":")[1])) for seed in weir.seeds), "nodes listen")
+        stack.callback(weir.kill, *weir.ports)
+        weir.start(*weir.ports)
+        eventually(lambda: all(map(listens, weir.ports.values())), "nodes listen")
         weir.leader()
         yield weir
 

@@ -5,9 +5,11 @@ import asyncio
 import re
 import tempfile
 import time
+from contextlib import redirect_stdout
 from pathlib import Path
 
-from rig import Cluster, Proxy, free_port, proxy
+from rig import Cluster, Proxy, proxy
+from servers import free_port
 
 # Envoy serves the provider's part too, so that no slow mock takes the processor.
 PROVIDER = """  listeners:
@@ -69,7 +71,8 @@ def main() -> None:
     parser.add_argument("--seconds", type=int, default=30)
     parser.add_argument("--cap", type=int, default=1_000_000, help="the target's requests a second")
     options = parser.parse_args()
-    with tempfile.TemporaryDirectory() as directory, Cluster(Path(directory)) as cluster:
+    # Servers print their logs when they end, which would bury the figures.
+    with redirect_stdout(None), tempfile.TemporaryDirectory() as directory, Cluster(Path(directory)) as cluster:
         target = cluster.target(f'cap = {options.cap * 10}, per = "10s", burst = "100ms"')
         with proxy("envoy", Path(directory), cluster, free_port(), target, EDITS) as envoy:
             asyncio.run(load(envoy.port, options.rate, 2))

@@ -2,69 +2,31 @@
 
 import http.client
 import json
-import os
 import re
 import shutil
 import socket
 import subprocess
 import threading
-import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any, TypeVar
 
+from servers import NOT_READY, WEIR, Nodes, eventually, free_port, running
+
 EXAMPLES = Path(__file__).resolve().parent.parent
-WEIR = str(Path(os.environ.get("WEIR_BIN", EXAMPLES.parent.parent / "target/debug/weir")).resolve())
 PATIENCE_S = 30
 FILES = {"envoy": "envoy.yaml", "nginx": "nginx.conf", "caddy": "Caddyfile", "traefik": "traefik-routes.yaml"}
 
 T = TypeVar("T")
 Headers = Mapping[str, str | bytes]
-_given_ports: set[int] = set()
-
-
-def free_port() -> int:
-    """Below the range from which the kernel picks, so that no outgoing connection takes it meanwhile."""
-    while True:
-        port = 20_000 + int.from_bytes(os.urandom(2)) % 10_000
-        with socket.socket() as probe:
-            try:
-                probe.bind(("127.0.0.1", port))
-            except OSError:
-                continue
-        if port not in _given_ports:
-            _given_ports.add(port)
-            return port
 
 
 def until(attempt: Callable[[], T | None]) -> T:
     """Repeats an attempt until it returns something true."""
-    deadline = time.monotonic() + PATIENCE_S
-    while True:
-        try:
-            if result := attempt():
-                return result
-            failure = repr(result)
-        except (OSError, LookupError) as error:
-            failure = repr(error)
-        assert time.monotonic() < deadline, f"after {PATIENCE_S} s still {failure}"
-        time.sleep(0.05)
-
-
-@contextmanager
-def running(command: Sequence[str], log: Path) -> Iterator[subprocess.Popen[bytes]]:
-    home = {"XDG_CONFIG_HOME": str(log.parent), "XDG_DATA_HOME": str(log.parent)}
-    with log.open("ab") as output:
-        process = subprocess.Popen(command, cwd=log.parent, stdout=output, stderr=output, env=os.environ | home)
-    try:
-        yield process
-    finally:
-        # A killed nginx would leave its workers behind.
-        process.terminate() if command[0] == "nginx" else process.kill()
-        process.wait()
+    return eventually(attempt, "a true result", PATIENCE_S, despite=NOT_READY)
 
 
 @dataclass
@@ -89,85 +51,59 @@ def fetch(port: int, path: str = "/", headers: Headers | None = None, body: byte
         connection.close()
 
 
-class Cluster:
-    """Three nodes with one shard, numbered from 1. With TLS, their directory has the certificates in `certs`."""
+class Cluster(Nodes):
+    """Three nodes that are ready once started. With TLS, their directory has the certificates in `certs`."""
 
     def __init__(self, directory: Path, has_tls: bool = False) -> None:
-        self.directory = directory
+        def tls(node: int) -> str:
+            own = f"certs/node-{node}"
+            return f'[tls]\nca = "certs/ca.crt"\ncert = "{own}.crt"\nkey = "{own}.key"\n' if has_tls else ""
+
+        super().__init__(directory, 3, settings=tls)
         self.has_tls = has_tls
-        self.ports = {node: free_port() for node in (1, 2, 3)}
-        self.admin_ports = {node: free_port() for node in self.ports}
-        self.processes: dict[int, subprocess.Popen[bytes]] = {}
+        # The credentials for `weir ctl`.
         self.flags: list[str] = []
-        self._stack = ExitStack()
         self._targets = 0
-        members = "".join(
-            f'[[cluster.member]]\nid = {node}\nclient = "127.0.0.1:{port}"\n'
-            f'peer = "127.0.0.1:{free_port()}"\nadmin = "127.0.0.1:{self.admin_ports[node]}"\n'
-            for node, port in self.ports.items()
-        )
-        certs = directory / "certs"
         if has_tls:
+            certs = directory / "certs"
             subprocess.run([WEIR, "certs", "--dir", certs, "--node", "1,2,3", "--client", "admin,envoy"], check=True)
             self.flags = [f"--ca={certs}/ca.crt", f"--cert={certs}/admin.crt", f"--key={certs}/admin.key"]
-        for node in self.ports:
-            settings = f'[node]\nid = {node}\ndata_dir = "node{node}"\n[cluster]\nname = "test"\nshards = 1\n'
-            if has_tls:
-                own = f"certs/node-{node}"
-                settings += f'[tls]\nca = "certs/ca.crt"\ncert = "{own}.crt"\nkey = "{own}.key"\n'
-            (directory / f"node{node}.toml").write_text(settings + members)
 
     def __enter__(self) -> "Cluster":
         with ExitStack() as on_failure:
-            on_failure.callback(self._stack.close)
+            on_failure.push(self)
             self.start(*self.ports)
             on_failure.pop_all()
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._stack.close()
+        self.kill(*self.ports)
 
     def start(self, *nodes: int) -> None:
-        for node in nodes:
-            command = [WEIR, "server", "--config", f"node{node}.toml"]
-            self.processes[node] = self._stack.enter_context(running(command, self.directory / f"node{node}.log"))
+        super().start(*nodes)
         until(lambda: all(fetch(self.admin_ports[node], "/readyz").status == 200 for node in nodes))
-
-    def kill(self, *nodes: int) -> None:
-        for node in nodes:
-            process = self.processes.pop(node)
-            process.kill()
-            process.wait()
 
     def signal(self, number: int) -> None:
         for process in self.processes.values():
             process.send_signal(number)
 
     def ctl(self, *arguments: str) -> Any:
-        servers = ",".join(f"127.0.0.1:{self.ports[node]}" for node in self.processes)
-        command = [WEIR, "ctl", "--server", servers, "--output", "json", *self.flags, *arguments]
-        done = subprocess.run(command, capture_output=True, text=True, check=False)
+        """The answer of the running nodes. A failure is an `OSError`, after which `until` tries again."""
+        done = self.run_ctl((self.seeds[node - 1] for node in self.processes), *self.flags, *arguments)
         if done.returncode:
             raise OSError(done.stdout + done.stderr)
         return json.loads(done.stdout)
 
-    def leader(self) -> int:
-        return int(until(lambda: self.ctl("status")["shards"][0]["leader"]))
-
     def target(self, requests: str = 'cap = 1000, per = "1h", burst = "1h"', keys: str = "") -> str:
         """Creates a target with a limit of `requests`, and a wide one of tokens."""
         self._targets += 1
-        name, file = f"test/{self._targets}", self.directory / "policy.toml"
-        file.write_text(
+        name = f"test/{self._targets}"
+        self.apply(
             f'[[target]]\nname = "{name}"\n{keys}\npriority = [{{ name = "interactive", weight = 1 }}]\n'
             f'limit = [{{ name = "requests", dimension = "requests", {requests} }},\n'
             '  { name = "tokens", dimension = "tokens", cap = 1_000_000_000_000, per = "1h", burst = "1h" }]\n'
         )
-        self.ctl("apply", "--yes", "--file", str(file))
         return name
-
-    def used(self, target: str) -> dict[str, int]:
-        return {limit["name"]: limit["used"] for limit in self.ctl("target", target)["limits"]}
 
     def series(self, prefix: str) -> dict[str, float]:
         """The series that begin so, summed over the running nodes."""
@@ -280,6 +216,7 @@ def proxy(
         socket.create_connection(("127.0.0.1", port)).close()
         return True
 
-    with running(command, log := directory / f"{name}.log") as process:
+    log, home = directory / f"{name}.log", str(directory)
+    with running(command, log, XDG_CONFIG_HOME=home, XDG_DATA_HOME=home) as process:
         until(is_ready)
         yield Proxy(name, port, admin_port)
