@@ -3,7 +3,7 @@
 use super::limit::Tracked;
 use super::scope::{AccountKey, shared_account};
 use super::slots::Lease;
-use super::{Accounts, Caller, Route, Seat, Stop, Waiter};
+use super::{AccountPlace, Accounts, Caller, Route, Stop, Waiter};
 use crate::encoding::codec::canonical;
 use crate::estimate::Charge;
 use crate::estimate::Holding;
@@ -29,7 +29,7 @@ pub(crate) struct Debits {
     /// One for each limit that counts it.
     pub(super) list: Vec<Debit>,
     /// The places that it had where calls were waiting.
-    pub(crate) seats: Vec<Seat>,
+    pub(crate) places: Vec<AccountPlace>,
     pub(super) lease: Option<Lease>,
     pub(crate) bill: Option<Bill>,
     would_hold: Option<LimitName>,
@@ -54,7 +54,7 @@ canonical!(Debits {
     labels,
     digest,
     list,
-    seats,
+    places,
     lease,
     bill,
     would_hold,
@@ -99,20 +99,20 @@ impl Debits {
 }
 
 impl Accounts {
-    /// Serves the `seats` of a call that is granted, and charges every account of its route.
+    /// Serves the `places` of a call that is granted, and charges every account of its route.
     pub(crate) fn charge(
         &mut self,
         now: Time,
         waiter: &Waiter<'_>,
         route: &Route,
         granted: Granted<'_>,
-        mut seats: Vec<Seat>,
+        mut places: Vec<AccountPlace>,
     ) -> Debits {
-        self.serve(now, waiter, &mut seats);
+        self.serve(now, waiter, &mut places);
         let mut debits = Debits {
             labels: route.labels.clone(),
             digest: route.digest,
-            seats,
+            places,
             ..Debits::default()
         };
         for stop in &route.stops {
@@ -331,15 +331,15 @@ impl Accounts {
         used: Option<(&Units, Share, Holding)>,
         ending: Ending,
     ) {
-        for seat in &mut debits.seats {
+        for place in &mut debits.places {
             let share = used.map_or(Share::NONE, |(units, least, held)| {
-                self.share(caller, seat.stop, units, least, held)
+                self.share(caller, place.stop, units, least, held)
             });
-            if let Some(order) = self.queues.order_mut(seat.stop.queue) {
-                order.correct(tenant, share.minus(seat.share), ending);
+            if let Some(order) = self.queues.order_mut(place.stop.queue) {
+                order.correct(tenant, share.minus(place.share), ending);
             }
             if ending == Ending::Over {
-                seat.share = share;
+                place.share = share;
             }
         }
     }

@@ -25,7 +25,7 @@
 //! | `limit.rs`, `window.rs` | what a limit keeps for all its accounts, such as the end of a fixed window |
 //! | `table.rs`, `counter.rs` | the use of each account |
 //! | `wait.rs` | when a call fits |
-//! | `queues/`, `seat.rs` | who waits, and in which order |
+//! | `queues/`, `places.rs` | who waits, and in which order |
 //! | `debit.rs`, `slots.rs` | what a grant has charged, and when its slots lapse |
 //! | `prepaid.rs` | how many calls one grant may have, and what its steps correct |
 //! | `provider.rs` | the stop for the limits that [follow the provider](crate::providers) |
@@ -41,11 +41,11 @@ mod change;
 mod counter;
 mod debit;
 mod limit;
+mod places;
 mod prepaid;
 mod provider;
 mod queues;
 mod scope;
-mod seat;
 mod slots;
 mod table;
 mod terms;
@@ -69,9 +69,9 @@ use terms::TenantTerms;
 
 pub(crate) use change::ReplyWindows;
 pub(crate) use debit::{Debits, Ended, Granted};
+pub(crate) use places::{AccountPlace, AccountPositions, Waiter};
 pub(crate) use queues::{Head, Listed, QueueId, Standing};
 pub(crate) use scope::{Caller, Route, Stop};
-pub(crate) use seat::{Passage, Seat, Waiter};
 pub(crate) use wait::{AccountWait, QueueMax};
 
 /// The scoped limits of one target, with their accounts.

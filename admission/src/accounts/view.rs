@@ -2,7 +2,7 @@
 
 use super::counter::Counter;
 use super::scope::shared_account;
-use super::{Accounts, Caller, Passage, Route, Waiter};
+use super::{AccountPositions, Accounts, Caller, Route, Waiter};
 use crate::providers::Account;
 use crate::queue::Among;
 use crate::types::time::Time;
@@ -114,13 +114,13 @@ impl Accounts {
         now: Time,
         waiter: &Waiter<'_>,
         route: &Route,
-        passage: Option<&Passage>,
+        positions: Option<&AccountPositions>,
     ) -> Vec<LimitAhead> {
         let Waiter { caller, charge, .. } = *waiter;
         let mut limits = Vec::new();
         for stop in &route.stops {
             let (ahead, account) = (
-                self.ahead(waiter, *stop, passage, Among::All),
+                self.ahead(waiter, *stop, positions, Among::All),
                 self.table.get(stop.account),
             );
             if stop.is_providers() {

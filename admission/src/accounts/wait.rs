@@ -4,7 +4,7 @@ use super::counter::{Counter, Need};
 use super::limit::Tracked;
 use super::queues::precedence;
 use super::table::Account;
-use super::{Accounts, Caller, Passage, Route, Stop, Waiter};
+use super::{AccountPositions, Accounts, Caller, Route, Stop, Waiter};
 use crate::estimate::{Bounds, Charge};
 use crate::limits::{ACCOUNTS_MAX, UNITS_MAX};
 use crate::planted::Bug;
@@ -186,15 +186,15 @@ impl Accounts {
             .or_else(of_provider)
     }
 
-    /// The wait of a call at the place that its `passage` has at a stop, or that it would get.
+    /// The wait of a call at the place that its `positions` have at a stop, or that it would get.
     pub(crate) fn wait(
         &self,
         now: Time,
         waiter: &Waiter<'_>,
         stop: Stop,
-        passage: Option<&Passage>,
+        positions: Option<&AccountPositions>,
     ) -> AccountWait {
-        let all = self.ahead(waiter, stop, passage, Among::All);
+        let all = self.ahead(waiter, stop, positions, Among::All);
         let longest = self.delay(now, waiter.caller, stop, waiter.charge, &all);
         let mut shortest = longest;
         if longest.until_grant > 0
@@ -203,7 +203,7 @@ impl Accounts {
                 .order(stop.queue)
                 .is_some_and(|order| order.is_anyone_sleeping())
         {
-            let active = self.ahead(waiter, stop, passage, Among::Active);
+            let active = self.ahead(waiter, stop, positions, Among::Active);
             let delay = self.delay(now, waiter.caller, stop, waiter.charge, &active);
             // Without its sleepers, another priority may put later calls first.
             if delay.until_grant < longest.until_grant {
@@ -223,7 +223,7 @@ impl Accounts {
         &self,
         waiter: &Waiter<'_>,
         stop: Stop,
-        passage: Option<&Passage>,
+        positions: Option<&AccountPositions>,
         among: Among,
     ) -> Sums {
         let Waiter { member, serial, .. } = *waiter;
@@ -231,8 +231,8 @@ impl Accounts {
             .queues
             .order(stop.queue)
             .map_or_else(Sums::default, |order| {
-                let seat = passage.and_then(|passage| passage.seat_in(stop.queue));
-                let tag = seat.map_or_else(|| order.next_place(member).tag, |seat| seat.tag);
+                let place = positions.and_then(|positions| positions.place_in(stop.queue));
+                let tag = place.map_or_else(|| order.next_place(member).tag, |place| place.tag);
                 order.ahead(member.rank, Place { tag, serial }, among)
             });
         if let Some(units) = self.queues.head_before(

@@ -11,7 +11,7 @@ impl Target {
     /// Puts a valid policy of the author `by` in force. Use, tags and places are kept, later charges follow
     /// the new caps, and a hold after a Retry-After ends.
     pub(crate) fn put(&mut self, now: Time, secret: u128, policy: Policy, by: &Principal) {
-        let passages = self.leave_accounts(now);
+        let positions_by_call = self.leave_accounts(now);
         let crossings = self.crossings(now, &policy);
         let freed = self.dimensions.assign(&policy);
         self.meters
@@ -40,7 +40,7 @@ impl Target {
         for key in self.all_waiting() {
             self.requeue(now, key);
         }
-        self.enter_accounts(now, &passages);
+        self.enter_accounts(now, &positions_by_call);
     }
 
     /// Puts a ticket back in the queue with its share of the new caps, or drops it if its priority is gone. One that

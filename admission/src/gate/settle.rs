@@ -228,7 +228,7 @@ impl Target {
             check_at: now,
             active_from: now,
             presence: Presence::Lapsed,
-            passage: self.passage_after_undo(member, &grant),
+            positions: self.positions_after_undo(member, &grant),
         };
         self.add_ticket(now, grant.admission, grant.queue, ticket);
     }

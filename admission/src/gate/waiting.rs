@@ -8,7 +8,7 @@ use super::Target;
 use super::ask::{Ask, Claim};
 use super::scoped::listed;
 use crate::Micros;
-use crate::accounts::Passage;
+use crate::accounts::AccountPositions;
 use crate::calls::{AdmissionKey, AdmissionState, AskId};
 use crate::limits::{BUSY_BURST_HORIZONS, EXPIRE_MAX, EXPIRE_MIN, LAPSE_HORIZONS};
 use crate::queue::ticket::{Presence, Ticket};
@@ -56,7 +56,7 @@ impl Appointment {
     }
 
     /// The ticket for a claim.
-    pub(super) fn ticket(self, claim: &Claim, passage: Option<Box<Passage>>) -> Ticket {
+    pub(super) fn ticket(self, claim: &Claim, positions: Option<Box<AccountPositions>>) -> Ticket {
         let Appointment {
             due,
             presence,
@@ -71,7 +71,7 @@ impl Appointment {
             check_at,
             presence,
             active_from,
-            passage,
+            positions,
         }
     }
 }
@@ -277,8 +277,11 @@ impl Target {
             if !ticket.is_blocked() {
                 self.fair_queue.give_up_place(queue, ticket.share);
             }
-            let seats = ticket.passage.iter().flat_map(|passage| &passage.seats);
-            self.accounts.give_up(now, queue, seats);
+            let places = ticket
+                .positions
+                .iter()
+                .flat_map(|positions| &positions.places);
+            self.accounts.give_up(now, queue, places);
             self.fair_queue.returns_mut().starts_changed();
             self.deactivate(now, key);
         }

@@ -1,6 +1,6 @@
 //! What a waiting call has.
 
-use crate::accounts::Passage;
+use crate::accounts::AccountPositions;
 use crate::encoding::codec::{canonical, canonical_tags};
 use crate::queue::Tag;
 use crate::types::time::Time;
@@ -32,15 +32,15 @@ pub(crate) struct Ticket {
     /// When a sleeping ticket becomes active.
     pub(crate) active_from: Time,
     /// The call's position in the queue of each account that counts it; `None` under a policy without accounts.
-    pub(crate) passage: Option<Box<Passage>>,
+    pub(crate) positions: Option<Box<AccountPositions>>,
 }
 
 impl Ticket {
     /// True if the call waits for an account. Its tag then means nothing: it has no place in the target's queue.
     pub(crate) fn is_blocked(&self) -> bool {
-        self.passage
+        self.positions
             .as_ref()
-            .is_some_and(|passage| passage.is_blocked)
+            .is_some_and(|positions| positions.is_blocked)
     }
 }
 
@@ -62,5 +62,5 @@ canonical!(Ticket {
     units,
     share,
     due,
-    check_at, presence; V2: active_from; V4: passage });
+    check_at, presence; V2: active_from; V4: positions });
 canonical_tags!(Presence, "the presence of a caller" { Active = 0, Lapsed = 1, Sleeping = 2 });

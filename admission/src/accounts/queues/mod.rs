@@ -7,7 +7,7 @@ mod checks;
 mod tickets;
 
 use super::scope::AccountKey;
-use super::{Passage, Stop};
+use super::{AccountPositions, Stop};
 use crate::Policy;
 use crate::calls::AdmissionKey;
 use crate::collections::digest_map::{DigestMap, Epoch, Record};
@@ -127,14 +127,14 @@ pub(crate) struct Listed<'a> {
     pub(crate) tenant: QueueKey,
     pub(crate) rank: Rank,
     pub(crate) ticket: &'a Ticket,
-    pub(crate) passage: &'a Passage,
+    pub(crate) positions: &'a AccountPositions,
 }
 
 impl Listed<'_> {
     /// Its standing and presence in one of its queues, if its caller has this presence.
     fn within(&self, queue: QueueId, presence: Presence) -> (Option<Standing>, Presence) {
         let is_blocked = self
-            .passage
+            .positions
             .blocked_at()
             .is_some_and(|stop| stop.queue == queue);
         match (presence, is_blocked) {
@@ -255,30 +255,30 @@ impl Queues {
         policy: &Policy,
         tickets: impl Iterator<Item = Listed<'a>>,
     ) -> Checked {
-        let mut seated = BTreeMap::<QueueId, Vec<(QueueKey, Ticket)>>::new();
+        let mut by_queue = BTreeMap::<QueueId, Vec<(QueueKey, Ticket)>>::new();
         for listed in tickets {
-            let Passage {
-                seats, is_blocked, ..
-            } = listed.passage;
+            let AccountPositions {
+                places, is_blocked, ..
+            } = listed.positions;
             ensure(
-                !is_blocked || !seats.is_empty(),
+                !is_blocked || !places.is_empty(),
                 "a blocked call waits for an account",
             )?;
-            for seat in seats {
-                let (id, account) = (seat.stop.queue, seat.stop.account);
+            for place in places {
+                let (id, account) = (place.stop.queue, place.stop.account);
                 ensure(
                     self.by_id.get(id).is_some_and(|it| it.account == account),
-                    "a seat has its queue",
+                    "a place has its queue",
                 )?;
                 let (_, presence) = listed.within(id, listed.ticket.presence);
-                seated
+                by_queue
                     .entry(id)
                     .or_default()
-                    .push((listed.tenant, seat.ticket(listed.ticket, presence)));
+                    .push((listed.tenant, place.ticket(listed.ticket, presence)));
             }
         }
         for (id, queue) in self.by_id.sorted() {
-            let tickets = seated.remove(&id).unwrap_or_default();
+            let tickets = by_queue.remove(&id).unwrap_or_default();
             ensure(
                 queue.members.count == tickets.len() as u64,
                 "account queues count their calls",
@@ -306,7 +306,7 @@ impl Head {
         let of = |listed: &Listed<'_>| precedence(policy, listed.rank, listed.ticket.place.serial);
         let foremost = first.min_by_key(of)?;
         let is_stuck = foremost
-            .passage
+            .positions
             .blocked_at()
             .is_some_and(|stop| stop.queue != id);
         (!is_stuck).then(|| Head {

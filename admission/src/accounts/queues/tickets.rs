@@ -44,9 +44,12 @@ impl Queues {
 
     /// Adds a ticket.
     pub(crate) fn enter(&mut self, now: Time, listed: Listed<'_>) {
-        for seat in &listed.passage.seats {
-            if let Some(order) = self.order_mut(seat.stop.queue) {
-                order.enter(listed.tenant, &seat.ticket(listed.ticket, Presence::Lapsed));
+        for place in &listed.positions.places {
+            if let Some(order) = self.order_mut(place.stop.queue) {
+                order.enter(
+                    listed.tenant,
+                    &place.ticket(listed.ticket, Presence::Lapsed),
+                );
             }
         }
         self.count(listed, 1);
@@ -57,9 +60,12 @@ impl Queues {
     pub(crate) fn leave(&mut self, now: Time, listed: Listed<'_>) {
         self.update(now, listed, listed.ticket.presence, Presence::Lapsed);
         self.count(listed, -1);
-        for seat in &listed.passage.seats {
-            if let Some(order) = self.order_mut(seat.stop.queue) {
-                order.leave(listed.tenant, &seat.ticket(listed.ticket, Presence::Lapsed));
+        for place in &listed.positions.places {
+            if let Some(order) = self.order_mut(place.stop.queue) {
+                order.leave(
+                    listed.tenant,
+                    &place.ticket(listed.ticket, Presence::Lapsed),
+                );
             }
         }
     }
@@ -67,8 +73,8 @@ impl Queues {
     /// Follows a ticket whose presence changes, and has its queues checked.
     pub(crate) fn update(&mut self, now: Time, listed: Listed<'_>, from: Presence, to: Presence) {
         self.shift(listed, from, to);
-        for seat in &listed.passage.seats {
-            self.check_by(seat.stop.queue, now);
+        for place in &listed.positions.places {
+            self.check_by(place.stop.queue, now);
         }
     }
 
@@ -79,13 +85,13 @@ impl Queues {
     }
 
     fn count(&mut self, listed: Listed<'_>, change: i64) {
-        for seat in &listed.passage.seats {
-            if let Some(queue) = self.by_id.get_mut(seat.stop.queue) {
+        for place in &listed.positions.places {
+            if let Some(queue) = self.by_id.get_mut(place.stop.queue) {
                 queue.members.count = queue.members.count.saturating_add_signed(change);
             }
         }
         if listed
-            .passage
+            .positions
             .blocked_at()
             .is_some_and(|stop| !stop.is_shared)
         {
@@ -99,29 +105,32 @@ impl Queues {
             tenant,
             rank,
             ticket,
-            passage,
+            positions,
         } = listed;
         let serial = ticket.place.serial;
-        for seat in &passage.seats {
-            let id = seat.stop.queue;
+        for place in &positions.places {
+            let id = place.stop.queue;
             let Some(queue) = self.by_id.get_mut(id) else {
                 continue;
             };
             let ((stood, was), (stands, is)) = (listed.within(id, from), listed.within(id, to));
-            queue.order.update(tenant, &seat.ticket(ticket, is), was);
-            let place = Key::from(Place {
-                tag: seat.tag,
+            queue.order.update(tenant, &place.ticket(ticket, is), was);
+            let order_key = Key::from(Place {
+                tag: place.tag,
                 serial,
             });
             if let Some(stood) = stood {
-                queue.members.by_place.remove(&(stood, rank, place));
+                queue.members.by_place.remove(&(stood, rank, order_key));
             }
             if let Some(stands) = stands {
-                queue.members.by_place.insert((stands, rank, place), key);
+                queue
+                    .members
+                    .by_place
+                    .insert((stands, rank, order_key), key);
             }
         }
         let counts = |presence| i64::from(presence != Presence::Lapsed);
-        let blocked_at = passage.blocked_at();
+        let blocked_at = positions.blocked_at();
         if let Some(siblings) = blocked_at.and_then(|stop| self.by_account.get_mut(&stop.account)) {
             let change = counts(to).saturating_sub(counts(from));
             siblings.blocked = siblings.blocked.saturating_add_signed(change);

@@ -46,7 +46,7 @@ impl Target {
 
     /// The labels of a call that waits under a policy with accounts.
     pub(crate) fn labels_of(&self, key: AdmissionKey) -> Option<&Labels> {
-        Some(&self.calls.ticket(key)?.passage.as_ref()?.labels)
+        Some(&self.calls.ticket(key)?.positions.as_ref()?.labels)
     }
 
     /// See [`State::provider_of`](crate::State::provider_of).

@@ -138,9 +138,9 @@ impl Target {
         ticket: &Ticket,
     ) -> Option<AdmitOutcome> {
         ticket
-            .passage
+            .positions
             .as_ref()
-            .filter(|passage| passage.is_blocked || passage.is_shed)?;
+            .filter(|positions| positions.is_blocked || positions.is_shed)?;
         let claim = self.claim(ask);
         let call = self.call(ask.id.key, ask.member, &scoped.route, &claim);
         let line = self.wait(now, ask.member.rank, claim.place, &claim.charge);
@@ -164,15 +164,15 @@ impl Target {
         claim: &Claim,
     ) -> Vec<LimitAhead> {
         let call = self.call(ask.id.key, ask.member, &scoped.route, claim);
-        let passage = self
+        let positions = self
             .calls
             .ticket(call.key)
-            .and_then(|ticket| ticket.passage.as_deref());
+            .and_then(|ticket| ticket.positions.as_deref());
         self.accounts.explain(
             now,
             &call.waiter(self.policies.settings()),
             call.route,
-            passage,
+            positions,
         )
     }
 
@@ -248,11 +248,11 @@ impl Target {
 
     /// The rejection of a call that no wait would help.
     fn impossible(&self, ask: &Ask<'_>, call: &Call<'_>) -> Option<Rejected> {
-        let passage = self
+        let positions = self
             .calls
             .ticket(call.key)
-            .and_then(|ticket| ticket.passage.as_ref());
-        if passage.is_some_and(|passage| passage.is_shed) {
+            .and_then(|ticket| ticket.positions.as_ref());
+        if positions.is_some_and(|positions| positions.is_shed) {
             return Some(Rejected::Shed);
         }
         let (caller, version) = (
@@ -375,10 +375,10 @@ impl Target {
             .iter()
             .filter(|stop| self.accounts.queues().order(stop.queue).is_some());
         let contended: Vec<_> = contended.copied().collect();
-        let seats = self.accounts.seat(now, &waiter, &contended, &old);
+        let places = self.accounts.take_places(now, &waiter, &contended, &old);
         let mut debits = self
             .accounts
-            .charge(now, &waiter, call.route, granted, seats);
+            .charge(now, &waiter, call.route, granted, places);
         debits.bill.clone_from(&scoped.bill);
         if let Some(bill) = &mut debits.bill {
             bill.charge(|dimension| self.dimensions.units_of(&claim.charge.units, dimension));

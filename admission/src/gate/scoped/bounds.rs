@@ -73,8 +73,8 @@ impl Target {
             woken = (ticket.presence == Presence::Active).then_some(ticket.place.serial);
             (ticket.presence, ticket.check_at) =
                 (Presence::Lapsed, ticket.due.max(now).after(kept_for));
-            if let Some(passage) = &mut ticket.passage {
-                passage.is_shed = true;
+            if let Some(positions) = &mut ticket.positions {
+                positions.is_shed = true;
             }
         });
         if let Some(serial) = woken {

@@ -127,7 +127,7 @@ impl Target {
         if used.is_some() && debits.holds_slots() {
             self.fair_queue.learn_holding(grant.queue, held);
         }
-        if !debits.seats.is_empty() {
+        if !debits.places.is_empty() {
             let used = used.map(|used| (used, self.meters.share(used), held));
             self.as_caller(grant.queue, debits, |accounts, caller, debits| {
                 accounts.correct_shares(caller, grant.queue, debits, used, ending);
@@ -198,7 +198,7 @@ impl Target {
             self.grants
                 .live(*id)
                 .and_then(|it| it.debits.as_ref())
-                .is_some_and(|it| !it.seats.is_empty())
+                .is_some_and(|it| !it.places.is_empty())
         };
         let ids: Vec<_> = self
             .grants
@@ -220,7 +220,7 @@ impl Target {
             let route = self
                 .accounts
                 .route(record.tenant(), record.priority(), &debits.labels);
-            (debits.digest, debits.seats) = (route.digest, Vec::new());
+            (debits.digest, debits.places) = (route.digest, Vec::new());
             self.accounts
                 .adopt(now, policy, &route, (id, &running), debits);
         }

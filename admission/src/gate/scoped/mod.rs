@@ -72,13 +72,13 @@ pub(super) fn listed<'a>(
     tenant: QueueKey,
     ticket: &'a Ticket,
 ) -> Option<Listed<'a>> {
-    let passage = ticket.passage.as_deref()?;
+    let positions = ticket.positions.as_deref()?;
     Some(Listed {
         key,
         tenant,
         rank: queue.tenant(tenant)?.rank()?,
         ticket,
-        passage,
+        positions,
     })
 }
 
@@ -155,11 +155,11 @@ impl Target {
         )?;
         let listed = |(key, queue, ticket)| listed(&self.fair_queue, key, queue, ticket);
         let is_sound =
-            |it: Listed<'_>| !it.passage.is_shed || it.ticket.presence == Presence::Lapsed;
-        let mut passages = self.calls.keyed_tickets().map(listed);
+            |it: Listed<'_>| !it.positions.is_shed || it.ticket.presence == Presence::Lapsed;
+        let mut tickets = self.calls.keyed_tickets().map(listed);
         ensure(
-            passages.all(|it| it.is_some() == policy.has_accounts() && it.is_none_or(is_sound)),
-            "tickets have a passage exactly under a policy with accounts",
+            tickets.all(|it| it.is_some() == policy.has_accounts() && it.is_none_or(is_sound)),
+            "tickets have account positions exactly under a policy with accounts",
         )?;
         self.accounts
             .queues()

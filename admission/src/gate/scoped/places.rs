@@ -2,7 +2,7 @@
 
 use super::{Call, listed};
 use crate::accounts::{
-    AccountWait, Caller, Head, Passage, QueueId, QueueMax, Seat, Standing, Waiter,
+    AccountPlace, AccountPositions, AccountWait, Caller, Head, QueueId, QueueMax, Standing, Waiter,
 };
 use crate::calls::{AdmissionKey, AdmissionState};
 use crate::estimate::Charge;
@@ -49,7 +49,7 @@ impl Target {
                 now,
                 &waiter,
                 *stop,
-                ticket.and_then(|it| it.passage.as_deref()),
+                ticket.and_then(|it| it.positions.as_deref()),
             );
             if wait.passes(self.trusts_sleepers(ticket, stop.queue)) {
                 progress.start = progress.start.max(self.accounts.start(
@@ -82,11 +82,11 @@ impl Target {
     /// True if a call has to leave room for the sleepers ahead in a queue. One that is eligible stays so without,
     /// or it would go back and forth with the callers' punctuality.
     fn trusts_sleepers(&self, ticket: Option<&Ticket>, queue: QueueId) -> bool {
-        let passage = ticket
+        let positions = ticket
             .filter(|it| it.presence != Presence::Lapsed)
-            .and_then(|it| it.passage.as_deref());
-        let is_eligible = passage.is_some_and(|it| {
-            it.seat_in(queue).is_some() && it.blocked_at().is_none_or(|at| at.queue != queue)
+            .and_then(|it| it.positions.as_deref());
+        let is_eligible = positions.is_some_and(|it| {
+            it.place_in(queue).is_some() && it.blocked_at().is_none_or(|at| at.queue != queue)
         });
         !is_eligible && self.fair_queue.returns().are_punctual()
     }
@@ -102,26 +102,29 @@ impl Target {
         let stops = blocked_at
             .and_then(|at| call.route.stops.get(..=at))
             .unwrap_or(&call.route.stops);
-        let is_same = |passage: &Passage| {
-            passage.is_blocked == blocked_at.is_some()
-                && passage.labels == call.route.labels
-                && passage.seats.iter().map(|seat| &seat.stop).eq(stops)
+        let is_same = |positions: &AccountPositions| {
+            positions.is_blocked == blocked_at.is_some()
+                && positions.labels == call.route.labels
+                && positions.places.iter().map(|place| &place.stop).eq(stops)
         };
         let stays = |ticket: &Ticket| {
             ticket.presence != Presence::Lapsed
                 && ticket.units == call.claim.charge.units
-                && ticket.passage.as_deref().is_some_and(is_same)
+                && ticket.positions.as_deref().is_some_and(is_same)
         };
         if self.calls.ticket(call.key).is_some_and(stays) {
             return self.reschedule(now, call.key, appointment);
         }
         let old = self.leave_places(now, call, blocked_at.is_none());
-        let passage = Passage {
+        let positions = AccountPositions {
             labels: call.route.labels.clone(),
             digest: call.route.digest,
-            seats: self
-                .accounts
-                .seat(now, &call.waiter(self.policies.settings()), stops, &old),
+            places: self.accounts.take_places(
+                now,
+                &call.waiter(self.policies.settings()),
+                stops,
+                &old,
+            ),
             is_blocked: blocked_at.is_some(),
             is_shed: false,
         };
@@ -129,13 +132,18 @@ impl Target {
             now,
             call.key,
             call.member.queue,
-            appointment.ticket(call.claim, Some(Box::new(passage))),
+            appointment.ticket(call.claim, Some(Box::new(positions))),
         );
     }
 
-    /// Takes a call's ticket out of all queues, if it has one, and returns its seats. Afterwards the call has the place
+    /// Takes a call's ticket out of all queues, if it has one, and returns its places. Afterwards the call has the place
     /// of its claim in the target's queue if it is `in_line`, and otherwise none.
-    pub(super) fn leave_places(&mut self, now: Time, call: &Call<'_>, in_line: bool) -> Vec<Seat> {
+    pub(super) fn leave_places(
+        &mut self,
+        now: Time,
+        call: &Call<'_>,
+        in_line: bool,
+    ) -> Vec<AccountPlace> {
         let old = call
             .claim
             .waited
@@ -162,25 +170,25 @@ impl Target {
         if let Some(share) = share.filter(|_| !in_line) {
             self.fair_queue.give_up_place(call.member.queue, share);
         }
-        old.and_then(|ticket| ticket.passage)
-            .map(|passage| passage.seats)
+        old.and_then(|ticket| ticket.positions)
+            .map(|positions| positions.places)
             .unwrap_or_default()
     }
 
-    /// The passage of a call whose grant is undone, under a policy with accounts.
-    pub(in crate::gate) fn passage_after_undo(
+    /// The account positions of a call whose grant is undone, under a policy with accounts.
+    pub(in crate::gate) fn positions_after_undo(
         &self,
         member: Member<'_>,
         grant: &Grant,
-    ) -> Option<Box<Passage>> {
+    ) -> Option<Box<AccountPositions>> {
         let debits = grant.debits.as_deref();
         self.policies.settings().has_accounts().then(|| {
-            Box::new(Passage {
+            Box::new(AccountPositions {
                 labels: debits.map(|it| it.labels.clone()).unwrap_or_default(),
                 digest: self.accounts.digest_of(member.tenant),
-                seats: self
+                places: self
                     .accounts
-                    .reclaim(member, debits.map_or(&[], |it| &it.seats)),
+                    .reclaim(member, debits.map_or(&[], |it| &it.places)),
                 is_blocked: false,
                 is_shed: false,
             })
@@ -235,18 +243,25 @@ impl Target {
         });
     }
 
-    /// Before a change of the policy: puts all tickets into the target's queue alone, and returns their passages.
-    pub(in crate::gate) fn leave_accounts(&mut self, now: Time) -> BTreeMap<AdmissionKey, Passage> {
-        let mut passages = BTreeMap::new();
+    /// Before a change of the policy: puts all tickets into the target's queue alone, and returns their account positions.
+    pub(in crate::gate) fn leave_accounts(
+        &mut self,
+        now: Time,
+    ) -> BTreeMap<AdmissionKey, AccountPositions> {
+        let mut positions_by_call = BTreeMap::new();
         if !self.policies.settings().has_accounts() {
-            return passages;
+            return positions_by_call;
         }
         for key in self.waiting_by_age() {
-            let Some(passage) = self.calls.ticket(key).and_then(|it| it.passage.as_deref()) else {
+            let Some(positions) = self
+                .calls
+                .ticket(key)
+                .and_then(|it| it.positions.as_deref())
+            else {
                 continue;
             };
-            let passage = passage.clone();
-            self.with_waiting(key, &passage.labels, |target, call, appointment| {
+            let positions = positions.clone();
+            self.with_waiting(key, &positions.labels, |target, call, appointment| {
                 target.leave_places(now, call, true);
                 target.add_ticket(
                     now,
@@ -255,9 +270,9 @@ impl Target {
                     appointment.ticket(call.claim, None),
                 );
             });
-            passages.insert(key, passage);
+            positions_by_call.insert(key, positions);
         }
-        passages
+        positions_by_call
     }
 
     /// After a change of the policy, enters all tickets into the queues of their new accounts, oldest first. A ticket
@@ -265,16 +280,16 @@ impl Target {
     pub(in crate::gate) fn enter_accounts(
         &mut self,
         now: Time,
-        passages: &BTreeMap<AdmissionKey, Passage>,
+        positions_by_call: &BTreeMap<AdmissionKey, AccountPositions>,
     ) {
         self.adopt_grants(now);
         if self.policies.settings().has_accounts() {
             for key in self.waiting_by_age() {
-                let old = passages.get(&key);
+                let old = positions_by_call.get(&key);
                 self.reroute(now, key, old.map_or(&Labels::NONE, |it| &it.labels));
                 self.change_ticket(now, key, |ticket| {
-                    if let Some(passage) = &mut ticket.passage {
-                        passage.is_shed = old.is_some_and(|it| it.is_shed);
+                    if let Some(positions) = &mut ticket.positions {
+                        positions.is_shed = old.is_some_and(|it| it.is_shed);
                     }
                 });
             }
@@ -308,13 +323,13 @@ impl Target {
     pub(crate) fn check_balance(&self, now: Time) -> Checked {
         let queues = self.accounts.queues();
         ensure(queues.next_due(now).is_none(), "no account queue is due")?;
-        let passages = self
+        let all_positions = self
             .calls
             .tickets()
-            .filter_map(|(_, ticket)| ticket.passage.as_deref());
-        let mut seats = passages.flat_map(|passage| &passage.seats);
+            .filter_map(|(_, ticket)| ticket.positions.as_deref());
+        let mut places = all_positions.flat_map(|positions| &positions.places);
         ensure(
-            seats.all(|seat| self.overdrawing(now, seat.stop.queue).is_none()),
+            places.all(|place| self.overdrawing(now, place.stop.queue).is_none()),
             "the last eligible calls fit",
         )
     }
@@ -336,8 +351,11 @@ impl Target {
     fn balance_queue(&mut self, now: Time, id: QueueId) {
         match self.next_move(now, id) {
             Ok(key) => {
-                let passage = self.calls.ticket(key).and_then(|it| it.passage.as_deref());
-                let labels = passage.map(|it| it.labels.clone()).unwrap_or_default();
+                let positions = self
+                    .calls
+                    .ticket(key)
+                    .and_then(|it| it.positions.as_deref());
+                let labels = positions.map(|it| it.labels.clone()).unwrap_or_default();
                 self.reroute(now, key, &labels);
             }
             Err(check_at) => {
@@ -376,13 +394,13 @@ impl Target {
             admission.ticket()?,
             self.fair_queue.tenant(admission.queue)?,
         );
-        let passage = ticket.passage.as_deref()?;
+        let positions = ticket.positions.as_deref()?;
         let waiter = Waiter {
             caller: Caller {
                 policy: self.policies.settings(),
                 tenant: record.tenant(),
-                digest: passage.digest,
-                labels: &passage.labels,
+                digest: positions.digest,
+                labels: &positions.labels,
             },
             member: Member {
                 queue: admission.queue,
@@ -397,7 +415,7 @@ impl Target {
         };
         Some(
             self.accounts
-                .wait(now, &waiter, passage.seat_in(id)?.stop, Some(passage)),
+                .wait(now, &waiter, positions.place_in(id)?.stop, Some(positions)),
         )
     }
 

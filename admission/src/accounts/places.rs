@@ -17,12 +17,12 @@ const SLOT_CREDIT_TURNS: u64 = 64;
 
 /// What a ticket has under a policy with accounts.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Passage {
+pub(crate) struct AccountPositions {
     pub(crate) labels: Labels,
     /// Keyed digest of its tenant.
     pub(crate) digest: u128,
     /// Its places, along its route as far as it has got.
-    pub(crate) seats: Vec<Seat>,
+    pub(crate) places: Vec<AccountPlace>,
     /// True if it waits at the last of them. It then has no place in the target's queue.
     pub(crate) is_blocked: bool,
     /// True if it has lost its place to a newer call. It stays, lapsed, until its caller has been told.
@@ -31,21 +31,21 @@ pub(crate) struct Passage {
 
 /// A place in an account queue. Its serial number is that of the call's ticket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Seat {
+pub(crate) struct AccountPlace {
     pub(crate) stop: Stop,
     pub(super) tag: Tag,
     /// What it has moved the tags by.
     pub(super) share: Share,
 }
 
-canonical!(Passage {
+canonical!(AccountPositions {
     labels,
     digest,
-    seats,
+    places,
     is_blocked,
     is_shed
 });
-canonical!(Seat { stop, tag, share });
+canonical!(AccountPlace { stop, tag, share });
 
 /// A call that waits or asks, as accounts see it.
 #[derive(Clone, Copy)]
@@ -60,22 +60,22 @@ pub(crate) struct Waiter<'a> {
     pub(crate) holding: Holding,
 }
 
-impl Passage {
+impl AccountPositions {
     /// The account that it waits for.
     pub(crate) fn blocked_at(&self) -> Option<Stop> {
-        self.seats
+        self.places
             .last()
             .filter(|_| self.is_blocked)
-            .map(|seat| seat.stop)
+            .map(|place| place.stop)
     }
 
-    pub(crate) fn seat_in(&self, queue: QueueId) -> Option<&Seat> {
-        self.seats.iter().find(|seat| seat.stop.queue == queue)
+    pub(crate) fn place_in(&self, queue: QueueId) -> Option<&AccountPlace> {
+        self.places.iter().find(|place| place.stop.queue == queue)
     }
 }
 
-impl Seat {
-    /// A ticket as the queue of this seat counts it.
+impl AccountPlace {
+    /// A ticket as the queue of this place counts it.
     pub(super) fn ticket(&self, of: &Ticket, presence: Presence) -> Ticket {
         let place = Place {
             tag: self.tag,
@@ -85,7 +85,7 @@ impl Seat {
             place,
             share: self.share,
             presence,
-            passage: None,
+            positions: None,
             ..*of
         }
     }
@@ -115,26 +115,26 @@ impl Accounts {
         shares.chain(of_provider).fold(least, Share::max)
     }
 
-    /// Gives a call places at these stops. It keeps those of its `old` seats that are among them, and gives up the
+    /// Gives a call places at these stops. It keeps those of its `old` places that are among them, and gives up the
     /// others. Its ticket must not be in the queues meanwhile.
-    pub(crate) fn seat(
+    pub(crate) fn take_places(
         &mut self,
         now: Time,
         waiter: &Waiter<'_>,
         stops: &[Stop],
-        old: &[Seat],
-    ) -> Vec<Seat> {
+        old: &[AccountPlace],
+    ) -> Vec<AccountPlace> {
         let Waiter {
             caller,
             member,
             serial,
             ..
         } = *waiter;
-        let mut seats = Vec::new();
+        let mut places = Vec::new();
         for &stop in stops {
-            let kept = old.iter().find(|seat| seat.stop == stop);
-            if let Some(seat) = kept.filter(|_| waiter.charge.calls == 0) {
-                seats.push(*seat);
+            let kept = old.iter().find(|place| place.stop == stop);
+            if let Some(place) = kept.filter(|_| waiter.charge.calls == 0) {
+                places.push(*place);
                 continue;
             }
             let share = self.share(
@@ -144,12 +144,12 @@ impl Accounts {
                 waiter.share,
                 waiter.holding,
             );
-            if let Some(seat) = kept {
+            if let Some(place) = kept {
                 // A prepaid ask may have another size each time.
                 if let Some(order) = self.queues.order_mut(stop.queue) {
-                    order.resize_place(member.queue, seat.share, share);
+                    order.resize_place(member.queue, place.share, share);
                 }
-                seats.push(Seat { share, ..*seat });
+                places.push(AccountPlace { share, ..*place });
                 continue;
             }
             let credit_ns = self.slot_credit_ns(now, caller, stop);
@@ -160,11 +160,11 @@ impl Accounts {
             }
             let tag = order.next_place(member).tag;
             order.take_place(member, Place { tag, serial }, share, caller.policy);
-            seats.push(Seat { stop, tag, share });
+            places.push(AccountPlace { stop, tag, share });
         }
-        let left = old.iter().filter(|seat| !stops.contains(&seat.stop));
+        let left = old.iter().filter(|place| !stops.contains(&place.stop));
         self.give_up(now, member.queue, left);
-        seats
+        places
     }
 
     /// The credit of those who wait for the slots of a stop; 0 if it has none.
@@ -184,63 +184,63 @@ impl Accounts {
         &mut self,
         now: Time,
         tenant: QueueKey,
-        seats: impl Iterator<Item = &'a Seat>,
+        places: impl Iterator<Item = &'a AccountPlace>,
     ) {
-        for seat in seats {
-            if let Some(order) = self.queues.order_mut(seat.stop.queue) {
-                order.give_up_place(tenant, seat.share);
+        for place in places {
+            if let Some(order) = self.queues.order_mut(place.stop.queue) {
+                order.give_up_place(tenant, place.share);
                 order.rest(now, tenant);
             }
         }
     }
 
-    /// Those of an undone grant's seats to which its call can return. A queue may have been dropped since, or begun anew.
-    pub(crate) fn reclaim(&self, member: Member<'_>, seats: &[Seat]) -> Vec<Seat> {
-        let kept = seats.iter().filter_map(|seat| {
+    /// Those of an undone grant's places to which its call can return. A queue may have been dropped since, or begun anew.
+    pub(crate) fn reclaim(&self, member: Member<'_>, places: &[AccountPlace]) -> Vec<AccountPlace> {
+        let kept = places.iter().filter_map(|place| {
             let order = self
                 .queues
-                .order(seat.stop.queue)
+                .order(place.stop.queue)
                 .filter(|order| order.tenant(member.queue).is_some())?;
-            Some(Seat {
-                tag: seat.tag.min(order.next_place(member).tag),
-                ..*seat
+            Some(AccountPlace {
+                tag: place.tag.min(order.next_place(member).tag),
+                ..*place
             })
         });
         kept.collect()
     }
 
     /// Advances the tags for a call that is granted. Its queues may be gone before it ends, so they do not count it.
-    pub(super) fn serve(&mut self, now: Time, waiter: &Waiter<'_>, seats: &mut [Seat]) {
+    pub(super) fn serve(&mut self, now: Time, waiter: &Waiter<'_>, places: &mut [AccountPlace]) {
         let Waiter {
             caller,
             member,
             serial,
             ..
         } = *waiter;
-        for seat in seats {
+        for place in places {
             // A call for slots keeps the share of its place, which its end corrects in full. Any other is served for
             // its present estimate, as in the target's queue.
-            let is_for_slots = self.slot_credit_ns(now, caller, seat.stop) > 0;
+            let is_for_slots = self.slot_credit_ns(now, caller, place.stop) > 0;
             if !is_for_slots {
-                seat.share = self.share(
+                place.share = self.share(
                     caller,
-                    seat.stop,
+                    place.stop,
                     &waiter.charge.units,
                     waiter.share,
                     waiter.holding,
                 );
             }
-            if let Some(order) = self.queues.order_mut(seat.stop.queue) {
+            if let Some(order) = self.queues.order_mut(place.stop.queue) {
                 if is_for_slots {
                     order.forfeit(member);
                 }
                 order.serve(
                     member,
                     Place {
-                        tag: seat.tag,
+                        tag: place.tag,
                         serial,
                     },
-                    seat.share,
+                    place.share,
                 );
                 order.end_grant(now, member.queue, Share::NONE, Ending::Over);
             }
