@@ -55,7 +55,7 @@ pub enum Bug {
     /// A step refunds the prepaid calls that still run, with those that never started.
     RunningCallsRefunded,
     /// The client starts calls on a prepaid grant after its window.
-    StockOutlivesWindow,
+    PrepaidOutlivesWindow,
 }
 
 #[cfg(not(feature = "planted-bugs"))]
@@ -100,7 +100,7 @@ impl Bug {
         Bug::ValidityNotCounted,
         Bug::StepCountedTwice,
         Bug::RunningCallsRefunded,
-        Bug::StockOutlivesWindow,
+        Bug::PrepaidOutlivesWindow,
     ];
 
     /// Plants this bug, and no other, in all that runs on this thread from now on. A simulation has one thread.

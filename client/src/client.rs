@@ -110,7 +110,7 @@ impl Client {
     /// Dropping the future of a new attempt cancels its place or grant. With a ticket the place is kept for the
     /// next try, but a call that was just admitted may be charged again: better wait for the answer.
     ///
-    /// A call without a ticket starts on a [prepaid](Options::prepaid) grant if its key has stock, and otherwise asks.
+    /// A call without a ticket starts on a [prepaid](Options::prepaid) grant if its key has one cached, and otherwise asks.
     pub async fn try_admit(&self, call: &Call, ticket: Option<Ticket>) -> Result<Answer, Error> {
         let deadline_at = deadline_of(call);
         if ticket.is_none()
@@ -147,7 +147,7 @@ impl Client {
         Box::pin(missed.decide(call, deadline_at)).await
     }
 
-    /// Starts the call if its key has prepaid stock, on any thread. Otherwise nothing happens, and [`Client::admit_wait`] or
+    /// Starts the call if its key has a cached prepaid grant, on any thread. Otherwise nothing happens, and [`Client::admit_wait`] or
     /// [`Client::try_admit`] has to follow. For bindings, and no part of the stable interface.
     #[doc(hidden)]
     pub fn start_prepaid(&self, call: &Call) -> Option<Guard> {
@@ -251,7 +251,7 @@ impl Client {
         stats
     }
 
-    /// Returns prepaid stock, delivers what is pending (releases, cancels, reports), for at most [`DRAIN_MAX`], and returns the final
+    /// Returns the cached prepaid grants, delivers what is pending (releases, cancels, reports), for at most [`DRAIN_MAX`], and returns the final
     /// counters. Other clones and guards continue to work; for them, [`Mode::Local`] finishes reading its policies too.
     pub async fn shutdown(self) -> Stats {
         let shared = self.owner.shared.clone();

@@ -288,7 +288,7 @@ pub const TRY_TIMEOUT_MAX: Duration = RETRY_MAX;
 /// Largest `ungated_after`.
 pub const UNGATED_AFTER_MAX: Duration = Duration::from_secs(3_600);
 
-/// Keys that have a stock of prepaid calls. Each has a task and a few kilobytes. The calls of further ones ask singly.
+/// Keys that have a cache of prepaid calls. Each has a task and a few kilobytes. The calls of further ones ask singly.
 pub const PREPAID_KEYS_MAX: usize = 4_096;
 /// Targets of which a client logs, once each, that the cluster does not prepay their calls. More lines would say nothing new.
 pub(crate) const PREPAID_WARNED_TARGETS_MAX: usize = 32;

@@ -2,7 +2,7 @@
 
 use super::{Accounts, Caller, Debits, Route};
 use crate::estimate::{Charge, Revision};
-use crate::meters::{Sizing, Start, Supply, freed_in};
+use crate::meters::{Availability, Sizing, Start, freed_in};
 use crate::providers::Sent;
 use crate::types::time::Time;
 use crate::types::units::{Units, at};
@@ -40,7 +40,7 @@ impl Accounts {
                     let (cap, per) = (self.cap(limit, caller), tracked.shape.per);
                     let largest = tracked.largest_fitting(cap);
                     let used = tracked.used(now, self.table.get(stop.account));
-                    let supply = Supply {
+                    let availability = Availability {
                         kind: limit.kind,
                         per,
                         largest,
@@ -48,7 +48,7 @@ impl Accounts {
                         slice: freed_in(horizon, cap, per),
                         credit: u64::MAX,
                     };
-                    supply.calls(one.most(tracked.index), is_wanted)
+                    availability.calls(one.most(tracked.index), is_wanted)
                 })
         });
         let is_wanted = route

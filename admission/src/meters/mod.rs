@@ -25,7 +25,7 @@
 //! An estimated cost counts at its [running cost](crate::estimate) until then. A provider may count it only as the
 //! answer is produced, so a sliding limit also keeps a second log, in which it counts from the call's end.
 //!
-//! A prepaid grant is one start with a long window. [`Supply`] says how large it may be, and [`MeterSet::revise`] corrects
+//! A prepaid grant is one start with a long window. [`Availability`] says how large it may be, and [`MeterSet::revise`] corrects
 //! it in steps.
 //!
 //! # Why the provider never sees more than the cap
@@ -54,7 +54,7 @@ pub(crate) mod traffic;
 pub(crate) use dimensions::Dimensions;
 pub(crate) use margin::Start;
 pub(crate) use meter::Pace;
-pub(crate) use portion::{Sizing, Supply, freed_in};
+pub(crate) use portion::{Availability, Sizing, freed_in};
 pub(crate) use set::{Demand, Earliest, MeterSet};
 pub(crate) use shared::SharedMeter;
 pub(crate) use traffic::Traffic;

@@ -30,7 +30,7 @@ impl Sizing<'_> {
 
 /// The capacity that a limit can give now, in units.
 #[derive(Clone, Copy)]
-pub(crate) struct Supply {
+pub(crate) struct Availability {
     pub(crate) kind: ScopedKind,
     pub(crate) per: Micros,
     /// The largest cost that the limit can ever admit.
@@ -43,7 +43,7 @@ pub(crate) struct Supply {
     pub(crate) credit: u64,
 }
 
-impl Supply {
+impl Availability {
     /// The calls of this `cost` that one grant may have; `None` if they cost nothing.
     pub(crate) fn calls(self, cost: u64, is_contended: bool) -> Option<u64> {
         let slice = self.slice.min(self.largest / 2);

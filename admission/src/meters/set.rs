@@ -175,8 +175,8 @@ impl MeterSet {
     /// The most calls that a prepaid grant may have; `None` if no limit counts them.
     pub(crate) fn portion(&self, sizing: Sizing<'_>) -> Option<u64> {
         let calls = |meter: &Meter| {
-            let supply = meter.supply(sizing.now, sizing.horizon);
-            supply.calls(sizing.one.most(meter.dimension_index), sizing.is_contended)
+            let availability = meter.availability(sizing.now, sizing.horizon);
+            availability.calls(sizing.one.most(meter.dimension_index), sizing.is_contended)
         };
         self.in_force.iter().filter_map(calls).min()
     }

@@ -178,8 +178,12 @@ impl CheckedCall {
         })
     }
 
-    /// An ask of a stock, which makes only valid ones, with a new id.
-    pub(crate) fn for_stock(target: TargetName, ask: AdmitRequest, rng: &ClientRng) -> CheckedCall {
+    /// An ask of a cache, which makes only valid ones, with a new id.
+    pub(crate) fn for_refill(
+        target: TargetName,
+        ask: AdmitRequest,
+        rng: &ClientRng,
+    ) -> CheckedCall {
         let terms = Terms::new(ask.into());
         terms.draw_id(|| rng.admission_id());
         CheckedCall {

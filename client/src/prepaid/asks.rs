@@ -1,6 +1,6 @@
 //! The asks of one key that are under way: when to send another, for how many calls, and when to pause.
 //!
-//! While no limit binds, one ask covers a validity, and is sent shortly before the stock ends. Once the cluster defers or cuts
+//! While no limit binds, one ask covers a validity, and is sent shortly before the cached grants end. Once the cluster defers or cuts
 //! an ask, grants are small, and capacity goes to whoever is queued when it comes. A tenant with two asks queued would
 //! get two grants for each round trip, whatever its weight. So the key then keeps its whole demand in the queue.
 
@@ -15,11 +15,11 @@ use weir_admission::Micros;
 use weir_admission::limits::UNITS_MAX;
 use weir_proto::v1::AdmitRequest;
 
-/// Identifies an ask among those of its stock.
+/// Identifies an ask among those of its cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AskId(u64);
 
-/// An ask for a prepaid grant. Repeat it while it is deferred, and tell the stock how it ends.
+/// An ask for a prepaid grant. Repeat it while it is deferred, and tell the cache how it ends.
 #[derive(Debug)]
 pub struct Ask {
     /// Identifies the ask when its end is passed back.
@@ -90,7 +90,7 @@ impl Asks {
         now < self.contended_until || self.pending.values().any(|it| it.expected_at.is_some())
     }
 
-    /// The calls that stock and asks together should cover, and the size of a further ask.
+    /// The calls that the cache and the asks together should cover, and the size of a further ask.
     pub(super) fn plan(&mut self, demand: &Demand, waiting: u64, now: Micros) -> (u64, u64) {
         let calls = demand.calls();
         let during_lead = calls.saturating_mul(self.lead()) / demand.validity();

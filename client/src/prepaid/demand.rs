@@ -1,7 +1,7 @@
 //! How many calls a key needs, and what they cost on average.
 //!
 //! Arrivals show the demand only while nobody waits, since most callers make their next call after the last. So the estimate
-//! grows to twice the arrivals whenever the stock runs dry, and falls only when a grant goes back unused. It outlasts a long
+//! grows to twice the arrivals whenever the cache runs dry, and falls only when a grant goes back unused. It outlasts a long
 //! wait for capacity, and the key then has enough in the queue for the next wave.
 
 use super::Costs;
@@ -87,7 +87,7 @@ impl Demand {
         self.arrivals.max(self.last_arrivals)
     }
 
-    /// A call has found no stock.
+    /// A call has found no cached grant.
     pub(super) fn ran_dry(&mut self) {
         self.calls = self.calls.max(2 * self.recent());
     }

@@ -33,7 +33,7 @@ pub struct Granted {
     pub late_us: Micros,
 }
 
-/// A call that has started on a prepaid grant. Give it back with [`Stock::end`](super::Stock::end).
+/// A call that has started on a prepaid grant. Give it back with [`GrantCache::end`](super::GrantCache::end).
 #[derive(Debug)]
 #[must_use = "its grant lives until it is ended"]
 pub struct Permit {
@@ -134,7 +134,7 @@ impl Grants {
     pub(super) fn add(&mut self, granted: Granted, each: &Costs, now: Micros) -> bool {
         // Our clock may be slow.
         let left = granted.reply_window_us.saturating_sub(granted.late_us) / 12 * 11;
-        let left = left << (3 * u8::from(Bug::StockOutlivesWindow.is_planted()));
+        let left = left << (3 * u8::from(Bug::PrepaidOutlivesWindow.is_planted()));
         // The last calls should still be current when they reach their socket.
         let spare = self.margin.max(granted.validity_us.min(left) / 8);
         let closes_at = now + left.saturating_sub(spare);
@@ -345,8 +345,8 @@ impl Grants {
         Some(request)
     }
 
-    /// The calls in stock that will still be there when a grant comes that is asked for now, and when that next changes.
-    pub(super) fn supply(&self, lead: Micros, now: Micros) -> (u64, Option<Micros>) {
+    /// The cached calls that will still be there when a grant comes that is asked for now, and when that next changes.
+    pub(super) fn available(&self, lead: Micros, now: Micros) -> (u64, Option<Micros>) {
         let open = self.open.iter().filter_map(|it| self.live.get(it));
         let lasting = open.filter_map(|it| {
             let stale_at = it.closes_at - lead.min((it.closes_at - it.received_at) / 2);

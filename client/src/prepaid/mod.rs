@@ -1,20 +1,20 @@
 //! The bookkeeping of a caller that starts many calls on one prepaid grant. No socket, no clock, no randomness.
 //!
 //! Calls that limits cannot tell apart have the same `Key`. A `Table` notices the keys that are hot, and the owner keeps a
-//! `Stock` for each of them. All other calls ask singly.
+//! `GrantCache` for each of them. All other calls ask singly.
 //!
 //! ```text
-//! call --> Table::find --> Stock::start --+--> Permit --> Stock::end
-//!                                         +--> Miss: ask singly, wait in the stock, or be its first ask
+//! call --> Table::find --> GrantCache::start --+--> Permit --> GrantCache::end
+//!                                              +--> Miss: ask singly, wait in the cache, or be its first ask
 //!
-//! Stock::poll --> Action: send an ask, cancel one, send a step, or answer a waiter
+//! GrantCache::poll --> Action: send an ask, cancel one, send a step, or answer a waiter
 //! ```
 //!
 //! | file | job |
 //! |---|---|
 //! | `key.rs` | What calls must share, and their units by the key's dimensions. |
-//! | `table.rs` | Finds the stock of a call, and counts the calls of keys that have none. |
-//! | `stock.rs` | Starts and ends the calls of one key, and says what to send. |
+//! | `table.rs` | Finds the cache of a call, and counts the calls of keys that have none. |
+//! | `cache.rs` | Starts and ends the calls of one key, and says what to send. |
 //! | `demand.rs` | How many calls a key needs, and what they cost on average. |
 //! | `asks.rs` | The asks that are under way: when to send another, for how many calls, and when to pause. |
 //! | `waiters.rs` | The calls that wait for the next grant. |
@@ -25,10 +25,10 @@
 //! It may run a twelfth slow, as it does while NTP corrects it.
 
 mod asks;
+mod cache;
 mod demand;
 mod grants;
 mod key;
-mod stock;
 mod sums;
 mod table;
 #[cfg(test)]
@@ -36,8 +36,8 @@ mod tests;
 mod waiters;
 
 pub use self::asks::{Ask, AskId, Refusal};
+pub use self::cache::{Action, GrantCache, Miss};
 pub use self::grants::{End, Granted, Permit};
 pub use self::key::{Costs, Key, Used};
-pub use self::stock::{Action, Miss, Stock};
 pub use self::table::{Table, Unknown};
 pub use self::waiters::WaiterId;

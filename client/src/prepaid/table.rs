@@ -1,4 +1,4 @@
-//! Finds the stock of a call, and counts the calls of keys that have none.
+//! Finds the cache of a call, and counts the calls of keys that have none.
 
 use super::{Costs, Key};
 use crate::limits::{PREPAID_COUNTERS, PREPAID_HOT_CALLS, PREPAID_HOT_WITHIN_US, PREPAID_KEYS_MAX};
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use weir_admission::Micros;
 use weir_proto::frame::CallTerms;
 
-/// The hot keys, each with a `T` that holds its stock. Other keys share a fixed number of counters, and allocate nothing.
+/// The hot keys, each with a `T` that holds its cache. Other keys share a fixed number of counters, and allocate nothing.
 pub struct Table<T> {
     /// The hot keys by their digests. Of two keys with the same digest, the second asks singly.
     hot: BTreeMap<u64, (Arc<Key>, T)>,
@@ -24,7 +24,7 @@ struct Counter {
     calls: u16,
 }
 
-/// A call that has no stock to start on.
+/// A call that has no cached grant to start on.
 #[derive(Clone, Copy, Debug)]
 pub struct Unknown {
     digest: u64,
@@ -84,7 +84,7 @@ impl<T> Table<T> {
         self.hot.insert(call.digest, (key, entry));
     }
 
-    /// Removes the key whose stock has ended. `call` is what it was inserted with.
+    /// Removes the key whose cache has ended. `call` is what it was inserted with.
     pub fn remove(&mut self, call: Unknown) -> Option<T> {
         self.hot.remove(&call.digest).map(|(_, entry)| entry)
     }

@@ -1,4 +1,4 @@
-//! Seeded runs of a stock against a cluster that answers at random, and the sizing under plain loads.
+//! Seeded runs of a cache against a cluster that answers at random, and the sizing under plain loads.
 
 use super::*;
 use crate::Outcome;
@@ -40,7 +40,7 @@ struct Seen {
 
 struct World {
     key: Arc<Key>,
-    stock: Stock<(u64, u64)>,
+    cache: GrantCache<(u64, u64)>,
     now: u64,
     due_at: Option<u64>,
     asks: BTreeMap<AskId, (AdmitRequest, u64)>,
@@ -56,7 +56,7 @@ impl World {
         let key = Arc::new(Key::new("", &call("a", 100)));
         let costs = key.costs_of("", &call("a", 100)).unwrap();
         World {
-            stock: Stock::new(key.clone(), &costs, 0, 0),
+            cache: GrantCache::new(key.clone(), &costs, 0, 0),
             key,
             now: 0,
             due_at: Some(0),
@@ -70,7 +70,7 @@ impl World {
     }
 
     fn seen(&mut self, permit: &Permit) -> &mut Seen {
-        &mut self.grants[self.stock.grant_of(permit).unwrap().index as usize]
+        &mut self.grants[self.cache.grant_of(permit).unwrap().index as usize]
     }
 
     fn sent(&mut self, permit: &Permit) {
@@ -83,7 +83,7 @@ impl World {
 
     fn started(&mut self, permit: Permit, tokens: u64) {
         self.sent(&permit);
-        let part = self.stock.charged(&permit)["tokens"];
+        let part = self.cache.charged(&permit)["tokens"];
         assert_eq!(part, 3 * tokens, "the estimate is the bound");
         let seen = self.seen(&permit);
         seen.cost_left = seen.cost_left.checked_sub(tokens).unwrap();
@@ -95,15 +95,15 @@ impl World {
 
     fn arrive(&mut self, tokens: u64, waits: bool) {
         let costs = self.key.costs_of("", &call("a", tokens)).unwrap();
-        match self.stock.start(&costs, self.now) {
+        match self.cache.start(&costs, self.now) {
             Ok(permit) => {
-                assert_eq!(self.stock.waiting(), 0, "overtook a waiter");
+                assert_eq!(self.cache.waiting(), 0, "overtook a waiter");
                 return self.started(permit, tokens);
             }
             Err(Miss::First(ask)) => _ = self.asks.insert(ask.id, (ask.request, self.now)),
             Err(Miss::Dry) if waits => {
                 self.joined += 1;
-                self.stock.wait(None, costs, None, (self.joined, tokens));
+                self.cache.wait(None, costs, None, (self.joined, tokens));
             }
             Err(Miss::Dry | Miss::Single) => {}
         }
@@ -136,7 +136,7 @@ impl World {
             calls,
             ..Seen::default()
         });
-        self.stock.granted(id, granted, self.now).unwrap();
+        self.cache.granted(id, granted, self.now).unwrap();
     }
 
     fn end(&mut self, index: usize, outcome: Outcome, used: Option<u64>) {
@@ -155,13 +155,13 @@ impl World {
             used: Used::new(&self.key, used.map(|it| ("tokens", it))),
             ..outcome.into()
         };
-        let step = self.stock.end(permit, end, || self.now);
+        let step = self.cache.end(permit, end, || self.now);
         assert_eq!(step.is_some(), is_throttled);
         if let Some(step) = step {
             assert_eq!(step.outcome(), v1::CallOutcome::Throttled);
             self.step(step);
             let costs = self.key.costs_of("", &call("a", 1)).unwrap();
-            assert!(self.stock.take(&costs, self.now).is_none());
+            assert!(self.cache.take(&costs, self.now).is_none());
         }
     }
 
@@ -182,14 +182,14 @@ impl World {
         seen.last_step = Some(step);
     }
 
-    /// Polls exactly when the stock says so.
+    /// Polls exactly when the cache says so.
     fn pass(&mut self, time: u64) {
         self.now += time;
-        if !self.stock.wants_poll() && self.due_at.is_none_or(|at| self.now < at) {
+        if !self.cache.wants_poll() && self.due_at.is_none_or(|at| self.now < at) {
             return;
         }
         let mut actions = Vec::new();
-        self.due_at = self.stock.poll(self.now, &mut actions);
+        self.due_at = self.cache.poll(self.now, &mut actions);
         assert!(self.due_at.is_none_or(|at| at > self.now), "would spin");
         for action in actions {
             match action {
@@ -216,9 +216,9 @@ impl World {
             0 => {
                 self.asks.remove(&id);
                 let refusal = [Refusal::Ordinary, Refusal::Failed][rng.random_range(0..2)];
-                self.stock.refused(id, refusal, self.now);
+                self.cache.refused(id, refusal, self.now);
             }
-            1..10 => self.stock.deferred(id, 50_000, self.now),
+            1..10 => self.cache.deferred(id, 50_000, self.now),
             10..25 => self.grant(id, rng.random_range(1..20)),
             _ => self.grant(id, u32::MAX),
         }
@@ -271,12 +271,12 @@ fn no_call_is_sent_beyond_its_grant_and_every_grant_ends_with_its_exact_sums() {
                 52..90 if !world.running.is_empty() => world.end_at_random(&mut rng),
                 90..99 if !world.running.is_empty() => {
                     let (permit, tokens) = world.running.swap_remove(0);
-                    if world.stock.check(&permit, world.now) {
+                    if world.cache.check(&permit, world.now) {
                         world.sent(&permit);
                     }
                     world.running.push((permit, tokens));
                 }
-                99 if rng.random_bool(0.1) => world.stock.flush(world.now),
+                99 if rng.random_bool(0.1) => world.cache.flush(world.now),
                 99 => world.now += rng.random_range(0..150_000),
                 _ => {}
             }
@@ -288,7 +288,7 @@ fn no_call_is_sent_beyond_its_grant_and_every_grant_ends_with_its_exact_sums() {
                 world.serve_promptly(u32::MAX);
             }
         }
-        assert_eq!((world.due_at, world.stock.waiting()), (None, 0), "{seed}");
+        assert_eq!((world.due_at, world.cache.waiting()), (None, 0), "{seed}");
         for seen in &world.grants {
             let report = seen.last_step.clone().unwrap().prepaid.unwrap();
             assert_eq!((report.started, report.ended), (seen.ended, seen.ended));
@@ -320,7 +320,7 @@ fn a_steady_load_rarely_misses_and_needs_few_grants() {
 }
 
 #[test]
-fn a_load_that_pauses_has_stock_again_within_a_few_round_trips() {
+fn a_load_that_pauses_has_cached_grants_again_within_a_few_round_trips() {
     let mut world = World::new();
     for second in 0..5 {
         let before = world.misses;
@@ -340,12 +340,12 @@ fn a_lone_caller_keeps_its_demand_in_line_between_waves() {
         (0..20).for_each(|_| world.arrive(100, false));
         world.serve_promptly(100);
     }
-    while world.stock.waiting() == 0 {
+    while world.cache.waiting() == 0 {
         world.arrive(100, true);
     }
     for _ in 0..100 {
         for id in world.asks.keys() {
-            world.stock.deferred(*id, 9_000_000, world.now);
+            world.cache.deferred(*id, 9_000_000, world.now);
         }
         world.pass(VALIDITY);
     }
@@ -362,7 +362,7 @@ fn a_call_that_would_take_much_of_a_grant_asks_singly() {
     }
     for (tokens, starts) in [(300, true), (10_000, false), (100, true)] {
         let costs = world.key.costs_of("", &call("a", tokens)).unwrap();
-        let started = world.stock.start(&costs, world.now);
+        let started = world.cache.start(&costs, world.now);
         assert_eq!(started.is_ok(), starts, "{tokens}");
         assert!(matches!(started, Ok(_) | Err(Miss::Single)));
     }

@@ -4,7 +4,7 @@ use super::Costs;
 use std::collections::{BTreeMap, BTreeSet};
 use weir_admission::Micros;
 
-/// A place among the waiters of a stock.
+/// A place among the waiters of a cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WaiterId(u64);
 

@@ -72,7 +72,7 @@ fn told(fake: &Fake) -> (u32, u64) {
     sum
 }
 
-/// Defers all asks, and uses up the stock.
+/// Defers all asks, and uses up the cache.
 async fn dry(fake: &Fake, client: &Client) {
     fake.script(|_| Act::Defer {
         retry_in_us: 20_000,
@@ -95,7 +95,7 @@ async fn frequent_calls_share_grants_and_a_shutdown_reports_them_all() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn stock_goes_back_and_its_key_is_forgotten_when_calls_stop() {
+async fn cached_grants_go_back_and_their_key_is_forgotten_when_calls_stop() {
     let (fake, client) = warm().await;
     sleep(400 * MS).await;
     assert_eq!(told(&fake), (300, 2_100));
@@ -136,7 +136,7 @@ async fn an_ordinary_grant_is_used_by_the_call_that_asked_and_a_new_policy_is_no
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rejected_ask_for_stock_leaves_each_call_its_own_answer() {
+async fn a_rejected_refill_leaves_each_call_its_own_answer() {
     let (fake, client) = warm().await;
     fake.script(|ask| match ask.calls {
         0 => admit(),
@@ -193,7 +193,7 @@ async fn a_late_guard_is_renewed_and_a_long_call_keeps_its_grant() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_429_is_reported_at_once_and_empties_the_stock() {
+async fn a_429_is_reported_at_once_and_empties_the_cache() {
     let (fake, client) = warm().await;
     let (refused, unsent) = (prepaid(&client).await, prepaid(&client).await);
     let throttled = Outcome::Throttled {
@@ -355,7 +355,7 @@ async fn waiters_are_served_in_order_and_those_that_leave_cost_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn in_an_outage_the_stock_ends_and_the_mode_decides_each_call() {
+async fn in_an_outage_the_cached_grants_end_and_the_mode_decides_each_call() {
     for mode in [Mode::Open, Mode::Closed] {
         let (fake, _) = start();
         let client = Client::new(fake.options().prepaid(true).mode(mode)).unwrap();

@@ -23,7 +23,7 @@ mod stored;
 mod window;
 
 use super::margin::{Margin, Start};
-use super::{Supply, freed_in};
+use super::{Availability, freed_in};
 use crate::estimate::Counted;
 use crate::loans::Metered;
 use crate::types::time::Time;
@@ -153,7 +153,7 @@ impl Meter {
     }
 
     /// The capacity that the limit can give to a prepaid grant.
-    pub(super) fn supply(&self, now: Time, horizon: Micros) -> Supply {
+    pub(super) fn availability(&self, now: Time, horizon: Micros) -> Availability {
         let (limit, largest) = (self.limit(), self.largest_fitting());
         let freed = |time| freed_in(time, self.spec.pace, self.spec.period);
         let (kind, credit) = match &self.counter {
@@ -170,7 +170,7 @@ impl Meter {
             }
             Counter::Bucket(_) => (ScopedKind::Bucket, u64::MAX),
         };
-        Supply {
+        Availability {
             kind,
             per: limit.per,
             largest,

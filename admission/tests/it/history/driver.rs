@@ -1,7 +1,7 @@
 //! Turns a history into log entries.
 
 use super::policies::{DIMENSIONS, dimension, tenant};
-use super::prepaid::{FINER, Progress, Stock};
+use super::prepaid::{FINER, HeldGrant, Progress};
 use super::{Act, CallRef, Cost, End, History, How, Step, Wait, Which, labels};
 use std::collections::{BTreeMap, BTreeSet};
 use weir_admission::{
@@ -39,7 +39,7 @@ pub(crate) struct Driver<'a> {
     moments: BTreeSet<u64>,
     books: BTreeMap<CallRef, Book>,
     grants: Vec<(TargetName, GrantId, Amounts)>,
-    stocks: Vec<(TargetName, GrantId, Stock)>,
+    held_grants: Vec<(TargetName, GrantId, HeldGrant)>,
     /// The part of a cap in which new costs are given.
     cost_parts: u64,
     renewals: BTreeMap<BranchId, u64>,
@@ -68,7 +68,7 @@ impl<'a> Driver<'a> {
             moments: BTreeSet::new(),
             books: BTreeMap::new(),
             grants: Vec::new(),
-            stocks: Vec::new(),
+            held_grants: Vec::new(),
             cost_parts: 16,
             renewals: BTreeMap::new(),
             deferred: Vec::new(),
@@ -258,8 +258,8 @@ impl<'a> Driver<'a> {
     }
 
     fn report_step(&mut self, back: usize, progress: Progress, end: End) -> Option<Release> {
-        let (target, grant, stock) = self.stocks.iter_mut().nth_back(back)?;
-        let (prepaid, actual) = stock.step(progress, end);
+        let (target, grant, held) = self.held_grants.iter_mut().nth_back(back)?;
+        let (prepaid, actual) = held.step(progress, end);
         Some(Release {
             target: target.clone(),
             principal: principal(false),
@@ -446,9 +446,9 @@ impl<'a> Driver<'a> {
                     if new {
                         let charged = admitted.charged.clone();
                         self.grants.push((admit.target.clone(), grant, charged));
-                        let stock = (admit.calls > 1).then(|| Stock::new(admit, admitted));
-                        self.stocks
-                            .extend(stock.map(|it| (admit.target.clone(), grant, it)));
+                        let held = (admit.calls > 1).then(|| HeldGrant::new(admit, admitted));
+                        self.held_grants
+                            .extend(held.map(|it| (admit.target.clone(), grant, it)));
                     }
                 }
             }

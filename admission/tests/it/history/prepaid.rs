@@ -27,7 +27,7 @@ pub(crate) struct Progress {
 }
 
 /// A prepaid grant, as its caller knows it.
-pub(super) struct Stock {
+pub(super) struct HeldGrant {
     ask: Admit,
     admitted: Admitted,
     number: u32,
@@ -35,9 +35,9 @@ pub(super) struct Stock {
     progress: Option<(Progress, Option<u64>)>,
 }
 
-impl Stock {
-    pub(super) fn new(ask: &Admit, admitted: &Admitted) -> Stock {
-        Stock {
+impl HeldGrant {
+    pub(super) fn new(ask: &Admit, admitted: &Admitted) -> HeldGrant {
+        HeldGrant {
             ask: ask.clone(),
             admitted: admitted.clone(),
             number: 0,

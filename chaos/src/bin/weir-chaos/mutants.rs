@@ -34,7 +34,7 @@ fn faults_for(bug: Bug) -> &'static [Fault] {
         | Bug::ValidityNotCounted
         | Bug::StepCountedTwice
         | Bug::RunningCallsRefunded
-        | Bug::StockOutlivesWindow => &[Fault::Delay],
+        | Bug::PrepaidOutlivesWindow => &[Fault::Delay],
     }
 }
 
@@ -43,7 +43,7 @@ const OF_PREPAID_GRANTS: [Bug; 4] = [
     Bug::ValidityNotCounted,
     Bug::StepCountedTwice,
     Bug::RunningCallsRefunded,
-    Bug::StockOutlivesWindow,
+    Bug::PrepaidOutlivesWindow,
 ];
 
 /// The last run of a search.

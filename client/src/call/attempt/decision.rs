@@ -94,7 +94,7 @@ impl AttemptDriver {
         }
         let counters = &self.owner.shared.counters;
         match answer {
-            Answer::Admitted(guard) if guard.is_ungated() || guard.is_for_stock() => {}
+            Answer::Admitted(guard) if guard.is_ungated() || guard.is_refill() => {}
             Answer::Admitted(_) => counters.admitted.add(1),
             Answer::Deferred(deferral) => {
                 counters.deferred.add(1);

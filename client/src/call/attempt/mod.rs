@@ -59,7 +59,7 @@ pub(crate) struct AttemptDriver {
     paced_by: PacedBy,
     next_try: NextTry,
     /// True if the ask is for prepaid calls and no caller waits for it, so that the mode has nothing to let through.
-    is_for_stock: bool,
+    is_refill: bool,
     /// Set if the caller waits in this process and can be woken.
     waiting: Option<Waiting>,
     /// Set if the client chose the last pause itself, for lack of a usable answer.
@@ -128,7 +128,7 @@ impl AttemptDriver {
             state: AttemptState::new(start),
             paced_by: PacedBy::Caller,
             next_try,
-            is_for_stock: false,
+            is_refill: false,
             waiting: None,
             local_pause: None,
             shortage_since: None,
@@ -150,8 +150,8 @@ impl AttemptDriver {
     }
 
     /// Marks the ask as one that only gets more prepaid calls, for which no caller waits. It fails in an outage.
-    pub(crate) fn for_stock(mut self) -> AttemptDriver {
-        self.is_for_stock = true;
+    pub(crate) fn for_refill(mut self) -> AttemptDriver {
+        self.is_refill = true;
         self
     }
 
@@ -184,7 +184,7 @@ impl AttemptDriver {
             let pause = pause_before(&deferral, self.deadline_at).ok_or(Error::DeadlinePassed)?;
             self.sleep(pause).await;
             if Bug::WakeTakenForGrant.is_planted()
-                && !self.is_for_stock
+                && !self.is_refill
                 && lock(&self.woken_until).is_some()
                 && let Answer::Admitted(guard) = self.go_ungated(
                     self.owner.shared.shard_of(&self.call.target),

@@ -162,7 +162,7 @@ impl AttemptDriver {
         since: Instant,
     ) -> Result<Answer, Error> {
         let shared = self.owner.shared.clone();
-        if self.is_for_stock {
+        if self.is_refill {
             return Err(Error::Unavailable {
                 message: "the mode decides each call".to_owned(),
                 may_have_happened: self.state.is_in_doubt(),
@@ -204,7 +204,7 @@ impl AttemptDriver {
 
     fn refuse(&self, why: &str) -> Error {
         let refused = &self.owner.shared.counters.refused;
-        refused.add(u64::from(!self.is_for_stock));
+        refused.add(u64::from(!self.is_refill));
         Error::Unavailable {
             message: why.to_owned(),
             may_have_happened: self.state.is_in_doubt(),

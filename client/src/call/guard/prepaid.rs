@@ -1,4 +1,4 @@
-//! Guards and prepaid grants: the guard of an ask for stock, and the end of a call that ran on such a grant.
+//! Guards and prepaid grants: the guard of an ask that refills a cache, and the end of a call that ran on such a grant.
 
 use super::{Guard, Outcome, Parts, Receipt, ResponseReceipt, Right, Settlement};
 use crate::Error;
@@ -29,7 +29,7 @@ impl Guard {
     }
 
     /// True if this is the guard of a whole prepaid grant. No caller gets one.
-    pub(crate) fn is_for_stock(&self) -> bool {
+    pub(crate) fn is_refill(&self) -> bool {
         matches!(&self.0.right, Right::Granted { grant } if grant.calls > 0)
     }
 
@@ -51,7 +51,7 @@ impl Guard {
         })
     }
 
-    /// How the usage of its grant's calls is read, if it is [for the stock](Guard::is_for_stock).
+    /// How the usage of its grant's calls is read, if it is [for the cache](Guard::is_refill).
     pub(crate) fn usage_rules(&self) -> Option<&UsageRules> {
         let Right::Granted { grant } = &self.0.right else {
             return None;
@@ -59,7 +59,7 @@ impl Guard {
         grant.usage_rules.as_deref()
     }
 
-    /// Leaves the release to a stock.
+    /// Leaves the release to a cache.
     pub(crate) fn hand_over(&mut self) {
         self.0.end = None;
     }

@@ -1,11 +1,11 @@
-//! The stock of one key with its clock, and the calls that run on it.
+//! The cache of one key with its clock, and the calls that run on it.
 
 use super::usage::{Profiles, UsageReader};
 use crate::client::Owner;
 use crate::clock::Stopwatch;
 use crate::limits::PREPAID_WARNED_TARGETS_MAX;
 use crate::lock::lock;
-use crate::prepaid::{AskId, End, Key, Permit, Refusal, Stock};
+use crate::prepaid::{AskId, End, GrantCache, Key, Permit, Refusal};
 use crate::{Call, Guard, Outcome};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,15 +18,15 @@ use weir_proto::v1::ReleaseRequest;
 /// The channel on which a waiting call gets its permit. Dropping it tells the call to ask singly.
 pub(super) type Waiter = oneshot::Sender<Permit>;
 
-/// Shared by the table, the key's keeper and its running calls.
+/// Shared by the table, the key's task and its running calls.
 pub(crate) struct HotKey {
     pub(super) owner: Arc<Owner>,
     pub(super) target: TargetName,
     key: Arc<Key>,
     clock: Stopwatch,
-    stock: Mutex<Stock<Waiter>>,
-    pub(super) wake_keeper: Notify,
-    /// The keeper drops these when it has done all that is due.
+    cache: Mutex<GrantCache<Waiter>>,
+    pub(super) wake_task: Notify,
+    /// The task drops these when it has done all that is due.
     pub(super) flushes: Mutex<Vec<oneshot::Sender<()>>>,
     profiles: Arc<Profiles>,
     /// The usage reader of the newest grant. A node, too, reads a response by the policy that it has at that time.
@@ -35,21 +35,21 @@ pub(crate) struct HotKey {
 }
 
 impl HotKey {
-    /// With a stock whose time begins now.
+    /// With a cache whose time begins now.
     pub(super) fn new(
         owner: Arc<Owner>,
         profiles: Arc<Profiles>,
         target: TargetName,
         key: Arc<Key>,
-        stock: Stock<Waiter>,
+        cache: GrantCache<Waiter>,
     ) -> HotKey {
         HotKey {
             owner,
             target,
             key,
             clock: Stopwatch::start(),
-            stock: Mutex::new(stock),
-            wake_keeper: Notify::new(),
+            cache: Mutex::new(cache),
+            wake_task: Notify::new(),
             flushes: Mutex::default(),
             profiles,
             reader: Mutex::default(),
@@ -57,20 +57,20 @@ impl HotKey {
         }
     }
 
-    /// Works on the stock. The clock is read under its lock, so that no call starts after a step has told the last start.
+    /// Works on the cache. The clock is read under its lock, so that no call starts after a step has told the last start.
     #[inline]
-    pub(super) fn with<T>(&self, work: impl FnOnce(&mut Stock<Waiter>, Micros) -> T) -> T {
-        self.with_clock(|stock, clock| work(stock, clock.elapsed_us()))
+    pub(super) fn with<T>(&self, work: impl FnOnce(&mut GrantCache<Waiter>, Micros) -> T) -> T {
+        self.with_clock(|cache, clock| work(cache, clock.elapsed_us()))
     }
 
     #[inline]
-    fn with_clock<T>(&self, work: impl FnOnce(&mut Stock<Waiter>, &Stopwatch) -> T) -> T {
-        let mut stock = lock(&self.stock);
-        let result = work(&mut stock, &self.clock);
-        let wants_poll = stock.wants_poll();
-        drop(stock);
+    fn with_clock<T>(&self, work: impl FnOnce(&mut GrantCache<Waiter>, &Stopwatch) -> T) -> T {
+        let mut cache = lock(&self.cache);
+        let result = work(&mut cache, &self.clock);
+        let wants_poll = cache.wants_poll();
+        drop(cache);
         if wants_poll {
-            self.wake_keeper.notify_one();
+            self.wake_task.notify_one();
         }
         result
     }
@@ -97,31 +97,31 @@ impl HotKey {
     /// Returns a step that has to be sent at once.
     #[inline]
     fn end(&self, permit: Permit, end: End) -> Option<ReleaseRequest> {
-        self.with_clock(|stock, clock| stock.end(permit, end, || clock.elapsed_us()))
+        self.with_clock(|cache, clock| cache.end(permit, end, || clock.elapsed_us()))
     }
 
     pub(super) fn give_back(&self, permit: Permit) {
         let _never_urgent = self.end(permit, Outcome::NotSent.into());
     }
 
-    /// Puts the guard that an ask has got into the stock.
+    /// Puts the guard that an ask has got into the cache.
     ///
     /// Returns the guard if its grant is an ordinary one, nobody wants it any more, or the usage of its calls could not be read.
-    pub(super) fn stock_up(&self, ask: AskId, mut guard: Guard) -> Option<Guard> {
+    pub(super) fn refill(&self, ask: AskId, mut guard: Guard) -> Option<Guard> {
         if let Some(rules) = guard.usage_rules() {
             let Some(reader) = self.profiles.reader(rules) else {
                 // Empty ones were in another answer of the frame, and the next grant will bring them.
                 if !rules.tables.is_empty() {
-                    self.with(|stock, now| stock.refused(ask, Refusal::Ordinary, now));
+                    self.with(|cache, now| cache.refused(ask, Refusal::Ordinary, now));
                     self.warn_once("the tables about usage in the provider's profile are too long, or too new for this client");
                 }
                 return Some(guard);
             };
             *lock(&self.reader) = Arc::new(reader);
         }
-        let is_taken = self.with(|stock, now| {
+        let is_taken = self.with(|cache, now| {
             let granted = guard.as_granted();
-            granted.is_some_and(|granted| stock.granted(ask, granted, now).is_ok())
+            granted.is_some_and(|granted| cache.granted(ask, granted, now).is_ok())
         });
         if !is_taken {
             return Some(guard);
@@ -143,18 +143,18 @@ impl HotKey {
         }
     }
 
-    /// The result resolves when the keeper has done its part.
+    /// The result resolves when the task has done its part.
     pub(super) fn flush(&self) -> oneshot::Receiver<()> {
         let (sender, flushed) = oneshot::channel();
-        self.with(Stock::flush);
+        self.with(GrantCache::flush);
         lock(&self.flushes).push(sender);
-        self.wake_keeper.notify_one();
+        self.wake_task.notify_one();
         flushed
     }
 
     /// The cluster has read a refusal in a response.
     pub(crate) fn throttled(&self) {
-        self.with(Stock::throttled);
+        self.with(GrantCache::throttled);
     }
 
     pub(crate) fn usage_reader(&self) -> Arc<UsageReader> {
@@ -196,13 +196,13 @@ impl PrepaidCall {
     }
 
     pub(crate) fn charged(&self) -> &BTreeMap<String, u64> {
-        let charged = |permit| lock(&self.key.stock).charged(permit);
+        let charged = |permit| lock(&self.key.cache).charged(permit);
         self.charged
             .get_or_init(|| self.permit.as_ref().map(charged).unwrap_or_default())
     }
 
     pub(crate) fn is_current(&self) -> bool {
-        let check = |permit| self.key.with(|stock, now| stock.check(permit, now));
+        let check = |permit| self.key.with(|cache, now| cache.check(permit, now));
         self.permit.as_ref().is_some_and(check)
     }
 

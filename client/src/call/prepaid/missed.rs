@@ -1,7 +1,7 @@
-//! A call of a hot key that has found no stock: it waits for the next grant, or sends the key's first ask.
+//! A call of a hot key that has found no cached grant: it waits for the next grant, or sends the key's first ask.
 
 use super::HotKey;
-use super::keeper::note;
+use super::task::note;
 use crate::call::CheckedCall;
 use crate::call::attempt::AttemptDriver;
 use crate::prepaid::{Ask, AskId, Costs, Miss, Permit, Refusal, WaiterId};
@@ -111,18 +111,18 @@ impl Unserved {
             let (sender, receiver) = oneshot::channel();
             let left = deadline_at.map(|at| at.saturating_duration_since(Instant::now()));
             let left = left.and_then(|it| u64::try_from(it.as_micros()).ok());
-            let joined = self.key.with(|stock, now| {
+            let joined = self.key.with(|cache, now| {
                 let deadline_at = left.map(|left| now.saturating_add(left));
-                stock.wait(place, self.costs, deadline_at, sender)
+                cache.wait(place, self.costs, deadline_at, sender)
             });
-            // Only a stock that has ended takes no waiter.
+            // Only a cache that has ended takes no waiter.
             let (id, receiver) = self.place.insert((joined?, receiver));
             place = Some(*id);
             let permit = receiver.await;
             self.place = None;
             let permit = permit.ok()?;
             // This task may have waited long for its turn to run.
-            if self.key.with(|stock, now| stock.check(&permit, now)) {
+            if self.key.with(|cache, now| cache.check(&permit, now)) {
                 return Some(permit);
             }
             self.key.owner.shared.counters.late_answers.add(1);
@@ -138,7 +138,7 @@ impl Unserved {
         let (ask, owner) = (self.first.as_ref()?, self.key.owner.clone());
         // With the call's own id, its next attempt would end the grant of all.
         let (target, request) = (self.key.target.clone(), ask.request.clone());
-        let mut checked = CheckedCall::for_stock(target, request, &owner.shared.rng);
+        let mut checked = CheckedCall::for_refill(target, request, &owner.shared.rng);
         checked.traceparent = call.traceparent.clone();
         let attempt = AttemptDriver::new(owner, Arc::new(checked), None, deadline_at);
         Some((ask.id, attempt))
@@ -152,20 +152,20 @@ impl Unserved {
         call: &Call,
         deadline_at: Option<Instant>,
     ) -> Option<Guard> {
-        match self.key.stock_up(ask, guard) {
+        match self.key.refill(ask, guard) {
             None => {
                 self.first = None;
-                let permit = self.key.with(|stock, now| stock.take(&self.costs, now))?;
+                let permit = self.key.with(|cache, now| cache.take(&self.costs, now))?;
                 Some(self.key.clone().guard(permit, call, deadline_at))
             }
-            Some(guard) if guard.is_for_stock() => {
+            Some(guard) if guard.is_refill() => {
                 guard.refund_later();
                 None
             }
             Some(guard) => {
                 if !guard.is_ungated() {
                     self.key
-                        .with(|stock, now| stock.refused(ask, Refusal::Ordinary, now));
+                        .with(|cache, now| cache.refused(ask, Refusal::Ordinary, now));
                     self.key.warn_once(
                         "the policy has `prepaid = false`, they need a slot, are below a strict priority or go through a branch, \
                          or the feature level is below 4",
@@ -181,11 +181,11 @@ impl Drop for Unserved {
     fn drop(&mut self) {
         if let Some(ask) = self.first.take() {
             self.key
-                .with(|stock, now| stock.refused(ask.id, Refusal::Failed, now));
+                .with(|cache, now| cache.refused(ask.id, Refusal::Failed, now));
         }
         if let Some((place, mut receiver)) = self.place.take() {
-            self.key.with(|stock, _| stock.leave(place));
-            // From here on, the keeper gives back a permit that it cannot send.
+            self.key.with(|cache, _| cache.leave(place));
+            // From here on, the task gives back a permit that it cannot send.
             receiver.close();
             if let Ok(permit) = receiver.try_recv() {
                 self.key.give_back(permit);

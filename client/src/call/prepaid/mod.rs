@@ -1,13 +1,13 @@
 //! Calls that start on prepaid grants, without an ask of their own.
 //!
-//! [`crate::prepaid`] keeps the books, and this is its I/O. [`Prepaid`] finds a call's [`hot_key`], on whose stock the call
-//! starts in the caller's own task. If there is no stock, the call has [`missed`]: it waits, or asks by itself. Each hot key
-//! has one task, its [`keeper`], which sends the asks and steps. The responses of its calls are read here, for their
+//! [`crate::prepaid`] keeps the books, and this is its I/O. [`Prepaid`] finds a call's [`hot_key`], on whose cache the call
+//! starts in the caller's own task. If there is no cached grant, the call has [`missed`]: it waits, or asks by itself. Each hot key
+//! has one [`task`], which sends the asks and steps. The responses of its calls are read here, for their
 //! [`usage`].
 
 mod hot_key;
-mod keeper;
 mod missed;
+mod task;
 mod usage;
 
 use self::hot_key::HotKey;
@@ -17,12 +17,12 @@ use self::usage::Profiles;
 use crate::call::CheckedCall;
 use crate::client::Owner;
 use crate::lock::lock;
-use crate::prepaid::{Costs, Key, Stock, Table};
+use crate::prepaid::{Costs, GrantCache, Key, Table};
 use crate::{Call, Guard, PrepaidStats};
 use std::sync::{Arc, Mutex};
 use tokio::time::Instant;
 
-/// The hot keys of a client and its clones. Dropping it returns their stock.
+/// The hot keys of a client and its clones. Dropping it returns their cached grants.
 pub(crate) struct Prepaid {
     table: Mutex<Table<Arc<HotKey>>>,
     profiles: Arc<Profiles>,
@@ -38,7 +38,7 @@ impl Prepaid {
         }
     }
 
-    /// Starts a call on the stock of its key. The error is `None` if it has to ask singly.
+    /// Starts a call on the cache of its key. The error is `None` if it has to ask singly.
     pub(crate) fn start(
         self: &Arc<Self>,
         owner: &Arc<Owner>,
@@ -46,17 +46,17 @@ impl Prepaid {
         deadline_at: Option<Instant>,
     ) -> Result<Guard, Option<Missed>> {
         let (key, costs) = self.hot_key(owner, call).ok_or(None)?;
-        match key.with(|stock, now| stock.start(&costs, now)) {
+        match key.with(|cache, now| cache.start(&costs, now)) {
             Ok(permit) => Ok(key.guard(permit, call, deadline_at)),
             Err(miss) => Err(Missed::of(key, costs, miss)),
         }
     }
 
-    /// Like [`Prepaid::start`], but a call that finds no stock leaves no trace.
+    /// Like [`Prepaid::start`], but a call that finds no cached grant leaves no trace.
     pub(crate) fn take(&self, call: &Call, deadline_at: Option<Instant>) -> Option<Guard> {
         let found = |(key, costs): (&Arc<HotKey>, Costs)| (key.clone(), costs);
         let (key, costs) = lock(&self.table).find("", call.terms()).ok().map(found)?;
-        let permit = key.with(|stock, now| stock.take(&costs, now))?;
+        let permit = key.with(|cache, now| cache.take(&costs, now))?;
         Some(key.guard(permit, call, deadline_at))
     }
 
@@ -74,18 +74,18 @@ impl Prepaid {
         let target = CheckedCall::new(call, &owner.shared.rng).ok()?.target;
         let key = Arc::new(Key::new("", call.terms()));
         let costs = key.costs_of("", call.terms())?;
-        let stock = Stock::new(key.clone(), &costs, 0, 0);
+        let cache = GrantCache::new(key.clone(), &costs, 0, 0);
         let hot = Arc::new(HotKey::new(
             owner.clone(),
             self.profiles.clone(),
             target,
             key.clone(),
-            stock,
+            cache,
         ));
         table.insert(unknown, key, hot.clone());
-        // A runtime that has ended drops the keeper at once, which takes this lock.
+        // A runtime that has ended drops the task at once, which takes this lock.
         drop(table);
-        keeper::spawn(hot.clone(), Arc::downgrade(self), unknown);
+        task::spawn(hot.clone(), Arc::downgrade(self), unknown);
         Some((hot, costs))
     }
 
@@ -93,10 +93,10 @@ impl Prepaid {
         lock(&self.table).entries().cloned().collect()
     }
 
-    /// Returns all stock and reports all ended calls. Resolves when that is left to the background task.
+    /// Returns all cached grants and reports all ended calls. Resolves when that is left to the background task.
     pub(crate) async fn flush(self: Arc<Self>) {
         let keys = self.keys();
-        // The last clone closes the stocks, so that their keepers end.
+        // The last clone closes the caches, so that their tasks end.
         drop(self);
         let flushed: Vec<_> = keys.into_iter().map(|key| key.flush()).collect();
         for key in flushed {
@@ -107,7 +107,7 @@ impl Prepaid {
     /// Fills in the levels.
     pub(crate) fn measure(&self, stats: &mut PrepaidStats) {
         let keys = self.keys();
-        let waiting = keys.iter().map(|it| it.with(|stock, _| stock.waiting()));
+        let waiting = keys.iter().map(|it| it.with(|cache, _| cache.waiting()));
         (stats.keys, stats.waiting) = (keys.len() as u64, waiting.sum::<usize>() as u64);
     }
 }
@@ -115,7 +115,7 @@ impl Prepaid {
 impl Drop for Prepaid {
     fn drop(&mut self) {
         for key in self.keys() {
-            key.with(Stock::close);
+            key.with(GrantCache::close);
         }
     }
 }

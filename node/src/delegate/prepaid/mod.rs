@@ -6,13 +6,13 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | `supply.rs` | The task of a hot key, which sends its asks and steps. |
+//! | `hot_key.rs` | The task of a hot key, which sends its asks and steps. |
 //! | `running.rs` | The calls that have started and are not yet released. |
 //! | `settle.rs` | Takes a release or an extension to the node that has the call, and applies it there. |
 //!
 //! # Only what is free
 //!
-//! No ask for a prepaid grant takes a place in the queue, and no call waits for one. A call that finds no stock asks singly. So
+//! No ask for a prepaid grant takes a place in the queue, and no call waits for one. A call that finds no cached grant asks singly. So
 //! while a limit binds, calls have their places, their deadlines and the reasons of their refusals as without this module.
 //!
 //! # The cap is safe whatever is lost
@@ -20,12 +20,12 @@
 //! The rules count a whole grant until this node reports less. A release that is lost, a step that is lost and a node that dies
 //! therefore leave estimates charged, and never free what was used.
 
+mod hot_key;
 mod running;
 mod settle;
-mod supply;
 
+use self::hot_key::HotKey;
 use self::running::Running;
-use self::supply::Supply;
 use super::admit::{Admitting, Permit};
 use super::seal::{Grant, PrepaidCall};
 use super::{Delegate, lock, micros};
@@ -35,7 +35,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::task::TaskTracker;
 use weir_admission::Micros;
 use weir_client::Outcome;
-use weir_client::prepaid::{self as stock, Costs, Key, Miss, Table};
+use weir_client::prepaid::{self, Costs, Key, Miss, Table};
 use weir_proto::v1;
 
 /// What a node has for prepaid calls. Its locks are taken in this order: `keys`, that of a key, `running`.
@@ -43,7 +43,7 @@ pub(super) struct Prepaid {
     /// Tells this run of the node from its earlier ones, whose calls had the same numbers.
     run: u64,
     origin: Instant,
-    keys: Mutex<Table<Arc<Supply>>>,
+    keys: Mutex<Table<Arc<HotKey>>>,
     running: Mutex<Running<Started>>,
     /// What a graceful stop waits for.
     tasks: TaskTracker,
@@ -51,10 +51,10 @@ pub(super) struct Prepaid {
     warned: Once,
 }
 
-/// A call, and the key on whose stock it has started.
+/// A call, and the key on whose cache it has started.
 struct Started {
-    supply: Arc<Supply>,
-    permit: stock::Permit,
+    hot_key: Arc<HotKey>,
+    permit: prepaid::Permit,
 }
 
 impl Prepaid {
@@ -78,7 +78,7 @@ impl Prepaid {
 }
 
 impl Admitting<'_> {
-    /// Starts the call on stock. `None` if it has to ask singly, which also tells it what may be wrong with it.
+    /// Starts the call on a cached grant. `None` if it has to ask singly, which also tells it what may be wrong with it.
     pub(super) fn start_prepaid(&self, is_never_released: bool) -> Option<Permit> {
         let (delegate, terms) = (self.delegate, &self.terms);
         let prepaid = delegate.prepaid.as_ref()?;
@@ -87,36 +87,36 @@ impl Admitting<'_> {
         if !is_allowed || self.identity.is_named() || terms.dry_run {
             return None;
         }
-        let (supply, costs) = self.supply(prepaid)?;
-        let mut state = supply.lock();
+        let (hot_key, costs) = self.hot_key(prepaid)?;
+        let mut state = hot_key.lock();
         state.caller.clone_from(self.caller);
         let mut running = lock(&prepaid.running);
         if running.is_full() && !is_never_released {
             return None;
         }
         let (at, now) = (Instant::now(), prepaid.now());
-        let permit = match state.stock.start(&costs, now) {
+        let permit = match state.cache.start(&costs, now) {
             Ok(permit) => permit,
             Err(Miss::Single | Miss::Dry) => return None,
             Err(Miss::First(ask)) => {
-                supply.ask(*ask, true);
+                hot_key.ask(*ask, true);
                 return None;
             }
         };
         delegate.metrics.prepaid.calls.inc();
         let admitted = v1::Admitted {
-            charged: state.stock.charged(&permit),
+            charged: state.cache.charged(&permit),
             would_hold: permit.would_hold().unwrap_or_default().to_owned(),
             ..v1::Admitted::default()
         };
-        let grant = state.stock.grant_of(&permit);
+        let grant = state.cache.grant_of(&permit);
         let number = if is_never_released {
-            let _no_step = state.stock.end(permit, Outcome::Ok.into(), || now);
+            let _no_step = state.cache.end(permit, Outcome::Ok.into(), || now);
             None
         } else {
-            let supply = supply.clone();
+            let hot_key = hot_key.clone();
             delegate.metrics.prepaid.running.inc();
-            Some(running.add(Started { supply, permit }, now))
+            Some(running.add(Started { hot_key, permit }, now))
         };
         drop(running);
         drop(state);
@@ -132,12 +132,12 @@ impl Admitting<'_> {
     }
 
     /// The call's key, if that is hot or becomes so now, and its costs.
-    fn supply(&self, prepaid: &Arc<Prepaid>) -> Option<(Arc<Supply>, Costs)> {
+    fn hot_key(&self, prepaid: &Arc<Prepaid>) -> Option<(Arc<HotKey>, Costs)> {
         let (delegate, terms) = (self.delegate, &self.terms);
         let scope = format!("{} {}", micros(self.send_within), self.caller.owner());
         let mut keys = lock(&prepaid.keys);
         let unknown = match keys.find(&scope, terms) {
-            Ok((supply, costs)) => return Some((supply.clone(), costs)),
+            Ok((hot_key, costs)) => return Some((hot_key.clone(), costs)),
             Err(unknown) => unknown,
         };
         // Looked at under the lock, so that a stop finds every key.
@@ -159,9 +159,9 @@ impl Admitting<'_> {
         delegate.handler.vet_ask(self.caller, ask.into()).ok()?;
         let key = Arc::new(Key::new(&scope, terms));
         let costs = key.costs_of(&scope, terms)?;
-        let supply = Supply::start(self, prepaid, (unknown, key.clone()), &costs);
-        keys.insert(unknown, key, supply.clone());
-        Some((supply, costs))
+        let hot_key = HotKey::start(self, prepaid, (unknown, key.clone()), &costs);
+        keys.insert(unknown, key, hot_key.clone());
+        Some((hot_key, costs))
     }
 
     /// Why this node cannot prepay calls like this one, whatever their policy.
@@ -208,8 +208,8 @@ impl Delegate {
     /// Lets no further call start, and has all grants returned. The calls that still run keep their estimates.
     pub(super) fn close_prepaid(&self) {
         let Some(prepaid) = &self.prepaid else { return };
-        for supply in lock(&prepaid.keys).entries() {
-            supply.lock().stock.close(prepaid.now());
+        for hot_key in lock(&prepaid.keys).entries() {
+            hot_key.lock().cache.close(prepaid.now());
         }
         let running = lock(&prepaid.running).expire(Micros::MAX);
         self.end_unreleased(running);

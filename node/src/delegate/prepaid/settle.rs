@@ -22,14 +22,14 @@ use weir_raft::NodeId;
 impl Started {
     /// Adds the call to its grant's sums. After a provider's error, returns the task that reports it.
     pub(super) fn end(self, end: End, by: Option<&Caller>) -> Option<JoinHandle<Option<()>>> {
-        let worker = self.supply.worker()?;
+        let worker = self.hot_key.worker()?;
         worker.delegate.metrics.prepaid.running.dec();
-        let mut state = self.supply.lock();
+        let mut state = self.hot_key.lock();
         // While access control is turned on or off, that may be another owner than the grant's.
         if let Some(caller) = by.filter(|it| it.owner() == state.caller.owner()) {
             state.caller.clone_from(caller);
         }
-        let step = state.stock.end(self.permit, end, || worker.prepaid.now())?;
+        let step = state.cache.end(self.permit, end, || worker.prepaid.now())?;
         Some(worker.send(step, &mut state))
     }
 }
@@ -131,9 +131,9 @@ impl Delegate {
         let caller = match by {
             Some(caller) => caller.clone(),
             None => {
-                let supply = (lock(&prepaid.running).get(number)).map(|it| it.supply.clone());
-                match supply {
-                    Ok(supply) => supply.lock().caller.clone(),
+                let hot_key = (lock(&prepaid.running).get(number)).map(|it| it.hot_key.clone());
+                match hot_key {
+                    Ok(hot_key) => hot_key.lock().caller.clone(),
                     Err(outcome) => return Ok(outcome.into()),
                 }
             }
@@ -155,7 +155,7 @@ impl Delegate {
                     .actual
                     .iter()
                     .map(|(it, units)| (it.as_str(), units));
-                let mut used = Used::new(&call.supply.key, used);
+                let mut used = Used::new(&call.hot_key.key, used);
                 if let Some(parsed) = &release.response {
                     for (dimension, _) in release.actual.iter() {
                         let counted = parsed.counted.get(dimension);

@@ -283,7 +283,7 @@ async fn spend_is_not_handed_to_a_node_that_keeps_none() {
     gate.admitted(&mut call).await;
     let none = cluster.add(|config| config.history.spend_days = 0).await;
     none.unwrap();
-    let keeper = cluster.add(|_| {}).await.unwrap();
+    let added = cluster.add(|_| {}).await.unwrap();
     cluster.settled(PATIENCE).await.unwrap();
     cluster.remove(NodeId(1), PATIENCE).await.unwrap();
 
@@ -293,7 +293,7 @@ async fn spend_is_not_handed_to_a_node_that_keeps_none() {
         from_day: yesterday.to_string(),
         ..Default::default()
     };
-    let mut service = SpendServiceClient::new(channel(&cluster, keeper));
+    let mut service = SpendServiceClient::new(channel(&cluster, added));
     let spend = service.read_spend(query).await.unwrap().into_inner();
     assert_eq!((spend.micro_usd, spend.calls), (3000, 1));
     cluster.shutdown().await;

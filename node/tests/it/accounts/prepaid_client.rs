@@ -64,7 +64,7 @@ async fn the_ledger_has_every_call_and_a_budget_is_used_to_its_end() {
         call.cost_max("output", 50).deadline(PATIENCE)
     };
     let used = &[("input", 90), ("output", 20)];
-    // The tier has 2,000 calls. One that is turned away while others hold stock finds room when that is back.
+    // The tier has 2,000 calls. One that is turned away while others hold prepaid grants finds room when those are back.
     let mut sent = flood(prepaying(&cluster), call, |_| true, used).await.len();
     while let Ok(guard) = gate.client.admit_wait(&call()).await {
         guard.settle(Outcome::Ok, used.to_vec()).await.unwrap();

@@ -165,7 +165,7 @@ async fn release_twice(nodes: &[Caller; 2], calls: &[Value]) -> u64 {
 }
 
 #[tokio::test]
-async fn several_threads_share_a_stock_and_book_each_call_once() {
+async fn several_threads_share_a_cache_and_book_each_call_once() {
     let cluster = start_configured(3, OPEN, |config| {
         (config.http.prepaid, config.http.ungated_after_ms) = (true, 3_600_000);
         (config.threads.count, config.threads.shards) = (4, 1);
@@ -218,7 +218,7 @@ async fn checks_at_all_nodes_get_a_quota_to_its_last_call_and_no_more() {
 }
 
 #[tokio::test]
-async fn stock_serves_only_a_principal_that_may_still_call() {
+async fn a_cache_serves_only_a_principal_that_may_still_call() {
     let cluster = start_prepaid(1, OPEN).await;
     let ops = secure(&cluster).await;
     add(&ops, "other", Role::Client, "*", None).await;
@@ -247,7 +247,7 @@ async fn stock_serves_only_a_principal_that_may_still_call() {
 }
 
 #[tokio::test]
-async fn a_node_that_stops_returns_its_stock_and_running_calls_keep_their_estimates() {
+async fn a_node_that_stops_returns_its_cached_grants_and_running_calls_keep_their_estimates() {
     let mut cluster = start_prepaid(3, OPEN).await;
     let id = follower(&cluster);
     let [node, other] = [id, leader(&cluster)].map(|it| Caller::of(&cluster, it));
@@ -270,7 +270,7 @@ async fn a_node_that_stops_returns_its_stock_and_running_calls_keep_their_estima
 }
 
 #[tokio::test]
-async fn a_429_stops_the_stock_and_holds_the_target() {
+async fn a_429_stops_the_cache_and_holds_the_target() {
     let keys = "
         priority = [{ name = 'high', weight = 1 }]
         limit = [
@@ -318,7 +318,7 @@ async fn calls_ask_singly_without_the_setting_and_where_they_need_a_slot() {
 }
 
 #[tokio::test]
-async fn envoy_starts_and_ends_its_calls_on_stock() {
+async fn envoy_starts_and_ends_its_calls_on_cached_grants() {
     let cluster = start_prepaid(1, OPEN).await;
     let id = leader(&cluster);
     let envoy = RateLimitServiceClient::new(channel(&cluster, id));

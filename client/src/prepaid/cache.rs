@@ -12,25 +12,25 @@ use std::sync::Arc;
 use weir_admission::Micros;
 use weir_proto::v1::{self, ReleaseRequest};
 
-/// Why a call has not started on the stock. It may always ask singly instead.
+/// Why a call has not started on the cache. It may always ask singly instead.
 #[derive(Debug)]
 pub enum Miss {
     /// No grant is coming for the call.
     Single,
-    /// A grant is coming, for which it may [wait](Stock::wait).
+    /// A grant is coming, for which it may [wait](GrantCache::wait).
     Dry,
     /// It is not known yet whether the call's key is prepaid. The call should send this ask, which has its costs, in
     /// place of its own. If the answer is an ordinary grant, that is the call's. If it is prepaid, the call
-    /// [takes](Stock::take) its part.
+    /// [takes](GrantCache::take) its part.
     First(Box<Ask>),
 }
 
-/// What the owner of a stock has to do.
+/// What the owner of a cache has to do.
 #[derive(Debug)]
 pub enum Action<W> {
     /// Send this ask.
     Ask(Ask),
-    /// Give up the place or grant of this ask. The stock expects no answer.
+    /// Give up the place or grant of this ask. The cache expects no answer.
     Cancel(AskId),
     /// Send this step. It is safe to repeat.
     Step(ReleaseRequest),
@@ -42,8 +42,8 @@ pub enum Action<W> {
 
 /// The prepaid grants of one key, the asks for more, and the calls that wait for them, each of which has a `W`.
 ///
-/// Call [`Stock::poll`] at the time that it last returned, and whenever [`Stock::wants_poll`] says so after another method.
-pub struct Stock<W> {
+/// Call [`GrantCache::poll`] at the time that it last returned, and whenever [`GrantCache::wants_poll`] says so after another method.
+pub struct GrantCache<W> {
     key: Arc<Key>,
     demand: Demand,
     asks: Asks,
@@ -57,11 +57,11 @@ pub struct Stock<W> {
     is_closed: bool,
 }
 
-impl<W> Stock<W> {
+impl<W> GrantCache<W> {
     /// Begins without grants, for a key that has just become hot by a call with the costs `first`. `margin` is the time
     /// that a call may take from its start until it is sent; ask for a reply window that includes it.
-    pub fn new(key: Arc<Key>, first: &Costs, margin: Micros, now: Micros) -> Stock<W> {
-        Stock {
+    pub fn new(key: Arc<Key>, first: &Costs, margin: Micros, now: Micros) -> GrantCache<W> {
+        GrantCache {
             key,
             demand: Demand::new(first, now),
             asks: Asks::default(),
@@ -77,7 +77,7 @@ impl<W> Stock<W> {
     /// Starts a call, and counts it as demand.
     ///
     /// # Errors
-    /// If there is no stock for it, or others wait.
+    /// If there is no cached grant for it, or others wait.
     #[inline]
     pub fn start(&mut self, costs: &Costs, now: Micros) -> Result<Permit, Miss> {
         let lack = match self.try_take(costs, now) {
@@ -104,7 +104,7 @@ impl<W> Stock<W> {
         Err(Miss::Dry)
     }
 
-    /// Like [`Stock::start`], but a call that finds no stock leaves no trace.
+    /// Like [`GrantCache::start`], but a call that finds no cached grant leaves no trace.
     pub fn take(&mut self, costs: &Costs, now: Micros) -> Option<Permit> {
         self.try_take(costs, now).ok()
     }
@@ -126,9 +126,9 @@ impl<W> Stock<W> {
     }
 
     /// Lets a call wait after [`Miss::Dry`]. One whose permit came too late for it returns to its `place`. `None` if the
-    /// stock is closed.
+    /// cache is closed.
     ///
-    /// The stock does not watch the deadline. It only sends the call away if the cluster expects no grant until then.
+    /// The cache does not watch the deadline. It only sends the call away if the cluster expects no grant until then.
     pub fn wait(
         &mut self,
         place: Option<WaiterId>,
@@ -168,7 +168,7 @@ impl<W> Stock<W> {
     }
 
     /// Ends a call. After a 429, or a response that is an error, this returns a step to send at once. If the cluster reads
-    /// a refusal in a response that did not look like one, call [`Stock::throttled`].
+    /// a refusal in a response that did not look like one, call [`GrantCache::throttled`].
     ///
     /// Most ends need no time, so they do not call `now`.
     #[must_use = "the step has to be sent"]
@@ -240,14 +240,14 @@ impl<W> Stock<W> {
         }
     }
 
-    /// Returns the stock, and has the key's calls ask singly for so long.
+    /// Returns the cached grants, and has the key's calls ask singly for so long.
     pub fn pause(&mut self, pause: Micros, now: Micros) {
         self.asks.pause(now.saturating_add(pause));
         self.cancel_asks();
         self.grants.close_all(now);
     }
 
-    /// Returns the stock, and reports all calls that have ended. Asks stay in the queue only for calls that wait.
+    /// Returns the cached grants, and reports all calls that have ended. Asks stay in the queue only for calls that wait.
     pub fn flush(&mut self, now: Micros) {
         self.grants.flush(now);
         self.has_news = true;
@@ -256,7 +256,7 @@ impl<W> Stock<W> {
         }
     }
 
-    /// Returns the stock, and never asks again. Calls that have started may still be sent, and it ends with the last of them.
+    /// Returns the cached grants, and never asks again. Calls that have started may still be sent, and it ends with the last of them.
     pub fn close(&mut self, now: Micros) {
         self.is_closed = true;
         self.pause(0, now);
@@ -267,12 +267,12 @@ impl<W> Stock<W> {
         self.has_news = true;
     }
 
-    /// True if [`Stock::poll`] should be called now. Says so only once.
+    /// True if [`GrantCache::poll`] should be called now. Says so only once.
     pub fn wants_poll(&mut self) -> bool {
         std::mem::take(&mut self.has_news) | std::mem::take(&mut self.grants.has_news)
     }
 
-    /// Appends what is due to `actions`, and returns when to call again. `None` if the stock has ended: remove its key.
+    /// Appends what is due to `actions`, and returns when to call again. `None` if the cache has ended: remove its key.
     pub fn poll(&mut self, now: Micros, actions: &mut Vec<Action<W>>) -> Option<Micros> {
         self.serve_waiters(now, actions);
         while let Some(step) = self.grants.next_step(&self.key, now) {
@@ -331,13 +331,13 @@ impl<W> Stock<W> {
             return Some(self.asks.not_before());
         }
         let (wanted, size) = self.asks.plan(&self.demand, self.waiters.len() as u64, now);
-        let (in_stock, stale_at) = self.grants.supply(self.asks.lead(), now);
-        while in_stock + self.asks.expected_calls() < wanted && self.asks.has_room() {
+        let (cached, stale_at) = self.grants.available(self.asks.lead(), now);
+        while cached + self.asks.expected_calls() < wanted && self.asks.has_room() {
             let ask = self.asks.send(&self.key, size, self.demand.mean(), now);
             actions.push(Action::Ask(ask));
         }
         if self.asks.has_room() {
-            self.spare = (in_stock + self.asks.expected_calls()).saturating_sub(wanted) + 1;
+            self.spare = (cached + self.asks.expected_calls()).saturating_sub(wanted) + 1;
         }
         let quiet_at = Some(self.demand.busy_until()).filter(|at| now < *at);
         stale_at.into_iter().chain(quiet_at).min()

@@ -1,11 +1,11 @@
-//! The task of one hot key: it sends the asks and steps that its stock calls for, and answers the calls that wait.
+//! The task of one hot key: it sends the asks and steps that its cache calls for, and answers the calls that wait.
 
 use super::hot_key::Waiter;
 use super::{HotKey, Prepaid};
 use crate::call::CheckedCall;
 use crate::call::attempt::AttemptDriver;
 use crate::lock::lock;
-use crate::prepaid::{Action, Ask, AskId, Refusal, Stock, Unknown};
+use crate::prepaid::{Action, Ask, AskId, GrantCache, Refusal, Unknown};
 use crate::{Deferral, Guard};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -13,7 +13,10 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::task::{AbortHandle, JoinSet};
 
-struct Keeper {
+/// The name of this module in log filters, as it was released.
+const LOG: &str = "weir_client::call::prepaid::keeper";
+
+struct KeyTask {
     key: Arc<HotKey>,
     table: Weak<Prepaid>,
     entry: Unknown,
@@ -25,10 +28,10 @@ struct Keeper {
     flushes: Vec<oneshot::Sender<()>>,
 }
 
-/// Starts the keeper of a key that was inserted into `table` as `entry`.
+/// Starts the task of a key that was inserted into `table` as `entry`.
 pub(super) fn spawn(key: Arc<HotKey>, table: Weak<Prepaid>, entry: Unknown) {
     let runtime = key.owner.shared.runtime.clone();
-    let keeper = Keeper {
+    let task = KeyTask {
         key,
         table,
         entry,
@@ -37,10 +40,10 @@ pub(super) fn spawn(key: Arc<HotKey>, table: Weak<Prepaid>, entry: Unknown) {
         actions: Vec::new(),
         flushes: Vec::new(),
     };
-    runtime.spawn(keeper.run());
+    runtime.spawn(task.run());
 }
 
-impl Keeper {
+impl KeyTask {
     async fn run(mut self) {
         loop {
             self.flushes.append(&mut lock(&self.key.flushes));
@@ -58,17 +61,17 @@ impl Keeper {
                         self.asks.remove(&ask);
                     }
                 }
-                () = self.key.wake_keeper.notified() => {}
+                () = self.key.wake_task.notified() => {}
                 () = tokio::time::sleep(pause) => {}
             }
         }
         self.tasks.shutdown().await;
     }
 
-    /// Does what is due. Returns the time until more is, or `None` if the stock has ended.
+    /// Does what is due. Returns the time until more is, or `None` if the cache has ended.
     fn act(&mut self) -> Option<Duration> {
         let (key, actions) = (&self.key, &mut self.actions);
-        let pause = key.with(|stock, now| Some(stock.poll(now, actions)?.saturating_sub(now)));
+        let pause = key.with(|cache, now| Some(cache.poll(now, actions)?.saturating_sub(now)));
         for action in actions.drain(..) {
             match action {
                 Action::Ask(ask) => {
@@ -89,12 +92,12 @@ impl Keeper {
     }
 }
 
-impl Drop for Keeper {
-    /// Also if the runtime ends: no call may wait for a keeper that is gone.
+impl Drop for KeyTask {
+    /// Also if the runtime ends: no call may wait for a task that is gone.
     fn drop(&mut self) {
-        self.key.with(|stock, now| {
-            Stock::close(stock, now);
-            stock.poll(now, &mut self.actions)
+        self.key.with(|cache, now| {
+            GrantCache::close(cache, now);
+            cache.poll(now, &mut self.actions)
         });
         if let Some(prepaid) = self.table.upgrade() {
             let _entry = lock(&prepaid.table).remove(self.entry);
@@ -105,29 +108,29 @@ impl Drop for Keeper {
 /// Asks until there is a grant or none can be had.
 async fn send(key: Arc<HotKey>, Ask { id, request }: Ask) -> AskId {
     let owner = key.owner.clone();
-    let call = CheckedCall::for_stock(key.target.clone(), request, &owner.shared.rng);
-    let attempt = AttemptDriver::new(owner, Arc::new(call), None, None).for_stock();
+    let call = CheckedCall::for_refill(key.target.clone(), request, &owner.shared.rng);
+    let attempt = AttemptDriver::new(owner, Arc::new(call), None, None).for_refill();
     let refusal = match attempt.wait_with(|it| note(&key, id, it)).await {
         // The policy has changed since the first ask. No call has exactly these costs.
         Ok(guard) => key
-            .stock_up(id, guard)
+            .refill(id, guard)
             .map(Guard::refund_later)
             .map(|()| Refusal::Ordinary),
         Err(error) => {
-            tracing::debug!(target_name = %key.target, %error, "no prepaid grant, so calls ask singly");
+            tracing::debug!(target: LOG, target_name = %key.target, %error, "no prepaid grant, so calls ask singly");
             Some(Refusal::Failed)
         }
     };
     if let Some(refusal) = refusal {
-        key.with(|stock, now| stock.refused(id, refusal, now));
+        key.with(|cache, now| cache.refused(id, refusal, now));
     }
     id
 }
 
-/// Tells the stock of a deferral by the cluster.
+/// Tells the cache of a deferral by the cluster.
 pub(super) fn note(key: &HotKey, ask: AskId, deferral: &Deferral) {
     if !deferral.is_local() {
         let earliest_in = u64::try_from(deferral.earliest_in.as_micros()).unwrap_or(u64::MAX);
-        key.with(|stock, now| stock.deferred(ask, earliest_in, now));
+        key.with(|cache, now| cache.deferred(ask, earliest_in, now));
     }
 }

@@ -1,4 +1,4 @@
-//! The stock of one hot key, and its task, which sends the asks and steps that the stock calls for.
+//! The cache of one hot key, and its task, which sends the asks and steps that the cache calls for.
 
 use super::Prepaid;
 use crate::access::Caller;
@@ -17,14 +17,17 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
-use weir_client::prepaid::{Action, Ask, Costs, Granted, Key, Refusal, Stock, Unknown};
+use weir_client::prepaid::{Action, Ask, Costs, GrantCache, Granted, Key, Refusal, Unknown};
 use weir_proto::call::{Cancel, Release};
 use weir_proto::convert::admit;
 use weir_proto::error::WireError;
 use weir_proto::v1::{self, admit_response::Decision};
 
+/// The name of this module in log filters, as it was released.
+const LOG: &str = "weir_node::delegate::prepaid::supply";
+
 /// A hot key.
-pub(super) struct Supply {
+pub(super) struct HotKey {
     /// Weak, because the delegate has its keys.
     delegate: Weak<Delegate>,
     pub(super) key: Arc<Key>,
@@ -37,14 +40,14 @@ pub(super) struct Supply {
 
 pub(super) struct State {
     /// No call waits in it.
-    pub(super) stock: Stock<Infallible>,
+    pub(super) cache: GrantCache<Infallible>,
     /// The newest, in whose name asks and steps are sent. So a token that is replaced loses no step.
     pub(super) caller: Caller,
     /// Cancelled once the step with the newest 429 has been delivered.
     refusal_told: CancellationToken,
 }
 
-/// The state of a key. Wakes the key's task at its end, if the stock has work for that.
+/// The state of a key. Wakes the key's task at its end, if the cache has work for that.
 pub(super) struct Locked<'a>(MutexGuard<'a, State>, &'a Notify);
 
 impl Deref for Locked<'_> {
@@ -63,7 +66,7 @@ impl DerefMut for Locked<'_> {
 
 impl Drop for Locked<'_> {
     fn drop(&mut self) {
-        if self.0.stock.wants_poll() {
+        if self.0.cache.wants_poll() {
             self.1.notify_one();
         }
     }
@@ -74,36 +77,36 @@ impl Drop for Locked<'_> {
 pub(super) struct Worker {
     pub(super) delegate: Arc<Delegate>,
     pub(super) prepaid: Arc<Prepaid>,
-    supply: Arc<Supply>,
+    hot_key: Arc<HotKey>,
 }
 
-impl Supply {
+impl HotKey {
     /// For the key of a call, which has the costs `first`. Its task removes it from the table in the end.
     pub(super) fn start(
         call: &Admitting<'_>,
         prepaid: &Prepaid,
         (entry, key): (Unknown, Arc<Key>),
         first: &Costs,
-    ) -> Arc<Supply> {
-        let stock = Stock::new(key.clone(), first, micros(call.send_within), prepaid.now());
+    ) -> Arc<HotKey> {
+        let cache = GrantCache::new(key.clone(), first, micros(call.send_within), prepaid.now());
         let (caller, refusal_told) = (call.caller.clone(), CancellationToken::new());
         refusal_told.cancel();
-        let supply = Arc::new(Supply {
+        let hot_key = Arc::new(HotKey {
             delegate: Arc::downgrade(call.delegate),
             key,
             watch: call.watch.clone(),
             margin: call.send_within,
             state: Mutex::new(State {
-                stock,
+                cache,
                 caller,
                 refusal_told,
             }),
             news: Notify::new(),
         });
-        if let Some(worker) = supply.worker() {
+        if let Some(worker) = hot_key.worker() {
             worker.spawn(worker.clone().keep(entry));
         }
-        supply
+        hot_key
     }
 
     pub(super) fn lock(&self) -> Locked<'_> {
@@ -116,7 +119,7 @@ impl Supply {
         Some(Worker {
             prepaid: delegate.prepaid.clone()?,
             delegate,
-            supply: self.clone(),
+            hot_key: self.clone(),
         })
     }
 
@@ -135,26 +138,26 @@ impl Worker {
     }
 
     fn context(&self, within: Duration) -> Context {
-        self.delegate.context(&self.supply.lock().caller, within)
+        self.delegate.context(&self.hot_key.lock().caller, within)
     }
 
     async fn keep(self, entry: Unknown) {
         self.delegate.metrics.prepaid.keys.inc();
         let mut actions = Vec::new();
         loop {
-            let due_at = (self.supply.lock().stock).poll(self.prepaid.now(), &mut actions);
+            let due_at = (self.hot_key.lock().cache).poll(self.prepaid.now(), &mut actions);
             for action in actions.drain(..) {
                 match action {
-                    Action::Ask(ask) => self.supply.ask(ask, false),
-                    Action::Step(step) => drop(self.send(step, &mut self.supply.lock())),
-                    // It has no place to give up, and its task gives back a grant that the stock no longer takes.
+                    Action::Ask(ask) => self.hot_key.ask(ask, false),
+                    Action::Step(step) => drop(self.send(step, &mut self.hot_key.lock())),
+                    // It has no place to give up, and its task gives back a grant that the cache no longer takes.
                     Action::Cancel(_) => {}
                     Action::Start(nobody, _) | Action::AskSingly(nobody) => match nobody {},
                 }
             }
             let Some(due_at) = due_at else { break };
             let due_at = self.prepaid.origin + Duration::from_micros(due_at);
-            let _is_due = timeout_at(due_at, self.supply.news.notified()).await;
+            let _is_due = timeout_at(due_at, self.hot_key.news.notified()).await;
         }
         lock(&self.prepaid.keys).remove(entry);
         self.delegate.metrics.prepaid.keys.dec();
@@ -168,19 +171,19 @@ impl Worker {
             admission_id: identity.id,
             // It never gets a place in the queue.
             deadline_us: 1,
-            answer_within_us: micros(self.least_window() + self.supply.watch.own_delay()),
+            answer_within_us: micros(self.least_window() + self.hot_key.watch.own_delay()),
             ..request
         };
         let mut may_have_grant = false;
         let obtained = self.obtain(&request, is_first, &mut may_have_grant).await;
         let is_taken = match obtained {
             Ok((mut granted, began_at)) => {
-                let (mut state, now) = (self.supply.lock(), self.prepaid.now());
+                let (mut state, now) = (self.hot_key.lock(), self.prepaid.now());
                 granted.late_us = micros(began_at.elapsed());
-                state.stock.granted(id, granted, now).is_ok()
+                state.cache.granted(id, granted, now).is_ok()
             }
             Err(refusal) => {
-                (self.supply.lock().stock).refused(id, refusal, self.prepaid.now());
+                (self.hot_key.lock().cache).refused(id, refusal, self.prepaid.now());
                 false
             }
         };
@@ -191,9 +194,9 @@ impl Worker {
         }
     }
 
-    /// The reply window that leaves a caller its time. The stock allows for a clock that is a twelfth slow.
+    /// The reply window that leaves a caller its time. The cache allows for a clock that is a twelfth slow.
     fn least_window(&self) -> Duration {
-        self.supply.margin * 12 / 11
+        self.hot_key.margin * 12 / 11
     }
 
     /// A grant whose start has come, and the earliest time at which its reply window may have begun. Sets `may_have_grant` unless the
@@ -250,7 +253,7 @@ impl Worker {
     }
 
     async fn decide(&self, request: v1::AdmitRequest) -> Result<Option<Decision>, WireError> {
-        let (watch, asked_at) = (&self.supply.watch, Instant::now());
+        let (watch, asked_at) = (&self.hot_key.watch, Instant::now());
         let context = self.context(watch.patience(false));
         let decided = self.delegate.handler.admit(&context, request.into());
         let response = admit::write(Box::pin(decided).await?);
@@ -317,7 +320,7 @@ impl Worker {
             self.delegate.metrics.prepaid.lost_steps.inc();
             let kind = "a prepaid grant cannot be settled, so its estimate stays charged";
             if self.delegate.warned.is_due(kind) {
-                tracing::warn!(target_name = self.supply.key.target(), why, "{kind}");
+                tracing::warn!(target: LOG, target_name = self.hot_key.key.target(), why, "{kind}");
             }
         };
         let Ok(_room) = self.delegate.later.try_acquire() else {
