@@ -1,6 +1,6 @@
 //! What is recorded of an operation, and its bytes.
 
-use super::tape::{Reader, Tape};
+use super::buffer::{EventBuffer, Reader};
 use crate::limits::{CLOCK_ASKS_FROM, FIRST_ASK_IN_STRIDES};
 use std::collections::BTreeMap;
 use std::hash::BuildHasher;
@@ -132,8 +132,8 @@ pub(crate) fn limit_of(rejected: &Rejected) -> Option<&LimitName> {
     }
 }
 
-/// Each method writes one event of the entry that [`Tape::begin`] has named.
-impl Tape {
+/// Each method writes one event of the entry that [`EventBuffer::begin`] has named.
+impl EventBuffer {
     /// An ask at this `offset` of its entry, which was refused if it has no `outcome`.
     pub(super) fn ask(&mut self, ask: &Admit, offset: u32, outcome: Option<&AdmitOutcome>) {
         self.byte(ASK);

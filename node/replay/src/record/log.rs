@@ -1,6 +1,6 @@
 //! The recording of one target, and which operations enter it.
 
-use super::tape::{Position, Tape};
+use super::buffer::{EventBuffer, Position};
 use crate::limits::{BYTES_MAX, EVENTS_MAX, REPEATS_PART};
 use weir_admission::{
     AdminOperation, AdminOutcome, Admit, AdmitOutcome, CancelOutcome, ExtendOutcome, GrantId,
@@ -21,9 +21,9 @@ pub(crate) struct Marks {
 
 #[derive(Debug)]
 pub(super) struct Log {
-    pub(super) calls: Tape,
+    pub(super) calls: EventBuffer,
     /// Repeated asks and heartbeats. They only tell whether a caller is still there.
-    pub(super) repeats: Tape,
+    pub(super) repeats: EventBuffer,
     pub(super) marks: Marks,
     /// Tickets are numbered upwards, so this tells a call that begins to wait from one that asks again. The number of an ask
     /// does not.
@@ -37,11 +37,11 @@ pub(super) struct Log {
 impl Log {
     /// A log that lacks the events up to `lost_until`.
     pub(super) fn new(lost_until: Option<Micros>) -> Log {
-        let mut calls = Tape::new();
+        let mut calls = EventBuffer::new();
         calls.lost_until = lost_until;
         Log {
             calls,
-            repeats: Tape::new(),
+            repeats: EventBuffer::new(),
             marks: Marks::default(),
             newest_ticket: None,
             until: 0,
@@ -56,9 +56,9 @@ impl Log {
 
     /// Drops what exceeds the bounds of a target.
     pub(super) fn trim(&mut self) {
-        for (tape, part) in [(&mut self.calls, 1), (&mut self.repeats, REPEATS_PART)] {
-            while (tape.size() > BYTES_MAX / part || tape.events() > EVENTS_MAX / part)
-                && tape.drop_oldest()
+        for (buffer, part) in [(&mut self.calls, 1), (&mut self.repeats, REPEATS_PART)] {
+            while (buffer.size() > BYTES_MAX / part || buffer.events() > EVENTS_MAX / part)
+                && buffer.drop_oldest()
             {}
         }
     }
@@ -149,8 +149,8 @@ impl Log {
             AdmitOutcome::Deferred(deferred)
                 if ask.ask > 1 && deferred.ticket <= self.newest_ticket =>
             {
-                let tape = self.repeats.begin(at);
-                tape.repeat(ask, deferred.retry_in, deferred.limit.as_ref());
+                let buffer = self.repeats.begin(at);
+                buffer.repeat(ask, deferred.retry_in, deferred.limit.as_ref());
             }
             AdmitOutcome::Deferred(deferred) => {
                 self.newest_ticket = self.newest_ticket.max(deferred.ticket);

@@ -1,8 +1,8 @@
 //! Keeps the recent calls of each target in memory.
 //!
 //! This is on the path of every call, so it does as little as it can. It remembers nothing about single calls: each operation
-//! becomes an `event` of a few dozen bytes at the end of a `tape`, without an allocation, and only a replay joins them. A
-//! target's `log` has two tapes, so that the repeated asks of waiting calls cannot displace arrivals.
+//! becomes an `event` of a few dozen bytes at the end of a `buffer`, without an allocation, and only a replay joins them. A
+//! target's `log` has two buffers, so that the repeated asks of waiting calls cannot displace arrivals.
 //!
 //! # Invariants
 //!
@@ -10,15 +10,15 @@
 //!   missing: after an entry with an unknown outcome, and in a new term, before which another node may have led.
 //! - While the node is over its bound, the largest log shrinks. So a busy target displaces only itself, until all are equal.
 
+mod buffer;
 pub(crate) mod event;
 mod log;
-mod tape;
 
 pub(crate) use self::log::Marks;
 
+use self::buffer::{Chunk, Reader};
 use self::event::Event;
 use self::log::Log;
-use self::tape::{Chunk, Reader};
 use crate::limits::SPAN_MAX;
 use std::collections::{BTreeMap, BTreeSet};
 use weir_admission::{Micros, Operation, Outcome, Refusal, ShardId, Stamp, TargetName};

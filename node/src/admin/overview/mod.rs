@@ -4,7 +4,7 @@
 //! from a *summary* of each shard, which all readers share:
 //!
 //! 1. `lead` confirms with a quorum which shards this node leads.
-//! 2. The `shelf` has their summaries. It makes one only for a reader, and again only after a pause that grows with its cost.
+//! 2. The `cache` has their summaries. It makes one only for a reader, and again only after a pause that grows with its cost.
 //!    Changes by operators are put in at once.
 //! 3. A summary is made in one `pass` over the shard, which counts its work and lets admissions go on between slices. What it
 //!    keeps of each target is up to its `subject`: `targets` (with `condition` and `trend`), `tenant`, or `budgets`.
@@ -16,12 +16,12 @@
 
 mod brief;
 mod budgets;
+mod cache;
 mod condition;
 mod lead;
 pub(crate) mod merge;
 mod pass;
 pub(crate) mod select;
-mod shelf;
 mod subject;
 mod targets;
 mod tenant;
@@ -31,13 +31,13 @@ mod trend;
 
 pub(crate) use self::brief::abridge;
 pub(crate) use self::budgets::Query as BudgetsQuery;
-pub(super) use self::shelf::Change;
+pub(super) use self::cache::Change;
 pub(crate) use self::targets::{Query as OverviewQuery, add_totals};
 pub(crate) use self::tenant::Query as TenantQuery;
 
 use self::budgets::Budgets;
+use self::cache::SummaryCache;
 use self::lead::Leaderships;
-use self::shelf::Shelf;
 use self::targets::Targets;
 use self::tenant::Tenant;
 use crate::limits::SELECT_INLINE_MAX;
@@ -49,9 +49,9 @@ use weir_raft::Groups;
 #[derive(Clone, Default)]
 pub(super) struct Summaries {
     leaderships: Leaderships,
-    targets: Shelf<Targets>,
-    tenants: Shelf<Tenant>,
-    budgets: Shelf<Budgets>,
+    targets: SummaryCache<Targets>,
+    tenants: SummaryCache<Tenant>,
+    budgets: SummaryCache<Budgets>,
 }
 
 impl Summaries {

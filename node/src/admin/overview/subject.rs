@@ -11,7 +11,7 @@ pub(super) trait Subject: Clone + Ord + Send + Sync + 'static {
     /// What it keeps of one target.
     type Entry: Send + Sync + 'static;
 
-    /// A summary is made again after this many times the work of all on its shelf.
+    /// A summary is made again after this many times the work of all in its cache.
     const PAUSE_FACTOR: u64;
     /// True if entries have rates. The first summary is then followed by a second as soon as possible.
     const HAS_RATES: bool = false;

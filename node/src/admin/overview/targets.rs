@@ -1,10 +1,10 @@
 //! The overview: one row for each target.
 
 use super::aside;
+use super::cache::coverage;
 use super::condition::{condition, fullest, held_for, shared, used_ppm};
 use super::pass::{Pass, work_of_view};
 use super::select::{Search, Window};
-use super::shelf::coverage;
 use super::subject::{Listed, Subject};
 use super::trend::{Counters, Trend};
 use crate::access::{Caller, Method};

@@ -4,10 +4,10 @@
 //! it. The rows of a page are read anew for each request.
 
 use super::aside;
+use super::cache::{Summary, coverage};
 use super::condition::write_calendar;
 use super::pass::{Pass, work_of_quota, work_of_view};
 use super::select::{Search, Window};
-use super::shelf::{Summary, coverage};
 use super::subject::{Listed, Subject};
 use crate::access::{Caller, Method};
 use crate::admin::Admin;

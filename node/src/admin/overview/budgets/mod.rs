@@ -11,8 +11,8 @@ pub(super) use self::survey::Budgets;
 
 use self::book::{Account, Book, Counts};
 use super::aside;
+use super::cache::coverage;
 use super::select::Window;
-use super::shelf::coverage;
 use crate::access::{Caller, Method};
 use crate::admin::Admin;
 use crate::limits::SUMMARY_PAGE;

@@ -1,4 +1,4 @@
-//! `rows` drives the real rules by hand; `shelf` needs a node that leads.
+//! `rows` drives the real rules by hand; `cache` needs a node that leads.
 
+mod cache;
 mod rows;
-mod shelf;

@@ -1,9 +1,9 @@
 //! When summaries are made, with a subject that claims to be very costly.
 
 use crate::admin::overview::Change;
+use crate::admin::overview::cache::SummaryCache;
 use crate::admin::overview::lead::Leaderships;
 use crate::admin::overview::pass::Pass;
-use crate::admin::overview::shelf::Shelf;
 use crate::admin::overview::subject::Subject;
 use crate::dev::{Cluster, ClusterOptions};
 use crate::request::shards::Shards;
@@ -33,7 +33,7 @@ impl Subject for Costly {
 
 struct Leader {
     shards: Shards,
-    shelf: Shelf<Costly>,
+    cache: SummaryCache<Costly>,
 }
 
 impl Leader {
@@ -51,13 +51,13 @@ impl Leader {
             .submit(ShardId(0), vec![put], None)
             .await
             .unwrap();
-        self.shelf.note(&change);
+        self.cache.note(&change);
     }
 
     async fn looks(&self, subject: u8) -> Result<Vec<u32>, WireError> {
         let leads = Leaderships::default().confirm(&self.shards, None).await;
         let subject = Costly(subject);
-        let summaries = self.shelf.read(&self.shards, &subject, leads).await?;
+        let summaries = self.cache.read(&self.shards, &subject, leads).await?;
         Ok(summaries[0].entries.iter().map(|it| it.entry).collect())
     }
 
@@ -84,7 +84,7 @@ async fn a_costly_summary_is_shared_and_only_amended() {
     cluster.ready(Duration::from_secs(40)).await.unwrap();
     let leader = Leader {
         shards: cluster.shards(NodeId(1)).unwrap().clone(),
-        shelf: Shelf::default(),
+        cache: SummaryCache::default(),
     };
     leader.put("a").await;
     leader.put("c").await;

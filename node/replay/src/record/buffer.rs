@@ -16,7 +16,7 @@ const ENTRY: u8 = 0;
 /// Set in the first byte of a reference. A name that is spelt out begins with its length less one.
 const REFERENCE: u8 = 0x80;
 const RECENT_NAMES: usize = 128;
-/// Room for the event that fills a chunk. Only unusually long ones make the buffer grow.
+/// Room for the event that fills a chunk. Only unusually long ones make its allocation grow.
 const SLACK_BYTES: usize = 256;
 
 const _: () = assert!(NAME_BYTES_MAX <= REFERENCE as usize);
@@ -35,7 +35,7 @@ pub(super) struct Chunk {
 }
 
 #[derive(Debug)]
-pub(super) struct Tape {
+pub(super) struct EventBuffer {
     closed: VecDeque<Chunk>,
     closed_bytes: usize,
     closed_events: usize,
@@ -50,9 +50,9 @@ pub(super) struct Tape {
     pub(super) lost_until: Option<Micros>,
 }
 
-impl Tape {
-    pub(super) fn new() -> Tape {
-        Tape {
+impl EventBuffer {
+    pub(super) fn new() -> EventBuffer {
+        EventBuffer {
             closed: VecDeque::new(),
             closed_bytes: 0,
             closed_events: 0,
@@ -74,13 +74,13 @@ impl Tape {
         self.closed_events + self.open_events
     }
 
-    /// Chunks grow with the tape, so that dropping one loses a small part of it.
+    /// Chunks grow with the buffer, so that dropping one loses a small part of it.
     fn chunk_bytes(&self) -> usize {
         (self.closed_bytes / 8).clamp(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX)
     }
 
     /// Begins an event of the entry at this position.
-    pub(super) fn begin(&mut self, position: Position) -> &mut Tape {
+    pub(super) fn begin(&mut self, position: Position) -> &mut EventBuffer {
         if self.open.len() >= self.chunk_bytes() {
             self.close();
         }
@@ -129,7 +129,7 @@ impl Tape {
         if self.closed.len() < self.closed.capacity() / 4 {
             self.closed.shrink_to_fit();
         }
-        // A tape that has to shrink must not keep the buffer of its better days.
+        // A buffer that has to shrink must not keep the allocation of its better days.
         if self.open.capacity() > 2 * (self.chunk_bytes() + SLACK_BYTES) {
             self.open.shrink_to_fit();
         }
@@ -197,7 +197,7 @@ fn spelt_at(bytes: &[u8], at: usize) -> Option<&[u8]> {
     rest.get(..=usize::from(*length))
 }
 
-/// Reads the events of a tape, each with its time in a replay.
+/// Reads the events of a buffer, each with its time in a replay.
 pub(super) struct Reader<'a> {
     chunks: std::slice::Iter<'a, Chunk>,
     bytes: &'a [u8],

@@ -67,13 +67,13 @@ pub(super) fn coverage<E>(summaries: &[Summary<E>]) -> wire::Coverage {
 }
 
 /// The summaries of one kind. Cheap to clone.
-pub(super) struct Shelf<S: Subject> {
+pub(super) struct SummaryCache<S: Subject> {
     /// Held while summaries are made. Passes that ran side by side would add up their slices.
     turn: Arc<tokio::sync::Mutex<()>>,
-    stock: Arc<Mutex<Stock<S>>>,
+    contents: Arc<Mutex<Contents<S>>>,
 }
 
-struct Stock<S: Subject> {
+struct Contents<S: Subject> {
     slots: BTreeMap<S, Slot<S::Entry>>,
     /// When the first summaries so far are paid off.
     paid_at: Option<Instant>,
@@ -99,28 +99,28 @@ struct Made<E> {
     is_first: bool,
 }
 
-impl<S: Subject> Clone for Shelf<S> {
+impl<S: Subject> Clone for SummaryCache<S> {
     fn clone(&self) -> Self {
-        let (turn, stock) = (self.turn.clone(), self.stock.clone());
-        Shelf { turn, stock }
+        let (turn, contents) = (self.turn.clone(), self.contents.clone());
+        SummaryCache { turn, contents }
     }
 }
 
-impl<S: Subject> Default for Shelf<S> {
+impl<S: Subject> Default for SummaryCache<S> {
     fn default() -> Self {
-        let stock = Stock {
+        let contents = Contents {
             slots: BTreeMap::new(),
             paid_at: None,
             is_swept: false,
         };
-        Shelf {
+        SummaryCache {
             turn: Arc::default(),
-            stock: Arc::new(Mutex::new(stock)),
+            contents: Arc::new(Mutex::new(contents)),
         }
     }
 }
 
-impl<S: Subject> Shelf<S> {
+impl<S: Subject> SummaryCache<S> {
     /// The summaries of those `leads` that last until they are made.
     ///
     /// # Errors
@@ -132,16 +132,16 @@ impl<S: Subject> Shelf<S> {
         leads: Vec<Lead>,
     ) -> Result<Vec<Summary<S::Entry>>, WireError> {
         let refresh = self.refresh(shards, subject, &leads);
-        let are_recent = lock(&self.stock).are_recent(subject, &leads);
+        let are_recent = lock(&self.contents).are_recent(subject, &leads);
         if are_recent {
             let refreshed = timeout(SUMMARY_REFRESH_WAIT, refresh).await;
             refreshed.unwrap_or(Ok(()))?;
         } else {
             refresh.await?;
         }
-        let stock = lock(&self.stock);
+        let contents = lock(&self.contents);
         let summary = |lead: Lead| {
-            let made = stock.made(subject, &lead)?;
+            let made = contents.made(subject, &lead)?;
             Some(Summary {
                 entries: made.entries.clone(),
                 as_of: made.began.min(lead.confirmed),
@@ -154,7 +154,7 @@ impl<S: Subject> Shelf<S> {
 
     /// Remembers a change for the summaries that it concerns.
     pub(super) fn note(&self, change: &Change) {
-        for (subject, slot) in &mut lock(&self.stock).slots {
+        for (subject, slot) in &mut lock(&self.contents).slots {
             let Changes { targets, tenants } = slot.changes.entry(change.shard).or_default();
             match &change.tenant {
                 None if targets.len() < SUMMARY_CHANGES_MAX => {
@@ -172,17 +172,17 @@ impl<S: Subject> Shelf<S> {
     async fn refresh(&self, shards: &Shards, subject: &S, leads: &[Lead]) -> Result<(), WireError> {
         let turn = self.turn.clone().lock_owned().await;
         let (is_new, jobs) = {
-            let mut stock = lock(&self.stock);
-            let is_new = stock.open(subject)?;
-            if !std::mem::replace(&mut stock.is_swept, true) {
-                tokio::spawn(sweep(Arc::downgrade(&self.stock)));
+            let mut contents = lock(&self.contents);
+            let is_new = contents.open(subject)?;
+            if !std::mem::replace(&mut contents.is_swept, true) {
+                tokio::spawn(sweep(Arc::downgrade(&self.contents)));
             }
-            (is_new, stock.take_jobs(subject, leads))
+            (is_new, contents.take_jobs(subject, leads))
         };
         if jobs.is_empty() {
             return Ok(());
         }
-        let (stock, shards, subject) = (self.stock.clone(), shards.clone(), subject.clone());
+        let (contents, shards, subject) = (self.contents.clone(), shards.clone(), subject.clone());
         let work = async move {
             let _turn = turn;
             for (lead, job) in jobs {
@@ -190,9 +190,9 @@ impl<S: Subject> Shelf<S> {
                 let is_whole = matches!(job, Job::Whole(_));
                 let entries = Arc::new(job.run(&subject, &mut pass).await);
                 let whole = is_whole.then_some((began, pass.work()));
-                lock(&stock).put(&subject, &lead, entries, whole);
+                lock(&contents).put(&subject, &lead, entries, whole);
                 if is_new {
-                    lock(&stock).owe(pass.work());
+                    lock(&contents).owe(pass.work());
                 }
                 tokio::task::yield_now().await;
             }
@@ -202,7 +202,7 @@ impl<S: Subject> Shelf<S> {
     }
 }
 
-impl<S: Subject> Stock<S> {
+impl<S: Subject> Contents<S> {
     fn made(&self, subject: &S, lead: &Lead) -> Option<&Made<S::Entry>> {
         let made = self.slots.get(subject)?.made.get(&lead.group.shard());
         made.filter(|it| it.leadership == lead.leadership)
@@ -232,7 +232,7 @@ impl<S: Subject> Stock<S> {
         }
         let now = Instant::now();
         let debt = self.paid_at.map_or(Duration::ZERO, |at| at - now);
-        // A shelf with one subject never refuses it: that is new only after a minute without readers.
+        // A cache with one subject never refuses it: that is new only after a minute without readers.
         if debt > FIRST_SUMMARY_DEBT_MAX && !self.slots.is_empty() {
             let message = "this node has lately searched its targets for too many different tenants; the quota of one target is cheaper to read";
             let error = WireError::new(Reason::Overloaded, message);
@@ -310,19 +310,21 @@ impl<S: Subject> Stock<S> {
 }
 
 /// Drops what nobody reads, and ends when nothing is left.
-async fn sweep<S: Subject>(stock: Weak<Mutex<Stock<S>>>) {
+async fn sweep<S: Subject>(contents: Weak<Mutex<Contents<S>>>) {
     loop {
         sleep(SUMMARY_MEMORY).await;
-        let Some(stock) = stock.upgrade() else { return };
-        let mut stock = lock(&stock);
-        let age_max = 2 * stock.pause() + SUMMARY_MEMORY;
-        (stock.slots).retain(|_, slot| slot.read_at.elapsed() < SUMMARY_MEMORY);
-        for slot in stock.slots.values_mut() {
+        let Some(contents) = contents.upgrade() else {
+            return;
+        };
+        let mut contents = lock(&contents);
+        let age_max = 2 * contents.pause() + SUMMARY_MEMORY;
+        (contents.slots).retain(|_, slot| slot.read_at.elapsed() < SUMMARY_MEMORY);
+        for slot in contents.slots.values_mut() {
             // Those of shards that have moved away.
             slot.made.retain(|_, it| it.began.elapsed() < age_max);
         }
-        if stock.slots.is_empty() {
-            stock.is_swept = false;
+        if contents.slots.is_empty() {
+            contents.is_swept = false;
             return;
         }
     }
