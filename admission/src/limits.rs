@@ -121,15 +121,15 @@ pub const PUNCTUAL_MIN: u32 = 16;
 /// From this average of oversleeping on, a priority keeps its claim while its queue is empty. One caller that is very
 /// late does not reach it.
 pub const OVERSLEPT_MUCH: Micros = 100_000;
-/// Sleepers are in doubt while more callers than this have lately stayed away than have returned. A fleet that loses a
+/// Sleepers are suspected while more callers than this have lately stayed away than have returned. A fleet that loses a
 /// fifth of its callers gets there once in a thousand calls.
-pub const DOUBT_USUAL: u32 = 4;
+pub const SUSPICION_USUAL: u32 = 4;
 /// A queue that has just formed begins with this count, so four callers have to return before the others are trusted.
-pub const DOUBT_START: u32 = 2 * DOUBT_USUAL;
+pub const SUSPICION_START: u32 = 2 * SUSPICION_USUAL;
 /// The highest count: after many have died, it takes as many returns to be trusted again as to be punctual.
-pub const DOUBT_MAX: u32 = DOUBT_USUAL + PUNCTUAL_MIN;
-/// Shortest time after which a caller behind doubtful sleepers has to return. Many engines have no faster timers.
-pub const DOUBT_SLEEP_MIN: Micros = SECOND;
+pub const SUSPICION_MAX: u32 = SUSPICION_USUAL + PUNCTUAL_MIN;
+/// Shortest time after which a caller behind suspected sleepers has to return. Many engines have no faster timers.
+pub const SUSPECT_SLEEP_MIN: Micros = SECOND;
 /// A guess of more than this part of a cap, 1/16, holds up the queue, so callers with wakes come back to renew it too.
 pub const LARGE_GUESS_PART: u64 = 16;
 /// Until a target has learned what calls use, waits are guesses, and sleepers return after this time at the latest.

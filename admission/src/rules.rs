@@ -200,7 +200,7 @@ impl Rules {
 impl Rules {
     /// Until the sleepers in a queue have shown themselves to be alive, a caller behind them returns soon after there is
     /// room without them. Before, it slept as if they would all return, for up to a minute.
-    pub(crate) const fn doubts_sleepers(self) -> bool {
+    pub(crate) const fn suspects_sleepers(self) -> bool {
         self.includes(Rules::V4)
     }
 

@@ -88,8 +88,8 @@ struct Target {
     punctual: u64,
     overslept: u64,
     /// Callers that stayed away, less those that returned when due, from 0 to 20.
-    doubt: u64,
-    /// True under the third rules, which have no such doubt.
+    suspicion: u64,
+    /// True under the third rules, which have no such suspicion.
     trusts_sleepers: bool,
     /// From the calls of all tenants.
     learned: BTreeMap<DimensionName, estimate::Learned>,
@@ -252,7 +252,7 @@ fn of(units: &Units, dimension: &DimensionName) -> u64 {
 
 impl Model {
     /// A shard under the third rules, until an operation upgrades it. It answers only for plain limits without branches,
-    /// under policies that reserve the upper bound of a cost. There, those rules differ only in never doubting a sleeper.
+    /// under policies that reserve the upper bound of a cost. There, those rules differ only in never suspecting a sleeper.
     pub fn under_third_rules() -> Model {
         Model {
             trusts_sleepers: true,
@@ -340,7 +340,8 @@ impl Model {
             Operation::System(SystemOperation::Upgrade(rules)) => {
                 if *rules >= Rules::V4 && std::mem::take(&mut self.trusts_sleepers) {
                     for target in self.targets.values_mut() {
-                        (target.trusts_sleepers, target.doubt, target.overslept) = (false, 8, 0);
+                        (target.trusts_sleepers, target.suspicion, target.overslept) =
+                            (false, 8, 0);
                     }
                 }
                 Ok(Outcome::System(SystemOutcome::Upgraded))

@@ -53,7 +53,7 @@ pub(super) struct Outlook {
     /// How many of 1024 usually do.
     pub(super) returning: u64,
     /// True if they may all be dead.
-    pub(super) doubted: bool,
+    pub(super) suspected: bool,
 }
 
 impl Target {
@@ -295,8 +295,8 @@ impl Target {
     pub(super) fn record_return(&mut self, ticket: &Ticket) {
         let late = self.now.saturating_sub(ticket.due);
         if self.now >= ticket.due {
-            self.doubt = self
-                .doubt
+            self.suspicion = self
+                .suspicion
                 .saturating_sub(1 + u64::from(ticket.lapsed.is_some()));
         }
         self.missing = self.missing * 15 / 16;
@@ -338,7 +338,7 @@ impl Target {
                 - self.now,
             ahead: all.tickets,
             returning: 1_024 - self.missing,
-            doubted: self.doubt > 4 && !self.trusts_sleepers,
+            suspected: self.suspicion > 4 && !self.trusts_sleepers,
         }
     }
 }

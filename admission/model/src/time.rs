@@ -78,7 +78,7 @@ impl Target {
                 && ticket.due + lapse <= now
             {
                 ticket.lapsed = Some(now + lapse + expire);
-                self.doubt = 20.min(self.doubt + 1);
+                self.suspicion = 20.min(self.suspicion + 1);
                 self.missing = 1_024 - (1_024 - self.missing) * 15 / 16;
                 self.punctual = 0;
             }

@@ -131,7 +131,7 @@ impl Target {
     /// When others begin to leave room for a sleeper that has not come back yet. They never do if it is due long before its
     /// start: a crowd of dead ones is due at the same time, and would send the living away again.
     fn expected_from(&self, Return { due, is_early }: Return) -> Time {
-        if is_early && self.rules.doubts_sleepers() {
+        if is_early && self.rules.suspects_sleepers() {
             due.after(self.lapse())
         } else {
             due

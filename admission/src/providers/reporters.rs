@@ -21,8 +21,8 @@ pub(super) struct Report {
     pub(super) readings: Vec<Seen>,
     /// The hold that it asks for, by its end.
     pub(super) hold: Option<(Time, HoldCause)>,
-    /// The id of the limit that a 429 puts in doubt, because no reading explains it.
-    pub(super) doubted: Option<u64>,
+    /// The id of the limit that a 429 is blamed on, because no reading explains it.
+    pub(super) blamed: Option<u64>,
 }
 
 /// A reading, compared with our own use.
@@ -58,7 +58,7 @@ canonical!(Report {
     has_headers,
     readings,
     hold,
-    doubted
+    blamed
 });
 canonical!(Seen { id, limit, outside });
 canonical!(Reporters {
@@ -136,10 +136,10 @@ impl Reporters {
         holds.into_iter().nth_back(self.quorum().saturating_sub(1))
     }
 
-    /// True if doubt about a limit is confirmed by calls whose starts have `tested` it.
-    pub(super) fn doubt(&self, id: u64, tested: impl Fn(Time) -> bool) -> bool {
-        let doubts = |it: &&Report| it.doubted == Some(id) && tested(it.start);
-        self.reports().filter(doubts).count() >= self.quorum()
+    /// True if the blame on a limit is confirmed by calls whose starts have `tested` it.
+    pub(super) fn confirm_blame(&self, id: u64, tested: impl Fn(Time) -> bool) -> bool {
+        let blames = |it: &&Report| it.blamed == Some(id) && tested(it.start);
+        self.reports().filter(blames).count() >= self.quorum()
     }
 
     /// For how long one reporter has disagreed with the others.

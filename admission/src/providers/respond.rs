@@ -236,7 +236,10 @@ impl Account {
         }
         for limit in &mut self.limits {
             let search = limit.search;
-            if self.reporters.doubt(limit.id, |it| search.has_tested(it)) {
+            if self
+                .reporters
+                .confirm_blame(limit.id, |it| search.has_tested(it))
+            {
                 limit.cut(now);
             }
         }
@@ -287,7 +290,7 @@ impl Account {
             has_headers: response.headers_after > 0 || !response.readings.is_empty(),
             readings,
             hold: hold_for(now, response, setup.hold_max),
-            doubted: self.blamed(response).filter(|_| is_unexplained),
+            blamed: self.blamed(response).filter(|_| is_unexplained),
         }
     }
 

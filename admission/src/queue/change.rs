@@ -25,8 +25,8 @@ impl FairQueue {
         if rules.forgets_unstored_returns() && !old.forgets_unstored_returns() {
             self.returns.forget_oversleeping();
         }
-        if !old.doubts_sleepers() {
-            self.returns.begin_doubting();
+        if !old.suspects_sleepers() {
+            self.returns.begin_suspecting();
         }
         if old.credits_waiting() {
             return;

@@ -3,8 +3,8 @@
 use crate::encoding::codec::canonical;
 use crate::invariant::{Checked, ensure};
 use crate::limits::{
-    DOUBT_MAX, DOUBT_START, DOUBT_USUAL, HORIZON_MAX, LATENESS_MAX, LATENESS_START, MISSING_USUAL,
-    PUNCTUAL_MIN, RETURN_SAMPLES,
+    HORIZON_MAX, LATENESS_MAX, LATENESS_START, MISSING_USUAL, PUNCTUAL_MIN, RETURN_SAMPLES,
+    SUSPICION_MAX, SUSPICION_START, SUSPICION_USUAL,
 };
 use crate::queue::ticket::{Presence, Ticket};
 use crate::types::time::Time;
@@ -26,11 +26,11 @@ pub(crate) struct Returns {
     punctual: u32,
     /// Average lateness of callers that return, up to [`HORIZON_MAX`]. Those whose tickets had not lapsed count as 0.
     overslept: Micros,
-    /// Callers that have lately stayed away, less those that came back by timer, from 0 to [`DOUBT_MAX`].
-    doubt: u32,
+    /// Callers that have lately stayed away, less those that came back by timer, from 0 to [`SUSPICION_MAX`].
+    suspicion: u32,
 }
 
-canonical!(Returns { rules, lateness; V2: missing, punctual, overslept; V4: doubt });
+canonical!(Returns { rules, lateness; V2: missing, punctual, overslept; V4: suspicion });
 
 impl Default for Returns {
     fn default() -> Returns {
@@ -40,7 +40,7 @@ impl Default for Returns {
             missing: 0,
             punctual: 0,
             overslept: 0,
-            doubt: 0,
+            suspicion: 0,
         }
     }
 }
@@ -62,8 +62,8 @@ impl Returns {
     }
 
     /// True while the sleepers in the queue may all be dead.
-    pub(crate) fn are_in_doubt(&self) -> bool {
-        self.doubt > DOUBT_USUAL
+    pub(crate) fn are_suspected(&self) -> bool {
+        self.suspicion > SUSPICION_USUAL
     }
 
     /// The share of callers that return, 0 to 100.
@@ -90,7 +90,7 @@ impl Returns {
             return;
         }
         if ticket.due <= now {
-            self.doubt = self.doubt.saturating_sub(if lapsed { 2 } else { 1 });
+            self.suspicion = self.suspicion.saturating_sub(if lapsed { 2 } else { 1 });
         }
         let samples = u64::from(RETURN_SAMPLES);
         self.punctual = self
@@ -118,18 +118,18 @@ impl Returns {
         self.missing = self
             .missing
             .saturating_add(returning.div_ceil(RETURN_SAMPLES));
-        self.doubt = self.doubt.saturating_add(1).min(DOUBT_MAX);
+        self.suspicion = self.suspicion.saturating_add(1).min(SUSPICION_MAX);
         self.starts_changed();
     }
 
     /// Notes that a queue forms. Earlier callers say little about those in it.
     pub(crate) fn queue_forms(&mut self) {
-        self.doubt = self.doubt.max(DOUBT_START);
+        self.suspicion = self.suspicion.max(SUSPICION_START);
     }
 
-    /// Begins to doubt sleepers, whatever was counted under rules that did not store it.
-    pub(super) fn begin_doubting(&mut self) {
-        self.doubt = DOUBT_START;
+    /// Begins to suspect sleepers, whatever was counted under rules that did not store it.
+    pub(super) fn begin_suspecting(&mut self) {
+        self.suspicion = SUSPICION_START;
     }
 
     /// Notes that sleepers may have been told other times than their earliest starts.
@@ -153,7 +153,7 @@ impl Returns {
             self.missing <= ALL
                 && self.punctual <= PUNCTUAL_MIN
                 && self.overslept <= HORIZON_MAX
-                && self.doubt <= DOUBT_MAX,
+                && self.suspicion <= SUSPICION_MAX,
             "returns are within their bounds",
         )
     }

@@ -91,7 +91,7 @@ pub(super) async fn check_peers(stage: &Stage) {
     let cluster = &stage.cluster;
     let addresses = stage.members().map(|it| (it, cluster.advertised(it).peer));
     let addresses: BTreeMap<NodeId, String> = addresses.collect();
-    let doubt = |groups: &Groups| {
+    let problem = |groups: &Groups| {
         let listed = groups.members().into_iter();
         let listed: BTreeMap<_, _> = listed.map(|(node, it)| (node, it.peer)).collect();
         let answering = Vec::from_iter(groups.peers().into_keys());
@@ -106,8 +106,8 @@ pub(super) async fn check_peers(stage: &Stage) {
         })
     };
     for node in stage.members() {
-        if let Some(doubt) = cluster.inspect_node(node, doubt).flatten() {
-            stage.fail(Check::PeersKnown, format!("node {node} {doubt}"));
+        if let Some(problem) = cluster.inspect_node(node, problem).flatten() {
+            stage.fail(Check::PeersKnown, format!("node {node} {problem}"));
         }
     }
 }

@@ -50,7 +50,7 @@ impl FileTarget {
 
     /// A sentence for each setting that is valid, but has no effect or is probably a slip.
     pub fn warnings(&self) -> Vec<String> {
-        crate::doubts::of(&self.name, &self.policy)
+        crate::warnings::of(&self.name, &self.policy)
     }
 
     /// The policy with every default filled in, as the cluster returns it; `None` if it is invalid.

@@ -29,7 +29,6 @@
 )]
 
 pub mod diff;
-mod doubts;
 mod entries;
 mod file;
 mod key;
@@ -42,6 +41,7 @@ mod read;
 mod setting;
 mod span;
 mod violation;
+mod warnings;
 mod write;
 
 pub use self::file::{FileTarget, parse};

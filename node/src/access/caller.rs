@@ -171,7 +171,7 @@ impl Caller {
         };
         let refusal = WireError::new(Reason::Forbidden, message);
         match &self.freshness {
-            Some(freshness) if freshness.is_in_doubt() => refusal.unconfirmed(given),
+            Some(freshness) if freshness.may_be_stale() => refusal.unconfirmed(given),
             Some(_) | None => refusal,
         }
     }

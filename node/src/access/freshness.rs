@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use weir_raft::Groups;
 
-/// Tells whether the copy is in doubt, and brings it up to date on demand. Cheap to clone.
+/// Tells whether the copy may be stale, and brings it up to date on demand. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Freshness {
     groups: Groups,
@@ -33,7 +33,7 @@ impl Freshness {
     }
 
     /// True if this node knows that it is behind, or that it would not hear of a change.
-    pub(super) fn is_in_doubt(&self) -> bool {
+    pub(super) fn may_be_stale(&self) -> bool {
         self.groups.catalog().is_behind() || self.is_out_of_contact()
     }
 

@@ -57,10 +57,10 @@ impl Group {
             return Ok(());
         };
         let median = self.wall_time().await.ok_or(ProposeError::NoQuorum)?;
-        if median.doubt > Duration::from_micros(WALL_SKEW) {
+        if median.uncertainty > Duration::from_micros(WALL_SKEW) {
             tracing::warn!(
                 shard = self.shard().0,
-                apart = ?median.doubt,
+                apart = ?median.uncertainty,
                 "the wall clocks of the shard's voters disagree, and no majority of them settles it; set them right, or \
                  fixed windows may reset at the wrong time"
             );

@@ -21,7 +21,7 @@ pub(super) struct Median {
     /// The latest time that a majority of the voters has reached.
     offset: Offset,
     /// How much later the median may be. 0 if an odd number of voters have all answered.
-    pub(super) doubt: Duration,
+    pub(super) uncertainty: Duration,
 }
 
 impl Median {
@@ -33,16 +33,16 @@ impl Median {
         let latest = *answers.get(majority - 1)?;
         Some(Median {
             offset: earliest,
-            doubt: Duration::from_micros((latest - earliest).try_into().unwrap_or(u64::MAX)),
+            uncertainty: Duration::from_micros((latest - earliest).try_into().unwrap_or(u64::MAX)),
         })
     }
 
-    /// The wall time at which the monotonic clock shows `now`. Within the doubt, it is the nearest to the time that was
+    /// The wall time at which the monotonic clock shows `now`. Within the uncertainty, it is the nearest to the time that was
     /// `known` before: the silent voters would most likely confirm that, and one wrong clock must not move it.
     pub(super) fn at(self, now: Duration, known: Option<WallTime>) -> WallTime {
         let earliest = self.offset + micros(now);
         let wall = known.map_or(earliest, |known| {
-            Offset::from(known).clamp(earliest, earliest + micros(self.doubt))
+            Offset::from(known).clamp(earliest, earliest + micros(self.uncertainty))
         });
         wall.max(0).try_into().unwrap_or(WallTime::MAX)
     }
@@ -63,7 +63,7 @@ impl Group {
             answers.extend(answer);
             median = Median::of(&mut answers, voters.len());
             // The others cannot change much, and a silent one would delay the first calendar of a new window.
-            if median.is_some_and(|median| median.doubt <= WALL_CLOCKS_AGREE) {
+            if median.is_some_and(|median| median.uncertainty <= WALL_CLOCKS_AGREE) {
                 break;
             }
         }
@@ -98,7 +98,7 @@ mod tests {
 
     #[test]
     fn only_a_majority_moves_the_time_ahead() {
-        // Voters, their answers, and the median's offset and doubt.
+        // Voters, their answers, and the median's offset and uncertainty.
         let cases: [(usize, &[Offset], _); 9] = [
             (1, &[5], Some((5, 0))),
             (3, &[900, 5, 7], Some((7, 0))),
@@ -112,7 +112,7 @@ mod tests {
         ];
         for (voters, answers, expected) in cases {
             let median = Median::of(&mut answers.to_vec(), voters);
-            let found = median.map(|it| (it.offset, it.doubt.as_micros()));
+            let found = median.map(|it| (it.offset, it.uncertainty.as_micros()));
             assert_eq!(found, expected, "{answers:?} of {voters}");
         }
     }

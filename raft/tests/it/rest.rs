@@ -145,7 +145,7 @@ async fn a_follower_that_misses_pulses_does_not_depose_the_leader() {
     let group = world.group(lonely, 0);
     eventually("its campaign", async || (!is_resting(group)).then_some(())).await;
     let gave_up = || group.leadership().borrow().leader.is_none();
-    eventually("its doubt", async || gave_up().then_some(())).await;
+    eventually("its giving up", async || gave_up().then_some(())).await;
     propose(world.group(leader, 0), vec![put("a", 2)])
         .await
         .unwrap();

@@ -228,7 +228,7 @@ impl Target {
             return refusal;
         }
         if (0..self.classes.len()).all(|class| self.queued(class).is_empty()) {
-            self.doubt = self.doubt.max(8);
+            self.suspicion = self.suspicion.max(8);
         }
         let unexpected = self.unexpected_for(&outlook, &charge);
         let patience = self.wake_patience(ask, &outlook, &charge);

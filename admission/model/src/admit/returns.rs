@@ -64,10 +64,10 @@ impl Target {
         told.then(|| (2 * wait + SECOND).min(self.longest_absence(outlook, charge)))
     }
 
-    /// A minute; less behind sleepers that are in doubt, and with a guess of more than 1/16 of a cap.
+    /// A minute; less behind sleepers that are suspected, and with a guess of more than 1/16 of a cap.
     fn longest_absence(&self, outlook: &Outlook, charge: &Charge) -> u64 {
         let mut most = 60 * SECOND;
-        if outlook.doubted && outlook.shortest < outlook.longest {
+        if outlook.suspected && outlook.shortest < outlook.longest {
             most = most.min(SECOND.max(outlook.shortest * 3 / 2));
         }
         let is_large = |it: &Meter| 16 * of(&charge.units, it.dimension()) > it.limit.cap;

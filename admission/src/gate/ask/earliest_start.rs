@@ -4,8 +4,8 @@ use super::{Ask, Claim};
 use crate::estimate::Charge;
 use crate::gate::Target;
 use crate::limits::{
-    DOUBT_SLEEP_MIN, HEADROOM_AUTO_PART, HEADROOM_MEMORY_MIN, HORIZON_MAX, LARGE_GUESS_PART,
-    LEARNING_SLEEP, LEARNING_SLEEP_PER_PLACE, RETRY_IN_MAX,
+    HEADROOM_AUTO_PART, HEADROOM_MEMORY_MIN, HORIZON_MAX, LARGE_GUESS_PART, LEARNING_SLEEP,
+    LEARNING_SLEEP_PER_PLACE, RETRY_IN_MAX, SUSPECT_SLEEP_MIN,
 };
 use crate::meters::{Demand, Earliest, Start};
 use crate::queue::order::Sums;
@@ -165,11 +165,11 @@ impl Target {
     /// and a half times the wait without them.
     pub(in crate::gate) fn return_within(&self, shortest: Micros, longest: Micros) -> Micros {
         if shortest < longest
-            && self.fair_queue.returns().are_in_doubt()
-            && self.rules.doubts_sleepers()
+            && self.fair_queue.returns().are_suspected()
+            && self.rules.suspects_sleepers()
         {
             let proven = shortest.saturating_add(shortest / 2);
-            proven.clamp(DOUBT_SLEEP_MIN, RETRY_IN_MAX)
+            proven.clamp(SUSPECT_SLEEP_MIN, RETRY_IN_MAX)
         } else {
             RETRY_IN_MAX
         }

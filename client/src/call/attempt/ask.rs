@@ -122,7 +122,7 @@ impl AttemptDriver {
             (shared.shard_table).latency(shard, |it| it.timed_out(timeout));
         }
         if failure.may_have_happened {
-            self.state.doubted();
+            self.state.mark_in_doubt();
         }
         Step::Failed(failure)
     }

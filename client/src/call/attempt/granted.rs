@@ -165,7 +165,7 @@ impl AttemptDriver {
     /// Counts a late grant, and asks for a longer window from now on. Returns a message for people.
     fn note_late(&mut self, lateness: &Lateness) -> String {
         self.owner.shared.counters.late_answers.add(1);
-        self.state.doubted();
+        self.state.mark_in_doubt();
         self.window_min = lateness.next_window();
         let message = format!(
             "a grant is {} us late, more than the reply window of {} us",

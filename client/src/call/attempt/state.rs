@@ -84,7 +84,7 @@ impl AttemptState {
     }
 
     /// The outcome of an ask is unknown, or its grant came too late.
-    pub(super) fn doubted(&mut self) {
+    pub(super) fn mark_in_doubt(&mut self) {
         self.progress = Progress::InDoubt;
     }
 
@@ -175,7 +175,7 @@ mod tests {
     fn a_dropped_driver_cancels_only_what_nobody_else_can_use() {
         let cases: [(Start, &[Event], bool); 9] = [
             (Start::Fresh, &[], true),
-            (Start::Fresh, &[State::doubted], true),
+            (Start::Fresh, &[State::mark_in_doubt], true),
             (Start::Fresh, &[State::admitted], false),
             (Start::Fresh, &[State::deferred], false),
             (Start::Fresh, &[State::deferred, AWAITS_START], false),
@@ -190,12 +190,15 @@ mod tests {
     }
 
     #[test]
-    fn only_the_cluster_or_an_admission_ends_a_doubt() {
+    fn only_the_cluster_or_an_admission_resolves_an_ask_in_doubt() {
         let cases: [(&[Event], bool); 4] = [
-            (&[State::doubted, State::handed_over], true),
-            (&[State::doubted, State::replaced], true),
-            (&[State::doubted, State::deferred], false),
-            (&[State::doubted, State::admitted, State::replaced], false),
+            (&[State::mark_in_doubt, State::handed_over], true),
+            (&[State::mark_in_doubt, State::replaced], true),
+            (&[State::mark_in_doubt, State::deferred], false),
+            (
+                &[State::mark_in_doubt, State::admitted, State::replaced],
+                false,
+            ),
         ];
         for (row, (events, in_doubt)) in cases.into_iter().enumerate() {
             assert_eq!(

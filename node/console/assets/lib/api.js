@@ -126,8 +126,8 @@ async function send(route, query, request, timeoutMs, signal, read) {
     const what = timeout.aborted
       ? `The node has not answered within ${timeoutMs / 1000} s.`
       : "The node does not answer.";
-    const doubt = request.method ? " If this was a change, it may have been made: look before you repeat it." : "";
-    throw new ApiError(0, { reason: timeout.aborted ? "TIMEOUT" : "UNREACHABLE", detail: what + doubt });
+    const caveat = request.method ? " If this was a change, it may have been made: look before you repeat it." : "";
+    throw new ApiError(0, { reason: timeout.aborted ? "TIMEOUT" : "UNREACHABLE", detail: what + caveat });
   }
   if ((error.status === 401 || error.status === 403) && token === credential.token) credential.onDenied(error, route);
   throw error;

@@ -89,7 +89,7 @@ fn mistakes_have_their_line_and_a_remedy() {
 
 /// The provider, other keys, and a part of the one warning, if there is one.
 #[rustfmt::skip]
-const DOUBTS: &[(&str, &str, Option<&str>)] = &[
+const WARNINGS: &[(&str, &str, Option<&str>)] = &[
     ("any", "limit = [{ TOKENS, cap = 9 }]", Some("spans all models of all providers; add only.model for some models, start_cap = 9 for each")),
     ("openai", "limit = [{ TOKENS, cap = 9 }]", None),
     ("any", "limit = [{ TOKENS, cap = 9, start_cap = 9 }]", None),
@@ -113,7 +113,7 @@ const DOUBTS: &[(&str, &str, Option<&str>)] = &[
 
 #[test]
 fn each_slip_draws_one_warning() {
-    for (provider, keys, expected) in DOUBTS {
+    for (provider, keys, expected) in WARNINGS {
         let keys = keys.replace("TOKENS", "dimension = 'tokens', per = '1m'");
         let found = target(&file(&format!("provider = '{provider}'\n{keys}"))).warnings();
         let is_right = found.len() == usize::from(expected.is_some())

@@ -1,4 +1,4 @@
-//! What a change of a policy does beyond what its plan shows. What is doubtful in a file by itself is found by
+//! What a change of a policy does beyond what its plan shows. What is probably a mistake in a file by itself is found by
 //! [`FileTarget::warnings`](weir_policy::FileTarget::warnings).
 
 use super::summary::Planned;

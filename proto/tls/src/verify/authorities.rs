@@ -75,8 +75,8 @@ impl Authorities {
                  another authority",
             ));
         }
-        let doubts = certificates.iter().filter_map(|it| doubt(it, now));
-        warnings.extend(doubts.map(|it| ca.warning(it)));
+        let problems = certificates.iter().filter_map(|it| problem(it, now));
+        warnings.extend(problems.map(|it| ca.warning(it)));
         certificates.sort_by_key(|it| Reverse(it.validity.until));
         let anchors = certificates.iter().map(|it| {
             let anchor = anchor_from_trusted_cert(&it.der).map(|anchor| anchor.to_owned());
@@ -209,7 +209,7 @@ impl Authorities {
 }
 
 /// Why a certificate in `ca` may not do what its owner expects.
-fn doubt(certificate: &Certificate, now: UnixTime) -> Option<String> {
+fn problem(certificate: &Certificate, now: UnixTime) -> Option<String> {
     let (name, until) = (&certificate.subject, certificate.validity.until);
     if let Some(key) = key::unsupported(&certificate.public_key) {
         Some(format!(

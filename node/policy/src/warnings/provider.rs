@@ -1,4 +1,4 @@
-//! What is doubtful in a policy with a `provider`.
+//! What is probably a mistake in a policy with a `provider`.
 
 use super::{dimensions, priced_dimensions};
 use crate::prices::CACHE_KINDS;
@@ -21,16 +21,16 @@ const HOSTED_MODELS: [&str; 10] = [
     "together",
 ];
 
-/// A sentence for each doubt. `limits` are those with a cap of their own.
+/// A sentence for each likely mistake. `limits` are those with a cap of their own.
 pub(super) fn of(policy: &wire::Policy, limits: &[wire::ScopedLimit]) -> Vec<String> {
     let Some(provider) = policy.provider.as_deref() else {
         return Vec::new();
     };
-    let mut doubts = Vec::new();
+    let mut warnings = Vec::new();
     let is_hosted =
         provider == ProviderName::ANY || HOSTED_MODELS.iter().any(|it| provider.starts_with(it));
     if policy.slow_after_us.is_some() && is_hosted {
-        doubts.push(
+        warnings.push(
             "slow_after takes long answers for overload, since a hosted model sends its headers with the answer unless \
              the call streams; remove it, or keep it for calls that stream or for a server of your own"
                 .into(),
@@ -38,22 +38,22 @@ pub(super) fn of(policy: &wire::Policy, limits: &[wire::ScopedLimit]) -> Vec<Str
     }
     let is_priced = |dimension| priced_dimensions(policy).any(|it| it == dimension);
     if is_priced("tokens") && (is_priced("input_tokens") || is_priced("output_tokens")) {
-        doubts.push(
+        warnings.push(
             "prices name tokens, which includes input_tokens and output_tokens, so a model with both pays twice".into(),
         );
     }
     let unfilled: BTreeSet<_> = priced_dimensions(policy)
         .filter(|it| !is_filled(it))
         .collect();
-    doubts.extend(unfilled.into_iter().map(|dimension| {
+    warnings.extend(unfilled.into_iter().map(|dimension| {
         format!(
             "prices name {dimension:?}, which responses do not, so it is free unless calls name it; the usual ones are \
              input_tokens, output_tokens, cache_read, cache_write and requests"
         )
     }));
-    doubts.extend(free_cache(policy, limits));
-    let mut of_limit = |name: &str, doubt: Option<String>| {
-        doubts.extend(doubt.map(|doubt| format!("limit {name:?}: {doubt}")));
+    warnings.extend(free_cache(policy, limits));
+    let mut of_limit = |name: &str, warning: Option<String>| {
+        warnings.extend(warning.map(|warning| format!("limit {name:?}: {warning}")));
     };
     for limit in limits {
         of_limit(&limit.name, misnamed(&limit.dimension));
@@ -64,7 +64,7 @@ pub(super) fn of(policy: &wire::Policy, limits: &[wire::ScopedLimit]) -> Vec<Str
         of_limit(&limit.name, misnamed(&limit.dimension));
         of_limit(&limit.name, pinned(limit));
     }
-    doubts
+    warnings
 }
 
 /// True for the dimensions whose use a node reads from responses.

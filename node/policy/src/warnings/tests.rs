@@ -11,7 +11,7 @@ fn warnings(target: &str, limit: &str, second_dimension: &str) -> Vec<String> {
 }
 
 #[test]
-fn each_doubt_draws_one_warning() {
+fn each_likely_mistake_draws_one_warning() {
     let ours = "enforced_by = \"us\"";
     for (target, limit, dimension, expected) in [
         (

@@ -14,7 +14,7 @@ use weir_proto::money;
 use weir_proto::v1 as wire;
 
 /// Warnings about one target. A generated file may repeat one slip thousands of times.
-const DOUBTS_MAX: usize = 20;
+const WARNINGS_MAX: usize = 20;
 /// A budget in micro-USD below this, a cent, was probably meant in dollars.
 const BUDGET_MIN: u64 = 10_000;
 /// Words that people use for the dimension of money if they do not know `micro_usd`.
@@ -23,10 +23,10 @@ const WORDS_FOR_MONEY: [&str; 7] = ["usd", "dollar", "cost", "spend", "budget", 
 /// A sentence for each such key or name of a policy as it was written, in the terms of a file.
 pub(crate) fn of(target: &str, policy: &wire::Policy) -> Vec<String> {
     let mut limits = limits_of(policy);
-    let mut doubts = without_effect(policy, &limits);
-    doubts.extend(soft_budget(policy, &limits));
-    doubts.extend(provider::of(policy, &limits));
-    // The other doubts about limits that follow the provider concern only their names.
+    let mut warnings = without_effect(policy, &limits);
+    warnings.extend(soft_budget(policy, &limits));
+    warnings.extend(provider::of(policy, &limits));
+    // The other warnings about limits that follow the provider concern only their names.
     let capped = limits.len();
     limits.extend(
         policy
@@ -43,20 +43,20 @@ pub(crate) fn of(target: &str, policy: &wire::Policy) -> Vec<String> {
         let money = money_of(limit, policy).filter(|_| i < capped);
         let of_limit = keys_of(limit).into_iter().chain(money);
         let of_limit = of_limit.chain(names_of(limit, policy));
-        doubts.extend(of_limit.map(|doubt| format!("limit {:?}: {doubt}", limit.name)));
+        warnings.extend(of_limit.map(|warning| format!("limit {:?}: {warning}", limit.name)));
     }
-    doubts.extend(unused_tiers(policy));
-    doubts.extend(padded_names(target, policy, &limits));
-    doubts.extend(twin_names(policy, &limits));
-    let more = doubts.len().saturating_sub(DOUBTS_MAX);
-    doubts.truncate(DOUBTS_MAX);
-    doubts.extend((more > 0).then(|| format!("{more} more warnings are not shown")));
-    doubts
+    warnings.extend(unused_tiers(policy));
+    warnings.extend(padded_names(target, policy, &limits));
+    warnings.extend(twin_names(policy, &limits));
+    let more = warnings.len().saturating_sub(WARNINGS_MAX);
+    warnings.truncate(WARNINGS_MAX);
+    warnings.extend((more > 0).then(|| format!("{more} more warnings are not shown")));
+    warnings
 }
 
-fn that_hold<const N: usize>(doubts: [(bool, &str); N]) -> Vec<String> {
-    let that_hold = doubts.into_iter().filter(|(holds, _)| *holds);
-    that_hold.map(|(_, doubt)| doubt.to_owned()).collect()
+fn that_hold<const N: usize>(warnings: [(bool, &str); N]) -> Vec<String> {
+    let that_hold = warnings.into_iter().filter(|(holds, _)| *holds);
+    that_hold.map(|(_, warning)| warning.to_owned()).collect()
 }
 
 fn without_effect(policy: &wire::Policy, limits: &[wire::ScopedLimit]) -> Vec<String> {
@@ -157,16 +157,16 @@ fn money_of(limit: &wire::ScopedLimit, policy: &wire::Policy) -> Option<String> 
 
 /// Names in a limit's scope and exceptions that are probably not the ones meant.
 fn names_of(limit: &wire::ScopedLimit, policy: &wire::Policy) -> Vec<String> {
-    let mut doubts = Vec::new();
+    let mut warnings = Vec::new();
     let each = limit.each.as_deref().unwrap_or_default();
     let is_near = strsim::damerau_levenshtein(&stem(each), LabelName::TENANT) <= 1;
     if each != LabelName::TENANT && is_near {
-        doubts.push(format!(
+        warnings.push(format!(
             "each = {each:?} names a label; for tenants, write each = \"tenant\""
         ));
     }
     let tiers = policy.tiers.keys();
-    doubts.extend(tiers.filter(|it| limit.caps.contains_key(*it)).map(|tier| {
+    warnings.extend(tiers.filter(|it| limit.caps.contains_key(*it)).map(|tier| {
         let meant = format!("{TIER}{tier}");
         format!("{tier:?} in caps is one {each}; for the tier, write {meant:?}")
     }));
@@ -176,11 +176,11 @@ fn names_of(limit: &wire::ScopedLimit, policy: &wire::Policy) -> Vec<String> {
             continue;
         };
         let unpriced = list.names.iter().filter(|it| !prices.contains_key(*it));
-        doubts.extend(unpriced.map(|value| {
+        warnings.extend(unpriced.map(|value| {
             format!("{label} {value:?} has no price, so its calls are refused; add one, or one for \"*\"")
         }));
     }
-    doubts
+    warnings
 }
 
 fn unused_tiers(policy: &wire::Policy) -> impl Iterator<Item = String> {
@@ -251,7 +251,7 @@ fn stem(name: &str) -> String {
 
 /// A limit on `token` beside one on `tokens` restricts nothing, since no call names it.
 fn twin_names(policy: &wire::Policy, limits: &[wire::ScopedLimit]) -> Vec<String> {
-    let mut doubts = Vec::new();
+    let mut warnings = Vec::new();
     let all = [
         ("dimensions", dimensions(policy, limits)),
         ("labels", labels(policy)),
@@ -260,10 +260,10 @@ fn twin_names(policy: &wire::Policy, limits: &[wire::ScopedLimit]) -> Vec<String
         let mut names = Vec::from_iter(names.into_iter().map(|name| (stem(name), name)));
         names.sort();
         for ((one_stem, one), (other_stem, other)) in names.iter().zip(names.iter().skip(1)) {
-            doubts.extend((one_stem == other_stem).then(|| {
+            warnings.extend((one_stem == other_stem).then(|| {
                 format!("{one:?} and {other:?} are different {what}; a limit counts only calls that name its own")
             }));
         }
     }
-    doubts
+    warnings
 }
