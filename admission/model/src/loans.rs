@@ -88,8 +88,8 @@ impl Loan {
     fn is_silent_for(&self, now: u64, seconds: u64) -> bool {
         let mut pairs = self.extensions.windows(2);
         let confirmed = pairs.rfind(|pair| pair[0].is_confirmed_by(&pair[1].asked));
-        let heard = confirmed.unwrap_or(&self.extensions)[0].at;
-        self.newest().asked.alone || heard + seconds * SECOND <= now
+        let last_seen = confirmed.unwrap_or(&self.extensions)[0].at;
+        self.newest().asked.alone || last_seen + seconds * SECOND <= now
     }
 
     fn alone(&self, now: u64, limit: &Limit) -> u64 {
@@ -175,7 +175,7 @@ impl Target {
             None if self.loans.len() == 64 => return RenewOutcome::Full,
             Some(_) | None => {}
         }
-        let mut loan = self.hear(renew);
+        let mut loan = self.note_extension(renew);
         let policy = self.policy.clone().unwrap();
         let is_plain = policy.priorities.iter().all(|it| !it.strict);
         let lends = policy.blocks == Blocks::On && is_plain && !renew.call.is_zero();
@@ -202,7 +202,7 @@ impl Target {
     }
 
     /// Takes a loan out, with this extension and an answer that gives nothing.
-    fn hear(&mut self, renew: &Renew) -> Loan {
+    fn note_extension(&mut self, renew: &Renew) -> Loan {
         for (branch, loan) in &mut self.loans {
             if branch.node == renew.branch.node && branch.start < renew.branch.start {
                 loan.last = loan.last.min(self.now);

@@ -18,7 +18,7 @@ impl Target {
         }
         let known = self.loans.take_out(now, renew.branch);
         let mut loan = known.unwrap_or_else(|| Loan::new(now, renew));
-        loan.hear(renew);
+        loan.note_extension(renew);
         let policy = self.policies.settings();
         let lends = policy.lends_blocks() && !renew.call.is_zero();
         let offer = if lends && self.traffic.held_for(now) == 0 {

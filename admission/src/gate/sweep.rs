@@ -150,7 +150,7 @@ mod tests {
             window: None,
             calls: 0,
             scoped: None,
-            is_heard: true,
+            needs_answer: true,
         };
         let id = GrantId {
             index: 1,

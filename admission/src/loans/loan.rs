@@ -176,7 +176,7 @@ impl Loan {
     }
 
     /// Takes note of what the branch says.
-    pub(crate) fn hear(&mut self, renew: &Renew) {
+    pub(crate) fn note_extension(&mut self, renew: &Renew) {
         // A branch uses an answer only until it asks for the next, so the next extension that arrives confirms it, or
         // none does.
         if renew.answered == self.number && !renew.alone {

@@ -157,7 +157,7 @@ impl Account {
     /// True if it has no use and has been idle for long. One for a model that the provider has never served, such as
     /// a misspelt one, must not keep its place for a day.
     pub(super) fn is_forgettable(&self, now: Time) -> bool {
-        let memory = match (self.is_proven, self.reporters.has_heard()) {
+        let memory = match (self.is_proven, self.reporters.has_reports()) {
             (true, _) => PROVIDER_ACCOUNT_MEMORY,
             (false, false) => UNRELEASED_MEMORY_MIN,
             (false, true) => UNSERVED_ACCOUNT_MEMORY,

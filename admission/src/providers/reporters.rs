@@ -15,7 +15,7 @@ pub(super) struct Report {
     pub(super) reporter: u64,
     /// That of its call.
     pub(super) start: Time,
-    pub(super) heard_at: Time,
+    pub(super) received_at: Time,
     /// False if its caller passed on only an outcome, which says nothing against the readings of others.
     pub(super) has_headers: bool,
     pub(super) readings: Vec<Seen>,
@@ -54,7 +54,7 @@ struct Dissent {
 canonical!(Report {
     reporter,
     start,
-    heard_at,
+    received_at,
     has_headers,
     readings,
     hold,
@@ -80,7 +80,7 @@ impl Reporters {
     }
 
     /// True if the end of any call was ever reported, with or without headers.
-    pub(super) fn has_heard(&self) -> bool {
+    pub(super) fn has_reports(&self) -> bool {
         self.responses > 0
     }
 
@@ -98,11 +98,11 @@ impl Reporters {
         self.reports().filter(|it| it.has_headers).count()
     }
 
-    /// The readings of the limit with this id, each with when it was heard.
+    /// The readings of the limit with this id, each with when it was received.
     pub(super) fn readings(&self, id: u64) -> impl Iterator<Item = (Time, &Seen)> {
         self.reports().filter_map(move |report| {
             let seen = report.readings.iter().find(|seen| seen.id == id)?;
-            Some((report.heard_at, seen))
+            Some((report.received_at, seen))
         })
     }
 
@@ -178,7 +178,7 @@ impl Reporters {
     pub(super) fn expire(&mut self, now: Time) {
         self.newest.retain(|(number, report)| {
             self.responses.saturating_sub(*number) <= REPORTER_RESPONSES
-                && now.since(report.heard_at) < REPORTER_MEMORY
+                && now.since(report.received_at) < REPORTER_MEMORY
         });
     }
 

@@ -68,7 +68,7 @@ impl Providers {
                 account.keep_pace(now, sent, counts.then_some(response));
             }
         }
-        account.hear(now, sent, response, setup);
+        account.record_response(now, sent, response, setup);
         let (key, provider) = (account.key, account.name.provider.clone());
         let mut changed = vec![key];
         let is_paid = was_unpaid && account.paid_at == Some(now);
@@ -210,7 +210,7 @@ impl Verdict {
 
 /// What is believed.
 impl Account {
-    fn hear(&mut self, now: Time, sent: Sent<'_>, response: &Response, setup: &Setup) {
+    fn record_response(&mut self, now: Time, sent: Sent<'_>, response: &Response, setup: &Setup) {
         let (start, is_ok) = (sent.start.at, response.verdict == Verdict::Ok);
         self.last_used = now;
         self.is_proven |= is_ok;
@@ -286,7 +286,7 @@ impl Account {
         Report {
             reporter: response.reporter,
             start,
-            heard_at: now,
+            received_at: now,
             has_headers: response.headers_after > 0 || !response.readings.is_empty(),
             readings,
             hold: hold_for(now, response, setup.hold_max),

@@ -18,7 +18,7 @@ pub(super) struct Dispatch<'a> {
     pub(super) secret: u128,
     pub(super) rules: Rules,
     /// False on replicas that apply the operations but build no replies, such as followers.
-    pub(super) is_heard: bool,
+    pub(super) needs_answer: bool,
 }
 
 impl Dispatch<'_> {
@@ -70,11 +70,11 @@ impl Dispatch<'_> {
         journal: Journal<'_>,
     ) -> Result<AdmitOutcome, Refusal> {
         check_admit(admit)?;
-        let (now, secret, is_heard) = (self.now, self.secret, self.is_heard);
+        let (now, secret, needs_answer) = (self.now, self.secret, self.needs_answer);
         let target = self.target()?;
         let scoped = scoped_of(target, admit, &admit.labels)?;
         let mut ask = ask_of(target, secret, digests, admit, scoped.as_ref())?;
-        ask.is_heard = is_heard;
+        ask.needs_answer = needs_answer;
         if admit.dry_run {
             return Ok(target.ask_dry(now, &ask));
         }

@@ -130,7 +130,7 @@ impl State {
         batch: &[Operation],
         settlements: Option<&mut [Option<Settlement>]>,
     ) -> Vec<Outcome> {
-        let is_heard = settlements.is_some();
+        let needs_answer = settlements.is_some();
         let settlements = settlements.unwrap_or_default();
         self.advance(stamp);
         self.forget_deleted();
@@ -153,7 +153,7 @@ impl State {
             let groups: Vec<_> = groups.collect();
             let mut digests = self.prefetch(&groups).into_iter();
             for group in groups {
-                let mut dispatch = self.dispatch(group, is_heard);
+                let mut dispatch = self.dispatch(group, needs_answer);
                 for (operation, digests) in calls_of(group).zip(digests.by_ref()) {
                     let offset = u32::try_from(outcomes.len()).unwrap_or(u32::MAX);
                     let id = GrantId { index, offset };
@@ -180,7 +180,7 @@ impl State {
     }
 
     /// The target that all operations of a group name, swept up to now.
-    fn dispatch(&mut self, group: &[Operation], is_heard: bool) -> Dispatch<'_> {
+    fn dispatch(&mut self, group: &[Operation], needs_answer: bool) -> Dispatch<'_> {
         let (now, secret) = (Time::from(self.now), self.secret());
         let mut target = target_of(group).and_then(|name| self.targets.get_mut(name));
         if let Some(target) = &mut target {
@@ -196,7 +196,7 @@ impl State {
             now,
             secret,
             rules: self.rules,
-            is_heard,
+            needs_answer,
         }
     }
 

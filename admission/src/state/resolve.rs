@@ -87,7 +87,7 @@ pub(super) fn ask_of<'a>(
             2.. => target.calls_to_prepay(admit, &bounds, scoped),
         },
         scoped,
-        is_heard: true,
+        needs_answer: true,
     })
 }
 

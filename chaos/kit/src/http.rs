@@ -81,8 +81,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
 }
 
 /// Where the body begins, if all of it is there.
-fn body_at(heard: &[u8]) -> anyhow::Result<Option<usize>> {
-    let text = heard.utf8_chunks().next().map_or("", |it| it.valid());
+fn body_at(received: &[u8]) -> anyhow::Result<Option<usize>> {
+    let text = received.utf8_chunks().next().map_or("", |it| it.valid());
     let Some((head, body)) = text.split_once("\r\n\r\n") else {
         return Ok(None);
     };

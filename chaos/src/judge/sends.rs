@@ -131,7 +131,7 @@ fn objection(
     if sent.basis == Basis::Ungated {
         let mode = call.mode?;
         let is_allowed = mode != Mode::Closed
-            && sent.sent_us >= heard_after_us(run, call) + micros(UNGATED_AFTER);
+            && sent.sent_us >= answered_after_us(run, call) + micros(UNGATED_AFTER);
         return (!is_allowed).then(|| {
             (
                 Check::OutageMode,
@@ -166,7 +166,7 @@ fn objection(
 
 /// A time after which the client of this call still got an answer: when its last granted call began. A client that may
 /// send ungated has one worker, and is the only one in its mode.
-fn heard_after_us(run: &Run<'_>, call: &Call) -> u64 {
+fn answered_after_us(run: &Run<'_>, call: &Call) -> u64 {
     let granted = run
         .record
         .history

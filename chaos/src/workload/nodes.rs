@@ -83,8 +83,8 @@ impl Nodes {
             scene.replied(id, reply_of(&result));
             Some(result)
         });
-        let heard = timeout(PATIENCE + self.scene.round_trips(4), listening).await;
-        let result = heard.ok().and_then(Result::ok).flatten();
+        let received = timeout(PATIENCE + self.scene.round_trips(4), listening).await;
+        let result = received.ok().and_then(Result::ok).flatten();
         if result.is_none() {
             // Simulated TCP does not retransmit, so the connection may be dead for good.
             self.channels.borrow_mut().remove(&node);

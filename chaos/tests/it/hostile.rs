@@ -231,18 +231,19 @@ async fn send(address: &str, attack: &Attack) -> Option<String> {
         let _sent = writer.write_all(&bytes).await;
         writer
     });
-    let mut heard = Vec::new();
+    let mut received = Vec::new();
     let until = Instant::now() + ANSWER_MAX;
     let answer = loop {
         let mut buffer = [0; 4096];
         let left = until.saturating_duration_since(Instant::now());
         let read = timeout(left, reader.read(&mut buffer)).await;
-        let read = read.unwrap_or_else(|_| panic!("{}: no answer; heard {heard:?}", attack.name));
+        let read =
+            read.unwrap_or_else(|_| panic!("{}: no answer; received {received:?}", attack.name));
         match read {
             Ok(0) | Err(_) => break None,
-            Ok(count) => heard.extend(buffer.iter().take(count)),
+            Ok(count) => received.extend(buffer.iter().take(count)),
         }
-        if let Some(status) = grpc_status(&heard) {
+        if let Some(status) = grpc_status(&received) {
             break Some(status);
         }
     };
@@ -252,11 +253,13 @@ async fn send(address: &str, attack: &Attack) -> Option<String> {
 
 /// Finds the gRPC status in the bytes from a node. This needs no full HPACK decoder: tonic writes the header as a
 /// new name and its value, with or without Huffman coding.
-fn grpc_status(heard: &[u8]) -> Option<String> {
+fn grpc_status(received: &[u8]) -> Option<String> {
     /// `grpc-status` in Huffman coding, with its length.
     const NAME: [u8; 9] = [0x88, 0x9a, 0xca, 0xc8, 0xb2, 0x12, 0x34, 0xda, 0x8f];
-    let at = heard.windows(NAME.len()).position(|bytes| bytes == NAME)?;
-    let value = heard.get(at + NAME.len()..)?;
+    let at = received
+        .windows(NAME.len())
+        .position(|bytes| bytes == NAME)?;
+    let value = received.get(at + NAME.len()..)?;
     let (length, digits) = value.split_first()?;
     let bytes = digits.get(..usize::from(length & 0x7f))?;
     if length & 0x80 == 0 {

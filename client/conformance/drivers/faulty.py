@@ -90,20 +90,20 @@ def in_outage(request: Json, silent_since: float) -> bool:
 
 def ask(request: Json, wait: bool) -> Json:
     """A grant that is still current, a deferral unless it should `wait`, or nothing for an ungated call."""
-    heard = time.monotonic()
+    answered = time.monotonic()
     while True:
         asked = time.monotonic()
         answer = post("admit", request)
         if answer is None:
-            if in_outage(request, heard):
+            if in_outage(request, answered):
                 return {}
             if FLAW == "new_attempts":
                 request["attempt"] = uuid.uuid4().hex
             request.pop("wait_ms", None)
             continue
-        heard = time.monotonic()
+        answered = time.monotonic()
         if "grant" in answer:
-            late_ms = (heard - asked) * 1000 - answer["waited_ms"]
+            late_ms = (answered - asked) * 1000 - answer["waited_ms"]
             if late_ms <= answer["send_within_ms"] or FLAW == "sends_late":
                 return answer
             request["send_within_ms"] = min(2 * late_ms, 10_000)

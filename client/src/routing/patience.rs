@@ -20,12 +20,12 @@ pub(crate) struct Patience {
 }
 
 impl Patience {
-    /// Records a timeout in a crowd, at a node that has last sent something at `heard_at`. True if the client stays with the
+    /// Records a timeout in a crowd, at a node that has last sent something at `received_at`. True if the client stays with the
     /// node and the connection.
-    pub(crate) fn timed_out(&mut self, heard_at: Option<Instant>, now: Instant) -> bool {
+    pub(crate) fn timed_out(&mut self, received_at: Option<Instant>, now: Instant) -> bool {
         self.is_held_up = true;
         let began_at = *self.began_at.get_or_insert(now);
-        let silent_since = heard_at.map_or(began_at, |at| at.max(began_at));
+        let silent_since = received_at.map_or(began_at, |at| at.max(began_at));
         now < silent_since + CROWD_SILENCE_MAX && now < began_at + CROWD_SETTLES_WITHIN
     }
 
@@ -55,10 +55,10 @@ mod tests {
     #[test]
     fn silence_ends_it_soon_and_late_answers_only_in_the_end() {
         let start = Instant::now();
-        let ends_after = |heard_at: fn(Instant) -> Option<Instant>| {
+        let ends_after = |received_at: fn(Instant) -> Option<Instant>| {
             let mut patience = Patience::default();
             let mut times = (0..100).map(|seconds| start + seconds * SECOND);
-            times.find(|now| !patience.timed_out(heard_at(*now), *now))
+            times.find(|now| !patience.timed_out(received_at(*now), *now))
         };
         assert_eq!(ends_after(|_| None), Some(start + CROWD_SILENCE_MAX));
         assert_eq!(ends_after(Some), Some(start + CROWD_SETTLES_WITHIN));

@@ -231,8 +231,8 @@ impl Connections {
             }
         });
         let session = open.nodes.get(address).and_then(|it| it.session.as_ref());
-        let heard_at = session.and_then(Session::received_at);
-        is_in_crowd && open.patience.timed_out(heard_at, now)
+        let received_at = session.and_then(Session::received_at);
+        is_in_crowd && open.patience.timed_out(received_at, now)
     }
 
     /// Records that the node did not answer in time what was asked at `asked_at`. After several such tries its

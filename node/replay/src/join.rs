@@ -18,7 +18,7 @@ type LabelList = Vec<(LabelName, LabelValue)>;
 struct Presence {
     attempt: u16,
     /// When the caller was last heard from, and for how long it may then be silent.
-    heard: Micros,
+    last_seen: Micros,
     silent_for: Option<Micros>,
 }
 
@@ -147,7 +147,7 @@ impl Join {
             Event::Repeat(key, deferral) => self.repeat(at, key, &deferral),
             Event::Heartbeat(grant) => {
                 if let Some(&call) = self.by_grant.get(&grant) {
-                    self.presences[call].heard = at;
+                    self.presences[call].last_seen = at;
                 }
             }
         }
@@ -181,7 +181,7 @@ impl Join {
             .continued_by(&ask)
             .unwrap_or_else(|| self.open(at, &ask));
         let (fate, presence) = (&mut self.fates[call], &mut self.presences[call]);
-        (presence.attempt, presence.heard) = (ask.attempt, at);
+        (presence.attempt, presence.last_seen) = (ask.attempt, at);
         match ask.answer {
             Answer::Granted {
                 grant,
@@ -246,7 +246,7 @@ impl Join {
         self.fates.push(fate);
         self.presences.push(Presence {
             attempt: ask.attempt,
-            heard: at,
+            last_seen: at,
             silent_for: None,
         });
         self.by_key.insert(ask.key, self.calls.len() - 1);
@@ -320,8 +320,8 @@ impl Join {
         if !matches!(fate.decided, Some((_, Decision::Rejected))) || fate.limit().is_none() {
             fate.hold(deferral.limit.as_ref());
         }
-        if fate.decided.is_none() && at >= presence.heard {
-            (presence.heard, presence.silent_for) = (at, Some(deferral.retry_in));
+        if fate.decided.is_none() && at >= presence.last_seen {
+            (presence.last_seen, presence.silent_for) = (at, Some(deferral.retry_in));
         }
     }
 
@@ -332,12 +332,12 @@ impl Join {
             let Some(silent_for) = presence.silent_for.filter(|_| fate.released.is_none()) else {
                 continue;
             };
-            let (heard, due) = match lost_until.filter(|it| *it > presence.heard) {
+            let (last_seen, due) = match lost_until.filter(|it| *it > presence.last_seen) {
                 Some(lost_until) => (lost_until, lost_until + silent_for.max(RETRY_IN_MAX)),
-                None => (presence.heard, presence.heard + silent_for),
+                None => (presence.last_seen, presence.last_seen + silent_for),
             };
             if let Some(start) = fate.start().filter(|_| due < end) {
-                self.calls[call].lasts = heard.saturating_sub(start);
+                self.calls[call].lasts = last_seen.saturating_sub(start);
             } else if fate.decided.is_none() && due + EXPIRE_MIN < end {
                 self.leave(call, due, Leaving::Vanishes);
             }

@@ -18,12 +18,12 @@ impl Consensus {
     /// Campaigns early whenever the leader is gone. Never returns.
     pub(crate) async fn succeed_dead_leaders(&self) {
         loop {
-            let heard = self.contact().last_heard();
-            let lease_end = heard.map(|heard| heard + self.lease());
+            let last_contact = self.contact().last_at();
+            let lease_end = last_contact.map(|last_contact| last_contact + self.lease());
             match lease_end.filter(|end| *end > Instant::now()) {
                 Some(lease_end) => {
                     sleep_until(lease_end).await;
-                    if self.contact().last_heard() == heard {
+                    if self.contact().last_at() == last_contact {
                         self.campaign_in_turn(lease_end).await;
                     }
                 }

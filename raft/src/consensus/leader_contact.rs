@@ -23,16 +23,16 @@ pub(crate) struct Handover {
 
 impl LeaderContact {
     /// Entries or a heartbeat have arrived.
-    pub(crate) fn heard(&self) {
+    pub(crate) fn record(&self) {
         *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
     }
 
     /// True if entries or a heartbeat arrived less than `silence` ago.
-    pub(crate) fn heard_within(&self, silence: Duration) -> bool {
-        self.last_heard().is_some_and(|at| at.elapsed() < silence)
+    pub(crate) fn is_within(&self, silence: Duration) -> bool {
+        self.last_at().is_some_and(|at| at.elapsed() < silence)
     }
 
-    pub(crate) fn last_heard(&self) -> Option<Instant> {
+    pub(crate) fn last_at(&self) -> Option<Instant> {
         *self.last.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

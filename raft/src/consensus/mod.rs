@@ -170,13 +170,14 @@ impl Consensus {
     /// See [`Group::route`](crate::Group::route).
     pub(crate) fn route(&self) -> Leadership {
         let Leadership { leader, term } = *self.inner.leadership.borrow();
-        let leader = leader.filter(|_| self.hears_leader() || self.leads() || !self.is_voter());
+        let leader =
+            leader.filter(|_| self.has_leader_contact() || self.leads() || !self.is_voter());
         Leadership { leader, term }
     }
 
     /// The error for a request that is for the leader. openraft names a dead one until the next is elected.
     pub(crate) fn redirect(&self, forward: ForwardToLeader) -> ProposeError {
-        if forward.reason == ForwardReason::NotLeader && !self.hears_leader() {
+        if forward.reason == ForwardReason::NotLeader && !self.has_leader_contact() {
             return ProposeError::NotLeader {
                 leader: self.leader().filter(|_| !self.is_voter()),
             };
@@ -281,8 +282,8 @@ impl Consensus {
         )
     }
 
-    fn hears_leader(&self) -> bool {
-        self.inner.contact.heard_within(self.election_min())
+    fn has_leader_contact(&self) -> bool {
+        self.inner.contact.is_within(self.election_min())
     }
 }
 

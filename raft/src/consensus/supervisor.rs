@@ -135,15 +135,15 @@ impl Supervisor {
         }
         // The core does not answer while its disk hangs. What it heard before says nothing then.
         let raft = self.group.raft();
-        let heard = raft.with_raft_state(|state| state.vote_last_modified());
-        let heard = tokio::time::timeout(SUPERVISE_EVERY, heard).await;
-        matches!(heard, Ok(Ok(Some(at))) if at.elapsed() < silence_max)
+        let last_contact = raft.with_raft_state(|state| state.vote_last_modified());
+        let last_contact = tokio::time::timeout(SUPERVISE_EVERY, last_contact).await;
+        matches!(last_contact, Ok(Ok(Some(at))) if at.elapsed() < silence_max)
     }
 
     /// True if this node leads, or has heard from a leader since it started. Until then the core names the leader of
     /// its stored vote, which a rolling restart must not take for readiness.
     fn has_met_leader(&self) -> bool {
-        self.group.contact().last_heard().is_some() || self.group.leads()
+        self.group.contact().last_at().is_some() || self.group.leads()
     }
 
     fn publish(&self, in_contact: bool) {

@@ -154,7 +154,7 @@ impl Consensus {
             .as_ref()
             .and_then(|by_node| by_node.get(&peer.0));
         let stored = stored.and_then(Option::as_ref).map(|id| id.index);
-        self.hears_follower(peer)
+        self.has_contact_with(peer)
             && stored.is_some_and(|stored| {
                 metrics.last_log_index.unwrap_or(0) <= stored.saturating_add(READY_LAG_ENTRIES)
             })

@@ -378,8 +378,8 @@ impl Group {
     /// a retry on this node is useless.
     fn limit_error(&self) -> ProposeError {
         let metrics = self.metrics();
-        let heard = metrics.last_quorum_acked.as_ref();
-        let no_contact = heard.is_none_or(|at| at.elapsed() >= self.lease());
+        let last_contact = metrics.last_quorum_acked.as_ref();
+        let no_contact = last_contact.is_none_or(|at| at.elapsed() >= self.lease());
         if voters(&metrics).len() > 1 && no_contact {
             return ProposeError::NoQuorum;
         }

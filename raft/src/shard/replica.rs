@@ -226,16 +226,16 @@ impl Replica {
     /// Applies one entry. An entry that cannot be decoded is an error and changes nothing: skipping it would make
     /// this replica diverge.
     pub(crate) fn apply(&self, entry: Entry) -> io::Result<Applied> {
-        self.apply_heard(entry, true)
+        self.apply_entry(entry, true)
     }
 
     /// Like [`Replica::apply`], for an entry whose outcomes nobody on this node waits for.
     pub(crate) fn follow(&self, entry: Entry) -> io::Result<()> {
-        self.apply_heard(entry, self.host.observer.is_some())
+        self.apply_entry(entry, self.host.observer.is_some())
             .map(drop)
     }
 
-    fn apply_heard(&self, entry: Entry, is_heard: bool) -> io::Result<Applied> {
+    fn apply_entry(&self, entry: Entry, needs_answer: bool) -> io::Result<Applied> {
         let id = entry.log_id();
         let (bytes, is_own, (stamp, operations)) = match &entry.payload {
             EntryPayload::Normal(Batch(encoded)) => match self.proposals.take(encoded) {
@@ -258,7 +258,7 @@ impl Replica {
             if is_own {
                 (applied.outcomes, applied.settlements) =
                     inner.state.apply_settling(id.index, stamp, &operations);
-            } else if is_heard {
+            } else if needs_answer {
                 applied.outcomes = inner.state.apply(id.index, stamp, &operations);
             } else {
                 inner.state.follow(id.index, stamp, &operations);

@@ -47,7 +47,7 @@ where
     let opened = within(session.open_within, client.append(requests)).await;
     // A peer opens the session even of a node that it refuses. Only an answer shows that it accepts this one.
     if opened.is_err() {
-        connection.heard(&opened);
+        connection.note_answer(&opened);
     }
     let answers = opened.map_err(|status| unreachable(&status))?.into_inner();
     let reader = Reader {
@@ -61,7 +61,7 @@ where
     Ok(Box::pin(stream::unfold(Some(reader), |reader| async {
         let mut reader = reader?;
         let answer = reader.next().await;
-        reader.connection.heard(&answer);
+        reader.connection.note_answer(&answer);
         match answer {
             Ok(None) => None,
             Ok(Some(answer)) => Some((Ok(answer), Some(reader))),

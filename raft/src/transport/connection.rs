@@ -132,7 +132,7 @@ impl Connection {
             answer.ok_or_else(|| Status::aborted("a pulse got no answer"))
         };
         let answer = within(timeout, Box::pin(exchange)).await;
-        self.heard(&answer);
+        self.note_answer(&answer);
         let answer = answer?;
         self.sender.check_answer(&answer, self.to)?;
         body::decode(answer.version, &answer.body)
@@ -147,7 +147,7 @@ impl Connection {
         timeout: Duration,
     ) -> Result<A, Status> {
         let answer = self.send(method, group, request, timeout).await;
-        self.heard(&answer);
+        self.note_answer(&answer);
         let answer = answer?;
         self.sender.check_answer(&answer, self.to)?;
         body::decode(answer.version, &answer.body)
@@ -183,7 +183,7 @@ impl Connection {
     }
 
     /// Notes what any call shows of this node's directory. That cannot wait for the next gossip: votes depend on it.
-    pub(crate) fn heard<T>(&self, answer: &Result<T, Status>) {
+    pub(crate) fn note_answer<T>(&self, answer: &Result<T, Status>) {
         let knew_other = match answer {
             Ok(_) => false,
             Err(status) if self.miss(status) == Miss::Refused => {

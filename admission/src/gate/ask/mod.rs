@@ -57,7 +57,7 @@ pub(crate) struct Ask<'a> {
     /// The call's accounts and prices; `None` under a policy without either.
     pub(crate) scoped: Option<&'a Scoped>,
     /// False on replicas that apply the ask but build no reply, such as followers. No decision depends on this.
-    pub(crate) is_heard: bool,
+    pub(crate) needs_answer: bool,
 }
 
 /// A call's charge and its place in the queue.
@@ -250,7 +250,7 @@ impl Target {
             debits,
             prepaid,
         });
-        let answer = if ask.is_heard {
+        let answer = if ask.needs_answer {
             self.granted(now, id, &grant)
         } else {
             Admitted::default()

@@ -143,7 +143,7 @@ impl<'a> Register<'a> {
     /// The slots of the calls that were heard of within this time.
     fn slots(&self, at: At, account: Account<'a>, limit: &ScopedLimit, within_us: u64) -> u64 {
         self.sum(account, limit, |it| {
-            it.status == Status::Open && at.now_us.saturating_sub(it.heard_us) < within_us
+            it.status == Status::Open && at.now_us.saturating_sub(it.last_seen_us) < within_us
         })
     }
 

@@ -39,7 +39,7 @@ pub(crate) struct Charge<'a> {
     /// `None` while it is open.
     pub(crate) ended_us: Option<u64>,
     /// Its start, or its last heartbeat.
-    pub(super) heard_us: u64,
+    pub(super) last_seen_us: u64,
     /// The simulated times at which its grant, its heartbeats and its release were applied.
     pub(crate) signs_of_life_us: Vec<u64>,
     pub(super) charged: &'a Amounts,
@@ -60,7 +60,7 @@ impl<'a> Charge<'a> {
             status: Status::Open,
             caller,
             accounts: Vec::new(),
-            heard_us: at.now_us + admitted.start_in,
+            last_seen_us: at.now_us + admitted.start_in,
             signs_of_life_us: vec![at.applied_us],
             policy,
             start_us: at.now_us + admitted.start_in,
@@ -85,7 +85,7 @@ impl<'a> Charge<'a> {
                 labels: &report.labels,
             },
             accounts: Vec::new(),
-            heard_us: at.now_us,
+            last_seen_us: at.now_us,
             signs_of_life_us: Vec::new(),
             policy,
             start_us: at.now_us.saturating_sub(report.age),
@@ -102,8 +102,8 @@ impl<'a> Charge<'a> {
     }
 
     /// Notes a heartbeat or a release.
-    pub(super) fn hear(&mut self, at: At, sent_late_us: Option<u64>) {
-        self.heard_us = self.heard_us.max(at.now_us);
+    pub(super) fn note_activity(&mut self, at: At, sent_late_us: Option<u64>) {
+        self.last_seen_us = self.last_seen_us.max(at.now_us);
         self.signs_of_life_us.push(at.applied_us);
         self.within_us = self.within_us.min(sent_late_us.unwrap_or(u64::MAX));
     }

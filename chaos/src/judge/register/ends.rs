@@ -42,7 +42,7 @@ impl<'a> Register<'a> {
             Check::GrantEndsOnce,
             "a grant has ended by itself",
         )?;
-        charge.hear(at, release.sent_late);
+        charge.note_activity(at, release.sent_late);
         charge.response = release.response.as_deref();
         charge.is_returned = release.outcome == CallOutcome::NotSent;
         match release.outcome {
@@ -56,7 +56,7 @@ impl<'a> Register<'a> {
     pub(super) fn extend(&mut self, at: At, extend: &Extend, outcome: ExtendOutcome) -> Entered {
         let was_held = self
             .open_grant(extend.grant)
-            .map(|it| it.hear(at, extend.sent_late))
+            .map(|it| it.note_activity(at, extend.sent_late))
             .is_some();
         let is_extended = matches!(outcome, ExtendOutcome::Extended { .. });
         require(

@@ -129,9 +129,9 @@ mod tests {
                     .await
                     .unwrap();
                 assert_eq!(opened.protocol(), protocol);
-                let mut heard = vec![opened.read_u8().await.unwrap()];
-                opened.read_to_end(&mut heard).await.unwrap();
-                assert_eq!(heard, sent);
+                let mut received = vec![opened.read_u8().await.unwrap()];
+                opened.read_to_end(&mut received).await.unwrap();
+                assert_eq!(received, sent);
             }
         }
         assert!(Opened::read(&b"PRI * HTTP"[..]).await.is_err());

@@ -37,15 +37,15 @@ pub(crate) async fn tell_no_room(io: impl AsyncRead + AsyncWrite + Unpin) {
 /// client closes: closing with unread bytes resets the connection, and a client that is still writing would see the
 /// reset before it reads the GOAWAY (RFC 9112, 9.6).
 async fn tell(mut io: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
-    let mut heard = Vec::new();
+    let mut received = Vec::new();
     let mut call = (&mut io).take(GOAWAY_READ_BYTES_MAX);
-    while Protocol::of(&heard).is_none() && call.read_buf(&mut heard).await? > 0 {}
-    let answer = if Protocol::of(&heard) == Some(Protocol::Http2) {
+    while Protocol::of(&received).is_none() && call.read_buf(&mut received).await? > 0 {}
+    let answer = if Protocol::of(&received) == Some(Protocol::Http2) {
         // grpcio and grpc-js make no request before they have these.
         call.get_mut().write_all(SETTINGS).await?;
-        while !has_asked(&heard) && call.read_buf(&mut heard).await? > 0 {}
+        while !has_asked(&received) && call.read_buf(&mut received).await? > 0 {}
         let problem = |stream| last_frames(stream, no_room().into_response());
-        api_stream_in(&heard).map_or_else(|| NO_ROOM.to_vec(), problem)
+        api_stream_in(&received).map_or_else(|| NO_ROOM.to_vec(), problem)
     } else {
         last_words(no_room().into_response())
     };
@@ -56,9 +56,9 @@ async fn tell(mut io: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
     Ok(())
 }
 
-/// True if the first frame of a call is in what was heard.
-fn has_asked(heard: &[u8]) -> bool {
-    let mut rest = heard.get(PREFACE..).unwrap_or_default();
+/// True if the first frame of a call is in what was received.
+fn has_asked(received: &[u8]) -> bool {
+    let mut rest = received.get(PREFACE..).unwrap_or_default();
     while let [a, b, c, kind, ..] = rest {
         let bytes = u32::from_be_bytes([0, *a, *b, *c]);
         let next = usize::try_from(bytes)
@@ -72,11 +72,11 @@ fn has_asked(heard: &[u8]) -> bool {
     false
 }
 
-/// The stream of the first request in what was heard, if that is no gRPC call. Headers are compressed, so a server reads them.
-fn api_stream_in(heard: &[u8]) -> Option<u32> {
+/// The stream of the first request in what was received, if that is no gRPC call. Headers are compressed, so a server reads them.
+fn api_stream_in(received: &[u8]) -> Option<u32> {
     let read = async {
-        let (mut theirs, ours) = duplex(heard.len());
-        theirs.write_all(heard).await.ok()?;
+        let (mut theirs, ours) = duplex(received.len());
+        theirs.write_all(received).await.ok()?;
         let mut server = h2::server::handshake(tokio::io::join(ours, tokio::io::sink()))
             .await
             .ok()?;
@@ -116,13 +116,13 @@ mod tests {
         let begun = Instant::now();
         tokio::spawn(tell_no_room(ours));
         theirs.write_all(&greeting(&[(4, 18)])).await.unwrap();
-        let mut heard = Vec::new();
-        theirs.read_buf(&mut heard).await.unwrap();
-        assert_eq!(heard, SETTINGS);
+        let mut received = Vec::new();
+        theirs.read_buf(&mut received).await.unwrap();
+        assert_eq!(received, SETTINGS);
         let acknowledged_and_asked = &greeting(&[(4, 0), (1, 90)])[PREFACE..];
         theirs.write_all(acknowledged_and_asked).await.unwrap();
-        theirs.read_to_end(&mut heard).await.unwrap();
-        assert_eq!(heard, [SETTINGS, NO_ROOM].concat());
+        theirs.read_to_end(&mut received).await.unwrap();
+        assert_eq!(received, [SETTINGS, NO_ROOM].concat());
         assert!(begun.elapsed().is_zero());
     }
 
@@ -134,9 +134,9 @@ mod tests {
         tokio::time::sleep(std::time::Duration::from_millis(500)).await;
         let call = &greeting(&[(1, 90)])[PREFACE..];
         theirs.write_all(call).await.unwrap();
-        let mut heard = Vec::new();
-        theirs.read_to_end(&mut heard).await.unwrap();
-        assert_eq!(heard, [SETTINGS, NO_ROOM].concat());
+        let mut received = Vec::new();
+        theirs.read_to_end(&mut received).await.unwrap();
+        assert_eq!(received, [SETTINGS, NO_ROOM].concat());
     }
 
     #[tokio::test(start_paused = true)]
@@ -151,9 +151,9 @@ mod tests {
             .write_all(&greeting(&[(1, 90)])[PREFACE..])
             .await
             .unwrap();
-        let mut heard = Vec::new();
-        theirs.read_to_end(&mut heard).await.unwrap();
-        assert_eq!(heard, [SETTINGS, NO_ROOM].concat());
+        let mut received = Vec::new();
+        theirs.read_to_end(&mut received).await.unwrap();
+        assert_eq!(received, [SETTINGS, NO_ROOM].concat());
         // The rest of its call does not break the connection before it has read that.
         theirs.write_all(&[0; 64]).await.unwrap();
         drop(theirs);

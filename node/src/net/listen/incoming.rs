@@ -143,7 +143,7 @@ where
 pub struct Connection<IO> {
     io: IO,
     cut: Pin<Box<WaitForCancellationFutureOwned>>,
-    /// What is still to be heard before this counts as a connection of our protocols.
+    /// What is still to be received before this counts as a connection of our protocols.
     preface: Option<Preface>,
     /// The last field: dropped when the socket is closed.
     permit: ConnectionPermit,
@@ -174,7 +174,7 @@ impl<IO> Connection<IO> {
         Ok(())
     }
 
-    fn heard(&mut self, bytes: usize) {
+    fn note_received(&mut self, bytes: usize) {
         if let Some(preface) = &mut self.preface {
             preface.bytes = preface.bytes.saturating_sub(bytes);
             if preface.bytes == 0 {
@@ -201,7 +201,7 @@ impl<IO: AsyncRead + Unpin> AsyncRead for Connection<IO> {
         self.check_cut(context)?;
         let before = buffer.filled().len();
         let read = Pin::new(&mut self.io).poll_read(context, buffer);
-        self.heard(buffer.filled().len().saturating_sub(before));
+        self.note_received(buffer.filled().len().saturating_sub(before));
         // After the read: what came while this process stood still came in time.
         self.check_preface(context)?;
         read

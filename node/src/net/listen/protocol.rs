@@ -15,11 +15,11 @@ pub(crate) enum Protocol {
 
 impl Protocol {
     /// The protocol of a connection that began with these bytes; `None` if they are too few to tell.
-    pub(crate) fn of(heard: &[u8]) -> Option<Protocol> {
-        if heard.starts_with(HTTP2_PREFACE) {
+    pub(crate) fn of(received: &[u8]) -> Option<Protocol> {
+        if received.starts_with(HTTP2_PREFACE) {
             return Some(Protocol::Http2);
         }
-        (!HTTP2_PREFACE.starts_with(heard)).then_some(Protocol::Http1)
+        (!HTTP2_PREFACE.starts_with(received)).then_some(Protocol::Http1)
     }
 
     /// How many of a port's `connections_max` may speak it.

@@ -92,7 +92,7 @@ impl Consensus {
     }
 
     /// True if this node leads, and a peer has answered a heartbeat or a pulse within the shortest election timeout.
-    pub(crate) fn hears_follower(&self, peer: NodeId) -> bool {
+    pub(crate) fn has_contact_with(&self, peer: NodeId) -> bool {
         self.with_rest(|rest| rest.hears(peer))
     }
 

@@ -45,7 +45,7 @@ impl Consensus {
         let is_confirmed = position.vote.leader_id.term >= self.vote_fence().term
             && self.with_rest(|rest| rest.confirm(position, timeout));
         if is_confirmed {
-            self.contact().heard();
+            self.contact().record();
         }
         is_confirmed
     }

@@ -255,7 +255,7 @@ impl Gossip {
         let answer = connection
             .send(Method::Gossip, GroupId::Catalog, &self.message(), within)
             .await;
-        connection.heard(&answer);
+        connection.note_answer(&answer);
         let reply = match answer {
             // As in `check_answer`, so that a refusal by this node is not mistaken for one by the peer.
             Ok(envelope) => self

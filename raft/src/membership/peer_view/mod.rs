@@ -68,7 +68,7 @@ pub(crate) struct PeerView {
 
 struct Inner {
     own: NodeId,
-    heard: Mutex<Heard>,
+    observed: Mutex<Observations>,
     leaders: watch::Sender<BTreeMap<GroupId, Leadership>>,
     refusing: watch::Sender<BTreeSet<NodeId>>,
     reachability: watch::Sender<Reachability>,
@@ -77,7 +77,7 @@ struct Inner {
 }
 
 #[derive(Default)]
-struct Heard {
+struct Observations {
     contacts: BTreeMap<NodeId, Contact>,
     /// The groups that each node leads, this node included.
     leads: BTreeMap<NodeId, Leads>,
@@ -87,7 +87,7 @@ impl PeerView {
     pub(crate) fn new(own: NodeId) -> PeerView {
         let inner = Inner {
             own,
-            heard: Mutex::default(),
+            observed: Mutex::default(),
             leaders: watch::Sender::default(),
             refusing: watch::Sender::default(),
             reachability: watch::Sender::default(),
@@ -101,37 +101,38 @@ impl PeerView {
 
     /// A peer's gossip has arrived. That does not show that this node reaches it.
     pub(crate) fn received(&self, peer: NodeId, report: PeerReport) {
-        let mut heard = self.lock();
-        self.note(&mut heard, peer, report).received(Instant::now());
-        self.publish_contacts(&heard);
+        let mut observed = self.lock();
+        self.note(&mut observed, peer, report)
+            .received(Instant::now());
+        self.publish_contacts(&observed);
     }
 
     /// A peer has answered this node's gossip.
     pub(crate) fn answered(&self, peer: NodeId, report: PeerReport) {
-        let mut heard = self.lock();
-        self.note(&mut heard, peer, report)
+        let mut observed = self.lock();
+        self.note(&mut observed, peer, report)
             .concluded(Ok(()), Instant::now());
-        self.publish_contacts(&heard);
+        self.publish_contacts(&observed);
     }
 
     /// A peer has not answered this node's gossip.
     pub(crate) fn missed(&self, peer: NodeId, miss: Miss) {
-        let (mut heard, now) = (self.lock(), Instant::now());
-        let contact = heard.contacts.entry(peer).or_default();
+        let (mut observed, now) = (self.lock(), Instant::now());
+        let contact = observed.contacts.entry(peer).or_default();
         contact.concluded(Err(miss), now);
-        if !contact.only_gossip_arrives(now) && heard.leads.remove(&peer).is_some() {
-            self.publish_leaders(&heard);
+        if !contact.only_gossip_arrives(now) && observed.leads.remove(&peer).is_some() {
+            self.publish_leaders(&observed);
         }
-        self.publish_contacts(&heard);
+        self.publish_contacts(&observed);
     }
 
     /// A node is no longer a peer.
     pub(crate) fn forget(&self, peer: NodeId) {
-        let mut heard = self.lock();
-        heard.contacts.remove(&peer);
-        heard.leads.remove(&peer);
-        self.publish_leaders(&heard);
-        self.publish_contacts(&heard);
+        let mut observed = self.lock();
+        observed.contacts.remove(&peer);
+        observed.leads.remove(&peer);
+        self.publish_leaders(&observed);
+        self.publish_contacts(&observed);
     }
 
     /// The peers that answered this node's last gossip.
@@ -182,14 +183,14 @@ impl PeerView {
 
     /// This node leads a group in a term, or with `None` does not.
     pub(crate) fn set_lead(&self, group: GroupId, term: Option<u64>) {
-        let mut heard = self.lock();
-        let leads = heard.leads.entry(self.inner.own).or_default();
+        let mut observed = self.lock();
+        let leads = observed.leads.entry(self.inner.own).or_default();
         let before = match term {
             Some(term) => leads.insert(group.number(), term),
             None => leads.remove(&group.number()),
         };
         if before != term {
-            self.publish_leaders(&heard);
+            self.publish_leaders(&observed);
             self.announce();
         }
     }
@@ -201,8 +202,8 @@ impl PeerView {
 
     /// True if a node answers, and says that it has duties.
     pub(crate) fn has_duties(&self, node: NodeId) -> bool {
-        let heard = self.lock();
-        (heard.leads.get(&node)).is_some_and(|leads| leads.contains_key(&DUTIES))
+        let observed = self.lock();
+        (observed.leads.get(&node)).is_some_and(|leads| leads.contains_key(&DUTIES))
     }
 
     pub(crate) fn own_leads(&self) -> Leads {
@@ -247,34 +248,39 @@ impl PeerView {
         self.lock().contacts.get(&peer).map(look)
     }
 
-    fn note<'h>(&self, heard: &'h mut Heard, peer: NodeId, report: PeerReport) -> &'h mut Contact {
-        if heard.leads.get(&peer) != Some(&report.leads) {
-            heard.leads.insert(peer, report.leads);
-            self.publish_leaders(heard);
+    fn note<'h>(
+        &self,
+        observed: &'h mut Observations,
+        peer: NodeId,
+        report: PeerReport,
+    ) -> &'h mut Contact {
+        if observed.leads.get(&peer) != Some(&report.leads) {
+            observed.leads.insert(peer, report.leads);
+            self.publish_leaders(observed);
         }
-        let contact = heard.contacts.entry(peer).or_default();
+        let contact = observed.contacts.entry(peer).or_default();
         contact.reported(report.status, report.run, Instant::now());
         contact
     }
 
     /// Derives all anew, so that nothing outlives its cause.
-    fn publish_contacts(&self, heard: &Heard) {
+    fn publish_contacts(&self, observed: &Observations) {
         let now = Instant::now();
-        let blocked_from = heard.those(|it| it.blocked() == Some(Direction::Inbound));
+        let blocked_from = observed.those(|it| it.blocked() == Some(Direction::Inbound));
         let reachability = Reachability {
-            silent: heard.those(|it| it.is_silent(now)),
-            blocked_to: heard.those(|it| it.blocked() == Some(Direction::Outbound)),
+            silent: observed.those(|it| it.is_silent(now)),
+            blocked_to: observed.those(|it| it.blocked() == Some(Direction::Outbound)),
             is_unreachable: !blocked_from.is_empty()
-                && !heard.contacts.values().any(|it| it.gossip_arrives(now)),
+                && !observed.contacts.values().any(|it| it.gossip_arrives(now)),
             blocked_from,
         };
         publish(&self.inner.reachability, reachability);
-        publish(&self.inner.refusing, heard.those(Contact::refuses));
+        publish(&self.inner.refusing, observed.those(Contact::refuses));
     }
 
-    fn publish_leaders(&self, heard: &Heard) {
+    fn publish_leaders(&self, observed: &Observations) {
         let mut leaders = BTreeMap::<GroupId, Leadership>::new();
-        for (node, leads) in &heard.leads {
+        for (node, leads) in &observed.leads {
             for (&group, &term) in leads.range(..DUTIES) {
                 let newest = leaders.entry(GroupId::from_number(group)).or_default();
                 if newest.term <= term {
@@ -288,15 +294,15 @@ impl PeerView {
         self.inner.leaders.send_replace(leaders);
     }
 
-    fn lock(&self) -> MutexGuard<'_, Heard> {
+    fn lock(&self) -> MutexGuard<'_, Observations> {
         self.inner
-            .heard
+            .observed
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Heard {
+impl Observations {
     fn those(&self, holds: impl Fn(&Contact) -> bool) -> BTreeSet<NodeId> {
         let found = self.contacts.iter().filter(|(_, contact)| holds(contact));
         found.map(|(peer, _)| *peer).collect()

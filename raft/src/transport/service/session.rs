@@ -66,7 +66,7 @@ fn appends(
             let request = body::decode(envelope.version, &envelope.body)?;
             append::check(&request)?;
             check_leader(group, &request.vote)?;
-            group.contact().heard();
+            group.contact().record();
             Ok(request)
         })
         .scan((), move |(), request| {

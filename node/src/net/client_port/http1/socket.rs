@@ -159,8 +159,8 @@ impl<IO: Io> AsyncRead for Socket<IO> {
         let read = Pin::new(&mut state.io).poll_read(context, buffer);
         state.is_reading = read.is_pending();
         // Some callers send an empty line after a body (RFC 9112, 2.2).
-        let mut heard = buffer.filled().iter().skip(before);
-        if matches!(state.phase, Phase::Idle { .. }) && heard.any(|it| !b"\r\n".contains(it)) {
+        let mut received = buffer.filled().iter().skip(before);
+        if matches!(state.phase, Phase::Idle { .. }) && received.any(|it| !b"\r\n".contains(it)) {
             let since = Instant::now();
             state.phase = Phase::Head { since };
         }

@@ -66,28 +66,28 @@ impl Scene {
     }
 
     /// All that the node says before it has nothing to do.
-    async fn hear(&mut self) -> String {
-        let mut heard = Vec::new();
+    async fn receive(&mut self) -> String {
+        let mut received = Vec::new();
         let _ = timeout(
             Duration::from_millis(1),
-            self.theirs.read_to_end(&mut heard),
+            self.theirs.read_to_end(&mut received),
         )
         .await;
-        String::from_utf8(heard).unwrap()
+        String::from_utf8(received).unwrap()
     }
 
-    async fn hear_all(&mut self) -> String {
-        let mut heard = String::new();
-        self.theirs.read_to_string(&mut heard).await.unwrap();
-        heard
+    async fn receive_all(&mut self) -> String {
+        let mut received = String::new();
+        self.theirs.read_to_string(&mut received).await.unwrap();
+        received
     }
 }
 
-fn is_problem(heard: &str, status: u16, reason: &str) -> bool {
-    heard.contains(&format!("HTTP/1.1 {status} "))
-        && heard.contains("content-type: application/problem+json\r\n")
-        && heard.contains("connection: close\r\n")
-        && heard.contains(&format!(r#""reason":"{reason}""#))
+fn is_problem(received: &str, status: u16, reason: &str) -> bool {
+    received.contains(&format!("HTTP/1.1 {status} "))
+        && received.contains("content-type: application/problem+json\r\n")
+        && received.contains("connection: close\r\n")
+        && received.contains(&format!(r#""reason":"{reason}""#))
 }
 
 #[tokio::test(start_paused = true)]
@@ -104,13 +104,13 @@ async fn every_way_to_send_a_body_leaves_the_connection_usable() {
         for at in 1..request.len() {
             let (first, rest) = request.split_at(at);
             let mut scene = Scene::after(first).await;
-            let mut heard = scene.hear().await;
+            let mut received = scene.receive().await;
             scene.say(rest).await;
-            heard += &scene.hear().await;
-            assert!(heard.contains(" 200 OK\r\n") && heard.ends_with("\r\n\r\nhi"), "{heard}");
+            received += &scene.receive().await;
+            assert!(received.contains(" 200 OK\r\n") && received.ends_with("\r\n\r\nhi"), "{received}");
             sleep(2 * HTTP_HEAD_WITHIN).await;
             scene.say(ECHO).await;
-            assert!(scene.hear().await.ends_with("\r\n\r\nhi"), "{request} at {at}");
+            assert!(scene.receive().await.ends_with("\r\n\r\nhi"), "{request} at {at}");
         }
     }
 }
@@ -119,12 +119,12 @@ async fn every_way_to_send_a_body_leaves_the_connection_usable() {
 async fn a_caller_that_expects_it_is_told_to_continue() {
     let head = "HTTP/1.1\r\nexpect: 100-continue\r\ncontent-length: 2\r\n\r\n";
     let mut scene = Scene::after(&format!("POST /echo {head}")).await;
-    assert_eq!(scene.hear().await, "HTTP/1.1 100 Continue\r\n\r\n");
+    assert_eq!(scene.receive().await, "HTTP/1.1 100 Continue\r\n\r\n");
     scene.say("hi").await;
-    assert!(scene.hear().await.ends_with("hi"));
+    assert!(scene.receive().await.ends_with("hi"));
     scene.say(&format!("POST /other {head}")).await;
-    let heard = scene.hear_all().await;
-    assert!(heard.starts_with("HTTP/1.1 200") && heard.contains("connection: close"));
+    let received = scene.receive_all().await;
+    assert!(received.starts_with("HTTP/1.1 200") && received.contains("connection: close"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -133,11 +133,11 @@ async fn pipelined_requests_are_answered_in_order_up_to_a_broken_one() {
     let mut scene = Scene::after(WAIT).await;
     scene.say(&String::from_iter(later)).await;
     scene.say("nonsense\r\n\r\n").await;
-    let heard = scene.hear_all().await;
-    let bodies = heard.split("\r\n\r\n").skip(1).map(|it| &it[..2]);
+    let received = scene.receive_all().await;
+    let bodies = received.split("\r\n\r\n").skip(1).map(|it| &it[..2]);
     let numbers = String::from_iter((0..40).map(|it| format!("{it:02}")));
     assert_eq!(String::from_iter(bodies), format!("hi{numbers}{{\""));
-    assert!(is_problem(&heard, 400, "MALFORMED"), "{heard}");
+    assert!(is_problem(&received, 400, "MALFORMED"), "{received}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -150,7 +150,7 @@ async fn a_hang_up_ends_a_request_at_once_whatever_came_before_it() {
     ] {
         for is_half in [false, true] {
             let mut scene = Scene::after(WAIT).await;
-            assert_eq!(scene.hear().await, "");
+            assert_eq!(scene.receive().await, "");
             scene.say(&behind).await;
             scene.theirs.shutdown().await.unwrap();
             let _kept = is_half.then_some(scene.theirs);
@@ -166,8 +166,8 @@ async fn a_hang_up_ends_a_request_at_once_whatever_came_before_it() {
 async fn a_caller_that_sends_all_of_an_unwanted_body_gets_its_answer() {
     let mut scene = Scene::after("POST /other HTTP/1.1\r\ncontent-length: 1000000\r\n\r\n").await;
     scene.say(&"x".repeat(1_000_000)).await;
-    let heard = scene.hear_all().await;
-    assert!(heard.contains("connection: close\r\n") && heard.ends_with("early"));
+    let received = scene.receive_all().await;
+    assert!(received.contains("connection: close\r\n") && received.ends_with("early"));
     assert_eq!(scene.served.await.unwrap(), HTTP_LINGER);
 }
 
@@ -178,17 +178,23 @@ async fn headers_are_taken_up_to_their_bounds() {
     let cookie = |bytes| with(format!("cookie: {}\r\n", "x".repeat(bytes)));
     let many = |count| with("a: b\r\n".repeat(count));
     for within in [cookie(fill), many(HTTP_HEADERS_MAX)] {
-        assert!(Scene::after(&within).await.hear().await.ends_with("early"));
+        assert!(
+            Scene::after(&within)
+                .await
+                .receive()
+                .await
+                .ends_with("early")
+        );
     }
     for beyond in [
         cookie(fill + 1),
         cookie(9 * fill),
         many(HTTP_HEADERS_MAX + 1),
     ] {
-        let heard = Scene::after(&beyond).await.hear_all().await;
+        let received = Scene::after(&beyond).await.receive_all().await;
         assert!(
-            heard.starts_with("HTTP/1.1 431") && is_problem(&heard, 431, "TOO_LARGE"),
-            "{heard}"
+            received.starts_with("HTTP/1.1 431") && is_problem(&received, 431, "TOO_LARGE"),
+            "{received}"
         );
     }
 }
@@ -196,18 +202,18 @@ async fn headers_are_taken_up_to_their_bounds() {
 #[tokio::test(start_paused = true)]
 async fn slow_headers_are_refused_and_an_idle_connection_is_closed_in_silence() {
     let mut scene = Scene::after(ECHO).await;
-    scene.hear().await;
+    scene.receive().await;
     sleep(HTTP_IDLE_MAX / 2).await;
     let begun = Instant::now();
     for piece in ["GET ", "/echo ", "HTTP/1.1\r\n", "a: b"] {
         scene.say(piece).await;
         sleep(HTTP_HEAD_WITHIN / 5).await;
     }
-    assert!(is_problem(&scene.hear_all().await, 408, "TOO_SLOW"));
+    assert!(is_problem(&scene.receive_all().await, 408, "TOO_SLOW"));
     assert_eq!(begun.elapsed(), HTTP_HEAD_WITHIN);
 
     let begun = Instant::now();
-    assert!(Scene::after(WAIT).await.hear_all().await.ends_with("hi"));
+    assert!(Scene::after(WAIT).await.receive_all().await.ends_with("hi"));
     assert_eq!(begun.elapsed(), WAIT_FOR + HTTP_IDLE_MAX);
 }
 
@@ -223,16 +229,16 @@ async fn a_caller_that_does_not_read_or_reads_too_slowly_is_cut_off() {
         sleep(PIECE_READ_TIMEOUT * 7 / 10).await;
     }
     assert_eq!(scene.served.await.unwrap(), RESPONSE_READ_TIMEOUT);
-    assert!(Scene::after(large).await.hear_all().await.len() > 1 << 20);
+    assert!(Scene::after(large).await.receive_all().await.len() > 1 << 20);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_closing_port_answers_what_it_has_and_waits_for_no_idle_caller() {
     let (mut idle, mut busy) = (Scene::after(ECHO).await, Scene::after(WAIT).await);
-    idle.hear().await;
+    idle.receive().await;
     idle.closing.cancel();
     busy.closing.cancel();
     assert!(idle.served.await.unwrap() < Duration::from_millis(10));
-    let heard = busy.hear_all().await;
-    assert!(heard.contains("connection: close\r\n") && heard.ends_with("hi"));
+    let received = busy.receive_all().await;
+    assert!(received.contains("connection: close\r\n") && received.ends_with("hi"));
 }

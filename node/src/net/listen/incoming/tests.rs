@@ -308,9 +308,9 @@ async fn only_so_many_clients_are_sent_a_goaway_at_once() {
     for mut theirs in crowd {
         // The others are closed already.
         if theirs.write_all(&goaway::A_CALL).await.is_ok() {
-            let mut heard = Vec::new();
-            theirs.read_to_end(&mut heard).await.unwrap();
-            told += usize::from(heard == [goaway::SETTINGS, goaway::NO_ROOM].concat());
+            let mut received = Vec::new();
+            theirs.read_to_end(&mut received).await.unwrap();
+            told += usize::from(received == [goaway::SETTINGS, goaway::NO_ROOM].concat());
         }
     }
     assert_eq!(told, GOAWAYS_MAX);

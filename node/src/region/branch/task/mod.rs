@@ -109,7 +109,7 @@ impl BranchTask {
             tokio::select! {
                 biased;
                 () = sleep_until(due) => self.attend_to_due(),
-                event = self.upstream.next() => self.hear(event),
+                event = self.upstream.next() => self.handle_upstream(event),
                 Some(request) = requests.recv() => self.receive(request),
             }
             if Instant::now() >= tick_at {
@@ -170,7 +170,7 @@ impl BranchTask {
         request.answer(answered);
     }
 
-    fn hear(&mut self, event: Event) {
+    fn handle_upstream(&mut self, event: Event) {
         match event {
             Event::Returned(purpose, reply) => self.returned(purpose, reply),
             Event::Wake(attempt, spread) => self.wake(attempt..=attempt, spread),
