@@ -287,7 +287,7 @@ pub const AUDITS_AT_ONCE: usize = 64;
 /// Callers whose records are queued for the next entries. Further ones wait for room, within their time.
 pub const AUDITS_WAITING: usize = 4 * AUDITS_AT_ONCE;
 /// Bytes that decoding a snapshot of group 0 may claim.
-pub const LEDGER_BYTES: usize = 4 * (TRAIL_BYTES + CATALOG_BYTES);
+pub const CATALOG_STATE_BYTES: usize = 4 * (TRAIL_BYTES + CATALOG_BYTES);
 
 /// How long a node that ends waits for its other threads to pause. Only one that is stuck on its disk takes longer.
 pub const THREADS_PAUSE_WITHIN: Duration = Duration::from_secs(1);

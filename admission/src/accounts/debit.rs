@@ -3,7 +3,7 @@
 use super::limit::Tracked;
 use super::scope::{AccountKey, shared_account};
 use super::slots::Lease;
-use super::{AccountPlace, Accounts, Caller, Route, Stop, Waiter};
+use super::{AccountPlace, AccountRoute, Accounts, Caller, Stop, Waiter};
 use crate::encoding::codec::canonical;
 use crate::estimate::Charge;
 use crate::estimate::Holding;
@@ -104,7 +104,7 @@ impl Accounts {
         &mut self,
         now: Time,
         waiter: &Waiter<'_>,
-        route: &Route,
+        route: &AccountRoute,
         granted: Granted<'_>,
         mut places: Vec<AccountPlace>,
     ) -> Debits {
@@ -228,7 +228,7 @@ impl Accounts {
         &mut self,
         now: Time,
         caller: Caller<'_>,
-        route: &Route,
+        route: &AccountRoute,
         start: Time,
         units: &Units,
     ) {

@@ -1,7 +1,7 @@
 //! The scoped limits of a target: whose account counts a call, what each account has used, and who waits for one.
 //!
 //! A limit's *scope* is its `each` and its `only`. Limits with the same scope count in the same *accounts*: one for
-//! each tenant or value, or a single *shared* one. A call's [`Route`] lists the accounts that count it, narrowest
+//! each tenant or value, or a single *shared* one. A call's [`AccountRoute`] lists the accounts that count it, narrowest
 //! first: by label, by tenant, shared by some calls, the provider's, shared by all.
 //!
 //! # Waiting without delaying others
@@ -71,7 +71,7 @@ pub(crate) use change::ReplyWindows;
 pub(crate) use debit::{Debits, Ended, Granted};
 pub(crate) use places::{AccountPlace, AccountPositions, Waiter};
 pub(crate) use queues::{Head, Listed, QueueId, Standing};
-pub(crate) use scope::{Caller, Route, Stop};
+pub(crate) use scope::{AccountRoute, Caller, Stop};
 pub(crate) use wait::{AccountWait, QueueMax};
 
 /// The scoped limits of one target, with their accounts.

@@ -1,6 +1,6 @@
 //! What accounts allow a prepaid grant, and how its steps correct them.
 
-use super::{Accounts, Caller, Debits, Route};
+use super::{AccountRoute, Accounts, Caller, Debits};
 use crate::estimate::{Charge, Revision};
 use crate::meters::{Availability, Sizing, Start, freed_in};
 use crate::providers::Sent;
@@ -10,7 +10,7 @@ use crate::{Micros, Policy, ProviderCounts, ScopedKind};
 
 impl Accounts {
     /// True if a call of this cost takes a slot on its route.
-    pub(crate) fn takes_slots(&self, policy: &Policy, route: &Route, units: &Units) -> bool {
+    pub(crate) fn takes_slots(&self, policy: &Policy, route: &AccountRoute, units: &Units) -> bool {
         let mut limits = route
             .stops
             .iter()
@@ -24,7 +24,7 @@ impl Accounts {
     pub(crate) fn portion(
         &self,
         caller: Caller<'_>,
-        route: &Route,
+        route: &AccountRoute,
         sizing: Sizing<'_>,
     ) -> Option<u64> {
         let Sizing {

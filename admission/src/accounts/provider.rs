@@ -1,11 +1,11 @@
 //! The stop of a route at which a call waits for the limits that [follow the provider](crate::providers).
 
 use super::wait::Delay;
-use super::{AccountWait, Accounts, Caller, Debits, Route, Stop, Waiter};
+use super::{AccountRoute, AccountWait, Accounts, Caller, Debits, Stop, Waiter};
 use crate::estimate::Charge;
 use crate::limits::{RISING_ASKS_PER_SECOND, RISING_SLEEP};
 use crate::meters::Start;
-use crate::providers::{Account, Debit, Sent};
+use crate::providers::{Debit, ProviderAccountState, Sent};
 use crate::queue::order::Sums;
 use crate::types::time::Time;
 use crate::{LimitName, Micros, ProviderAccount, Response};
@@ -19,7 +19,7 @@ impl Stop {
     }
 }
 
-impl Route {
+impl AccountRoute {
     pub(super) fn provider_stop(&self) -> Option<Stop> {
         self.stops.iter().copied().find(|stop| stop.is_providers())
     }
@@ -28,7 +28,7 @@ impl Route {
 /// Questions.
 impl Accounts {
     /// The provider account of a stop, if it has one and that is open.
-    pub(super) fn provider_at(&self, stop: Stop) -> Option<&Account> {
+    pub(super) fn provider_at(&self, stop: Stop) -> Option<&ProviderAccountState> {
         stop.is_providers()
             .then(|| self.providers.get(stop.account))?
     }
@@ -36,8 +36,8 @@ impl Accounts {
     /// Runs a question on the provider account of a route, which need not be open yet.
     pub(super) fn ask_provider<T>(
         &self,
-        route: &Route,
-        question: impl FnOnce(&Account) -> T,
+        route: &AccountRoute,
+        question: impl FnOnce(&ProviderAccountState) -> T,
     ) -> Option<T> {
         let stop = route.provider_stop()?;
         self.providers.ask(stop.account, &route.labels, question)
@@ -85,7 +85,7 @@ impl Accounts {
     }
 
     /// Time left of the hold of a route's provider account.
-    pub(crate) fn provider_held_for(&self, now: Time, route: &Route) -> Micros {
+    pub(crate) fn provider_held_for(&self, now: Time, route: &AccountRoute) -> Micros {
         let account = route.provider_stop().and_then(|it| self.provider_at(it));
         account.map_or(0, |account| account.held_for(now))
     }

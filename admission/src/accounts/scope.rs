@@ -43,7 +43,7 @@ pub(crate) struct Caller<'a> {
 
 /// The accounts that count a call.
 #[derive(Debug)]
-pub(crate) struct Route {
+pub(crate) struct AccountRoute {
     pub(crate) labels: Labels,
     /// Keyed digest of the tenant.
     pub(crate) digest: u128,
@@ -72,7 +72,7 @@ canonical!(Stop {
     is_shared
 });
 
-impl Route {
+impl AccountRoute {
     pub(crate) fn caller<'a>(&'a self, policy: &'a Policy, tenant: &'a TenantName) -> Caller<'a> {
         Caller {
             policy,
@@ -204,7 +204,7 @@ impl Accounts {
         tenant: &TenantName,
         priority: &PriorityName,
         labels: &Labels,
-    ) -> Route {
+    ) -> AccountRoute {
         let digest = self.digest_of(tenant);
         let (mut stops, mut shared) = (Vec::new(), 0);
         for (position, scope) in self.setup.scopes.iter().enumerate() {
@@ -244,7 +244,7 @@ impl Accounts {
             later = chain(later, stop.account);
             stop.queue = later;
         }
-        Route {
+        AccountRoute {
             labels: labels.clone(),
             digest,
             stops,

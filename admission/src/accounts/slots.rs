@@ -9,7 +9,7 @@
 
 use super::counter::Counter;
 use super::debit::Debit;
-use super::{Accounts, Debits, Route};
+use super::{AccountRoute, Accounts, Debits};
 use crate::encoding::codec::{canonical, transient};
 use crate::estimate::Holding;
 use crate::invariant::{Checked, ensure};
@@ -171,7 +171,7 @@ impl Accounts {
         &mut self,
         now: Time,
         policy: &Policy,
-        route: &Route,
+        route: &AccountRoute,
         (id, units): (GrantId, &Units),
         debits: &mut Debits,
     ) {

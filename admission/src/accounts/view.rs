@@ -2,8 +2,8 @@
 
 use super::counter::Counter;
 use super::scope::shared_account;
-use super::{AccountPositions, Accounts, Caller, Route, Waiter};
-use crate::providers::Account;
+use super::{AccountPositions, AccountRoute, Accounts, Caller, Waiter};
+use crate::providers::ProviderAccountState;
 use crate::queue::Among;
 use crate::types::time::Time;
 use crate::types::units::at;
@@ -113,7 +113,7 @@ impl Accounts {
         &self,
         now: Time,
         waiter: &Waiter<'_>,
-        route: &Route,
+        route: &AccountRoute,
         positions: Option<&AccountPositions>,
     ) -> Vec<LimitAhead> {
         let Waiter { caller, charge, .. } = *waiter;
@@ -124,7 +124,8 @@ impl Accounts {
                 self.table.get(stop.account),
             );
             if stop.is_providers() {
-                let explain = |it: &Account| it.explain(now, caller.policy, charge, &ahead);
+                let explain =
+                    |it: &ProviderAccountState| it.explain(now, caller.policy, charge, &ahead);
                 limits.extend(self.ask_provider(route, explain).into_iter().flatten());
             }
             limits.extend(

@@ -4,7 +4,7 @@ use super::counter::{Counter, Need};
 use super::limit::Tracked;
 use super::queues::precedence;
 use super::table::Account;
-use super::{AccountPositions, Accounts, Caller, Route, Stop, Waiter};
+use super::{AccountPositions, AccountRoute, Accounts, Caller, Stop, Waiter};
 use crate::estimate::{Bounds, Charge};
 use crate::limits::{ACCOUNTS_MAX, UNITS_MAX};
 use crate::planted::Bug;
@@ -107,7 +107,7 @@ impl Accounts {
     fn enforced_on<'a>(
         &'a self,
         policy: &'a Policy,
-        route: &'a Route,
+        route: &'a AccountRoute,
     ) -> impl Iterator<Item = (&'a Tracked, &'a ScopedLimit)> {
         let limits = route
             .stops
@@ -117,7 +117,7 @@ impl Accounts {
     }
 
     /// Raises the lower bounds to the upper ones where a limit of the route counts reservations.
-    pub(crate) fn reserve(&self, policy: &Policy, route: &Route, bounds: &mut Bounds) {
+    pub(crate) fn reserve(&self, policy: &Policy, route: &AccountRoute, bounds: &mut Bounds) {
         self.ask_provider(route, |account| account.reserve(bounds));
         for (tracked, limit) in self.enforced_on(policy, route) {
             if limit.provider_counts == ProviderCounts::Reservation
@@ -129,7 +129,12 @@ impl Accounts {
     }
 
     /// The largest cost in a dimension that all accounts of a route can admit.
-    pub(crate) fn largest_fitting(&self, caller: Caller<'_>, route: &Route, index: usize) -> u64 {
+    pub(crate) fn largest_fitting(
+        &self,
+        caller: Caller<'_>,
+        route: &AccountRoute,
+        index: usize,
+    ) -> u64 {
         let limits = self
             .enforced_on(caller.policy, route)
             .filter(|(tracked, _)| tracked.index == index);
@@ -143,7 +148,7 @@ impl Accounts {
     pub(crate) fn never_fits(
         &self,
         caller: Caller<'_>,
-        route: &Route,
+        route: &AccountRoute,
         bounds: &Bounds,
         policy_version: u64,
     ) -> Option<Rejected> {

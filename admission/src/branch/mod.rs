@@ -7,8 +7,8 @@
 //!
 //! Every call is asked for at the leader, so one queue orders the whole fleet. But the branch also has a *block*, a
 //! small part of the cap that the leader counts as used. A call that fits into the block starts at once
-//! ([`Route::Block`]) and is *owed* until its grant arrives, which restores the block. A call that does not fit waits
-//! for the leader's answer ([`Route::Home`]). So does one whose tenant already has calls waiting, lest it overtake
+//! ([`Decider::Block`]) and is *owed* until its grant arrives, which restores the block. A call that does not fit waits
+//! for the leader's answer ([`Decider::Home`]). So does one whose tenant already has calls waiting, lest it overtake
 //! them.
 //!
 //! The block is a *loan*. The branch asks to extend it about once a second ([`Branch::renew`]), and the answer
@@ -17,7 +17,7 @@
 //! # While it is cut off
 //!
 //! The block stays usable through an election or a short outage, but nothing restores it. If the policy allows, the
-//! branch then goes on *alone* ([`Route::Alone`]): it decides by the same rules on a [`State`](crate::State) of its
+//! branch then goes on *alone* ([`Decider::Alone`]): it decides by the same rules on a [`State`](crate::State) of its
 //! own, whose caps are as large as the branch's recent use, which the leader keeps free for it. When the leader answers
 //! again, the branch [reports](Branch::reports) those calls, and they are charged.
 //!
@@ -55,7 +55,7 @@ pub use debts::Debt;
 
 /// How a branch answers an ask: from its block, through the leader, or alone.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Route {
+pub enum Decider {
     /// The call starts on the block. Ask the leader for it until it is [granted](Branch::repay): without a deadline,
     /// and with the answer's reply window as `answer_within`.
     Block {
@@ -122,9 +122,9 @@ impl Branch {
     ///
     /// It does not recognise calls on the block: [cancel the debt](Branch::cancel_debt) of one that asks again with a
     /// higher number, and do not pass on duplicates.
-    pub fn ask(&mut self, now: Stamp, admit: &Admit) -> Route {
+    pub fn ask(&mut self, now: Stamp, admit: &Admit) -> Decider {
         if admit.dry_run || crate::state::check_admit(admit).is_err() {
-            return Route::Home;
+            return Decider::Home;
         }
         let time = Time::from(now);
         let charge = self
@@ -133,14 +133,14 @@ impl Branch {
             .and_then(|terms| terms.charge(admit, self.tenants.last_charge(admit)));
         self.asked = Some((time, charge.as_ref().unwrap_or(&admit.cost).clone()));
         if let Some(outcome) = self.ask_alone(now, admit) {
-            return Route::Alone(outcome);
+            return Decider::Alone(outcome);
         }
         charge
             .and_then(|charge| self.borrow(time, admit, charge))
-            .unwrap_or(Route::Home)
+            .unwrap_or(Decider::Home)
     }
 
-    fn borrow(&mut self, now: Time, admit: &Admit, charged: Amounts) -> Option<Route> {
+    fn borrow(&mut self, now: Time, admit: &Admit, charged: Amounts) -> Option<Decider> {
         let terms = self.terms.as_ref()?;
         self.debts.settle(now);
         let fits = charged.iter().all(|(dimension, units)| {
@@ -164,7 +164,7 @@ impl Branch {
             calls: 0,
             validity: 0,
         };
-        Some(Route::Block { debt, admitted })
+        Some(Decider::Block { debt, admitted })
     }
 
     /// Takes note of the leader's grant for a call on the block. The block is restored at the grant's start, however
@@ -193,7 +193,7 @@ impl Branch {
         made_by.map_or_else(Vec::new, |made_by| self.debts.expire(made_by))
     }
 
-    /// Takes note of the leader's answer to an ask that was routed [there](Route::Home).
+    /// Takes note of the leader's answer to an ask that was routed [there](Decider::Home).
     pub fn answered(&mut self, now: Stamp, admit: &Admit, outcome: &AdmitOutcome) {
         if !admit.dry_run {
             self.tenants.answered(now.into(), admit, outcome);
@@ -363,7 +363,7 @@ impl Branch {
         self.alone.is_some()
     }
 
-    /// Applies the release, extend or cancel of a call that was answered [alone](Route::Alone). `None` for other
+    /// Applies the release, extend or cancel of a call that was answered [alone](Decider::Alone). `None` for other
     /// operations, and once the branch no longer decides alone: the call is then reported as it was charged.
     pub fn settle_alone(&mut self, now: Stamp, operation: &Operation) -> Option<Outcome> {
         self.alone

@@ -21,7 +21,7 @@ use crate::{DimensionName, LimitName, Micros, Policy, ProviderLimit, Rejected};
 
 /// What is known of the provider's limits for one model, and their use.
 #[derive(Debug)]
-pub(crate) struct Account {
+pub(crate) struct ProviderAccountState {
     /// Marks the debits of grants. Unlike the key, it survives every policy, and is never used again.
     pub(super) id: u64,
     pub(super) key: AccountKey,
@@ -45,7 +45,7 @@ pub(crate) struct Account {
     advanced_at: Time,
 }
 
-canonical!(Account {
+canonical!(ProviderAccountState {
     id,
     key,
     name,
@@ -72,7 +72,7 @@ pub(crate) enum Obstacle {
 }
 
 /// Questions.
-impl Account {
+impl ProviderAccountState {
     /// The first start of a charge behind the calls `ahead`, and what it waits for, if anything.
     pub(crate) fn earliest(
         &self,
@@ -178,7 +178,7 @@ impl Account {
 }
 
 /// Changes of the use.
-impl Account {
+impl ProviderAccountState {
     /// Charges a granted start. `is_wanted` if other calls wait for the account.
     pub(crate) fn charge(
         &mut self,
@@ -246,7 +246,7 @@ impl Account {
     }
 
     /// Counts the use of an account whose models now share this one's limits.
-    pub(super) fn absorb(&mut self, now: Time, other: &Account) {
+    pub(super) fn absorb(&mut self, now: Time, other: &ProviderAccountState) {
         for limit in &mut self.limits {
             if let Some(same) = other
                 .limits
@@ -265,9 +265,9 @@ impl Account {
 }
 
 /// Changes of the limits.
-impl Account {
-    pub(super) fn new(now: Time, id: u64, name: Name, setup: &Setup) -> Account {
-        let mut account = Account {
+impl ProviderAccountState {
+    pub(super) fn new(now: Time, id: u64, name: Name, setup: &Setup) -> ProviderAccountState {
+        let mut account = ProviderAccountState {
             id,
             key: setup.key(&name),
             name,

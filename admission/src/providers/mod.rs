@@ -1,6 +1,6 @@
 //! Follows what a provider's responses say, so that nobody has to type its limits.
 //!
-//! A target with a `provider` has an [`Account`] for each pair of provider and model that it has seen. To the rest of
+//! A target with a `provider` has an [`ProviderAccountState`] for each pair of provider and model that it has seen. To the rest of
 //! the rules that is one more shared [account](crate::accounts) on a call's route: calls queue for it without delaying
 //! those for other models, and a grant is charged to it. Its limits are ordinary sliding meters. All that is new is
 //! that their caps move.
@@ -43,7 +43,7 @@ use crate::{Labels, Micros, Policy};
 use setup::Setup;
 use std::cmp::Reverse;
 
-pub(crate) use account::{Account, Obstacle};
+pub(crate) use account::{Obstacle, ProviderAccountState};
 pub(crate) use respond::Sent;
 
 /// Stands for a provider and a model, as a keyed digest.
@@ -53,7 +53,7 @@ pub(crate) type AccountKey = u128;
 #[derive(Debug, Default)]
 pub(crate) struct Providers {
     /// At most [`PROVIDER_ACCOUNTS_MAX`], so few that a search is faster than an index.
-    accounts: Vec<Account>,
+    accounts: Vec<ProviderAccountState>,
     /// The id of the next account.
     next_id: u64,
     next_advance: Time,
@@ -110,7 +110,7 @@ impl Providers {
         Some(setup.key(&setup.name_of(labels)))
     }
 
-    pub(crate) fn get(&self, key: AccountKey) -> Option<&Account> {
+    pub(crate) fn get(&self, key: AccountKey) -> Option<&ProviderAccountState> {
         self.accounts.iter().find(|account| account.key == key)
     }
 
@@ -124,13 +124,13 @@ impl Providers {
         &self,
         key: AccountKey,
         labels: &Labels,
-        question: impl FnOnce(&Account) -> T,
+        question: impl FnOnce(&ProviderAccountState) -> T,
     ) -> Option<T> {
         if let Some(account) = self.get(key) {
             return Some(question(account));
         }
         let setup = self.following.0.as_ref()?;
-        let new = Account::new(Time::ZERO, 0, setup.name_of(labels), setup);
+        let new = ProviderAccountState::new(Time::ZERO, 0, setup.name_of(labels), setup);
         Some(question(&new))
     }
 
@@ -159,7 +159,7 @@ impl Providers {
 
 /// Changes.
 impl Providers {
-    pub(crate) fn get_mut(&mut self, key: AccountKey) -> Option<&mut Account> {
+    pub(crate) fn get_mut(&mut self, key: AccountKey) -> Option<&mut ProviderAccountState> {
         self.accounts.iter_mut().find(|account| account.key == key)
     }
 
@@ -169,10 +169,11 @@ impl Providers {
         now: Time,
         key: AccountKey,
         labels: &Labels,
-    ) -> Option<&mut Account> {
+    ) -> Option<&mut ProviderAccountState> {
         let setup = self.following.0.as_ref()?;
         if self.get(key).is_none() && self.has_room_for(key) {
-            let account = Account::new(now, self.next_id, setup.name_of(labels), setup);
+            let account =
+                ProviderAccountState::new(now, self.next_id, setup.name_of(labels), setup);
             self.next_id = self.next_id.saturating_add(1);
             self.accounts.push(account);
         }
@@ -180,7 +181,7 @@ impl Providers {
     }
 
     /// The account that a grant was charged to, unless it has gone.
-    pub(crate) fn debited(&mut self, debit: Debit) -> Option<&mut Account> {
+    pub(crate) fn debited(&mut self, debit: Debit) -> Option<&mut ProviderAccountState> {
         self.following.0.as_ref()?;
         self.accounts.iter_mut().find(|it| it.id == debit.account)
     }
@@ -225,7 +226,7 @@ impl Providers {
     /// learned. Of those whose models now share their limits, the one that was used last stays, with the use of all.
     pub(crate) fn follow_policy(&mut self, now: Time) {
         let Some(setup) = &self.following.0 else {
-            let counted = self.accounts.iter().map(Account::counts_until);
+            let counted = self.accounts.iter().map(ProviderAccountState::counts_until);
             self.retired_until = counted.max().unwrap_or(Time::ZERO);
             return;
         };

@@ -1,12 +1,12 @@
 //! What a provider account allows a prepaid grant, and how its steps correct the account.
 
-use super::{Account, AccountKey, Debit};
+use super::{AccountKey, Debit, ProviderAccountState};
 use crate::Micros;
 use crate::estimate::{Revision, Tab};
 use crate::meters::{Sizing, Start};
 use crate::types::time::Time;
 
-impl Account {
+impl ProviderAccountState {
     /// The most calls that a prepaid grant may have; `None` if nothing bounds them.
     pub(crate) fn portion(&self, sizing: Sizing<'_>) -> Option<u64> {
         // A probe is one call.

@@ -3,7 +3,7 @@
 //! Few providers state a limit's period. A wrong one would make the cap many times too high or too low, so the policy and
 //! earlier readings are trusted more than a single guess.
 
-use super::account::{Account, unnamed};
+use super::account::{ProviderAccountState, unnamed};
 use super::limit::{Followed, Origin};
 use super::reporters::{Report, Seen};
 use super::scaled;
@@ -12,7 +12,7 @@ use crate::limits::{PROVIDER_ACCOUNT_LIMITS_MAX, UNITS_MAX};
 use crate::types::time::Time;
 use crate::{Certainty, Reading};
 
-impl Account {
+impl ProviderAccountState {
     /// The limit of a reading, other than those that its response has `taken` already. It is added if it is new, unless
     /// the policy lacks its dimension.
     pub(super) fn limit_of(

@@ -1,6 +1,6 @@
 //! What the end of a call, and the provider's response to it, change in an account.
 
-use super::account::Account;
+use super::account::ProviderAccountState;
 use super::limit::{Followed, Origin};
 use super::reported::outside_use;
 use super::reporters::{Report, Seen};
@@ -109,7 +109,7 @@ impl Providers {
 }
 
 /// The use.
-impl Account {
+impl ProviderAccountState {
     /// The limits that have counted a call.
     pub(super) fn debited(&mut self, debit: Debit) -> impl Iterator<Item = &mut Followed> {
         let limits = self.limits.iter_mut();
@@ -209,7 +209,7 @@ impl Verdict {
 }
 
 /// What is believed.
-impl Account {
+impl ProviderAccountState {
     fn record_response(&mut self, now: Time, sent: Sent<'_>, response: &Response, setup: &Setup) {
         let (start, is_ok) = (sent.start.at, response.verdict == Verdict::Ok);
         self.last_used = now;

@@ -1,6 +1,6 @@
 //! What operators and callers see of provider accounts.
 
-use super::account::{Account, Obstacle};
+use super::account::{Obstacle, ProviderAccountState};
 use super::limit::{Context, Followed};
 use super::setup::Setup;
 use super::{AccountKey, Providers};
@@ -19,12 +19,14 @@ impl Providers {
     ) -> Vec<ProviderAccount> {
         let mut accounts: Vec<_> = self.accounts.iter().collect();
         accounts.sort_by_key(|account| &account.name);
-        let view = |it: &Account| Some(it.view(now, waiting(it.key), self.following.0.as_ref()?));
+        let view = |it: &ProviderAccountState| {
+            Some(it.view(now, waiting(it.key), self.following.0.as_ref()?))
+        };
         accounts.into_iter().filter_map(view).collect()
     }
 }
 
-impl Account {
+impl ProviderAccountState {
     fn view(&self, now: Time, waiting: u64, setup: &Setup) -> ProviderAccount {
         // An idle target has no operation that would let it recover.
         let mut backoff = self.backoff.clone();

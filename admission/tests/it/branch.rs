@@ -1,7 +1,7 @@
 //! A branch and the leader, on one clock. That they keep the cap is a [law](crate::laws).
 
 use crate::make::{self, amounts, limit, policy, principal, priority, target, tenant};
-use weir_admission::branch::{Branch, Debt, Route};
+use weir_admission::branch::{Branch, Debt, Decider};
 use weir_admission::limits::LOANS_MAX;
 use weir_admission::{
     Admit, AdmitOutcome, Admitted, BranchId, CallOutcome, EnforcedBy, LabelName, LabelValue,
@@ -120,14 +120,14 @@ fn connected(alone_for: u64) -> (Leader, Branch) {
         Leader::new(regional(600, 60 * SECOND, alone_for)),
         branch(1, 1),
     );
-    assert_eq!(branch.ask(at(0), &ask(0, 1)), Route::Home);
+    assert_eq!(branch.ask(at(0), &ask(0, 1)), Decider::Home);
     leader.renew(0, &mut branch);
     (leader, branch)
 }
 
 fn borrow(branch: &mut Branch, second: u64, admit: &Admit) -> Option<Debt> {
     match branch.ask(at(second), admit) {
-        Route::Block { debt, .. } => Some(debt),
+        Decider::Block { debt, .. } => Some(debt),
         _ => None,
     }
 }
@@ -197,8 +197,10 @@ fn estimates_follow_the_leader_and_nobody_overtakes_its_own_tenant() {
     assert_eq!(borrow(&mut branch, 0, &open(1)), None);
     let grant = leader.grant(&open(1)).unwrap();
     branch.answered(at(0), &open(1), &AdmitOutcome::Admitted(grant.clone()));
-    let route = branch.ask(at(0), &open(2));
-    assert!(matches!(route, Route::Block { admitted, .. } if admitted.charged == grant.charged));
+    let decider = branch.ask(at(0), &open(2));
+    assert!(
+        matches!(decider, Decider::Block { admitted, .. } if admitted.charged == grant.charged)
+    );
 
     let Outcome::Worker(WorkerOutcome::Admit(deferred)) = leader.apply(Operation::Worker(
         WorkerOperation::Admit(ask(3, 575).into()),
@@ -254,7 +256,7 @@ fn a_branch_whose_leader_never_returns_stops_and_ends() {
     branch.completed(at(0), 0, &leader.grant(&ask(1, 200)).unwrap().charged);
     leader.renew(1, &mut branch);
     let alone =
-        [7, 8, 127, 128].map(|second| branch.ask(at(second), &ask(second, 50)) != Route::Home);
+        [7, 8, 127, 128].map(|second| branch.ask(at(second), &ask(second, 50)) != Decider::Home);
     assert_eq!(alone, [false, true, true, false]);
     for (second, is_finished) in [(7_000, false), (7_400, true)] {
         branch.renew(at(second));
@@ -270,7 +272,7 @@ fn starts_that_left_the_window_before_the_leader_kept_them_are_not_replaced() {
     leader.renew(58, &mut branch);
     leader.now = 61 * SECOND;
     assert!(leader.grant(&ask(2, 570)).is_some());
-    assert_eq!(branch.ask(at(65), &ask(3, 50)), Route::Home);
+    assert_eq!(branch.ask(at(65), &ask(3, 50)), Decider::Home);
 }
 
 #[test]
@@ -323,7 +325,7 @@ fn a_call_that_started_alone_is_reported_with_its_labels() {
     branch.renew(at(57));
     assert!(matches!(
         branch.ask(at(61), &admit),
-        Route::Alone(AdmitOutcome::Admitted(_))
+        Decider::Alone(AdmitOutcome::Admitted(_))
     ));
     leader.renew(63, &mut branch);
     let reports = branch.reports(at(63));
@@ -338,7 +340,7 @@ fn alone_a_branch_replaces_its_own_starts_and_reports_what_was_used_once() {
     let (mut leader, mut branch) = connected(120 * SECOND);
     branch.completed(at(0), 0, &leader.grant(&ask(1, 200)).unwrap().charged);
     leader.renew(50, &mut branch);
-    assert_eq!(branch.ask(at(56), &ask(2, 50)), Route::Home);
+    assert_eq!(branch.ask(at(56), &ask(2, 50)), Decider::Home);
     assert!(branch.unanswered(at(56)).is_some());
     let mut grant = |second, admit: Admit| match branch.ask(
         at(second),
@@ -347,7 +349,7 @@ fn alone_a_branch_replaces_its_own_starts_and_reports_what_was_used_once() {
             ..admit
         },
     ) {
-        Route::Alone(AdmitOutcome::Admitted(admitted)) => admitted.grant,
+        Decider::Alone(AdmitOutcome::Admitted(admitted)) => admitted.grant,
         _ => None,
     };
     assert_eq!(grant(57, ask(2, 50)), None);

@@ -4,7 +4,7 @@
 //! the last of its calls was granted: that decision counted all the others.
 
 use super::logs::Position;
-use super::register::{Account, Charge, Register, Registers};
+use super::register::{AccountKey, Charge, Register, Registers};
 use super::sends::grant_of;
 use super::{Check, Findings, Run};
 use std::collections::BTreeMap;
@@ -123,7 +123,7 @@ fn of_followed_limits(register: &Register<'_>, sends: &[(Position, &Arrival)]) -
 /// The charges of each account whose limit is enforced.
 pub(super) fn by_account<'a>(
     register: &'a Register<'a>,
-) -> BTreeMap<Account<'a>, (&'a ScopedLimit, Sharing<'a>)> {
+) -> BTreeMap<AccountKey<'a>, (&'a ScopedLimit, Sharing<'a>)> {
     let mut accounts = BTreeMap::new();
     for (at, charge) in &register.charges {
         for (account, cap) in &charge.accounts {

@@ -100,7 +100,7 @@ pub struct Hold {
 pub struct Spent {
     /// The last answer of each call. It stays after its time, to show that the call is no new one.
     calls: Recent<Hold, SPENT_CALLS_MAX>,
-    accounts: Recent<Account, SPENT_ACCOUNTS_MAX>,
+    accounts: Recent<SpentAccount, SPENT_ACCOUNTS_MAX>,
     /// The limits of each target that have shown to be spent, the latest last. A target is removed with its last
     /// account.
     targets: BTreeMap<Arc<str>, Scopes>,
@@ -112,7 +112,7 @@ struct Scopes {
     accounts: usize,
 }
 
-struct Account {
+struct SpentAccount {
     target: Arc<str>,
     hold: Hold,
     /// The dimension that the account's limit counts; empty if unknown.
@@ -202,7 +202,7 @@ impl Spent {
             }
             let scopes = self.targets.entry(target.clone()).or_default();
             scopes.add(&limit, shown.extent);
-            let account = Account {
+            let account = SpentAccount {
                 target: target.clone(),
                 hold,
                 dimension: shown.extent.dimension.clone(),
@@ -275,7 +275,7 @@ impl Spent {
     fn accounts_of(
         &self,
         call: Subject<'_, impl CallTerms>,
-    ) -> impl Iterator<Item = (u64, &Account)> {
+    ) -> impl Iterator<Item = (u64, &SpentAccount)> {
         let scopes = self.targets.get(call.terms.target());
         let limits = scopes.into_iter().flat_map(|scopes| &scopes.limits);
         let keys = limits.flat_map(move |(limit, extent)| {
@@ -291,7 +291,7 @@ impl Spent {
         Some(account.hold)
     }
 
-    fn uncount(&mut self, account: &Account) {
+    fn uncount(&mut self, account: &SpentAccount) {
         if let Some(scopes) = self.targets.get_mut(&account.target) {
             scopes.accounts -= 1;
             if scopes.accounts == 0 {

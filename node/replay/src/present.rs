@@ -13,7 +13,7 @@ use weir_admission::{
 pub type CalendarEnds = fn(&CalendarPeriod, WallTime) -> Option<[WallTime; CALENDAR_ENDS]>;
 
 /// One account of a limit. Both parts are `None` for a shared one.
-pub(crate) type Account = (Option<TenantName>, Option<LabelValue>);
+pub(crate) type AccountKey = (Option<TenantName>, Option<LabelValue>);
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Use {
@@ -31,7 +31,7 @@ pub struct Present {
     pub(crate) wall: WallTime,
     pub(crate) ends: CalendarEnds,
     pub(crate) provider_accounts: Vec<ProviderAccount>,
-    pub(crate) accounts: BTreeMap<LimitName, BTreeMap<Account, Use>>,
+    pub(crate) accounts: BTreeMap<LimitName, BTreeMap<AccountKey, Use>>,
     pub(crate) terms: BTreeMap<TenantName, Terms>,
     /// True if tenants differ in more than their calls.
     pub(crate) has_tenants: bool,

@@ -54,7 +54,7 @@ impl Access {
 
     /// Makes the later refusals of a caller's targets and tenants say "not now" while this node's copy may be stale.
     pub(super) fn with_freshness(&self, caller: Caller) -> Caller {
-        let freshness = caller.account.is_some().then(|| self.freshness.clone());
+        let freshness = caller.record.is_some().then(|| self.freshness.clone());
         Caller {
             freshness,
             ..caller

@@ -2,7 +2,7 @@
 
 use super::credential::Credential;
 use super::freshness::Freshness;
-use super::policy::Account;
+use super::policy::PrincipalRecord;
 use super::rights::{Patterns, Rights, Role, Tenants};
 use super::verifier::anonymous;
 
@@ -20,8 +20,8 @@ pub struct Caller {
     pub(super) name: Principal,
     pub(super) owner: Principal,
     /// `None` while access control is off, and for a node, whose methods name no target.
-    pub(super) account: Option<Arc<Account>>,
-    /// Of the policy that has the account; `None` for a caller to whom every refusal is final.
+    pub(super) record: Option<Arc<PrincipalRecord>>,
+    /// Of the policy that has the record; `None` for a caller to whom every refusal is final.
     pub(super) freshness: Option<Freshness>,
 }
 
@@ -42,7 +42,7 @@ impl Caller {
             credential,
             name: anonymous()?,
             owner: anonymous()?,
-            account: Some(Account::new(rights).into()),
+            record: Some(PrincipalRecord::new(rights).into()),
             freshness: None,
         })
     }
@@ -67,7 +67,7 @@ impl Caller {
     }
 
     fn rights(&self) -> Option<&Rights> {
-        self.account.as_ref().map(|account| &account.rights)
+        self.record.as_ref().map(|record| &record.rights)
     }
 
     /// Checks the target and tenant of a request, and puts a bound tenant in the place of the request's.

@@ -13,7 +13,7 @@ use weir_admission::Principal;
 pub(super) struct Policy {
     /// While false, everyone may do everything, and credentials only name their callers.
     pub(super) enabled: bool,
-    pub(super) principals: BTreeMap<Principal, Arc<Account>>,
+    pub(super) principals: BTreeMap<Principal, Arc<PrincipalRecord>>,
     /// With this the nodes read each other's status, also without TLS. It permits nothing else. Empty until the first
     /// change.
     pub(super) node_token: String,
@@ -21,7 +21,7 @@ pub(super) struct Policy {
 
 /// The rights and credentials of one principal.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Account {
+pub(super) struct PrincipalRecord {
     pub(super) rights: Rights,
     /// Their names.
     pub(super) certificates: Vec<String>,
@@ -29,10 +29,10 @@ pub(super) struct Account {
     pub(super) tokens: Vec<Token>,
 }
 
-impl Account {
-    /// An account without credentials.
-    pub(super) fn new(rights: Rights) -> Account {
-        Account {
+impl PrincipalRecord {
+    /// A record without credentials.
+    pub(super) fn new(rights: Rights) -> PrincipalRecord {
+        PrincipalRecord {
             rights,
             certificates: Vec::new(),
             tokens: Vec::new(),

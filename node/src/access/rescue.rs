@@ -3,7 +3,7 @@
 //! Who can write there could also replace the node's log, so this gives nobody a power that they lacked.
 
 use super::admin::view;
-use super::policy::{Account, Policy, Token};
+use super::policy::{Policy, PrincipalRecord, Token};
 use super::rights::{Rights, Role};
 use super::verifier::principal;
 use super::{Access, TokenHash};
@@ -62,13 +62,13 @@ impl Policy {
         now_unix_s: u64,
     ) -> Result<(Policy, Audit), WireError> {
         let name = principal(RESCUE_PRINCIPAL)?;
-        let mut account = Account::new(Rights::of([Role::ClusterAdmin]));
-        account.tokens.push(Token {
+        let mut record = PrincipalRecord::new(Rights::of([Role::ClusterAdmin]));
+        record.tokens.push(Token {
             hash,
             added_unix_s: now_unix_s,
         });
         let mut next = self.clone();
-        next.principals.insert(name.clone(), account.into());
+        next.principals.insert(name.clone(), record.into());
         let audit = view::audit(who, "set", Some(&name), self, &next);
         Ok((next, audit))
     }

@@ -2,7 +2,7 @@
 //!
 //! A new field needs a new number, since a node that skipped it might allow too much.
 
-use super::policy::{Account, Policy, Token};
+use super::policy::{Policy, PrincipalRecord, Token};
 use super::rights::{Patterns, Rights, Role, Tenants};
 use super::token::TokenHash;
 use prost::Message;
@@ -24,11 +24,11 @@ struct PolicyV1 {
     #[prost(string, tag = "2")]
     node_token: String,
     #[prost(message, repeated, tag = "3")]
-    principals: Vec<AccountV1>,
+    principals: Vec<PrincipalRecordV1>,
 }
 
 #[derive(Message)]
-struct AccountV1 {
+struct PrincipalRecordV1 {
     #[prost(string, tag = "1")]
     name: String,
     #[prost(uint32, repeated, tag = "2")]
@@ -92,10 +92,10 @@ fn decode_v1(message: &[u8]) -> Option<Policy> {
     })
 }
 
-fn write(name: &Principal, account: &Account) -> AccountV1 {
-    let rights = &account.rights;
+fn write(name: &Principal, record: &PrincipalRecord) -> PrincipalRecordV1 {
+    let rights = &record.rights;
     let roles = ROLES_V1.iter().filter(|(_, it)| rights.roles.contains(it));
-    let tokens = account.tokens.iter().map(|token| TokenV1 {
+    let tokens = record.tokens.iter().map(|token| TokenV1 {
         sha256: token.hash.as_bytes().into(),
         added_unix_s: token.added_unix_s,
     });
@@ -103,18 +103,18 @@ fn write(name: &Principal, account: &Account) -> AccountV1 {
         Tenants::Among(patterns) => (patterns.entries().into(), None),
         Tenants::Bound(tenant) => (Vec::new(), Some(tenant.to_string())),
     };
-    AccountV1 {
+    PrincipalRecordV1 {
         name: name.to_string(),
         roles: roles.map(|(number, _)| *number).collect(),
         targets: rights.targets.entries().into(),
         tenants,
         bound_tenant,
-        certificates: account.certificates.clone(),
+        certificates: record.certificates.clone(),
         tokens: tokens.collect(),
     }
 }
 
-fn read(stored: AccountV1) -> Option<(Principal, Arc<Account>)> {
+fn read(stored: PrincipalRecordV1) -> Option<(Principal, Arc<PrincipalRecord>)> {
     let role = |number| Some(ROLES_V1.iter().find(|(it, _)| it == number)?.1);
     let token = |token: &TokenV1| {
         Some(Token {
@@ -122,7 +122,7 @@ fn read(stored: AccountV1) -> Option<(Principal, Arc<Account>)> {
             added_unix_s: token.added_unix_s,
         })
     };
-    let account = Account {
+    let record = PrincipalRecord {
         rights: Rights {
             roles: stored.roles.iter().map(role).collect::<Option<_>>()?,
             targets: Patterns::new(&stored.targets),
@@ -134,5 +134,5 @@ fn read(stored: AccountV1) -> Option<(Principal, Arc<Account>)> {
         certificates: stored.certificates,
         tokens: stored.tokens.iter().map(token).collect::<Option<_>>()?,
     };
-    Some((Principal::new(&stored.name).ok()?, account.into()))
+    Some((Principal::new(&stored.name).ok()?, record.into()))
 }

@@ -3,7 +3,7 @@
 use super::caller::Caller;
 use super::credential::Credential;
 use super::need::Need;
-use super::policy::{Account, Policy};
+use super::policy::{Policy, PrincipalRecord};
 use super::token::TokenHash;
 use crate::net::tls::Presented;
 use crate::request::error::internal;
@@ -23,9 +23,9 @@ pub(super) struct Verifier {
 impl Verifier {
     pub(super) fn new(policy: Policy) -> Verifier {
         let (mut tokens, mut certificates) = (BTreeMap::new(), BTreeMap::new());
-        for (name, account) in &policy.principals {
-            tokens.extend(account.tokens.iter().map(|it| (it.hash, name.clone())));
-            let names = account.certificates.iter();
+        for (name, record) in &policy.principals {
+            tokens.extend(record.tokens.iter().map(|it| (it.hash, name.clone())));
+            let names = record.certificates.iter();
             certificates.extend(names.map(|it| (it.clone(), name.clone())));
         }
         let node = Some(&policy.node_token).filter(|token| !token.is_empty());
@@ -47,7 +47,10 @@ impl Verifier {
     }
 
     /// Whose credential this is.
-    pub(super) fn identify(&self, credential: &Credential) -> Option<(&Principal, &Arc<Account>)> {
+    pub(super) fn identify(
+        &self,
+        credential: &Credential,
+    ) -> Option<(&Principal, &Arc<PrincipalRecord>)> {
         let name = match (&credential.token, &credential.connection) {
             (Some(token), _) => self.tokens.get(token),
             (None, Presented::Client(name)) => self.certificates.get(&**name),
@@ -91,13 +94,13 @@ impl Verifier {
             return Ok(Caller {
                 name,
                 owner,
-                account: None,
+                record: None,
                 credential,
                 freshness: None,
             });
         }
-        let (name, account) = known.ok_or_else(|| credential.unknown())?;
-        if !need.roles().iter().any(|role| account.rights.has(*role)) {
+        let (name, record) = known.ok_or_else(|| credential.unknown())?;
+        if !need.roles().iter().any(|role| record.rights.has(*role)) {
             let message = match need.roles().first() {
                 Some(role) => format!("principal {name:?} lacks the role {}", role.as_str()),
                 None => "no role permits this method; the node may be too old to know it".into(),
@@ -107,7 +110,7 @@ impl Verifier {
         Ok(Caller {
             name: name.clone(),
             owner: name.clone(),
-            account: Some(account.clone()),
+            record: Some(record.clone()),
             credential,
             freshness: None,
         })

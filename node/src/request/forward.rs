@@ -5,7 +5,7 @@
 //! forwards in turn, so a request makes one hop.
 
 use super::batch::SubmitError;
-use super::path::Route;
+use super::path::Destination;
 use super::submission::{Remarks, Submission, meaning_of};
 use super::{Answered, Context, Handler};
 use crate::limits::{
@@ -21,11 +21,11 @@ impl Handler {
     pub(super) async fn forward(
         &self,
         context: &Context,
-        route: Route,
+        destination: Destination,
         submission: Submission,
         arrived: Instant,
     ) -> Result<Vec<Answered>, WireError> {
-        if route == Route::Branch {
+        if destination == Destination::Branch {
             let answers = self
                 .hand_to_branch(submission.clone(), context.deadline)
                 .await;

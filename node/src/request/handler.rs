@@ -2,7 +2,7 @@
 
 use super::choices::list_targets;
 use super::error::internal;
-use super::path::{Path, Route};
+use super::path::{Destination, Path};
 use super::shards::Shards;
 use super::sleepers::Sleepers;
 use super::submission::{Checked, Submission};
@@ -275,12 +275,12 @@ impl Handler {
             spans::about(target, submission.shard);
         }
         let answers = match (path.route(first), context.routing) {
-            (Route::Shard, Routing::Redirect) => {
+            (Destination::Shard, Routing::Redirect) => {
                 return self
                     .decide(submission, arrived, context.deadline, &self.own_waiters)
                     .await;
             }
-            (Route::Branch, Routing::Redirect) => {
+            (Destination::Branch, Routing::Redirect) => {
                 self.hand_to_branch(submission, context.deadline).await
             }
             // Boxed, so that requests that are not forwarded need not carry this large future.

@@ -18,7 +18,7 @@ use weir_raft::host::Spawner;
 
 /// Where an operation goes from this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Route {
+pub(super) enum Destination {
     /// To the log of its shard.
     Shard,
     /// To this node's branch, which answers it or asks the leader.
@@ -149,12 +149,12 @@ impl<'a> Path<'a> {
     }
 
     /// Where a prepared operation goes. What another node sends is never routed on, so no request can travel in a circle.
-    pub(super) fn route(&self, operation: &Operation) -> Route {
+    pub(super) fn route(&self, operation: &Operation) -> Destination {
         match self.origin {
             Origin::Worker { has_branch, .. } if has_branch || Branches::must_serve(operation) => {
-                Route::Branch
+                Destination::Branch
             }
-            Origin::Worker { .. } | Origin::Forwarder(_) | Origin::Branch => Route::Shard,
+            Origin::Worker { .. } | Origin::Forwarder(_) | Origin::Branch => Destination::Shard,
         }
     }
 

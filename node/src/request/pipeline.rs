@@ -5,7 +5,7 @@
 //! part of the queue and must not be dropped together with asks that time out.
 
 use super::choices::list_targets;
-use super::path::{Path, Route};
+use super::path::{Destination, Path};
 use super::responses::drop_repeated_tables;
 use super::submission::{Checked, Metadata, Pending, Prepared, Submission};
 use super::{Answered, Handler};
@@ -268,7 +268,7 @@ impl Pipeline {
                     continue;
                 }
             };
-            if path.route(&operation) == Route::Branch {
+            if path.route(&operation) == Destination::Branch {
                 let checked = Checked::new(&self.handler.shards, operation, &metadata, address);
                 self.hand_to_branch(request.sequence, checked, request.timeout_us);
                 continue;

@@ -9,7 +9,7 @@
 use super::{Head, RestoreError, at, unfit, wall_us};
 use crate::membership::bootstrap;
 use crate::membership::catalog::{
-    Audit, Catalog, CatalogCopy, ClusterId, Ledger, Member, VoteFence, codec,
+    Audit, Catalog, CatalogCopy, CatalogState, ClusterId, Member, VoteFence, codec,
 };
 use crate::membership::fencing::known_peers::KnownPeers;
 use crate::storage::disk::DiskLock;
@@ -113,15 +113,15 @@ impl<'a> NewCluster<'a> {
         let catalog = self.catalog(directory, verbatim_targets);
         let [before, after] =
             [self.old.cluster_id(), catalog.id.to_string()].map(|id| format!("cluster {id}"));
-        let mut ledger = Ledger::from_parts(catalog.clone(), self.old.trail.clone());
-        ledger.record(
+        let mut catalog_state = CatalogState::from_parts(catalog.clone(), self.old.trail.clone());
+        catalog_state.record(
             node,
             self.now_us,
             Audit::by_node(node, command.to_owned(), before, after),
         );
         self.write_group(
             ShardId(self.old.shards),
-            codec::encode(&ledger).map_err(at(dir))?,
+            codec::encode(&catalog_state).map_err(at(dir))?,
         )
         .await?;
         self.log.close().await.map_err(|why| unfit(dir, why))?;

@@ -61,7 +61,7 @@ impl Survivor {
             machine.apply(entry)
         })
         .await?;
-        let (replica, trail) = machine.peek(|ledger| ledger.clone().into_parts());
+        let (replica, trail) = machine.peek(|catalog_state| catalog_state.clone().into_parts());
         let copy = match CatalogCopy::read(&*self.host.disk, path) {
             // The replica stands in for it. And `retire` also seals a directory that never had one.
             Err(IdentityError::Unreadable { .. }) if replica.is_some() || !self.is_current => None,

@@ -2,7 +2,7 @@
 
 use super::counting::{Start, is_paced};
 use super::money::MICRO_USD;
-use super::{Account, Auditor, Caller, Grant, Verdict, holds, same};
+use super::{AccountKey, Auditor, Caller, Grant, Verdict, holds, same};
 use crate::{CallName, SECOND};
 use weir_admission::{
     Admit, AdmitOutcome, Admitted, Amounts, DimensionName, GrantId, LimitName, ProviderCounts,
@@ -159,7 +159,7 @@ impl Auditor {
         &self,
         ask: &Admit,
         caller: &Caller,
-        (limit, account): &(ScopedLimit, Account),
+        (limit, account): &(ScopedLimit, AccountKey),
         at: u64,
     ) -> Option<bool> {
         let (cost, used) = (self.cost(ask, &limit.dimension), self.used(account, at));

@@ -1,13 +1,13 @@
 //! What an account has used, under each kind of limit.
 
-use super::{Account, Auditor};
+use super::{AccountKey, Auditor};
 use std::ops::RangeInclusive;
 use weir_admission::{Calendar, CalendarPeriod, GrantId, ScopedKind, ScopedLimit};
 
 /// Units that one limit counts.
 #[derive(Clone)]
 pub(super) struct Start {
-    pub(super) account: Account,
+    pub(super) account: AccountKey,
     pub(super) grant: Option<GrantId>,
     pub(super) at: u64,
     /// For use beyond a charge, the grant that has reported it, as long as that can take it back.
@@ -100,7 +100,7 @@ pub(super) fn is_paced(limit: &ScopedLimit) -> bool {
 
 impl Auditor {
     /// What an account may be said to have used at a time, which is now or later.
-    pub(super) fn used(&self, account: &Account, at: u64) -> RangeInclusive<u64> {
+    pub(super) fn used(&self, account: &AccountKey, at: u64) -> RangeInclusive<u64> {
         let limit = &self.policy.scoped_limits[account.0];
         let starts: Vec<_> = self
             .starts

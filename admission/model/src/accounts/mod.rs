@@ -76,7 +76,7 @@ struct Caller {
 }
 
 /// The position of a limit, with a tenant and a value if it has an account for each.
-type Account = (usize, Option<TenantName>, Option<LabelValue>);
+type AccountKey = (usize, Option<TenantName>, Option<LabelValue>);
 
 struct Grant {
     call: CallName,
@@ -114,7 +114,7 @@ impl Caller {
         }
     }
 
-    fn account(&self, place: usize, limit: &ScopedLimit) -> Account {
+    fn account(&self, place: usize, limit: &ScopedLimit) -> AccountKey {
         let tenant = limit.each.as_ref().map(|_| self.tenant.clone());
         (
             place,
@@ -350,7 +350,7 @@ impl Auditor {
     }
 
     /// The limits that count a call, with its account in each.
-    fn accounts(&self, caller: &Caller) -> Vec<(ScopedLimit, Account)> {
+    fn accounts(&self, caller: &Caller) -> Vec<(ScopedLimit, AccountKey)> {
         let counts = |limit: &ScopedLimit| {
             let mut only = limit.only.iter();
             only.all(|(name, values)| {

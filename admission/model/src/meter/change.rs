@@ -1,6 +1,6 @@
 //! What a meter takes over from those of an earlier policy.
 
-use super::{Counter, Ledger, Meter, ns};
+use super::{Counter, Meter, SlidingLog, ns};
 use weir_admission::{EnforcedBy, Kind, Limit, Policy};
 
 impl Meter {
@@ -56,7 +56,7 @@ impl Meter {
     }
 
     /// Takes over another limit's starts, later by what their margin was longer. Returns that.
-    fn take_ledger(&mut self, latest: u64, other: &Meter) -> u64 {
+    fn take_log(&mut self, latest: u64, other: &Meter) -> u64 {
         let delay = match self.limit.enforced_by {
             EnforcedBy::Us => 0,
             EnforcedBy::Provider => {
@@ -96,14 +96,14 @@ impl Meter {
             margin,
             ..self.clone()
         };
-        let delay = meter.take_ledger(latest, self);
+        let delay = meter.take_log(latest, self);
         let longer = delay + meter.period() - self.period();
         (meter, longer)
     }
 
     /// Takes over the use that another limit of the dimension recorded.
     pub(crate) fn inherit(&mut self, now: u64, latest: u64, other: &Meter) {
-        self.take_ledger(latest, other);
+        self.take_log(latest, other);
         match (self.limit.kind, other.limit.kind) {
             (Kind::Sliding, Kind::Sliding | Kind::Bucket) => self.take_debt(now, other),
             (Kind::Bucket, Kind::Sliding) => {
@@ -144,8 +144,8 @@ impl Meter {
     pub(crate) fn refill(&mut self, now: u64) {
         if let Some(at) = self.filled_at {
             let cap = self.limit.cap;
-            for ledger in self.ledgers() {
-                ledger.add(at, cap.saturating_sub(ledger.sum(now).0).into(), 0);
+            for log in self.logs() {
+                log.add(at, cap.saturating_sub(log.sum(now).0).into(), 0);
             }
         }
     }
@@ -153,16 +153,16 @@ impl Meter {
     /// Counts a whole cap of a shorter limit just before what that one knows.
     pub(crate) fn lengthen(&mut self, now: u64, old: &Meter) {
         if old.limit.per < self.limit.per && now >= old.limit.per {
-            for ledger in self.ledgers() {
-                ledger.add(now - old.limit.per, old.limit.cap.into(), 0);
+            for log in self.logs() {
+                log.add(now - old.limit.per, old.limit.cap.into(), 0);
             }
         }
     }
 
     /// Where units count that may have started at an earlier time. To a bucket only its level matters.
-    fn ledgers(&mut self) -> Vec<&mut Ledger> {
+    fn logs(&mut self) -> Vec<&mut SlidingLog> {
         match &mut self.counter {
-            Counter::Sliding(ledger) => self.by_ends.iter_mut().chain([ledger]).collect(),
+            Counter::Sliding(log) => self.by_ends.iter_mut().chain([log]).collect(),
             Counter::Bucket(_) => Vec::new(),
         }
     }

@@ -5,7 +5,7 @@ mod change;
 mod sliding;
 
 use bucket::OnTheirWay;
-use sliding::Ledger;
+use sliding::SlidingLog;
 use weir_admission::{DimensionName, EnforcedBy, Kind, Limit, Policy, ProviderCounts};
 
 /// A limit and its use.
@@ -25,8 +25,8 @@ pub(super) struct Meter {
     /// All starts in ascending order, each with the credit that it lacked to a full burst.
     deficits: Vec<(u64, i128)>,
     counter: Counter,
-    /// The ledger of a provider that counts estimated costs when calls end, once there was one.
-    by_ends: Option<Ledger>,
+    /// The log of a provider that counts estimated costs when calls end, once there was one.
+    by_ends: Option<SlidingLog>,
     /// When it was taken for used up.
     filled_at: Option<u64>,
 }
@@ -34,7 +34,7 @@ pub(super) struct Meter {
 /// What only one kind of limit keeps.
 #[derive(Clone)]
 enum Counter {
-    Sliding(Ledger),
+    Sliding(SlidingLog),
     Bucket(OnTheirWay),
 }
 
@@ -86,7 +86,7 @@ impl Meter {
             }
         };
         let counter = match limit.kind {
-            Kind::Sliding => Counter::Sliding(Ledger::new(limit.per + margin)),
+            Kind::Sliding => Counter::Sliding(SlidingLog::new(limit.per + margin)),
             Kind::Bucket => Counter::Bucket(OnTheirWay::default()),
         };
         Meter {
@@ -186,7 +186,7 @@ impl Meter {
             return now;
         }
         match &self.counter {
-            Counter::Sliding(ledger) => self.earliest_sliding(now, need, ledger),
+            Counter::Sliding(log) => self.earliest_sliding(now, need, log),
             Counter::Bucket(coming) => self.earliest_bucket(now, need, coming),
         }
     }
@@ -212,25 +212,25 @@ impl Meter {
         let date = self.date(start, window);
         self.last_date = self.last_date.max(date);
         let credit = self.credit(window, counted.paced, largest_call, waiting);
-        if let Some(ledger) = self.by_ends_for(counted) {
-            ledger.add(date, counted.early.into(), 0);
+        if let Some(log) = self.by_ends_for(counted) {
+            log.add(date, counted.early.into(), 0);
         }
         match &mut self.counter {
-            Counter::Sliding(ledger) => {
-                ledger.add(date, i128::from(units), variance as i128);
+            Counter::Sliding(log) => {
+                log.add(date, i128::from(units), variance as i128);
                 self.spent = self.spent.max(ns(start) - credit) + self.cap_time(counted.paced);
             }
             Counter::Bucket(_) => self.charge_bucket(start, window, units),
         }
     }
 
-    /// The ledger by ends. It begins with the first call that the two would count differently.
-    fn by_ends_for(&mut self, counted: Counted) -> Option<&mut Ledger> {
-        if let (Counter::Sliding(ledger), None) = (&self.counter, &self.by_ends)
+    /// The log by ends. It begins with the first call that the two would count differently.
+    fn by_ends_for(&mut self, counted: Counted) -> Option<&mut SlidingLog> {
+        if let (Counter::Sliding(log), None) = (&self.counter, &self.by_ends)
             && counted.early != counted.logged.0
             && self.limit.enforced_by == EnforcedBy::Provider
         {
-            self.by_ends = Some(ledger.clone());
+            self.by_ends = Some(log.clone());
         }
         self.by_ends.as_mut()
     }
@@ -246,13 +246,13 @@ impl Meter {
     ) {
         let dates = windows.map(|window| self.date(start, window));
         let before = self.spent;
-        if let Some(ledger) = self.by_ends_for(new) {
-            ledger.correct(now, dates, (old.early, 0), (new.early, 0));
-            ledger.add(now.max(dates[1]), new.late.into(), 0);
+        if let Some(log) = self.by_ends_for(new) {
+            log.correct(now, dates, (old.early, 0), (new.early, 0));
+            log.add(now.max(dates[1]), new.late.into(), 0);
         }
         let grew = match &mut self.counter {
-            Counter::Sliding(ledger) => {
-                ledger.correct(now, dates, old.logged, new.logged);
+            Counter::Sliding(log) => {
+                log.correct(now, dates, old.logged, new.logged);
                 self.spent += self.cap_time(new.paced) - self.cap_time(old.paced);
                 new.paced > old.paced
             }
@@ -276,11 +276,11 @@ impl Meter {
     }
 
     pub(super) fn sweep(&mut self, now: u64) {
-        if let Some(ledger) = &mut self.by_ends {
-            ledger.sweep(now);
+        if let Some(log) = &mut self.by_ends {
+            log.sweep(now);
         }
         match &mut self.counter {
-            Counter::Sliding(ledger) => ledger.sweep(now),
+            Counter::Sliding(log) => log.sweep(now),
             Counter::Bucket(_) => self.arrive(now),
         }
     }
@@ -288,9 +288,9 @@ impl Meter {
     /// Units that count now.
     pub(super) fn used(&self, now: u64) -> u64 {
         match &self.counter {
-            Counter::Sliding(ledger) => {
-                let ledgers = self.by_ends.iter().chain([ledger]);
-                ledgers.map(|it| it.sum(now).0).max().unwrap_or(0)
+            Counter::Sliding(log) => {
+                let logs = self.by_ends.iter().chain([log]);
+                logs.map(|it| it.sum(now).0).max().unwrap_or(0)
             }
             Counter::Bucket(_) => self.bucket_used(now),
         }

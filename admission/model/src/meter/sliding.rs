@@ -1,4 +1,4 @@
-//! A sliding limit: a ledger of all starts, and an even pace.
+//! A sliding limit: a log of all starts, and an even pace.
 
 use super::{Meter, Need, ns, us};
 use crate::SECOND;
@@ -8,14 +8,14 @@ const STEPS: u64 = 256;
 
 /// Charged starts: bin number, units and variance. Corrections are added as further entries.
 #[derive(Clone)]
-pub(super) struct Ledger {
+pub(super) struct SlidingLog {
     period: u64,
     entries: Vec<(u64, i128, i128)>,
 }
 
-impl Ledger {
-    pub(super) fn new(period: u64) -> Ledger {
-        Ledger {
+impl SlidingLog {
+    pub(super) fn new(period: u64) -> SlidingLog {
+        SlidingLog {
             period,
             entries: Vec::new(),
         }
@@ -93,8 +93,8 @@ impl Ledger {
     }
 
     /// The same starts under another period, each dated as late as possible.
-    pub(super) fn with_period(&self, period: u64, latest: u64, delay: u64) -> Ledger {
-        let mut other = Ledger::new(period);
+    pub(super) fn with_period(&self, period: u64, latest: u64, delay: u64) -> SlidingLog {
+        let mut other = SlidingLog::new(period);
         for (step, units, variance) in &self.entries {
             let end = (step + 1) * self.step() - 1;
             other.add(end.min(latest) + delay, *units, *variance);
@@ -104,23 +104,23 @@ impl Ledger {
 }
 
 impl Meter {
-    pub(super) fn earliest_sliding(&self, now: u64, need: &Need, ledger: &Ledger) -> u64 {
+    pub(super) fn earliest_sliding(&self, now: u64, need: &Need, log: &SlidingLog) -> u64 {
         let paced = us(self.spent + self.cap_time(need.ahead + need.passing));
         let paced = if need.newcomer { now } else { paced };
-        now.max(paced).max(self.logged(now, need, ledger))
+        now.max(paced).max(self.logged(now, need, log))
     }
 
     /// The first time at which the log has room for the call and what is ahead of it.
-    fn logged(&self, now: u64, need: &Need, ledger: &Ledger) -> u64 {
+    fn logged(&self, now: u64, need: &Need, log: &SlidingLog) -> u64 {
         let cap = self.limit.cap.max(1);
         if need.lent > 0 && need.lent + need.cost.max(1) > cap {
             // Loans come back within two extensions at best.
             return self
-                .logged(now, &Need { lent: 0, ..*need }, ledger)
+                .logged(now, &Need { lent: 0, ..*need }, log)
                 .max(now + 2 * SECOND);
         }
         let cap = cap - need.lent;
-        let (_, variance) = ledger.sum(now);
+        let (_, variance) = log.sum(now);
         let deviation = (variance + need.variance).isqrt();
         let allowance = (deviation * u128::from(need.sigmas_milli)).div_ceil(1_000);
         let allowance = allowance.min(u128::from(cap / 4)) as u64;
@@ -130,18 +130,18 @@ impl Meter {
         let total = cost + need.ahead + room;
         // Each full cap before the last part takes a period.
         let rounds = total.saturating_sub(1) / cap;
-        let fits = |ledger: &Ledger, allowance: u64| {
+        let fits = |log: &SlidingLog, allowance: u64| {
             let part = (total - rounds * cap + allowance).min(cap);
-            match (ledger.sum(now).0 + part).saturating_sub(cap) {
+            match (log.sum(now).0 + part).saturating_sub(cap) {
                 0 => now,
-                over => ledger.freed_at(over).unwrap_or(now),
+                over => log.freed_at(over).unwrap_or(now),
             }
         };
         let by_ends = self
             .by_ends
             .as_ref()
             .map_or(now, |it| fits(it, allowance / 2));
-        fits(ledger, allowance).max(by_ends) + rounds * self.period()
+        fits(log, allowance).max(by_ends) + rounds * self.period()
     }
 
     /// The largest credit at a start of these `units`, in nanoseconds. `waiting` is the horizon if other calls wait.

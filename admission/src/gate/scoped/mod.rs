@@ -23,7 +23,7 @@ mod response;
 use super::Target;
 use super::ask::Claim;
 use crate::Policy;
-use crate::accounts::{Listed, Route, Waiter};
+use crate::accounts::{AccountRoute, Listed, Waiter};
 use crate::calls::AdmissionKey;
 use crate::estimate::Holding;
 use crate::invariant::{Checked, ensure};
@@ -35,7 +35,7 @@ use crate::types::units::Units;
 
 /// The accounts and the prices of a call.
 pub(crate) struct Scoped {
-    pub(crate) route: Route,
+    pub(crate) route: AccountRoute,
     /// The call's bill; `None` under a policy without prices.
     pub(crate) bill: Option<Bill>,
     /// The units that the call uses at least, whatever is reserved for it; `None` if it names no upper bounds.
@@ -46,7 +46,7 @@ pub(crate) struct Scoped {
 struct Call<'a> {
     key: AdmissionKey,
     member: Member<'a>,
-    route: &'a Route,
+    route: &'a AccountRoute,
     claim: &'a Claim,
     /// The mean time for which calls of this tenant keep their slots.
     holding: Holding,
@@ -87,7 +87,7 @@ impl Target {
         &self,
         key: AdmissionKey,
         member: Member<'a>,
-        route: &'a Route,
+        route: &'a AccountRoute,
         claim: &'a Claim,
     ) -> Call<'a> {
         let holding = self

@@ -5,7 +5,7 @@
 use crate::branch::{Leader, SECOND, ask, branch, regional};
 use crate::history::cases;
 use proptest::prelude::*;
-use weir_admission::branch::{Branch, Debt, Route};
+use weir_admission::branch::{Branch, Debt, Decider};
 use weir_admission::{Admit, AdmitOutcome, Lent, Operation, Renew, WorkerOperation};
 
 const CAP: u64 = 1_000;
@@ -100,12 +100,12 @@ impl World {
             }
             Step::Take => self.start_all(usize::MAX, |_, admit| {
                 match region.branch.ask(now, &admit) {
-                    Route::Block { debt, .. } => {
+                    Decider::Block { debt, .. } => {
                         region.owed.push((debt, admit));
                         Some(0)
                     }
-                    Route::Alone(AdmitOutcome::Admitted(grant)) => Some(grant.start_in),
-                    Route::Alone(_) | Route::Home => None,
+                    Decider::Alone(AdmitOutcome::Admitted(grant)) => Some(grant.start_in),
+                    Decider::Alone(_) | Decider::Home => None,
                 }
             }),
             Step::AskLeader(most) => self.start_all(most, |leader, admit| {

@@ -4,7 +4,7 @@ use super::leader::AskId;
 use super::world::{Life, Local, Purpose, World};
 use super::{messages, net};
 use crate::fleet::{MS, SECOND};
-use weir_admission::branch::{Debt, Route};
+use weir_admission::branch::{Debt, Decider};
 use weir_admission::{
     Admit, AdmitOutcome, Admitted, GrantId, Micros, Operation, Stamp, WorkerOperation,
 };
@@ -142,13 +142,13 @@ impl World<'_> {
         let ask = (id, call.admit.ask);
         if self.load.blocks && call.sent.is_none() {
             match region.branch.ask(now, &call.admit) {
-                Route::Home => call.way = Way::Leader,
-                Route::Block { debt, .. } => {
+                Decider::Home => call.way = Way::Leader,
+                Decider::Block { debt, .. } => {
                     call.way = Way::Block(debt);
                     region.owed.insert(debt, id);
                     self.start(id);
                 }
-                Route::Alone(outcome) => {
+                Decider::Alone(outcome) => {
                     call.way = Way::Alone;
                     return self.answered(ask, outcome);
                 }

@@ -28,7 +28,7 @@ pub(crate) struct Caller<'a> {
 
 /// The use of one scoped limit by the calls that share a cap. An operator's reset begins a new one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Account<'a> {
+pub(crate) struct AccountKey<'a> {
     /// The limit's position in the policy.
     pub(crate) limit: usize,
     pub(crate) tenant: Option<&'a str>,
@@ -86,7 +86,7 @@ impl<'a> Terms<'a> {
 
 impl<'a> Register<'a> {
     /// The accounts that count a call now, each with its cap.
-    pub(super) fn accounts_of(&self, caller: Caller<'a>) -> Vec<(Account<'a>, u64)> {
+    pub(super) fn accounts_of(&self, caller: Caller<'a>) -> Vec<(AccountKey<'a>, u64)> {
         let limits = self.policy.scoped_limits.iter().enumerate();
         let counting = limits.filter(|(_, limit)| caller.is_counted_by(limit));
         counting.map(|limit| self.account(limit, caller)).collect()
@@ -96,11 +96,11 @@ impl<'a> Register<'a> {
         &self,
         (position, limit): (usize, &ScopedLimit),
         caller: Caller<'a>,
-    ) -> (Account<'a>, u64) {
+    ) -> (AccountKey<'a>, u64) {
         let none = Terms::default();
         let terms = self.terms.get(caller.tenant).unwrap_or(&none);
         let each = limit.each.as_ref();
-        let account = Account {
+        let account = AccountKey {
             limit: position,
             tenant: each.map(|_| caller.tenant.as_str()),
             value: each.and_then(|label| caller.value(label)),
@@ -112,7 +112,7 @@ impl<'a> Register<'a> {
     /// The units of those charges in an account that `count`.
     fn sum(
         &self,
-        account: Account<'a>,
+        account: AccountKey<'a>,
         limit: &ScopedLimit,
         count: impl Fn(&Charge<'a>) -> bool,
     ) -> u64 {
@@ -120,14 +120,14 @@ impl<'a> Register<'a> {
         charges.map(|it| it.units(&limit.dimension)).sum()
     }
 
-    fn charges_of(&self, account: Account<'a>) -> impl Iterator<Item = &Charge<'a>> {
+    fn charges_of(&self, account: AccountKey<'a>) -> impl Iterator<Item = &Charge<'a>> {
         let charges = self.charges.values();
         charges.filter(move |charge| charge.accounts.iter().any(|(it, _)| *it == account))
     }
 
     /// The units that a sliding account may still count although they were refunded. A start counts as long as the latest
     /// one in its bin, but a refund reaches it only for its own period.
-    fn refunded_late(&self, at: At, account: Account<'a>, limit: &ScopedLimit, per: u64) -> u64 {
+    fn refunded_late(&self, at: At, account: AccountKey<'a>, limit: &ScopedLimit, per: u64) -> u64 {
         let is_late = |it: &&Charge<'a>| {
             let expired_us = it.start_us + per;
             it.ended_us.is_some_and(|ended_us| ended_us >= expired_us)
@@ -141,15 +141,15 @@ impl<'a> Register<'a> {
     }
 
     /// The slots of the calls that were heard of within this time.
-    fn slots(&self, at: At, account: Account<'a>, limit: &ScopedLimit, within_us: u64) -> u64 {
+    fn slots(&self, at: At, account: AccountKey<'a>, limit: &ScopedLimit, within_us: u64) -> u64 {
         self.sum(account, limit, |it| {
             it.status == Status::Open && at.now_us.saturating_sub(it.last_seen_us) < within_us
         })
     }
 
     /// Only a grant has to keep within the cap. A late heartbeat takes its slot again in any case.
-    pub(super) fn check_slots(&self, at: At, accounts: &[(Account<'a>, u64)]) -> Entered {
-        let fits = |(account, cap): &(Account<'a>, u64)| {
+    pub(super) fn check_slots(&self, at: At, accounts: &[(AccountKey<'a>, u64)]) -> Entered {
+        let fits = |(account, cap): &(AccountKey<'a>, u64)| {
             let limit = self.policy.scoped_limits.get(account.limit);
             limit.is_none_or(|it| {
                 it.ttl

@@ -1,7 +1,7 @@
 //! One row of a register: a grant, or a call that was sent without one.
 
 use super::At;
-use super::accounts::{Account, Caller};
+use super::accounts::{AccountKey, Caller};
 use weir_admission::{Admitted, Amounts, DimensionName, LabelValue, Policy, Report, Response};
 
 /// What has become of a charge.
@@ -22,7 +22,7 @@ pub(crate) struct Charge<'a> {
     pub(crate) status: Status,
     pub(super) caller: Caller<'a>,
     /// The accounts that count it, each with its cap at that time.
-    pub(crate) accounts: Vec<(Account<'a>, u64)>,
+    pub(crate) accounts: Vec<(AccountKey<'a>, u64)>,
     /// The policy that was in force.
     pub(crate) policy: &'a Policy,
     pub(crate) start_us: u64,

@@ -13,7 +13,7 @@ mod money;
 use super::logs::{Accounts, Position};
 use super::{Check, Findings, Run};
 use crate::workload::record::Progress;
-pub(super) use accounts::Account;
+pub(super) use accounts::AccountKey;
 use accounts::Terms;
 pub(super) use charge::{Charge, Status};
 use std::collections::BTreeMap;

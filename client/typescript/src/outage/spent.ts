@@ -16,7 +16,7 @@ export interface Hold {
   readonly rejection: string | undefined;
 }
 
-interface Account extends Hold {
+interface SpentAccount extends Hold {
   readonly dimension: string;
   readonly learnedAt: number;
 }
@@ -41,7 +41,7 @@ function accountsOf(call: Named, limit: string, { each, only }: Extent): string[
 export class Spent {
   /** The last answer of each call. It stays after its time, to show that the call is no new one. */
   readonly #calls = new Recent<Hold>(SPENT_MAX);
-  readonly #accounts = new Recent<Account>(SPENT_MAX);
+  readonly #accounts = new Recent<SpentAccount>(SPENT_MAX);
   /** By target and limit. */
   readonly #extents = new Recent<Recent<Extent>>(TARGETS_MAX);
 
@@ -98,9 +98,9 @@ export class Spent {
     return { ...longest, rejection: hasPlace ? undefined : holds.find((it) => it.rejection)?.rejection };
   }
 
-  #accountsOf(call: Named): [string, Account][] {
+  #accountsOf(call: Named): [string, SpentAccount][] {
     const keys = [...(this.#extents.get(call.target) ?? [])].flatMap(([limit, it]) => accountsOf(call, limit, it));
-    return keys.flatMap((key): [string, Account][] => {
+    return keys.flatMap((key): [string, SpentAccount][] => {
       const account = this.#accounts.get(key);
       return account ? [[key, account]] : [];
     });

@@ -2,7 +2,7 @@
 
 use crate::Demand;
 use crate::limits::DAY;
-use crate::present::Account;
+use crate::present::AccountKey;
 use crate::record::event::Caller;
 use crate::world::World;
 use std::cmp::Reverse;
@@ -69,7 +69,7 @@ impl<'a> Counter<'a> {
     }
 
     /// The account in which the limit counts a caller, if it does.
-    pub(super) fn account(&self, caller: &Caller) -> Option<Account> {
+    pub(super) fn account(&self, caller: &Caller) -> Option<AccountKey> {
         let is_counted = self
             .only
             .is_none_or(|(label, values)| match label.as_str() {

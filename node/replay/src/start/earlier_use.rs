@@ -12,7 +12,7 @@ use super::counter::Counter;
 use crate::ReplayError;
 use crate::demand::{Demand, priced};
 use crate::limits::{LEAD_IN_MAX, SECOND};
-use crate::present::Account;
+use crate::present::AccountKey;
 use crate::record::event::Caller;
 use crate::world::World;
 use std::cmp::Reverse;
@@ -43,7 +43,7 @@ pub(super) struct Plan {
 }
 
 /// Units by account and step.
-type Steps = BTreeMap<(Account, u64), u64>;
+type Steps = BTreeMap<(AccountKey, u64), u64>;
 
 struct Planner<'a> {
     demand: &'a Demand,
@@ -146,7 +146,7 @@ fn use_at_start(
     if !(is_told_by_present || is_sliding && demand.cut.is_some()) {
         return Steps::new();
     }
-    let (mut charged, mut sums) = (Steps::new(), BTreeMap::<Account, u64>::new());
+    let (mut charged, mut sums) = (Steps::new(), BTreeMap::<AccountKey, u64>::new());
     for (start, caller, units) in charges {
         let account = counter.account(&demand.callers[*caller]);
         if let Some((account, units)) = account.zip(units.get(counter.dimension)) {
@@ -193,7 +193,7 @@ fn scaled(units: u64, times: u64, over: u64) -> u64 {
 
 impl Planner<'_> {
     /// Gives an account of the counter at this position the units of one step.
-    fn fill(&mut self, position: usize, account: &Account, step: u64, mut units: u64) {
+    fn fill(&mut self, position: usize, account: &AccountKey, step: u64, mut units: u64) {
         let (counter, demand) = (&self.counters[position], self.demand);
         let over = counter.expires_over(demand);
         if step < STEPS {
@@ -243,7 +243,7 @@ impl Planner<'_> {
     }
 
     /// Gives an account units at times at which they stay in the counter `within`.
-    fn spread(&mut self, position: usize, account: &Account, within: &Counter<'_>, units: u64) {
+    fn spread(&mut self, position: usize, account: &AccountKey, within: &Counter<'_>, units: u64) {
         let (first, length) = self.time_to_stay(within);
         match within.kind {
             _ if units == 0 => {}
@@ -262,7 +262,7 @@ impl Planner<'_> {
     }
 
     /// Reports units, first as calls that a later limit with `only` lacks too. Else their sum would be counted twice.
-    fn split(&mut self, position: usize, account: &Account, at: Micros, mut units: u64) {
+    fn split(&mut self, position: usize, account: &AccountKey, at: Micros, mut units: u64) {
         let counters = self.counters;
         let counter = &counters[position];
         for (other, lacking) in counters.iter().enumerate().skip(position + 1) {
@@ -314,7 +314,7 @@ impl Planner<'_> {
     fn caller(
         &self,
         counter: &Counter<'_>,
-        (tenant, value): &Account,
+        (tenant, value): &AccountKey,
         also: Option<(&LabelName, &BTreeSet<LabelValue>)>,
     ) -> Option<Caller> {
         let stranger = LabelValue::new(STRANGER).ok()?;

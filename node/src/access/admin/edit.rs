@@ -3,7 +3,7 @@
 use super::view;
 use crate::access::credential::Credential;
 use crate::access::need::CLUSTER_ADMIN;
-use crate::access::policy::{Account, Policy, Token};
+use crate::access::policy::{Policy, PrincipalRecord, Token};
 use crate::access::rights::{Patterns, Rights, Role, Tenants};
 use crate::access::token::TokenHash;
 use crate::access::verifier::Verifier;
@@ -77,12 +77,15 @@ impl Policy {
             return Err(malformed("name", rule.into()));
         }
         let known = self.principals.remove(&name);
-        let mut account = known.map_or_else(|| Account::new(Rights::of([])), Arc::unwrap_or_clone);
-        set_rights(&mut account.rights, set)?;
+        let mut record = known.map_or_else(
+            || PrincipalRecord::new(Rights::of([])),
+            Arc::unwrap_or_clone,
+        );
+        set_rights(&mut record.rights, set)?;
         if let Some(list) = &set.certificates {
-            account.certificates = names("certificates", list)?.into();
+            record.certificates = names("certificates", list)?.into();
         }
-        for certificate in &account.certificates {
+        for certificate in &record.certificates {
             let rule = match self.find(|it| it.certificates.contains(certificate)) {
                 Some((other, _)) => format!("must not have {certificate:?}, which {other:?} has"),
                 None if certificate.contains('*') => "must be whole names, without `*`".into(),
@@ -90,7 +93,7 @@ impl Policy {
             };
             return Err(malformed("certificates", rule));
         }
-        self.principals.insert(name.clone(), account.into());
+        self.principals.insert(name.clone(), record.into());
         Ok(name)
     }
 
@@ -106,13 +109,13 @@ impl Policy {
         let name = valid("principal", Principal::new(&add.principal))?;
         let hash = TokenHash::from_bytes(&add.sha256)
             .ok_or_else(|| malformed("sha256", "must be 32 bytes".into()))?;
-        if let Some((holder, account)) = self.find_token(&hash.id()) {
-            let is_retry = *holder == name && account.tokens.iter().any(|it| it.hash == hash);
+        if let Some((holder, record)) = self.find_token(&hash.id()) {
+            let is_retry = *holder == name && record.tokens.iter().any(|it| it.hash == hash);
             let in_use = || malformed("sha256", "must be that of a new token".into());
             return is_retry.then_some(name).ok_or_else(in_use);
         }
-        let account = self.principals.get_mut(&name);
-        let tokens = &mut Arc::make_mut(account.ok_or_else(|| unknown(&name))?).tokens;
+        let record = self.principals.get_mut(&name);
+        let tokens = &mut Arc::make_mut(record.ok_or_else(|| unknown(&name))?).tokens;
         if tokens.len() >= PRINCIPAL_TOKENS_MAX {
             let message = format!("{name:?} has {PRINCIPAL_TOKENS_MAX} tokens: revoke one first");
             return Err(WireError::new(Reason::Full, message));
@@ -128,19 +131,20 @@ impl Policy {
         // The text is not repeated: it may be the token itself.
         let rule = "must be the id of a token, as `weir ctl access show` lists them";
         let found = self.find_token(id);
-        let (name, account) = found.ok_or_else(|| malformed("token", rule.into()))?;
-        Arc::make_mut(account)
-            .tokens
-            .retain(|it| it.hash.id() != id);
+        let (name, record) = found.ok_or_else(|| malformed("token", rule.into()))?;
+        Arc::make_mut(record).tokens.retain(|it| it.hash.id() != id);
         Ok(name.clone())
     }
 
-    fn find_token(&mut self, id: &str) -> Option<(&Principal, &mut Arc<Account>)> {
-        self.find(|account| account.tokens.iter().any(|token| token.hash.id() == id))
+    fn find_token(&mut self, id: &str) -> Option<(&Principal, &mut Arc<PrincipalRecord>)> {
+        self.find(|record| record.tokens.iter().any(|token| token.hash.id() == id))
     }
 
-    fn find(&mut self, has: impl Fn(&Account) -> bool) -> Option<(&Principal, &mut Arc<Account>)> {
-        self.principals.iter_mut().find(|(_, account)| has(account))
+    fn find(
+        &mut self,
+        has: impl Fn(&PrincipalRecord) -> bool,
+    ) -> Option<(&Principal, &mut Arc<PrincipalRecord>)> {
+        self.principals.iter_mut().find(|(_, record)| has(record))
     }
 }
 

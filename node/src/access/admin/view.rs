@@ -1,6 +1,6 @@
 //! Principals as the API and the audit trail show them. Of a token, both show only the id.
 
-use crate::access::policy::{Account, Policy};
+use crate::access::policy::{Policy, PrincipalRecord};
 use crate::access::rights::{Role, Tenants};
 use crate::access::{Access, Caller, stored};
 use crate::request::error::catalog_error;
@@ -23,7 +23,7 @@ impl Access {
         let known = verifier.identify(&caller.credential);
         wire::WhoAmIResponse {
             enabled: verifier.policy.enabled,
-            principal: known.map(|(name, account)| principal(name, account)),
+            principal: known.map(|(name, record)| principal(name, record)),
         }
     }
 
@@ -44,10 +44,10 @@ pub(in crate::access) fn read_role(number: i32) -> Option<Role> {
     Some(ROLES.iter().find(|(it, _)| i32::from(*it) == number)?.1)
 }
 
-fn principal(name: &Principal, account: &Account) -> wire::Principal {
-    let rights = &account.rights;
+fn principal(name: &Principal, record: &PrincipalRecord) -> wire::Principal {
+    let rights = &record.rights;
     let roles = ROLES.iter().filter(|(_, it)| rights.roles.contains(it));
-    let tokens = account.tokens.iter().map(|token| wire::Token {
+    let tokens = record.tokens.iter().map(|token| wire::Token {
         id: token.hash.id(),
         added_unix_s: token.added_unix_s,
     });
@@ -55,7 +55,7 @@ fn principal(name: &Principal, account: &Account) -> wire::Principal {
         name: name.to_string(),
         roles: roles.map(|(role, _)| i32::from(*role)).collect(),
         targets: rights.targets.entries().into(),
-        certificates: account.certificates.clone(),
+        certificates: record.certificates.clone(),
         tokens: tokens.collect(),
         ..wire::Principal::default()
     };
@@ -75,8 +75,8 @@ pub(in crate::access) fn audit(
     after: &Policy,
 ) -> Audit {
     let [before, after] = [before, after].map(|policy| {
-        let account = principal.and_then(|name| policy.principals.get(name));
-        let mut lines = account.map(|it| lines(it)).unwrap_or_default();
+        let record = principal.and_then(|name| policy.principals.get(name));
+        let mut lines = record.map(|it| lines(it)).unwrap_or_default();
         lines.push(format!("enabled = {}", policy.enabled));
         lines
     });
@@ -94,14 +94,14 @@ pub(in crate::access) fn audit(
     }
 }
 
-fn lines(account: &Account) -> Vec<String> {
-    let rights = &account.rights;
+fn lines(record: &PrincipalRecord) -> Vec<String> {
+    let rights = &record.rights;
     let roles = Vec::from_iter(rights.roles.iter().map(|role| role.as_str()));
-    let tokens = Vec::from_iter(account.tokens.iter().map(|token| token.hash.id()));
+    let tokens = Vec::from_iter(record.tokens.iter().map(|token| token.hash.id()));
     vec![
         format!("roles = {roles:?}"),
         format!("tokens = {tokens:?}"),
-        format!("certificates = {:?}", account.certificates),
+        format!("certificates = {:?}", record.certificates),
         format!("targets = {:?}", rights.targets.entries()),
         match &rights.tenants {
             Tenants::Among(patterns) => format!("tenants = {:?}", patterns.entries()),

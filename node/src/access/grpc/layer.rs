@@ -60,7 +60,7 @@ impl AccessLayer {
         let verifier = self.access.verifier();
         if !verifier.exempts(&credential, need) {
             let mut caller = verifier.verify(credential, need)?;
-            if caller.account.is_some() && !is_older_client(request) {
+            if caller.record.is_some() && !is_older_client(request) {
                 caller = self.access.with_freshness(caller);
             }
             request.extensions_mut().insert(caller);

@@ -5,7 +5,7 @@ use super::counts::{Counts, Key};
 use super::metrics::{count_prepaid, measured};
 use super::minutes::Minute;
 use super::waits::Waiting;
-use crate::history::spend::{Account, Amount, Day, Unwritten};
+use crate::history::spend::{Amount, Day, SpendKey, Unwritten};
 use crate::history::{Recorder, Shared};
 use crate::limits::SHARES_BACKLOG_FROM_US;
 use crate::region::branch::Source;
@@ -328,13 +328,13 @@ impl Entry<'_> {
         if let Some(spend) = &mut self.spend
             && !amount.is_zero()
         {
-            let account = Account {
+            let spend_key = SpendKey {
                 tenant: Some(tenant.clone()),
                 target: target.clone(),
                 model: model.clone(),
                 day: self.day,
             };
-            spend.add(account, amount);
+            spend.add(spend_key, amount);
         }
     }
 }

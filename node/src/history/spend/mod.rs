@@ -1,6 +1,6 @@
 //! Money by day, target, tenant and model.
 //!
-//! The recorder adds each charge and each correction to its [`Account`] in [`Unwritten`]. The store (`store::spend`) keeps
+//! The recorder adds each charge and each correction to its [`SpendKey`] in [`Unwritten`]. The store (`store::spend`) keeps
 //! them by month, and `read` sums them as a request asks. A `day` is one in UTC.
 
 mod day;
@@ -18,7 +18,7 @@ use weir_admission::{LabelValue, TargetName, TenantName};
 
 /// Whose money it is. The order is that of the store.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct Account {
+pub(super) struct SpendKey {
     /// `None` for all beyond the bounds.
     pub(super) tenant: Option<TenantName>,
     pub(super) target: TargetName,
@@ -27,10 +27,10 @@ pub(super) struct Account {
     pub(super) day: Day,
 }
 
-impl Account {
+impl SpendKey {
     /// The one that stands for it beyond the bounds. Callers choose the names of tenants and models, but not of targets.
-    pub(super) fn among_others(self) -> Account {
-        Account {
+    pub(super) fn among_others(self) -> SpendKey {
+        SpendKey {
             tenant: None,
             model: LabelValue::new(OTHER).ok(),
             ..self
@@ -81,26 +81,26 @@ impl Amount {
     }
 }
 
-/// What is added to an account.
-pub(super) type Entry = (Account, Amount);
+/// What is added to a spend key.
+pub(super) type Entry = (SpendKey, Amount);
 
 /// The spend that is not in the store yet.
 #[derive(Debug, Default)]
 pub(super) struct Unwritten {
-    amounts: HashMap<Account, Amount, RandomState>,
+    amounts: HashMap<SpendKey, Amount, RandomState>,
     overflowed: u64,
 }
 
 impl Unwritten {
-    pub(super) fn add(&mut self, mut account: Account, amount: Amount) {
-        if self.amounts.len() >= SPEND_UNWRITTEN_MAX && !self.amounts.contains_key(&account) {
+    pub(super) fn add(&mut self, mut spend_key: SpendKey, amount: Amount) {
+        if self.amounts.len() >= SPEND_UNWRITTEN_MAX && !self.amounts.contains_key(&spend_key) {
             self.overflowed += 1;
-            account = account.among_others();
+            spend_key = spend_key.among_others();
         }
-        self.amounts.entry(account).or_default().add(amount);
+        self.amounts.entry(spend_key).or_default().add(amount);
     }
 
-    /// How often something was counted without an account of its own.
+    /// How often something was counted without a spend key of its own.
     pub(super) fn overflowed(&self) -> u64 {
         self.overflowed
     }

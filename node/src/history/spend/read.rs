@@ -47,7 +47,7 @@ impl ReadSpend {
         let (book, names) = match (needs_tenants, needs_targets) {
             (false, _) => (Book::Targets, [target, None]),
             (true, false) => (Book::Tenants, [tenant, None]),
-            (true, true) => (Book::Accounts, [tenant, target]),
+            (true, true) => (Book::Models, [tenant, target]),
         };
         (book, names.into_iter().map_while(|it| it).collect())
     }
@@ -161,7 +161,7 @@ pub(in crate::history) fn export(
         format!("the spend before {kept_from} was removed to stay within history.spend_max_mib")
     });
     if read.confined.is_some() {
-        // The exact number would tell how many accounts the others have.
+        // The exact number would tell how many spend keys the others have.
         let is_costly = rows_read >= RECENT_ROWS_MIN;
         rows_read = u64::from(is_costly) * rows_read.next_power_of_two();
     }

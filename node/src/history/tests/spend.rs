@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::access::{Caller, Credential};
-use crate::history::spend::{Account, Amount, Day};
+use crate::history::spend::{Amount, Day, SpendKey};
 use crate::history::store::Store;
 use crate::net::tls::Presented;
 use proptest::prelude::*;
@@ -25,8 +25,8 @@ fn day(text: &str) -> Day {
     Day::parse(text).unwrap()
 }
 
-fn account([on, target, tenant, model]: [&str; 4]) -> Account {
-    Account {
+fn spend_key([on, target, tenant, model]: [&str; 4]) -> SpendKey {
+    SpendKey {
         tenant: Some(TenantName::new(tenant).unwrap()),
         target: TargetName::new(target).unwrap(),
         model: LabelValue::new(model).ok(),
@@ -50,7 +50,7 @@ impl Fixture {
     fn charge(&self, names: [&str; 4], micro_usd: i64) {
         let (mut recorded, calls) = (self.shared().recorded(), 0);
         let spend = recorded.spend.as_mut().unwrap();
-        spend.add(account(names), Amount { micro_usd, calls });
+        spend.add(spend_key(names), Amount { micro_usd, calls });
     }
 
     /// Posts one batch. False if it was the last.
@@ -250,7 +250,7 @@ async fn a_node_tells_that_it_has_removed_a_month_to_make_room() {
 }
 
 #[tokio::test]
-async fn a_confined_caller_cannot_count_the_accounts_of_others() {
+async fn a_confined_caller_cannot_count_the_spend_keys_of_others() {
     let dir = tempfile::tempdir().unwrap();
     let fixture = Fixture::start(&dir.path().join("history"), HistoryConfig::default(), START);
     fixture.charge(["2026-01-31", "a/x", "t", "m"], 1);

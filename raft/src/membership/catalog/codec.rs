@@ -1,13 +1,13 @@
 //! Stored bytes of the catalog, its log entries and its snapshots: the format's number in one byte, then bincode.
 
-use crate::limits::LEDGER_BYTES;
+use crate::limits::CATALOG_STATE_BYTES;
 use serde::{Serialize, de::DeserializeOwned};
 use std::io;
 
 const FORMAT: u8 = 1;
 
 fn config() -> impl bincode::config::Config {
-    bincode::config::standard().with_limit::<LEDGER_BYTES>()
+    bincode::config::standard().with_limit::<CATALOG_STATE_BYTES>()
 }
 
 pub(crate) fn encode<T: Serialize>(value: &T) -> io::Result<Vec<u8>> {

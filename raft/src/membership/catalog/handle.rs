@@ -1,7 +1,7 @@
 //! Reads and changes the catalog from any node.
 
-use super::ledger::Change;
 use super::recorder::Recorder;
+use super::state::Change;
 use super::{Answer, Audit, AuditRecord, Catalog, CatalogCopy, CatalogMachine, Request, codec};
 use crate::consensus::Consensus;
 use crate::limits::{

@@ -1,6 +1,6 @@
 //! The state machine of group 0.
 
-use super::ledger::Ledger;
+use super::state::CatalogState;
 use super::{Catalog, codec};
 use crate::host::Threads;
 use crate::storage::snapshot::{Loaded, SnapshotStore};
@@ -10,7 +10,7 @@ use std::io;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// This node's replica of the ledger. Cheap to clone.
+/// This node's replica of the catalog state. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct CatalogMachine {
     state: watch::Sender<State>,
@@ -20,7 +20,7 @@ pub(crate) struct CatalogMachine {
 
 #[derive(Default)]
 struct State {
-    ledger: Ledger,
+    catalog_state: CatalogState,
     position: SnapshotMeta,
     /// The newest durable snapshot; small enough to keep.
     snapshot: Option<Loaded>,
@@ -29,7 +29,7 @@ struct State {
 impl State {
     fn of(snapshot: Loaded) -> io::Result<State> {
         Ok(State {
-            ledger: codec::decode(&snapshot.state)?,
+            catalog_state: codec::decode(&snapshot.state)?,
             position: snapshot.meta.clone(),
             snapshot: Some(snapshot),
         })
@@ -51,17 +51,17 @@ impl CatalogMachine {
         })
     }
 
-    pub(crate) fn peek<R>(&self, read: impl FnOnce(&Ledger) -> R) -> R {
-        read(&self.state.borrow().ledger)
+    pub(crate) fn peek<R>(&self, read: impl FnOnce(&CatalogState) -> R) -> R {
+        read(&self.state.borrow().catalog_state)
     }
 
     /// Waits until a version above this one is applied.
     pub(super) async fn newer_than(&self, version: u64) -> Option<Catalog> {
         let mut state = self.state.subscribe();
         let state = state
-            .wait_for(|state| state.ledger.version() > version)
+            .wait_for(|state| state.catalog_state.version() > version)
             .await;
-        state.ok()?.ledger.catalog.clone()
+        state.ok()?.catalog_state.catalog.clone()
     }
 
     pub(crate) fn position(&self) -> SnapshotMeta {
@@ -82,7 +82,7 @@ impl CatalogMachine {
                 state.position.last_membership = StoredMembership::new(id, membership);
             }
             if let Some(change) = change {
-                state.ledger.apply(change);
+                state.catalog_state.apply(change);
             }
         });
         Ok(())
@@ -97,7 +97,7 @@ impl CatalogMachine {
             let state = self.state.borrow();
             Loaded {
                 meta: state.position.clone(),
-                state: codec::encode(&state.ledger)?.into(),
+                state: codec::encode(&state.catalog_state)?.into(),
             }
         };
         self.save(taken.clone()).await?;

@@ -12,7 +12,7 @@
 //! 1. [`CatalogHandle::update`] reads the newest version from the leader of group 0, lets its caller edit it, and plans
 //!    the placement for the result.
 //! 2. It sends the whole new value to that leader, with an [`Audit`] and a random id (`request.rs`).
-//! 3. Each replica of group 0 applies the entry if its version is the next one (`ledger.rs`, `machine.rs`). The id makes
+//! 3. Each replica of group 0 applies the entry if its version is the next one (`state.rs`, `machine.rs`). The id makes
 //!    it harmless to send a change twice. If another change came first, `update` begins again.
 //! 4. The nodes store the new version (`copy.rs`), and only then show it to their tasks. Those that do not vote in
 //!    group 0 hear of it by gossip, and fetch it.
@@ -25,11 +25,11 @@ mod audit;
 pub(crate) mod codec;
 mod copy;
 mod handle;
-mod ledger;
 mod machine;
 mod member;
 mod recorder;
 mod request;
+mod state;
 #[cfg(test)]
 mod tests;
 
@@ -40,9 +40,9 @@ pub use handle::{CatalogError, CatalogHandle};
 pub use member::{Member, MemberError, MemberState, Profile};
 
 pub(crate) use copy::CatalogCopy;
-pub(crate) use ledger::Ledger;
 pub(crate) use machine::CatalogMachine;
 pub(crate) use request::{Answer, Request};
+pub(crate) use state::CatalogState;
 
 use crate::{FeatureLevel, NodeId};
 use bytes::Bytes;

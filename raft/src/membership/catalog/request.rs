@@ -1,6 +1,6 @@
 //! What nodes ask the leader of group 0, and how it answers.
 
-use super::ledger::Change;
+use super::state::Change;
 use super::{AuditRecord, Catalog, CatalogMachine, codec};
 use crate::types::{Batch, Raft};
 use openraft::ReadPolicy;
@@ -36,22 +36,22 @@ impl Request {
     pub(super) async fn perform(self, raft: &Raft, machine: &CatalogMachine) -> Option<Answer> {
         raft.ensure_linearizable(ReadPolicy::ReadIndex).await.ok()?;
         Some(match self {
-            Request::Read { known } => machine.peek(|ledger| {
-                let newer = ledger
+            Request::Read { known } => machine.peek(|catalog_state| {
+                let newer = catalog_state
                     .catalog
                     .as_ref()
                     .filter(|catalog| catalog.version > known);
                 Answer::Read(newer.cloned().map(Box::new))
             }),
             Request::Trail { before, most } => {
-                Answer::Trail(machine.peek(|ledger| ledger.page(before, most)))
+                Answer::Trail(machine.peek(|catalog_state| catalog_state.page(before, most)))
             }
             Request::Write(change) => {
-                if machine.peek(|ledger| ledger.accepts(&change)) {
+                if machine.peek(|catalog_state| catalog_state.accepts(&change)) {
                     let stored = codec::encode(&change).ok()?;
                     raft.client_write(Batch(stored.into())).await.ok()?;
                 }
-                if machine.peek(|ledger| ledger.has_applied(change.id)) {
+                if machine.peek(|catalog_state| catalog_state.has_applied(change.id)) {
                     Answer::Written
                 } else {
                     Answer::Conflict

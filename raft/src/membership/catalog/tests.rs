@@ -1,4 +1,4 @@
-use super::ledger::{Change, Ledger};
+use super::state::{CatalogState, Change};
 use super::*;
 use crate::DirectoryId;
 use crate::limits::{
@@ -137,7 +137,7 @@ fn change(id: u64, version: Option<u64>, after: &str) -> Change {
 
 #[test]
 fn a_change_is_applied_once_and_only_on_the_version_that_it_saw() {
-    let mut ledger = Ledger::default();
+    let mut catalog_state = CatalogState::default();
     for (id, version) in [
         (1, Some(1)),
         (2, Some(1)),
@@ -146,24 +146,25 @@ fn a_change_is_applied_once_and_only_on_the_version_that_it_saw() {
         (4, Some(3)),
         (5, Some(2)),
     ] {
-        ledger.apply(change(id, version, ""));
+        catalog_state.apply(change(id, version, ""));
     }
-    let trail: Vec<_> = ledger
+    let trail: Vec<_> = catalog_state
         .page(u64::MAX, 9)
         .into_iter()
         .map(|record| (record.number, record.audit.what))
         .collect();
     assert_eq!(trail, [(3, "5".into()), (2, "3".into()), (1, "1".into())]);
-    assert_eq!(ledger.version(), 2);
+    assert_eq!(catalog_state.version(), 2);
 }
 
 #[test]
 fn a_full_trail_drops_its_oldest_records_and_can_be_stored_and_paged() {
-    let (mut ledger, long) = (Ledger::default(), "é".repeat(AUDIT_VALUE_BYTES));
-    (1..=600).for_each(|id| ledger.apply(change(id, None, &long)));
-    let ledger: Ledger = codec::decode(&codec::encode(&ledger).unwrap()).unwrap();
-    let pages = std::iter::successors(Some(ledger.page(u64::MAX, 600)), |page| {
-        Some(ledger.page(page.last()?.number, 600))
+    let (mut catalog_state, long) = (CatalogState::default(), "é".repeat(AUDIT_VALUE_BYTES));
+    (1..=600).for_each(|id| catalog_state.apply(change(id, None, &long)));
+    let catalog_state: CatalogState =
+        codec::decode(&codec::encode(&catalog_state).unwrap()).unwrap();
+    let pages = std::iter::successors(Some(catalog_state.page(u64::MAX, 600)), |page| {
+        Some(catalog_state.page(page.last()?.number, 600))
     });
     let records: Vec<_> = pages.flatten().collect();
     assert!(
@@ -276,10 +277,13 @@ fn sample() -> Change {
 
 #[test]
 fn entries_and_snapshots_of_format_1_keep_their_bytes() {
-    let mut ledger = Ledger::default();
-    ledger.apply(sample());
-    let stored = (sample(), ledger);
+    let mut catalog_state = CatalogState::default();
+    catalog_state.apply(sample());
+    let stored = (sample(), catalog_state);
     let frozen = include_bytes!("../../../tests/fixtures/catalog_v1.bin");
     assert_eq!(codec::encode(&stored).unwrap(), frozen);
-    assert_eq!(codec::decode::<(Change, Ledger)>(frozen).unwrap(), stored);
+    assert_eq!(
+        codec::decode::<(Change, CatalogState)>(frozen).unwrap(),
+        stored
+    );
 }

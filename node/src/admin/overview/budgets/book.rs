@@ -7,7 +7,7 @@ use weir_admission::{LabelValue, LimitName, Micros, Stamp, TenantName};
 
 /// One account with use. Amounts are in micro-USD.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Account {
+pub(super) struct BudgetAccount {
     /// `None` if tenants share it.
     pub(super) tenant: Option<TenantName>,
     pub(super) value: Option<LabelValue>,
@@ -18,7 +18,7 @@ pub(super) struct Account {
     runs_out_at: Option<Stamp>,
 }
 
-impl Account {
+impl BudgetAccount {
     /// `None` if it is not at risk. Only one that was seen to be used up has 0.
     pub(super) fn runs_out_in(&self, now: Stamp) -> Option<Micros> {
         let at = self.runs_out_at?.as_micros();
@@ -47,7 +47,7 @@ impl Heading {
         (tenant, value): (Option<&TenantName>, Option<&LabelValue>),
         used: u64,
         cap: u64,
-    ) -> Option<Account> {
+    ) -> Option<BudgetAccount> {
         let forecast = self.progress.forecast(used, cap)?;
         let at = |time| {
             if time == 0 {
@@ -56,7 +56,7 @@ impl Heading {
                 self.at.after(time)
             }
         };
-        Some(Account {
+        Some(BudgetAccount {
             tenant: tenant.cloned(),
             value: value.cloned(),
             cap,
@@ -72,11 +72,11 @@ impl Heading {
 pub(in crate::admin::overview) struct Book {
     pub(super) heading: Heading,
     /// By tenant and value.
-    accounts: Arc<[Account]>,
+    accounts: Arc<[BudgetAccount]>,
     /// The positions of those at risk, by when they run out.
     urgent: Arc<[usize]>,
     /// Replaces the accounts of the tenants whose terms have changed since.
-    amended: BTreeMap<TenantName, Vec<Account>>,
+    amended: BTreeMap<TenantName, Vec<BudgetAccount>>,
     /// With the amendments.
     counts: Counts,
 }
@@ -89,7 +89,7 @@ pub(super) struct Counts {
 }
 
 impl Counts {
-    pub(super) fn of<'a>(accounts: impl IntoIterator<Item = &'a Account>) -> Counts {
+    pub(super) fn of<'a>(accounts: impl IntoIterator<Item = &'a BudgetAccount>) -> Counts {
         let mut counts = Counts::default();
         for account in accounts {
             counts.in_use += 1;
@@ -100,7 +100,7 @@ impl Counts {
 }
 
 impl Book {
-    pub(super) fn new(heading: Heading, mut accounts: Vec<Account>) -> Book {
+    pub(super) fn new(heading: Heading, mut accounts: Vec<BudgetAccount>) -> Book {
         accounts.sort_unstable();
         let all = accounts.iter().enumerate();
         let mut urgent = Vec::from_iter(all.filter_map(|(at, it)| Some((it.runs_out_at?, at))));
@@ -124,7 +124,7 @@ impl Book {
     }
 
     /// The accounts of one tenant.
-    pub(super) fn of(&self, tenant: &TenantName) -> &[Account] {
+    pub(super) fn of(&self, tenant: &TenantName) -> &[BudgetAccount] {
         let owner = Some(tenant);
         let from = (self.accounts).partition_point(|it| it.tenant.as_ref() < owner);
         let to = (self.accounts).partition_point(|it| it.tenant.as_ref() <= owner);
@@ -133,7 +133,7 @@ impl Book {
     }
 
     /// Replaces them.
-    pub(super) fn amend(&mut self, tenant: &TenantName, accounts: Vec<Account>) {
+    pub(super) fn amend(&mut self, tenant: &TenantName, accounts: Vec<BudgetAccount>) {
         let (old, new) = (Counts::of(self.of(tenant)), Counts::of(&accounts));
         self.counts = Counts {
             in_use: self.counts.in_use + new.in_use - old.in_use,
@@ -143,23 +143,23 @@ impl Book {
     }
 
     /// All accounts, in no order.
-    pub(super) fn all(&self) -> impl Iterator<Item = &Account> {
+    pub(super) fn all(&self) -> impl Iterator<Item = &BudgetAccount> {
         let kept = self.accounts.iter().filter(|it| self.is_kept(it));
         kept.chain(self.amended())
     }
 
     /// Those at risk that were not amended, by when they run out and then by name.
-    pub(super) fn urgent(&self) -> impl Iterator<Item = &Account> {
+    pub(super) fn urgent(&self) -> impl Iterator<Item = &BudgetAccount> {
         let urgent = self.urgent.iter().filter_map(|at| self.accounts.get(*at));
         urgent.filter(|it| self.is_kept(it))
     }
 
     /// Those that were amended, in no order.
-    pub(super) fn amended(&self) -> impl Iterator<Item = &Account> {
+    pub(super) fn amended(&self) -> impl Iterator<Item = &BudgetAccount> {
         self.amended.values().flatten()
     }
 
-    fn is_kept(&self, account: &Account) -> bool {
+    fn is_kept(&self, account: &BudgetAccount) -> bool {
         let tenant = account.tenant.as_ref();
         tenant.is_none_or(|it| !self.amended.contains_key(it))
     }

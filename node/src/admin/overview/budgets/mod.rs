@@ -9,7 +9,7 @@ mod survey;
 
 pub(super) use self::survey::Budgets;
 
-use self::book::{Account, Book, Counts};
+use self::book::{Book, BudgetAccount, Counts};
 use super::aside;
 use super::cache::coverage;
 use super::select::Window;
@@ -133,7 +133,7 @@ fn select(
     most: usize,
 ) -> wire::ReadBudgetsResponse {
     books.retain(|it| it.now < it.book.heading.resets_at());
-    let is_seen = |account: &&Account| match (&confined, &account.tenant) {
+    let is_seen = |account: &&BudgetAccount| match (&confined, &account.tenant) {
         (Some(sees), Some(tenant)) => sees(tenant.as_str()),
         (Some(_), None) => false,
         (None, _) => true,
@@ -147,7 +147,7 @@ fn select(
         answer.in_use += counts.in_use;
         answer.at_risk += counts.at_risk;
         let rank = |account| {
-            let time = Account::runs_out_in(account, now)?;
+            let time = BudgetAccount::runs_out_in(account, now)?;
             Some((time, target, &book.heading.limit, account, at))
         };
         for row in book.urgent().filter(is_seen).filter_map(rank) {
@@ -178,7 +178,7 @@ fn keep_lowest<T: Ord>(heap: &mut BinaryHeap<T>, most: usize, item: T) -> bool {
     true
 }
 
-fn write(open: &Open<'_>, account: &Account, runs_out_in_us: u64) -> wire::BudgetForecast {
+fn write(open: &Open<'_>, account: &BudgetAccount, runs_out_in_us: u64) -> wire::BudgetForecast {
     let heading = &open.book.heading;
     wire::BudgetForecast {
         target: open.target.as_str().into(),

@@ -3,7 +3,7 @@
 //! The rules keep accounts under digests, so their owners have to be guessed: every tenant in the ledger with each of its priced
 //! values, and every tenant that has lately asked.
 
-use super::book::{Account, Book, Heading};
+use super::book::{Book, BudgetAccount, Heading};
 use super::forecast::{Progress, is_budget};
 use crate::admin::overview::aside;
 use crate::admin::overview::pass::{Pass, work_of_quota, work_of_view};
@@ -83,7 +83,7 @@ impl Subject for Budgets {
 }
 
 /// A budget, and its accounts so far.
-type Page = (Heading, Vec<Account>);
+type Page = (Heading, Vec<BudgetAccount>);
 
 /// The search in one target.
 struct Survey<'a> {

@@ -6,9 +6,9 @@ use std::time::Duration;
 /// beyond the bound the provider answers 503 and the run fails.
 pub(crate) const ARRIVALS_PER_WINDOW_MAX: usize = 1 << 20;
 /// Combinations of tenant and priority that the provider records; further ones are added to the last.
-pub(crate) const ACCOUNTS_MAX: usize = 64;
+pub(crate) const SERIES_MAX: usize = 64;
 /// Seconds that the provider records: one hour. Later ones are added to the last.
-pub(crate) const ACCOUNT_SECONDS_MAX: usize = 3_600;
+pub(crate) const SERIES_SECONDS_MAX: usize = 3_600;
 /// Bytes of one request to the provider; the demo's prompts have a few hundred.
 pub(crate) const REQUEST_BYTES_MAX: usize = 64 * 1024;
 /// Bytes of a tenant or priority in a request; longer ones are truncated.
@@ -38,4 +38,4 @@ pub(crate) const POLICY_RETRY: Duration = Duration::from_millis(200);
 /// about a second.
 pub(crate) const FAILOVER_WITHIN: Duration = Duration::from_secs(10);
 
-const _: () = assert!((SECONDS_MAX as usize) < ACCOUNT_SECONDS_MAX);
+const _: () = assert!((SECONDS_MAX as usize) < SERIES_SECONDS_MAX);

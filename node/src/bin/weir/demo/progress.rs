@@ -3,7 +3,7 @@
 use super::limits::PROGRESS_EVERY;
 use super::plan::Plan;
 use super::provider::Provider;
-use super::provider::ledger::Counts;
+use super::provider::call_log::Counts;
 use std::fmt::Write as _;
 use std::ops::Range;
 use std::time::Duration;
@@ -34,7 +34,7 @@ fn progress(name: &str, plan: &Plan, counts: &Counts, seconds: Range<usize>) -> 
     let length = seconds.len().max(1) as f64;
     let mut line = format!("{name:>8} {:>4} s:", seconds.end);
     for class in &plan.workload.classes {
-        let of = counts.total(|account| account.priority == class.name, seconds.clone());
+        let of = counts.total(|series| series.priority == class.name, seconds.clone());
         let rate = of.accepted as f64 / length;
         let _infallible = write!(line, "  {} {rate:5.1}/s", class.name);
     }

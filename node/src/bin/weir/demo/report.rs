@@ -3,7 +3,7 @@
 use super::fleet::gated::Gate;
 use super::fleet::tally::Figures;
 use super::fleet::workload::{Workload, largest_error};
-use super::provider::ledger::{Counts, Second};
+use super::provider::call_log::{Counts, Second};
 use comfy_table::{CellAlignment, Table, presets};
 use serde::Serialize;
 use std::fmt::Write as _;
@@ -101,7 +101,7 @@ impl Measured {
         let seconds = self.span.len().max(1) as f64;
         let served = |name: &str| {
             self.counts
-                .total(|account| account.priority == name, self.span.clone())
+                .total(|series| series.priority == name, self.span.clone())
                 .accepted
         };
         workload
@@ -354,11 +354,11 @@ pub(crate) fn percent(part: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::demo::provider::ledger::Account;
+    use crate::demo::provider::call_log::Series;
 
     /// Ten seconds with `per_s` calls of ten tokens for each class per second, except in second 5.
     fn measured(per_s: [u64; 3], failover: Option<Range<usize>>) -> Measured {
-        let account = |(priority, accepted): (&str, u64)| {
+        let series = |(priority, accepted): (&str, u64)| {
             let second = Second {
                 accepted,
                 throttled: 1,
@@ -366,17 +366,17 @@ mod tests {
             };
             let mut seconds = vec![second; 10];
             seconds[5] = Second::default();
-            Account {
+            Series {
                 tenant: "aster".into(),
                 priority: priority.into(),
                 seconds,
             }
         };
         let counts = Counts {
-            accounts: ["p1", "p2", "p3"]
+            series: ["p1", "p2", "p3"]
                 .into_iter()
                 .zip(per_s)
-                .map(account)
+                .map(series)
                 .collect(),
             worst_requests: 0.9,
             worst_tokens: 0.95,

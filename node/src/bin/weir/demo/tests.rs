@@ -93,7 +93,7 @@ async fn the_provider_serves_counts_and_refuses_calls() {
 
     let counts = provider.counts();
     let all = counts.total(
-        |account| account.tenant == "aster" && account.priority == "p1",
+        |series| series.tenant == "aster" && series.priority == "p1",
         0..9,
     );
     assert_eq!((all.accepted, all.throttled, all.tokens), (2, 1, 103));
@@ -137,7 +137,7 @@ async fn the_provider_refuses_invalid_requests() {
             .status(),
         413
     );
-    assert!(provider.counts().accounts.is_empty());
+    assert!(provider.counts().series.is_empty());
 }
 
 /// Admits calls at a fixed interval and defers the others until their earliest start.

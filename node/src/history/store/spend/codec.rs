@@ -6,7 +6,7 @@
 //! | book | its number, first day of the month (4 bytes), its names | for each day: days since the first, micro-USD, calls |
 //! | kept from | 4 | the day before which months were removed to make room (4 bytes) |
 
-use crate::history::spend::{Account, Amount, Day, Entry};
+use crate::history::spend::{Amount, Day, Entry, SpendKey};
 use crate::history::store::row::{Names, RowError, put};
 use weir_admission::{LabelValue, TargetName, TenantName};
 use weir_proto::stored::{Kind, decode_versioned, encode_versioned};
@@ -31,14 +31,14 @@ const DAYS: Kind = Kind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::history) enum Book {
     /// By tenant, target and model.
-    Accounts = 1,
+    Models = 1,
     /// By tenant.
     Tenants = 2,
     /// By target and model.
     Targets = 3,
 }
 
-/// The names of a row. Each is empty if the account or the book lacks it.
+/// The names of a row. Each is empty if the spend key or the book lacks it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::history) struct Holder<'a> {
     pub(in crate::history) tenant: &'a str,
@@ -47,17 +47,17 @@ pub(in crate::history) struct Holder<'a> {
 }
 
 impl Holder<'_> {
-    pub(super) fn of(account: &Account) -> Holder<'_> {
+    pub(super) fn of(spend_key: &SpendKey) -> Holder<'_> {
         Holder {
-            tenant: account.tenant.as_ref().map_or("", TenantName::as_str),
-            target: account.target.as_str(),
-            model: account.model.as_ref().map_or("", LabelValue::as_str),
+            tenant: spend_key.tenant.as_ref().map_or("", TenantName::as_str),
+            target: spend_key.target.as_str(),
+            model: spend_key.model.as_ref().map_or("", LabelValue::as_str),
         }
     }
 
-    pub(super) fn account(&self, day: Day) -> Result<Account, RowError> {
+    pub(super) fn spend_key(&self, day: Day) -> Result<SpendKey, RowError> {
         let [tenant, model] = [self.tenant, self.model].map(|it| (!it.is_empty()).then_some(it));
-        Ok(Account {
+        Ok(SpendKey {
             tenant: tenant.map(TenantName::new).transpose()?,
             target: TargetName::new(self.target)?,
             model: model.map(LabelValue::new).transpose()?,
@@ -67,7 +67,7 @@ impl Holder<'_> {
 }
 
 impl Book {
-    pub(super) const ALL: [Book; 3] = [Book::Accounts, Book::Tenants, Book::Targets];
+    pub(super) const ALL: [Book; 3] = [Book::Models, Book::Tenants, Book::Targets];
 
     /// What the keys of a month with these first names begin with.
     pub(super) fn prefix(self, month: Day, names: &[&str]) -> Vec<u8> {
@@ -77,11 +77,11 @@ impl Book {
         bytes
     }
 
-    /// The key of the row that has an account.
-    pub(super) fn key(self, account: &Account) -> Vec<u8> {
-        let (it, month) = (Holder::of(account), account.day.month());
+    /// The key of the row that has a spend key.
+    pub(super) fn key(self, spend_key: &SpendKey) -> Vec<u8> {
+        let (it, month) = (Holder::of(spend_key), spend_key.day.month());
         match self {
-            Book::Accounts => self.prefix(month, &[it.tenant, it.target, it.model]),
+            Book::Models => self.prefix(month, &[it.tenant, it.target, it.model]),
             Book::Tenants => self.prefix(month, &[it.tenant]),
             Book::Targets => self.prefix(month, &[it.target, it.model]),
         }
@@ -127,8 +127,8 @@ pub(super) fn decode_days(month: Day, value: &[u8]) -> Result<Vec<(Day, Amount)>
 type StoredEntry<'a> = (&'a str, &'a str, &'a str, u32, i64, i64);
 
 pub(super) fn encode_entries(entries: &[Entry]) -> Result<Vec<u8>, RowError> {
-    let stored = entries.iter().map(|(account, amount)| {
-        let (it, day) = (Holder::of(account), account.day.0);
+    let stored = entries.iter().map(|(spend_key, amount)| {
+        let (it, day) = (Holder::of(spend_key), spend_key.day.0);
         (
             it.tenant,
             it.target,
@@ -151,7 +151,7 @@ pub(in crate::history) fn decode_entries(value: &[u8]) -> Result<Vec<Entry>, Row
             model,
         };
         let day = Day::of(u64::from(day) * 86_400);
-        Ok((holder.account(day)?, Amount { micro_usd, calls }))
+        Ok((holder.spend_key(day)?, Amount { micro_usd, calls }))
     };
     stored.into_iter().map(entry).collect()
 }
@@ -168,20 +168,20 @@ mod tests {
             target: "a/x",
             model: "m",
         };
-        let account = holder.account(Day(33)).unwrap();
+        let spend_key = holder.spend_key(Day(33)).unwrap();
         let keys: [&[u8]; 3] = [
             b"\x01\0\0\0\x1f\x01t\x03a/x\x01m",
             b"\x02\0\0\0\x1f\x01t",
             b"\x03\0\0\0\x1f\x03a/x\x01m",
         ];
-        assert_eq!(Book::ALL.map(|book| book.key(&account)), keys);
+        assert_eq!(Book::ALL.map(|book| book.key(&spend_key)), keys);
         assert_eq!(journal_key(258), b"\0\0\0\0\0\0\0\x01\x02");
         let (micro_usd, calls) = (-2, 3);
         let days = [(Day(33), Amount { micro_usd, calls })];
         let frozen = b"\x01\x01\x02\x03\x06";
         assert_eq!(encode_days(Day(31), &days).unwrap(), frozen);
         assert_eq!(decode_days(Day(31), frozen).unwrap(), days);
-        let entries = [(account, days[0].1)];
+        let entries = [(spend_key, days[0].1)];
         let frozen = b"\x01\x01\x01t\x03a/x\x01m\x21\x03\x06";
         assert_eq!(encode_entries(&entries).unwrap(), frozen);
         assert_eq!(decode_entries(frozen).unwrap(), entries);

@@ -14,7 +14,7 @@ use self::codec::{
 };
 use super::row::Names;
 use super::{StoreError, scan, size};
-use crate::history::spend::{Account, Amount, Day, Entry};
+use crate::history::spend::{Amount, Day, Entry, SpendKey};
 use crate::limits::{
     HISTORY_BATCH_MAX, HISTORY_HAND_OVER_BYTES, SPEND_JOURNAL_MAX, SPEND_JOURNAL_ROW_MAX,
     SPEND_POST_EVERY_S, SPEND_UNPOSTED_MAX,
@@ -31,7 +31,7 @@ pub(in crate::history) struct SpendTree {
     /// Bytes of the books' rows, keys included.
     bytes: u64,
     /// The sums of the journal that are not zero.
-    unposted: BTreeMap<Account, Amount>,
+    unposted: BTreeMap<SpendKey, Amount>,
     /// The number of the journal's next row. It begins at 0 again when the journal is removed.
     next: u64,
     /// Entries in the journal.
@@ -110,12 +110,15 @@ impl SpendTree {
     /// Takes note of entries of the journal.
     fn note(&mut self, entries: &[Entry]) {
         self.journaled += entries.len();
-        for (account, amount) in entries {
-            self.oldest = Some(self.oldest.map_or(account.day, |it| it.min(account.day)));
-            let sum = self.unposted.entry(account.clone()).or_default();
+        for (spend_key, amount) in entries {
+            self.oldest = Some(
+                self.oldest
+                    .map_or(spend_key.day, |it| it.min(spend_key.day)),
+            );
+            let sum = self.unposted.entry(spend_key.clone()).or_default();
             sum.add(*amount);
             if sum.is_zero() {
-                self.unposted.remove(account);
+                self.unposted.remove(spend_key);
             }
         }
     }
@@ -145,17 +148,17 @@ impl SpendTree {
         self.unposted.len() >= 2 * SPEND_UNPOSTED_MAX || self.journaled >= 2 * SPEND_JOURNAL_MAX
     }
 
-    /// Posts a batch, and returns true if more is left. While the books have more than `bytes_max`, accounts without a row are
+    /// Posts a batch, and returns true if more is left. While the books have more than `bytes_max`, spend keys without a row are
     /// posted among the others.
     pub(in crate::history) fn post(&mut self, bytes_max: u64) -> Result<bool, StoreError> {
         let mut batch = sled::Batch::default();
         let (mut posted, mut negated) = (Vec::new(), Vec::new());
-        for (account, amount) in self.unposted.iter().take(HISTORY_BATCH_MAX) {
-            negated.push((account.clone(), amount.negated()));
-            if self.bytes < bytes_max || self.tree.contains_key(Book::Accounts.key(account))? {
-                posted.push((account.clone(), *amount));
+        for (spend_key, amount) in self.unposted.iter().take(HISTORY_BATCH_MAX) {
+            negated.push((spend_key.clone(), amount.negated()));
+            if self.bytes < bytes_max || self.tree.contains_key(Book::Models.key(spend_key))? {
+                posted.push((spend_key.clone(), *amount));
             } else {
-                posted.push((account.clone().among_others(), *amount));
+                posted.push((spend_key.clone().among_others(), *amount));
             }
         }
         self.book(&mut batch, &posted)?;
@@ -174,10 +177,10 @@ impl SpendTree {
     /// Adds entries to all books. A row without any day is removed.
     fn book(&mut self, batch: &mut sled::Batch, entries: &[Entry]) -> Result<(), StoreError> {
         let mut rows = BTreeMap::<Vec<u8>, (Day, BTreeMap<Day, Amount>)>::new();
-        for (account, amount) in entries {
-            let month = account.day.month();
+        for (spend_key, amount) in entries {
+            let month = spend_key.day.month();
             for book in Book::ALL {
-                let (_, days) = match rows.entry(book.key(account)) {
+                let (_, days) = match rows.entry(book.key(spend_key)) {
                     Slot::Occupied(row) => row.into_mut(),
                     Slot::Vacant(row) => {
                         let mut days = BTreeMap::new();
@@ -188,7 +191,7 @@ impl SpendTree {
                         row.insert((month, days))
                     }
                 };
-                days.entry(account.day).or_default().add(*amount);
+                days.entry(spend_key.day).or_default().add(*amount);
             }
         }
         for (key, (month, days)) in rows {
@@ -254,7 +257,7 @@ impl SpendTree {
         let Some(month) = self.first_month()? else {
             return Ok(());
         };
-        // Room is made early, since accounts that find the books full lose their names.
+        // Room is made early, since spend keys that find the books full lose their names.
         let is_full = self.bytes > bytes_max / 10 * 9;
         let (keeps_none, end) = (first > today, month.next_month());
         if !keeps_none && end > first.max(self.kept_from) {
@@ -282,14 +285,14 @@ impl SpendTree {
         let unposted = self.unposted.iter().take(HISTORY_BATCH_MAX);
         let mut entries = Vec::from_iter(unposted.map(|(it, amount)| (it.clone(), *amount)));
         let (is_posted, mut bytes) = (entries.is_empty(), 0);
-        let rows = self.tree.scan_prefix([Book::Accounts as u8]).rev();
+        let rows = self.tree.scan_prefix([Book::Models as u8]).rev();
         for row in rows.take(if is_posted { HISTORY_BATCH_MAX } else { 0 }) {
             let (key, value) = row?;
             let (month, holder) = decode_key(&key)?;
             for (day, amount) in decode_days(month, &value)? {
                 // An entry has the names of the key, and three numbers.
                 bytes += key.len() + size_of::<(Day, Amount)>();
-                entries.push((holder.account(day)?, amount));
+                entries.push((holder.spend_key(day)?, amount));
             }
             if bytes >= HISTORY_HAND_OVER_BYTES {
                 break;
@@ -321,7 +324,7 @@ mod tests {
                 target: "a/x",
                 model: "m",
             };
-            (holder.account(Day(0)).unwrap(), Amount::call(1))
+            (holder.spend_key(Day(0)).unwrap(), Amount::call(1))
         };
         for (tenants, journaled) in [(1, 0), (HISTORY_BATCH_MAX + 1, 2 * SPEND_JOURNAL_MAX)] {
             spend.add(&Vec::from_iter((0..tenants).map(entry))).unwrap();

@@ -6,7 +6,7 @@ use crate::region::branch::Source;
 use crate::request::wakes::ask_name;
 use std::cmp::Ordering;
 use tokio::sync::OwnedSemaphorePermit;
-use weir_admission::branch::Route;
+use weir_admission::branch::Decider;
 use weir_admission::{
     Admit, AdmitOutcome, Admitted, Operation, Outcome, Refusal, Rejected, Stamp, WorkerOperation,
     WorkerOutcome,
@@ -59,8 +59,8 @@ impl BranchTask {
         let now = self.now();
         let room = self.branches.calls.clone().try_acquire_owned().ok()?;
         match self.rules.ask(now, ask) {
-            Route::Home => None,
-            Route::Block { debt, admitted } => {
+            Decider::Home => None,
+            Decider::Block { debt, admitted } => {
                 let Some(numbers) = spare_numbers(ask.ask) else {
                     self.rules.cancel_debt(debt);
                     return None;
@@ -69,7 +69,7 @@ impl BranchTask {
                 self.count(ask, Source::Block);
                 Some(self.start(now, ask, admitted, Cover::Block(Box::new(owed)), room))
             }
-            Route::Alone(AdmitOutcome::Admitted(admitted)) => {
+            Decider::Alone(AdmitOutcome::Admitted(admitted)) => {
                 // The leader may have granted an earlier ask, or keep its place.
                 if ![1, ASK_STRIDE].contains(&ask.ask) {
                     self.tell_leader(Operation::Worker(WorkerOperation::Cancel(Box::new(
@@ -80,7 +80,7 @@ impl BranchTask {
                 self.count(ask, Source::Alone);
                 Some(self.start(now, ask, admitted, cover, room))
             }
-            Route::Alone(outcome) => Some(outcome),
+            Decider::Alone(outcome) => Some(outcome),
         }
     }
 

@@ -2,8 +2,8 @@
 
 use super::{FOLLOWED, TYPED};
 use crate::demo::plan::Plan;
+use crate::demo::provider::call_log::{Counts, Second};
 use crate::demo::provider::halved;
-use crate::demo::provider::ledger::{Counts, Second};
 use crate::demo::report::{percent, right};
 use comfy_table::{Table, presets};
 use serde::Serialize;
@@ -162,7 +162,7 @@ impl Halving {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::demo::provider::ledger::Account;
+    use crate::demo::provider::call_log::Series;
 
     /// Judges calls served and refused in each second after a limit of 200 in two seconds was halved.
     fn after(seconds: &[(u64, u64)]) -> Adaptation {
@@ -172,13 +172,13 @@ mod tests {
             throttled,
             tokens: 0,
         });
-        let account = Account {
+        let series = Series {
             tenant: "aster".into(),
             priority: "p1".into(),
             seconds: all.collect(),
         };
         let counts = Counts {
-            accounts: vec![account],
+            series: vec![series],
             worst_requests: 0.0,
             worst_tokens: 0.0,
             cap_requests: 100,

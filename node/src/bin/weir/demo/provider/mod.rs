@@ -2,13 +2,13 @@
 //!
 //! It differs from a real provider in three ways. Tokens are counted as bytes divided by four, without a tokenizer. The
 //! length of a completion is drawn and counted when the call arrives, so that the counts are exact at every instant.
-//! And the limits apply to all callers together. The report is based on its [`Ledger`].
+//! And the limits apply to all callers together. The report is based on its [`CallLog`].
 
-pub(super) mod ledger;
+pub(super) mod call_log;
 pub(super) mod window;
 
 use super::limits::{LABEL_BYTES_MAX, REQUEST_BYTES_MAX};
-use super::provider::ledger::{Counts, Ledger};
+use super::provider::call_log::{CallLog, Counts};
 use super::provider::window::{Limiter, Verdict, Window, WindowKind};
 use axum::Router;
 use axum::body::Bytes;
@@ -104,7 +104,7 @@ struct Shared {
 
 #[derive(Debug)]
 struct Inner {
-    ledger: Ledger,
+    call_log: CallLog,
     rng: StdRng,
     calls: u64,
 }
@@ -143,7 +143,7 @@ impl Provider {
 
     /// Its current records.
     pub(crate) fn counts(&self) -> Counts {
-        self.shared.lock().ledger.counts()
+        self.shared.lock().call_log.counts()
     }
 
     /// The start of its first second.
@@ -192,13 +192,13 @@ impl Shared {
         let period_us = micros(config.window);
         let phase_us = rng.random_range(0..period_us.max(1));
         let window = |cap| Window::new(config.kind, cap, period_us, phase_us);
-        let ledger = Ledger::new(Limiter {
+        let call_log = CallLog::new(Limiter {
             requests: window(config.cap_requests),
             tokens: window(config.cap_tokens),
             rejected_counts: config.rejected_counts,
         });
         let inner = Mutex::new(Inner {
-            ledger,
+            call_log,
             rng,
             calls: 0,
         });
@@ -229,11 +229,11 @@ impl Shared {
         let tokens = counts.tokens(prompt_tokens, completion_tokens, request.max_tokens);
         let (tenant, priority) = (label(&request.user), label(&request.metadata.priority));
         if self.config.halves_after.is_some_and(|at| now >= micros(at)) {
-            let requests = &mut inner.ledger.limiter().requests;
+            let requests = &mut inner.call_log.limiter().requests;
             requests.set_cap(halved(self.config.cap_requests));
         }
-        let verdict = inner.ledger.arrive(now, tenant, priority, tokens);
-        let limiter = inner.ledger.limiter();
+        let verdict = inner.call_log.arrive(now, tenant, priority, tokens);
+        let limiter = inner.call_log.limiter();
         let headers = match self.config.halves_after {
             Some(_) => ietf_headers(&mut limiter.requests, self.config.window_s(), now),
             None => limit_headers(limiter, now),

@@ -22,7 +22,7 @@ pub(crate) struct Change {
 
 /// The state that group 0 replicates: the catalog and the audit trail. Applying a [`Change`] is its only operation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Ledger {
+pub(crate) struct CatalogState {
     pub(super) catalog: Option<Catalog>,
     trail: VecDeque<AuditRecord>,
     /// Bytes of the trail's texts.
@@ -31,15 +31,17 @@ pub(crate) struct Ledger {
     applied: VecDeque<u64>,
 }
 
-impl Ledger {
-    /// The ledger of a restored cluster.
-    pub(crate) fn from_parts(catalog: Catalog, trail: Vec<AuditRecord>) -> Ledger {
-        let mut ledger = Ledger {
+impl CatalogState {
+    /// The catalog state of a restored cluster.
+    pub(crate) fn from_parts(catalog: Catalog, trail: Vec<AuditRecord>) -> CatalogState {
+        let mut catalog_state = CatalogState {
             catalog: Some(catalog),
-            ..Ledger::default()
+            ..CatalogState::default()
         };
-        trail.into_iter().for_each(|record| ledger.push(record));
-        ledger
+        trail
+            .into_iter()
+            .for_each(|record| catalog_state.push(record));
+        catalog_state
     }
 
     pub(crate) fn into_parts(self) -> (Option<Catalog>, Vec<AuditRecord>) {

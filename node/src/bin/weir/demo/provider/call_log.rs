@@ -1,7 +1,7 @@
 //! The mock provider's records for the report: calls and tokens by tenant, priority and second.
 
 use super::window::{At, Limiter, Verdict};
-use crate::demo::limits::{ACCOUNT_SECONDS_MAX, ACCOUNTS_MAX};
+use crate::demo::limits::{SERIES_MAX, SERIES_SECONDS_MAX};
 use std::ops::Range;
 
 /// One second of one tenant in one priority.
@@ -25,7 +25,7 @@ impl Second {
 
 /// One tenant in one priority.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Account {
+pub(crate) struct Series {
     /// The tenant.
     pub(crate) tenant: String,
     /// The priority.
@@ -36,18 +36,18 @@ pub(crate) struct Account {
 
 /// All calls that the provider received.
 #[derive(Debug)]
-pub(crate) struct Ledger {
+pub(crate) struct CallLog {
     limiter: Limiter,
-    accounts: Vec<Account>,
+    series: Vec<Series>,
     overruns: u64,
 }
 
-impl Ledger {
-    /// An empty ledger on an unused limiter.
-    pub(crate) fn new(limiter: Limiter) -> Ledger {
-        Ledger {
+impl CallLog {
+    /// An empty log on an unused limiter.
+    pub(crate) fn new(limiter: Limiter) -> CallLog {
+        CallLog {
             limiter,
-            accounts: Vec::new(),
+            series: Vec::new(),
             overruns: 0,
         }
     }
@@ -72,7 +72,7 @@ impl Ledger {
             }
         };
         let second = usize::try_from(now / 1_000_000).unwrap_or(usize::MAX);
-        if let Some(slot) = self.slot(tenant, priority, second.min(ACCOUNT_SECONDS_MAX - 1)) {
+        if let Some(slot) = self.slot(tenant, priority, second.min(SERIES_SECONDS_MAX - 1)) {
             slot.add(seen);
         }
         verdict
@@ -86,7 +86,7 @@ impl Ledger {
     /// A copy of the current records.
     pub(crate) fn counts(&self) -> Counts {
         Counts {
-            accounts: self.accounts.clone(),
+            series: self.series.clone(),
             worst_requests: self.limiter.requests.worst_over_cap(),
             worst_tokens: self.limiter.tokens.worst_over_cap(),
             cap_requests: self.limiter.requests.cap(),
@@ -97,23 +97,23 @@ impl Ledger {
 
     fn slot(&mut self, tenant: &str, priority: &str, second: usize) -> Option<&mut Second> {
         let known = self
-            .accounts
+            .series
             .iter()
             .position(|a| a.tenant == tenant && a.priority == priority);
         let index = match known {
             Some(index) => index,
-            None if self.accounts.len() < ACCOUNTS_MAX => {
+            None if self.series.len() < SERIES_MAX => {
                 let (tenant, priority) = (tenant.to_owned(), priority.to_owned());
-                self.accounts.push(Account {
+                self.series.push(Series {
                     tenant,
                     priority,
                     seconds: Vec::new(),
                 });
-                self.accounts.len() - 1
+                self.series.len() - 1
             }
-            None => ACCOUNTS_MAX - 1,
+            None => SERIES_MAX - 1,
         };
-        let seconds = &mut self.accounts.get_mut(index)?.seconds;
+        let seconds = &mut self.series.get_mut(index)?.seconds;
         if seconds.len() <= second {
             seconds.resize(second + 1, Second::default());
         }
@@ -125,7 +125,7 @@ impl Ledger {
 #[derive(Clone, Debug)]
 pub(crate) struct Counts {
     /// Every combination of tenant and priority that called.
-    pub(crate) accounts: Vec<Account>,
+    pub(crate) series: Vec<Series>,
     /// The highest count of requests in any window, relative to the cap; includes 429s if they count.
     pub(crate) worst_requests: f64,
     /// The highest count of tokens in any window, relative to the cap.
@@ -144,11 +144,11 @@ impl Counts {
         self.worst_requests.max(self.worst_tokens)
     }
 
-    /// The total of the accounts selected by `of` during the seconds in `span`.
-    pub(crate) fn total(&self, of: impl Fn(&Account) -> bool, span: Range<usize>) -> Second {
+    /// The total of the series selected by `of` during the seconds in `span`.
+    pub(crate) fn total(&self, of: impl Fn(&Series) -> bool, span: Range<usize>) -> Second {
         let mut total = Second::default();
-        for account in self.accounts.iter().filter(|account| of(account)) {
-            let seconds = account.seconds.iter().enumerate();
+        for series in self.series.iter().filter(|series| of(series)) {
+            let seconds = series.seconds.iter().enumerate();
             for (_, second) in seconds.filter(|(index, _)| span.contains(index)) {
                 total.add(*second);
             }
@@ -162,10 +162,10 @@ mod tests {
     use super::*;
     use crate::demo::provider::window::{Window, WindowKind};
 
-    fn ledger(cap: u64) -> Ledger {
+    fn call_log(cap: u64) -> CallLog {
         let window = |cap| Window::new(WindowKind::Sliding, cap, 10_000_000, 0);
         let (requests, tokens) = (window(cap), window(1_000_000));
-        Ledger::new(Limiter {
+        CallLog::new(Limiter {
             requests,
             tokens,
             rejected_counts: true,
@@ -173,12 +173,12 @@ mod tests {
     }
 
     #[test]
-    fn calls_are_counted_by_account_and_second() {
-        let mut ledger = ledger(3);
+    fn calls_are_counted_by_series_and_second() {
+        let mut call_log = call_log(3);
         for (at, tenant) in [(0, "a"), (900_000, "b"), (1_000_000, "a"), (2_500_000, "a")] {
-            ledger.arrive(at, tenant, "p1", 10);
+            call_log.arrive(at, tenant, "p1", 10);
         }
-        let counts = ledger.counts();
+        let counts = call_log.counts();
         let all = counts.total(|_| true, 0..usize::MAX);
         assert_eq!(
             all,
@@ -188,7 +188,7 @@ mod tests {
                 tokens: 30
             }
         );
-        let early = counts.total(|account| account.tenant == "a", 0..2);
+        let early = counts.total(|series| series.tenant == "a", 0..2);
         assert_eq!(
             early,
             Second {
@@ -201,23 +201,23 @@ mod tests {
     }
 
     #[test]
-    fn accounts_and_seconds_are_bounded() {
-        let mut ledger = ledger(1_000_000);
-        for tenant in 0..ACCOUNTS_MAX + 5 {
-            ledger.arrive(0, &tenant.to_string(), "p1", 1);
+    fn series_and_seconds_are_bounded() {
+        let mut call_log = call_log(1_000_000);
+        for tenant in 0..SERIES_MAX + 5 {
+            call_log.arrive(0, &tenant.to_string(), "p1", 1);
         }
-        ledger.arrive(u64::MAX / 4, "0", "p1", 1);
-        let counts = ledger.counts();
-        assert_eq!(counts.accounts.len(), ACCOUNTS_MAX);
+        call_log.arrive(u64::MAX / 4, "0", "p1", 1);
+        let counts = call_log.counts();
+        assert_eq!(counts.series.len(), SERIES_MAX);
         assert!(
             counts
-                .accounts
+                .series
                 .iter()
-                .all(|a| a.seconds.len() <= ACCOUNT_SECONDS_MAX)
+                .all(|a| a.seconds.len() <= SERIES_SECONDS_MAX)
         );
         assert_eq!(
             counts.total(|_| true, 0..usize::MAX).accepted,
-            ACCOUNTS_MAX as u64 + 6
+            SERIES_MAX as u64 + 6
         );
     }
 }
