@@ -139,19 +139,19 @@ impl Target {
         queued: fn(&Self, usize) -> Vec<&Ticket>,
     ) -> Ahead {
         // `None` stands for the position itself.
-        let mut lines: Vec<Vec<Option<&Ticket>>> = (0..self.classes.len())
+        let mut queues: Vec<Vec<Option<&Ticket>>> = (0..self.classes.len())
             .map(|class| queued(self, class).into_iter().map(Some).collect())
             .collect();
-        lines[class].retain(|ticket| ticket.is_some_and(|it| (it.tag, it.serial) < place));
-        lines[class].push(None);
+        queues[class].retain(|ticket| ticket.is_some_and(|it| (it.tag, it.serial) < place));
+        queues[class].push(None);
         let mut runs: Vec<u32> = self.classes.iter().map(|class| class.run).collect();
-        let mut served = vec![0; lines.len()];
-        let own: i128 = lines[class].iter().flatten().map(|it| it.share).sum();
+        let mut served = vec![0; queues.len()];
+        let own: i128 = queues[class].iter().flatten().map(|it| it.share).sum();
         let start = self.class_start(&self.classes[class]) + self.class_step(class, own);
         let mut ahead = Ahead::default();
         loop {
-            let waiting: Vec<usize> = (0..lines.len())
-                .filter(|it| !lines[*it].is_empty())
+            let waiting: Vec<usize> = (0..queues.len())
+                .filter(|it| !queues[*it].is_empty())
                 .collect();
             let goes_first = |it: &&usize| {
                 let Class {
@@ -175,7 +175,7 @@ impl Target {
                     .find(|it| self.starts_before(**it, served[**it], (start, class)))
                     .unwrap_or(&class)
             });
-            let Some(ticket) = lines[next].remove(0) else {
+            let Some(ticket) = queues[next].remove(0) else {
                 return ahead;
             };
             ahead.add(ticket);

@@ -53,13 +53,16 @@ impl FairQueue {
             .map(|priority| priority.tickets.len());
         ensure(
             lengths.sum::<u64>() == queued,
-            "lines hold the tickets in line",
+            "priorities hold their queued tickets",
         )?;
         let lengths = self
             .priorities
             .iter()
             .map(|priority| priority.active().len());
-        ensure(lengths.sum::<u64>() == active, "lines know who is here")?;
+        ensure(
+            lengths.sum::<u64>() == active,
+            "priorities know who is active",
+        )?;
         let counted = |key, queue: &TenantQueue| {
             (queue.tickets, queue.blocked, queue.grants) == counts.remove(&key).unwrap_or_default()
         };

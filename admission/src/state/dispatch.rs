@@ -41,7 +41,7 @@ impl Dispatch<'_> {
             WorkerOperation::Unwake(name) => self.unwake(name, digests),
             WorkerOperation::Report(report) => self.report(report, digests, journal),
         };
-        // What the operation has freed is for the next in line at once, who can then be woken.
+        // What the operation has freed is for the next in the queue at once, who can then be woken.
         if let Some(target) = &mut self.target {
             target.balance(self.now);
         }

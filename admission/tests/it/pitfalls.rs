@@ -212,7 +212,7 @@ fn simultaneous_asks_never_exceed_the_cap() {
                 Answer::Start { .. } => granted += cost,
                 Answer::Wait { .. } => assert!(cost <= 100),
                 Answer::NeverFits => assert_eq!(cost, 175),
-                Answer::Full => panic!("five calls fit into a line"),
+                Answer::Full => panic!("five calls fit into a queue"),
             }
         }
         assert!([58, 80].contains(&granted), "{granted}");

@@ -29,7 +29,7 @@ async def chat(prompt: str, x_tenant: Annotated[str, Header()]) -> StreamingResp
 
 
 async def answer(prompt: str, tenant: str) -> AsyncIterator[str]:
-    """Cancelled when the browser disconnects. A waiting call then leaves the line, and a running one is released."""
+    """Cancelled when the browser disconnects. A waiting call then leaves the queue, and a running one is released."""
     try:
         with http.context(tenant=tenant):
             stream = await openai.chat.completions.create(

@@ -39,7 +39,7 @@ async def granted(client: Client, call: Call) -> Grant:
     return grant
 
 
-async def in_line(client: Client, call: Call, ticket: str | None = None) -> Deferral:
+async def in_queue(client: Client, call: Call, ticket: str | None = None) -> Deferral:
     deferral = await client.try_admit(call, ticket, wait=2)
     assert isinstance(deferral, Deferral)
     assert deferral.origin == "cluster"
@@ -82,15 +82,15 @@ async def test_a_retry_after_holds_the_very_next_ask(weir: Cluster, call: Call) 
     with pytest.raises(KeyError):
         async with client.admit(call):
             raise KeyError
-    assert 40 < (await in_line(client, replace(call, id="small", cost=ONE))).earliest_in < 51
+    assert 40 < (await in_queue(client, replace(call, id="small", cost=ONE))).earliest_in < 51
 
 
 async def test_a_ticket_keeps_the_place_for_another_client(weir: Cluster, client: Client, call: Call) -> None:
     (await granted(client, call)).settle()
     second, third = replace(call, id="second"), replace(call, id="third")
-    stored = pickle.loads(pickle.dumps(await in_line(client, second)))
-    behind = await in_line(client, third)
-    back = await in_line(Client(weir.seeds), second, stored.ticket)
+    stored = pickle.loads(pickle.dumps(await in_queue(client, second)))
+    behind = await in_queue(client, third)
+    back = await in_queue(Client(weir.seeds), second, stored.ticket)
     assert (back.place, behind.place, back.limit) == (0, 1, "tokens")
     assert await client.cancel(second, str(back.ticket)) == "place_dropped"
     assert weir.count(call.target, "waiting") == 1
@@ -99,7 +99,7 @@ async def test_a_ticket_keeps_the_place_for_another_client(weir: Cluster, client
 async def test_cancelling_the_task_gives_up_its_place(weir: Cluster, client: Client, call: Call) -> None:
     (await granted(client, call)).settle()
     task = asyncio.ensure_future(client.admit(replace(call, id="next")).__aenter__())
-    await asyncio.to_thread(eventually, lambda: weir.count(call.target, "waiting"), "in line")
+    await asyncio.to_thread(eventually, lambda: weir.count(call.target, "waiting"), "in the queue")
     task.cancel()
     await asyncio.wait([task])
     await client.flush()

@@ -101,7 +101,7 @@ class App:
         task = start(f"{target} {case}")
         eventually(lambda: self.weir.count(target, "deferred"), "a deferral")
         cancel(task)
-        eventually(lambda: not self.weir.count(target, "waiting"), f"the {case} task leaves the line", within=30)
+        eventually(lambda: not self.weir.count(target, "waiting"), f"the {case} task leaves the queue", within=30)
         assert case not in self.calls()
 
 
@@ -168,7 +168,7 @@ def test_celery(app: App) -> None:
         assert isinstance(deferral, Deferral)
         place = json.dumps([call.target, call.tenant, call.id, str(deferral.ticket)])
         send(["never run"], headers={"weir_place": place}, expires=0)
-        eventually(lambda: not app.weir.count(call.target, "waiting"), "the discarded task leaves the line", within=30)
+        eventually(lambda: not app.weir.count(call.target, "waiting"), "the discarded task leaves the queue", within=30)
 
         broke = app.target()
         with pytest.raises(Throttled):
@@ -222,7 +222,7 @@ def test_celery_with_a_transport(weir: Cluster, provider: Provider, tmp_path: Pa
             revoked = send("tasks.ask", ["revoked", "acme"])
             eventually(lambda: llm.waiting(), "a deferral")
             revoked.revoke()
-            eventually(lambda: not llm.waiting(), "the revoked task leaves the line")
+            eventually(lambda: not llm.waiting(), "the revoked task leaves the queue")
             assert llm.charged("acme") == 3 * TOKENS
 
             # A blocking call cannot wait for a task of its own event loop.

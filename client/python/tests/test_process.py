@@ -124,7 +124,7 @@ def test_loops_threads_and_calls_leave_nothing_behind(weir: Cluster) -> None:
 def test_ctrl_c_ends_a_wait_and_gives_up_the_place(weir: Cluster, tmp_path: Path, wait: str) -> None:
     target = weir.target({"tokens": 100}, "10m")
     with running(python(weir, target, f"in_thread(); {wait}"), tmp_path / "log") as process:
-        eventually(lambda: weir.count(target, "waiting"), "in line")
+        eventually(lambda: weir.count(target, "waiting"), "in the queue")
         process.send_signal(signal.SIGINT)
         assert process.wait(10) == -signal.SIGINT
     assert weir.count(target, "waiting") == 0

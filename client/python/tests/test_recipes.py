@@ -56,5 +56,5 @@ def test_the_service_streams_for_each_tenant_and_notices_a_disconnect(
             browser.sendall(b"GET /chat?prompt=Hello HTTP/1.1\r\nhost: service\r\nx-tenant: acme\r\n\r\n")
             eventually(lambda: llm.waiting(), "the call waits")
             assert "your limit" in httpx.get(url, headers={"x-tenant": "acme"}, timeout=30).text
-        eventually(lambda: not llm.waiting(), "the call leaves the line", within=10)
+        eventually(lambda: not llm.waiting(), "the call leaves the queue", within=10)
     assert (len(provider.requests), "Traceback" in log.read_text()) == (2, False)

@@ -6,7 +6,7 @@ from typing import Literal
 from ._native import Ticket
 
 Origin = Literal["cluster", "overloaded", "late_answer", "no_answer", "local_share"]
-"""What deferred a call: the cluster, which put it in line, or the client for one of the other reasons."""
+"""What deferred a call: the cluster, which put it in the queue, or the client for one of the other reasons."""
 
 Cancellation = Literal["place_dropped", "grant_refunded", "nothing", "stale"]
 """What a cancel did. `stale`: the cluster has seen a newer ask, and nothing changed."""
@@ -17,7 +17,7 @@ Settlement = Literal["applied", "already", "expired", "unknown"]
 
 @dataclass(frozen=True, slots=True)
 class Deferral:
-    """The call must wait; its place in line is kept and nothing was charged."""
+    """The call must wait; its place in the queue is kept and nothing was charged."""
 
     retry_in: float
     """Ask again after this many seconds."""
@@ -29,7 +29,7 @@ class Deferral:
     earliest_in: float
     """Estimated seconds until the earliest start."""
     place: int
-    """Calls in line before this one."""
+    """Calls in the queue before this one."""
     place_until: float
     """Seconds for which the place is kept."""
     limit: str

@@ -71,7 +71,7 @@ class BaseClient:
             key: The PEM file of its private key.
             token: Identifies this client in place of a certificate. Without `ca` it is sent only to loopback.
             prepaid: Frequent calls without an `id` start on grants that the client takes ahead for many calls. They
-                then need no answer from the cluster, but have no place in line of their own.
+                then need no answer from the cluster, but have no place in the queue of their own.
 
         Raises:
             Invalid: An option is out of range, or names a file that cannot be used.

@@ -48,7 +48,7 @@ class Call(_Marked):
     """Give up after this many seconds, counted from each `admit`, `try_admit` or `turn`."""
     # From the system, because a generator in the process would repeat itself in forked workers.
     id: str = field(default_factory=lambda: _Drawn(os.urandom(16).hex()))
-    """The call's idempotency key and its place in line. Random unless given, which rules out prepaid grants."""
+    """The call's idempotency key and its place in the queue. Random unless given, which rules out prepaid grants."""
 
     if TYPE_CHECKING:
         # It takes more types than the fields have afterwards.

@@ -55,7 +55,7 @@ class Gated:
             raise WrongType(f"client must be a weir_client.{name} for {self.function.__name__}", field="client")
 
     def try_run(self, key: object, ticket: str | None, /, *args: Any, **kwargs: Any) -> Any:
-        """The function's result, or `Deferred`. Equal keys have the same place in line, in any process."""
+        """The function's result, or `Deferred`. Equal keys have the same place in the queue, in any process."""
         call = self._describe(key, args, kwargs)
         answer = self.client.try_admit(call, ticket, wait=self.wait)
         if isinstance(answer, Deferral):

@@ -1,4 +1,4 @@
-"""The place in line of a call that sleeps on its engine's timer, and how to give it up if the call will not return."""
+"""The place of a call that sleeps on its engine's timer, and how to give it up if the call will not return."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ class Place:
 
     @classmethod
     def of(cls, call: Call, deferral: Deferral) -> Place | None:
-        """`None` unless the cluster has put the call in line."""
+        """`None` unless the cluster has put the call in the queue."""
         if deferral.origin != "cluster":
             return None
         return cls(call.target, name_of(call.tenant, "tenant"), call.id, str(deferral.ticket))

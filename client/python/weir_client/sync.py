@@ -46,7 +46,7 @@ class Client(BaseClient):
     def admit(self, call: Call | str, /, **fields: Any) -> AbstractContextManager[Grant, Any]:
         """A block that is entered when the call may start, and releases the grant at its end.
 
-        Takes a `Call` or its arguments. An interruption, as by Ctrl-C, gives up the place in line.
+        Takes a `Call` or its arguments. An interruption, as by Ctrl-C, gives up the place in the queue.
 
         Raises:
             WeirError: The call is malformed or rejected, its deadline passed, or the mode refuses it in an outage.
@@ -72,7 +72,7 @@ class Client(BaseClient):
         """Asks whether the call may start now, for workers that sleep on their engine's timer. Raises as `admit`.
 
         Args:
-            call: With the same id, it returns to its place in line.
+            call: With the same id, it returns to its place in the queue.
             ticket: That of the call's last deferral, if there was one.
             wait: Deferrals that end within this many seconds from now are waited for instead of returned.
         """
@@ -154,7 +154,7 @@ class Grant(BaseGrant):
     def renew(self) -> None:
         """Returns when the call may be sent: at once if the grant is current, else with a new one in its place.
 
-        Only for a call that was certainly not sent. It keeps its place in line and is charged once. Raises as
+        Only for a call that was certainly not sent. It keeps its place in the queue and is charged once. Raises as
         `Client.admit`, and the grant has then ended.
         """
         self._guard = in_thread(self._guard.renew())
@@ -197,7 +197,7 @@ class _PrepaidBlock:
 
 
 class Turn:
-    """The asks of one call and the waits between them, one at a time. Dropping it keeps the place in line."""
+    """The asks of one call and the waits between them, one at a time. Dropping it keeps the place in the queue."""
 
     def __init__(self, client: Client, call: Call, ticket: Ticket | str | None) -> None:
         self._client = client

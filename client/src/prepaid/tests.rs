@@ -334,7 +334,7 @@ fn a_load_that_pauses_has_cached_grants_again_within_a_few_round_trips() {
 }
 
 #[test]
-fn a_lone_caller_keeps_its_demand_in_line_between_waves() {
+fn a_lone_caller_keeps_its_demand_queued_between_waves() {
     let mut world = World::new();
     for _ in 0..300 {
         (0..20).for_each(|_| world.arrive(100, false));

@@ -15,7 +15,7 @@ struct Waiter<W> {
 }
 
 pub(super) struct Waiters<W> {
-    line: BTreeMap<WaiterId, Waiter<W>>,
+    queue: BTreeMap<WaiterId, Waiter<W>>,
     deadlines: BTreeSet<(Micros, WaiterId)>,
     joined: u64,
 }
@@ -23,18 +23,18 @@ pub(super) struct Waiters<W> {
 impl<W> Waiters<W> {
     pub(super) fn new() -> Waiters<W> {
         Waiters {
-            line: BTreeMap::new(),
+            queue: BTreeMap::new(),
             deadlines: BTreeSet::new(),
             joined: 0,
         }
     }
 
     pub(super) fn len(&self) -> usize {
-        self.line.len()
+        self.queue.len()
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.line.is_empty()
+        self.queue.is_empty()
     }
 
     pub(super) fn join(
@@ -52,12 +52,12 @@ impl<W> Waiters<W> {
             deadline_at,
             caller,
         };
-        self.line.insert(id, waiter);
+        self.queue.insert(id, waiter);
         id
     }
 
     pub(super) fn leave(&mut self, id: WaiterId) -> Option<W> {
-        let waiter = self.line.remove(&id)?;
+        let waiter = self.queue.remove(&id)?;
         if let Some(at) = waiter.deadline_at {
             self.deadlines.remove(&(at, id));
         }
@@ -65,7 +65,7 @@ impl<W> Waiters<W> {
     }
 
     pub(super) fn first(&self) -> Option<(WaiterId, Costs)> {
-        let (id, waiter) = self.line.first_key_value()?;
+        let (id, waiter) = self.queue.first_key_value()?;
         Some((*id, waiter.costs))
     }
 

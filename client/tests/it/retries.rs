@@ -423,7 +423,7 @@ async fn dropping_an_attempt_cancels_it_unless_it_has_a_ticket() {
 /// An engine drops a call that waits for its start, and runs it again with the same ticket.
 #[tokio::test(start_paused = true)]
 async fn a_grant_that_the_next_try_cannot_get_is_returned() {
-    // After a stall the next ask is on its way. It undoes the late grant, and the call may be in line again.
+    // After a stall the next ask is on its way. It undoes the late grant, and the call may be in the queue again.
     for (stored, stalls, cancels) in [(false, false, 0), (true, false, 1), (true, true, 0)] {
         let fake = Fake::start();
         let defer = Act::Defer { retry_in_us: 1_000 };

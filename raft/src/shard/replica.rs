@@ -45,7 +45,7 @@ pub(crate) struct Replica {
     inner: Mutex<Inner>,
     /// Held while waiting for `inner`. A mutex is not fair, so a thread that reads a large state piece by piece would otherwise
     /// take it again before the one that applies entries has woken up.
-    next_in_line: Mutex<()>,
+    next_in_queue: Mutex<()>,
     proposals: Proposals,
     /// Held while entries are applied and while a part of a snapshot is copied. Being async, it makes applying
     /// yield instead of blocking all other groups on the thread.
@@ -125,7 +125,7 @@ impl Replica {
                 checkpoint: None,
                 retry_at: None,
             }),
-            next_in_line: Mutex::default(),
+            next_in_queue: Mutex::default(),
             proposals: Proposals::default(),
             apply_lock: Arc::new(tokio::sync::Mutex::new(())),
             anchor: watch::Sender::new(None),
@@ -352,7 +352,7 @@ impl Replica {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        let _next = self.next_in_line.lock();
+        let _next = self.next_in_queue.lock();
         // A panic while the lock is held leaves the state consistent, unless it is in the rules, and those do not
         // panic.
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)

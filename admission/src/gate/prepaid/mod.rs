@@ -2,7 +2,7 @@
 //!
 //! A grant lets its caller send until the reply window ends, and limits count it until then plus a period. So a grant with
 //! a longer window and a larger charge needs no new promise: its caller starts calls on it after a look at the clock. The
-//! ask waits in line, passes every limit and is charged to its tenant's share like any other. Only two things are new.
+//! ask waits in the queue, passes every limit and is charged to its tenant's share like any other. Only two things are new.
 //!
 //! - `size.rs` says which asks are prepaid, for how many calls, and how long their *validity* is, the part of the window in
 //!   which those start. Callers only name the most that they want, since they cannot know who else waits or what is left of a quota.

@@ -96,7 +96,7 @@ impl Target {
             one: &one,
             is_contended: self.fair_queue.is_anyone_waiting(),
         };
-        let mut calls = at_most(ask.calls, self.calls_in_line(ask, &one));
+        let mut calls = at_most(ask.calls, self.calls_in_queue(ask, &one));
         calls = at_most(calls, self.portion(ask, sizing));
         if !sizing.is_contended {
             match self.ask_dry(now, &of(calls)) {
@@ -117,7 +117,7 @@ impl Target {
 
     /// The calls that an ask's ticket has room for, unless it may grow. Its tenant's later tickets keep their places, so
     /// many small ones that all grew would pass everybody else.
-    fn calls_in_line(&self, ask: &Ask<'_>, one: &Charge) -> Option<u64> {
+    fn calls_in_queue(&self, ask: &Ask<'_>, one: &Charge) -> Option<u64> {
         let ticket = self.calls.ticket(ask.id.key)?;
         self.fair_queue
             .tenant(ask.member.queue)

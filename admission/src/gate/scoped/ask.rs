@@ -143,12 +143,12 @@ impl Target {
             .filter(|positions| positions.is_blocked || positions.is_shed)?;
         let claim = self.claim(ask);
         let call = self.call(ask.id.key, ask.member, &scoped.route, &claim);
-        let line = self.wait(now, ask.member.rank, claim.place, &claim.charge);
+        let target_wait = self.wait(now, ask.member.rank, claim.place, &claim.charge);
         let retry_in = match ticket.presence {
             Presence::Lapsed => RETRY_IN_MIN,
             Presence::Active | Presence::Sleeping => ticket.due.since(now).max(RETRY_IN_MIN),
         };
-        let answer = self.deferred_by(now, &self.progress(now, &call), &line, retry_in);
+        let answer = self.deferred_by(now, &self.progress(now, &call), &target_wait, retry_in);
         Some(AdmitOutcome::Deferred(Deferred {
             ticket: Some(ticket.place.serial),
             ..answer
@@ -191,13 +191,17 @@ impl Target {
         }
         let (answer, is_early) = match progress.blocked {
             Some((_, wait)) => {
-                let line = self.wait(now, ask.member.rank, call.claim.place, &call.claim.charge);
+                let target_wait =
+                    self.wait(now, ask.member.rank, call.claim.place, &call.claim.charge);
                 let later = progress
                     .longest
                     .map_or(0, |it| it.shortest.time)
-                    .max(line.expected);
+                    .max(target_wait.expected);
                 let (retry_in, is_early) = self.retry_blocked(&wait, later, ask);
-                (self.deferred_by(now, progress, &line, retry_in), is_early)
+                (
+                    self.deferred_by(now, progress, &target_wait, retry_in),
+                    is_early,
+                )
             }
             None => match self.earliest_start(now, ask, call.claim) {
                 EarliestStart::WithinReach(start) => {
@@ -267,20 +271,20 @@ impl Target {
         })
     }
 
-    /// The answer to a call that waits for the longest of its accounts, or for the target's queue (`line`) after them.
+    /// The answer to a call that waits for the longest of its accounts, or for the target's queue (`target_wait`) after them.
     fn deferred_by(
         &self,
         now: Time,
         progress: &Progress,
-        line: &Wait,
+        target_wait: &Wait,
         retry_in: Micros,
     ) -> Deferred {
-        let in_line = self.deferred(line, retry_in, None);
+        let by_queue = self.deferred(target_wait, retry_in, None);
         let Some(wait) = progress
             .longest
-            .filter(|wait| wait.longest.time >= line.longest)
+            .filter(|wait| wait.longest.time >= target_wait.longest)
         else {
-            return in_line;
+            return by_queue;
         };
         let policy = self.policies.settings();
         let limit = wait
@@ -293,7 +297,7 @@ impl Target {
                 .accounts
                 .sleep_while_rising(&wait)
                 .map_or(wait.longest.time, |soon| {
-                    soon.min(wait.longest.time).max(line.longest)
+                    soon.min(wait.longest.time).max(target_wait.longest)
                 }),
             place: wait.ahead,
             limit: limit
@@ -303,7 +307,7 @@ impl Target {
                 .longest
                 .limit
                 .and_then(|position| Accounts::own_limit(policy, position, progress.room_in)),
-            ..in_line
+            ..by_queue
         }
     }
 

@@ -137,12 +137,12 @@ impl Target {
     }
 
     /// Takes a call's ticket out of all queues, if it has one, and returns its places. Afterwards the call has the place
-    /// of its claim in the target's queue if it is `in_line`, and otherwise none.
+    /// of its claim in the target's queue if it is `in_queue`, and otherwise none.
     pub(super) fn leave_places(
         &mut self,
         now: Time,
         call: &Call<'_>,
-        in_line: bool,
+        in_queue: bool,
     ) -> Vec<AccountPlace> {
         let old = call
             .claim
@@ -153,12 +153,12 @@ impl Target {
             .as_ref()
             .filter(|ticket| !ticket.is_blocked())
             .map(|ticket| ticket.share);
-        if let Some(share) = share.filter(|_| in_line && call.claim.charge.calls > 0) {
+        if let Some(share) = share.filter(|_| in_queue && call.claim.charge.calls > 0) {
             self.fair_queue
                 .resize_place(call.member.queue, share, call.claim.share);
         }
         // A new call that is blocked takes a place too, for its serial number and its tenant's record.
-        if share.is_none() && (in_line || old.is_none()) {
+        if share.is_none() && (in_queue || old.is_none()) {
             self.fair_queue.take_place(
                 call.member,
                 call.claim.place,
@@ -167,7 +167,7 @@ impl Target {
             );
             share = Some(call.claim.share);
         }
-        if let Some(share) = share.filter(|_| !in_line) {
+        if let Some(share) = share.filter(|_| !in_queue) {
             self.fair_queue.give_up_place(call.member.queue, share);
         }
         old.and_then(|ticket| ticket.positions)

@@ -275,7 +275,7 @@ fn sums_teach_the_mean_and_the_margin_of_one_call() {
     }
 }
 
-/// In the first case each grant is half a horizon, so that the next in line is woken together with the lone call.
+/// In the first case each grant is half a horizon, so that the next in the queue is woken together with the lone call.
 #[test]
 fn a_lone_call_waits_at_most_one_horizon_longer() {
     for (cap, seconds, calls) in [(1_080, 2, 8), (376, 1, 1_000), (1_617, 3, u32::MAX)] {

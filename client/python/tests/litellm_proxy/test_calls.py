@@ -258,17 +258,17 @@ def test_the_wait_does_not_count_against_the_deployments_timeout(rig: Rig, team:
     with ThreadPoolExecutor() as pool:
         with rig.llm.client.admit(rig.llm.name, tenant=team, cost={"requests": 1}):
             call = pool.submit(rig.proxy.call, "hasty", team, num_retries=0)
-            eventually(rig.llm.waiting, "in line")
+            eventually(rig.llm.waiting, "in the queue")
             time.sleep(2.5)
         assert call.result().status_code == 200
 
 
 @pytest.mark.parametrize("route", ["chat/completions", "messages", "responses"])
 @pytest.mark.parametrize("stream", [False, True])
-def test_a_caller_that_hangs_up_leaves_the_line(rig: Rig, team: str, route: str, stream: bool) -> None:
+def test_a_caller_that_hangs_up_leaves_the_queue(rig: Rig, team: str, route: str, stream: bool) -> None:
     with rig.llm.client.admit(rig.llm.name, tenant=team, cost={"requests": 1}):
         with rig.proxy.opened(rig.proxy.request("script", {"team_id": team}, route, stream=stream)):
-            eventually(rig.llm.waiting, "in line")
+            eventually(rig.llm.waiting, "in the queue")
         eventually(lambda: not rig.llm.waiting(), "out of line", within=10)
     assert not rig.provider.requests
 

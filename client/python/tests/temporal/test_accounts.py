@@ -13,8 +13,8 @@ from servers import WEIR, free_port, running
 
 from weir_client import Client
 from weir_client.temporal import WeirPlugin, price, settle
+from weir_client.temporal._admitter import far_sleep
 from weir_client.temporal._attempt import Attempt
-from weir_client.temporal._line import far_sleep
 
 from .rig import ANSWER, Rig, both_ways, failure, until
 from .test_experiment import EXAMPLE

@@ -13,7 +13,7 @@ from .rig import ANSWER, Handle, Rig, Temporal, until
 ONCE_EACH = Counter(["under way", "in place", "retry", "timer"])
 
 
-async def line_up(rig: Rig, **timeouts: float) -> list[Handle]:
+async def fill_queue(rig: Rig, **timeouts: float) -> list[Handle]:
     """Returns when Temporal has stored the sleeps. A short timeout keeps a call from waiting in place."""
     await rig.hold(6)
     short = {**timeouts, "start_to_close": 10}
@@ -42,7 +42,7 @@ async def test_a_killed_worker_repeats_only_the_call_under_way(rig: Rig, tempora
         with running([sys.executable, program, temporal, rig.queue, rig.weir.seeds[0]], log):
             first = await rig.start(rig.job(prompts=["under way"], timeouts={"heartbeat": 4}))
             await until(lambda: "sent under way" in log.read_text())
-            others = await line_up(rig, heartbeat=4)
+            others = await fill_queue(rig, heartbeat=4)
         async with rig.worker({"workflows": []}):
             await all_served_once(rig, [first, *others])
     assert log.read_text().count("sent ") == 1
@@ -57,7 +57,7 @@ async def test_a_killed_leader_loses_and_doubles_nothing(temporal: str, own_weir
         first = await rig.start(rig.job(prompts=["under way"]))
         await until(lambda: rig.calls)
         leader = own_weir.leader()
-        others = await line_up(rig)
+        others = await fill_queue(rig)
         own_weir.kill(leader)
         killed.set()
         await all_served_once(rig, [first, *others])
@@ -73,7 +73,7 @@ async def test_a_killed_temporal_server_loses_and_doubles_nothing(weir: Cluster,
         async with rig.worker(wait_in_place=60):
             first = await rig.start(rig.job(prompts=["under way"]))
             await until(lambda: rig.calls)
-            others = await line_up(rig)
+            others = await fill_queue(rig)
             server.close()
             killed.set()
             await asyncio.to_thread(server.start)

@@ -62,7 +62,7 @@ async def impatient(rig: Rig, job: Job) -> Handle:
 @each_way
 @pytest.mark.parametrize("named", [False, True], ids=["gated", "named"])
 @pytest.mark.usefixtures("unasked")
-async def test_a_cancelled_workflow_leaves_the_line_by_itself(rig: Rig, way: Way, named: bool) -> None:
+async def test_a_cancelled_workflow_leaves_the_queue_by_itself(rig: Rig, way: Way, named: bool) -> None:
     await rig.hold(300)
     async with rig.worker(activities={"chat": rig.gate} if named else {}):
         handle = await rig.start(Job(None, **way) if named else rig.job(**way))
@@ -75,7 +75,7 @@ async def test_a_cancelled_workflow_leaves_the_line_by_itself(rig: Rig, way: Way
 
 @each_way
 @pytest.mark.parametrize("apart", [False, True], ids=["one worker", "two workers"])
-async def test_a_cancelled_call_leaves_the_line_while_its_workflow_goes_on(rig: Rig, way: Way, apart: bool) -> None:
+async def test_a_cancelled_call_leaves_the_queue_while_its_workflow_goes_on(rig: Rig, way: Way, apart: bool) -> None:
     await rig.hold(300)
     first = rig.worker({"workflows": [Impatient], "no_remote_activities": apart})
     async with first, rig.worker({"workflows": [], **({} if apart else {"task_queue": f"{rig.queue}-idle"})}):
@@ -110,7 +110,7 @@ async def test_terminated_workflows_leave_the_line_and_others_stay(rig: Rig, way
         await rig.shows(waiting=0)
 
 
-async def test_a_workflow_that_times_out_leaves_the_line(rig: Rig) -> None:
+async def test_a_workflow_that_times_out_leaves_the_queue(rig: Rig) -> None:
     """Temporal tells other activities of the timeout, so they fail before they sleep."""
     await rig.hold(300)
     async with rig.worker():
@@ -119,7 +119,7 @@ async def test_a_workflow_that_times_out_leaves_the_line(rig: Rig) -> None:
         await rig.shows(waiting=0)
 
 
-async def test_a_standalone_activity_leaves_the_line(rig: Rig) -> None:
+async def test_a_standalone_activity_leaves_the_queue(rig: Rig) -> None:
     await rig.hold(300)
     options: dict[str, Any] = {"task_queue": rig.queue, "start_to_close_timeout": timedelta(seconds=60)}
     async with rig.worker(activities={"chat": rig.gate}):
@@ -131,7 +131,7 @@ async def test_a_standalone_activity_leaves_the_line(rig: Rig) -> None:
         await rig.shows(waiting=0)
 
 
-async def test_a_workflow_without_the_plugin_leaves_the_line(rig: Rig) -> None:
+async def test_a_workflow_without_the_plugin_leaves_the_queue(rig: Rig) -> None:
     await rig.hold(300)
     workflows = rig.worker({"plugins": [], "activities": []})
     async with workflows, rig.worker({"workflows": []}, activities={"chat": rig.gate}):

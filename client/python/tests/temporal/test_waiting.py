@@ -125,7 +125,7 @@ async def test_the_handle_of_a_named_activity_behaves_as_temporals(rig: Rig) -> 
 
 
 @each_way
-async def test_a_call_that_cannot_start_in_time_fails_at_once_and_leaves_the_line(rig: Rig, way: Way) -> None:
+async def test_a_call_that_cannot_start_in_time_fails_at_once_and_leaves_the_queue(rig: Rig, way: Way) -> None:
     rig.holds = [50]
     async with rig.worker():
         error = await failure(await rig.start(rig.job(timeouts={"schedule_to_close": 30}, **way)))
@@ -156,7 +156,7 @@ async def test_a_wait_in_place_heartbeats_and_keeps_the_progress(rig: Rig) -> No
 
 
 @pytest.mark.parametrize("way", [{}, {"attempts": 1}, {"activity": "threaded"}, {"awaits_cancel": True}], ids=str)
-async def test_a_cancel_in_place_leaves_the_line(rig: Rig, way: Way) -> None:
+async def test_a_cancel_in_place_leaves_the_queue(rig: Rig, way: Way) -> None:
     rig.holds = [50]
     async with rig.worker(QUICK_HEARTBEATS, wait_in_place=60):
         handle = await rig.start(rig.job(timeouts={"heartbeat": 30}, **way))

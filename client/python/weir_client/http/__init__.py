@@ -1,7 +1,7 @@
 """Gates an SDK, or any other user of httpx or httpx2, in one line: `OpenAI(http_client=http.client(weir, "llm"))`.
 
-Each request is estimated, waits in line, and is released with what its response says. A call that the provider
-throttles goes through the line again. A call that Weir does not admit gets a response in the shape of a provider's
+Each request is estimated, waits in the queue, and is released with what its response says. A call that the provider
+throttles goes through the queue again. A call that Weir does not admit gets a response in the shape of a provider's
 error, with `x-should-retry: false`, or the library's `PoolTimeout` if its time ran out while it waited.
 """
 

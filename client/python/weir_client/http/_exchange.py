@@ -78,7 +78,7 @@ class Exchange:
         self._began = time.monotonic()
 
     def refused(self, error: WeirError) -> Any:
-        """The response to a call that was not admitted. Raises the library's timeout if its time ran out in line."""
+        """The response to a call that was not admitted. Raises the library's timeout if the call waited too long."""
         if self._throttled is not None:
             return _final(self._throttled)
         gate = self._gate
@@ -121,7 +121,7 @@ class Exchange:
         return body
 
     def pause_after(self, response: Any, verdict: str, retry_in: float, *, is_whole: bool) -> float | None:
-        """How long to wait before the call joins the line again. `None` if the caller gets this error."""
+        """How long to wait before the call joins the queue again. `None` if the caller gets this error."""
         if verdict in ("exhausted", "too_large"):
             _final(response)
         if verdict != "throttled":
@@ -131,7 +131,7 @@ class Exchange:
         if not (self._is_repeatable and is_whole):
             # An SDK may know how to send its upload again.
             return None
-        # The line alone would not do: in an outage, or on one worker's word, the cluster holds nothing.
+        # The queue alone would not do: in an outage, or on one worker's word, the cluster holds nothing.
         pause = retry_in or PAUSE_S * 2**self._retries * random.uniform(0.5, 1)
         self._retries += 1
         if self._retries <= RETRIES_MAX and self.slot is not None:

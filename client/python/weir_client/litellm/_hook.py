@@ -89,7 +89,7 @@ class Hook(CustomLogger):  # type: ignore[misc]
 
         if "cancel_on_disconnect" not in general_settings:
             warn_once(
-                "a caller that hangs up keeps its place in line, and its call is made. "
+                "a caller that hangs up keeps its place in the queue, and its call is made. "
                 "Set cancel_on_disconnect in general_settings: to true, or to false if that is meant"
             )
         auth = user_api_key_dict

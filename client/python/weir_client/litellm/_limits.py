@@ -1,7 +1,7 @@
 """The bounds of the hook, with their units and reasons."""
 
 WAIT_DEFAULT_S = 30.0
-"""How long a request may wait in line. Load balancers commonly drop a connection that is silent for 60 s."""
+"""How long a request may wait in the queue. Load balancers commonly drop a connection that is silent for 60 s."""
 WAIT_MIN_S = 1.0
 """The least that can be set, and what a try gets when earlier ones have used up the wait. It covers a slow ask."""
 WAIT_MAX_S = 3600.0

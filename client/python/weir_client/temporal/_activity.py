@@ -9,11 +9,11 @@ from temporalio.worker import ActivityInboundInterceptor, ActivityOutboundInterc
 
 from .._measure import Measure
 from ..errors import Invalid, WeirError, WrongType
+from ._admitter import Admitter
 from ._attempt import Attempt
 from ._failure import failure_of
 from ._gate import Gate
 from ._limits import PAUSE_S, THROTTLES_MAX
-from ._line import Line
 from ._messages import Header
 from ._slot import ActivitySlot
 from ._usage import holding, settle_by
@@ -24,10 +24,10 @@ GateOf = Gate | Callable[..., Gate]
 
 class ActivityInbound(ActivityInboundInterceptor):
     def __init__(
-        self, next: ActivityInboundInterceptor, line: Line, gates: Mapping[str, GateOf], usage: Measure
+        self, next: ActivityInboundInterceptor, admitter: Admitter, gates: Mapping[str, GateOf], usage: Measure
     ) -> None:
         super().__init__(next)
-        self._line, self._gates, self._usage = line, gates, usage
+        self._admitter, self._gates, self._usage = admitter, gates, usage
 
     def init(self, outbound: ActivityOutboundInterceptor) -> None:
         self._outbound = _Outbound(outbound)
@@ -37,7 +37,7 @@ class ActivityInbound(ActivityInboundInterceptor):
         try:
             header = Header.read(input.headers)
             attempt = self._attempt(input, header)
-            grant = await self._line.admit(attempt) if attempt else None
+            grant = await self._admitter.admit(attempt) if attempt else None
         except WeirError as error:
             raise failure_of(error) from None
         if attempt is None or grant is None:
@@ -56,7 +56,7 @@ class ActivityInbound(ActivityInboundInterceptor):
 
     async def _without_gate(self, input: ExecuteActivityInput, header: Header) -> Any:
         """Runs an activity whose calls, if it makes any, are gated by a transport."""
-        slot = ActivitySlot(self._line, header, self._outbound.repeat_heartbeat)
+        slot = ActivitySlot(self._admitter, header, self._outbound.repeat_heartbeat)
         try:
             with slot.running():
                 result = await self.next.execute_activity(input)

@@ -40,7 +40,7 @@ class Attempt:
         self.gate, self.header = gate, header
         self.info = info or activity.info()
         self.place: Place | None = None
-        """Its place in line, once it has one."""
+        """Its place in the queue, once it has one."""
         self.ticket = header.ticket
         """From `held_ticket`, for the next attempt."""
         self._asked_at = time.monotonic()
@@ -64,7 +64,7 @@ class Attempt:
         return not self.header.workflow_sleeps and policy is not None and policy.maximum_attempts > 0
 
     def call(self, priority: str) -> Call:
-        """The same in all attempts and workers, which is what keeps the place in line."""
+        """The same in all attempts and workers, which is what keeps the place in the queue."""
         gate, info = self.gate, self.info
         ids = [info.workflow_run_id or info.activity_run_id or "", info.activity_id]
         # The digest tells long ids apart, and calls for which a workflow uses one activity id again.
@@ -82,7 +82,7 @@ class Attempt:
     def in_slot(self) -> float:
         return time.monotonic() - self._began
 
-    def in_line(self) -> float:
+    def time_waiting(self) -> float:
         """The part of that since the call was asked for."""
         return time.monotonic() - self._asked_at
 

@@ -22,7 +22,7 @@ SLOTS_DEFAULT = 100
 PAUSE_S = 1.0
 """Sleep after a 429 without Retry-After, and between asks in an outage."""
 QUEUE_FULL_PAUSE_S = (5.0, 15.0)
-"""Range of the sleep of a call that found the line full: thousands wait, so there is no hurry."""
+"""Range of the sleep of a call that found the queue full: thousands wait, so there is no hurry."""
 FAR_WAIT_S = 3_600.0
 """A call that sleeps on its workflow's timer keeps its place, by asking each minute, only this close to its start."""
 FAR_SLEEP_PART = 0.1
@@ -47,7 +47,7 @@ DESCRIBE_RUN_EVERY_S = 0.5
 DESCRIBE_MAX_S = 5.0
 """How long one such question may hold up the others."""
 CHECKS_AFTER_FIND = 20
-"""Questions without a pause after one that freed a place: enough to find all of a batch that is a tenth of a line."""
+"""Questions without a pause after one that freed a place: enough to find all of a batch that is a tenth of a queue."""
 WATCH_AFTER_DUE_S = 10.0
 """How long a sleeper is watched beyond its sleep. By then it has returned to some worker, or its place has lapsed."""
 SLEEPING_RUNS_MAX = 100_000

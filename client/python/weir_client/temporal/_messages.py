@@ -65,7 +65,7 @@ class Sleep:
     """Attempts that failed for other reasons since the activity was last scheduled."""
     throttled: bool
     place: str | None = None
-    """From `Place.text`, if the call was put in line."""
+    """From `Place.text`, if the call was put in the queue."""
     ticket: str | None = None
     """From `held_ticket`."""
 

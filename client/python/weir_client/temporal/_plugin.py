@@ -27,9 +27,9 @@ from .._native import __version__
 from .._tokens import usage_of
 from ..errors import Invalid, WrongType
 from ._activity import ActivityInbound, GateOf
+from ._admitter import Admitter, Patience
 from ._gate import Gate
 from ._limits import OPTION_MAX_S, OUTAGE_MAX_S, SLOTS_DEFAULT, WAIT_IN_PLACE_S
-from ._line import Line, Patience
 from ._workflow import ENDED, IS_NAMED, WorkflowInbound
 
 _log = logging.getLogger("weir_client.temporal")
@@ -97,7 +97,7 @@ class WeirPlugin(SimplePlugin):
         """Called by Temporal. Watches the sleepers, and delivers the last releases when the worker ends."""
         self._warn_of_unknown_names(worker)
         [own] = [it for it in worker.config(active_config=True)["interceptors"] if isinstance(it, _Interceptor)]
-        async with self.client, own.line.sleepers.watching(lambda: worker.client):
+        async with self.client, own.admitter.sleepers.watching(lambda: worker.client):
             await next(worker)
 
     def _warn_of_unknown_names(self, worker: Worker) -> None:
@@ -120,23 +120,23 @@ class WeirPlugin(SimplePlugin):
         slots = config.get("max_concurrent_activities") or SLOTS_DEFAULT
         local_slots = config.get("max_concurrent_local_activities") or SLOTS_DEFAULT
         # Last, so that nothing comes between the grant and the activity's code.
-        line = Line(self.client, self._patience, slots, local_slots)
-        return [*others, _Interceptor(line, self._gates, self._named, self._usage)]
+        admitter = Admitter(self.client, self._patience, slots, local_slots)
+        return [*others, _Interceptor(admitter, self._gates, self._named, self._usage)]
 
 
 @dataclass(frozen=True, eq=False)
 class _Interceptor(Interceptor):
-    line: Line
+    admitter: Admitter
     gates: Mapping[str, GateOf]
     named: frozenset[str]
     usage: Measure
 
     def intercept_activity(self, next: ActivityInboundInterceptor) -> ActivityInboundInterceptor:
-        return ActivityInbound(next, self.line, self.gates, self.usage)
+        return ActivityInbound(next, self.admitter, self.gates, self.usage)
 
     def workflow_interceptor_class(self, input: WorkflowInterceptorClassInput) -> type[WorkflowInbound]:
         input.unsafe_extern_functions[IS_NAMED] = self.named.__contains__
-        input.unsafe_extern_functions[ENDED] = self.line.sleepers.ended
+        input.unsafe_extern_functions[ENDED] = self.admitter.sleepers.ended
         return WorkflowInbound
 
 

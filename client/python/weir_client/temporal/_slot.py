@@ -15,10 +15,10 @@ from .._outcome import refusal_of
 from .._place import is_turned_away
 from .._slot import Ask, Slot, as_async, as_sync
 from ..errors import Denied, Invalid, TargetUnknown, WeirError
+from ._admitter import Admitter
 from ._attempt import Attempt
 from ._gate import Gate
 from ._limits import CHECK_EVERY_S
-from ._line import Line
 from ._messages import Header
 from ._target import priority_for
 
@@ -28,9 +28,9 @@ T = TypeVar("T")
 class ActivitySlot(Slot):
     """Made in the worker's event loop, where all of its waits take place, in the context that it was made in."""
 
-    def __init__(self, line: Line, header: Header, beat: Callable[[], None]) -> None:
+    def __init__(self, admitter: Admitter, header: Header, beat: Callable[[], None]) -> None:
         super().__init__()
-        self._line, self._header, self._began = line, header, time.monotonic()
+        self._admitter, self._header, self._began = admitter, header, time.monotonic()
         self._loop, self._context = asyncio.get_running_loop(), contextvars.copy_context()
         self._beat = beat
         self._info = info = activity.info()
@@ -68,7 +68,7 @@ class ActivitySlot(Slot):
 
     def _leave_if_long(self, ask: Ask, pause: float) -> None:
         attempt = self._attempt(ask)
-        if self._line.patience.wait_in_place < pause < attempt.time_left():
+        if self._admitter.patience.wait_in_place < pause < attempt.time_left():
             self._leave(attempt.sleep(pause, "the provider refused the call", throttled=True))
 
     def _blocks_decision(self) -> bool:
@@ -93,7 +93,7 @@ class ActivitySlot(Slot):
     async def _first(self, client: BaseClient, ask: Ask) -> BaseGrant | None:
         attempt = self._attempt(ask)
         try:
-            return await self._line.through(client).admit(attempt)
+            return await self._admitter.through(client).admit(attempt)
         except ApplicationError as sleep:
             self._leave(sleep)
         except WeirError as error:
@@ -122,15 +122,15 @@ class ActivitySlot(Slot):
         The worker may not know the names of the priorities, as after an outage. It waits for them only once the cluster
         has refused the call for want of one, so that no outage holds a call up for longer than its mode says.
         """
-        line, attempt = self._line.through(client), self._attempt(ask)
-        ask = ask._replace(tenant=attempt.tenant, priority=await line.priority(attempt))
+        admitter, attempt = self._admitter.through(client), self._attempt(ask)
+        ask = ask._replace(tenant=attempt.tenant, priority=await admitter.priority(attempt))
         try:
-            return await line.client._grant(ask.call(deadline))
+            return await admitter.client._grant(ask.call(deadline))
         except Invalid as error:
             if error.field != "priority" or attempt.gate.priority:
                 raise
-        priority = priority_for(attempt.priority_key, await line.client.priorities(ask.target))
-        return await line.client._grant(ask._replace(priority=priority).call(_left(deadline, attempt)))
+        priority = priority_for(attempt.priority_key, await admitter.client.priorities(ask.target))
+        return await admitter.client._grant(ask._replace(priority=priority).call(_left(deadline, attempt)))
 
     def _grant_blocking(self, client: BaseClient, ask: Ask, deadline: float | None) -> BaseGrant:
         """As `_grant`, for a call that blocks the loop, in which the worker would read the names."""
@@ -168,7 +168,7 @@ class ActivitySlot(Slot):
 
 
 def _left(deadline: float | None, attempt: Attempt) -> float | None:
-    return None if deadline is None else max(deadline - attempt.in_line(), 0)
+    return None if deadline is None else max(deadline - attempt.time_waiting(), 0)
 
 
 def _still_waiting(attempt: Attempt) -> None:

@@ -61,7 +61,7 @@ class Target:
             )
 
     def decided(self) -> None:
-        """Notes that a call was admitted or put in line."""
+        """Notes that a call was admitted or put in the queue."""
         self._undecided_since = None
 
     def undecided(self) -> float:

@@ -1,4 +1,4 @@
-//! Throttled calls go through the line again; all other answers are handed back.
+//! Throttled calls go through the queue again; all other answers are handed back.
 
 use crate::cluster::fake::{Act, admit};
 use crate::cluster::net::Link;

@@ -1,5 +1,5 @@
 /**
- * The gated `fetch`. `request` turns a request into a call, which waits in line here, or in the `slot` of an engine's
+ * The gated `fetch`. `request` turns a request into a call, which queues here, or waits in the `slot` of an engine's
  * task. `body` releases the grant when the response ends. A call that Weir does not admit gets a `refusal`.
  */
 
@@ -60,7 +60,7 @@ async function exchange(weir: Weir, call: Call, request: Seen, send: () => Promi
     if (verdict === "exhausted" || verdict === "too_large") return body.response(true);
     // An SDK may know how to send its upload again.
     if (verdict !== "throttled" || !request.isRepeatable || !isWhole) return body.response(false);
-    // The line alone would not do: in an outage, or on one worker's word, the cluster holds nothing.
+    // The queue alone would not do: in an outage, or on one worker's word, the cluster holds nothing.
     const pauseMs = retryInMs || jittered(RESEND_PAUSE_MS * 2 ** resends);
     if (resends >= RESENDS_MAX || slot?.sleepsAfterThrottle(pauseMs) || pauseMs >= (leftMs() ?? RESEND_PAUSE_MAX_MS))
       return body.response(true);

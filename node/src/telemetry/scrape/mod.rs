@@ -50,7 +50,7 @@ struct DimensionLabels {
 }
 
 #[derive(Debug, EncodeLabelSet)]
-struct LineLabels {
+struct PriorityLabels {
     target: String,
     priority: String,
 }
@@ -133,10 +133,10 @@ impl Collector for ShardCollector {
 /// Metrics of the targets that this node leads, up to [`METRIC_SERIES_MAX`].
 #[derive(Default)]
 struct Targets {
-    waiting: Vec<(LineLabels, u64)>,
+    waiting: Vec<(PriorityLabels, u64)>,
     /// Dominant share served, in nanoseconds of cap time: of the priority, and of the whole target.
-    served: Vec<(LineLabels, u64, u64)>,
-    late: Vec<(LineLabels, u64)>,
+    served: Vec<(PriorityLabels, u64, u64)>,
+    late: Vec<(PriorityLabels, u64)>,
     available: Vec<(DimensionLabels, u64)>,
     lent: Vec<(DimensionLabels, u64)>,
     silent_loans: Vec<(TargetLabels, u64)>,
@@ -150,7 +150,7 @@ impl Targets {
         let all = view.priorities.iter();
         let all = all.fold(0u64, |all, one| all.saturating_add(one.served_ns));
         for priority in &view.priorities {
-            let labels = || LineLabels {
+            let labels = || PriorityLabels {
                 target: target.clone(),
                 priority: label_value(priority.name.as_str()),
             };

@@ -41,7 +41,7 @@ class Patience:
     outage_max: float
 
 
-class Line:
+class Admitter:
     """What the waiting calls of one worker share."""
 
     def __init__(self, client: Client, patience: Patience, slots: int, local_slots: int) -> None:
@@ -51,15 +51,15 @@ class Line:
         self.sleepers = Sleepers(client)
         self._target = lru_cache(limits.TARGETS_MAX)(partial(Target, client))
         self.through = lru_cache(limits.CLIENTS_MAX)(self._through)
-        """The same line for a transport, which asks through a client of its own."""
+        """The same admitter for a transport, which asks through a client of its own."""
 
-    def _through(self, client: BaseClient) -> "Line":
+    def _through(self, client: BaseClient) -> "Admitter":
         if client is self.client:
             return self
-        line = copy.copy(self)
-        line.client = as_async(client)
-        line._target = lru_cache(limits.TARGETS_MAX)(partial(Target, line.client))
-        return line
+        admitter = copy.copy(self)
+        admitter.client = as_async(client)
+        admitter._target = lru_cache(limits.TARGETS_MAX)(partial(Target, admitter.client))
+        return admitter
 
     async def priority(self, attempt: Attempt) -> str:
         """That of the gate, or else the one for the task's key."""
@@ -84,25 +84,25 @@ class Line:
 class _Wait:
     """The asks of one attempt."""
 
-    def __init__(self, line: Line, target: Target, attempt: Attempt, call: Call) -> None:
-        self._line, self._target, self._attempt, self._call = line, target, attempt, call
+    def __init__(self, admitter: Admitter, target: Target, attempt: Attempt, call: Call) -> None:
+        self._admitter, self._target, self._attempt, self._call = admitter, target, attempt, call
         self._ticket: Ticket | str | None = attempt.ticket
         self._watch_s = 0.0
 
     async def run(self) -> Grant:
-        attempt, sleepers = self._attempt, self._line.sleepers
+        attempt, sleepers = self._attempt, self._admitter.sleepers
         try:
             grant = await self._grant_or_sleep()
         except (asyncio.CancelledError, DeadlinePassed):
             if self._ticket is not None and not _is_handed_over():
                 with suppress(WeirError, asyncio.TimeoutError):
-                    await asyncio.wait_for(self._line.client.cancel(self._call, self._ticket), limits.CANCEL_MAX_S)
+                    await asyncio.wait_for(self._admitter.client.cancel(self._call, self._ticket), limits.CANCEL_MAX_S)
             raise
         except (ApplicationError, WeirError):
             if attempt.place is not None:
                 # Temporal lists no local activity as pending, so its absence there says nothing.
                 is_retry = not (attempt.header.workflow_sleeps or attempt.info.is_local)
-                sleepers.add(self._line.client, attempt.info, attempt.place, self._watch_s, is_retry=is_retry)
+                sleepers.add(self._admitter.client, attempt.info, attempt.place, self._watch_s, is_retry=is_retry)
             raise
         attempt.place = attempt.ticket = None
         sleepers.admitted(attempt.info, self._call.id)
@@ -144,7 +144,7 @@ class _Wait:
         is_blind = answer.ungated if isinstance(answer, Grant) else answer.origin != "cluster" and not attempt.ticket
         if not is_blind or attempt.info.attempt == 1 or attempt.header.workflow_sleeps:
             return answer
-        if not (ticket := await self._line.sleepers.last_ticket(attempt.info)):
+        if not (ticket := await self._admitter.sleepers.last_ticket(attempt.info)):
             # Asking again would take a second unit of a local share.
             return answer
         if isinstance(answer, Grant):
@@ -154,30 +154,30 @@ class _Wait:
 
     def _bounds(self) -> tuple[float, float]:
         """The longest expected wait that stays in place, and the longest time in the slot."""
-        attempt, expected = self._attempt, self._line.patience.wait_in_place
+        attempt, expected = self._attempt, self._admitter.patience.wait_in_place
         if attempt.sleeps_are_counted:
             total = attempt.timeout() * limits.TIMEOUT_PART_COUNTED
             return total, total
-        if self._line.room[attempt.info.is_local] <= 0:
+        if self._admitter.room[attempt.info.is_local] <= 0:
             expected = min(expected, limits.BRIEF_WAIT_S)
         total = min(expected * limits.OVERRUN_FACTOR, attempt.timeout() * limits.TIMEOUT_PART)
         return min(expected, total), total
 
     async def _in_place(self, total_max: float) -> Grant | None:
-        turn = self._line.client.turn(self._call, self._ticket)
-        self._line.room[self._attempt.info.is_local] -= 1
+        turn = self._admitter.client.turn(self._call, self._ticket)
+        self._admitter.room[self._attempt.info.is_local] -= 1
         try:
             while isinstance(answer := await self._ask(turn), Deferral):
                 if not await self._is_woken(turn, total_max):
                     return None
             return answer
         finally:
-            self._line.room[self._attempt.info.is_local] += 1
+            self._admitter.room[self._attempt.info.is_local] += 1
 
     async def _is_woken(self, turn: Turn, total_max: float) -> bool:
         near = asyncio.create_task(turn.near())
         try:
-            while (left := total_max - self._attempt.in_line()) > 0:
+            while (left := total_max - self._attempt.time_waiting()) > 0:
                 if activity.is_cancelled() or activity.is_worker_shutdown():
                     raise asyncio.CancelledError
                 self._attempt.heartbeat()
@@ -191,7 +191,7 @@ class _Wait:
 
     async def _ask(self, turn: Turn | None = None) -> Grant | Deferral:
         try:
-            answer = await (turn.try_admit() if turn else self._line.client.try_admit(self._call, self._ticket))
+            answer = await (turn.try_admit() if turn else self._admitter.client.try_admit(self._call, self._ticket))
         except WeirError as error:
             raise self._after(error) from None
         if isinstance(answer, Deferral):
@@ -216,10 +216,11 @@ class _Wait:
         return self._outage(limits.PAUSE_S, str(error)) if error.retryable else error
 
     def _outage(self, pause: float, why: str) -> Exception:
-        # Either time alone misleads: a call may be old from waiting in line, and a worker idle between two outages.
+        # Either time alone misleads: a call may be old from queueing, and a worker idle between two outages.
         lasted = min(self._target.undecided(), self._attempt.age())
-        if lasted >= self._line.patience.outage_max:
-            return Unavailable(f"{self._line.client!r} got no decision on {self._call.target} in {lasted:.0f} s: {why}")
+        if lasted >= self._admitter.patience.outage_max:
+            client = self._admitter.client
+            return Unavailable(f"{client!r} got no decision on {self._call.target} in {lasted:.0f} s: {why}")
         return self._sleep(pause, why)
 
     def _sleep(self, seconds: float, why: str) -> ApplicationError | DeadlinePassed:
