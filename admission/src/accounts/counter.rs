@@ -1,78 +1,91 @@
-//! The use of one limit in one account.
+//! Counts the use of one limit in one account.
 //!
-//! A target may have a million accounts, so a counter is a few words. It is not paced and has no margin. All that is the
-//! same for every account, and the account's cap, comes with each call in a [`Gauge`].
+//! A target may have a million accounts, so a counter takes only a few machine words. It is not paced and has no
+//! margin. It stores neither the account's cap nor what is the same for all accounts, such as the period: each method
+//! gets these in a [`Gauge`].
 
 use crate::encoding::codec::{Canonical, DecodeError, Reader, Writer, canonical};
 use crate::limits::{REFUND_WAIT, RETRY_IN_MIN};
 use crate::types::time::Time;
 use crate::{Micros, ScopedKind};
 
-/// Bins of a sliding counter in one period. A start counts for at most one bin too long.
+/// The number of bins into which a sliding counter divides its period. A call therefore counts for at most one bin
+/// longer than the period.
 const SLIDING_BINS: u64 = 16;
-/// A call that waits for slots asks again after this part of the usual holding time at the soonest.
+/// A call that waits for slots is told to wait at least the usual holding time of a slot divided by this number.
 const SLOT_POLLS: u64 = 32;
 
-/// What a counter is read against.
+/// What is needed to read or change a counter, and is not stored in it: the time, the account's cap and the limit's
+/// settings.
 #[derive(Clone, Copy)]
 pub(super) struct Gauge {
     pub(super) now: Time,
     pub(super) cap: u64,
-    /// The period. For slots, how long calls usually keep theirs.
+    /// The limit's period. For a limit of slots, the time for which calls usually keep a slot.
     pub(super) per: Micros,
-    /// The depth of a bucket, as a part of the period.
+    /// The depth of a token bucket, as the time in which the cap refills it. The bucket holds `cap * depth / per`
+    /// units.
     pub(super) depth: Micros,
-    /// The number of the current fixed window.
+    /// The sequence number of the current fixed window; 0 for other kinds of limits.
     pub(super) window: u64,
-    /// When that ends, if it is known.
+    /// When the current fixed window resets. `None` if that is unknown, or the limit has no fixed window.
     pub(super) end: Option<Time>,
-    /// When it ends by the wall clock. What may arrive from then on counts in the next window too.
+    /// When the current fixed window ends by the wall clock, which may be before `end`. A call that may reach the
+    /// provider at or after this time counts in the next window too.
     pub(super) due: Option<Time>,
 }
 
-/// What a call needs of a counter, in units.
+/// The room that a call needs in a counter: for its own cost, and for the calls that wait ahead of it.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Need {
+    /// The call's own cost, in units.
     pub(super) cost: u64,
+    /// The total cost of the calls ahead, in units.
     pub(super) ahead: u64,
-    /// Number of the calls ahead.
+    /// The number of calls ahead.
     pub(super) calls_ahead: u64,
 }
 
-/// A record of use, with one variant for each [`ScopedKind`].
+/// The use of one limit in one account, with one variant for each [`ScopedKind`].
 #[derive(Clone, Debug)]
 pub(super) enum Counter {
-    /// The latest start and the units of each bin that still counts, oldest first.
+    /// A sliding window: for each bin that still counts, the latest start in it and its total units, oldest bin first.
     Sliding(Vec<(Time, u64)>),
     Bucket(Bucket),
     Fixed(Tally),
-    /// The units that running calls have.
+    /// A limit of slots: the number of slots that running calls hold.
     Slots(u64),
 }
 
-/// A token bucket, as the time at which it is full again. That is exact: `full_at` and `rest / rate` microseconds.
+/// A token bucket, stored as the time at which it will be full again. That time is exactly `full_at` plus `rest / rate`
+/// microseconds, so rounding loses no units.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Bucket {
     full_at: Time,
     rest: u64,
-    /// The cap when it was last charged. A new cap keeps what is owed, and refills from the next charge on.
+    /// The refill rate in units per period, which is set from the cap at each charge. After a change of the cap, the
+    /// missing units stay missing, and the new rate applies from the next charge on.
     rate: u64,
-    /// By how much `full_at` has been brought forward, in all.
+    /// The total time by which `full_at` has ever been moved earlier, as by refunds. A later refund uses it to tell how
+    /// much of its charge is still missing from the bucket.
     given_back: Micros,
 }
 
-/// The use of a fixed window.
+/// The use of one account in a fixed window.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Tally {
+    /// The sequence number of the window to which the other fields refer.
     window: u64,
     used: u64,
-    /// The part of it that may arrive after the reset, and so counts in the next window too.
+    /// The part of `used` whose calls may reach the provider after the reset, and which therefore counts in the next
+    /// window too.
     carried: u64,
-    /// The part of it by which running calls were charged above their least cost, and which their releases may refund.
+    /// The part of `used` that running calls were charged above their lowest possible cost, and that their releases may
+    /// refund.
     refundable: u64,
 }
 
-/// Questions.
+/// Methods that read a counter.
 impl Counter {
     pub(super) fn empty(kind: ScopedKind) -> Counter {
         match kind {
@@ -92,7 +105,7 @@ impl Counter {
         }
     }
 
-    /// Units that count against the cap now.
+    /// The units that count against the cap at `gauge.now`.
     pub(super) fn used(&self, gauge: &Gauge) -> u64 {
         match self {
             Counter::Sliding(bins) => {
@@ -104,7 +117,7 @@ impl Counter {
         }
     }
 
-    /// When the present use has expired; `None` if that is unknown.
+    /// When all present use will have expired. `None` for slots, and for a fixed window whose end is unknown.
     pub(super) fn resets_at(&self, gauge: &Gauge) -> Option<Time> {
         match self {
             Counter::Sliding(bins) => Some(
@@ -118,13 +131,13 @@ impl Counter {
         }
     }
 
-    /// The first time from now on at which a cost fits behind those ahead. For slots, and where a refund would do,
-    /// a later time is a guess.
+    /// The earliest time, from now on, at which the counter has room for a call and the calls ahead of it. If the call
+    /// has to wait for a slot, or for a refund in a fixed window, the time is only an estimate of when to ask again.
     pub(super) fn earliest(&self, gauge: &Gauge, need: Need) -> Time {
         let Gauge { now, cap, per, .. } = *gauge;
         let units = need.cost.saturating_add(need.ahead);
         let missing = || self.used(gauge).saturating_add(units).saturating_sub(cap);
-        // Each full cap that is needed beyond the first takes a period.
+        // If more than one cap of units is needed, each further cap adds a whole period to the wait.
         let periods = |units: u64| units.saturating_sub(1).checked_div(cap).unwrap_or(0);
         match self {
             Counter::Sliding(bins) => {
@@ -142,7 +155,8 @@ impl Counter {
             Counter::Fixed(tally) => {
                 let tally = tally.within(gauge.window);
                 let later = periods(tally.carried.saturating_add(units));
-                // Callers that all returned at the reset would only defer each other.
+                // Spread out the waiting callers. If all came back exactly at the reset, they would only defer each
+                // other.
                 let stagger = need.calls_ahead.saturating_mul(RETRY_IN_MIN);
                 let reset = gauge
                     .end
@@ -156,7 +170,8 @@ impl Counter {
                 }
             }
             Counter::Slots(_) => {
-                // A slot becomes free every `per / cap`. Asking a little early loses less than leaving one idle.
+                // On average a slot becomes free every `per / cap`. The caller comes back three quarters of that early,
+                // because an early ask costs less than an idle slot.
                 let quarters = missing().saturating_mul(4).saturating_sub(3);
                 let wait = divided_up(product(quarters, per), cap.saturating_mul(4));
                 now.after(wait.max(per / SLOT_POLLS).max(RETRY_IN_MIN))
@@ -165,10 +180,10 @@ impl Counter {
     }
 }
 
-/// Changes of the use.
+/// Methods that change a counter.
 impl Counter {
-    /// Charges a call that starts `at` that time, and may arrive until `latest`. Returns the mark by which
-    /// [`Counter::correct`] finds the charge again.
+    /// Charges `units` for a call that starts at `at` and may reach the provider as late as `latest`. Returns a mark by
+    /// which [`Counter::correct`] finds the charge again.
     pub(super) fn charge(&mut self, gauge: &Gauge, (at, latest): (Time, Time), units: u64) -> u64 {
         match self {
             Counter::Sliding(bins) => {
@@ -195,7 +210,8 @@ impl Counter {
         }
     }
 
-    /// Changes what may be refunded of the charge with this mark, if that was made in the present fixed window.
+    /// Applies `change` to the refundable units of a fixed window, if the charge with this `mark` was made in the
+    /// window that the counter is in. Other kinds of counters do not change.
     pub(super) fn change_refundable(&mut self, mark: u64, change: impl Fn(u64) -> u64) {
         if let Counter::Fixed(tally) = self
             && tally.window == mark / 2
@@ -204,7 +220,8 @@ impl Counter {
         }
     }
 
-    /// Replaces the `old` units of a start by `new` ones, as far as that start still counts.
+    /// Replaces the `old` units of a charge by `new` ones, as far as the charge still counts. `at` is the call's start,
+    /// and `mark` is what [`Counter::charge`] returned.
     pub(super) fn correct(&mut self, gauge: &Gauge, (at, mark): (Time, u64), old: u64, new: u64) {
         let replace = |used: u64| used.saturating_add(new).saturating_sub(old);
         match self {
@@ -213,8 +230,10 @@ impl Counter {
                 bucket.take(gauge, gauge.now, new.saturating_sub(old))
             }
             Counter::Bucket(bucket) => {
-                // What it has lacked all the time since that start cannot have overflowed. That is at least what is
-                // left of the call's own units, and what it lacked then, less all that has come back since.
+                // Refund only units that the bucket has lacked ever since the call's start. Others would have
+                // overflowed if the call had never been charged. That amount is at least the call's own units less the
+                // refill since, and at least what the bucket lacked after the charge, less all refills and refunds
+                // since.
                 let refilled = product(gauge.now.since(at), bucket.rate);
                 let own = product(old, gauge.per).saturating_sub(refilled);
                 let full_at = Time::ZERO.after(mark).before(bucket.given_back);
@@ -232,7 +251,7 @@ impl Counter {
     }
 }
 
-/// The bins that count now, each with the time until which it does.
+/// The bins of a sliding counter that still count, each as the time at which it expires and its units.
 fn counting(bins: &[(Time, u64)], gauge: &Gauge) -> impl Iterator<Item = (Time, u64)> {
     let bins = bins
         .iter()
@@ -240,11 +259,13 @@ fn counting(bins: &[(Time, u64)], gauge: &Gauge) -> impl Iterator<Item = (Time, 
     bins.filter(|(until, _)| *until > gauge.now)
 }
 
-/// Changes the units in the bin of a start, and drops the bins that no longer count.
+/// Applies `change` to the units of the sliding counter's bin that contains the start `at`, and drops the bins that are
+/// empty or have expired.
 fn change_bin(bins: &mut Vec<(Time, u64)>, gauge: &Gauge, at: Time, change: impl Fn(u64) -> u64) {
     let width = gauge.per.div_ceil(SLIDING_BINS);
     let number = |at: Time| at.since(Time::ZERO).checked_div(width);
-    // A start that no longer counts may share its bin with later ones, whose units are not its own.
+    // Skip a start that has expired. Its bin may live on for later starts, whose units must not be changed in its
+    // place.
     if at.after(gauge.per) > gauge.now {
         let index = bins.partition_point(|(latest, _)| number(*latest) < number(at));
         match bins
@@ -262,7 +283,7 @@ fn change_bin(bins: &mut Vec<(Time, u64)>, gauge: &Gauge, at: Time, change: impl
 }
 
 impl Bucket {
-    /// What it lacks at a time, in units times the period.
+    /// How much the bucket lacks of being full at this time, in units multiplied by the period in microseconds.
     fn owed(&self, at: Time) -> u128 {
         if self.full_at < at {
             return 0;
@@ -270,7 +291,7 @@ impl Bucket {
         product(self.full_at.since(at), self.rate).saturating_add(u128::from(self.rest))
     }
 
-    /// The time until a cost fits behind those ahead.
+    /// The time until the bucket has enough units for a call and the calls ahead of it.
     fn wait(&self, gauge: &Gauge, need: Need) -> Micros {
         let (owed, depth) = (self.owed(gauge.now), product(gauge.cap, gauge.depth));
         let missing = |units| {
@@ -278,7 +299,7 @@ impl Bucket {
                 .saturating_sub(depth)
         };
         let all = missing(need.cost.saturating_add(need.ahead));
-        // Until the next charge it refills at the rate of the last, whatever the cap is now.
+        // Until the next charge, the bucket refills at the rate of the last charge, even if the cap has changed since.
         let first = if self.rate == gauge.cap {
             0
         } else {
@@ -288,6 +309,7 @@ impl Bucket {
             .saturating_add(divided_up(all.saturating_sub(first), gauge.cap))
     }
 
+    /// Sets what the bucket lacks at the time `at`, in the unit of [`Bucket::owed`], and its refill rate.
     fn owe(&mut self, at: Time, owed: u128, rate: u64) {
         let rate = rate.max(1);
         let whole = owed.checked_div(rate.into()).unwrap_or(0);
@@ -301,12 +323,13 @@ impl Bucket {
         };
     }
 
-    /// Takes units out. A debt of more than about two periods refills faster than the cap: one wrong number must not
-    /// close an account for days.
+    /// Takes `units` out of the bucket, which may leave it in debt. A debt of more than about two periods is refilled
+    /// faster than the cap, because one wrongly reported cost must not close an account for days.
     fn take(&mut self, gauge: &Gauge, at: Time, units: u64) {
         let owed = self.owed(at).saturating_add(product(units, gauge.per));
-        // Granted calls alone are paid for within this time, also those that start later. The rate is rounded down to
-        // take at least as long, or overdrawing would make room sooner than they allow.
+        // The debt of granted calls is always repaid within `span`, even for those that start later, so only an
+        // overdraft raises the rate. The rate is rounded down so that an overdraft takes at least as long to repay.
+        // Otherwise it would make room sooner than the granted calls allow.
         let span = gauge.per.saturating_add(gauge.depth);
         let least = narrow(owed.checked_div(span.into()).unwrap_or(0));
         self.owe(at, owed, gauge.cap.max(least));
@@ -314,7 +337,8 @@ impl Bucket {
 }
 
 impl Tally {
-    /// The same use as of a later window.
+    /// The tally as it stands in the given window, which is its own or a later one. The next window begins with the
+    /// carried units, and any later one begins empty.
     fn within(self, window: u64) -> Tally {
         match window.saturating_sub(self.window) {
             0 => self,
@@ -330,7 +354,8 @@ impl Tally {
         }
     }
 
-    /// Changes the use of the windows that a `mark` stands for: twice the number of one, plus 1 for the next one too.
+    /// Applies `change` to the use of the windows in which a charge counts. The charge's `mark` is twice the number of
+    /// its window, plus 1 if it counts in the next window too.
     fn change(&mut self, gauge: &Gauge, mark: u64, change: impl Fn(u64) -> u64) {
         *self = self.within(gauge.window);
         let (first, last) = (mark / 2, mark.div_ceil(2));
@@ -347,9 +372,9 @@ pub(super) fn product(one: u64, other: u64) -> u128 {
     u128::from(one).saturating_mul(other.into())
 }
 
-/// The quotient, rounded up. A divisor of 0 counts as 1.
+/// Divides `value` by `by`, rounds up, and saturates at `u64::MAX`. A divisor of 0 counts as 1.
 pub(super) fn divided_up(value: u128, by: u64) -> u64 {
-    // Fast path: 64-bit division is one instruction.
+    // Divide in 64 bits where the value fits, because that is one instruction and 128-bit division is slow.
     match u64::try_from(value) {
         Ok(value) => value.div_ceil(by.max(1)),
         Err(_) => narrow(value.div_ceil(by.max(1).into())),

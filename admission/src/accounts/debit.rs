@@ -1,4 +1,4 @@
-//! Charges a call to its accounts, and corrects that when the call ends.
+//! Charges a granted call to its accounts, and corrects the charges when the call ends.
 
 use super::limit::Tracked;
 use super::scope::{AccountKey, shared_account};
@@ -17,36 +17,41 @@ use crate::types::time::Time;
 use crate::types::units::{Share, Units, at};
 use crate::{Admitted, GrantId, Labels, LimitName, Micros, Policy, ProviderCounts, ScopedKind};
 
-/// What is assumed of `send_spread` at the boundary of a fixed window, unless the policy names it: the largest default.
+/// The send spread that is assumed, if the policy sets none, to decide whether a call may reach the provider after a
+/// fixed window's reset. It is the largest default of `send_spread`.
 const SPREAD_DEFAULT: Micros = 100_000;
 
-/// What a grant has under a policy with accounts.
+/// What a grant remembers under a policy with accounts, so that its end can correct the charges and free its slots.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Debits {
     pub(crate) labels: Labels,
-    /// Keyed digest of its tenant.
+    /// The keyed digest of the tenant's name.
     pub(crate) digest: u128,
-    /// One for each limit that counts it.
+    /// One debit for each scoped limit that has counted the grant.
     pub(super) list: Vec<Debit>,
-    /// The places that it had where calls were waiting.
+    /// The places that the call had in account queues. The call's end corrects the fair order there by its real use.
     pub(crate) places: Vec<AccountPlace>,
+    /// When the grant's slots lapse; `None` if it has taken none.
     pub(super) lease: Option<Lease>,
     pub(crate) bill: Option<Bill>,
+    /// The first limit with `enforce = false` that would have made the call wait, if any.
     would_hold: Option<LimitName>,
-    /// Until it is settled.
+    /// The charge in a provider account. It is taken out when a response or a refund settles it.
     pub(super) provider: Option<providers::Debit>,
 }
 
-/// The charge of a grant in one limit.
+/// What one grant was charged in one scoped limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Debit {
-    /// The limit's id.
+    /// The id of the limit that was charged.
     pub(super) limit: u64,
     pub(super) account: AccountKey,
     pub(super) units: u64,
-    /// Under a fixed window, and until the grant ends: the part of them above the call's least cost.
+    /// The part of `units` above the call's lowest possible cost, which its release may refund. It is kept only for a
+    /// fixed window, and is 0 once the grant has ended.
     pub(super) refundable: u64,
-    /// Since when its counter counts, and the mark of [`Counter::charge`](super::counter::Counter::charge).
+    /// Lets a correction find this charge again: the counter's creation time, which changes with each reset, and the
+    /// mark that [`Counter::charge`](super::counter::Counter::charge) returned.
     pub(super) mark: (Time, u64),
 }
 
@@ -68,30 +73,31 @@ canonical!(Debit {
     mark
 });
 
-/// A start that is granted.
+/// What accounts need to know about a grant that is being made.
 #[derive(Clone, Copy)]
 pub(crate) struct Granted<'a> {
     pub(crate) id: GrantId,
     pub(crate) start: Start,
-    /// Its reply window.
+    /// The grant's reply window: how long after its start the call may still be sent.
     pub(crate) window: Micros,
-    /// What its call uses at least, if it names upper bounds.
+    /// The call's lowest possible cost, if the ask gave upper bounds with `cost_max`.
     pub(crate) least: Option<&'a Units>,
 }
 
-/// A grant that has ended.
+/// What accounts need to know about a grant that has ended, to correct its charges.
 #[derive(Clone, Copy)]
 pub(crate) struct Ended<'a> {
     pub(crate) start: Start,
     pub(crate) charge: &'a Charge,
-    /// What its call has used; `None` if it counts for nothing.
+    /// The units that the call really used. `None` if the whole charge is to be refunded.
     pub(crate) used: Option<&'a Units>,
-    /// How late it was sent, if that is known.
+    /// How long after its start the call was sent, if the caller has said so.
     pub(crate) sent_late: Option<Micros>,
 }
 
 impl Debits {
-    /// Adds to an answer what the caller has to know of them.
+    /// Adds to the answer of an admitted call how often it must send a heartbeat for its slots, and which unenforced
+    /// limit would have made it wait.
     pub(crate) fn tell(&self, admitted: &mut Admitted) {
         admitted.extend_every = self.lease.map_or(0, |lease| lease.ttl / HEARTBEATS_PER_TTL);
         admitted.would_hold.clone_from(&self.would_hold);
@@ -99,7 +105,8 @@ impl Debits {
 }
 
 impl Accounts {
-    /// Serves the `places` of a call that is granted, and charges every account of its route.
+    /// Charges a granted call to every account on its route, and advances the fair order of the account queues in which
+    /// it has `places`. Returns what the grant must keep to correct that later.
     pub(crate) fn charge(
         &mut self,
         now: Time,
@@ -132,7 +139,8 @@ impl Accounts {
         debits
     }
 
-    /// Charges the limit at this position of the policy, in the account of a stop.
+    /// Charges a grant to one limit in the account of a stop, and records the charge in `debits`. `position` is the
+    /// limit's index in the policy. Returns `None` if the limit is missing or the table has no room for the account.
     fn charge_limit(
         &mut self,
         now: Time,
@@ -155,7 +163,8 @@ impl Accounts {
             let busy = (self.queues.blocked_at(stop) > 0).then_some(caller.policy.horizon);
             shared.charge(now, start, charge, busy);
         } else {
-            // A provider's clock may be ahead by as much as the reset is delayed for one that is behind.
+            // Find how late the call may arrive by the provider's clock. Our reset is delayed by `WALL_SKEW` in case
+            // that clock is behind ours, and it may as well be ahead by as much, so the skew counts twice.
             let arrival = granted
                 .window
                 .saturating_add(caller.policy.send_spread.unwrap_or(SPREAD_DEFAULT))
@@ -175,7 +184,7 @@ impl Accounts {
             mark,
         };
         let least = match granted.least {
-            // None of them may start.
+            // The lowest cost of a prepaid grant is 0, because it may end without starting any call.
             _ if charge.calls > 0 => Some(0),
             Some(least) if limit.provider_counts == ProviderCounts::Use => {
                 Some(at(least, tracked.index))
@@ -194,7 +203,8 @@ impl Accounts {
         Some(())
     }
 
-    /// True if the limit at this position would not grant a charge now, even with nobody ahead.
+    /// True if the limit with index `position` in the policy would not grant this charge now, even if no call waited
+    /// ahead. It tells what a limit that is not enforced would have done.
     fn holds(
         &self,
         now: Time,
@@ -223,7 +233,8 @@ impl Accounts {
         })
     }
 
-    /// Charges a call that started without a grant. It may overdraw its accounts, and takes no slots: it has ended.
+    /// Charges a call that was sent without a grant to the accounts on its route. The charge may exceed their caps. It
+    /// takes no slots, because the call has already ended.
     pub(crate) fn charge_ungated(
         &mut self,
         now: Time,
@@ -259,7 +270,7 @@ impl Accounts {
         }
     }
 
-    /// Frees the slots of a grant that has ended, and expects no refund from it any more.
+    /// Frees the slots of a grant that has ended, and stops counting its units as refundable in fixed windows.
     pub(crate) fn end(&mut self, now: Time, debits: &mut Debits) {
         self.free_slots(now, debits);
         for debit in debits.list.iter_mut().filter(|it| it.refundable > 0) {
@@ -269,7 +280,8 @@ impl Accounts {
         }
     }
 
-    /// [Ends](Self::end) a grant, and replaces its other charges by what its call has used.
+    /// [Ends](Self::end) a grant, and replaces its charges in all limits but those of slots by what the call really
+    /// used.
     pub(crate) fn settle(
         &mut self,
         now: Time,
@@ -297,7 +309,8 @@ impl Accounts {
                 continue;
             };
             let cap = self.cap(limit, caller);
-            // The two differ if the dimension has left the policy meanwhile. The charge then stays as it is.
+            // The grant's charge differs from the debit if the dimension has left the policy since. The debit is then
+            // left as it is.
             let is_current =
                 |tracked: &&mut Tracked| at(&charge.units, tracked.index) == debit.units;
             let Some(tracked) = self.setup.limits.get_mut(position).filter(is_current) else {
@@ -321,8 +334,10 @@ impl Accounts {
         }
     }
 
-    /// Corrects the tags of a grant's queues for a call that has `used` these units and has `held` its slots that long.
-    /// `least` is its share of the target's own limits, and `None` takes its whole share back.
+    /// Corrects the fair order of the account queues in which a grant had places, now that its real use is known.
+    ///
+    /// `used` has the units that the call used, their dominant share of the limits of the whole target, and how long
+    /// the call held its slots. With `None`, the tenant gets the call's whole share back.
     pub(crate) fn correct_shares(
         &mut self,
         caller: Caller<'_>,
@@ -344,7 +359,8 @@ impl Accounts {
         }
     }
 
-    /// Counts a start only for as `late` as its call was sent.
+    /// Tells the meters that counted a grant how `late` after its start the call was really sent. They then stop
+    /// allowing for the rest of its reply window.
     pub(crate) fn confirm(
         &mut self,
         now: Time,
@@ -374,8 +390,9 @@ impl Accounts {
         }
     }
 
-    /// Holds the provider's limits that count only some calls, among them that of this grant. False if there is none,
-    /// so that the provider's 429 concerns the whole target. A provider account decides about its holds itself.
+    /// After a 429, pauses until `until` the limits that the provider enforces, that have an `only`, and that counted
+    /// this grant. Returns false if there is no such limit, so that the whole target has to be paused instead. A target
+    /// that follows its provider always returns true, because its provider accounts decide on their own holds.
     pub(crate) fn hold(
         &mut self,
         now: Time,
@@ -399,7 +416,7 @@ impl Accounts {
         held
     }
 
-    /// Ends all holds, and returns what was left of the longest.
+    /// Ends the holds of all scoped limits and provider accounts. Returns the time that was left of the longest hold.
     pub(crate) fn resume(&mut self, now: Time) -> Micros {
         let mut longest = 0;
         for (key, left) in self.providers.resume(now) {
@@ -419,7 +436,7 @@ impl Accounts {
         longest
     }
 
-    /// The limits in force that a grant was charged to.
+    /// The scoped limits of the current policy to which a grant was charged.
     pub(super) fn debited(&mut self, debits: &Debits) -> impl Iterator<Item = &mut Tracked> {
         let limits = self.setup.limits.iter_mut();
         limits.filter(|tracked| debits.list.iter().any(|debit| debit.limit == tracked.id))

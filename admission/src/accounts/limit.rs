@@ -1,4 +1,4 @@
-//! What one scoped limit keeps for all its accounts.
+//! The state of one scoped limit that is common to all its accounts.
 
 use super::counter::{Gauge, divided_up, product};
 use super::table::Account;
@@ -14,50 +14,56 @@ use crate::{
     ScopedLimit, TenantName,
 };
 
-/// A scoped limit and its state.
+/// The state of one scoped limit, apart from the counters in its accounts.
 #[derive(Debug)]
 pub(super) struct Tracked {
-    /// Marks its counters and the debits of grants. It stays as long as the limit's scope and [`Shape`] do.
+    /// The limit's id, by which counters and debits refer to it. A new policy keeps the id if the limit still counts in
+    /// the same scope and in the same way.
     pub(super) id: u64,
-    /// The id of its scope.
+    /// The id of the limit's scope.
     pub(super) scope: u64,
+    /// True if the limit has no `each`, and so has one account for all tenants.
     pub(super) is_shared: bool,
     pub(super) shape: Shape,
-    /// Index of its dimension in costs.
+    /// The index of the limit's dimension in the arrays of costs.
     pub(super) index: usize,
-    /// The depth of a bucket, as a part of the period.
+    /// The depth of a token bucket, as the time in which the cap refills it: the limit's `burst`, or else its period.
     pub(super) depth: Micros,
-    /// True if a provider enforces it.
+    /// True if the provider enforces the limit, and false if only Weir does.
     pub(super) is_provided: bool,
-    /// The use of a shared sliding limit or bucket. All other limits have counters in their accounts.
+    /// The meter that counts the use of a sliding limit or a bucket without `each`. `None` for all other limits, which
+    /// have counters in their accounts.
     pub(super) meter: Option<Box<SharedMeter>>,
-    /// Of a fixed limit.
+    /// The current window, if the limit is a fixed window. Other kinds do not use it.
     pub(super) window: Window,
-    /// Of slots.
+    /// The mean time for which calls keep a slot, if the limit counts slots. Other kinds do not use it.
     pub(super) holding: Holding,
-    /// No call that it counts starts before this, after a Retry-After.
+    /// The end of the pause after a provider's Retry-After. No call that the limit counts starts before it.
     pub(super) held_until: Time,
-    /// Nor before this, after a restore: any of its accounts may have been used up.
+    /// After a restore from a backup, the time until which all the limit's accounts count as used up, because the
+    /// backup lacks their latest use.
     pub(super) spent_until: Time,
     pub(super) counts: Counts,
 }
 
-/// What gives a counter its meaning.
+/// The settings of a limit that determine what its counters mean. The name and the cap are not among them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Shape {
     pub(super) dimension: DimensionName,
     pub(super) kind: ScopedKind,
-    /// The period, the usual length of a day or a month, or the TTL of slots.
+    /// The limit's period. For a calendar window it is the usual length of a day or a month, and for slots their TTL.
     pub(super) per: Micros,
     pub(super) calendar: Option<CalendarPeriod>,
 }
 
-/// What is counted for operators.
+/// Statistics of one limit, which operators see and which no decision depends on.
 #[derive(Debug, Default)]
 pub(super) struct Counts {
+    /// The number of asks that the limit has deferred or rejected.
     pub(super) held: u64,
+    /// The number of calls that the limit would have made wait if it were enforced.
     pub(super) would_hold: u64,
-    /// Newest first.
+    /// The tenants whose calls the limit would lately have made wait, each with the number of calls, most recent first.
     pub(super) would_hold_tenants: Vec<(TenantName, u64)>,
 }
 
@@ -74,7 +80,8 @@ impl Shape {
         }
     }
 
-    /// True if the counters of one mean the same to the other.
+    /// True if a limit of the `other` shape can continue with this one's counters unchanged. That needs equal shapes,
+    /// except that slots may differ in their TTL.
     pub(super) fn counts_like(&self, other: &Shape) -> bool {
         let are_slots = self.kind == ScopedKind::Slots && other.kind == ScopedKind::Slots;
         self == other || (are_slots && self.dimension == other.dimension)
@@ -82,13 +89,14 @@ impl Shape {
 }
 
 impl ScopedLimit {
-    /// A limit of the whole target with the same margins.
+    /// Converts the scoped limit to a limit of the whole target that needs the same margins. The result sets up a
+    /// shared meter, and enters the choice of the reply window.
     pub(super) fn as_limit(&self) -> Limit {
         let per = Shape::of(self).per;
         let (kind, per, enforced_by) = match self.kind {
             ScopedKind::Sliding => (Kind::Sliding, per, self.enforced_by),
             ScopedKind::Bucket => (Kind::Bucket, per, self.enforced_by),
-            // No reply window may reach over two resets.
+            // Use half the period, the least time between two resets, so that no reply window can span two of them.
             ScopedKind::Fixed if self.enforced_by == EnforcedBy::Provider => {
                 (Kind::Sliding, per / 2, self.enforced_by)
             }
@@ -104,14 +112,15 @@ impl ScopedLimit {
         }
     }
 
-    /// True if its use is in a [`SharedMeter`].
+    /// True if the limit counts in a [`SharedMeter`] and not in counters: it is a sliding limit or a bucket without
+    /// `each`.
     pub(super) fn is_metered(&self) -> bool {
         self.each.is_none() && matches!(self.kind, ScopedKind::Sliding | ScopedKind::Bucket)
     }
 }
 
 impl Tracked {
-    /// A limit without use. It has yet to [follow](Tracked::follow) its policy.
+    /// Creates the state of a limit with no use. Call [`Tracked::follow`] before using it.
     pub(super) fn new(id: u64, scope: u64, limit: &ScopedLimit) -> Tracked {
         Tracked {
             id,
@@ -130,7 +139,7 @@ impl Tracked {
         }
     }
 
-    /// Takes over what a new policy says.
+    /// Copies the limit's settings from a new policy, and keeps its use.
     pub(super) fn follow(&mut self, limit: &ScopedLimit, dimensions: &Dimensions) {
         self.shape = Shape::of(limit);
         self.index = dimensions.index_of(&limit.dimension).unwrap_or(usize::MAX);
@@ -146,14 +155,15 @@ impl Tracked {
         }
     }
 
-    /// Moves a fixed window on to `now`. Has to precede each change of a counter, which takes the window's number.
+    /// Advances a fixed window to the one that contains `now`. Call it before each change of a counter, because the
+    /// counter records the window's number.
     pub(super) fn roll(&mut self, now: Time) {
         if self.shape.kind == ScopedKind::Fixed {
             self.window = self.window.at(now, self.rhythm());
         }
     }
 
-    /// What the counter of an account with this cap is read against.
+    /// The settings with which to read or change, at `now`, this limit's counter in an account that has this `cap`.
     pub(super) fn gauge(&self, now: Time, cap: u64) -> Gauge {
         let mut gauge = Gauge {
             now,
@@ -176,7 +186,7 @@ impl Tracked {
         gauge
     }
 
-    /// True if a start at that time counts now. Its window has been rolled.
+    /// True if a call that started at `start` still counts against the limit at `now`. Call [`Tracked::roll`] first.
     pub(super) fn still_counts(&self, now: Time, start: Time) -> bool {
         match self.shape.kind {
             ScopedKind::Fixed => self.window.has_begun_by(start, self.rhythm()),
@@ -186,7 +196,7 @@ impl Tracked {
         }
     }
 
-    /// Units that count now in an account.
+    /// The units that count against this limit now in an account. `account` is `None` if it does not exist yet.
     pub(super) fn used(&self, now: Time, account: Option<&Account>) -> u64 {
         match &self.meter {
             Some(shared) => shared.used(now),
@@ -196,7 +206,7 @@ impl Tracked {
         }
     }
 
-    /// The largest cost that an account with this cap can ever admit.
+    /// The largest cost that an account with this `cap` can ever admit: the cap, or the depth of a bucket.
     pub(super) fn largest_fitting(&self, cap: u64) -> u64 {
         if self.shape.kind != ScopedKind::Bucket || self.depth == self.shape.per {
             return cap;
@@ -207,8 +217,8 @@ impl Tracked {
             .unwrap_or(cap)
     }
 
-    /// The time in which an account with this cap frees these units, in nanoseconds. Slots take as long as they are
-    /// `held`, if that is known.
+    /// The time in nanoseconds that an account with this `cap` takes to allow `units` at an even rate. For slots, the
+    /// period is the time for which they are `held`, or the limit's mean if that is unknown.
     pub(super) fn cap_time_ns(&self, units: u64, cap: u64, held: Holding) -> u64 {
         let per = match self.shape.kind {
             ScopedKind::Slots => held.or(self.holding.or(HOLDING_START)),
@@ -217,7 +227,7 @@ impl Tracked {
         divided_up(product(units.min(cap), per.saturating_mul(1_000)), cap)
     }
 
-    /// Counts some calls that it would have held.
+    /// Records that this limit, which is not enforced, would have made `more` calls of a tenant wait.
     pub(super) fn would_hold(&mut self, tenant: &TenantName, more: u64) {
         let Counts {
             would_hold,

@@ -1,8 +1,9 @@
 //! The scoped limits of a target: whose account counts a call, what each account has used, and who waits for one.
 //!
 //! A limit's *scope* is its `each` and its `only`. Limits with the same scope count in the same *accounts*: one for
-//! each tenant or value, or a single *shared* one. A call's [`AccountRoute`] lists the accounts that count it, narrowest
-//! first: by label, by tenant, shared by some calls, the provider's, shared by all.
+//! each tenant or label value, or a single *shared* one. A call's [`AccountRoute`] lists the accounts that count it,
+//! narrowest first: by label, by tenant, shared by some calls, the provider's, shared by all. Each account on a route
+//! is a *stop*.
 //!
 //! # Waiting without delaying others
 //!
@@ -74,31 +75,35 @@ pub(crate) use queues::{Head, Listed, QueueId, Standing};
 pub(crate) use scope::{AccountRoute, Caller, Stop};
 pub(crate) use wait::{AccountWait, QueueMax};
 
-/// The scoped limits of one target, with their accounts.
+/// The scoped limits of one target, with their accounts and the calls that wait for them.
 #[derive(Debug, Default)]
 pub(crate) struct Accounts {
     setup: Setup,
     table: Table,
+    /// The tiers and caps that operators have set for single tenants, by the digest of the tenant's name.
     terms: DigestMap<TenantTerms>,
     queues: Queues,
     slots: Slots,
     providers: Providers,
-    /// From the policy; `None` without scoped limits and a provider.
+    /// The reply windows that the policy's limits allow. `None` if the policy has neither scoped limits nor a provider.
     reply_windows: Option<ReplyWindows>,
 }
 
-/// The limits and their scopes.
+/// The scoped limits of a target and their scopes, without the use of single accounts.
 #[derive(Debug, Default)]
 struct Setup {
-    /// The key of all digests: the state's secret when the target first had a policy under these rules.
+    /// The key with which names are hashed to digests. It is the shard's secret at the time when the target first had a
+    /// policy under rules with accounts, and never changes afterwards.
     secret: Option<u128>,
-    /// Those of the limits in force in the order of routes, then those that only retired limits have.
+    /// The scopes of the limits in force, in the order in which a call passes them, followed by the scopes that only
+    /// retired limits have.
     scopes: Vec<Scope>,
-    /// One for each scoped limit of the policy, in its order.
+    /// The state of each scoped limit of the policy, in the policy's order.
     limits: Vec<Tracked>,
-    /// Limits of earlier policies, each until its use has expired. They are not charged, but can return.
+    /// Limits that a policy change has removed, each with the time by which its use has expired. Calls are not charged
+    /// to them. They are kept so that a later policy that brings one back continues with its use.
     retired: Vec<(Time, Tracked)>,
-    /// The id of the next scope or limit.
+    /// The counter from which new scopes and limits get their ids.
     next_id: u64,
 }
 
@@ -111,7 +116,7 @@ canonical!(Setup {
 });
 
 impl Setup {
-    /// The limit with this id, in force or retired.
+    /// Finds the limit with this id among the limits in force and the retired ones.
     fn limit(&self, id: u64) -> Option<&Tracked> {
         let retired = self.retired.iter().map(|(_, limit)| limit);
         self.limits
@@ -122,7 +127,7 @@ impl Setup {
 }
 
 impl Accounts {
-    /// The key of the digests that stand for tenants and values.
+    /// The secret key with which tenant names and label values are hashed to digests; 0 before the first policy.
     pub(crate) fn secret(&self) -> u128 {
         self.setup.secret.unwrap_or(0)
     }
@@ -135,13 +140,13 @@ impl Accounts {
         &mut self.queues
     }
 
-    /// When the use of all retired limits has expired.
+    /// The time by which the use of all removed limits, and of the provider accounts of an earlier policy, has expired.
     pub(crate) fn retired_until(&self) -> Time {
         let untils = self.setup.retired.iter().map(|(until, _)| *until);
         untils.fold(self.providers.retired_until(), Time::max)
     }
 
-    /// Number of accounts, terms and queues.
+    /// The total number of accounts, tenants with terms, account queues and provider accounts.
     pub(crate) fn record_count(&self) -> usize {
         self.table
             .len()
@@ -150,7 +155,7 @@ impl Accounts {
             .saturating_add(self.providers.len())
     }
 
-    /// The stored fields, in the order of their bytes.
+    /// The fields that a snapshot stores, in the order in which it encodes them.
     pub(crate) fn fields(&self) -> [&dyn Field; 8] {
         let (table, queues) = (self.table.fields(), self.queues.fields());
         [
@@ -179,12 +184,14 @@ impl Accounts {
         ]
     }
 
-    /// Rebuilds what the policy determines. Tickets and grants have to follow.
+    /// Rebuilds the state that a snapshot omits because it follows from the policy. The caller then has to add the
+    /// stored tickets and grants, with [`Queues::restore_ticket`] and [`Accounts::restore_grant`].
     pub(crate) fn restore(&mut self, policy: &Policy, dimensions: &Dimensions) {
         self.derive(policy, dimensions);
         self.queues.restore(policy, dimensions.width());
     }
 
+    /// Computes the reply windows and the providers' settings from the policy.
     fn derive(&mut self, policy: &Policy, dimensions: &Dimensions) {
         self.reply_windows = ReplyWindows::of(policy);
         let window = self.reply_windows.map_or(0, |all| all.usual);
@@ -192,7 +199,8 @@ impl Accounts {
             .restore(self.secret(), policy, dimensions, window);
     }
 
-    /// Checks the limits against the policy in force, and the slots against what all live grants have charged.
+    /// Checks the invariants: the limits match the policy in force, and the slots in use match the `debits` of all live
+    /// grants.
     pub(crate) fn check<'a>(
         &self,
         policy: &Policy,

@@ -1,4 +1,4 @@
-//! The places of one call in account queues: how it takes them, gives them up, and is served.
+//! How a call takes places in account queues, gives them up, and is served from them.
 
 use super::counter::product;
 use super::{Accounts, Caller, QueueId, Stop};
@@ -11,30 +11,34 @@ use crate::types::time::Time;
 use crate::types::units::{Share, Units, at};
 use crate::{Labels, ScopedKind};
 
-/// A tenant that waits for slots can fall behind by this many turns of one slot and still catch up. Calls of others are
-/// corrected by their whole length when they end, which the usual two seconds would not cover.
+/// How far a tenant that waits for slots can fall behind in the fair order and still catch up, as a multiple of the
+/// mean time until a slot becomes free. The share of a call for slots is corrected by its whole duration when it ends,
+/// which the usual credit of two seconds would not cover.
 const SLOT_CREDIT_TURNS: u64 = 64;
 
-/// What a ticket has under a policy with accounts.
+/// A waiting call's position in the queue of each account that counts it. A ticket has one under a policy with
+/// accounts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct AccountPositions {
     pub(crate) labels: Labels,
-    /// Keyed digest of its tenant.
+    /// The keyed digest of the tenant's name.
     pub(crate) digest: u128,
-    /// Its places, along its route as far as it has got.
+    /// The call's place at each stop of its route, up to the stop at which it is blocked.
     pub(crate) places: Vec<AccountPlace>,
-    /// True if it waits at the last of them. It then has no place in the target's queue.
+    /// True if the call waits for the account of its last place. It then has no place in the target's queue.
     pub(crate) is_blocked: bool,
-    /// True if it has lost its place to a newer call. It stays, lapsed, until its caller has been told.
+    /// True if the call has lost its place in a full queue to a newer call. Its ticket stays, marked as lapsed, until
+    /// the caller has been told.
     pub(crate) is_shed: bool,
 }
 
-/// A place in an account queue. Its serial number is that of the call's ticket.
+/// A call's place in one account queue. Calls are ordered by `tag`, and then by the serial number of their tickets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct AccountPlace {
     pub(crate) stop: Stop,
+    /// The call's virtual start time in the queue's fair order.
     pub(super) tag: Tag,
-    /// What it has moved the tags by.
+    /// The dominant share that the call counts for in this queue, by which it has advanced its tenant's virtual time.
     pub(super) share: Share,
 }
 
@@ -47,21 +51,21 @@ canonical!(AccountPositions {
 });
 canonical!(AccountPlace { stop, tag, share });
 
-/// A call that waits or asks, as accounts see it.
+/// What accounts need to know about a call that asks or waits.
 #[derive(Clone, Copy)]
 pub(crate) struct Waiter<'a> {
     pub(crate) caller: Caller<'a>,
     pub(crate) member: Member<'a>,
     pub(crate) serial: u64,
     pub(crate) charge: &'a Charge,
-    /// Its dominant share of the limits of the whole target.
+    /// The call's dominant share of the limits of the whole target, without the scoped limits.
     pub(crate) share: Share,
-    /// How long its tenant's calls keep their slots.
+    /// The mean time for which calls of this tenant keep their slots.
     pub(crate) holding: Holding,
 }
 
 impl AccountPositions {
-    /// The account that it waits for.
+    /// The stop at whose account the call is blocked; `None` if it has passed all its accounts.
     pub(crate) fn blocked_at(&self) -> Option<Stop> {
         self.places
             .last()
@@ -75,7 +79,7 @@ impl AccountPositions {
 }
 
 impl AccountPlace {
-    /// A ticket as the queue of this place counts it.
+    /// A copy of the call's ticket for this place's account queue, with the tag and the share that the call has there.
     pub(super) fn ticket(&self, of: &Ticket, presence: Presence) -> Ticket {
         let place = Place {
             tag: self.tag,
@@ -92,8 +96,9 @@ impl AccountPlace {
 }
 
 impl Accounts {
-    /// The dominant share of a cost in an account and in the limits of the whole target, where it is `least`. Whichever
-    /// of them is scarce, the order at this stop decides who gets it.
+    /// The dominant share that a cost counts for in the queue of a stop: the largest of its shares in that account's
+    /// limits, and at least `least`, its share of the limits of the whole target. Both count because the order at this
+    /// stop decides who gets either.
     pub(super) fn share(
         &self,
         caller: Caller<'_>,
@@ -115,8 +120,8 @@ impl Accounts {
         shares.chain(of_provider).fold(least, Share::max)
     }
 
-    /// Gives a call places at these stops. It keeps those of its `old` places that are among them, and gives up the
-    /// others. Its ticket must not be in the queues meanwhile.
+    /// Gives a call a place at each of these `stops`, and returns the places. The call keeps its `old` places at these
+    /// stops and gives up its other ones. Its ticket must be out of the queues during this call.
     pub(crate) fn take_places(
         &mut self,
         now: Time,
@@ -145,7 +150,7 @@ impl Accounts {
                 waiter.holding,
             );
             if let Some(place) = kept {
-                // A prepaid ask may have another size each time.
+                // A prepaid ask may request another number of calls each time, so resize the place that it keeps.
                 if let Some(order) = self.queues.order_mut(stop.queue) {
                     order.resize_place(member.queue, place.share, share);
                 }
@@ -167,7 +172,8 @@ impl Accounts {
         places
     }
 
-    /// The credit of those who wait for the slots of a stop; 0 if it has none.
+    /// How far, in nanoseconds of virtual time, a tenant that waits for slots at this stop may fall behind and still
+    /// catch up. It is 0 if the stop has no enforced limit of slots.
     fn slot_credit_ns(&self, now: Time, caller: Caller<'_>, stop: Stop) -> u64 {
         let slots = self
             .enforced(caller.policy, stop)
@@ -179,7 +185,8 @@ impl Accounts {
         credits.max().unwrap_or(0)
     }
 
-    /// Takes back places that will not be served. That costs their tenant nothing.
+    /// Gives up places in account queues that will not be served. Their shares go back to the tenant, so its later
+    /// calls are not delayed by them.
     pub(crate) fn give_up<'a>(
         &mut self,
         now: Time,
@@ -194,7 +201,8 @@ impl Accounts {
         }
     }
 
-    /// Those of an undone grant's places to which its call can return. A queue may have been dropped since, or begun anew.
+    /// The places that a call gets back when its grant is undone. A place is left out if its queue no longer knows the
+    /// tenant, because the queue was dropped or created anew since the grant.
     pub(crate) fn reclaim(&self, member: Member<'_>, places: &[AccountPlace]) -> Vec<AccountPlace> {
         let kept = places.iter().filter_map(|place| {
             let order = self
@@ -209,7 +217,8 @@ impl Accounts {
         kept.collect()
     }
 
-    /// Advances the tags for a call that is granted. Its queues may be gone before it ends, so they do not count it.
+    /// Advances the fair order of each account queue in which a granted call has a place. The queues do not track the
+    /// grant as running, because they may be dropped before it ends.
     pub(super) fn serve(&mut self, now: Time, waiter: &Waiter<'_>, places: &mut [AccountPlace]) {
         let Waiter {
             caller,
@@ -218,8 +227,8 @@ impl Accounts {
             ..
         } = *waiter;
         for place in places {
-            // A call for slots keeps the share of its place, which its end corrects in full. Any other is served for
-            // its present estimate, as in the target's queue.
+            // A call for slots is served for the share that its place had, which is corrected in full when the call
+            // ends. Any other call is served for its present estimate, as in the target's queue.
             let is_for_slots = self.slot_credit_ns(now, caller, place.stop) > 0;
             if !is_for_slots {
                 place.share = self.share(

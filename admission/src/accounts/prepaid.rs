@@ -1,4 +1,4 @@
-//! What accounts allow a prepaid grant, and how its steps correct them.
+//! Bounds the size of a prepaid grant by its accounts, and corrects their charges when the caller reports its use.
 
 use super::{AccountRoute, Accounts, Caller, Debits};
 use crate::estimate::{Charge, Revision};
@@ -9,7 +9,7 @@ use crate::types::units::{Units, at};
 use crate::{Micros, Policy, ProviderCounts, ScopedKind};
 
 impl Accounts {
-    /// True if a call of this cost takes a slot on its route.
+    /// True if a call that costs these `units` would take a slot in any limit on its route.
     pub(crate) fn takes_slots(&self, policy: &Policy, route: &AccountRoute, units: &Units) -> bool {
         let mut limits = route
             .stops
@@ -20,7 +20,8 @@ impl Accounts {
         })
     }
 
-    /// The most calls that a prepaid grant may have; `None` if no account bounds them.
+    /// The largest number of calls that the accounts on a route allow one prepaid grant to have; `None` if no account
+    /// bounds it.
     pub(crate) fn portion(
         &self,
         caller: Caller<'_>,
@@ -60,7 +61,8 @@ impl Accounts {
         of_stops.chain(of_provider.flatten()).min()
     }
 
-    /// Applies a step to all accounts that the grant was charged to. `started` of its calls are new.
+    /// Applies a step, which is a caller's report on a prepaid grant, to every account that the grant was charged to.
+    /// `started` is the number of calls that have started since the previous step.
     pub(crate) fn revise(
         &mut self,
         now: Time,
@@ -93,7 +95,8 @@ impl Accounts {
             let unexpected = std::mem::replace(&mut debit.refundable, kept).saturating_sub(kept);
             self.table
                 .change_refundable(debit, |sum| sum.saturating_sub(unexpected));
-            // The two differ if a new policy counts the dimension in another way. The charge then stays as it is.
+            // The earlier charge differs from the debit if a new policy counts the dimension in another way. The debit
+            // is then left as it is.
             if old.paced != debit.units {
                 continue;
             }
@@ -111,7 +114,8 @@ impl Accounts {
 }
 
 impl Debits {
-    /// The call of a prepaid grant whose response `stands_for` this many, if the grant was charged to a provider account.
+    /// Describes the one call of a prepaid grant whose response was passed on as a sample of `stands_for` calls. `None`
+    /// if the grant was not charged to a provider account.
     pub(crate) fn sample<'a>(
         &self,
         start: Start,

@@ -1,4 +1,5 @@
-//! The stop of a route at which a call waits for the limits that [follow the provider](crate::providers).
+//! Connects the [provider accounts](crate::providers) to routes: a call waits for its provider account at one stop, as
+//! it does for any other account.
 
 use super::wait::Delay;
 use super::{AccountRoute, AccountWait, Accounts, Caller, Debits, Stop, Waiter};
@@ -10,7 +11,8 @@ use crate::queue::order::Sums;
 use crate::types::time::Time;
 use crate::{LimitName, Micros, ProviderAccount, Response};
 
-/// Stands for the position of a scope in such a stop. No policy has as many.
+/// The value of `Stop::scope` that marks the stop of a provider account. No policy has so many scopes that this could
+/// be a real index.
 pub(super) const PROVIDER_SCOPE: usize = u16::MAX as usize;
 
 impl Stop {
@@ -25,15 +27,17 @@ impl AccountRoute {
     }
 }
 
-/// Questions.
+/// Methods that read provider accounts.
 impl Accounts {
-    /// The provider account of a stop, if it has one and that is open.
+    /// The provider account at a stop. `None` if the stop is for another kind of account, or the provider account has
+    /// not been created yet.
     pub(super) fn provider_at(&self, stop: Stop) -> Option<&ProviderAccountState> {
         stop.is_providers()
             .then(|| self.providers.get(stop.account))?
     }
 
-    /// Runs a question on the provider account of a route, which need not be open yet.
+    /// Calls `question` with the provider account of a route, or with a temporary new one if that does not exist yet.
+    /// `None` if the target follows no provider.
     pub(super) fn ask_provider<T>(
         &self,
         route: &AccountRoute,
@@ -43,7 +47,8 @@ impl Accounts {
         self.providers.ask(stop.account, &route.labels, question)
     }
 
-    /// The first possible start in a provider account. The first call of a new one need not wait.
+    /// How long the provider account of a stop delays a charge behind the calls `ahead`. An account that does not exist
+    /// yet causes no delay.
     pub(super) fn provider_delay(
         &self,
         now: Time,
@@ -65,14 +70,15 @@ impl Accounts {
         }
     }
 
-    /// The name of what a call waits for in a provider account.
+    /// The name of the limit or hold for which a call waits in a provider account, as its deferral shows it.
     pub(crate) fn obstacle_name(&self, now: Time, wait: &AccountWait) -> Option<LimitName> {
         self.provider_at(wait.stop)?
             .name_of(now, wait.longest.obstacle?)
     }
 
-    /// The longest that a caller should sleep while the cap that it waits for doubles. That takes as many seconds to get
-    /// to its call as its wait has binary digits.
+    /// The longest time that a deferred caller should sleep while the cap that it waits for is doubling each second;
+    /// `None` if the cap is not. A computed wait of n seconds then takes only about log2(n) seconds. Callers far back
+    /// in the queue sleep longer, so that they do not all ask at once.
     pub(crate) fn sleep_while_rising(&self, wait: &AccountWait) -> Option<Micros> {
         let is_rising = self
             .provider_at(wait.stop)?
@@ -84,7 +90,7 @@ impl Accounts {
         is_rising.then(|| RISING_SLEEP.saturating_mul(spread.max(doublings.into()).max(1)))
     }
 
-    /// Time left of the hold of a route's provider account.
+    /// The time left of the hold on a route's provider account; 0 if there is no hold or no such account.
     pub(crate) fn provider_held_for(&self, now: Time, route: &AccountRoute) -> Micros {
         let account = route.provider_stop().and_then(|it| self.provider_at(it));
         account.map_or(0, |account| account.held_for(now))
@@ -95,9 +101,10 @@ impl Accounts {
     }
 }
 
-/// Changes.
+/// Methods that change provider accounts.
 impl Accounts {
-    /// Charges a granted start to the provider account of a stop.
+    /// Charges a granted call to the provider account of a stop, and creates the account if needed. `None` if there is
+    /// no room for a new one.
     pub(super) fn charge_provider(
         &mut self,
         now: Time,
@@ -105,13 +112,15 @@ impl Accounts {
         stop: Stop,
         start: Start,
     ) -> Option<Debit> {
-        // After a pause all who wait are eligible, and would use up the credit of an idle limit at once.
+        // Count eligible calls as waiting too, and not only blocked ones. After a pause all waiting calls are eligible,
+        // and they would otherwise spend an idle limit's saved credit at once.
         let is_wanted = self.queues.has_any_of(stop.account);
         let account = self.providers.open(now, stop.account, caller.labels)?;
         Some(account.charge(now, caller.policy, (start, charge), is_wanted))
     }
 
-    /// Notes that a call is blocked at a stop, so that the search raises the cap which it waits for.
+    /// Tells the provider account of a stop, if it has one, that a call is blocked there. The search for a cap raises
+    /// only caps that calls wait for.
     pub(crate) fn note_blocked(&mut self, now: Time, waiter: &Waiter<'_>, stop: Stop) {
         if stop.is_providers()
             && let Some(account) = self.providers.get_mut(stop.account)
@@ -120,14 +129,15 @@ impl Accounts {
         }
     }
 
-    /// See [`Providers::respond`](crate::providers::Providers::respond).
+    /// Settles a call by the provider's response, as [`Providers::respond`](crate::providers::Providers::respond)
+    /// describes, and schedules a check of the queues of the accounts that have changed.
     pub(crate) fn respond(&mut self, now: Time, sent: Sent<'_>, response: &Response, counts: bool) {
         for key in self.providers.respond(now, sent, response, counts) {
             self.queues.account_changed(now, key);
         }
     }
 
-    /// Takes back what a grant has charged to a provider account, unless a response has settled that.
+    /// Refunds a grant's charge in its provider account. Does nothing if a response has already settled the charge.
     pub(super) fn refund_provider(
         &mut self,
         now: Time,
@@ -143,7 +153,8 @@ impl Accounts {
         }
     }
 
-    /// Lets time pass in the provider accounts. True if a cap has changed for calls that wait.
+    /// Applies to the provider accounts what depends on time, such as the steps of a search. Returns true if a cap has
+    /// changed in an account for which calls are blocked.
     #[inline]
     pub(crate) fn advance_providers(&mut self, now: Time) -> bool {
         let mut is_noticed = false;
@@ -156,7 +167,8 @@ impl Accounts {
 }
 
 impl Debits {
-    /// Takes out the charge in a provider account, to settle it. `late` is how late the call was sent, if known.
+    /// Removes the grant's charge in a provider account and returns it for settling, so that it is settled only once.
+    /// `late` is how long after its start the call was sent, if known.
     pub(crate) fn take_sent<'a>(
         &mut self,
         start: Start,

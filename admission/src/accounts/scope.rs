@@ -1,4 +1,4 @@
-//! Which accounts count a call.
+//! Finds the accounts that count a call, from its tenant, its priority and its labels.
 
 use super::provider::PROVIDER_SCOPE;
 use super::{Accounts, QueueId};
@@ -7,20 +7,24 @@ use crate::encoding::codec::canonical;
 use crate::{Extent, LabelName, LabelValue, Labels, Policy, PriorityName, ScopedLimit, TenantName};
 use std::collections::BTreeSet;
 
-/// Stands for a scope with a tenant and a value. It is made of keyed digests, so callers cannot cause collisions.
+/// Identifies an account by its scope, tenant and label value. It is made of keyed digests, so callers cannot choose
+/// names that collide.
 pub(super) type AccountKey = u128;
 
-/// An odd number with evenly mixed bits, by which ids are spread over all keys.
+/// An odd multiplier with evenly mixed bits, which spreads small ids over the whole range of account keys.
 const SPREAD: u128 = 0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835;
 
-/// The `each` and `only` of some limits.
+/// Which calls some limits count together: the `each` and `only` that those limits have in common.
 #[derive(Debug)]
 pub(super) struct Scope {
-    /// Part of the keys of its accounts. It stays when values are added to `only` or removed, and so does their use.
+    /// The scope's id, which is part of the keys of its accounts. It stays the same when values are added to `only` or
+    /// removed from it, so the accounts keep their use.
     pub(super) id: u64,
+    /// The label, or `tenant`, for each of whose values the scope has an account. `None` for one shared account.
     pub(super) each: Option<LabelName>,
+    /// The label and the values that a call must have to be counted. `None` if all calls are counted.
     pub(super) only: Option<(LabelName, BTreeSet<LabelValue>)>,
-    /// Positions of its limits in the policy.
+    /// The indexes, in the policy's `scoped_limits`, of the limits that have this scope.
     pub(super) limits: Vec<usize>,
 }
 
@@ -31,37 +35,39 @@ canonical!(Scope {
     limits
 });
 
-/// Whom a call is for, under the policy in force.
+/// The tenant and the labels of a call, with the policy in force. Together they determine the caps of the call's
+/// accounts.
 #[derive(Clone, Copy)]
 pub(crate) struct Caller<'a> {
     pub(crate) policy: &'a Policy,
     pub(crate) tenant: &'a TenantName,
-    /// Keyed digest of the tenant.
+    /// The keyed digest of the tenant's name.
     pub(crate) digest: u128,
     pub(crate) labels: &'a Labels,
 }
 
-/// The accounts that count a call.
+/// The accounts that count a call, in the order in which the call waits for them.
 #[derive(Debug)]
 pub(crate) struct AccountRoute {
     pub(crate) labels: Labels,
-    /// Keyed digest of the tenant.
+    /// The keyed digest of the tenant's name.
     pub(crate) digest: u128,
-    /// In the order in which the call passes them.
+    /// One stop for each account, from the narrowest to the broadest.
     pub(crate) stops: Vec<Stop>,
-    /// Stands for the accounts that it shares with other tenants, but not with all calls; 0 without any.
+    /// A hash of the accounts that the call shares with other tenants but not with all calls, such as a model's. It is
+    /// 0 if the call has no such account.
     pub(crate) shared: u128,
 }
 
-/// One account of a route.
+/// One account on a call's route, with the queue in which the call waits for that account.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Stop {
-    /// Position of its scope.
+    /// The index of the account's scope in `Setup::scopes`, or [`PROVIDER_SCOPE`] for a provider account.
     pub(super) scope: usize,
     pub(super) account: AccountKey,
-    /// Stands for this account and all later ones.
+    /// The queue in which the call waits here. Its id is a hash of this account and of all later ones on the route.
     pub(crate) queue: QueueId,
-    /// True if it counts the calls of all tenants.
+    /// True if the account counts the calls of all tenants together.
     pub(crate) is_shared: bool,
 }
 
@@ -84,7 +90,7 @@ impl AccountRoute {
 }
 
 impl Scope {
-    /// The scope of a limit, which it does not list yet.
+    /// Creates a scope with the `each` and `only` of a limit. Its list of limits is still empty.
     pub(super) fn of(id: u64, limit: &ScopedLimit) -> Scope {
         let only = limit
             .selector()
@@ -97,12 +103,14 @@ impl Scope {
         }
     }
 
+    /// True if the limit has exactly this scope's `each` and `only`.
     pub(super) fn is_that_of(&self, limit: &ScopedLimit) -> bool {
         self.each == limit.each
             && self.only.as_ref().map(|(label, values)| (label, values)) == limit.selector()
     }
 
-    /// True if it divides calls as the other does, and has counted some that the other selects by name.
+    /// True if both scopes have the same `each`, and their `only` select common calls: one of them has no `only`, or
+    /// they name the same label and have a value in common.
     pub(super) fn overlaps(&self, other: &Scope) -> bool {
         self.each == other.each
             && match (&self.only, &other.only) {
@@ -113,7 +121,8 @@ impl Scope {
             }
     }
 
-    /// Orders the scopes of a route. A call waits for what is its own before it takes a place in what others need.
+    /// The scope's rank on a route, from 0 (an account for each label value) to 3 (one account for all calls). Narrow
+    /// scopes come first, so that a call waits for its own accounts before it takes a place in one that others need.
     pub(super) fn breadth(&self) -> u8 {
         match (&self.each, &self.only) {
             (Some(_), _) if self.label().is_some() => 0,
@@ -123,12 +132,12 @@ impl Scope {
         }
     }
 
-    /// False if it has one account for all calls.
+    /// True if the scope has an `each` or an `only`, and false if it has one account for all calls.
     fn is_narrow(&self) -> bool {
         self.each.is_some() || self.only.is_some()
     }
 
-    /// The label for each of whose values it has an account.
+    /// The label for each of whose values the scope has an account. `None` if `each` is missing or is `tenant`.
     pub(super) fn label(&self) -> Option<&LabelName> {
         self.each
             .as_ref()
@@ -144,7 +153,8 @@ impl Scope {
         }
     }
 
-    /// Whether it counts calls with this priority and these labels; `None` if they lack what it selects by.
+    /// Whether the scope's `only` matches a call with this priority and these labels. `None` if the label or the
+    /// priority that `only` names is not given.
     pub(super) fn selects(&self, priority: Option<&PriorityName>, labels: &Labels) -> Option<bool> {
         let Some((label, values)) = &self.only else {
             return Some(true);
@@ -156,7 +166,7 @@ impl Scope {
     }
 }
 
-/// The key of the one account of a scope without `each`.
+/// The key of the single account of a scope without `each`, from the scope's id.
 pub(super) fn shared_account(scope: u64) -> AccountKey {
     u128::from(scope).wrapping_add(1).wrapping_mul(SPREAD)
 }
@@ -166,7 +176,8 @@ impl Accounts {
         keyed(self.secret(), b't', [tenant.as_str().as_bytes()])
     }
 
-    /// The account of a tenant, whose `digest` is given, in a scope.
+    /// The key of the account in which a scope counts the calls of this tenant with these labels. `digest` is the keyed
+    /// digest of the tenant's name.
     pub(super) fn account_in(
         &self,
         scope: &Scope,
@@ -189,8 +200,9 @@ impl Accounts {
         owner ^ shared_account(scope.id)
     }
 
-    /// True if calls of one account can go on to different ones. Even a lone queue then needs its head, or calls of
-    /// another route that always fit would pass it for ever.
+    /// True if calls that share an account can have different accounts later on their routes, so that one account can
+    /// have several queues. Each queue must then publish its [`Head`](super::Head), even while it is the only one.
+    /// Otherwise calls on another route that always fit would overtake it for ever.
     pub(crate) fn routes_fork(&self) -> bool {
         let mut scopes = self.setup.scopes.iter().filter(|it| !it.limits.is_empty());
         let has_first = scopes.next().is_some();
@@ -198,7 +210,7 @@ impl Accounts {
             || scopes.any(|scope| scope.only.is_some() || scope.label().is_some())
     }
 
-    /// The route of a call.
+    /// Lists the accounts that count a call with this tenant, priority and labels, narrowest first.
     pub(crate) fn route(
         &self,
         tenant: &TenantName,
@@ -253,7 +265,7 @@ impl Accounts {
     }
 }
 
-/// Stands for a list of accounts with one more.
+/// Adds one account to the hash of a list of accounts. The hash of the empty list is 0.
 fn chain(others: u128, account: AccountKey) -> u128 {
     (others ^ account).wrapping_mul(SPREAD).rotate_left(61)
 }

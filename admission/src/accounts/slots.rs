@@ -1,11 +1,12 @@
-//! How long a grant keeps its slots.
+//! Decides how long a grant keeps its slots, which are the units of a limit on running calls.
 //!
-//! A call has its slots from its grant until it ends. Its worker may die, so they also lapse one TTL after its last
-//! heartbeat. A lapse frees only the slots: the grant can still be released, and a heartbeat that comes after all takes
-//! them again, even above the cap, because the call is evidently running.
+//! A call holds its slots from its grant until it ends. Its worker may die, so the slots also lapse one TTL after the
+//! last heartbeat. A lapse frees only the slots. The grant can still be released, and a late heartbeat takes the slots
+//! again, even above the cap, because the call is evidently running.
 //!
-//! Heartbeats cannot arrive while a shard has no leader. The leader ticks while slots are held, so a gap in the log is
-//! such a time, and after one no slot lapses until every live worker has had the time for a heartbeat.
+//! Heartbeats cannot arrive while a shard has no leader. A leader writes ticks to the log while any slot is held, so a
+//! gap in the log shows that there was none. After a gap, no slot lapses until every live worker has had time to send a
+//! heartbeat.
 
 use super::counter::Counter;
 use super::debit::Debit;
@@ -20,25 +21,25 @@ use crate::types::units::{Units, at};
 use crate::{GrantId, Micros, Policy, ScopedKind};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A grant's claim to its slots.
+/// How long one grant may keep its slots without a further heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Lease {
     grant: GrantId,
-    /// The shortest of its limits.
+    /// The shortest TTL among the limits in which the grant holds slots.
     pub(super) ttl: Micros,
-    /// When they lapse; `None` once they are free.
+    /// When the slots lapse unless a heartbeat comes; `None` once they have been freed.
     until: Option<Time>,
 }
 
-/// The leases of a target.
+/// Tracks when the slots of a target's grants lapse.
 #[derive(Debug, Default)]
 pub(super) struct Slots {
-    /// Nothing lapses before this.
+    /// The end of the grace time after a gap in the log. No slot lapses before it.
     grace_until: Time,
     schedule: Schedule,
 }
 
-/// The grants that have slots, by when those lapse.
+/// The grants that hold slots, ordered by the time at which their slots lapse.
 #[derive(Debug, Default)]
 struct Schedule(BTreeSet<(Time, GrantId)>);
 
@@ -50,7 +51,8 @@ canonical!(Slots {
 transient!(Schedule);
 
 impl Lease {
-    /// The lease of a grant that starts `at` that time, with one more limit.
+    /// The lease of a grant that starts at `at` and takes slots in a limit with this `ttl`. If the grant has a `known`
+    /// lease from other limits, the shorter TTL applies.
     pub(super) fn shortest(known: Option<Lease>, grant: GrantId, at: Time, ttl: Micros) -> Lease {
         let ttl = known.map_or(ttl, |known| known.ttl.min(ttl));
         Lease {
@@ -82,19 +84,21 @@ impl Debits {
 }
 
 impl Accounts {
-    /// True if any grant has slots.
+    /// True if any grant of the target holds slots.
     pub(crate) fn holds_slots(&self) -> bool {
         !self.slots.schedule.0.is_empty()
     }
 
-    /// The grant whose slots are the first to lapse by `now`.
+    /// The grant whose slots have been due to lapse for longest. `None` if none are due at `now`, or a grace time is
+    /// running.
     pub(crate) fn next_lapse(&self, now: Time) -> Option<GrantId> {
         let (until, grant) = self.slots.schedule.0.first()?;
         (now >= self.slots.grace_until.max(*until)).then_some(*grant)
     }
 
-    /// Notes that the log had no entry `from` then until `now`. One grace does not lead to another: a shard that keeps
-    /// failing must free the slots of the dead in the end.
+    /// Records that the log had no entry between `from` and `now`. After a gap of more than half the shortest TTL,
+    /// workers get a grace time to send heartbeats. A gap that begins during a grace time starts no new one, so that a
+    /// shard that keeps failing still frees the slots of dead workers.
     pub(crate) fn note_gap(&mut self, from: Time, now: Time) {
         let slots = self
             .setup
@@ -109,7 +113,7 @@ impl Accounts {
         }
     }
 
-    /// Frees the slots of a grant, unless they are free.
+    /// Frees the slots that a grant holds. Does nothing if it holds none.
     pub(crate) fn free_slots(&mut self, now: Time, debits: &mut Debits) {
         if let Some(lease) = &mut debits.lease
             && let Some(until) = lease.until.take()
@@ -119,7 +123,7 @@ impl Accounts {
         }
     }
 
-    /// Keeps the slots of a grant for another TTL, or takes them again.
+    /// Extends a grant's hold on its slots to one TTL from `now`. If the slots have lapsed, it takes them again.
     pub(crate) fn heartbeat(&mut self, now: Time, debits: &mut Debits) {
         let Some(lease) = debits
             .lease
@@ -155,7 +159,7 @@ impl Accounts {
         }
     }
 
-    /// Learns how long a call that was released has kept its slots.
+    /// Adds the time for which a released call has `held` its slots to the mean of each limit of slots that counted it.
     pub(crate) fn learn_holding(&mut self, debits: &Debits, held: Holding) {
         for tracked in self
             .debited(debits)
@@ -165,8 +169,8 @@ impl Accounts {
         }
     }
 
-    /// Lets a running call take the slots of the limits on its route that have not counted it. If it had none so far,
-    /// its worker sends no heartbeats, and they lapse after one TTL.
+    /// After a policy change, makes a running call take slots in the limits on its route that have not counted it yet.
+    /// If the call held no slots before, its worker sends no heartbeats, so the new slots lapse after one TTL.
     pub(crate) fn adopt(
         &mut self,
         now: Time,
@@ -203,12 +207,12 @@ impl Accounts {
         debits.list.append(&mut new);
     }
 
-    /// Lists the slots of a stored grant.
+    /// Puts the lease of a grant that was read from a snapshot back into the schedule of lapses.
     pub(crate) fn restore_grant(&mut self, debits: &Debits) {
         self.slots.add(debits.lease);
     }
 
-    /// Checks that the slots which count are those of the grants that have not lapsed.
+    /// Checks that the slots counted in the accounts are exactly those of the live grants whose leases have not lapsed.
     pub(super) fn check_slots<'a>(&self, debits: impl Iterator<Item = &'a Debits>) -> Checked {
         let is_slots = |id| {
             self.setup

@@ -1,4 +1,4 @@
-//! The accounts that have use, and how the others are forgotten.
+//! The table of a target's accounts, and the sweep that removes an account once nothing counts in it.
 
 use super::Setup;
 use super::counter::Counter;
@@ -13,30 +13,30 @@ use crate::invariant::{Checked, ensure};
 use crate::limits::{ACCOUNTS_MAX, TENANT_MEMORY, TTL_MIN};
 use crate::types::time::Time;
 
-/// Accounts by their keys.
+/// All accounts of a target, by their keys.
 #[derive(Debug, Default)]
 pub(super) struct Table {
     accounts: DigestMap<Account>,
-    /// Each account once, by when to check whether it still has use.
+    /// The schedule of the sweep: one entry for each account, with the time at which to check whether it still has use.
     checks: PagedQueue<(Time, AccountKey)>,
 }
 
 stored_fields!(Table { accounts, checks });
 
-/// The use of one scope by one tenant or value.
+/// What one tenant or label value, or all calls together, have used of the limits of one scope.
 #[derive(Debug, Default)]
 pub(super) struct Account {
     counters: Vec<Kept>,
     epoch: Epoch,
 }
 
-/// The counter of one limit in an account.
+/// The counter of one limit in an account, with what identifies it.
 #[derive(Debug)]
 struct Kept {
-    /// The limit's id.
+    /// The id of the limit that the counter belongs to.
     limit: u64,
-    /// When it was created, and a microsecond later for each reset. A charge from before either is not in it, so
-    /// refunding that would free the use of other calls.
+    /// When the counter was created, plus one microsecond for each reset by an operator. A debit records this value. If
+    /// it has changed since, the counter does not contain that charge, and a refund would free the use of other calls.
     since: Time,
     counter: Counter,
 }
@@ -62,7 +62,7 @@ impl Account {
             .map(|kept| &kept.counter)
     }
 
-    /// The counter of a limit, for writing; created if it is missing.
+    /// The account's counter for a limit, which is created empty if it is missing.
     pub(super) fn counter_mut(&mut self, now: Time, limit: &Tracked) -> Option<&mut Counter> {
         self.kept_mut(now, limit).map(|kept| &mut kept.counter)
     }
@@ -89,7 +89,8 @@ impl Table {
         self.accounts.get(key)
     }
 
-    /// An account, for writing; created if it is missing. `None` if that is a tenant's and the table is full.
+    /// The account with this key, which is created if it is missing. `None` if it is missing, the table is full and the
+    /// limit is not a shared one.
     pub(super) fn open(
         &mut self,
         now: Time,
@@ -102,7 +103,8 @@ impl Table {
         Some(self.reopen(now, key, limit))
     }
 
-    /// The same for the slots of a live grant, which have to count even in a full table. Grants have their own bound.
+    /// Like [`Table::open`], but creates the account even if the table is full, because the slots of a live grant must
+    /// always count. The bound on grants bounds the number of such accounts.
     pub(super) fn reopen(&mut self, now: Time, key: AccountKey, limit: &Tracked) -> &mut Account {
         self.accounts.get_or_insert_with(key, || {
             self.checks
@@ -111,8 +113,11 @@ impl Table {
         })
     }
 
-    /// Charges a start to the counter of a limit with this cap. Returns the mark of the charge; `None` if there is no
-    /// room for the account.
+    /// Charges `units` to a limit's counter in an account with this `cap`. `start` is the call's start and the latest
+    /// time at which it may reach the provider.
+    ///
+    /// Returns the mark by which a correction finds the charge again, or `None` if the table has no room for the
+    /// account.
     pub(super) fn charge(
         &mut self,
         now: Time,
@@ -129,7 +134,9 @@ impl Table {
         ))
     }
 
-    /// Counts units that were not granted as started at `start`, in a limit's meter or in its counter.
+    /// Counts `units` for which no grant was made, such as ungated calls or use inherited from an older limit, as if
+    /// they had started at `start`. They go to the limit's meter if it has one, and otherwise to its counter in the
+    /// account.
     pub(super) fn assume(
         &mut self,
         now: Time,
@@ -139,7 +146,8 @@ impl Table {
         units: u64,
     ) {
         if units == 0 {
-            // A meter would note that it has served a call, and a later policy would assume its `initial_use`.
+            // Charging nothing would still mark a meter as having served a call, and a later policy would then assume
+            // its `initial_use`.
             return;
         }
         let cost = std::array::from_fn(|index| if index == limit.index { units } else { 0 });
@@ -150,7 +158,8 @@ impl Table {
         }
     }
 
-    /// Replaces the units of a debit whose call started at `start`.
+    /// Replaces the units that a `debit` has charged by `units`, for a call that started at `start`. Nothing is
+    /// refunded if the counter was reset or created anew since the charge.
     pub(super) fn correct(
         &mut self,
         now: Time,
@@ -171,7 +180,8 @@ impl Table {
         }
     }
 
-    /// Changes what may be refunded in the counter that still has a debit.
+    /// Applies `change` to the refundable units of the counter to which a `debit` was charged, unless that counter was
+    /// reset or created anew since.
     pub(super) fn change_refundable(&mut self, debit: &Debit, change: impl Fn(u64) -> u64) {
         let (since, mark) = debit.mark;
         let account = self.accounts.get_mut(debit.account);
@@ -181,7 +191,7 @@ impl Table {
         }
     }
 
-    /// Forgets the use of one limit in one account.
+    /// Sets the use of the limit with this id back to zero in one account.
     pub(super) fn reset(&mut self, key: AccountKey, limit: u64) {
         let counters = self
             .accounts
@@ -193,12 +203,13 @@ impl Table {
         }
     }
 
-    /// Changes all accounts, in arbitrary order.
+    /// Applies `change` to every account, in arbitrary order.
     pub(super) fn change_each(&mut self, change: impl FnMut(&mut Account)) {
         self.accounts.change_each(change);
     }
 
-    /// Checks one account, and forgets it if it has no use. False if none is due.
+    /// Checks the next account that is due: drops its counters that have no use, and removes the account if none is
+    /// left. Returns false if no account is due.
     pub(super) fn sweep_next(&mut self, now: Time, setup: &Setup) -> bool {
         let Some((_, key)) = self.checks.pop_front_if(|(at, _)| *at <= now) else {
             return false;
@@ -220,7 +231,8 @@ impl Table {
         true
     }
 
-    /// All counters with their accounts and limits. Sorts them, so it is too slow for every operation.
+    /// Every counter, with the key of its account and the id of its limit. This sorts all accounts, so it is too slow
+    /// to run in every operation.
     pub(super) fn counters(&self) -> impl Iterator<Item = (AccountKey, u64, &Counter)> {
         let accounts = self.accounts.sorted();
         accounts.flat_map(|(key, account)| {
@@ -249,7 +261,8 @@ impl Table {
     }
 }
 
-/// Time between two checks of an account. The schedule is a FIFO queue, so no check is later than the longest.
+/// The time between two checks of whether an account with this period is still in use. The schedule is a FIFO queue, in
+/// which a late entry delays those behind it, so the time has an upper bound.
 fn check_every(per: Micros) -> Micros {
     per.clamp(TTL_MIN, TENANT_MEMORY)
 }

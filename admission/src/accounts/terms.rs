@@ -1,4 +1,5 @@
-//! The cap that applies to one account: the policy's exceptions and tiers, and the terms that operators set by tenant.
+//! Finds the cap of one account, from the policy's exceptions and tiers and from the terms that operators set for
+//! single tenants.
 
 use super::{Accounts, Caller};
 use crate::collections::digest_map::{Epoch, Record};
@@ -10,7 +11,7 @@ use crate::{
     TierName, UpdateTenant,
 };
 
-/// The terms of one tenant. They are never empty.
+/// The tier and the caps that an operator has set for one tenant. The record is removed when it has neither.
 #[derive(Debug)]
 pub(super) struct TenantTerms {
     tenant: TenantName,
@@ -32,7 +33,9 @@ impl Record for TenantTerms {
 }
 
 impl Accounts {
-    /// The cap of the caller's account in a limit. The most specific setting wins.
+    /// The cap that a limit has for this caller's account. The most specific setting wins: a cap for the label value,
+    /// then one for the tenant, then the cap of the tenant's tier, then the limit's own. A tenant's terms go before the
+    /// policy's exception for that tenant.
     pub(super) fn cap(&self, limit: &ScopedLimit, caller: Caller<'_>) -> u64 {
         let has_exceptions =
             !limit.caps.is_empty() || !limit.tier_caps.is_empty() || self.terms.len() > 0;
@@ -56,7 +59,8 @@ impl Accounts {
         exception.or_else(of_tier).copied().unwrap_or(limit.cap)
     }
 
-    /// The tier in the caller's terms while the policy has it, or else the one that lists its tenant.
+    /// The tier of the caller's tenant. That is the tier in the tenant's terms if the policy still defines it, and
+    /// otherwise the tier that lists the tenant in the policy.
     pub(super) fn tier<'a>(&'a self, caller: Caller<'a>) -> Option<&'a TierName> {
         let tiers = &caller.policy.tiers;
         let own = self
@@ -72,7 +76,8 @@ impl Accounts {
             .or_else(|| listing().map(|(tier, _)| tier))
     }
 
-    /// Applies an operator's update under the policy in force.
+    /// Applies an operator's update of one tenant: sets its tier and caps, and resets the use that the update names.
+    /// Returns the tenant's new terms, or why the update is refused.
     pub(crate) fn update_tenant(
         &mut self,
         now: Time,
@@ -126,7 +131,8 @@ fn per_tenant<'a>(policy: &'a Policy, name: &LimitName) -> Option<&'a ScopedLimi
         .find(|limit| limit.name == *name && limit.each.is_some())
 }
 
-/// Why an update cannot be applied, if it cannot. An exception can be removed even if its limit is gone.
+/// The reason to refuse an operator's update of a tenant, or `None` if it is valid. Removing a tenant's cap is valid
+/// even if the limit has left the policy.
 fn refusal(policy: &Policy, update: &UpdateTenant) -> Option<TenantOutcome> {
     let tier = update
         .tier
@@ -172,7 +178,8 @@ fn updated(mut terms: Terms, policy: &Policy, update: &UpdateTenant) -> Terms {
             None => terms.caps.remove(name),
         };
     }
-    // Exceptions outlast their limit, in case its policy is rolled back, but not without bound.
+    // A tenant's cap is kept when its limit leaves the policy, in case the policy is rolled back. Such caps are dropped
+    // only when the tenant has too many.
     if terms.caps.len() > crate::limits::SCOPED_LIMITS_MAX {
         terms
             .caps

@@ -1,4 +1,4 @@
-//! What operators and tenants see of the accounts.
+//! Builds the read-only views of the accounts that operators and tenants get.
 
 use super::counter::Counter;
 use super::scope::shared_account;
@@ -10,7 +10,8 @@ use crate::types::units::at;
 use crate::{AccountsView, LimitAhead, LimitLeft, Policy, PriorityName, Quota, ScopedUse};
 
 impl Accounts {
-    /// All but what the ledger and the gate know.
+    /// The operator's view of the scoped limits and their use. The fields that come from the ledger or from the rest of
+    /// the target are left at their defaults, for the caller to fill in.
     pub(crate) fn view(&self, now: Time, policy: &Policy) -> AccountsView {
         let limits = self
             .setup
@@ -38,7 +39,8 @@ impl Accounts {
         }
     }
 
-    /// What a tenant has left of the scoped limits.
+    /// A tenant's quota: its tier, its terms, and what it has used and has left of each scoped limit that may count its
+    /// calls.
     pub(crate) fn quota(
         &self,
         now: Time,
@@ -108,7 +110,8 @@ impl Accounts {
         }
     }
 
-    /// The effect of each limit of a route on its own.
+    /// Explains a call's wait: for each limit on its route, the use, the units ahead, and how long that limit alone
+    /// would delay the call.
     pub(crate) fn explain(
         &self,
         now: Time,

@@ -1,4 +1,4 @@
-//! When a call fits into an account, behind those ahead of it in the account's queue.
+//! Computes when a call fits into an account, behind the calls ahead of it in the account's queue.
 
 use super::counter::{Counter, Need};
 use super::limit::Tracked;
@@ -19,47 +19,52 @@ use crate::{
 };
 use std::cmp::Reverse;
 
-/// What a call waits for at one stop of its route.
+/// How long a call has to wait for one account on its route.
 #[derive(Clone, Copy)]
 pub(crate) struct AccountWait {
     pub(crate) stop: Stop,
-    /// Behind all calls ahead.
+    /// The delay if every call ahead in the queue is served first.
     pub(crate) longest: Delay,
-    /// Behind only those that are eligible, or whose callers are active.
+    /// The delay if blocked calls whose callers sleep are overtaken, so that only eligible calls and active callers
+    /// count as ahead.
     pub(crate) shortest: Delay,
-    /// Number of calls ahead.
+    /// The number of calls ahead, sleeping ones included.
     pub(crate) ahead: u64,
 }
 
-/// The first possible start in one account.
+/// How long one account delays a call, and which limit causes that.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Delay {
-    /// The time until then.
+    /// The time from now until the call can start.
     pub(crate) time: Micros,
-    /// The time until it can be granted. For a meter, that is a horizon earlier.
+    /// The time from now until the call can be granted. It is a horizon less than `time` for a limit with a meter,
+    /// which can grant starts in the future.
     pub(crate) until_grant: Micros,
-    /// Position in the policy of the limit that keeps it from being granted longest, if any does.
+    /// The index in the policy of the scoped limit that delays the grant longest; `None` if no such limit delays it.
     pub(crate) limit: Option<usize>,
-    /// The tightest `queue_max` among all such limits.
+    /// The smallest `queue_max` among the limits that delay the grant.
     pub(crate) queue_max: Option<QueueMax>,
-    /// True if the first of these limits counts slots. The time is then a guess.
+    /// True if the limit that delays the grant longest counts slots. The times are then estimates, because nobody knows
+    /// when running calls will end.
     pub(crate) is_for_slots: bool,
-    /// In a provider account, what delays it most.
+    /// For a provider account, the hold or the limit that delays the call longest.
     pub(crate) obstacle: Option<Obstacle>,
 }
 
-/// The `queue_max` of a limit that holds a call. The least is the smallest, and then that of the longest wait.
+/// The `queue_max` of a limit that delays a call. Values are ordered so that the minimum is the smallest bound, and
+/// among equal bounds that of the limit with the longest wait.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct QueueMax {
     pub(crate) calls: u32,
     wait: Reverse<Micros>,
-    /// Position of the limit in the policy.
+    /// The index of the limit in the policy's `scoped_limits`.
     pub(crate) limit: usize,
 }
 
 impl AccountWait {
-    /// True if the call may go on. It passes sleepers ahead unless they can be trusted to come for their starts, which
-    /// they cannot where the time of a start is a guess.
+    /// True if the account has room for the call now, so that it may go on to its next stop. The call leaves room for
+    /// sleeping callers ahead only if it `trusts_sleepers` to come back in time. It never does so for slots, where
+    /// sleepers were told only an estimate of their start.
     pub(crate) fn passes(&self, trusts_sleepers: bool) -> bool {
         self.until_passing(trusts_sleepers).until_grant == 0
     }
@@ -74,7 +79,8 @@ impl AccountWait {
 }
 
 impl Accounts {
-    /// The limits of a stop, each with its position in the policy.
+    /// The scoped limits that count in the account of a stop, each as its index in the policy, its state and its
+    /// settings.
     pub(super) fn limits_at<'a>(
         &'a self,
         policy: &'a Policy,
@@ -94,7 +100,7 @@ impl Accounts {
         })
     }
 
-    /// Those of them that hold calls.
+    /// Like [`Accounts::limits_at`], but only the limits that are enforced, and so can make a call wait.
     pub(super) fn enforced<'a>(
         &'a self,
         policy: &'a Policy,
@@ -116,7 +122,8 @@ impl Accounts {
         limits.map(|(_, tracked, limit)| (tracked, limit))
     }
 
-    /// Raises the lower bounds to the upper ones where a limit of the route counts reservations.
+    /// Raises a call's lower cost bound to its upper bound in each dimension in which a limit on its route counts what
+    /// calls reserve and not what they use.
     pub(crate) fn reserve(&self, policy: &Policy, route: &AccountRoute, bounds: &mut Bounds) {
         self.ask_provider(route, |account| account.reserve(bounds));
         for (tracked, limit) in self.enforced_on(policy, route) {
@@ -128,7 +135,7 @@ impl Accounts {
         }
     }
 
-    /// The largest cost in a dimension that all accounts of a route can admit.
+    /// The largest cost, in the dimension with this `index`, that every account on a route can ever admit.
     pub(crate) fn largest_fitting(
         &self,
         caller: Caller<'_>,
@@ -144,7 +151,8 @@ impl Accounts {
             .fold(UNITS_MAX, u64::min)
     }
 
-    /// The rejection of a call that can never start, or for whose accounts there is no memory.
+    /// Returns a rejection if a call costs more than an account on its route can ever admit, or if it needs a new
+    /// account and the target has reached its bound on accounts. Otherwise `None`.
     pub(crate) fn never_fits(
         &self,
         caller: Caller<'_>,
@@ -156,7 +164,7 @@ impl Accounts {
             .enforced_on(caller.policy, route)
             .find_map(|(tracked, limit)| {
                 let cap = tracked.largest_fitting(self.cap(limit, caller));
-                // A cap of 0 stops every call that may have a cost.
+                // Under a cap of 0, compare the upper bound, so that every call that might cost anything is rejected.
                 let cost = at(
                     if cap == 0 {
                         &bounds.upper
@@ -191,7 +199,8 @@ impl Accounts {
             .or_else(of_provider)
     }
 
-    /// The wait of a call at the place that its `positions` have at a stop, or that it would get.
+    /// Computes how long a call waits for the account of a stop. It uses the call's place there if `positions` has one,
+    /// and otherwise the place that a new call would get.
     pub(crate) fn wait(
         &self,
         now: Time,
@@ -210,7 +219,8 @@ impl Accounts {
         {
             let active = self.ahead(waiter, stop, positions, Among::Active);
             let delay = self.delay(now, waiter.caller, stop, waiter.charge, &active);
-            // Without its sleepers, another priority may put later calls first.
+            // Leaving out sleepers does not always shorten the wait: without them, another priority may put later calls
+            // first.
             if delay.until_grant < longest.until_grant {
                 shortest = delay;
             }
@@ -223,7 +233,8 @@ impl Accounts {
         }
     }
 
-    /// Sums over the calls ahead in a stop's queue, and the one of another queue for which it leaves room.
+    /// Sums the costs and the number of the calls that go before this call at a stop. These are the calls ahead in its
+    /// own queue, and the head of another queue of the same account if that has precedence.
     pub(super) fn ahead(
         &self,
         waiter: &Waiter<'_>,
@@ -290,7 +301,8 @@ impl Accounts {
         delay
     }
 
-    /// The first time from `now` on at which one limit has room for a charge behind the calls `ahead`.
+    /// The earliest time, from `now` on, at which one limit has room in an account for a charge and the calls `ahead`
+    /// of it.
     pub(super) fn earliest(
         &self,
         now: Time,
@@ -302,14 +314,15 @@ impl Accounts {
     ) -> Time {
         let open = now.max(tracked.held_until);
         if let Some(shared) = &tracked.meter {
-            // It may have replaced a counter that a restore has closed.
+            // A meter can have `spent_until` too, if it has replaced a limit that a restore had marked as used up.
             let is_closed = tracked.spent_until > open && at(&charge.units, tracked.index) > 0;
             return shared
                 .earliest(now, caller.policy, charge, &ahead.units)
                 .max(if is_closed { tracked.spent_until } else { open });
         }
         let cap = self.cap(limit, caller);
-        // A ticket that has outgrown a lowered cap has to get to the front, where its caller is woken and rejected.
+        // Clamp the cost of a waiting call that exceeds a lowered cap. The call has to reach the front of the queue,
+        // where its caller is woken and gets the rejection.
         let cost = at(&charge.units, tracked.index).min(tracked.largest_fitting(cap));
         if cost == 0 {
             return open;
@@ -329,8 +342,8 @@ impl Accounts {
             .max(tracked.spent_until)
     }
 
-    /// The first start in the account of a wait, with nobody ahead. If the call passes there, only a shared meter can put
-    /// that in the future, by a horizon at most.
+    /// The earliest start of a call in the account that `wait` is about, ignoring the calls ahead. For a call that
+    /// passes the account, that is `now` unless a shared meter puts it up to a horizon later.
     pub(crate) fn start(
         &self,
         now: Time,
@@ -347,7 +360,8 @@ impl Accounts {
         }
     }
 
-    /// The time until the account of a wait has room with nobody ahead, even if no running call is refunded.
+    /// The time until the account that `wait` is about has room for a charge, ignoring the calls ahead, and assuming
+    /// that no running call gets a refund.
     pub(crate) fn room_in(
         &self,
         now: Time,
@@ -372,7 +386,8 @@ impl Accounts {
             .since(now)
     }
 
-    /// How long the account of a stop takes to free a call's cost at an even pace.
+    /// The call's dominant share at a stop, in microseconds: how long the limits take to allow the certain part of its
+    /// cost at an even rate.
     pub(crate) fn time_to_free(&self, waiter: &Waiter<'_>, stop: Stop) -> Micros {
         let share = self.share(
             waiter.caller,
@@ -384,7 +399,9 @@ impl Accounts {
         share.as_nanos().unsigned_abs() / 1_000
     }
 
-    /// Whom the limit at this position counts together, if we enforce it and its waits are known.
+    /// Describes, for a deferral, the limit with index `position` in the policy: which calls it counts together, and
+    /// that it has room after `room_in`. `None` if the provider enforces the limit, or if it counts slots, whose waits
+    /// are unknown.
     pub(crate) fn own_limit(policy: &Policy, position: usize, room_in: Micros) -> Option<Extent> {
         let limit = policy.scoped_limits.get(position)?;
         let only = limit.selector().map(|(label, _)| label.clone());
@@ -396,7 +413,8 @@ impl Accounts {
         })
     }
 
-    /// Counts an ask that the limit at this position has deferred or rejected.
+    /// Adds one to the statistic of asks that were deferred or rejected by the limit with index `position` in the
+    /// policy.
     pub(crate) fn count_held(&mut self, position: usize) {
         if let Some(tracked) = self.setup.limits.get_mut(position) {
             tracked.counts.held = tracked.counts.held.saturating_add(1);
@@ -405,7 +423,7 @@ impl Accounts {
 }
 
 impl Tracked {
-    /// How far ahead it grants starts.
+    /// How far in the future the limit can grant a start: the policy's horizon if it has a meter, and otherwise 0.
     pub(super) fn reach(&self, policy: &Policy) -> Micros {
         if self.meter.is_some() {
             policy.horizon

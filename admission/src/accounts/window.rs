@@ -1,11 +1,11 @@
-//! When a fixed window resets.
+//! Works out when a fixed window resets.
 //!
-//! The rules know only cluster time. The leader tells them from time to time which wall time that is, and where the
-//! coming days and months begin ([`Calendar`]). In between, the wall clock is taken to run like cluster time.
+//! The rules know only cluster time. From time to time the leader tells them the current wall time, and when the coming
+//! days and months begin ([`Calendar`]). In between, the wall clock is assumed to run like cluster time.
 //!
-//! A wall clock can be wrong, so it is trusted only so far. If it goes back, the end of the window moves and the use
-//! stays. If it jumps forward, two resets still lie half a period of cluster time apart. The clock may have been
-//! right, so what starts while a reset is overdue counts in the next window too.
+//! A wall clock can be wrong, so it is not trusted fully. If it goes back, the end of the window moves and the use
+//! stays. If it jumps forward, two resets still lie at least half a period of cluster time apart. But the clock may
+//! have been right, so a call that starts while a reset is overdue counts in the next window too.
 
 use crate::encoding::codec::canonical;
 use crate::limits::CALENDAR_ENDS;
@@ -13,35 +13,36 @@ use crate::planted::Bug;
 use crate::types::time::Time;
 use crate::{Calendar, CalendarPeriod, Micros, WallTime};
 
-/// The lengths that a window goes by.
+/// The settings of a fixed-window limit that determine when it resets.
 #[derive(Clone, Copy)]
 pub(super) struct Rhythm<'a> {
-    /// The period, or the usual length of a day or a month.
+    /// The length of a window. For a calendar window it is the usual length of a day or a month.
     pub(super) per: Micros,
-    /// `None` if windows are multiples of `per` since the Unix epoch.
+    /// The calendar unit and time zone of the windows. `None` if they end at multiples of `per` since the Unix epoch.
     pub(super) calendar: Option<&'a CalendarPeriod>,
-    /// How long after a boundary the reset comes: a provider's clock may be behind ours.
+    /// How long after the wall-clock boundary the window resets. The delay allows for a provider's clock that is behind
+    /// ours.
     pub(super) delay: Micros,
 }
 
-/// The current window of one limit, which is the same for all its accounts.
+/// The current fixed window of one limit. All accounts of the limit reset together.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Window {
-    /// Rises with each reset.
+    /// The window's sequence number, which rises by one with each reset.
     pub(super) number: u64,
-    /// The boundary at which it ends; `None` while that is unknown.
+    /// The wall time at which the window ends; `None` until a calendar has made that known.
     boundary: Option<WallTime>,
-    /// When it began; `None` for the first.
+    /// The cluster time of the reset that began this window; `None` for the limit's first window.
     began: Option<Time>,
     clock: Clock,
 }
 
-/// What the last calendar said.
+/// The leader's last [`Calendar`]: the wall time `wall` that corresponds to the cluster time `at`.
 #[derive(Clone, Copy, Debug, Default)]
 struct Clock {
     at: Time,
     wall: WallTime,
-    /// Of days or months; zeros if it had none.
+    /// The wall times at which the coming days or months end. All are zero if the calendar had none for this limit.
     ends: [WallTime; CALENDAR_ENDS],
 }
 
@@ -70,34 +71,37 @@ impl Clock {
 }
 
 impl Window {
-    /// When it ends by the wall clock; `None` while that is unknown.
+    /// The cluster time at which the wall clock says that the window should reset; `None` while its boundary is
+    /// unknown.
     pub(super) fn due(&self, rhythm: Rhythm<'_>) -> Option<Time> {
         let wall = self.boundary?.saturating_add(rhythm.delay);
         Some(self.clock.at.after(wall.saturating_sub(self.clock.wall)))
     }
 
-    /// When it resets, which is when it is due or later.
+    /// The cluster time at which the window really resets: when it is [due](Window::due), but at least half a period
+    /// after it began. `None` while its boundary is unknown.
     pub(super) fn end(&self, rhythm: Rhythm<'_>) -> Option<Time> {
         let soonest = self.began.map(|began| began.after(rhythm.per / 2));
         Some(self.due(rhythm)?.max(soonest.unwrap_or(Time::ZERO)))
     }
 
-    /// True if a call that started then belongs to it.
+    /// True if a call that started at `start` counts in this window: it started after the last reset, or so shortly
+    /// before it that the provider's clock may put it after.
     pub(super) fn has_begun_by(&self, start: Time, rhythm: Rhythm<'_>) -> bool {
         self.began
             .is_none_or(|began| start.after(rhythm.delay.saturating_mul(2)) >= began)
     }
 
-    /// The window that `now` is in.
+    /// Returns the window that contains `now`, after all resets that have happened by then.
     pub(super) fn at(mut self, now: Time, rhythm: Rhythm<'_>) -> Window {
         while let Some(end) = self.end(rhythm).filter(|end| *end <= now) {
             let wall_at = |at| self.clock.wall_at(at).saturating_sub(rhythm.delay);
-            // Starts before a late reset count only in the window after it, but a provider may see them beyond its next
-            // boundary. One that is so near gets no reset of its own.
+            // Calls that start before a late reset are carried into one further window only, but the provider may see
+            // them after its next boundary. So if that boundary is very near, skip it: it gets no reset of its own.
             let is_late = self.due(rhythm) < Some(end);
             let near = rhythm.delay.saturating_mul(if is_late { 3 } else { 0 });
             let passed = self.boundary.unwrap_or(0).max(wall_at(end.after(near)));
-            // Plain windows may be short and many. All but the last two that have passed are skipped.
+            // Windows without a calendar may be short, and very many may have passed. Skip all but the last two.
             let skipped = match rhythm.calendar {
                 Some(_) => 0,
                 None => wall_at(now).saturating_sub(rhythm.per),
@@ -109,7 +113,8 @@ impl Window {
         self
     }
 
-    /// Follows a calendar that was proposed `at` that time, which is `now` or earlier.
+    /// Sets the window's clock from a `calendar` that the leader proposed at the cluster time `at`, which is `now` or
+    /// earlier.
     pub(super) fn set_clock(
         &mut self,
         now: Time,
@@ -125,8 +130,8 @@ impl Window {
         };
         let next = self.clock.boundary_after(self.clock.wall_at(now), rhythm);
         let second = next.and_then(|next| self.clock.boundary_after(next, rhythm));
-        // A clock that steps back over a boundary must not reset there again, so the end stays. One that lies even
-        // further ahead comes from a clock that was far off.
+        // Keep the known boundary, so that a clock that steps back over an earlier one does not reset there again. But
+        // drop a boundary that lies beyond the next two: it came from a clock that was far ahead.
         let is_plausible = |boundary: &WallTime| second.is_none_or(|second| *boundary <= second);
         self.boundary = self.boundary.filter(is_plausible).or(next);
         if Bug::ResetOnEveryCalendar.is_planted() {

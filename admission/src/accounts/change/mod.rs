@@ -1,9 +1,11 @@
-//! Puts the scoped limits of a new policy in force, so that none of them is a fresh cap.
+//! Puts the scoped limits of a new policy in force, and carries the use of the old ones over, so that a policy change
+//! gives nobody a fresh cap.
 //!
-//! A scope keeps its accounts if the new policy has the same one, or one that overlaps it. Within a scope, a limit goes
-//! on with the use of an old one that counted the same dimension in the same way, whatever its name and its caps. Names
-//! only decide among several such limits. If it replaces one of another kind or period, what that counted at the change
-//! counts as started then. `successors.rs` does the same between scopes with `each`.
+//! A scope keeps its accounts if the new policy has the same scope, or one that overlaps it. Within a scope, a limit
+//! continues with the use of an old one that counted the same dimension in the same way, whatever its name and its
+//! caps. Names only decide among several such limits. If a limit replaces one of another kind or period, the old
+//! limit's use at the time of the change counts as if it had started then. `successors.rs` does the same between scopes
+//! with `each`.
 
 mod successors;
 
@@ -23,22 +25,25 @@ use crate::{
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// What the limits of the whole target and the scoped ones allow together; see the methods of [`MeterSet`].
+/// The reply windows that all limits of a policy allow together: those of the whole target, the scoped ones and the
+/// provider's. A reply window is how late after its start a call may be sent. [`MeterSet`] computes the values.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReplyWindows {
+    /// The reply window of callers that ask for none.
     pub(crate) usual: Micros,
+    /// The longest reply window that a caller can get.
     pub(crate) longest: Micros,
-    /// The shortest period that a provider enforces.
+    /// The shortest period of any limit that a provider enforces; `None` if there is no such limit.
     pub(crate) shortest_period: Option<Micros>,
 }
 
 impl ReplyWindows {
-    /// `None` without scoped limits and a provider.
+    /// Computes the reply windows of a policy. `None` if it has neither scoped limits nor a provider.
     pub(super) fn of(policy: &Policy) -> Option<ReplyWindows> {
         if policy.scoped_limits.is_empty() && policy.provider.is_none() {
             return None;
         }
-        // Responses may add limits with other periods. Those adopt the window that is found here.
+        // Responses may later add limits with other periods. Those limits use the reply window that is computed here.
         let usual = policy.provider.as_ref().map(|_| PROVIDER_USUAL_PERIOD);
         let followed = policy.provider_limits.iter().map(|it| it.per).chain(usual);
         let followed = followed.filter_map(|per| {
@@ -65,7 +70,7 @@ impl ReplyWindows {
     }
 }
 
-/// All that meters read of a policy, with other limits.
+/// A policy for setting up meters: it has these `limits`, and the reply window and the send spread of `policy`.
 fn with_limits(policy: &Policy, limits: Vec<Limit>) -> Policy {
     Policy {
         limits,
@@ -75,10 +80,12 @@ fn with_limits(policy: &Policy, limits: Vec<Limit>) -> Policy {
     }
 }
 
-/// The limits before a change that no new one has continued, each with the time at which it was retired, if it was.
+/// The limits from before a policy change that no new limit has continued yet. The time is `None` for a limit that was
+/// in force, and for a retired one it is when its use expires.
 type Unclaimed = Vec<(Option<Time>, Tracked)>;
 
-/// What the nearest limit of a shared scope says about a new one that overlaps it.
+/// The use that a new shared limit inherits from one old scope that overlaps its own. It comes from that scope's limit
+/// in the same dimension with the nearest period.
 struct Overlap {
     scope: u64,
     used: u64,
@@ -90,9 +97,10 @@ impl Accounts {
         self.reply_windows
     }
 
-    /// Follows a new `policy` instead of the `former` one, and drops all queues. The `dimensions` are already those of the
-    /// new one, and `traffic` is the target's. Linear in the accounts if a limit with `each` changes its kind, its
-    /// period or its scope.
+    /// Replaces the scoped limits of the `former` policy by those of `policy`, carries their use over, and drops all
+    /// account queues. `dimensions` must already be those of the new policy, and `traffic` is the whole target's.
+    ///
+    /// It takes time linear in the number of accounts if a limit with `each` changes its kind, its period or its scope.
     pub(crate) fn put(
         &mut self,
         now: Time,
@@ -124,7 +132,8 @@ impl Accounts {
         let limits = policy.scoped_limits.iter().zip(&scopes);
         for (((limit, scope), found), overlapping) in limits.zip(continued).zip(overlapping) {
             let is_new = found.is_none();
-            // One that returns has not counted what came in between.
+            // A retired limit that comes back has missed the calls since its removal, so it inherits use like a new
+            // one.
             let was_in_force = matches!(found, Some((None, _)));
             let new = || Tracked::new(self.setup.new_id(), *scope, limit);
             let mut tracked = found.map_or_else(new, |(_, tracked)| tracked);
@@ -136,7 +145,7 @@ impl Accounts {
             let replaced: Vec<_> = replaced.map(|(_, old)| old).collect();
             let overlapping = || overlapping.iter().filter(|it| it.scope != *scope);
             let others = overlapping().map(|it| it.used).reduce(u64::saturating_add);
-            // Only a limit of whose calls nothing is known assumes its `initial_use`.
+            // A limit assumes its `initial_use` only if no earlier limit tells what its calls have used.
             let is_unknown = is_new && replaced.is_empty() && others.is_none();
             let meter = with_limits(policy, vec![limit.as_limit()]);
             let lost = tracked.put_meter(now, &meter, dimensions, is_unknown.then_some(traffic));
@@ -156,7 +165,8 @@ impl Accounts {
         self.queues.clear(policy, dimensions.width());
     }
 
-    /// For each shared limit whose scope is new, what the scopes that overlap it have used in its dimension.
+    /// For each scoped limit of a new policy, what the old scopes that overlap its scope have used in its dimension.
+    /// The list is empty if the scope is already in force, if the limit has an `each`, or if it counts slots.
     fn used_by_overlapping(&self, now: Time, policy: &Policy) -> Vec<Vec<Overlap>> {
         let Setup { scopes, limits, .. } = &self.setup;
         let used = |limit: &ScopedLimit| {
@@ -186,7 +196,9 @@ impl Accounts {
         policy.scoped_limits.iter().map(used).collect()
     }
 
-    /// Counts as started now what the `replaced` limits count beyond its own use, and in a shared account what `others` do too.
+    /// Carries use over to a limit from the one among the `replaced` limits that has the nearest period. In each
+    /// account, what the old limit counts beyond the new one is charged as if it had started now. A shared account is
+    /// also charged `others`, the units that it inherits from elsewhere.
     fn inherit(
         &mut self,
         now: Time,
@@ -222,20 +234,22 @@ impl Accounts {
         });
     }
 
-    /// Closes a limit whose predecessor a restore has closed `until` then, but for no more than a period of its own.
+    /// Keeps a limit marked as used up if a restore has marked its predecessor so `until` that time. The mark lasts at
+    /// most one of the limit's own periods beyond the latest start of any grant so far.
     fn keep_closed(&self, now: Time, tracked: &mut Tracked, until: Time) {
         let at_most = self.latest_start(now).after(tracked.shape.longest_period());
         tracked.spent_until = tracked.spent_until.max(until.min(at_most));
     }
 
-    /// No call that has been granted by now starts later.
+    /// The latest time at which a call that has been granted by `now` can be sent: after the longest horizon and reply
+    /// window.
     fn latest_start(&self, now: Time) -> Time {
         now.after(HORIZON_MAX)
             .after(self.reply_windows.map_or(WINDOW_KNOB_MAX, |it| it.longest))
     }
 
-    /// What the shared limit at this position hands over to a limit of the whole target: at least its cap while a restore
-    /// has closed it.
+    /// The use that the shared limit with index `position` in the policy hands over to a limit of the whole target that
+    /// replaces it. It is at least the cap while a restore has marked the limit as used up.
     pub(crate) fn handed_over(&self, now: Time, policy: &Policy, position: usize) -> Option<u64> {
         let is_closed = self.setup.limits.get(position)?.spent_until > now;
         let cap = policy.scoped_limits.get(position)?.cap;
@@ -243,13 +257,14 @@ impl Accounts {
         Some(if is_closed { used.max(cap) } else { used })
     }
 
-    /// What counts in the shared limit at this position of the policy.
+    /// The units that count now in the shared limit with index `position` in the policy.
     fn shared_use(&self, now: Time, position: usize) -> Option<u64> {
         let tracked = self.setup.limits.get(position)?;
         Some(tracked.used(now, self.table.get(shared_account(tracked.scope))))
     }
 
-    /// Counts as started now what that limit lacks of this use.
+    /// Raises the use of the shared limit with index `position` in the policy to at least `used`. The missing units
+    /// count as if they had started now.
     pub(crate) fn top_up(&mut self, now: Time, policy: &Policy, position: usize, used: u64) {
         let lacking = used.saturating_sub(self.shared_use(now, position).unwrap_or(0));
         if let Some((tracked, limit)) = self
@@ -264,22 +279,26 @@ impl Accounts {
         }
     }
 
-    /// Retires all limits, and drops all queues. The terms of tenants stay as long as the target is remembered.
+    /// Retires all scoped limits and drops all account queues, because the target is deleted. The terms of tenants stay
+    /// as long as the target is remembered.
     pub(crate) fn delete(&mut self, now: Time, dimensions: &Dimensions, traffic: &Traffic) {
         if let Some(secret) = self.setup.secret {
-            // No limit goes on, so the former names do not matter.
+            // The former policy can be empty here. Its names only match old limits to new ones, and there are no new
+            // ones.
             let none = Policy::default();
             self.put(now, secret, (&none, &none), dimensions, traffic);
         }
     }
 
-    /// Forgets accounts without use. True if no more are due.
+    /// Checks a bounded number of accounts that are due, and removes those without use. Returns true if no more are
+    /// due.
     pub(crate) fn sweep(&mut self, now: Time) -> bool {
         (0..SWEEP_PER_OPERATION_MAX).any(|_| !self.table.sweep_next(now, &self.setup))
     }
 
-    /// See [`State::assume_spent`](crate::State::assume_spent). The lost cluster may have used accounts that this copy
-    /// does not know, so a limit with counters closes all of them.
+    /// After a restore from a backup, treats every limit with a period of at most `per_max` as used up, as
+    /// [`State::assume_spent`](crate::State::assume_spent) describes. The lost cluster may have used accounts that the
+    /// backup does not have, so a limit with counters is marked as used up for all accounts at once.
     pub(crate) fn assume_spent(&mut self, now: Time, per_max: Micros) {
         self.providers.assume_spent(now, per_max);
         let latest = self.latest_start(now);
@@ -299,7 +318,7 @@ impl Accounts {
     }
 }
 
-/// Fixed windows.
+/// Methods that keep fixed windows in step with the wall clock.
 impl Accounts {
     fn fixed(&self) -> impl Iterator<Item = &Tracked> {
         self.setup
@@ -308,17 +327,18 @@ impl Accounts {
             .filter(|it| it.shape.kind == ScopedKind::Fixed)
     }
 
-    /// For each fixed window, the period that it needs in a calendar, if any.
+    /// For each fixed-window limit, the calendar unit and time zone whose boundaries the leader must tell it. The item
+    /// is `None` for a window with a plain period, which needs only the wall time.
     pub(crate) fn calendar_periods(&self) -> impl Iterator<Item = Option<&CalendarPeriod>> {
         self.fixed().map(|it| it.shape.calendar.as_ref())
     }
 
-    /// True if a fixed window does not know when it ends.
+    /// True if some fixed window does not know when it ends, and so needs a calendar from the leader.
     pub(crate) fn lacks_calendar(&self, now: Time) -> bool {
         self.fixed().any(|it| it.gauge(now, 0).end.is_none())
     }
 
-    /// Tells all fixed windows the calendar that was proposed `at` that time.
+    /// Sets the clock of every fixed window from a `calendar` that the leader proposed at the cluster time `at`.
     pub(crate) fn set_calendar(&mut self, now: Time, at: Time, calendar: &Calendar) {
         for tracked in self
             .setup
@@ -329,7 +349,8 @@ impl Accounts {
             let mut window = tracked.window;
             window.set_clock(now, (at, calendar), tracked.rhythm());
             tracked.window = window;
-            // Use that a restore has lost belongs to this window at the latest, unless its reset is overdue.
+            // Use that a restore has lost lies in this window or an earlier one, so the limit can open at the next
+            // reset. That does not hold if the reset is overdue.
             let gauge = tracked.gauge(now, 0);
             if let Some((end, _)) = gauge.end.zip(gauge.due).filter(|(_, due)| *due > now) {
                 tracked.spent_until = tracked.spent_until.min(end);
@@ -340,19 +361,19 @@ impl Accounts {
     }
 }
 
-/// Why a new limit may continue an old one of its scope.
+/// The reasons for which a limit of a new policy may continue an old limit of the same scope, strongest first.
 #[derive(Clone, Copy)]
 enum Claim {
-    /// It has the same name, and counts in the same way.
+    /// The new limit has the same name as the old one, and counts in the same way.
     Unchanged,
-    /// It counts in the same way.
+    /// The new limit counts in the same way as the old one, whatever its name.
     Renamed,
-    /// Both are meters of one dimension, and the old one converts itself.
+    /// Both limits count the same dimension in a shared meter, which converts its use to the new kind or period.
     Converted,
 }
 
-/// Takes for each limit of a policy, whose `scopes` are given, the old one that it continues. `ids` are those of the
-/// limits in force, by their names.
+/// For each scoped limit of a new policy, removes from `old` and returns the limit that it continues, if any. `scopes`
+/// has the id of each new limit's scope, and `ids` has the ids of the limits in force by their names.
 fn claim_all(
     old: &mut Unclaimed,
     ids: &BTreeMap<&LimitName, u64>,
@@ -360,7 +381,7 @@ fn claim_all(
     scopes: &[u64],
 ) -> Vec<Option<(Option<Time>, Tracked)>> {
     let mut continued: Vec<Option<(Option<Time>, Tracked)>> = scopes.iter().map(|_| None).collect();
-    // The best claims come first, so that no limit loses its use to a neighbour.
+    // Match all limits by the strongest reason first, so that a weaker match cannot take another limit's use away.
     for claim in [Claim::Unchanged, Claim::Renamed, Claim::Converted] {
         let limits = policy.scoped_limits.iter().zip(scopes).zip(&mut continued);
         for ((limit, scope), found) in limits.filter(|(_, found)| found.is_none()) {
@@ -386,21 +407,26 @@ fn claim_all(
 }
 
 impl Shape {
-    /// A time that no period exceeds. An eighth more covers months of 31 days, and days on which the clocks go back.
+    /// An upper bound on the length of one period. A calendar period gets an eighth more than its usual length, which
+    /// covers months of 31 days, and days on which the clocks go back.
     fn longest_period(&self) -> Micros {
         let more = self.calendar.as_ref().map_or(0, |_| self.per / 8);
         self.per.saturating_add(more)
     }
 
-    /// True if the use of one says something about that of the other.
+    /// True if a limit of one shape can inherit use from a limit of the other: both count the same dimension, and
+    /// neither counts slots.
     fn is_related_to(&self, other: &Shape) -> bool {
         self.dimension == other.dimension && ![self.kind, other.kind].contains(&ScopedKind::Slots)
     }
 }
 
 impl Tracked {
-    /// Gives its meter, if it has one, the one limit of a policy. `traffic` stands in for its own. Returns the use
-    /// that a bucket could not hand over to a sliding window, for lack of a log.
+    /// Sets up this limit's meter, if it has one, from a `policy` that has only this limit. `traffic`, if given, is
+    /// used in place of the meter's own record of starts.
+    ///
+    /// Returns the units that were lost because a bucket became a sliding window: a bucket has no log of starts to hand
+    /// over.
     fn put_meter(
         &mut self,
         now: Time,
@@ -431,7 +457,8 @@ impl Setup {
         self.next_id
     }
 
-    /// Gives each limit of a policy its scope, and returns their ids in the policy's order.
+    /// Builds the scopes of a new policy. Each keeps the id of an equal old scope, or of an overlapping one that leaves
+    /// the policy, and so keeps its accounts. Returns the scope id of each limit, in the policy's order.
     fn put_scopes(&mut self, policy: &Policy) -> Vec<u64> {
         let mut old = std::mem::take(&mut self.scopes);
         let is_kept = |scope: &Scope| {
@@ -466,9 +493,11 @@ impl Setup {
         ids
     }
 
-    /// Keeps those of the old limits whose use expires last, and the scopes that any limit has.
+    /// Keeps the `old` limits that no new one continues as retired. If there are too many, those whose use expires last
+    /// stay. Then drops the scopes that have no limit left, in force or retired.
     fn retire(&mut self, now: Time, old: Unclaimed) {
-        // Twice the period covers margins, use that is carried over a reset, and months of 31 days.
+        // Keep a retired limit for twice its period, which covers margins, use that is carried over a reset, and months
+        // of 31 days.
         let until = |limit: &Tracked| {
             now.after(limit.shape.per.saturating_mul(2))
                 .after(WINDOW_KNOB_MAX)

@@ -1,8 +1,9 @@
-//! Carries the use of a limit with `each` over to the limits that count its calls under another `only`.
+//! Carries the use of a limit with `each` over to the new limits that count its calls under another `only`.
 //!
-//! A scope's accounts can go on in one new scope only, so a limit that is split, or joined with another, needs copies. An
-//! account does not know which of its use was for which value. So each successor counts all of it, and one with several
-//! predecessors counts as much as the fullest. A sum would double every tenant's use when a split is rolled back.
+//! A scope's accounts can continue in only one new scope, so a limit that is split, or joined with another, needs
+//! copies of them. An account does not record which part of its use was for which value of `only`. So each successor
+//! counts all of it, and a successor with several predecessors counts as much as the fullest of them. A sum would
+//! double every tenant's use when a split is rolled back.
 //!
 //! A limit that stays in the policy has no successors: a small cap for one model that is added beside a tenant's quota
 //! must not begin with the use of all models.
@@ -15,23 +16,25 @@ use crate::types::time::Time;
 use crate::{Policy, ScopedLimit};
 use std::collections::BTreeMap;
 
-/// A limit with `each` that leaves the policy, and has counted calls that a new one selects.
+/// A limit with `each` that a new policy removes, and that has counted some of the calls which a new limit selects.
 pub(super) struct Predecessor {
     limit: u64,
     scope: u64,
     spent_until: Time,
 }
 
-/// What the limits of a new policy take over from other scopes.
+/// The use that the limits of a new policy inherit from removed limits in other scopes.
 pub(super) struct Succession {
-    /// For each limit, in the policy's order.
+    /// The predecessors of each scoped limit of the new policy, in the policy's order.
     predecessors: Vec<Vec<Predecessor>>,
-    /// By the id of a predecessor: the owners of its accounts, each with its use.
+    /// For each predecessor's id, the units used in each of its accounts. An account is given by its owner: the digest
+    /// of its tenant or label value, without the scope.
     used: BTreeMap<u64, Vec<(AccountKey, u64)>>,
 }
 
 impl Accounts {
-    /// Before the scopes change: for each limit of a new policy, the one that it succeeds in each scope that overlaps its own.
+    /// For each scoped limit of a new policy, the removed limits whose use it inherits: at most one from each old scope
+    /// that overlaps its own. Call it before the scopes are changed.
     pub(super) fn predecessors(&self, policy: &Policy) -> Vec<Vec<Predecessor>> {
         let scopes = self.setup.scopes.iter().filter(|it| it.each.is_some());
         let in_force = scopes.flat_map(|scope| {
@@ -59,8 +62,9 @@ impl Accounts {
             .collect()
     }
 
-    /// Once the limits have their `scopes`, but before they change: reads the use that has to be copied. Sorts all
-    /// accounts if there is any.
+    /// Reads the use that has to be copied from the `predecessors`. Call it after the new limits have their `scopes`,
+    /// and before the limits themselves are replaced. If anything has to be copied, it sorts all accounts, which is
+    /// slow.
     pub(super) fn succession(
         &self,
         now: Time,
@@ -85,7 +89,8 @@ impl Accounts {
         Succession { predecessors, used }
     }
 
-    /// Counts as started now what the predecessors of the limit at this position count beyond its own use.
+    /// Raises the use in each account of a new limit to that of its predecessors. The missing units count as if they
+    /// had started now. `position` is the limit's index in the new policy.
     pub(super) fn succeed(
         &mut self,
         now: Time,
@@ -108,7 +113,8 @@ impl Accounts {
     }
 }
 
-/// Of the `leaving` limits that say something about a new one, the most similar of each scope.
+/// Chooses the predecessors of a new `limit` among the `leaving` ones. From each overlapping scope it takes the limit
+/// in the same dimension with the nearest period, and prefers one of the same kind.
 fn nearest_of_each_scope(leaving: &[(&Scope, &Tracked)], limit: &ScopedLimit) -> Vec<Predecessor> {
     let (new, shape) = (Scope::of(0, limit), Shape::of(limit));
     let mut related: Vec<&Tracked> = leaving

@@ -1,4 +1,4 @@
-//! Schedules the checks of the boundary between eligible and blocked calls, and drops queues that are empty.
+//! Schedules when each account queue is checked for calls that have become eligible or blocked, and drops empty queues.
 
 use super::{Head, QueueId, Queues};
 use crate::Policy;
@@ -6,11 +6,12 @@ use crate::accounts::scope::AccountKey;
 use crate::types::time::Time;
 use std::collections::BTreeMap;
 
-/// Queues of one account that are checked when its use changes, oldest first. The callers in others return by timer.
+/// The most queues of one account that are checked when its use changes, in the order of their heads' precedence.
+/// Callers in the account's other queues come back by their own timers.
 const SIBLINGS_CHECKED_MAX: usize = 8;
 
 impl Queues {
-    /// Has the queues of an account checked, because its use or its cap has changed.
+    /// Schedules an immediate check of an account's queues, because its use or its cap has changed.
     pub(in crate::accounts) fn account_changed(&mut self, now: Time, account: AccountKey) {
         let Some(siblings) = self.by_account.get(&account) else {
             return;
@@ -21,6 +22,7 @@ impl Queues {
         }
     }
 
+    /// Makes sure that a queue is checked at the time `at` or earlier.
     pub(super) fn check_by(&mut self, id: QueueId, at: Time) {
         if self
             .by_id
@@ -41,7 +43,8 @@ impl Queues {
         self.due.extend(at.map(|at| (at, id)));
     }
 
-    /// Ends the check of a queue in which no call has to move. The next is `at` that time. A queue without calls is dropped.
+    /// Ends a check that found no call to move in a queue. Records the queue's `head`, and schedules its next check for
+    /// `at`, if given. A queue without calls is dropped.
     pub(crate) fn checked(&mut self, now: Time, id: QueueId, at: Option<Time>, head: Option<Head>) {
         self.schedule(id, at);
         let Some(queue) = self.by_id.get_mut(id) else {
@@ -69,15 +72,16 @@ impl Queues {
         }
     }
 
-    /// Drops all queues, for a new policy.
+    /// Drops all account queues, because a new policy changes the routes. `width` is the number of dimensions in costs.
     pub(in crate::accounts) fn clear(&mut self, policy: &Policy, width: usize) {
-        // One by one, so that a checkpoint can copy them.
+        // Remove the queues one by one, so that a checkpoint in progress can still copy each of them.
         let ids: Vec<_> = self.by_id.sorted().map(|(id, _)| id).collect();
         ids.into_iter().for_each(|id| self.by_id.remove(id));
         self.restore(policy, width);
     }
 
-    /// Rebuilds the indexes, as if there were no tickets.
+    /// Rebuilds the indexes from the stored queues, without any tickets. [`Queues::restore_ticket`] then adds the
+    /// tickets.
     pub(in crate::accounts) fn restore(&mut self, policy: &Policy, width: usize) {
         let (by_id, shed) = (
             std::mem::take(&mut self.by_id),

@@ -1,7 +1,7 @@
-//! The account queues of a target, and the indexes by which the gate finds its next step among them.
+//! The account queues of a target, and the indexes by which the gate finds the next queue to check and call to move.
 //!
-//! Calls own their tickets, and everything here follows those. Only the tags, the first calls and the times of the next
-//! checks are stored; the rest is rebuilt from the tickets.
+//! A ticket is stored with its call, and the queues only mirror the tickets. A snapshot has each queue's tags, its head
+//! and the time of its next check, and the calls that were just shed. The rest is rebuilt from the tickets.
 
 mod checks;
 mod tickets;
@@ -22,55 +22,63 @@ use crate::types::time::Time;
 use crate::types::units::Units;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Stands for an account and all later ones of a route.
+/// Identifies an account queue. It is a hash of the account and of all later accounts on the route of the queue's
+/// calls.
 pub(crate) type QueueId = u128;
 
-/// Where a call stands in an account queue. Blocked calls whose callers sleep have neither: they wait to be asked for.
+/// Whether a call in an account queue fits into the account. A blocked call whose caller sleeps has no standing, and is
+/// not looked at until its caller asks again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Standing {
-    /// It fits behind those ahead, and has a place further on.
+    /// The call fits into the account behind the calls ahead, so it also has a place at its next stop or in the
+    /// target's queue.
     Eligible,
-    /// It does not, and its caller is active.
+    /// The call does not fit into the account yet, and its caller is active.
     Blocked,
 }
 
-/// Who goes first among the queues of one account: strict priorities by rank, then the older call.
+/// Orders calls across the queues of one account, as a rank and a serial number. Strict priorities go first by their
+/// rank, and otherwise the older call does.
 pub(super) type Precedence = (Rank, u64);
 
-/// The first call of a queue, unless it is blocked further on. The other queues of its account leave room for it.
+/// The first call of an account queue, for which the account's other queues leave room. A queue has no head while its
+/// first call is blocked at a later account.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Head {
     precedence: Precedence,
     units: Units,
 }
 
-/// The calls that have one account and all later ones in common.
+/// The queue of the calls that wait for one account and have the same accounts later on their routes.
 #[derive(Debug)]
 struct AccountQueue {
     account: AccountKey,
-    /// An eligible call counts as active in it even while its caller sleeps: its part of the account is taken.
+    /// The fair order of the queue's calls. An eligible call counts as active in it even while its caller sleeps,
+    /// because its part of the account is set aside for it.
     order: FairQueue,
     head: Option<Head>,
-    /// When a call may next become eligible or blocked, unless something else happens.
+    /// When to check next whether a call has become eligible or blocked. `None` if only an event, such as a release,
+    /// can cause that.
     check_at: Option<Time>,
     members: Members,
     epoch: Epoch,
 }
 
-/// The calls in a queue.
+/// The index of the calls in one account queue, which is rebuilt from their tickets.
 #[derive(Debug, Default)]
 struct Members {
-    /// Lapsed ones included.
+    /// The number of calls with a place in the queue, including those whose tickets have lapsed.
     count: u64,
+    /// The calls that have a standing, ordered by that, by priority and by place.
     by_place: BTreeMap<(Standing, Rank, Key), AdmissionKey>,
 }
 
-/// The queues of one account.
+/// All queues of one account. An account has several if its calls go on to different accounts.
 #[derive(Debug, Default)]
 struct Siblings {
-    /// Calls that wait for the account, except lapsed ones.
+    /// The number of calls that are blocked at the account, not counting lapsed tickets.
     blocked: u64,
-    /// By the precedence of their heads; those without one last.
+    /// The account's queues, ordered by the precedence of their heads. Queues without a head come last.
     queues: BTreeSet<(Precedence, QueueId)>,
 }
 
@@ -78,17 +86,21 @@ struct Siblings {
 #[derive(Debug, Default)]
 pub(crate) struct Queues {
     by_id: DigestMap<AccountQueue>,
-    /// Serial numbers of the calls that were shed lately, with the time.
+    /// The calls that have lately lost their places in a full queue, each as the time of that and its serial number.
+    /// Their callers are woken to learn it.
     shed: PagedQueue<(Time, u64)>,
     by_account: BTreeMap<AccountKey, Siblings>,
+    /// The queues that have a check scheduled, ordered by its time.
     due: BTreeSet<(Time, QueueId)>,
-    /// The calls that count against the target's `queue_max`, by rank and serial number. `None` without one.
+    /// The waiting calls that count against the target's `queue_max`, by the rank of their priority and their serial
+    /// number. `None` if the policy has no `queue_max`.
     backlog: Option<BTreeMap<(Rank, u64), AdmissionKey>>,
-    /// Blocked calls, except lapsed ones.
+    /// The number of calls that are blocked at any account, not counting lapsed tickets.
     blocked: u64,
-    /// Tickets that wait for accounts of their own tenants, lapsed ones included.
+    /// The number of calls that are blocked at an account of their own tenant and not at a shared one, including lapsed
+    /// tickets.
     blocked_by_own: u64,
-    /// Number of dimensions in costs.
+    /// The number of dimensions that a cost has under the current policy.
     width: usize,
 }
 
@@ -120,7 +132,7 @@ impl AccountQueue {
     }
 }
 
-/// A ticket with what its call's record says.
+/// A waiting call as the account queues need it: its ticket, with its key, tenant, priority and account positions.
 #[derive(Clone, Copy)]
 pub(crate) struct Listed<'a> {
     pub(crate) key: AdmissionKey,
@@ -131,7 +143,8 @@ pub(crate) struct Listed<'a> {
 }
 
 impl Listed<'_> {
-    /// Its standing and presence in one of its queues, if its caller has this presence.
+    /// The standing and the presence that the call has in one of its account queues, if its ticket has this `presence`.
+    /// An eligible call counts as active there even while its caller sleeps.
     fn within(&self, queue: QueueId, presence: Presence) -> (Option<Standing>, Presence) {
         let is_blocked = self
             .positions
@@ -158,7 +171,7 @@ pub(super) fn precedence(policy: &Policy, rank: Rank, serial: u64) -> Precedence
     )
 }
 
-/// Questions.
+/// Methods that read the queues.
 impl Queues {
     pub(super) fn len(&self) -> usize {
         self.by_id.len()
@@ -176,12 +189,12 @@ impl Queues {
         self.blocked_by_own
     }
 
-    /// Number of calls that wait for the account of a stop.
+    /// The number of calls that are blocked at the account of a stop, in all its queues.
     pub(crate) fn blocked_at(&self, stop: Stop) -> u64 {
         self.blocked_on(stop.account)
     }
 
-    /// True if calls have places in an account's queues, or had until this operation.
+    /// True if an account has any queue. A queue that has just become empty still counts until its next check drops it.
     pub(super) fn has_any_of(&self, account: AccountKey) -> bool {
         self.by_account.contains_key(&account)
     }
@@ -191,10 +204,12 @@ impl Queues {
         siblings.map_or(0, |siblings| siblings.blocked)
     }
 
-    /// The cost of the foremost head in the account's other queues, if that goes `before` a call.
+    /// The cost for which a call at this stop must leave room: that of the foremost head among the account's other
+    /// queues, if that head goes before the call, whose precedence is `before`.
     ///
-    /// A call that `is_next` in its queue goes as early as that queue's head, which may be an older call of a lower
-    /// priority. Otherwise it could wait for another head that waits for this one, which waits for the call.
+    /// A call that `is_next` in its own queue takes the precedence of that queue's head if that is earlier. The head
+    /// may be an older call of a lower priority. Without this rule three calls could deadlock: the call waits for
+    /// another queue's head, which waits for this queue's head, which waits for the call.
     pub(super) fn head_before(
         &self,
         stop: Stop,
@@ -210,12 +225,13 @@ impl Queues {
         self.by_id.get(*id)?.head.as_ref().map(|head| &head.units)
     }
 
-    /// The calls that count against the target's `queue_max`, by rank and serial number.
+    /// The waiting calls that count against the target's `queue_max`, by the rank of their priority and their serial
+    /// number. `None` if the policy has no `queue_max`.
     pub(crate) fn backlog(&self) -> Option<&BTreeMap<(Rank, u64), AdmissionKey>> {
         self.backlog.as_ref()
     }
 
-    /// Serial numbers of the calls that were just shed.
+    /// The serial numbers of the calls that have lost their places in a full queue within the last [`WAKE_GRACE`].
     pub(crate) fn just_shed(&self, now: Time) -> impl Iterator<Item = u64> {
         let recent = self
             .shed
@@ -224,7 +240,7 @@ impl Queues {
         recent.map(|(_, serial)| *serial)
     }
 
-    /// The queue whose check is most overdue.
+    /// The queue whose check has been due for longest; `None` if no check is due at `now`.
     pub(crate) fn next_due(&self, now: Time) -> Option<QueueId> {
         self.due
             .first()
@@ -232,7 +248,7 @@ impl Queues {
             .map(|(_, id)| *id)
     }
 
-    /// The first and the last call of each priority with this standing in a queue.
+    /// For each priority in a queue, the first and the last of its calls that have this standing.
     pub(crate) fn ends(
         &self,
         id: QueueId,
@@ -249,7 +265,7 @@ impl Queues {
         })
     }
 
-    /// Checks the queues against all tickets that have places in them.
+    /// Checks the invariant that the account queues contain exactly the places that these tickets have.
     pub(crate) fn check<'a>(
         &self,
         policy: &Policy,
@@ -297,7 +313,8 @@ impl Queues {
 }
 
 impl Head {
-    /// The foremost of the first calls of a queue's priorities, unless it is blocked at a later account.
+    /// Chooses the head of the queue `id` from the `first` call of each priority: the one with the earliest precedence.
+    /// `None` if there is no call, or if that call is blocked at a later account.
     pub(crate) fn among<'a>(
         policy: &Policy,
         id: QueueId,

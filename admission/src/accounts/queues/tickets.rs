@@ -1,4 +1,4 @@
-//! Lets the queues and their indexes follow the tickets of calls.
+//! Keeps the account queues and their indexes up to date when a ticket is added, changed or removed.
 
 use super::{AccountQueue, Listed, QueueId, Queues};
 use crate::accounts::Stop;
@@ -9,11 +9,12 @@ use crate::queue::ticket::{Place, Presence};
 use crate::types::time::Time;
 use crate::{Policy, Rules};
 
-/// Shed calls whose callers are woken at one time. The others learn it when they return.
+/// The most shed calls that are remembered at once so that their callers can be woken. The callers of others learn that
+/// they were shed when they next ask.
 const SHED_WAKES_MAX: usize = 1_024;
 
 impl Queues {
-    /// The order of a stop's queue, which is created if it is missing.
+    /// The fair order of the account queue at a stop. The queue is created if it is missing.
     pub(in crate::accounts) fn open(&mut self, stop: Stop, policy: &Policy) -> &mut FairQueue {
         let queue = self.by_id.get_or_insert_with(stop.queue, || {
             let mut order = FairQueue::new(Rules::V4);
@@ -42,7 +43,7 @@ impl Queues {
         self.by_id.get_mut(id).map(|queue| &mut queue.order)
     }
 
-    /// Adds a ticket.
+    /// Adds a ticket to every account queue in which it has a place, and schedules a check of those queues.
     pub(crate) fn enter(&mut self, now: Time, listed: Listed<'_>) {
         for place in &listed.positions.places {
             if let Some(order) = self.order_mut(place.stop.queue) {
@@ -56,7 +57,7 @@ impl Queues {
         self.update(now, listed, Presence::Lapsed, listed.ticket.presence);
     }
 
-    /// Removes a ticket.
+    /// Removes a ticket from every account queue in which it has a place, and schedules a check of those queues.
     pub(crate) fn leave(&mut self, now: Time, listed: Listed<'_>) {
         self.update(now, listed, listed.ticket.presence, Presence::Lapsed);
         self.count(listed, -1);
@@ -70,7 +71,8 @@ impl Queues {
         }
     }
 
-    /// Follows a ticket whose presence changes, and has its queues checked.
+    /// Updates the account queues of a ticket whose presence changes between active, sleeping and lapsed, and schedules
+    /// a check of them.
     pub(crate) fn update(&mut self, now: Time, listed: Listed<'_>, from: Presence, to: Presence) {
         self.shift(listed, from, to);
         for place in &listed.positions.places {
@@ -78,7 +80,8 @@ impl Queues {
         }
     }
 
-    /// Adds a ticket whose stored queues count it already.
+    /// Adds a ticket from a snapshot to the indexes. Unlike [`Queues::enter`], it does not enter the ticket in the
+    /// queues' fair orders as a new one, because the stored orders count it already.
     pub(crate) fn restore_ticket(&mut self, listed: Listed<'_>) {
         self.count(listed, 1);
         self.shift(listed, Presence::Lapsed, listed.ticket.presence);
@@ -148,7 +151,7 @@ impl Queues {
         }
     }
 
-    /// Lets the caller of a call that was shed be woken.
+    /// Records that the call with this serial number has lost its place in a full queue, so that its caller is woken.
     pub(crate) fn note_shed(&mut self, now: Time, serial: u64) {
         while self.shed.len() >= SHED_WAKES_MAX
             || self
