@@ -1,4 +1,5 @@
-//! The provider's limits for one model: when a call fits them, and how they change with time and with the policy.
+//! One provider account, which has the provider's limits for one model. It decides when a call fits those limits, and
+//! adapts them as time passes and when the policy changes.
 
 use super::backoff::Backoff;
 use super::hold::Hold;
@@ -19,28 +20,30 @@ use crate::types::time::Time;
 use crate::types::units::{Share, Units, at};
 use crate::{DimensionName, LimitName, Micros, Policy, ProviderLimit, Rejected};
 
-/// What is known of the provider's limits for one model, and their use.
+/// What a target knows of the provider's limits for one model, and how much of them it has used.
 #[derive(Debug)]
 pub(crate) struct ProviderAccountState {
-    /// Marks the debits of grants. Unlike the key, it survives every policy, and is never used again.
+    /// The account's id, by which the debits of grants refer to it. Unlike the key, it stays the same under a new
+    /// policy, and no later account gets it again.
     pub(super) id: u64,
     pub(super) key: AccountKey,
     pub(super) name: Name,
-    /// At most [`PROVIDER_ACCOUNT_LIMITS_MAX`].
+    /// The account's limits in the order of their ids, at most [`PROVIDER_ACCOUNT_LIMITS_MAX`].
     pub(super) limits: Vec<Followed>,
-    /// The id of the next limit.
+    /// The id that the next new limit gets. All existing limits have lower ones.
     pub(super) limits_end: u64,
     pub(super) reporters: Reporters,
     pub(super) hold: Hold,
     pub(super) backoff: Backoff,
-    /// The last start or response.
+    /// When the account was last charged a call or got a response.
     pub(super) last_used: Time,
     pub(super) last_response: Option<Time>,
-    /// True once the provider has served a call.
+    /// True once the provider has answered a call for this model successfully, which shows that the model exists.
     pub(super) is_proven: bool,
-    /// When a probe last showed that billing does not refuse this model.
+    /// When a probe last succeeded during a hold for a billing error, which showed that billing does not refuse this
+    /// model.
     pub(super) paid_at: Option<Time>,
-    /// When a call last had to wait for it, or was rejected instead.
+    /// When a call last had to wait for this account, or was rejected in place of waiting.
     wanted_at: Time,
     advanced_at: Time,
 }
@@ -62,18 +65,19 @@ canonical!(ProviderAccountState {
     advanced_at
 });
 
-/// What delays a call most.
+/// What delays a call longest in a provider account.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Obstacle {
-    /// The account's hold.
+    /// The account is on hold, after a Retry-After, a spent quota or a billing error.
     Hold,
-    /// The limit with this id.
+    /// The account's limit with this id has no room.
     Limit(u64),
 }
 
-/// Questions.
+/// Methods that read an account.
 impl ProviderAccountState {
-    /// The first start of a charge behind the calls `ahead`, and what it waits for, if anything.
+    /// The earliest time at which a call with this charge can start behind the calls `ahead`, and the hold or limit
+    /// that delays it longest, if any does.
     pub(crate) fn earliest(
         &self,
         now: Time,
@@ -92,23 +96,25 @@ impl ProviderAccountState {
         earliest
     }
 
-    /// The limits that something bounds.
+    /// The limits that have a cap. The others only count use, until a response gives them a cap.
     pub(super) fn bounded(&self) -> impl Iterator<Item = &Followed> {
         self.limits.iter().filter(|limit| !limit.is_open())
     }
 
-    /// The limit that has last delayed a call.
+    /// The limit that was most recently found to delay calls, among the limits that have a cap.
     pub(super) fn binding(&self) -> Option<&Followed> {
         self.bounded().max_by_key(|limit| limit.binds_until)
     }
 
-    /// The dominant share of a cost in the present caps.
+    /// The dominant share of a cost: the longest time that any of the account's limits, at its present cap, takes to
+    /// allow these units.
     pub(crate) fn share(&self, units: &Units) -> Share {
         let shares = self.limits.iter().map(|it| it.meter.meters.share(units));
         shares.fold(Share::LEAST, Share::max)
     }
 
-    /// Raises the lower bounds to the upper ones where the provider counts reservations.
+    /// Raises a call's lower cost bound to its upper bound in each dimension in which the provider counts what calls
+    /// reserve and not what they use.
     pub(crate) fn reserve(&self, bounds: &mut Bounds) {
         for limit in self.limits.iter().filter(|it| it.counts_reservations()) {
             if let Some(lower) = bounds.lower.get_mut(limit.index) {
@@ -117,13 +123,14 @@ impl ProviderAccountState {
         }
     }
 
-    /// The largest cost in a dimension that it can ever admit.
+    /// The largest cost, in the dimension with this `index`, that the account can ever admit.
     pub(crate) fn largest_fitting(&self, index: usize) -> u64 {
         let limits = self.limits.iter().filter(|limit| limit.index == index);
         limits.fold(UNITS_MAX, |most, it| most.min(it.largest_fitting()))
     }
 
-    /// The rejection of a call that is larger than a typed or a reported limit.
+    /// Returns a rejection if a call's lowest cost exceeds a cap that the policy sets or the provider reports. A cap
+    /// that was only found by the search rejects nothing.
     pub(crate) fn never_fits(&self, bounds: &Bounds, policy_version: u64) -> Option<Rejected> {
         self.limits.iter().find_map(|limit| {
             let (cap, cost) = (limit.largest_fitting(), at(&bounds.lower, limit.index));
@@ -136,7 +143,8 @@ impl ProviderAccountState {
         })
     }
 
-    /// True if this limit's cap is still rising fast, so that a wait for it will be far shorter than it seems.
+    /// True if the obstacle is a limit whose cap is still rising fast in slow start, so that the real wait will be far
+    /// shorter than the computed one.
     pub(crate) fn is_rising(&self, obstacle: Obstacle) -> bool {
         self.limits.iter().any(|limit| {
             obstacle == Obstacle::Limit(limit.id)
@@ -146,7 +154,7 @@ impl ProviderAccountState {
         })
     }
 
-    /// A time by which its use has expired in all limits that have a typed cap.
+    /// A time by which the account's use has expired in all limits whose caps the policy sets.
     pub(super) fn counts_until(&self) -> Time {
         let typed = self.limits.iter().filter(|it| it.known.cap.is_some());
         let periods = typed.map(|it| it.meter.meters.longest_period());
@@ -154,8 +162,9 @@ impl ProviderAccountState {
         self.last_used.after(longest).after(2 * WINDOW_KNOB_MAX)
     }
 
-    /// True if it has no use and has been idle for long. One for a model that the provider has never served, such as
-    /// a misspelt one, must not keep its place for a day.
+    /// True if the account can be removed: it has no use and no hold, and has been idle for long enough. The time is a
+    /// day if the provider has ever served the model. It is much shorter otherwise, so that a misspelt model does not
+    /// occupy one of the target's few accounts for a day.
     pub(super) fn is_forgettable(&self, now: Time) -> bool {
         let memory = match (self.is_proven, self.reporters.has_reports()) {
             (true, _) => PROVIDER_ACCOUNT_MEMORY,
@@ -177,9 +186,10 @@ impl ProviderAccountState {
     }
 }
 
-/// Changes of the use.
+/// Methods that change an account's use.
 impl ProviderAccountState {
-    /// Charges a granted start. `is_wanted` if other calls wait for the account.
+    /// Charges a granted call to all limits of the account. `is_wanted` is true if other calls wait for the account.
+    /// Returns the debit by which the charge is settled later.
     pub(crate) fn charge(
         &mut self,
         now: Time,
@@ -189,8 +199,9 @@ impl ProviderAccountState {
     ) -> Debit {
         let binding = self.binding().map(|limit| limit.id);
         for limit in &mut self.limits {
-            // One limit keeps the pace even. If all saved little credit, each call would wait for the one in which it
-            // happens to be largest, and no cap would be used.
+            // Only the binding limit is told that calls wait, which makes it save little credit and keeps the pace
+            // even. If all limits did so, each call would wait for the one in which it happens to be largest, and no
+            // cap would be fully used.
             let busy = (is_wanted && binding == Some(limit.id)).then_some(policy.horizon);
             limit.meter.charge(now, start, charge, busy);
             limit.meter.bound_debt(now);
@@ -198,7 +209,7 @@ impl ProviderAccountState {
             limit.history.replace(now, per, start.at, 0, units);
         }
         self.hold.started(start.at);
-        // Prepaid calls count once a step says how many have started.
+        // The backoff counts the calls of a prepaid grant only later, when a step reports how many have started.
         self.backoff.started((charge.calls == 0).into());
         self.last_used = now;
         if is_wanted {
@@ -210,7 +221,7 @@ impl ProviderAccountState {
         }
     }
 
-    /// Charges a call that started without a grant.
+    /// Charges a call that was sent at `start` without a grant to all limits of the account.
     pub(crate) fn charge_ungated(&mut self, now: Time, start: Time, units: &Units) {
         for limit in &mut self.limits {
             limit.meter.charge_ungated(now, start, units);
@@ -220,8 +231,9 @@ impl ProviderAccountState {
         self.last_used = now;
     }
 
-    /// Notes which limit would keep a call like this from starting next. The calls ahead are left out: they may be
-    /// waiting for something else, and would make a cap rise that nothing tests.
+    /// Records that a call waits for the account, and which limit would delay a call with this charge longest. The
+    /// search raises only the caps of limits that delay calls. The calls ahead are left out, because they may be
+    /// waiting for something else, and would make a cap rise that no call tests.
     pub(crate) fn note_binding(&mut self, now: Time, policy: &Policy, charge: &Charge) {
         self.wanted_at = now;
         let (until, obstacle) = self.earliest(now, policy, charge, &Sums::default());
@@ -235,8 +247,9 @@ impl ProviderAccountState {
         }
     }
 
-    /// Ends its hold, and forgets the limits from responses that are used up: an operator who has paid for more knows
-    /// better. True if there was any.
+    /// Ends the account's hold on an operator's request. Also forgets each limit that was learned from responses and is
+    /// used up for longer than [`PROBE_EVERY`], since the operator may have paid for more. Returns true if a limit was
+    /// forgotten.
     pub(super) fn resume(&mut self, now: Time) -> bool {
         let before = self.limits.len();
         self.end_hold();
@@ -245,7 +258,8 @@ impl ProviderAccountState {
         self.limits.len() < before
     }
 
-    /// Counts the use of an account whose models now share this one's limits.
+    /// Adds the use of the `other` account to this one, when a new policy makes their models share limits. Limits are
+    /// matched by dimension and period.
     pub(super) fn absorb(&mut self, now: Time, other: &ProviderAccountState) {
         for limit in &mut self.limits {
             if let Some(same) = other
@@ -264,7 +278,7 @@ impl ProviderAccountState {
     }
 }
 
-/// Changes of the limits.
+/// Methods that create an account and change its limits.
 impl ProviderAccountState {
     pub(super) fn new(now: Time, id: u64, name: Name, setup: &Setup) -> ProviderAccountState {
         let mut account = ProviderAccountState {
@@ -287,10 +301,12 @@ impl ProviderAccountState {
         account
     }
 
-    /// Gives it the limits that a policy names and the usual ones. Each keeps its use and what was learned about it.
+    /// Gives the account the limits that a policy names, and the usual per-minute limits that most providers have. A
+    /// limit that it already has keeps its use and what was learned about it.
     pub(super) fn follow_policy(&mut self, now: Time, setup: &Setup) {
         let known = setup.known_of(&self.name);
-        // Whoever names a rate knows which one binds. Otherwise requests and tokens begin cautiously.
+        // If the policy names a limit of a minute or less, its author knows which limit binds, so the usual limits
+        // begin without a cap. Otherwise requests and tokens begin at a cautious cap.
         let names_a_rate = known.iter().any(|it| {
             it.per <= PROVIDER_USUAL_PERIOD
                 && DimensionName::OF_PROVIDERS.contains(&it.dimension.as_str())
@@ -327,7 +343,8 @@ impl ProviderAccountState {
         self.each_limit(setup, |limit, context| limit.follow_policy(now, context));
     }
 
-    /// Adds a limit whose search begins at `start`. It counts what a limit of its dimension knows of its period.
+    /// Adds a limit whose search begins at the cap `start`. It inherits the recent use of the account's limit with the
+    /// longest period in the same dimension, if there is one.
     pub(super) fn add_limit(
         &mut self,
         now: Time,
@@ -345,7 +362,8 @@ impl ProviderAccountState {
         self.limits.push(limit);
     }
 
-    /// Lets the time up to `now` pass. True if a cap or a pace has changed.
+    /// Advances the account's searches, its backoff and the expiry of its reports to `now`. `is_wanted` is true if
+    /// calls wait for it. Returns true if a cap or a pace has changed, or a limit was dropped.
     pub(super) fn advance(&mut self, now: Time, is_wanted: bool, setup: &Setup) -> bool {
         let interval = Interval {
             from: std::mem::replace(&mut self.advanced_at, now),
@@ -369,7 +387,7 @@ impl ProviderAccountState {
         changed || self.limits.len() < before
     }
 
-    /// Sets all meters by what is known now. True if that has changed any.
+    /// Recomputes the cap and the pace of every limit from what is known now. Returns true if any has changed.
     pub(super) fn update(&mut self, now: Time, setup: &Setup) -> bool {
         let mut changed = false;
         self.each_limit(setup, |it, context| changed |= it.update(now, context));
@@ -397,7 +415,8 @@ fn is_same(one: &ProviderLimit, other: &ProviderLimit) -> bool {
     (&one.dimension, one.per) == (&other.dimension, other.per)
 }
 
-/// A limit that the policy does not name: `provider:tokens`, or with another period `provider:requests/1d`.
+/// Creates the settings of a limit that the policy does not name. Its name is like `provider:tokens` for a period of a
+/// minute, and like `provider:requests/1d` for another period.
 pub(super) fn unnamed(dimension: DimensionName, per: Micros) -> Option<ProviderLimit> {
     let seconds = per / SECOND;
     let mut units = [(86_400, 'd'), (3_600, 'h'), (60, 'm'), (1, 's')].into_iter();
@@ -406,7 +425,7 @@ pub(super) fn unnamed(dimension: DimensionName, per: Micros) -> Option<ProviderL
         PROVIDER_USUAL_PERIOD => format!("provider:{dimension}"),
         _ => format!("provider:{dimension}/{}{unit}", scaled(seconds, 1, length)),
     };
-    // Only the dimension's name can be too long.
+    // The name is invalid only if a long dimension makes it too long. Then use the dimension alone.
     let name = LimitName::new(&name).or_else(|_| LimitName::new(dimension.as_str()));
     Some(ProviderLimit::new(name.ok()?, dimension, per))
 }

@@ -1,7 +1,7 @@
-//! What a provider has served of one limit's dimension, by the times of the starts.
+//! Records how many units the provider has served in one limit's dimension, by the start times of the calls.
 //!
-//! A reading tells the provider's count at a moment that may be a whole call ago. To compare the two, the history
-//! reaches back twice as far as the limit's log, and has no margin.
+//! A reading gives the provider's count at a moment that may be a whole call's duration ago. To compare our own use
+//! with it, the history reaches back two periods, twice as far as the limit's meter, and adds no margin.
 
 use super::scaled;
 use crate::Micros;
@@ -9,10 +9,10 @@ use crate::encoding::codec::canonical_newtype;
 use crate::types::time::Time;
 use std::collections::BTreeMap;
 
-/// Bins in one period.
+/// The number of bins into which the history divides one period.
 const RESOLUTION: u64 = 256;
 
-/// Units by the number of their bin, for two periods.
+/// The units that were served in the last two periods, by the number of the time bin in which their calls started.
 #[derive(Debug, Default)]
 pub(super) struct History(BTreeMap<u64, u64>);
 
@@ -23,20 +23,22 @@ fn bin(at: Time, per: Micros) -> u64 {
 }
 
 impl History {
-    /// The units that started `from` then `to` then, and up to a bin earlier and later.
+    /// The total units of the calls that started between `from` and `to`. Whole bins are summed, so it may include
+    /// starts up to one bin earlier or later. `per` is the limit's period.
     pub(super) fn between(&self, per: Micros, from: Time, to: Time) -> u64 {
         let bins = self.0.range(bin(from.min(to), per)..=bin(to, per));
         bins.fold(0, |sum, (_, units)| sum.saturating_add(*units))
     }
 
-    /// The units of each bin, with the latest time at which they may have started.
+    /// For each bin, the time at which it ends and its units. `per` is the limit's period.
     pub(super) fn starts(&self, per: Micros) -> impl Iterator<Item = (Time, u64)> {
         let end = move |bin: u64| scaled(bin.saturating_add(1), per, RESOLUTION);
         let bins = self.0.iter();
         bins.map(move |(bin, units)| (Time::ZERO.after(end(*bin)), *units))
     }
 
-    /// Replaces the `old` units of a start by `new` ones.
+    /// Replaces the `old` units of a call that started at `start` by `new` ones, and drops the bins that are older than
+    /// two periods.
     pub(super) fn replace(&mut self, now: Time, per: Micros, start: Time, old: u64, new: u64) {
         if old == new {
             return;

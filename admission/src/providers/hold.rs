@@ -1,20 +1,23 @@
-//! A circuit breaker: while the provider would refuse all calls, none starts but an occasional *probe*.
+//! A circuit breaker for a provider account. While the provider would refuse all calls, the account is on *hold*, and
+//! no call starts except an occasional *probe*.
 //!
-//! A wait that a provider names is often far too long, and billing errors name none, since somebody has to pay first.
-//! So one call a minute tries, and its success ends the hold.
+//! The wait that a provider names is often far too long, and a billing error names none, since somebody has to pay
+//! first. So one call a minute is let through, and its success ends the hold.
 
 use crate::encoding::codec::canonical;
 use crate::limits::PROBE_EVERY;
 use crate::types::time::Time;
 use crate::{HoldCause, Micros};
 
-/// The hold of one account.
+/// The pause of one provider account after a Retry-After, a spent quota or a billing error.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Hold {
     until: Time,
     cause: Option<HoldCause>,
-    /// When it was last extended. Only a call that started later can prove it needless.
+    /// When the hold was last set or extended. Only the success of a call that started later shows that the hold is no
+    /// longer needed.
     since: Time,
+    /// The earliest time at which the next probe may start.
     probe_at: Time,
 }
 
@@ -26,7 +29,7 @@ canonical!(Hold {
 });
 
 impl Hold {
-    /// Why calls are held now, if they are.
+    /// Why the account is on hold at `now`; `None` if it is not.
     pub(super) fn cause(&self, now: Time) -> Option<HoldCause> {
         self.cause.filter(|_| now < self.until)
     }
@@ -39,26 +42,30 @@ impl Hold {
         self.until.since(now)
     }
 
-    /// The first start of a call behind this number of others, each of which would be a probe.
+    /// The earliest start that the hold allows a call with this many calls `ahead`. Each call ahead takes one probe's
+    /// turn, and all can start when the hold ends.
     pub(super) fn earliest(&self, now: Time, ahead: u64) -> Time {
         let probe = self.probe_at.max(now);
         let turn = probe.after(ahead.saturating_mul(PROBE_EVERY));
         turn.min(self.until).max(now)
     }
 
-    /// True if a call with this start is a probe, whose success ends it.
+    /// True if the hold is in force and a call that started at `start` is a probe of it, so that the call's success
+    /// ends the hold.
     pub(super) fn is_tested_by(&self, now: Time, start: Time) -> bool {
         now < self.until && start > self.since
     }
 
-    /// Counts a start, which is a probe if it comes before the end.
+    /// Records that a call starts at `start`. If that is during the hold, the call is a probe, and the next one has to
+    /// wait for [`PROBE_EVERY`].
     pub(super) fn started(&mut self, start: Time) {
         if start < self.until {
             self.probe_at = start.after(PROBE_EVERY);
         }
     }
 
-    /// Lets it last at least `until` then.
+    /// Starts or extends the hold, so that it lasts at least `until` that time. A longer hold stays as it is, with its
+    /// cause.
     pub(super) fn extend(&mut self, now: Time, (until, cause): (Time, HoldCause)) {
         if until <= self.until.max(now) {
             return;

@@ -1,4 +1,5 @@
-//! One of the provider's limits: its meter, and the cap and pace that follow from what is known.
+//! One limit of a provider account: its meter, and how its cap and its pace follow from the policy, the responses and
+//! the search.
 
 use super::backoff::Backoff;
 use super::history::History;
@@ -21,45 +22,48 @@ use crate::{
 };
 
 pub(super) const SECOND: Micros = 1_000_000;
-/// A single 429 is taken for an accident if less than this part of a reported limit is used.
+/// If less than the cap divided by this number was served, a single 429 under a reported limit is taken for an
+/// accident, and does not end slow start.
 const FAR_BELOW_PART: u64 = 4;
 
-/// A limit that follows the provider.
+/// One limit of a provider account, whose cap follows the provider's responses.
 #[derive(Debug)]
 pub(super) struct Followed {
-    /// Unique within its account, and higher for each later limit.
+    /// The limit's id. It is unique within the account, and a limit that is added later has a higher one.
     pub(super) id: u64,
-    /// Its name, dimension and period, and what else the policy says.
+    /// The limit's name, dimension and period, with any caps and other settings that the policy gives it.
     pub(super) known: ProviderLimit,
     pub(super) origin: Origin,
-    /// Index of its dimension in costs.
+    /// The index of the limit's dimension in the arrays of costs.
     pub(super) index: usize,
-    /// How the provider counts by the last reading.
+    /// How the provider counts this limit according to the last reading: its kind of window, and whether it counts use
+    /// or reservations.
     pub(super) read_as: (ProviderWindow, ProviderCounts),
-    /// True if a reading has given it its period only by a reset.
+    /// True if the limit's period is a guess, which a reading derived from the time until a reset.
     pub(super) is_guessed: bool,
     pub(super) meter: SharedMeter,
     pub(super) history: History,
     pub(super) reported: Reported,
     pub(super) search: Search,
-    /// True if the search may go on.
+    /// True if the cap that the search has found is below its [ceiling](Followed::ceiling), so that it may still rise.
     pub(super) is_below_ceiling: bool,
-    /// Until when it was last known to delay the next call more than the account's other limits.
+    /// The time until which this limit was last known to delay the next call longer than the account's other limits do.
     pub(super) binds_until: Time,
 }
 
-/// Why an account has a limit.
+/// Why a provider account has a certain limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Origin {
-    /// The policy names it.
+    /// The policy names the limit.
     Policy,
-    /// Most providers have it, and it has to be counted before a 429 can name it.
+    /// Most providers have such a limit, so every account gets it. Its use has to be counted from the beginning, so
+    /// that a later 429 can be turned into a cap.
     Usual,
-    /// A reading was about it.
+    /// A reading in a response named the limit.
     Reading,
 }
 
-/// What the rest of its account says about a limit.
+/// The parts of a provider account and of the policy that a limit needs to compute its cap and its pace.
 #[derive(Clone, Copy)]
 pub(super) struct Context<'a> {
     pub(super) setup: &'a Setup,
@@ -67,16 +71,16 @@ pub(super) struct Context<'a> {
     pub(super) backoff: &'a Backoff,
 }
 
-/// The time that has passed since an account last advanced, and what it was like.
+/// The time since a provider account was last advanced, with the facts about the account that the search depends on.
 #[derive(Clone, Copy)]
 pub(super) struct Interval {
     pub(super) from: Time,
     pub(super) to: Time,
     /// When a call last had to wait for the account.
     pub(super) wanted_at: Time,
-    /// True if it is neither held nor backing off.
+    /// True if the account is neither on hold nor backing off.
     pub(super) is_healthy: bool,
-    /// True if the provider reports any limit of the account.
+    /// True if the provider's responses report the size of at least one of the account's limits.
     pub(super) has_reports: bool,
 }
 
@@ -99,20 +103,22 @@ canonical_tags!(ProviderWindow, "a provider's window" { Sliding = 0, Bucket = 1,
 canonical_tags!(ProviderCounts, "what a provider counts" { Use = 0, Reservation = 1 });
 
 impl Interval {
-    /// How many multiples of a time lie in it.
+    /// The number of multiples of `every` that lie after `from` and up to `to`: how often a timer with that period
+    /// would have fired in the interval.
     pub(super) fn ticks(&self, every: Micros) -> u64 {
         let number = |at: Time| at.since(Time::ZERO).checked_div(every).unwrap_or(0);
         number(self.to).saturating_sub(number(self.from))
     }
 }
 
-/// The cap at which the search for a limit begins.
+/// The cap at which the search for a limit begins: the policy's `start_cap`, or else its `cap`, or else a cautious
+/// default.
 pub(super) fn start_cap(known: &ProviderLimit) -> u64 {
     let typed = known.start_cap.or(known.cap);
     typed.unwrap_or_else(|| cautious_cap(known))
 }
 
-/// A cap that nearly every provider allows.
+/// A cap for the limit's period that is so low that nearly every provider allows it.
 fn cautious_cap(known: &ProviderLimit) -> u64 {
     let each_second = match known.dimension.as_str() {
         DimensionName::REQUESTS => START_REQUESTS_PER_SECOND,
@@ -121,9 +127,11 @@ fn cautious_cap(known: &ProviderLimit) -> u64 {
     scaled(each_second, known.per, SECOND)
 }
 
-/// Questions.
+/// Methods that read a limit.
 impl Followed {
-    /// How the provider counts. The pace of a budget is not even, so our own calls drain its bucket as they fill a log.
+    /// The kind of window with which the provider counts this limit, by the policy or else by the last reading. A
+    /// bucket with a long period is treated as a sliding window. Weir does not pace such a limit, so its own calls can
+    /// drain the bucket, which must not be taken for outside use.
     pub(super) fn window(&self) -> ProviderWindow {
         match self.known.window.unwrap_or(self.read_as.0) {
             ProviderWindow::Bucket if self.known.per > PACED_PERIOD_MAX => ProviderWindow::Sliding,
@@ -137,12 +145,13 @@ impl Followed {
         self.known.provider_counts.unwrap_or(self.read_as.1) == ProviderCounts::Reservation
     }
 
-    /// True if only responses have named it.
+    /// True if the limit is known only from responses: the policy does not name it, and it is not one of the usual
+    /// limits.
     pub(super) fn is_learned(&self) -> bool {
         self.origin == Origin::Reading
     }
 
-    /// True while nothing bounds it.
+    /// True while the limit has no cap at all, and so only counts use.
     pub(super) fn is_open(&self) -> bool {
         self.search.found >= UNITS_MAX
     }
@@ -152,13 +161,15 @@ impl Followed {
         floor.min(self.known.cap.unwrap_or(UNITS_MAX))
     }
 
-    /// The largest cost that it can ever admit. A larger one than the cap in force only waits for an empty log.
+    /// The largest cost that this limit can ever admit: the lower of the policy's cap and the reported limit, but at
+    /// least `min_cap`. A call within that, but above the cap found so far, waits until nothing else counts in the
+    /// limit.
     pub(super) fn largest_fitting(&self) -> u64 {
         let bounds = self.known.cap.into_iter().chain(self.reported.limit);
         bounds.fold(UNITS_MAX, u64::min).max(self.floor())
     }
 
-    /// The highest cap that the search may find, and what says so.
+    /// The highest cap that the search may reach, and whether the policy or the provider's reported limit sets it.
     pub(super) fn ceiling(&self, setup: &Setup) -> (u64, Bound) {
         let typed = self.known.cap.unwrap_or(UNITS_MAX);
         let share = |limit| scaled(limit, setup.share, SHARE_MAX.into());
@@ -169,7 +180,8 @@ impl Followed {
         }
     }
 
-    /// The cap of its log, its pace, and what sets the latter.
+    /// Computes the limit's cap and its pace, both in units per period, and says what bounds the pace. The cap bounds
+    /// the use in any window of one period, and the pace spaces the starts.
     pub(super) fn rates(&self, context: Context<'_>) -> (u64, u64, Bound) {
         let (found, (ceiling, bound)) = (self.search.found, self.ceiling(context.setup));
         let room = self.reported.room(self.window()).filter(|it| *it < found);
@@ -178,7 +190,8 @@ impl Followed {
             None if found < ceiling => (found, Bound::Search),
             None => (found, bound),
         };
-        // Earlier use says nothing about what a bucket holds now, so there only the pace falls.
+        // For a bucket, outside use lowers only the pace and not the cap, because our earlier use says nothing about
+        // what the bucket holds now.
         let cap = match self.window() {
             ProviderWindow::Bucket => found,
             ProviderWindow::Sliding | ProviderWindow::Fixed => pace,
@@ -191,7 +204,7 @@ impl Followed {
         (cap.max(self.floor()), pace.max(self.floor()), bound)
     }
 
-    /// The policy of its meter.
+    /// A policy that has only this limit, with this `cap`, from which the limit's meter is set up.
     fn meter_policy(&self, cap: u64, setup: &Setup) -> Policy {
         let ProviderLimit {
             name, dimension, ..
@@ -221,9 +234,9 @@ impl Followed {
     }
 }
 
-/// Changes.
+/// Methods that create and change a limit.
 impl Followed {
-    /// A limit without use, whose search begins at `start`.
+    /// Creates a limit with no use, whose search begins at the cap `start`.
     pub(super) fn new(id: u64, known: ProviderLimit, origin: Origin, start: u64) -> Followed {
         Followed {
             id,
@@ -241,7 +254,8 @@ impl Followed {
         }
     }
 
-    /// Takes what a new policy says. If that changes where the search begins, it begins anew.
+    /// Replaces the limit's settings by those of a new policy. The search begins anew at `start` if the policy sets
+    /// another starting cap than before, or gives one to a limit that had no cap.
     pub(super) fn redefine(&mut self, known: ProviderLimit, origin: Origin, start: u64) {
         let was = (self.origin == Origin::Policy).then(|| start_cap(&self.known));
         let is_typed = known.start_cap.or(known.cap).is_some();
@@ -251,7 +265,8 @@ impl Followed {
         (self.known, self.origin) = (known, origin);
     }
 
-    /// Counts what another limit of its dimension has served within this one's period.
+    /// Charges this limit with the use that the history of an `other` limit in the same dimension has recorded, at the
+    /// times of those starts.
     pub(super) fn inherit(&mut self, now: Time, other: &Followed) {
         let per = self.known.per;
         for (start, units) in other.history.starts(other.known.per) {
@@ -261,7 +276,7 @@ impl Followed {
         }
     }
 
-    /// Gives its meter the dimensions and margins of the policy, and keeps its use.
+    /// Adapts the limit's meter to the dimensions and margins of a new policy, and keeps its use.
     pub(super) fn follow_policy(&mut self, now: Time, context: Context<'_>) {
         let dimensions = &context.setup.dimensions;
         let index = dimensions.index_of(&self.known.dimension);
@@ -272,13 +287,14 @@ impl Followed {
         self.update(now, context);
     }
 
-    /// Lowers the cap after a 429 that no reading explains.
+    /// Lowers the cap after a 429 that no reading explains, and that is blamed on this limit.
     pub(super) fn cut(&mut self, now: Time) {
         let per = self.known.per;
         let served = self.history.between(per, now.before(per), now);
         let is_far_below =
             self.reported.limit.is_some() && served < self.search.found / FAR_BELOW_PART;
-        // The retries of one call must not count as so many proofs.
+        // While use is far below the cap, cut at most once in each step of the search. Otherwise each retry of one call
+        // would halve the cap again.
         if served < self.search.found / FAR_BELOW_PART
             && self
                 .search
@@ -292,11 +308,12 @@ impl Followed {
         }
     }
 
-    /// Lets time pass for the search.
+    /// Advances the search for the cap, and ages the records of use, by the time in an interval.
     pub(super) fn advance(&mut self, interval: Interval) {
         let has_bound =
             |within| interval.wanted_at.min(self.binds_until).after(within) > interval.to;
-        // A provider that reports limits would name this one too, if it were near.
+        // If the provider reports other limits but not this one, this one is probably far away, so its cap may rise
+        // fast.
         let is_unreported = interval.has_reports && interval.is_healthy && !self.search.was_cut();
         if self.search.is_in_slow_start()
             && (self.reported.limit.is_some() || (is_unreported && has_bound(SECOND)))
@@ -316,7 +333,8 @@ impl Followed {
         self.meter.meters.expire(interval.to);
     }
 
-    /// Sets its meter by what is known now. True if that has changed it.
+    /// Recomputes the cap and the pace from the reporters' vote, the search and the backoff, and sets the meter to
+    /// them. Returns true if either has changed.
     pub(super) fn update(&mut self, now: Time, context: Context<'_>) -> bool {
         let (per, reporters) = (self.known.per, context.reporters);
         let vote = reporters.vote(now, self.id, per);
@@ -330,6 +348,7 @@ impl Followed {
         self.meter.adjust(now, cap, pace)
     }
 
+    /// After a restore from a backup, treats this limit as used up if it has a cap and its period is at most `per_max`.
     /// See [`State::assume_spent`](crate::State::assume_spent).
     pub(super) fn assume_spent(&mut self, now: Time, per_max: Micros) {
         if !self.is_open() {

@@ -1,9 +1,9 @@
-//! Follows what a provider's responses say, so that nobody has to type its limits.
+//! Learns a provider's limits from its responses, so that nobody has to type them into a policy.
 //!
-//! A target with a `provider` has an [`ProviderAccountState`] for each pair of provider and model that it has seen. To the rest of
-//! the rules that is one more shared [account](crate::accounts) on a call's route: calls queue for it without delaying
-//! those for other models, and a grant is charged to it. Its limits are ordinary sliding meters. All that is new is
-//! that their caps move.
+//! A target with a `provider` has a *provider account* ([`ProviderAccountState`]) for each pair of provider and model
+//! that it has seen. To the rest of the rules that is one more shared [account](crate::accounts) on a call's route:
+//! calls queue for it without delaying calls for other models, and a grant is charged to it. Its limits are ordinary
+//! sliding meters, except that their caps change with the responses.
 //!
 //! | file | what it decides |
 //! |---|---|
@@ -18,7 +18,8 @@
 //! | `backoff.rs` | the pace while it is overloaded |
 //! | `hold.rs` | a circuit breaker for Retry-After, spent quotas and billing errors |
 //!
-//! There are no timers. The sweep before an operation [advances](Providers::advance) what depends on time.
+//! There are no timers. Instead, the sweep before each operation [advances](Providers::advance) whatever depends on
+//! time.
 
 mod account;
 mod backoff;
@@ -46,23 +47,25 @@ use std::cmp::Reverse;
 pub(crate) use account::{Obstacle, ProviderAccountState};
 pub(crate) use respond::Sent;
 
-/// Stands for a provider and a model, as a keyed digest.
+/// Identifies a provider account. It is a keyed digest of the provider's and the model's names.
 pub(crate) type AccountKey = u128;
 
 /// The provider accounts of one target.
 #[derive(Debug, Default)]
 pub(crate) struct Providers {
-    /// At most [`PROVIDER_ACCOUNTS_MAX`], so few that a search is faster than an index.
+    /// The accounts. There are at most [`PROVIDER_ACCOUNTS_MAX`], so few that a linear search is faster than an index.
     accounts: Vec<ProviderAccountState>,
-    /// The id of the next account.
+    /// The id that the next new account gets.
     next_id: u64,
     next_advance: Time,
-    /// Without a provider, the accounts of an earlier policy are kept until then, in case it returns.
+    /// If the policy has no provider any more, the time until which the accounts of the earlier policy are kept. A
+    /// policy that brings the provider back before then continues with their use.
     retired_until: Time,
     following: Following,
 }
 
-/// What the policy determines; `None` unless it has a provider.
+/// The policy's settings for its provider; `None` if it has no provider. They are not stored, but rebuilt from the
+/// policy.
 #[derive(Debug, Default)]
 struct Following(Option<Setup>);
 
@@ -75,12 +78,13 @@ canonical!(Providers {
     following
 });
 
-/// The charge of a grant in a provider account.
+/// Records which provider account, and which of its limits, a grant was charged to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Debit {
-    /// The account's id.
+    /// The id of the provider account that was charged.
     account: u64,
-    /// Limits from this id on were added later, and have not counted the call.
+    /// The grant was charged to the account's limits with ids below this one. Limits with this id or a higher one were
+    /// added later.
     limits_end: u64,
 }
 
@@ -89,13 +93,13 @@ canonical!(Debit {
     limits_end
 });
 
-/// Questions.
+/// Methods that read the provider accounts.
 impl Providers {
     pub(crate) fn is_following(&self) -> bool {
         self.following.0.is_some()
     }
 
-    /// When the use of an earlier policy's accounts has expired.
+    /// The time until which the provider accounts of an earlier policy are kept, because their use may still count.
     pub(crate) fn retired_until(&self) -> Time {
         self.retired_until
     }
@@ -104,7 +108,8 @@ impl Providers {
         self.accounts.len()
     }
 
-    /// The account of the calls with these labels, which need not exist yet; `None` without a provider.
+    /// The key of the provider account that counts calls with these labels. The account need not exist yet. `None` if
+    /// the policy has no provider.
     pub(crate) fn key_of(&self, labels: &Labels) -> Option<AccountKey> {
         let setup = self.following.0.as_ref()?;
         Some(setup.key(&setup.name_of(labels)))
@@ -114,12 +119,13 @@ impl Providers {
         self.accounts.iter().find(|account| account.key == key)
     }
 
-    /// True if the account exists, or can be opened.
+    /// True if the account with this key exists, or the target has room to create it.
     pub(crate) fn has_room_for(&self, key: AccountKey) -> bool {
         self.len() < PROVIDER_ACCOUNTS_MAX || self.get(key).is_some()
     }
 
-    /// Runs a question on an account, or on a new one if calls with these labels have none yet.
+    /// Calls `question` with the account that has this key. If that does not exist yet, it gets a temporary new account
+    /// for these labels. `None` if no account exists and the policy has no provider.
     pub(crate) fn ask<T>(
         &self,
         key: AccountKey,
@@ -140,7 +146,8 @@ impl Providers {
             "provider accounts are bounded",
         )?;
         if !self.is_following() {
-            // They are fitted to the policy that brings them back.
+            // Skip the accounts of an earlier policy. They are adapted only when a policy with a provider brings them
+            // back.
             return Ok(());
         }
         self.accounts.iter().try_for_each(|account| {
@@ -157,13 +164,14 @@ impl Providers {
     }
 }
 
-/// Changes.
+/// Methods that change the provider accounts.
 impl Providers {
     pub(crate) fn get_mut(&mut self, key: AccountKey) -> Option<&mut ProviderAccountState> {
         self.accounts.iter_mut().find(|account| account.key == key)
     }
 
-    /// The account of the calls with these labels, for writing; `None` if there is no room for it.
+    /// The account with this key, which is created for these labels if it is missing. `None` if there is no room for
+    /// it, or the policy has no provider.
     pub(crate) fn open(
         &mut self,
         now: Time,
@@ -180,14 +188,16 @@ impl Providers {
         self.get_mut(key)
     }
 
-    /// The account that a grant was charged to, unless it has gone.
+    /// The account that a grant was charged to. `None` if it has been removed since, or the policy has no provider any
+    /// more.
     pub(crate) fn debited(&mut self, debit: Debit) -> Option<&mut ProviderAccountState> {
         self.following.0.as_ref()?;
         self.accounts.iter_mut().find(|it| it.id == debit.account)
     }
 
-    /// Does what has become due, and forgets idle accounts. `waiting` counts the calls that wait for an account.
-    /// Returns those whose caps have changed.
+    /// Applies what depends on time to all accounts, at most once in [`PROVIDER_ADVANCE_EVERY`], and removes idle ones.
+    /// `waiting` gives the number of calls that wait for an account. Returns the keys of the accounts whose caps or
+    /// paces have changed.
     #[inline]
     pub(crate) fn advance(
         &mut self,
@@ -211,7 +221,8 @@ impl Providers {
         changed
     }
 
-    /// Rebuilds what the policy determines. `reply_window` is that of callers who name none.
+    /// Rebuilds the provider's settings from the policy. `reply_window` is the reply window of callers that ask for
+    /// none.
     pub(crate) fn restore(
         &mut self,
         secret: u128,
@@ -222,8 +233,11 @@ impl Providers {
         self.following = Following(Setup::of(secret, policy, dimensions, reply_window));
     }
 
-    /// After a [restore](Self::restore) for a new policy: lets each account go on under it, with its use and what it has
-    /// learned. Of those whose models now share their limits, the one that was used last stays, with the use of all.
+    /// Adapts each account to a new policy, keeping its use and what it has learned. Call [`Providers::restore`] with
+    /// that policy first.
+    ///
+    /// If the new policy makes several models share their limits, their accounts are merged: the one that was used last
+    /// stays, and gets the use of the others.
     pub(crate) fn follow_policy(&mut self, now: Time) {
         let Some(setup) = &self.following.0 else {
             let counted = self.accounts.iter().map(ProviderAccountState::counts_until);
@@ -243,7 +257,8 @@ impl Providers {
         }
     }
 
-    /// Ends all holds. Returns the accounts that have changed, each with what was left of its hold.
+    /// Ends the holds of all accounts, and forgets the learned limits that are used up. Returns the key of each account
+    /// that has changed, with the time that was left of its hold.
     pub(crate) fn resume(&mut self, now: Time) -> Vec<(AccountKey, Micros)> {
         let held = self.accounts.iter_mut().filter_map(|account| {
             let left = account.hold.left(now);
@@ -252,14 +267,16 @@ impl Providers {
         held.collect()
     }
 
-    /// See [`State::assume_spent`](crate::State::assume_spent).
+    /// After a restore from a backup, treats every limit with a period of at most `per_max` as used up, as
+    /// [`State::assume_spent`](crate::State::assume_spent) describes.
     pub(crate) fn assume_spent(&mut self, now: Time, per_max: Micros) {
         let limits = self.accounts.iter_mut().flat_map(|it| &mut it.limits);
         limits.for_each(|limit| limit.assume_spent(now, per_max));
     }
 }
 
-/// `value * times / parts`, rounded down.
+/// Computes `value * times / parts` without overflow, rounded down and saturated at `u64::MAX`. It is 0 if `parts` is
+/// 0.
 fn scaled(value: u64, times: u64, parts: u64) -> u64 {
     let product = u128::from(value).saturating_mul(times.into());
     let quotient = product.checked_div(parts.into()).unwrap_or(0);

@@ -1,4 +1,4 @@
-//! What a provider account allows a prepaid grant, and how its steps correct the account.
+//! Bounds the size of a prepaid grant by a provider account, and corrects the account when the caller reports its use.
 
 use super::{AccountKey, Debit, ProviderAccountState};
 use crate::Micros;
@@ -7,15 +7,16 @@ use crate::meters::{Sizing, Start};
 use crate::types::time::Time;
 
 impl ProviderAccountState {
-    /// The most calls that a prepaid grant may have; `None` if nothing bounds them.
+    /// The largest number of calls that this account allows one prepaid grant to have; `None` if it sets no bound.
     pub(crate) fn portion(&self, sizing: Sizing<'_>) -> Option<u64> {
-        // A probe is one call.
+        // During a hold only probes start, so a grant may have just one call.
         let held = self.hold.cause(sizing.now).map(|_| 1);
         let limits = (self.bounded()).filter_map(|it| it.meter.meters.portion(sizing));
         limits.chain(held).min()
     }
 
-    /// Applies a step, in which `started` calls are new, and returns the account's key.
+    /// Applies a step, which is a caller's report on a prepaid grant, to the limits that counted the grant. `started`
+    /// is the number of calls that have started since the previous step. Returns the account's key.
     pub(crate) fn revise(
         &mut self,
         now: Time,
@@ -40,7 +41,8 @@ impl ProviderAccountState {
                 .meter
                 .meters
                 .revise(now, (start, late), |_, _| (old, new));
-            // As with a single call, a refusal costs its time in the pace, and is not among what was served.
+            // As with a single call, a call that the provider refused still delays the next start, but does not count
+            // as served in the history.
             limit.meter.delay(now, revision.refunds(limit.index));
             let (was_refused, refused) = revision.refused(limit.index);
             let was_served = old.cost.units.saturating_sub(was_refused);

@@ -1,7 +1,7 @@
-//! Which limit of an account a reading is about.
+//! Decides which limit of a provider account a reading in a response is about.
 //!
-//! Few providers state a limit's period. A wrong one would make the cap many times too high or too low, so the policy and
-//! earlier readings are trusted more than a single guess.
+//! Few providers state a limit's period. A wrong period would make the cap many times too high or too low, so the
+//! policy and earlier readings are trusted more than the guess of a single reading.
 
 use super::account::{ProviderAccountState, unnamed};
 use super::limit::{Followed, Origin};
@@ -13,8 +13,11 @@ use crate::types::time::Time;
 use crate::{Certainty, Reading};
 
 impl ProviderAccountState {
-    /// The limit of a reading, other than those that its response has `taken` already. It is added if it is new, unless
-    /// the policy lacks its dimension.
+    /// Finds the limit that a reading is about, and adds one if none fits. `taken` has the limits that other readings
+    /// of the same response have matched, which cannot be matched again.
+    ///
+    /// `None` if the policy lacks the reading's dimension, if the limit is taken, or if the account has no room for a
+    /// new one.
     pub(super) fn limit_of(
         &mut self,
         now: Time,
@@ -45,15 +48,17 @@ impl ProviderAccountState {
         Some(limit)
     }
 
-    /// Forgets a reported limit that no reporter names any more, if a report has the same number for another period. It
-    /// was that limit, misread.
+    /// Forgets a limit's reported size if no reporter names that limit any more, and this report gives the same size
+    /// for another period of the same dimension. The earlier readings were then about that other limit, with a wrongly
+    /// guessed period.
     pub(super) fn forget_misread(&mut self, report: &Report) {
         for seen in &report.readings {
             let read = self.limits.iter().find(|limit| limit.id == seen.id);
             let index = read
                 .filter(|it| it.reported.limit == Some(seen.limit))
                 .map(|it| it.index);
-            // The limit that was read may have no reporter either: a report that a newer one has overtaken is not kept.
+            // Skip the limit that this reading is about. It may have no reporter either, because a report is not kept
+            // if a newer one has overtaken it.
             for limit in self.limits.iter_mut().filter(|it| it.id != seen.id) {
                 if (Some(limit.index), limit.reported.limit) == (index, Some(seen.limit))
                     && self.reporters.readings(limit.id).next().is_none()
@@ -65,22 +70,23 @@ impl ProviderAccountState {
     }
 }
 
-/// Why a limit may be that of a reading, from the weakest reason to the strongest.
+/// The reasons to match a reading with an existing limit of its dimension, from the weakest to the strongest.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Fitness {
     SamePeriod,
-    /// Its own period comes from a reset that was further away.
+    /// The limit's period was guessed from a reset that was at least as far away as the reading's.
     FurtherReset,
-    /// Its period is a guess too, and it has the same size.
+    /// The limit's period is a guess, and its reported size equals the reading's.
     SameSize,
     SamePeriodAndSize,
-    /// The policy names it.
+    /// The policy names the limit, and its period is compatible with the reading.
     Named,
 }
 
 impl Followed {
-    /// `None` if a reading of its dimension cannot be about it. One that `is_taken` fits only by its period, so that no
-    /// second limit is added for that.
+    /// How well this limit matches a reading of its dimension; `None` if the reading cannot be about it. A limit that
+    /// `is_taken` by another reading of the same response matches only by an equal period, which keeps a second limit
+    /// with that period from being added.
     fn fitness(&self, reading: &Reading, is_taken: bool) -> Option<Fitness> {
         let (per, is_named) = (self.known.per, self.origin == Origin::Policy);
         let has_size = self.reported.limit == Some(reading.limit);
@@ -102,7 +108,9 @@ impl Followed {
         fitness.or((per == reading.per).then_some(Fitness::SamePeriod))
     }
 
-    /// True unless a reading's size is nearer to what its typed cap allows in the reading's period than to that cap.
+    /// True if a reading may be about this limit although it assumes another period. It compares the reading's size, by
+    /// ratio, with the cap in the policy and with that cap scaled to the reading's period, and is false if the scaled
+    /// one is nearer. A limit without a cap in the policy is like every reading.
     fn is_like(&self, reading: &Reading) -> bool {
         self.known.start_cap.or(self.known.cap).is_none_or(|typed| {
             let stretched = scaled(typed, reading.per, self.known.per);

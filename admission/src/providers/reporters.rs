@@ -1,7 +1,7 @@
-//! The newest responses of a few workers, and what they agree on.
+//! Keeps the newest response of each of a few workers, the *reporters*, and finds what they agree on.
 //!
-//! One worker may have a wrong key, a broken proxy or a bug. So a claim is *confirmed* only when two reporters make it,
-//! or the only one does, and numbers are medians.
+//! One worker may have a wrong key, a broken proxy or a bug. So a claim, such as a hold, is *confirmed* only when two
+//! reporters make it, or when the only reporter does. For numbers, the median counts.
 
 use super::reported::Vote;
 use crate::encoding::codec::{canonical, canonical_tags};
@@ -9,41 +9,45 @@ use crate::limits::{REPORTER_MEMORY, REPORTER_RESPONSES, REPORTERS_MAX};
 use crate::types::time::Time;
 use crate::{HoldCause, Micros};
 
-/// What the rules keep of one response.
+/// What the rules keep of one provider response that a worker has passed on.
 #[derive(Clone, Debug)]
 pub(super) struct Report {
     pub(super) reporter: u64,
-    /// That of its call.
+    /// The start time of the call that got the response.
     pub(super) start: Time,
     pub(super) received_at: Time,
-    /// False if its caller passed on only an outcome, which says nothing against the readings of others.
+    /// False if the worker passed on only the call's outcome and no headers. Its lack of readings then does not count
+    /// against the readings of others.
     pub(super) has_headers: bool,
     pub(super) readings: Vec<Seen>,
-    /// The hold that it asks for, by its end.
+    /// The hold that the response asks for, as its end and its cause.
     pub(super) hold: Option<(Time, HoldCause)>,
-    /// The id of the limit that a 429 is blamed on, because no reading explains it.
+    /// For a 429 that no reading explains, the id of the limit that it is blamed on.
     pub(super) blamed: Option<u64>,
 }
 
-/// A reading, compared with our own use.
+/// One reading of a response, matched with a limit: the size that the provider reports, and the outside use that
+/// follows from it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Seen {
-    /// The id of the limit that it is about.
+    /// The id of the account's limit that the reading is about.
     pub(super) id: u64,
     pub(super) limit: u64,
     pub(super) outside: u64,
 }
 
-/// The reports that count.
+/// The newest reports of a provider account, which vote on its limits and holds.
 #[derive(Debug, Default)]
 pub(super) struct Reporters {
-    /// One for each of at most [`REPORTERS_MAX`] reporters, with its number among all responses.
+    /// The newest report of each of at most [`REPORTERS_MAX`] reporters. Each comes with the value that `responses` had
+    /// at the reporter's last response, which tells when it has fallen silent.
     newest: Vec<(u64, Report)>,
+    /// The number of responses that the account has ever got.
     responses: u64,
     dissent: Option<Dissent>,
 }
 
-/// A reporter that says what the others do not confirm.
+/// A reporter whose responses disagree with what is believed, and the times of its first and its last such response.
 #[derive(Clone, Copy, Debug)]
 struct Dissent {
     reporter: u64,
@@ -73,13 +77,13 @@ canonical!(Dissent {
 });
 canonical_tags!(HoldCause, "a cause of a hold" { RetryAfter = 0, Exhausted = 1, Unpaid = 2 });
 
-/// Questions.
+/// Methods that read the reports.
 impl Reporters {
     pub(super) fn len(&self) -> usize {
         self.newest.len()
     }
 
-    /// True if the end of any call was ever reported, with or without headers.
+    /// True if the account has ever got a report of a call's end, with or without headers.
     pub(super) fn has_reports(&self) -> bool {
         self.responses > 0
     }
@@ -88,17 +92,17 @@ impl Reporters {
         self.newest.iter().map(|(_, report)| report)
     }
 
-    /// The number of reporters that confirm a claim.
+    /// The number of reporters that must make a claim to confirm it: two, or one if there is no second reporter.
     fn quorum(&self) -> usize {
         self.len().clamp(1, 2)
     }
 
-    /// Number of reporters that could have readings.
+    /// The number of reporters whose newest report had response headers, and so could have had readings.
     pub(super) fn with_headers(&self) -> usize {
         self.reports().filter(|it| it.has_headers).count()
     }
 
-    /// The readings of the limit with this id, each with when it was received.
+    /// Each reporter's newest reading of the limit with this id, with the time at which it was received.
     pub(super) fn readings(&self, id: u64) -> impl Iterator<Item = (Time, &Seen)> {
         self.reports().filter_map(move |report| {
             let seen = report.readings.iter().find(|seen| seen.id == id)?;
@@ -106,8 +110,11 @@ impl Reporters {
         })
     }
 
-    /// What they say of a limit; `None` if too few say anything. Of two middle values the generous one counts: too high
-    /// a cap is soon refuted, and too low a one is not.
+    /// The median size and outside use that the reporters have read for the limit with this id; `None` if too few have
+    /// a reading. Outside use that was read more than a period (`per`) ago counts as 0.
+    ///
+    /// Of two middle values the more generous one counts, because a 429 soon corrects a cap that is too high, and
+    /// nothing corrects one that is too low.
     pub(super) fn vote(&self, now: Time, id: u64, per: Micros) -> Option<Vote> {
         let (mut limits, mut outside): (Vec<_>, Vec<_>) = self
             .readings(id)
@@ -129,29 +136,31 @@ impl Reporters {
         (count >= self.with_headers().min(2)).then_some(vote)
     }
 
-    /// The longest hold that is confirmed.
+    /// The longest hold that enough reporters ask for to confirm it, as its end and its cause.
     pub(super) fn hold(&self) -> Option<(Time, HoldCause)> {
         let mut holds: Vec<_> = self.reports().filter_map(|it| it.hold).collect();
         holds.sort_by_key(|(until, _)| *until);
         holds.into_iter().nth_back(self.quorum().saturating_sub(1))
     }
 
-    /// True if the blame on a limit is confirmed by calls whose starts have `tested` it.
+    /// True if enough reporters blame a 429 on the limit with this id. Only calls for whose start `tested` is true
+    /// count, so that 429s from before the last cut are ignored.
     pub(super) fn confirm_blame(&self, id: u64, tested: impl Fn(Time) -> bool) -> bool {
         let blames = |it: &&Report| it.blamed == Some(id) && tested(it.start);
         self.reports().filter(blames).count() >= self.quorum()
     }
 
-    /// For how long one reporter has disagreed with the others.
+    /// For how long one reporter has kept disagreeing with what the others confirm; 0 if none does.
     pub(super) fn outvoted_for(&self, now: Time) -> Micros {
         let current = self.dissent.filter(|it| !it.is_over(now));
         current.map_or(0, |it| it.last.since(it.since))
     }
 }
 
-/// Changes.
+/// Methods that change the reports.
 impl Reporters {
-    /// Counts a report, unless those of later calls leave no place for it.
+    /// Stores a report in place of its reporter's previous one, or of the oldest one if the list is full. It is dropped
+    /// if the report that it would replace is about a later call.
     pub(super) fn add(&mut self, now: Time, report: Report) {
         self.responses = self.responses.saturating_add(1);
         self.expire(now);
@@ -164,7 +173,8 @@ impl Reporters {
         let place = own.or_else(|| oldest().map(|(place, _)| place));
         match place.and_then(|place| self.newest.get_mut(place)) {
             Some((number, known)) if known.start > report.start => {
-                // Its worker is alive, and only its calls end in another order than they started.
+                // Keep the report on the later call, but note that its worker is alive. Its calls have merely ended in
+                // another order than they started.
                 if known.reporter == report.reporter {
                     *number = self.responses;
                 }
@@ -182,13 +192,14 @@ impl Reporters {
         });
     }
 
-    /// Forgets the holds that they have asked for.
+    /// Removes the requests for a hold from all reports, so that they cannot confirm a new hold after this one has
+    /// ended.
     pub(super) fn forget_holds(&mut self) {
         self.newest.iter_mut().for_each(|(_, it)| it.hold = None);
     }
 
-    /// Notes whether a reporter's last response `agrees` with what is believed. Only the one that has disagreed longest
-    /// is tracked.
+    /// Records whether a reporter's latest response `agrees` with what is believed. Only one disagreeing reporter is
+    /// tracked at a time: the first, until it agrees again or falls silent.
     pub(super) fn note_agreement(&mut self, now: Time, reporter: u64, agrees: bool) {
         self.dissent = match self.dissent.filter(|it| !it.is_over(now)) {
             Some(other) if other.reporter != reporter => Some(other),

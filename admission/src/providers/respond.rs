@@ -1,4 +1,4 @@
-//! What the end of a call, and the provider's response to it, change in an account.
+//! Updates a provider account when a call ends: settles the call's charge, and learns from the provider's response.
 
 use super::account::ProviderAccountState;
 use super::limit::{Followed, Origin};
@@ -14,28 +14,30 @@ use crate::types::units::at;
 use crate::{DimensionName, HoldCause, LabelValue, Micros, Reading, Response, Verdict};
 use std::collections::BTreeSet;
 
-/// A 429 needs no other cause if a limit had less than the call's cost and this part of itself left. Our estimate of the
-/// cost is not the provider's.
+/// A reading explains a 429 if the limit had less left than the call's cost plus the limit divided by this number. The
+/// slack is needed because the provider estimates the cost differently than we do.
 const NEARLY_SPENT_PART: u64 = 64;
 
-/// For this long after a successful probe, a model is not held for the billing errors of others. It may be a free one.
+/// How long after a successful probe a model is spared the holds for billing errors of the provider's other models. It
+/// may be a free model.
 const PAID_MEMORY: Micros = 3_600_000_000;
 
-/// A call that was charged to an account.
+/// A call that was charged to a provider account, with what is needed to settle that charge.
 #[derive(Clone, Copy)]
 pub(crate) struct Sent<'a> {
     pub(crate) debit: Debit,
     pub(crate) start: Start,
     pub(crate) charge: &'a Charge,
-    /// How late it was sent, if that is known.
+    /// How long after its start the call was sent, if the caller has said so.
     pub(crate) late: Option<Micros>,
-    /// The calls that have fared like it: 1, unless it is the sample of a prepaid grant.
+    /// The number of calls that this call's response represents: 1, unless it is the sample of a prepaid grant.
     pub(crate) stands_for: u32,
 }
 
 impl Sent<'_> {
-    /// The moment with whose use its readings are compared. The sample of a prepaid grant is among its last calls, and by
-    /// then later grants have begun, which must not pass for the use of others.
+    /// The time at which our own use is taken, to compare it with the readings of this call's response. That is the
+    /// call's start, but for a prepaid grant the end of its window. A grant's sample is among its last calls, and by
+    /// then later grants have begun, whose use must not be mistaken for outside use.
     fn read_at(&self) -> Time {
         let within = self.start.within.filter(|_| self.charge.calls > 0);
         self.start.at.after(within.unwrap_or(0))
@@ -43,8 +45,9 @@ impl Sent<'_> {
 }
 
 impl Providers {
-    /// Settles a call by its response, and follows what that says. Unless it `counts`, its charge is refunded. Returns
-    /// the accounts that have changed.
+    /// Settles a call's charge by the provider's response, and updates the account's limits and hold from that
+    /// response. If `counts` is false, the charge is refunded. Returns the keys of the accounts that have changed,
+    /// which for a billing error include the provider's other models.
     pub(crate) fn respond(
         &mut self,
         now: Time,
@@ -61,7 +64,8 @@ impl Providers {
             return Vec::new();
         };
         let was_unpaid = account.hold.is_unpaid(now);
-        // A prepaid grant is settled by the sums of its calls.
+        // Settle only an ordinary call here. A prepaid grant is settled by its steps, which report the sums of all its
+        // calls.
         if sent.charge.calls == 0 {
             account.settle(now, sent, counts.then_some(response));
             if response.verdict != Verdict::Ok {
@@ -75,7 +79,8 @@ impl Providers {
         let unpaid_for = account.hold.is_unpaid(now).then(|| account.hold.left(now));
         let unpaid_for =
             unpaid_for.filter(|_| response.verdict == Verdict::Unpaid && self.is_unpaid(&provider));
-        // Billing is for all models of a provider, except those that have lately shown otherwise.
+        // A billing error holds all models of the provider, except those whose probe has lately succeeded. A successful
+        // probe ends all these holds.
         let others = self.accounts.iter_mut();
         for other in others.filter(|it| it.key != key && it.name.provider == provider) {
             let is_exempt = other.paid_at.is_some_and(|at| now.since(at) < PAID_MEMORY);
@@ -91,7 +96,8 @@ impl Providers {
         changed
     }
 
-    /// True if two of all who report on a provider's models name billing errors, or the only one does.
+    /// True if a billing error of this provider is confirmed: two reporters name one, on any of its models, or the only
+    /// reporter does.
     fn is_unpaid(&self, provider: &Option<LabelValue>) -> bool {
         let accounts = self
             .accounts
@@ -108,15 +114,16 @@ impl Providers {
     }
 }
 
-/// The use.
+/// Methods that settle the charge of a call.
 impl ProviderAccountState {
-    /// The limits that have counted a call.
+    /// The limits that a grant was charged to: those that already existed when the debit was made.
     pub(super) fn debited(&mut self, debit: Debit) -> impl Iterator<Item = &mut Followed> {
         let limits = self.limits.iter_mut();
         limits.filter(move |limit| limit.id < debit.limits_end)
     }
 
-    /// Counts a start only for as late as its call was sent.
+    /// Tells the limits that counted a call how late after its start it was really sent. They then stop allowing for
+    /// the rest of its reply window.
     pub(crate) fn confirm(&mut self, now: Time, sent: Sent<'_>) {
         for limit in self.debited(sent.debit) {
             let meters = &mut limit.meter.meters;
@@ -124,14 +131,14 @@ impl ProviderAccountState {
         }
     }
 
-    /// Takes back the charge of a call that was not sent, and returns the account's key.
+    /// Refunds the whole charge of a call, as when it was never sent. Returns the account's key.
     pub(crate) fn refund(&mut self, now: Time, sent: Sent<'_>) -> AccountKey {
         self.settle(now, sent, None);
         self.key
     }
 
-    /// Lets a call that has failed cost its time in the pace after all. Otherwise the next would start at once, and the
-    /// provider would get the more calls the more it refuses.
+    /// Delays the next start by the time that the refunded units of a failed call would have taken at the limit's pace.
+    /// Otherwise the next call would start at once, and the more calls the provider refused, the more it would get.
     fn keep_pace(&mut self, now: Time, sent: Sent<'_>, response: Option<&Response>) {
         for limit in self.debited(sent.debit) {
             let charged = at(&sent.charge.units, limit.index);
@@ -140,7 +147,8 @@ impl ProviderAccountState {
         }
     }
 
-    /// Replaces a charge by what the provider has counted; without a response, by nothing.
+    /// Replaces a call's charge in each limit by what the provider has counted according to its response. Without a
+    /// response, the whole charge is refunded.
     fn settle(&mut self, now: Time, sent: Sent<'_>, response: Option<&Response>) {
         let Sent { start, charge, .. } = sent;
         for limit in self.debited(sent.debit) {
@@ -160,7 +168,9 @@ impl ProviderAccountState {
 }
 
 impl Followed {
-    /// What it counts of a call that was `charged` these units.
+    /// The units that this limit finally counts for a call that was `charged` these units and got this response. That
+    /// is normally the use that the response names. It is at least the charge if the response is partial, or if the
+    /// provider counts reservations and its readings do not show less.
     fn counted(&self, response: &Response, charged: u64) -> u64 {
         let counted = response.counted.get(&self.known.dimension);
         if response.is_partial {
@@ -174,8 +184,8 @@ impl Followed {
         }
     }
 
-    /// All use that a response shows in its dimension, the call's own included. The provider has reserved no more than
-    /// that, whatever we have.
+    /// The total use of this limit's dimension that a response's readings show, including the call's own; `u64::MAX` if
+    /// they show none. It is an upper bound on what the provider has reserved for the call.
     fn shown_use(&self, response: &Response) -> u64 {
         let readings = response.readings.iter();
         let own = readings.filter(|reading| reading.dimension == self.known.dimension);
@@ -189,7 +199,8 @@ impl Followed {
         used.min().unwrap_or(u64::MAX)
     }
 
-    /// True if a reading shows that a call of this cost had no room.
+    /// True if a reading shows that this limit had no room for a call of this `cost` that started at `start`, which
+    /// explains a 429.
     fn is_spent(&self, reading: &Reading, start: Time, cost: u64) -> bool {
         let per = self.known.per;
         let ours = || self.history.between(per, start.before(per), start);
@@ -208,8 +219,9 @@ impl Verdict {
     }
 }
 
-/// What is believed.
+/// Methods that learn from responses.
 impl ProviderAccountState {
+    /// Adds a response to the reporters' vote, and updates the hold, the backoff and the caps by the result.
     fn record_response(&mut self, now: Time, sent: Sent<'_>, response: &Response, setup: &Setup) {
         let (start, is_ok) = (sent.start.at, response.verdict == Verdict::Ok);
         self.last_used = now;
@@ -268,7 +280,8 @@ impl ProviderAccountState {
             readings.push(Seen {
                 id: limit.id,
                 limit: reading.limit,
-                // The history has forgotten what came before an older start.
+                // Assume no outside use if the call started more than a period ago. The history no longer has all of
+                // our own use before that start, so it would look like outside use.
                 outside: if now.since(start) <= per { outside } else { 0 },
             });
             let named = response.dimension.as_ref();
@@ -280,7 +293,8 @@ impl ProviderAccountState {
                     at(&sent.charge.of_one(), limit.index),
                 );
         }
-        // A probe is expected to fail, and the hold has kept the use far below any limit.
+        // The 429 of a probe does not cut a cap. A probe is expected to fail, and the hold has kept our use far below
+        // any limit.
         let is_probe = self.hold.is_tested_by(now, start);
         let is_unexplained = response.verdict == Verdict::Throttled && !is_explained && !is_probe;
         Report {
@@ -294,7 +308,8 @@ impl ProviderAccountState {
         }
     }
 
-    /// The id of the limit that a 429 is put down to: the shortest in the dimension that it names, or else in requests.
+    /// The id of the limit that a 429 is blamed on: the one with the shortest period in the dimension that the response
+    /// names, or else in requests.
     fn blamed(&self, response: &Response) -> Option<u64> {
         let shortest = |dimension: &str| {
             let limits = self.limits.iter();
@@ -307,7 +322,8 @@ impl ProviderAccountState {
             .or_else(|| shortest(DimensionName::REQUESTS))
     }
 
-    /// Ends the search for a limit on all tokens once the provider has reported those on input and output instead.
+    /// Removes the cautious cap on total tokens once the provider has reported separate limits on input and output
+    /// tokens. The cap stays if the policy names it, the provider reports it, or a 429 has cut it.
     fn open_total(&mut self, now: Time, setup: &Setup) {
         let is_in = |limit: &Followed, name| limit.known.dimension.as_str() == name;
         let is_reported = |name| {
@@ -331,7 +347,8 @@ impl ProviderAccountState {
         }
     }
 
-    /// True unless a report asks for a hold or names a limit that is not believed.
+    /// True if a report agrees with what the account believes: it asks for a hold only if there is one, and each of its
+    /// readings has the size that is believed.
     fn agrees_with(&self, now: Time, report: &Report) -> bool {
         let is_believed = |seen: &Seen| {
             let mut limits = self.limits.iter();
@@ -342,7 +359,8 @@ impl ProviderAccountState {
     }
 }
 
-/// The hold that a response asks for. A wait that comes with overload is only for its own caller.
+/// The hold that a response asks for, as its end and its cause, at most `hold_max` long. An overloaded response asks
+/// for none: a wait that comes with it applies only to its own caller.
 fn hold_for(now: Time, response: &Response, hold_max: Micros) -> Option<(Time, HoldCause)> {
     let named = Some(response.wait).filter(|wait| *wait > 0);
     let (wait, cause) = match response.verdict {

@@ -1,29 +1,31 @@
-//! Searches for a cap that the provider does not report, or reports too high.
+//! Searches by trial for a cap that the provider does not report, or reports too high.
 //!
-//! It works like congestion control in TCP. *Slow start* raises the cap fast until the first 429. That *cuts* it to a
-//! little below what the provider has served in the last period. From there it rises in steps that begin tiny and grow,
-//! as in CUBIC: it stays near the cap that it has found for long, and yet finds a much higher one within minutes.
+//! It works like congestion control in TCP. *Slow start* raises the cap fast until the first 429. That *cuts* the cap
+//! to a little below what the provider has served in the last period. From there it rises in steps that begin tiny and
+//! grow, as in CUBIC. So it stays for a long time near the cap that it has found, and yet finds a much higher one
+//! within minutes.
 
 use super::scaled;
 use crate::encoding::codec::canonical;
 use crate::limits::UNITS_MAX;
 use crate::types::time::Time;
 
-/// Steps in one period.
+/// How many times in one period the search may raise the cap.
 pub(super) const STEPS_PER_PERIOD: u64 = 8;
-/// A step raises the cap by a number of these parts.
+/// The unit of a step's size: a step of size n raises the cap by `n / STEP_PARTS` of itself.
 const STEP_PARTS: u64 = 256;
-/// The steepest step, which is that of slow start: by half.
+/// The size of the largest step, which raises the cap by half. Slow start uses it.
 const STEP_MAX: u64 = STEP_PARTS / 2;
-/// A cut goes this part below what was served. Less would draw 429s sooner again, more would leave the cap unused.
+/// A cut sets the cap to what was served, less that amount divided by this number. A smaller cut would draw the next
+/// 429 sooner, and a larger one would leave more of the limit unused.
 const CUT_PART: u64 = 16;
 
-/// The search for one limit.
+/// The state of the search for one limit's cap.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Search {
-    /// The cap so far; [`UNITS_MAX`] while nothing has bounded it.
+    /// The cap that the search has reached, in units per period. It is [`UNITS_MAX`] while the limit has no cap.
     pub(super) found: u64,
-    /// The last step, in [`STEP_PARTS`].
+    /// The size of the last step: it raised the cap by `step / STEP_PARTS` of itself. A cut sets it to 0.
     step: u64,
     cut_at: Option<Time>,
 }
@@ -35,7 +37,7 @@ canonical!(Search {
 });
 
 impl Search {
-    /// In slow start.
+    /// Begins a search in slow start, at the cap `found`.
     pub(super) fn from(found: u64) -> Search {
         Search {
             found,
@@ -44,7 +46,8 @@ impl Search {
         }
     }
 
-    /// True before the first cut, and once the steps are as steep again.
+    /// True while the cap rises in the largest steps: before the first cut, and again once the steps have grown back to
+    /// that size.
     pub(super) fn is_in_slow_start(&self) -> bool {
         self.step >= STEP_MAX
     }
@@ -57,14 +60,16 @@ impl Search {
         self.cut_at.is_some_and(|cut_at| cut_at >= time)
     }
 
-    /// True if a call started after the last cut. The 429s of earlier ones say nothing about the present cap.
+    /// True if a call that started at `start` has tested the present cap, because it started after the last cut. The
+    /// 429 of an earlier call says nothing about the present cap.
     pub(super) fn has_tested(&self, start: Time) -> bool {
         self.cut_at.is_none_or(|cut_at| start > cut_at)
     }
 
     /// Cuts the cap to a little below what the provider has `served` in the last period.
     ///
-    /// That says little if there were hardly any calls. So a `cautious` cap, or a lower one, is only halved.
+    /// If there were hardly any calls, what was served says little. So the cap does not fall below half its value or
+    /// below the `cautious` cap, whichever is lower.
     pub(super) fn cut(&mut self, now: Time, served: u64, cautious: u64) {
         let least = (self.found / 2).min(cautious);
         let below = scaled(served, CUT_PART - 1, CUT_PART);
@@ -75,8 +80,8 @@ impl Search {
         };
     }
 
-    /// Halves the cap but stays in slow start, for a 429 that is probably not about this limit. False if there has been
-    /// another `since` then, which makes it no accident.
+    /// Halves the cap but stays in slow start, after a 429 that is probably not about this limit. If the cap was
+    /// already lowered at or after `since`, the 429 is no accident: then it changes nothing and returns false.
     pub(super) fn stumble(&mut self, now: Time, since: Time) -> bool {
         let is_first = !self.was_cut_since(since);
         if is_first {
@@ -85,9 +90,11 @@ impl Search {
         is_first
     }
 
-    /// Lets the time of some `steps` pass. The cap rises only if it `binds`, since nothing would test it otherwise.
+    /// Advances the search by this many `steps`, each a little larger than the last. The cap rises only if it `binds`,
+    /// which means that calls wait for it. Otherwise no call would test the higher cap.
     pub(super) fn step(&mut self, steps: u64, binds: bool) {
-        // Callers return within a period, and the cap must not outrun them.
+        // Rise by at most one period's steps at once. Waiting callers come back within a period, and the cap must not
+        // run ahead of the calls that test it.
         let rises = if binds {
             steps.min(STEPS_PER_PERIOD)
         } else {
@@ -102,7 +109,7 @@ impl Search {
         self.step = self.step.min(STEP_MAX);
     }
 
-    /// Doubles the cap some `times`.
+    /// Doubles the cap this many `times`, up to [`UNITS_MAX`].
     pub(super) fn double(&mut self, times: u64) {
         let factor = 2u64.saturating_pow(u32::try_from(times).unwrap_or(u32::MAX));
         self.found = self.found.saturating_mul(factor).min(UNITS_MAX);

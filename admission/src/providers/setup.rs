@@ -1,4 +1,4 @@
-//! What a policy with a provider says, in the form in which accounts need it.
+//! Prepares the settings of a policy with a provider in the form in which provider accounts need them.
 
 use super::AccountKey;
 use crate::collections::hash::keyed;
@@ -11,39 +11,43 @@ use crate::{
 };
 use std::collections::BTreeMap;
 
-/// Whose limits an account follows.
+/// The provider and the model whose limits a provider account follows.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Name {
     pub(super) provider: Option<LabelValue>,
-    /// Of models that share their limits, the first.
+    /// The model. If several models share their limits, it is the first of them in sorted order.
     pub(super) model: Option<LabelValue>,
 }
 
 canonical!(Name { provider, model });
 
-/// The parts of a policy that concern its provider.
+/// The settings of a policy that concern its provider.
 #[derive(Debug)]
 pub(super) struct Setup {
     secret: u128,
-    /// `None` if each call names its own.
+    /// The provider that the policy names. `None` if the policy says `any`, so that each call names its provider in a
+    /// label.
     provider: Option<LabelValue>,
-    /// For each model that a limit lists, the first of those that share their limits with it.
+    /// Maps each model that a limit lists in its `only` to the first model of the group that shares its limits. That
+    /// model names the group's account.
     families: BTreeMap<LabelValue, LabelValue>,
-    /// What is known in advance. Of two limits with the same dimension and period, the earlier one says more.
+    /// The provider's limits that the policy describes. If two have the same dimension and period, the settings of the
+    /// earlier one apply, with the lower cap.
     known: Vec<ProviderLimit>,
-    /// The bursts of those with typed caps, where they are not the default of a sliding limit.
+    /// The bursts of the policy's limits, by name. A limit is missing if it has the default burst of a sliding limit.
     bursts: BTreeMap<LimitName, Micros>,
-    /// In percent.
+    /// The percentage of each reported limit that this target may use.
     pub(super) share: u64,
     pub(super) slow_after: Option<Micros>,
     pub(super) hold_max: Micros,
-    /// All that meters read of the policy, without limits.
+    /// A policy without limits that has only the reply window and the send spread, from which the meters get their
+    /// margins.
     pub(super) margins: Policy,
     pub(super) dimensions: Dimensions,
 }
 
 impl Setup {
-    /// `None` if the policy has no provider.
+    /// Extracts the provider's settings from a policy. `None` if the policy has no provider.
     pub(super) fn of(
         secret: u128,
         policy: &Policy,
@@ -76,7 +80,8 @@ impl Setup {
             hold_max: policy
                 .hold_max
                 .unwrap_or(periods.fold(HOLD_MAX_DEFAULT, Micros::max)),
-            // A limit that a response adds has to cover the window of the grants, however short its period.
+            // Fix the reply window for all limits. A limit that a response adds later must allow for the window that
+            // grants really have, however short its own period is.
             margins: Policy {
                 reply_window: Some(reply_window),
                 send_spread: policy.send_spread,
@@ -89,7 +94,7 @@ impl Setup {
         })
     }
 
-    /// The account of calls with these labels.
+    /// The name of the provider account that counts calls with these labels.
     pub(super) fn name_of(&self, labels: &Labels) -> Name {
         self.rename(Name {
             provider: labels.named(LabelName::PROVIDER).cloned(),
@@ -97,7 +102,8 @@ impl Setup {
         })
     }
 
-    /// The account that has this provider and model under this policy.
+    /// Maps a provider and a model to the name of their account under this policy. The policy's provider replaces the
+    /// given one, and a model that shares its limits is replaced by the first of its group.
     pub(super) fn rename(&self, Name { provider, model }: Name) -> Name {
         let family = model.as_ref().and_then(|model| self.families.get(model));
         Name {
@@ -112,12 +118,12 @@ impl Setup {
         keyed(self.secret, b'p', parts)
     }
 
-    /// The burst of the limit with this name.
+    /// The burst of the policy's limit with this name; `None` if it has the default.
     pub(super) fn burst_of(&self, name: &LimitName) -> Option<Micros> {
         self.bursts.get(name).copied()
     }
 
-    /// All models of an account.
+    /// All models whose calls the account with this name counts.
     pub(super) fn models_of(&self, name: &Name) -> Vec<LabelValue> {
         let family = self.families.iter();
         let family = family.filter(|(_, first)| name.model.as_ref() == Some(*first));
@@ -125,7 +131,8 @@ impl Setup {
         name.model.iter().chain(others).cloned().collect()
     }
 
-    /// What is known of an account's limits: one for each dimension and period, with the lowest cap of any.
+    /// The limits that the policy describes for the account with this name: one for each dimension and period. If
+    /// several apply, it gets the lowest of their caps.
     pub(super) fn known_of(&self, name: &Name) -> Vec<ProviderLimit> {
         let holds = |limit: &&ProviderLimit| {
             let model = name.model.as_ref();
@@ -142,13 +149,14 @@ impl Setup {
                 None => limits.push(limit.clone()),
             }
         }
-        // Only limits with typed caps are left out, and these hold by themselves.
+        // Truncating is safe: it drops only ordinary limits of the policy, which come last and are enforced by their
+        // own meters anyway.
         limits.truncate(PROVIDER_KNOWN_LIMITS_MAX);
         limits
     }
 }
 
-/// By the name of its limit, each burst that a policy names, and the depth of each bucket.
+/// Collects, by limit name, each burst that the policy sets. A bucket without one gets its period, which is its depth.
 fn bursts(policy: &Policy) -> BTreeMap<LimitName, Micros> {
     let plain = policy.limits.iter().map(|it| {
         let depth = (it.kind == Kind::Bucket).then_some(it.per);

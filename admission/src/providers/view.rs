@@ -1,4 +1,4 @@
-//! What operators and callers see of provider accounts.
+//! Builds the read-only views of provider accounts that operators and callers get.
 
 use super::account::{Obstacle, ProviderAccountState};
 use super::limit::{Context, Followed};
@@ -11,7 +11,8 @@ use crate::types::units::at;
 use crate::{FollowedLimit, HoldCause, LimitAhead, LimitName, Micros, Policy, ProviderAccount};
 
 impl Providers {
-    /// All accounts, in order of their names. `waiting` counts the calls that wait for one.
+    /// The operator's view of all provider accounts, sorted by provider and model. `waiting` gives the number of calls
+    /// that wait for an account.
     pub(crate) fn view(
         &self,
         now: Time,
@@ -28,7 +29,8 @@ impl Providers {
 
 impl ProviderAccountState {
     fn view(&self, now: Time, waiting: u64, setup: &Setup) -> ProviderAccount {
-        // An idle target has no operation that would let it recover.
+        // Apply the recovery to a copy of the backoff. An idle target has no operations that advance it, so the stored
+        // pace may be out of date.
         let mut backoff = self.backoff.clone();
         backoff.recover_when_quiet(now);
         let context = Context {
@@ -55,12 +57,13 @@ impl ProviderAccountState {
         }
     }
 
-    /// Time left of its hold.
+    /// The time left of the account's hold; 0 if it is not on hold.
     pub(crate) fn held_for(&self, now: Time) -> Micros {
         self.hold.left(now)
     }
 
-    /// What a deferral calls an obstacle.
+    /// The name under which a deferral shows an obstacle: the limit's name, or one like `provider:retry-after` for a
+    /// hold. `None` if the limit or the hold is gone.
     pub(crate) fn name_of(&self, now: Time, obstacle: Obstacle) -> Option<LimitName> {
         let name = match obstacle {
             Obstacle::Limit(id) => {
@@ -76,7 +79,8 @@ impl ProviderAccountState {
         LimitName::new(name).ok()
     }
 
-    /// The effect of each limit on its own.
+    /// Explains a call's wait: for each limit that has a cap, the use, the units ahead, and how long that limit alone
+    /// would delay the call.
     pub(crate) fn explain(
         &self,
         now: Time,
