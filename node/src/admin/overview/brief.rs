@@ -1,4 +1,5 @@
-//! Targets and versions without the tables of their policies that can have megabytes.
+//! Reads targets and policy versions with *brief* policies, which omit the tables of tenants and most prices. Those
+//! tables can take megabytes.
 
 use crate::access::{Caller, Method};
 use crate::admin::Admin;
@@ -10,9 +11,10 @@ use weir_proto::convert;
 use weir_proto::error::WireError;
 use weir_proto::v1 as wire;
 
-/// Both fail like the methods that they abridge.
+/// Each of these methods fails with the same errors as the method whose brief form it is.
 impl Admin {
-    /// Like [`Admin::get_target`], with a brief policy.
+    /// Reads a target like [`Admin::get_target`], but omits the large tables of its policy, and says how many entries
+    /// were omitted.
     pub(crate) async fn get_brief_target(
         &self,
         caller: &Caller,
@@ -32,7 +34,8 @@ impl Admin {
         found.ok_or_else(|| self.unknown(&caller, &target))
     }
 
-    /// Like [`Admin::list_versions`], with brief policies.
+    /// Lists a policy's versions like [`Admin::list_versions`], but omits their large tables, and says how many entries
+    /// were omitted.
     pub(crate) async fn list_brief_versions(
         &self,
         caller: &Caller,
@@ -52,7 +55,8 @@ impl Admin {
     }
 }
 
-/// Makes a policy brief that a leader of an older release has sent in full.
+/// Removes the large tables from a policy in place, and returns how many entries were removed. It is for answers from a
+/// leader of an older release, which sends policies in full.
 pub(crate) fn abridge(policy: &mut Option<wire::Policy>) -> wire::Omitted {
     let Some(policy) = policy else {
         return wire::Omitted::default();
@@ -82,7 +86,8 @@ fn brief_view(view: TargetView<&Policy>) -> TargetView {
     }
 }
 
-/// Copies only what is kept. That names no tenant.
+/// Copies a policy without its large tables: the weights of tenants, the members of tiers, the caps for single tenants
+/// or values, and all but the first prices. The copy names no tenant.
 fn brief(policy: &Policy) -> Policy {
     let scoped = policy.scoped_limits.iter().map(|limit| ScopedLimit {
         caps: BTreeMap::new(),
@@ -114,7 +119,8 @@ fn brief(policy: &Policy) -> Policy {
     }
 }
 
-/// What [`brief`] leaves out, of the entries that the `caller` would get with the whole policy.
+/// Counts the entries that [`brief`] omits from a policy. For a `caller` who is confined to some tenants, it counts
+/// only the entries that this caller would be shown.
 fn omitted(policy: &Policy, caller: Option<&Caller>) -> wire::Omitted {
     let confined = caller.filter(|it| !it.sees_all_tenants());
     let count = |tenants: &mut dyn ExactSizeIterator<Item = &str>| match confined {

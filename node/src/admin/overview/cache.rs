@@ -1,4 +1,4 @@
-//! Keeps summaries for their readers, and decides when they are made again.
+//! Caches the summaries of shards for their readers, and decides when each is rebuilt.
 
 use super::lead::Lead;
 use super::pass::Pass;
@@ -18,16 +18,17 @@ use weir_proto::error::{Reason, WireError};
 use weir_proto::v1 as wire;
 use weir_raft::Leadership;
 
-/// What an operator has changed.
+/// The target, and perhaps the tenant, that an operator has changed, so that cached summaries of it are out of date.
 pub(in crate::admin) struct Change {
     shard: ShardId,
     target: TargetName,
-    /// Set if only this tenant's terms or use have changed.
+    /// The tenant, if only its terms or its use have changed. `None` if the whole target has.
     tenant: Option<TenantName>,
 }
 
 impl Change {
-    /// `None` if no summary depends on the operation, or it is a worker's.
+    /// The change that an operation makes. `None` for an operation that is not an operator's, or on which no summary
+    /// depends.
     pub(in crate::admin) fn of(shard: ShardId, operation: &Operation) -> Option<Change> {
         let Operation::Admin(operation) = operation else {
             return None;
@@ -52,11 +53,11 @@ impl Change {
 pub(super) struct Summary<E> {
     pub(super) lead: Lead,
     pub(super) entries: Entries<E>,
-    /// No figure is older.
+    /// The time at which the summary was known to be current. None of its figures is older.
     as_of: Instant,
 }
 
-/// Which shards some summaries cover, and how old they are now.
+/// Describes for an answer which shards these summaries cover, and the age of the oldest of them.
 pub(super) fn coverage<E>(summaries: &[Summary<E>]) -> wire::Coverage {
     let age = summaries.iter().map(|it| it.as_of.elapsed()).max();
     wire::Coverage {
@@ -66,36 +67,39 @@ pub(super) fn coverage<E>(summaries: &[Summary<E>]) -> wire::Coverage {
     }
 }
 
-/// The summaries of one kind. Cheap to clone.
+/// The cached summaries of one kind: the overview's, the tenants' or the budgets'. Clones share the same cache.
 pub(super) struct SummaryCache<S: Subject> {
-    /// Held while summaries are made. Passes that ran side by side would add up their slices.
+    /// A lock that lets only one pass of this cache run at a time. Passes that ran side by side would each take a slice
+    /// between two admissions, and so delay them longer.
     turn: Arc<tokio::sync::Mutex<()>>,
     contents: Arc<Mutex<Contents<S>>>,
 }
 
 struct Contents<S: Subject> {
     slots: BTreeMap<S, Slot<S::Entry>>,
-    /// When the first summaries so far are paid off.
+    /// Limits the rate of new subjects. The first summary of each adds a multiple of its work to this time, and new
+    /// subjects are refused while it lies too far in the future.
     paid_at: Option<Instant>,
-    /// True while a task drops what nobody reads.
+    /// True while the [`sweep`] task runs, which drops the summaries that nobody reads.
     is_swept: bool,
 }
 
-/// All that is kept for one subject.
+/// The cached summaries of one subject, such as one tenant, with their pending changes, by shard.
 struct Slot<E> {
     read_at: Instant,
     made: BTreeMap<ShardId, Made<E>>,
     changes: BTreeMap<ShardId, Changes>,
 }
 
-/// The last summary of a shard.
+/// The latest summary that was built of one shard.
 struct Made<E> {
     entries: Entries<E>,
     leadership: Leadership,
-    /// When its last whole pass began, and the work of that.
+    /// When the last pass over all targets of the shard began. Later amendments do not move it.
     began: Instant,
+    /// The work that this pass took, in estimated nanoseconds.
     work: u64,
-    /// True if that pass had no recent one to compare with.
+    /// True if the pass had no recent summary to compare counters with, so that its entries have no rates yet.
     is_first: bool,
 }
 
@@ -121,10 +125,11 @@ impl<S: Subject> Default for SummaryCache<S> {
 }
 
 impl<S: Subject> SummaryCache<S> {
-    /// The summaries of those `leads` that last until they are made.
+    /// Returns a subject's summary of each shard in `leads`, after rebuilding those that are due. A shard is left out
+    /// if this node has lost its leadership meanwhile. If recent summaries exist, it waits only briefly for new ones.
     ///
     /// # Errors
-    /// `OVERLOADED` if the subject is new, and too many others were lately.
+    /// `OVERLOADED` if the subject is not cached, and too many other new subjects were read lately.
     pub(super) async fn read(
         &self,
         shards: &Shards,
@@ -152,7 +157,7 @@ impl<S: Subject> SummaryCache<S> {
         Ok(leads.filter_map(summary).collect())
     }
 
-    /// Remembers a change for the summaries that it concerns.
+    /// Queues an operator's change for every cached summary that it affects. The next read applies it.
     pub(super) fn note(&self, change: &Change) {
         for (subject, slot) in &mut lock(&self.contents).slots {
             let Changes { targets, tenants } = slot.changes.entry(change.shard).or_default();
@@ -168,7 +173,8 @@ impl<S: Subject> SummaryCache<S> {
         }
     }
 
-    /// Makes what is due. Once that has begun, it goes on for the next reader if this one leaves.
+    /// Rebuilds or amends those of a subject's summaries that are due. The work runs in its own task, so it is finished
+    /// for the next reader even if this one stops waiting.
     async fn refresh(&self, shards: &Shards, subject: &S, leads: &[Lead]) -> Result<(), WireError> {
         let turn = self.turn.clone().lock_owned().await;
         let (is_new, jobs) = {
@@ -208,14 +214,16 @@ impl<S: Subject> Contents<S> {
         made.filter(|it| it.leadership == lead.leadership)
     }
 
-    /// The time from one whole pass to the next.
+    /// The pause between two rebuilds of a summary. It grows with the total work of all summaries in this cache, which
+    /// bounds the share of processor time that they take.
     fn pause(&self) -> Duration {
         let made = self.slots.values().flat_map(|slot| slot.made.values());
         let work: u64 = made.map(|it| it.work).sum();
         Duration::from_nanos(work.saturating_mul(S::PAUSE_FACTOR)).max(SUMMARY_PAUSE_MIN)
     }
 
-    /// Notes a reader. True if each of the shards has a summary that may stand in for a new one.
+    /// Records that a subject is being read. Returns true if each shard in `leads` has a summary that is recent enough
+    /// to be returned while a new one is still being built.
     fn are_recent(&mut self, subject: &S, leads: &[Lead]) -> bool {
         if let Some(slot) = self.slots.get_mut(subject) {
             slot.read_at = Instant::now();
@@ -225,14 +233,16 @@ impl<S: Subject> Contents<S> {
         made.all(|made| made.is_some_and(|it| it.began.elapsed() < age_max))
     }
 
-    /// Gives a subject a slot, if need be that of the one that was read longest ago. True if it had none.
+    /// Makes sure that a subject has a slot in the cache, and evicts the least recently read one if the cache is full.
+    /// Returns true if the subject is new, and `OVERLOADED` if too many new subjects were read lately.
     fn open(&mut self, subject: &S) -> Result<bool, WireError> {
         if self.slots.contains_key(subject) {
             return Ok(false);
         }
         let now = Instant::now();
         let debt = self.paid_at.map_or(Duration::ZERO, |at| at - now);
-        // A cache with one subject never refuses it: that is new only after a minute without readers.
+        // A cache with a single subject, such as the overview's, is empty whenever that subject is new, and so never
+        // refuses it.
         if debt > FIRST_SUMMARY_DEBT_MAX && !self.slots.is_empty() {
             let message = "this node has lately searched its targets for too many different tenants; the quota of one target is cheaper to read";
             let error = WireError::new(Reason::Overloaded, message);
@@ -252,6 +262,7 @@ impl<S: Subject> Contents<S> {
         Ok(true)
     }
 
+    /// Charges the `work` of a new subject's first summary to the rate limit on new subjects.
     fn owe(&mut self, work: u64) {
         let from = self.paid_at.into_iter().fold(Instant::now(), Instant::max);
         self.paid_at = Some(from + Duration::from_nanos(work.saturating_mul(FIRST_SUMMARY_FACTOR)));
@@ -282,7 +293,8 @@ impl<S: Subject> Contents<S> {
         jobs.flatten().collect()
     }
 
-    /// Keeps new entries. If they come from a `whole` pass, that has when it began and its work.
+    /// Stores the new entries of a shard's summary. If they come from a pass over all targets, `whole` has the time at
+    /// which that began and its work. For an amendment it is `None`.
     fn put(
         &mut self,
         subject: &S,
@@ -309,7 +321,8 @@ impl<S: Subject> Contents<S> {
     }
 }
 
-/// Drops what nobody reads, and ends when nothing is left.
+/// A background task that periodically drops the summaries that nobody has read lately. It ends when the cache is empty
+/// or gone.
 async fn sweep<S: Subject>(contents: Weak<Mutex<Contents<S>>>) {
     loop {
         sleep(SUMMARY_MEMORY).await;
@@ -320,7 +333,8 @@ async fn sweep<S: Subject>(contents: Weak<Mutex<Contents<S>>>) {
         let age_max = 2 * contents.pause() + SUMMARY_MEMORY;
         (contents.slots).retain(|_, slot| slot.read_at.elapsed() < SUMMARY_MEMORY);
         for slot in contents.slots.values_mut() {
-            // Those of shards that have moved away.
+            // Drop summaries that have not been rebuilt for long, which are those of shards that this node no longer
+            // leads.
             slot.made.retain(|_, it| it.began.elapsed() < age_max);
         }
         if contents.slots.is_empty() {

@@ -1,4 +1,4 @@
-//! What the view of a target says in one word, and which of its shared limits is fullest.
+//! Sums up the view of a target as one condition, such as held or idle, and finds the fullest of its shared limits.
 
 use super::trend::Counters;
 use crate::limits::{AT_CAP_PPM, FULLEST_MODELS_MAX};
@@ -7,7 +7,7 @@ use weir_admission::{
 };
 use weir_proto::v1::{self as wire, Condition};
 
-/// The use of a limit that tenants share, and that holds calls.
+/// The use and the cap of one enforced limit that all tenants share.
 pub(super) struct Shared<'a> {
     name: &'a LimitName,
     pub(super) dimension: &'a DimensionName,
@@ -18,7 +18,8 @@ pub(super) struct Shared<'a> {
     models: &'a [LabelValue],
 }
 
-/// The policy's own shared limits, and then the provider's.
+/// Lists a target's enforced limits that tenants share: those of the whole target, then the scoped ones without `each`,
+/// then the provider's.
 pub(super) fn shared<'a>(view: &'a TargetView<&Policy>) -> impl Iterator<Item = Shared<'a>> {
     let plain = view.policy.limits.iter().zip(&view.limits);
     let plain = plain.map(|(limit, it)| Shared {
@@ -56,7 +57,8 @@ pub(super) fn shared<'a>(view: &'a TargetView<&Policy>) -> impl Iterator<Item = 
     plain.chain(scoped).chain(followed)
 }
 
-/// The first of those with the largest part of its cap used.
+/// The limit with the largest fraction of its cap in use, or the first of several equally full ones. `None` if there
+/// are no limits.
 pub(super) fn fullest<'a>(limits: impl Iterator<Item = Shared<'a>>) -> Option<wire::FullestLimit> {
     let limit = limits.min_by_key(|it| std::cmp::Reverse(used_ppm(it.used, it.cap)))?;
     let models = limit.models.iter().take(FULLEST_MODELS_MAX);
@@ -79,7 +81,8 @@ pub(super) fn write_calendar(unit: Option<CalendarUnit>) -> wire::CalendarUnit {
     }
 }
 
-/// The part of a cap that is used, in millionths. A cap of 0 shuts some calls out on purpose, and is full only with use.
+/// The fraction of a cap that is used, in millionths. A cap of 0 shuts some calls out on purpose, so it counts as empty
+/// without use, and as full with any.
 pub(super) fn used_ppm(used: u64, cap: u64) -> u64 {
     match (u128::from(used) * 1_000_000).checked_div(cap.into()) {
         Some(ppm) => u64::try_from(ppm).unwrap_or(u64::MAX),
@@ -87,14 +90,16 @@ pub(super) fn used_ppm(used: u64, cap: u64) -> u64 {
     }
 }
 
-/// The longest hold of the target or of one of its models.
+/// The time left of the longest hold on the target, on one of its scoped limits, or on one of its provider accounts.
 pub(super) fn held_for(view: &TargetView<&Policy>) -> Micros {
     let scoped = view.accounts.limits.iter().map(|it| it.held_for);
     let followed = view.provider_accounts.iter().map(|it| it.held_for);
     scoped.chain(followed).fold(view.held_for, Micros::max)
 }
 
-/// The first condition that applies. `queue_waits` tells whether a limit keeps calls in the target's queue from starting.
+/// The target's condition: the first that applies of held, throttled, at its cap, active and idle. `lately` has its
+/// recent counts. `queue_waits` is called only if needed, and tells whether a limit keeps the calls in the target's
+/// queue from starting.
 pub(super) fn condition(
     view: &TargetView<&Policy>,
     lately: Counters,
@@ -121,7 +126,8 @@ pub(super) fn condition(
     }
 }
 
-/// True if calls wait for a limit that tenants share. One that is paced makes them wait long before it is full.
+/// True if calls are waiting for a limit that tenants share, and not only for their own quotas. Use alone does not show
+/// that, because a paced limit makes calls wait long before it is full.
 fn waits_for_shared(
     view: &TargetView<&Policy>,
     lately: Counters,
@@ -132,8 +138,9 @@ fn waits_for_shared(
     if !scoped.any(|it| it.each.is_some() && it.enforce) {
         return is_queued || is_blocked;
     }
-    // The view does not say whose account blocks a call. And a call that its own account has let through stands in the
-    // target's queue until its caller is back.
+    // With limits for each tenant, waiting calls alone prove nothing. The view does not say whether a tenant's own
+    // account or a shared one blocks a call. And a call that its own account has let through stays in the target's
+    // queue until its caller comes back, even if no limit delays it.
     view.provider_accounts.iter().any(|it| it.waiting > 0)
         || (is_blocked && lately.held_by_shared > 0)
         || (is_queued && !view.limits.is_empty() && queue_waits())

@@ -1,4 +1,4 @@
-//! Which shards this node may answer for.
+//! Confirms which shards this node leads, and so may answer for with its summaries.
 
 use crate::limits::LEADERSHIP_CONFIRMED_FOR;
 use crate::request::shards::Shards;
@@ -10,29 +10,32 @@ use weir_admission::ShardId;
 use weir_proto::v1 as wire;
 use weir_raft::{Group, Leadership};
 
-/// A shard that this node has lately been confirmed to lead.
+/// A shard that a quorum has lately confirmed this node to lead.
 #[derive(Clone)]
 pub(super) struct Lead {
     pub(super) group: Group,
-    /// This node, and its term.
+    /// The leadership that was confirmed: this node as the leader, and its Raft term.
     pub(super) leadership: Leadership,
-    /// The replica has all that was answered before this. Another node may have led since.
+    /// When the confirmation began. The local replica has every change that was acknowledged before this time. Another
+    /// node may have become the leader since.
     pub(super) confirmed: Instant,
 }
 
 impl Lead {
-    /// False once this node knows that the term is over.
+    /// True until this node learns that the confirmed leadership has ended.
     pub(super) fn lasts(&self) -> bool {
         self.group.route() == self.leadership
     }
 }
 
-/// The last confirmation of each shard. Cheap to clone.
+/// For each shard, the leadership that a quorum has last confirmed and when, so that readers can share one
+/// confirmation. Clones share the same map.
 #[derive(Clone, Default)]
 pub(super) struct Leaderships(Arc<Mutex<BTreeMap<ShardId, (Leadership, Instant)>>>);
 
 impl Leaderships {
-    /// The shards that this node leads, of those in `part`. Without a quorum it takes one election timeout to find none.
+    /// Returns the shards that this node is confirmed to lead, limited to those in `part` if that is given. If no
+    /// quorum answers, it takes one election timeout and returns none.
     pub(super) async fn confirm(&self, shards: &Shards, part: Option<&wire::Part>) -> Vec<Lead> {
         let is_wanted = |it: &&Group| part.is_none_or(|part| part.shards.contains(&it.shard().0));
         let groups = Vec::from_iter(shards.groups().all().filter(is_wanted).cloned());

@@ -1,25 +1,25 @@
-//! Finds one page of the union of several ordered lists, each of which is at another node.
+//! Finds one page of the merged order of several sorted lists, each of which is at another node.
 //!
-//! For an early page, every list sends its first rows. For a deep one that would be nearly all of them, with each poll. So the
-//! lists first send samples, each of which stands for the block of rows that ends with it. The blocks that certainly lie before
-//! the page are skipped, until few rows are left to skip.
+//! For an early page, every node sends its first rows. For a deep page that would be nearly all rows, with each poll.
+//! So the nodes first send samples, each of which stands for the block of rows that ends with it. The blocks that
+//! certainly lie before the page are skipped, and this repeats until few rows are left to skip.
 
 use super::select::Window;
 use crate::limits::{MERGE_SAMPLES, MERGE_SKIP_MAX};
 use std::cmp::Ordering;
 
-/// The search for a page.
+/// The state of the search for one page across several sorted lists.
 #[derive(Debug)]
 pub(crate) struct Seek {
     /// For each list, the number of its rows that are known to lie before the page.
     skipped: Vec<u32>,
-    /// Rows before the page beyond those.
+    /// The number of rows before the page that are not yet counted in `skipped`.
     left: u32,
     rows: u32,
 }
 
 impl Seek {
-    /// Begins to look for the `page` in this many `lists`.
+    /// Begins the search for a `page` of the merged order of this many `lists`.
     pub(crate) fn new(page: Window, lists: usize) -> Seek {
         let known = if lists == 1 { page.offset } else { 0 };
         Seek {
@@ -29,7 +29,7 @@ impl Seek {
         }
     }
 
-    /// What each list has to send next.
+    /// For each list, the window of rows or of samples to request in the next round.
     pub(crate) fn windows(&self) -> Vec<Window> {
         let (rows, stride) = match self.stride() {
             0 => (self.left + self.rows, 0),
@@ -43,7 +43,8 @@ impl Seek {
         self.skipped.iter().map(window).collect()
     }
 
-    /// Takes what the lists have sent. Returns the page, or `None` if they have to be asked again.
+    /// Processes one round: `sent` has what each list returned for its window, and `order` compares rows. Returns the
+    /// page, or `None` if another round is needed.
     pub(crate) fn advance<R>(
         &mut self,
         sent: Vec<Vec<R>>,
@@ -59,11 +60,12 @@ impl Seek {
             let page = all.into_iter().skip(self.left as usize);
             return Some(page.take(self.rows as usize).map(|it| it.1).collect());
         }
-        // Before the last block that is skipped, each other list may have all but one row of its next block.
+        // Skip only blocks that certainly lie before the page. Each other list may have up to `stride - 1` further rows
+        // that sort before the last skipped sample, so leave room for those.
         let others = u32::try_from(self.skipped.len().saturating_sub(1)).unwrap_or(u32::MAX);
         let blocks = self.left.saturating_sub(others.saturating_mul(stride - 1)) / stride;
         let Some(before) = all.get(..blocks.max(1) as usize) else {
-            // All lists together end before the page.
+            // There are too few samples, so the lists together end before the page begins.
             return Some(Vec::new());
         };
         for (list, _) in before {
@@ -75,7 +77,8 @@ impl Seek {
         None
     }
 
-    /// 0 once whole rows are asked for.
+    /// The number of rows that each sample stands for in this round. It is 0 once so few rows are left to skip that the
+    /// lists send all rows.
     fn stride(&self) -> u32 {
         if self.left <= MERGE_SKIP_MAX {
             return 0;
@@ -93,7 +96,8 @@ mod tests {
     use rand::seq::SliceRandom;
     use rand::{Rng, SeedableRng};
 
-    /// The numbers below `rows`, dealt out in runs and then shuffled.
+    /// Deals the numbers below `rows` out to this many `lists`, in runs of about `run` consecutive numbers, and
+    /// shuffles each list.
     fn dealt(rows: u32, lists: usize, run: u32, seed: u64) -> Vec<Vec<u32>> {
         let (mut random, mut dealt) = (StdRng::seed_from_u64(seed), vec![Vec::new(); lists]);
         let mut list = 0;

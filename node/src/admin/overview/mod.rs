@@ -1,16 +1,17 @@
 //! Summaries across targets: the overview, one tenant's quotas, and the budgets that will run out.
 //!
-//! Consoles poll these, and a leader may have 10,000 targets and 100,000 tenants. So no request walks the state. It selects
-//! from a *summary* of each shard, which all readers share:
+//! Consoles poll these, and a leader may have 10,000 targets and 100,000 tenants. So no request walks the state. It
+//! selects from a *summary* of each shard, which all readers share:
 //!
 //! 1. `lead` confirms with a quorum which shards this node leads.
-//! 2. The `cache` has their summaries. It makes one only for a reader, and again only after a pause that grows with its cost.
-//!    Changes by operators are put in at once.
-//! 3. A summary is made in one `pass` over the shard, which counts its work and lets admissions go on between slices. What it
-//!    keeps of each target is up to its `subject`: `targets` (with `condition` and `trend`), `tenant`, or `budgets`.
-//! 4. `select` filters, orders and pages, on another thread if there is much of it.
+//! 2. `cache` keeps their summaries. It builds one only when it has a reader, and rebuilds it only after a pause that
+//!    grows with its cost. Changes by operators are applied to it at once.
+//! 3. A summary is built in one `pass` over the shard, which counts its work and lets admissions go on between slices.
+//!    Its `subject` decides what it keeps of each target: `targets` (with `condition` and `trend`), `tenant`, or `budgets`.
+//! 4. `select` filters, orders and pages the entries, on another thread if there are many.
 //!
-//! Each leader answers for its own shards. `merge` finds a page in the answers of several, for the HTTP API.
+//! Each leader answers for its own shards. For the HTTP API, `merge` assembles one page from the answers of several
+//! leaders.
 //!
 //! `brief` needs no summary: it reads one target without the large tables of its policy.
 
@@ -45,7 +46,7 @@ use crate::request::error::internal;
 use weir_proto::error::WireError;
 use weir_raft::Groups;
 
-/// The summaries of one node. Cheap to clone.
+/// The cached summaries of one node, of all three kinds. Clones share the same caches.
 #[derive(Clone, Default)]
 pub(super) struct Summaries {
     leaderships: Leaderships,
@@ -55,7 +56,8 @@ pub(super) struct Summaries {
 }
 
 impl Summaries {
-    /// Has the next reader see a change that this node has made, or may have made.
+    /// Tells all caches of an operator's change that this node has applied, or may have applied, so that the next
+    /// reader sees it.
     pub(super) fn note(&self, change: &Change) {
         self.targets.note(change);
         self.tenants.note(change);
@@ -63,7 +65,8 @@ impl Summaries {
     }
 }
 
-/// Does work on this many `entries` where it does not hold up admissions.
+/// Runs `work` that goes through this many `entries`. Small work runs in place, and large work on another thread, so
+/// that it does not delay admissions.
 async fn aside<T: Send + 'static>(
     groups: &Groups,
     entries: usize,

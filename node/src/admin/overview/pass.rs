@@ -1,18 +1,19 @@
-//! One walk over a shard's state, in slices.
+//! Walks over a shard's state in short slices, between which admissions can go on.
 
 use crate::limits::{WORK_PER_LIMIT, WORK_PER_QUOTA, WORK_PER_SLICE, WORK_PER_TARGET};
 use crate::request::shards::Shards;
 use weir_admission::{Policy, Stamp, State, TargetView};
 use weir_raft::Group;
 
-/// Reads a shard piece by piece, and counts the work. The state may change between two pieces.
+/// Reads a shard's state piece by piece, counts the work, and yields to other tasks after each slice of work. The state
+/// may change between two pieces.
 pub(super) struct Pass {
     shards: Shards,
     group: Group,
-    /// The shard's time at the beginning of this slice.
+    /// The shard's cluster time at the beginning of the current slice.
     now: Stamp,
     work: u64,
-    /// The work at which this slice ends.
+    /// The value of `work` at which the current slice ends, and the pass yields.
     slice_until: u64,
 }
 
@@ -27,7 +28,8 @@ impl Pass {
         }
     }
 
-    /// Reads one piece. `read` gets the shard's time, and adds its work to the last argument.
+    /// Calls `read` with the shard's state and its cluster time, after yielding if the slice is used up. `read` must
+    /// add the work that it does to its third argument.
     pub(super) async fn read<R>(&mut self, read: impl FnOnce(&State, Stamp, &mut u64) -> R) -> R {
         if self.work >= self.slice_until {
             tokio::task::yield_now().await;
@@ -37,7 +39,7 @@ impl Pass {
         (self.group).peek(|state| read(state, now.max(state.now()), work))
     }
 
-    /// All work so far.
+    /// The total work of this pass so far, in estimated nanoseconds.
     pub(super) fn work(&self) -> u64 {
         self.work
     }
@@ -47,7 +49,7 @@ impl Pass {
     }
 }
 
-/// The work that a view has taken.
+/// The work of building this view of a target, in estimated nanoseconds.
 pub(super) fn work_of_view(view: &TargetView<&Policy>) -> u64 {
     let providers = view.provider_accounts.iter();
     let followed: usize = providers
@@ -57,7 +59,7 @@ pub(super) fn work_of_view(view: &TargetView<&Policy>) -> u64 {
     WORK_PER_TARGET + WORK_PER_LIMIT * (own + followed + view.loans.len()) as u64
 }
 
-/// The work of one quota under a policy.
+/// The work of reading one tenant's quota under this policy, in estimated nanoseconds.
 pub(super) fn work_of_quota(policy: &Policy) -> u64 {
     let rows = policy.limits.len() + policy.scoped_limits.len() + policy.tiers.len();
     WORK_PER_QUOTA + WORK_PER_LIMIT * rows as u64

@@ -1,4 +1,4 @@
-//! Which rows a request asks for.
+//! Selects the rows that a request asks for: a page by its offset and size, and a search by name.
 
 use crate::limits::{MERGE_ROWS_MAX, SUMMARY_OFFSET_MAX};
 use crate::request::error::malformed;
@@ -9,22 +9,24 @@ use weir_proto::error::WireError;
 use weir_proto::spelling::Spellings;
 use weir_proto::v1 as wire;
 
-/// Some rows of an ordered list.
+/// A range of rows in a sorted list, such as one page.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Window {
-    /// Rows to skip.
+    /// The number of rows to skip at the beginning of the list.
     pub(crate) offset: u32,
-    /// Most rows.
+    /// The largest number of rows to return.
     pub(crate) rows: u32,
-    /// Unless it is 0, only the last of every so many rows is taken, as a sample.
+    /// If not 0, only the last row of each block of this many is returned, as a sample of its block.
     pub(crate) stride: u32,
 }
 
 impl Window {
-    /// Reads the fields of a request. `sizes` are the default of `page_size`, and its bound without a `part`.
+    /// Builds a window from a request's `offset`, `page_size` and `part`. `usual` is the default page size. `most` is
+    /// the largest one, except for a request with a `part`, which comes from a node that merges pages and may ask for
+    /// more.
     ///
     /// # Errors
-    /// A field is beyond its bound.
+    /// `page_size` or `offset` is above its bound.
     pub(crate) fn read(
         offset: u32,
         page_size: u32,
@@ -47,7 +49,8 @@ impl Window {
         })
     }
 
-    /// Its rows of a list that is not ordered yet. Only those between the first and the last are sorted.
+    /// Returns this window's rows of an unsorted list, in sorted order. To save time, it sorts only the rows within the
+    /// window.
     pub(super) fn of<T: Ord>(self, mut all: Vec<T>) -> Vec<T> {
         let (offset, step) = (self.offset as usize, self.stride.max(1) as usize);
         let end = offset.saturating_add(step.saturating_mul(self.rows as usize));
@@ -65,11 +68,12 @@ impl Window {
     }
 }
 
-/// A target's name, ready to be searched.
+/// A target's name with its case-folded form, which is computed once so that searches are fast.
 #[derive(Clone)]
 pub(super) struct Searchable {
     target: TargetName,
-    /// `None` if folding changes nothing.
+    /// The name in composed Unicode and folded case. `None` for a name in lower-case ASCII, which is its own folded
+    /// form.
     folded: Option<Arc<str>>,
 }
 
@@ -86,13 +90,15 @@ impl Searchable {
     }
 }
 
-/// A text that names must contain, whatever the case and the spelling of either.
+/// A text that the names of targets must contain to match. Case and Unicode spelling are ignored in both.
 #[derive(Clone)]
 pub(crate) struct Search(String);
 
 impl Search {
+    /// Prepares a request's search text. An empty one matches every name.
+    ///
     /// # Errors
-    /// No name is that long.
+    /// The text is longer than any name can be.
     pub(crate) fn read(text: &str) -> Result<Search, WireError> {
         let bytes = text.len();
         if bytes > NAME_BYTES_MAX {
@@ -111,7 +117,8 @@ impl Search {
 fn fold(text: &str) -> String {
     let composed = Spellings::of(text).map(|all| all.composed);
     let letters = composed.as_deref().unwrap_or(text).chars();
-    // By way of the capitals, so that letters with two small forms get one.
+    // Convert to upper case first, so that a letter with two lower-case forms, such as the Greek sigma, ends up with
+    // one.
     let capitals = letters.flat_map(char::to_uppercase);
     capitals.flat_map(char::to_lowercase).collect()
 }

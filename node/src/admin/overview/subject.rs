@@ -1,4 +1,4 @@
-//! What a summary keeps of a shard's targets, and how that is brought up to date.
+//! Defines what a summary keeps of each target in a shard, and how a summary is rebuilt or amended.
 
 use super::pass::Pass;
 use super::select::Searchable;
@@ -6,17 +6,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use weir_admission::{TargetName, TenantName};
 
-/// What a summary is about.
+/// What a summary is about: all targets, one tenant, or the budgets. It decides what the summary keeps of each target.
 pub(super) trait Subject: Clone + Ord + Send + Sync + 'static {
-    /// What it keeps of one target.
+    /// What the summary keeps of one target.
     type Entry: Send + Sync + 'static;
 
-    /// A summary is made again after this many times the work of all in its cache.
+    /// The pause before a summary is rebuilt, as a multiple of the time needed to rebuild all summaries of its kind.
     const PAUSE_FACTOR: u64;
-    /// True if entries have rates. The first summary is then followed by a second as soon as possible.
+    /// True if entries have rates, which need two summaries to compare. The first summary is then followed by a second
+    /// after the shortest pause.
     const HAS_RATES: bool = false;
 
-    /// Looks at one target, whose last entry was `before`. `None` leaves it out.
+    /// Builds the entry of one target. `before` is its entry in the previous summary, if any. Returning `None` leaves
+    /// the target out of the summary.
     fn look(
         &self,
         pass: &mut Pass,
@@ -24,10 +26,11 @@ pub(super) trait Subject: Clone + Ord + Send + Sync + 'static {
         before: Option<&Self::Entry>,
     ) -> impl Future<Output = Option<Self::Entry>> + Send;
 
-    /// True if the terms of this tenant matter to it.
+    /// True if a change of this tenant's terms or use can change the summary.
     fn concerns(&self, tenant: &TenantName) -> bool;
 
-    /// Like [`Subject::look`], when only the terms of some tenants have changed.
+    /// Rebuilds the entry of a target in which only the terms or the use of some tenants have changed. By default it
+    /// builds the whole entry again with [`Subject::look`].
     fn amend(
         &self,
         pass: &mut Pass,
@@ -39,25 +42,26 @@ pub(super) trait Subject: Clone + Ord + Send + Sync + 'static {
     }
 }
 
-/// One target in a summary.
+/// One target in a summary: its name and its entry.
 pub(super) struct Listed<E> {
     pub(super) name: Searchable,
     pub(super) entry: E,
 }
 
-/// A shard's targets, by name.
+/// The entries of one shard's summary, sorted by the names of their targets.
 pub(super) type Entries<E> = Arc<Vec<Arc<Listed<E>>>>;
 
-/// The changes of a shard that are not in its summary.
+/// The targets and tenants of a shard that operators have changed since its summary was last updated.
 #[derive(Default)]
 pub(super) struct Changes {
     pub(super) targets: BTreeSet<TargetName>,
     pub(super) tenants: BTreeSet<(TargetName, TenantName)>,
 }
 
-/// What is to be done for one shard.
+/// How the summary of one shard is to be updated: rebuilt as a whole, or amended for some changes.
 pub(super) enum Job<E> {
-    /// A pass over all targets, with the entries of the last one in this term.
+    /// Rebuild the summary from all targets. It has the previous entries, if this node built any in its current term as
+    /// leader.
     Whole(Option<Entries<E>>),
     Amend(Entries<E>, Changes),
 }
@@ -99,7 +103,7 @@ async fn amend<S: Subject>(
     mut entries: Vec<Arc<Listed<S::Entry>>>,
     changes: Changes,
 ) -> Vec<Arc<Listed<S::Entry>>> {
-    // No tenant stands for the whole target.
+    // Group the changed tenants by target. An empty set of tenants means that the whole target has changed.
     let mut changed = BTreeMap::<_, BTreeSet<_>>::new();
     for (target, tenant) in changes.tenants {
         changed.entry(target).or_default().insert(tenant);

@@ -1,4 +1,4 @@
-//! The overview: one row for each target.
+//! The overview, which has one row for each target with its condition, its fullest limit and its rates.
 
 use super::aside;
 use super::cache::coverage;
@@ -17,10 +17,11 @@ use weir_proto::error::WireError;
 use weir_proto::v1::{self as wire, Condition, OverviewOrder};
 
 impl Admin {
-    /// A page of the targets that the caller may see, in the shards that this node leads.
+    /// Returns one page of the overview. It covers the targets that the caller may see, in the shards that this node
+    /// leads.
     ///
     /// # Errors
-    /// A field is out of range.
+    /// A field of the request is out of range.
     pub(crate) async fn read_overview(
         &self,
         caller: &Caller,
@@ -45,15 +46,16 @@ impl Admin {
     }
 }
 
-/// The subject of the overview.
+/// The subject of the overview's summaries, which keep a [`Row`] for every target.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Targets;
 
-/// What the overview keeps of a target.
+/// What the overview's summary keeps of one target.
 pub(super) struct Row {
-    /// Without the name.
+    /// The target's figures as they are sent. The name is left empty, and is filled in for each answer.
     summary: wire::TargetSummary,
-    /// If the fullest limit counts money: the fullest of the others. That money is all tenants' together.
+    /// The fullest limit that does not count money. Callers who may not see all tenants' spend get this one. It is set
+    /// only if the fullest of all limits counts money, and has `None` inside if there is no other limit.
     instead_of_money: Option<Box<Option<wire::FullestLimit>>>,
     trend: Trend,
 }
@@ -77,7 +79,9 @@ impl Subject for Targets {
 }
 
 impl Row {
-    /// `drew_429` tells of a recent one, which the trend lacks if it began later.
+    /// Builds the row of a target from its state and its previous row, and adds the cost of that to `work`. `None` if
+    /// the target does not exist. `drew_429` is true if the target has lately got a 429, which a trend that began later
+    /// would miss.
     pub(super) fn of(
         state: &State,
         name: &TargetName,
@@ -116,7 +120,8 @@ impl Row {
         })
     }
 
-    /// Its figures for a caller who may or may not know what all tenants spend.
+    /// The row's figures as a caller may see them. Unless the caller `sees_money`, which is the spend of all tenants,
+    /// the spend rate is 0 and a limit on money is never given as the fullest.
     fn figures(&self, sees_money: bool) -> Figures<'_> {
         let mut figures = Figures::of(&self.summary);
         if !sees_money {
@@ -141,7 +146,7 @@ impl Row {
     }
 }
 
-/// What rows are ordered by and added up from.
+/// The figures of a row by which the overview is sorted, and from which its totals are summed.
 struct Figures<'a> {
     condition: Condition,
     fullest: Option<&'a wire::FullestLimit>,
@@ -159,7 +164,7 @@ impl Figures<'_> {
         }
     }
 
-    /// The lowest comes first.
+    /// The row's sort key under an order. Rows with lower keys come first.
     fn rank(&self, order: OverviewOrder) -> (i32, Reverse<u64>) {
         let used = || self.fullest.map_or(0, |it| used_ppm(it.used, it.cap));
         let (first, highest) = match order {
@@ -187,7 +192,7 @@ impl Figures<'_> {
     }
 }
 
-/// Adds the totals of further targets. The sum has rates if any of them has.
+/// Adds the totals of `more` targets to `sum`. The sum has rates if either of the two has.
 pub(crate) fn add_totals(sum: &mut wire::OverviewTotals, more: &wire::OverviewTotals) {
     let add = |sum: &mut u64, more: u64| *sum = sum.saturating_add(more);
     add(&mut sum.targets, more.targets);
@@ -206,7 +211,7 @@ pub(crate) fn add_totals(sum: &mut wire::OverviewTotals, more: &wire::OverviewTo
     }
 }
 
-/// A checked request for the overview.
+/// A request for the overview whose fields have been validated.
 pub(crate) struct Query {
     search: Search,
     condition: Condition,
@@ -215,8 +220,10 @@ pub(crate) struct Query {
 }
 
 impl Query {
+    /// Validates a request for the overview.
+    ///
     /// # Errors
-    /// A field is out of range.
+    /// A field of the request is out of range.
     pub(crate) fn read(request: &wire::ReadOverviewRequest) -> Result<Query, WireError> {
         let unknown = |field, value| {
             let rule = format!("must be a value that this node knows, {value} is not");
@@ -232,7 +239,7 @@ impl Query {
         })
     }
 
-    /// The order of two rows in its answer.
+    /// Compares two rows by the order that this query asks for, and then by name.
     pub(crate) fn compare(
         &self,
         one: &wire::TargetSummary,
@@ -242,7 +249,8 @@ impl Query {
         (rank(one), &one.name).cmp(&(rank(other), &other.name))
     }
 
-    /// The answer from these rows, without its coverage.
+    /// Filters, sorts and pages these rows into an answer, with totals over all rows that match the search. The caller
+    /// fills in the answer's `coverage`.
     pub(super) fn select<'a>(
         &self,
         rows: impl Iterator<Item = &'a Listed<Row>>,

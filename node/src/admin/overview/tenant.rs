@@ -1,7 +1,8 @@
-//! One tenant's limits and calls in every target.
+//! Shows one tenant's quotas and calls in every target.
 //!
-//! Accounts and terms can be looked up but not listed, so each tenant has its own summary. That only says which targets know
-//! it. The rows of a page are read anew for each request.
+//! The rules can look up a tenant's accounts and terms but cannot list them, so each tenant has a summary of its own.
+//! That summary mainly records which targets know the tenant. The rows of a page are read from the state anew for each
+//! request.
 
 use super::aside;
 use super::cache::{Summary, coverage};
@@ -24,10 +25,11 @@ use weir_proto::error::WireError;
 use weir_proto::v1 as wire;
 
 impl Admin {
-    /// A page of the targets that the caller may see and that concern a tenant, in the shards that this node leads.
+    /// Returns one page of a tenant's quotas and calls, with a row for each target that knows the tenant or has limits
+    /// for each tenant. It covers the targets that the caller may see, in the shards that this node leads.
     ///
     /// # Errors
-    /// A field is out of range; `OVERLOADED` if too many different tenants were lately asked for.
+    /// A field of the request is out of range; `OVERLOADED` if too many different tenants were read lately.
     pub(crate) async fn read_tenant(
         &self,
         caller: &Caller,
@@ -65,19 +67,21 @@ impl Admin {
     }
 }
 
-/// A checked request for a tenant.
+/// A request for one tenant's targets whose fields have been validated.
 pub(crate) struct Query {
     pub(crate) tenant: TenantName,
     search: Search,
     pub(crate) window: Window,
 }
 
-/// Entries, each after the position of its summary.
+/// The entries on one page, each with the index of the shard's summary that it comes from.
 type Page = Vec<(usize, Arc<Listed<Presence>>)>;
 
 impl Query {
+    /// Validates a request for one tenant's targets.
+    ///
     /// # Errors
-    /// A field is out of range; the tenant is not the caller's.
+    /// A field of the request is out of range, or the caller may not see the tenant.
     pub(crate) fn read(
         caller: &Caller,
         request: &wire::ReadTenantRequest,
@@ -93,12 +97,13 @@ impl Query {
         })
     }
 
-    /// What its rows are ordered by.
+    /// The sort key of a row: targets that know the tenant come first, and then the order is by name.
     pub(crate) fn rank(is_known: bool, target: &str) -> (bool, &str) {
         (!is_known, target)
     }
 
-    /// The number of matches, and those in its window.
+    /// Returns the number of targets that match the search and that the caller may see, and the entries on the
+    /// requested page.
     fn select(&self, caller: &Caller, summaries: &[Summary<Presence>]) -> (u64, Page) {
         let mut matches = Vec::new();
         for (summary, of) in summaries.iter().enumerate() {
@@ -118,15 +123,17 @@ impl Query {
     }
 }
 
-/// The subject of one tenant's summary, spelt as it was asked for.
+/// The subject of one tenant's summary. The tenant's name is kept in the Unicode spelling in which it was requested.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Tenant(pub(super) TenantName);
 
-/// What that summary keeps of a target.
+/// What a tenant's summary keeps of one target.
 pub(super) struct Presence {
-    /// False if the target only has limits for each tenant.
+    /// True if the tenant has lately asked at the target, has terms or use there, or is named in its policy. If false,
+    /// the target is listed only because it has limits for each tenant.
     pub(super) is_known: bool,
-    /// For when the target has too many tenants to look again.
+    /// The tenant's calls in each priority when the summary was built. A request uses them if the target has too many
+    /// tenants to count the calls anew.
     queues: Vec<wire::TenantQueue>,
 }
 
@@ -146,13 +153,14 @@ impl Subject for Tenant {
     }
 
     fn concerns(&self, tenant: &TenantName) -> bool {
-        // It may be another spelling.
+        // Two different names may be Unicode spellings of the same tenant, unless both are ASCII.
         *tenant == self.0 || !(tenant.as_str().is_ascii() && self.0.as_str().is_ascii())
     }
 }
 
 impl Tenant {
-    /// `None` if the target neither knows the tenant nor limits each.
+    /// Builds the entry of one target for this tenant's summary, and adds the cost of that to `work`. `None` if the
+    /// target neither knows the tenant nor has limits for each tenant.
     pub(super) fn presence(
         &self,
         state: &State,
@@ -179,8 +187,10 @@ impl Tenant {
         })
     }
 
-    /// The row of a target as it is now, without what rows are ordered by. Unless the caller `sees_money` of all tenants,
-    /// it has no limit in money that they share: less its own spending, the use would be that of the others.
+    /// Reads this tenant's current quota and calls in a target. The caller fills in the row's `target` and `is_known`.
+    ///
+    /// Shared limits on money are left out unless the caller `sees_money` of all tenants. Otherwise a tenant could
+    /// subtract its own spend from their use, and learn that of the others.
     pub(super) fn row(
         &self,
         state: &State,
@@ -212,7 +222,8 @@ impl Tenant {
     }
 }
 
-/// The priorities in which a tenant has calls; `None` if it has not asked lately.
+/// The tenant's waiting, blocked and running calls in each priority in which it has any, in the policy's order. `None`
+/// if the tenant has not asked at this target lately.
 fn queues(
     state: &State,
     name: &TargetName,
@@ -222,7 +233,7 @@ fn queues(
     let mut calls = Vec::from_iter(state.tenant_calls(name, Some(tenant)));
     calls.first()?;
     calls.retain(|(_, calls)| *calls != TenantCalls::default());
-    // Grants outlast the removal of their priority.
+    // A grant can outlive its priority. Priorities that the policy no longer has come last.
     calls.sort_by_key(|((_, priority), _)| {
         let rank = policy
             .priorities

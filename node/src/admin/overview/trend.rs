@@ -1,4 +1,4 @@
-//! Rates, from the differences of a target's counters between summaries.
+//! Computes a target's recent rates from how much its counters have grown between summaries.
 
 use crate::limits::{RATE_SPAN_MAX, RATE_SPAN_MIN};
 use weir_admission::{Micros, Policy, PriorityUse, Stamp, TargetView};
@@ -7,15 +7,15 @@ use weir_proto::v1 as wire;
 const MINUTE: u128 = 60_000_000;
 const PICO_PER_MICRO: u128 = 1_000_000;
 
-/// What a target counts.
+/// The running totals of one target from which its rates are computed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Counters {
     pub(super) admitted: u64,
     pub(super) rejected: u64,
     pub(super) throttled: u64,
-    /// Asks that scoped limits without `each` have deferred or rejected.
+    /// The number of asks that shared scoped limits, which have no `each`, have deferred or rejected.
     pub(super) held_by_shared: u64,
-    /// In pico-USD.
+    /// The money that has been booked to the target's ledger, in pico-USD.
     booked: u128,
 }
 
@@ -35,7 +35,8 @@ impl Counters {
         }
     }
 
-    /// `None` if any has fallen: a priority or a limit was removed, or the target was created anew.
+    /// How much each counter has grown since an `earlier` reading. `None` if any has fallen, which happens when a
+    /// priority or a limit was removed, or the target was created anew.
     fn since(self, earlier: Counters) -> Option<Counters> {
         Some(Counters {
             admitted: self.admitted.checked_sub(earlier.admitted)?,
@@ -53,18 +54,20 @@ struct Mark {
     counters: Counters,
 }
 
-/// The counters at three moments. While readers keep coming, rates span the last 30 to 60 seconds.
+/// A target's counters at three times, from which a moving average is computed. While readers keep polling, the rates
+/// cover the last 30 to 60 seconds.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Trend {
-    /// Rates are measured from here.
+    /// The reading at the beginning of the span over which rates are measured.
     from: Mark,
-    /// It takes over once it is half as old as a span may be.
+    /// A newer reading, which replaces `from` once it is half of [`RATE_SPAN_MAX`] old.
     next: Mark,
     last: Mark,
 }
 
 impl Trend {
-    /// Continues the trend `before`, or begins anew if that is too old or the counters have restarted.
+    /// Adds the `counters` that were read at `now` to the trend `before`. It begins a new trend if there is none, if
+    /// that is too old, or if a counter has fallen.
     pub(super) fn after(before: Option<&Trend>, now: Stamp, counters: Counters) -> Trend {
         let at = now.as_micros();
         let last = Mark { at, counters };
@@ -83,13 +86,14 @@ impl Trend {
         }
     }
 
-    /// What was counted within its span.
+    /// How much each counter has grown over the span that the trend covers.
     pub(super) fn lately(&self) -> Counters {
         let counted = self.last.counters.since(self.from.counters);
         counted.unwrap_or_default()
     }
 
-    /// `None` while the span is too short. They are rounded up, so that only nothing is 0.
+    /// The average rates over the trend's span; `None` while that is shorter than [`RATE_SPAN_MIN`]. They are rounded
+    /// up, so that a rate is 0 only if nothing was counted.
     pub(super) fn rates(&self) -> Option<wire::Rates> {
         let span = self.last.at.saturating_sub(self.from.at);
         let (span, lately) = ((span >= RATE_SPAN_MIN).then_some(span)?, self.lately());
@@ -110,7 +114,8 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// The admissions per minute after each look, which has its time in milliseconds and its count.
+    /// Feeds readings to a trend, each a time in milliseconds and a total of admissions. Returns the admissions per
+    /// minute after each reading.
     fn rates(looks: &[(u64, u64)]) -> Vec<Option<u64>> {
         let mut trend = None;
         let look = |&(ms, admitted): &(u64, u64)| {

@@ -1,37 +1,40 @@
-//! The accounts of one budget that have use, ready to be counted and to give the most urgent first.
+//! Keeps the accounts of one budget that have use, indexed so that a request can count them and take the most urgent
+//! without sorting.
 
 use super::forecast::Progress;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use weir_admission::{LabelValue, LimitName, Micros, Stamp, TenantName};
 
-/// One account with use. Amounts are in micro-USD.
+/// One account of a budget that has use in the current window, with its forecast. Amounts are in micro-USD.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct BudgetAccount {
-    /// `None` if tenants share it.
+    /// The tenant that owns the account; `None` if all tenants share it.
     pub(super) tenant: Option<TenantName>,
     pub(super) value: Option<LabelValue>,
     pub(super) cap: u64,
     pub(super) used: u64,
     pub(super) forecast: u64,
-    /// `None` if it lasts until the reset, and [`Stamp::ZERO`] if it is used up.
+    /// When the account is forecast to reach its cap. `None` if it lasts until the reset, and [`Stamp::ZERO`] if it is
+    /// already used up.
     runs_out_at: Option<Stamp>,
 }
 
 impl BudgetAccount {
-    /// `None` if it is not at risk. Only one that was seen to be used up has 0.
+    /// The time from `now` until the account is forecast to reach its cap; `None` if it lasts until the reset. It is 0
+    /// only if the account was seen to be used up, and at least 1 if that is merely forecast.
     pub(super) fn runs_out_in(&self, now: Stamp) -> Option<Micros> {
         let at = self.runs_out_at?.as_micros();
         Some(at.saturating_sub(now.as_micros()).max(at.min(1)))
     }
 }
 
-/// One window of one limit.
+/// What all accounts of one budget have in common: the limit, and the state of its current window.
 #[derive(Clone)]
 pub(super) struct Heading {
     pub(super) limit: LimitName,
     pub(super) enforce: bool,
-    /// How far the window had got `at` that time.
+    /// How much of the window had passed, and how much was left, at the time `at`.
     pub(super) progress: Progress,
     pub(super) at: Stamp,
 }
@@ -41,7 +44,8 @@ impl Heading {
         self.at.after(self.progress.resets_in)
     }
 
-    /// An account in it; `None` without use.
+    /// Builds an account of this budget, with its forecast, from its owner, its use and its cap. `None` if it has no
+    /// use.
     pub(super) fn account(
         &self,
         (tenant, value): (Option<&TenantName>, Option<&LabelValue>),
@@ -67,21 +71,22 @@ impl Heading {
     }
 }
 
-/// The accounts of a budget. Cloning copies only its amendments.
+/// All accounts with use of one budget. A clone shares the accounts, and copies only the amendments.
 #[derive(Clone)]
 pub(in crate::admin::overview) struct Book {
     pub(super) heading: Heading,
-    /// By tenant and value.
+    /// The accounts as they were when the summary was built, sorted by tenant and label value.
     accounts: Arc<[BudgetAccount]>,
-    /// The positions of those at risk, by when they run out.
+    /// The indexes in `accounts` of those that are forecast to run out before the reset, soonest first.
     urgent: Arc<[usize]>,
-    /// Replaces the accounts of the tenants whose terms have changed since.
+    /// The current accounts of each tenant that an operator has changed since the summary was built. They replace that
+    /// tenant's entries in `accounts`.
     amended: BTreeMap<TenantName, Vec<BudgetAccount>>,
-    /// With the amendments.
+    /// The numbers of accounts in use and at risk, with the amendments applied.
     counts: Counts,
 }
 
-/// Numbers of accounts.
+/// How many accounts have use, and how many of those are at risk of running out before the reset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Counts {
     pub(super) in_use: u64,
@@ -118,12 +123,12 @@ impl Book {
         self.counts
     }
 
-    /// The number of tenants that were amended.
+    /// The number of tenants whose accounts have been replaced with [`Book::amend`].
     pub(super) fn amendments(&self) -> usize {
         self.amended.len()
     }
 
-    /// The accounts of one tenant.
+    /// The accounts of one tenant in this budget, as amended if they were.
     pub(super) fn of(&self, tenant: &TenantName) -> &[BudgetAccount] {
         let owner = Some(tenant);
         let from = (self.accounts).partition_point(|it| it.tenant.as_ref() < owner);
@@ -132,7 +137,7 @@ impl Book {
         amended.or(self.accounts.get(from..to)).unwrap_or_default()
     }
 
-    /// Replaces them.
+    /// Replaces all accounts of one tenant in this budget, and updates the counts.
     pub(super) fn amend(&mut self, tenant: &TenantName, accounts: Vec<BudgetAccount>) {
         let (old, new) = (Counts::of(self.of(tenant)), Counts::of(&accounts));
         self.counts = Counts {
@@ -142,19 +147,20 @@ impl Book {
         self.amended.insert(tenant.clone(), accounts);
     }
 
-    /// All accounts, in no order.
+    /// All accounts of the budget, with the amendments applied, in no particular order.
     pub(super) fn all(&self) -> impl Iterator<Item = &BudgetAccount> {
         let kept = self.accounts.iter().filter(|it| self.is_kept(it));
         kept.chain(self.amended())
     }
 
-    /// Those at risk that were not amended, by when they run out and then by name.
+    /// The accounts that are forecast to run out, soonest first and then by owner. It omits amended tenants, whose
+    /// accounts [`Book::amended`] gives.
     pub(super) fn urgent(&self) -> impl Iterator<Item = &BudgetAccount> {
         let urgent = self.urgent.iter().filter_map(|at| self.accounts.get(*at));
         urgent.filter(|it| self.is_kept(it))
     }
 
-    /// Those that were amended, in no order.
+    /// The current accounts of all amended tenants, whether at risk or not, in no particular order.
     pub(super) fn amended(&self) -> impl Iterator<Item = &BudgetAccount> {
         self.amended.values().flatten()
     }

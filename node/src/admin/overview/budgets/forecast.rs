@@ -1,34 +1,36 @@
-//! What a budget will have used by its reset, at its average pace so far.
+//! Forecasts how much a budget's account will have used by its reset, if it goes on at its average rate so far.
 
 use crate::limits::FORECAST_SPAN_PART;
 use weir_admission::{CalendarPeriod, DimensionName, Micros, ScopedKind, ScopedLimit, WallTime};
 use weir_proto::zones;
 
-/// True for a fixed window of money.
+/// True if a limit is a budget that the overview forecasts: a fixed window that counts `micro_usd`.
 pub(super) fn is_budget(limit: &ScopedLimit) -> bool {
     limit.kind == ScopedKind::Fixed && limit.dimension.as_str() == DimensionName::MICRO_USD
 }
 
-/// How far the present window of a limit has got. It is the same for all accounts.
+/// How much of a budget's current window has passed, and how much is left. It is the same for all accounts of the
+/// budget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Progress {
-    /// The time over which use is averaged: never 0.
+    /// The time over which the use so far is averaged. It is never 0.
     span: Micros,
     pub(super) resets_in: Micros,
 }
 
-/// What becomes of one account.
+/// The forecast for one account until its budget resets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Forecast {
-    /// Its use at the reset, if it had no cap.
+    /// The use that the account would reach by the reset, if its cap did not stop it.
     pub(super) total: u64,
-    /// `None` if it lasts until the reset, and 0 if it is used up.
+    /// The time until the account reaches its cap. `None` if it lasts until the reset, and 0 if it is already used up.
     pub(super) runs_out_in: Option<Micros>,
 }
 
 impl Progress {
-    /// At the time `wall`, for a limit that has been counting for `age` if that is known. `None` if this program does not
-    /// know its time zone.
+    /// Computes the progress of a limit's window at the wall time `wall`. `age` is how long the limit has existed, if
+    /// known, so that a young limit's use is not averaged over time that it did not count. `None` if this program does
+    /// not know the limit's time zone.
     pub(super) fn of(
         limit: &ScopedLimit,
         wall: WallTime,
@@ -39,8 +41,9 @@ impl Progress {
         let passed = match limit.calendar {
             None => period.saturating_sub(resets_in),
             Some(unit) => {
-                // Days and months differ in length, and a provider's reset comes a moment after the boundary. The middle of
-                // the window is clear of both.
+                // Find the window's beginning as the last boundary before its middle. Subtracting a period from the
+                // reset would be wrong, because days and months differ in length, and a provider's reset comes a moment
+                // after the boundary.
                 let middle = wall.saturating_add(resets_in).saturating_sub(period / 2);
                 let zone = limit.zone.clone();
                 let earlier = middle.saturating_sub(period);
@@ -55,7 +58,8 @@ impl Progress {
         })
     }
 
-    /// `None` for an account without use.
+    /// Forecasts an account that has `used` this much of its `cap`, at its average rate so far. `None` if it has no
+    /// use.
     pub(super) fn forecast(self, used: u64, cap: u64) -> Option<Forecast> {
         let scale = |value: u64, times: u64, by: u64| {
             let scaled = (u128::from(value) * u128::from(times)).checked_div(by.into())?;
@@ -81,7 +85,7 @@ mod tests {
 
     const HOUR: Micros = 3_600_000_000;
     const DAY: Micros = 24 * HOUR;
-    /// 2027-03-01 00:00 UTC.
+    /// The wall time of 2027-03-01 00:00 UTC.
     const MARCH: WallTime = 1_803_859_200_000_000;
 
     fn limit(per: Option<Micros>, calendar: Option<CalendarUnit>, zone: &str) -> ScopedLimit {
@@ -103,7 +107,7 @@ mod tests {
         let cases = [
             (day(""), MARCH + 6 * HOUR, 18 * HOUR, None, 6 * HOUR),
             (day("Asia/Tokyo"), MARCH, 15 * HOUR, None, 9 * HOUR),
-            // The 14th has 23 hours there, and begins at 05:00 UTC.
+            // In New York, 14 March 2027 has 23 hours, because the clocks go forward. It begins at 05:00 UTC.
             (
                 day("America/New_York"),
                 MARCH + 13 * DAY + 10 * HOUR,
@@ -121,13 +125,14 @@ mod tests {
                 28 * DAY - 5 * HOUR,
             ),
             (week.clone(), MARCH, 3 * DAY, None, 4 * DAY),
-            // A provider's window is a second late.
+            // The window of a provider's limit resets a second after midnight, so the old day is still running.
             (day(""), MARCH + 1, 999_999, None, DAY + 1),
-            // The first moments.
+            // Just after a reset, use is averaged over a 24th of the period, not over the short time that has passed.
             (day(""), MARCH, DAY, None, HOUR),
             (month(""), MARCH + HOUR, 31 * DAY - HOUR, None, 30 * HOUR),
             (week, MARCH, 7 * DAY + 1, None, 7 * HOUR),
-            // The limit is younger or older than its window.
+            // A limit that is younger than its window averages over its own age, and an older one over the window so
+            // far.
             (
                 month(""),
                 MARCH + 20 * DAY,

@@ -1,7 +1,8 @@
-//! The budgets that will run out before they reset.
+//! Finds the budgets that will run out before they reset.
 //!
-//! `survey` finds the accounts of a target that have use, and `forecast` says what becomes of each. Those of one limit are kept
-//! in a `book`, from which a request takes the most urgent without looking at the others.
+//! `survey` finds the accounts of a target's budgets that have use, and `forecast` predicts when each runs out. The
+//! accounts of one limit are kept in a `book`, from which a request takes the most urgent without looking at the
+//! others.
 
 mod book;
 mod forecast;
@@ -23,15 +24,16 @@ use weir_admission::{ShardId, Stamp, TargetName};
 use weir_proto::error::WireError;
 use weir_proto::v1 as wire;
 
-/// A checked request for budgets.
+/// A request for budgets whose fields have been validated.
 pub(crate) struct Query {
-    /// The only target, and its shard.
+    /// If the request is limited to one target, that target and its shard.
     pub(crate) only: Option<(TargetName, ShardId)>,
     pub(crate) window: Window,
 }
 
 impl Query {
-    /// The order of two rows in its answer.
+    /// Compares two rows of an answer: the budget that runs out sooner comes first, and ties go by target, limit,
+    /// tenant and label value.
     pub(crate) fn compare(one: &wire::BudgetForecast, other: &wire::BudgetForecast) -> Ordering {
         fn rank(it: &wire::BudgetForecast) -> (u64, [&str; 4]) {
             (
@@ -44,10 +46,10 @@ impl Query {
 }
 
 impl Admin {
-    /// Checks a request for budgets.
+    /// Validates a request for budgets.
     ///
     /// # Errors
-    /// A field is out of range; the target is not the caller's.
+    /// A field of the request is out of range, or the caller may not see the target.
     pub(crate) fn budgets_query(
         &self,
         caller: &Caller,
@@ -68,10 +70,12 @@ impl Admin {
         })
     }
 
-    /// The most urgent budgets that the caller may see, in the shards that this node leads.
+    /// Returns the budget accounts that will run out soonest, among those that the caller may see in the shards that
+    /// this node leads.
     ///
     /// # Errors
-    /// Those of [`Admin::budgets_query`]; `TARGET_UNKNOWN` from the leader of a target without a policy.
+    /// The errors of [`Admin::budgets_query`]; `TARGET_UNKNOWN` if this node leads the named target's shard, and the
+    /// target has no policy.
     pub(crate) async fn read_budgets(
         &self,
         caller: &Caller,
@@ -95,7 +99,8 @@ impl Admin {
         let count = if caller.sees_all_tenants() {
             summaries.iter().map(|it| it.entries.len()).sum()
         } else {
-            // Every account has to be looked at.
+            // For a caller who is confined to some tenants, every account has to be filtered, so always use another
+            // thread.
             usize::MAX
         };
         let select = move || {
@@ -118,15 +123,16 @@ impl Admin {
     }
 }
 
-/// A book as a request reads it, at the time of its shard.
+/// One budget as a request reads it: its book, its target, and the current time of the target's shard.
 struct Open<'a> {
     target: &'a TargetName,
     book: &'a Book,
     now: Stamp,
 }
 
-/// The `most` urgent accounts, without the coverage. A caller that is `confined` to some tenants gets no shared account, since
-/// that has the money of others.
+/// Builds an answer with up to `most` accounts that will run out soonest, and leaves its `coverage` empty. `confined`,
+/// if given, says which tenants the caller may see. Such a caller gets no shared account, since that includes the spend
+/// of others.
 fn select(
     mut books: Vec<Open<'_>>,
     confined: Option<impl Fn(&str) -> bool>,
@@ -166,7 +172,8 @@ fn select(
     answer
 }
 
-/// Adds an item unless the heap has its `most` lower ones. True if it did.
+/// Keeps the `most` lowest items in a heap: adds `item`, and drops the highest if the heap is full. Returns false if
+/// `item` is not low enough to be added.
 fn keep_lowest<T: Ord>(heap: &mut BinaryHeap<T>, most: usize, item: T) -> bool {
     if heap.len() >= most {
         if heap.peek().is_none_or(|highest| *highest <= item) {
@@ -206,7 +213,7 @@ mod tests {
 
     const NOW: Stamp = Stamp::from_micros(5);
 
-    /// Half of its window has passed, so an account is at risk with more than half of its cap.
+    /// A budget whose window is half over, so that an account is at risk if it has used more than half of its cap.
     fn heading() -> Heading {
         let name = LimitName::new("budget").unwrap();
         let limit = ScopedLimit {

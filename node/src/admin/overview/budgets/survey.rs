@@ -1,7 +1,8 @@
-//! Finds the accounts of a target's budgets.
+//! Finds the accounts with use in a target's budgets.
 //!
-//! The rules keep accounts under digests, so their owners have to be guessed: every tenant in the ledger with each of its priced
-//! values, and every tenant that has lately asked.
+//! The rules store accounts under digests, from which their owners cannot be read. So the survey looks up every likely
+//! owner: each tenant in the ledger, with each value of the priced label that it has used, and each tenant that has
+//! lately asked.
 
 use super::book::{Book, BudgetAccount, Heading};
 use super::forecast::{Progress, is_budget};
@@ -20,7 +21,7 @@ use weir_admission::{
     State, TargetName, TenantName,
 };
 
-/// The subject of the summary of budgets.
+/// The subject of the budgets' summaries, which keep a [`Book`] for each budget of a target.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::admin::overview) struct Budgets;
 
@@ -65,7 +66,8 @@ impl Subject for Budgets {
             {
                 break;
             }
-            // New terms give no account use that had none.
+            // An operator's update cannot add use, so it is enough to read again the accounts that the tenant already
+            // has.
             let accounts = books.iter().flat_map(|it| it.of(tenant));
             let values = BTreeSet::from_iter(accounts.map(|it| it.value.clone()));
             let mut pages = Vec::from_iter(books.iter().map(|it| (it.heading.clone(), Vec::new())));
@@ -82,23 +84,26 @@ impl Subject for Budgets {
     }
 }
 
-/// A budget, and its accounts so far.
+/// One budget, with the accounts that the survey has found for it so far.
 type Page = (Heading, Vec<BudgetAccount>);
 
-/// The search in one target.
+/// The state of the search for the budget accounts of one target.
 struct Survey<'a> {
     name: &'a TargetName,
     pages: Vec<Page>,
-    /// True if a budget for each tenant or value may have use.
+    /// True if some budget has an `each`, so that the survey has to look up single tenants.
     has_owners: bool,
-    /// True if a budget has an account for each value of the priced label.
+    /// True if some budget has an account for each value of the label by which the policy sets prices.
     has_values: bool,
-    /// True if the target has many tenants, and its ledger has a row for each whose call has ended since the last take.
+    /// True if the survey may rely on the ledger alone to name the tenants, as long as nothing was taken from it. That
+    /// is so if the target has too many tenants to list in one slice, has prices, and its ledger counts no calls that
+    /// overflowed it.
     trusts_ledger: bool,
 }
 
 impl<'a> Survey<'a> {
-    /// Reads the budgets that tenants share. `None` if no budget can have use.
+    /// Begins the survey of a target: lists its budgets, and reads the accounts that all tenants share. `None` if the
+    /// target has no budget or no account, or the shard does not know the wall time yet.
     fn begin(state: &State, name: &'a TargetName, now: Stamp, work: &mut u64) -> Option<Self> {
         *work += WORK_PER_NAME;
         let policy = state.policy(name)?;
@@ -182,7 +187,8 @@ impl<'a> Survey<'a> {
     }
 }
 
-/// Adds a tenant's accounts for one value of the priced label, or else those that need no label.
+/// Reads one tenant's quota, and adds its accounts with use to the `pages` of their budgets. With a `value` of the
+/// priced label it adds the accounts for that value, and without one the accounts for the whole tenant.
 async fn visit(
     pass: &mut Pass,
     name: &TargetName,
@@ -204,9 +210,11 @@ async fn visit(
     }
 }
 
-/// For how long a limit has been counting, by the `versions` of its policy, newest first. `None` if it may be older than all.
+/// How long a budget has been counting: the age of the oldest version of the policy that had a budget with the same
+/// `each` and period. `versions` are the remembered ones, newest first. `None` if the budget may be older than all of
+/// them.
 fn age(limit: &ScopedLimit, versions: &[PolicyVersion]) -> Option<Micros> {
-    // Use belongs to a scope and a period, whatever the limit's name and cap.
+    // Ignore the name and the cap, because a limit keeps its use when those change.
     let is_alike = |it: &ScopedLimit| {
         let period = (it.per, it.calendar, &it.zone) == (limit.per, limit.calendar, &limit.zone);
         is_budget(it) && it.each == limit.each && period
@@ -244,7 +252,7 @@ mod tests {
         for (remembered, expected) in [
             (vec![(2, month), (1, month)], Some(99)),
             (vec![(3, month), (2, month), (1, day)], Some(98)),
-            // Its use has outlasted a version without it.
+            // Version 2 lacked the monthly budget, but its use was kept, so its age is that of version 1.
             (vec![(3, month), (2, day), (1, month)], Some(99)),
             (vec![(21, month), (20, day)], Some(79)),
             (vec![(21, month), (20, month)], None),

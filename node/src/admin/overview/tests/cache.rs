@@ -1,4 +1,4 @@
-//! When summaries are made, with a subject that claims to be very costly.
+//! Tests when the cache rebuilds a summary, with a subject that reports a very large amount of work.
 
 use crate::admin::overview::Change;
 use crate::admin::overview::cache::SummaryCache;
@@ -12,7 +12,8 @@ use weir_admission::{Operation, Principal, PutPolicy, ShardId, TargetName, Tenan
 use weir_proto::error::{Reason, WireError};
 use weir_raft::NodeId;
 
-/// Its entry for a target is the number of looks at it.
+/// A subject that reports a minute of work for each target. Its entry for a target is the number of times that the
+/// entry was built.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Costly(u8);
 
@@ -61,7 +62,8 @@ impl Leader {
         Ok(summaries[0].entries.iter().map(|it| it.entry).collect())
     }
 
-    /// On a busy machine, a reader may not wait for an amendment.
+    /// Polls until the entries have the `expected` counts. One read is not enough: on a busy machine it may return the
+    /// old summary before the amendment is done.
     async fn await_looks(&self, expected: &[u32]) {
         let has_them = async {
             while self.looks(0).await.unwrap() != expected {
@@ -91,7 +93,7 @@ async fn a_costly_summary_is_shared_and_only_amended() {
     let together = futures::future::join_all((0..10).map(|_| leader.looks(0))).await;
     assert_eq!(together, vec![Ok(vec![1, 1]); 10]);
 
-    // A cheap summary would be due by now.
+    // Wait for the shortest pause, after which a cheap summary would be rebuilt. This costly one must only be amended.
     tokio::time::sleep(crate::limits::SUMMARY_PAUSE_MIN).await;
     leader.put("b").await;
     leader.put("c").await;

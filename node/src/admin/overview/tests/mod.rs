@@ -1,4 +1,5 @@
-//! `rows` drives the real rules by hand; `cache` needs a node that leads.
+//! Tests of the summaries. `rows` applies operations directly to the real rules, and `cache` starts a node that leads a
+//! shard.
 
 mod cache;
 mod rows;

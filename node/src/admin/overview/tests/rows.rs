@@ -1,4 +1,4 @@
-//! What the overview and a tenant's summary make of a target.
+//! Tests the entries that the overview and a tenant's summary build for a target.
 
 use crate::admin::overview::OverviewQuery;
 use crate::admin::overview::select::Searchable;
@@ -19,7 +19,7 @@ const WIDE: &str =
     "{ name = 'wide', dimension = 'requests', cap = 1000, per = '1d', enforced_by = 'us' }";
 const OWN: &str = "{ name = 'own', dimension = 'requests', cap = 2, per = '10s', each = 'tenant' }";
 
-/// One target, with one priority and the label `model` on every call.
+/// A test fixture with one target that has one priority. Every call that it makes has the label `model`.
 struct Gate {
     state: State,
     name: TargetName,
@@ -61,7 +61,7 @@ impl Gate {
             .remove(0)
     }
 
-    /// Asks for a call of this many requests. `None` if it has to wait.
+    /// Asks for a call that costs this many requests. Returns its grant, or `None` if it is deferred.
     fn ask(&mut self, tenant: &str, requests: u64) -> Option<GrantId> {
         let cost = Amounts::new(vec![(DimensionName::new("requests").unwrap(), requests)]);
         let model = (
@@ -98,7 +98,7 @@ impl Gate {
         None
     }
 
-    /// Asks until a call has to wait.
+    /// Asks for calls of one request for a tenant until one is deferred.
     fn fill(&mut self, tenant: &str) {
         while self.ask(tenant, 1).is_some() {}
     }
@@ -117,7 +117,7 @@ impl Gate {
         self.apply(release.into());
     }
 
-    /// The row some time later.
+    /// Lets `time` pass, and then builds and returns the target's row of the overview.
     fn after(&mut self, time: Micros) -> wire::TargetSummary {
         self.now = self.now.after(time);
         self.row = Row::of(
@@ -131,7 +131,8 @@ impl Gate {
         self.row.as_ref().unwrap().write(&self.name, true)
     }
 
-    /// `None` if the tenant's summary leaves the target out.
+    /// Whether the target knows a tenant, according to that tenant's summary. `None` if the summary leaves the target
+    /// out.
     fn knows(&self, tenant: &str) -> Option<bool> {
         let tenant = Tenant(TenantName::new(tenant).unwrap());
         let presence = tenant.presence(&self.state, &self.name, self.now, &mut 0);
@@ -178,7 +179,8 @@ fn calls_that_wait_for_their_own_limit_are_no_shortage() {
         running: 2,
     };
     assert_eq!(own.unwrap().queues, [queue]);
-    // Its account lets it through, but its caller is not back yet.
+    // By now the tenant's account has room, so its call moves to the target's queue, where it waits only for its
+    // caller.
     gate.now = gate.now.after(9 * SECOND + 1000);
     gate.ask("b", 1);
     assert_eq!(gate.state.view(&gate.name, gate.now).unwrap().waiting, 1);
@@ -247,7 +249,8 @@ fn a_tenant_is_known_by_its_calls_or_by_the_policy_in_any_spelling() {
     assert_eq!(known, [Some(true), Some(true), Some(false)]);
 }
 
-/// Rows with few different figures, and so with many ties.
+/// Builds a row for each pair of a use and whether a further call asks. The figures have few different values, so the
+/// rows have many ties.
 fn listed(kinds: &[(u64, bool)]) -> Vec<Listed<Row>> {
     let row = |(at, &(used, waits)): (usize, &(u64, bool))| {
         let mut gate = Gate::limited(&[&WIDE.replace("1000", "3")]);
