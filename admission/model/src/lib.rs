@@ -1,7 +1,7 @@
 //! A second implementation of the rules, as naive as possible: names instead of digests, linear searches, a
-//! ledger instead of log buckets, and sums recomputed for every question.
+//! list of all starts instead of log buckets, and sums recomputed for every question.
 //!
-//! It is written from the specification and the public documentation, not from the code under test. Where an
+//! It is written from the public documentation, not from the code under test. Where an
 //! answer depends on an open choice, such as the width of a log bucket or the number of records that a sweep
 //! checks, the choice is repeated here. The bounds on tickets and ids are not modelled: histories stay far
 //! below them.
