@@ -205,7 +205,7 @@ keys! {
             default: Vec::new() => "none",
         }
         /// Whether a busy caller may take one grant for many calls. This only permits it: a client turns it on with its
-        /// option `prepaid`, and a node with `http.prepaid`. If false, each call gets a place in line and a grant of its own.
+        /// option `prepaid`, and a node with `http.prepaid`. If false, each call gets a place in the queue and a grant of its own.
         prepaid: bool {
             since: V4,
             range: Flag,
