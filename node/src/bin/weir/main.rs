@@ -14,6 +14,7 @@ mod ctl;
 mod demo;
 mod dev;
 mod manual;
+mod mock_api;
 mod output;
 #[cfg(test)]
 mod reference;

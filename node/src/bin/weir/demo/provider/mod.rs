@@ -10,10 +10,11 @@ pub(super) mod window;
 use super::limits::{LABEL_BYTES_MAX, REQUEST_BYTES_MAX};
 use super::provider::call_log::{CallLog, Counts};
 use super::provider::window::{Limiter, Verdict, Window, WindowKind};
+use crate::mock_api::{self, INVALID, LIMITED, prompt_tokens, put};
 use axum::Router;
 use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, State};
-use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::serve::ListenerExt;
@@ -279,11 +280,6 @@ struct Metadata {
     priority: String,
 }
 
-/// Tokens that the provider counts for a prompt of this many bytes.
-pub(crate) fn prompt_tokens(content_bytes: usize) -> u64 {
-    u64::try_from(content_bytes.div_ceil(4)).unwrap_or(u64::MAX)
-}
-
 async fn complete(State(shared): State<Arc<Shared>>, body: Bytes) -> Response {
     let request: ChatRequest = match serde_json::from_slice(&body) {
         Ok(request) => request,
@@ -313,13 +309,15 @@ async fn complete(State(shared): State<Arc<Shared>>, body: Bytes) -> Response {
             dimension.name(),
             retry_after_us,
         ),
-        Verdict::Overrun => error_body(
-            StatusCode::SERVICE_UNAVAILABLE,
-            "the mock provider's records are full",
-            "server_error",
-            Value::Null,
-        )
-        .into_response(),
+        Verdict::Overrun => {
+            let message = "the mock provider's records are full";
+            mock_api::error(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "server_error",
+                None,
+                message,
+            )
+        }
     }
 }
 
@@ -348,67 +346,28 @@ fn too_many(
     retry_after_us: u64,
 ) -> Response {
     let retry_after_ms = retry_after_us.div_ceil(1_000);
-    headers.insert("retry-after-ms", HeaderValue::from(retry_after_ms));
-    headers.insert(
-        "retry-after",
-        HeaderValue::from(retry_after_ms.div_ceil(1_000)),
-    );
+    mock_api::put_retry_after(&mut headers, Duration::from_millis(retry_after_ms));
     let message = format!(
         "Rate limit reached on {dimension} per {} s. Please try again in {retry_after_ms}ms.",
         config.window.as_secs_f64(),
     );
-    let code = Value::from("rate_limit_exceeded");
-    (
-        headers,
-        error_body(StatusCode::TOO_MANY_REQUESTS, &message, dimension, code),
-    )
-        .into_response()
+    let error = mock_api::error(StatusCode::TOO_MANY_REQUESTS, dimension, LIMITED, &message);
+    (headers, error).into_response()
 }
 
 fn bad_request(message: &str) -> Response {
-    error_body(
-        StatusCode::BAD_REQUEST,
-        message,
-        "invalid_request_error",
-        Value::Null,
-    )
-    .into_response()
-}
-
-fn error_body(
-    status: StatusCode,
-    message: &str,
-    kind: &str,
-    code: Value,
-) -> (StatusCode, axum::Json<Value>) {
-    let error = json!({ "message": message, "type": kind, "param": null, "code": code });
-    (status, axum::Json(json!({ "error": error })))
+    mock_api::error(StatusCode::BAD_REQUEST, INVALID, None, message)
 }
 
 fn limit_headers(limiter: &mut Limiter, now: u64) -> HeaderMap {
     let mut headers = HeaderMap::new();
-    let mut put = |name: &'static str, value: HeaderValue| {
-        headers.insert(HeaderName::from_static(name), value);
-    };
-    let reset = |us: u64| {
-        // Digits and letters always form a valid header value.
-        HeaderValue::try_from(format!("{}ms", us.div_ceil(1_000))).ok()
-    };
-    put("x-ratelimit-limit-requests", limiter.requests.cap().into());
-    put("x-ratelimit-limit-tokens", limiter.tokens.cap().into());
-    put(
-        "x-ratelimit-remaining-requests",
-        limiter.requests.remaining(now).into(),
-    );
-    put(
-        "x-ratelimit-remaining-tokens",
-        limiter.tokens.remaining(now).into(),
-    );
-    if let Some(value) = reset(limiter.requests.reset_in(now)) {
-        put("x-ratelimit-reset-requests", value);
-    }
-    if let Some(value) = reset(limiter.tokens.reset_in(now)) {
-        put("x-ratelimit-reset-tokens", value);
+    for (dimension, window) in [
+        ("requests", &mut limiter.requests),
+        ("tokens", &mut limiter.tokens),
+    ] {
+        let (cap, remaining) = (window.cap(), window.remaining(now));
+        let reset = format!("{}ms", window.reset_in(now).div_ceil(1_000));
+        mock_api::put_limit(&mut headers, dimension, cap, remaining, &reset);
     }
     headers
 }
@@ -416,20 +375,12 @@ fn limit_headers(limiter: &mut Limiter, now: u64) -> HeaderMap {
 fn ietf_headers(requests: &mut Window, window_s: u64, now: u64) -> HeaderMap {
     let (cap, remaining) = (requests.cap(), requests.remaining(now));
     let reset_s = requests.reset_in(now).div_ceil(1_000_000);
-    let fields = [
-        (
-            "ratelimit-policy",
-            format!(r#""requests";q={cap};w={window_s}"#),
-        ),
-        (
-            "ratelimit",
-            format!(r#""requests";r={remaining};t={reset_s}"#),
-        ),
-    ];
-    // These are always valid values.
-    let field =
-        |(name, value): (_, String)| Some((HeaderName::from_static(name), value.try_into().ok()?));
-    fields.into_iter().filter_map(field).collect()
+    let policy = format!(r#""requests";q={cap};w={window_s}"#);
+    let state = format!(r#""requests";r={remaining};t={reset_s}"#);
+    let mut headers = HeaderMap::new();
+    put(&mut headers, "ratelimit-policy", policy);
+    put(&mut headers, "ratelimit", state);
+    headers
 }
 
 /// Truncates a caller's label at a character boundary.

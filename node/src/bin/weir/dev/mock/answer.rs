@@ -4,12 +4,11 @@ use super::call::Call;
 use super::provider::Buckets;
 use axum::Json;
 use axum::body::Body;
-use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use axum::http::HeaderMap;
 use axum::response::{IntoResponse as _, Response};
 use futures::{StreamExt as _, stream};
 use serde_json::Value;
 use std::convert::Infallible;
-use std::fmt::Display;
 use std::time::Duration;
 use time::UtcDateTime;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -96,22 +95,6 @@ impl Answer {
 pub(super) fn named_event(data: &Value) -> String {
     let name = data["type"].as_str().unwrap_or_default();
     format!("event: {name}\ndata: {data}\n\n")
-}
-
-/// Adds a header. All that are made here consist of letters, digits and punctuation, and so are valid.
-pub(super) fn put(headers: &mut HeaderMap, name: &str, value: impl Display) {
-    let (name, value) = (
-        HeaderName::try_from(name),
-        HeaderValue::try_from(value.to_string()),
-    );
-    if let (Ok(name), Ok(value)) = (name, value) {
-        headers.insert(name, value);
-    }
-}
-
-/// A wait in whole seconds, as Retry-After has it.
-pub(super) fn whole_seconds(wait: Duration) -> u128 {
-    wait.as_millis().div_ceil(1_000)
 }
 
 /// Seconds since 1970.

@@ -1,8 +1,9 @@
 //! Anthropic's API: messages, with its headers and errors.
 
-use super::answer::{Answer, named_event, put, whole_seconds};
+use super::answer::{Answer, named_event};
 use super::call::{Api, Body, Call, Dimension, Refusal, Request, invalid};
 use super::provider::{Buckets, Provider, Refused};
+use crate::mock_api::{put, whole_seconds};
 use axum::Json;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};

@@ -1,6 +1,7 @@
 //! What the mock provider needs of a request, in any API, and why it may refuse one.
 
 use super::limits::{BODY_BYTES_MAX, MODEL_BYTES_MAX};
+use crate::mock_api::prompt_tokens;
 use axum::body::Bytes;
 use axum::extract::rejection::BytesRejection;
 use axum::http::StatusCode;
@@ -170,7 +171,7 @@ fn tokens(value: &Value) -> u64 {
         Value::Null | Value::Bool(_) => 0,
         // Prompts for embeddings can be lists of tokens.
         Value::Number(_) => 1,
-        Value::String(text) => text.len().div_ceil(4) as u64,
+        Value::String(text) => prompt_tokens(text.len()),
         Value::Array(items) => items.iter().map(tokens).sum(),
         Value::Object(fields) => match fields.get("type").and_then(Value::as_str) {
             Some(

@@ -4,10 +4,10 @@ pub(super) mod chat;
 pub(super) mod embeddings;
 pub(super) mod responses;
 
-use super::answer::{Answer, put, whole_seconds};
+use super::answer::Answer;
 use super::call::{Dimension, Excess, Refusal};
 use super::provider::{Buckets, Refused};
-use axum::Json;
+use crate::mock_api::{self, INVALID, LIMITED, put};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use serde_json::{Value, json};
@@ -20,8 +20,6 @@ pub(super) fn models() -> Value {
 }
 
 pub(super) fn refuse(refused: &Refused) -> Response {
-    const INVALID: &str = "invalid_request_error";
-    const LIMITED: Option<&str> = Some("rate_limit_exceeded");
     let mut headers = limit_headers(&refused.buckets);
     let (status, kind, code, message) = match &refused.why {
         Refusal::Invalid(message) => (400, INVALID, None, message.clone()),
@@ -41,8 +39,7 @@ pub(super) fn refuse(refused: &Refused) -> Response {
             (429, it.dimension.words(), LIMITED, message)
         }
         Refusal::Throttled(it, wait) => {
-            put(&mut headers, "retry-after", whole_seconds(*wait));
-            put(&mut headers, "retry-after-ms", wait.as_millis());
+            mock_api::put_retry_after(&mut headers, *wait);
             let message = format!(
                 "Rate limit reached for {}, Used {}, Requested {}. Please try again in {}. Short bursts can exceed it too.",
                 limit(it),
@@ -74,8 +71,7 @@ pub(super) fn refuse(refused: &Refused) -> Response {
         }
     };
     let status = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_REQUEST);
-    let error = json!({ "message": message, "type": kind, "param": null, "code": code });
-    (status, headers, Json(json!({ "error": error }))).into_response()
+    (headers, mock_api::error(status, kind, code, &message)).into_response()
 }
 
 /// How messages name a limit.
@@ -98,10 +94,8 @@ fn headers(answer: &Answer) -> HeaderMap {
 fn limit_headers(buckets: &Buckets) -> HeaderMap {
     let mut headers = HeaderMap::new();
     for (dimension, bucket) in buckets {
-        let name = |part| format!("x-ratelimit-{part}-{}", dimension.words());
-        put(&mut headers, &name("limit"), bucket.limit());
-        put(&mut headers, &name("remaining"), bucket.remaining());
-        put(&mut headers, &name("reset"), span(bucket.reset()));
+        let (limit, remaining, reset) = (bucket.limit(), bucket.remaining(), span(bucket.reset()));
+        mock_api::put_limit(&mut headers, dimension.words(), limit, remaining, &reset);
     }
     headers
 }
