@@ -163,7 +163,7 @@ impl Server {
         let api = Arc::new(Api {
             delegate: delegate.clone(),
             handler: handler.clone(),
-            operators: Operators::new(&operators, &shards, branches.peers()),
+            operators: Operators::new(&operators, branches.peers()),
             shards: shards.clone(),
             config: parts.config.http.clone(),
             metrics: metrics.clone(),

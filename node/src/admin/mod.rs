@@ -39,6 +39,11 @@
 //! Operators need to see the cluster most during an outage. The status, the routes, the list of members and the history
 //! are therefore served without a quorum, from what the node knows.
 //!
+//! # Across nodes and targets
+//!
+//! The `coordinator` serves a request for the whole cluster: it calls these methods on the right nodes, and merges their
+//! answers. The [`planner`] compares a policy file with the policies in force and puts it, for the coordinator and for `weir ctl`.
+//!
 //! # Views
 //!
 //! Results are the generated messages of the schema, used as plain data. [`json`] renders them as `weir ctl` prints
@@ -54,11 +59,13 @@ mod access;
 mod audit;
 mod backup;
 pub mod cluster;
+pub(crate) mod coordinator;
 pub mod history;
 pub mod json;
 pub mod members;
 pub mod names;
 pub(crate) mod overview;
+pub mod planner;
 pub mod targets;
 #[cfg(test)]
 mod tests;

@@ -1,4 +1,4 @@
-//! The usage history of this node, and the arithmetic by which the HTTP API adds up those of all nodes: `cluster` for the
+//! The usage history of this node, and the arithmetic by which the coordinator adds up those of all nodes: `cluster` for the
 //! use and its gaps, `shares` for what was owed, and `spend` for money.
 
 mod cluster;

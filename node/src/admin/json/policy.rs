@@ -1,6 +1,6 @@
 //! Policies: their keys, planned changes, results and earlier versions.
 
-use crate::admin::targets::summary::{Applied, Planned};
+use crate::admin::planner::{Applied, Planned};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use weir_policy::diff::{Change, Field};

@@ -1,6 +1,6 @@
 //! What a policy would have done.
 
-use crate::admin::targets::summary::Planned;
+use crate::admin::planner::Planned;
 use serde_json::{Value, json};
 use weir_proto::v1 as wire;
 

@@ -10,7 +10,7 @@
 //!    Its `subject` decides what it keeps of each target: `targets` (with `condition` and `trend`), `tenant`, or `budgets`.
 //! 4. `select` filters, orders and pages the entries, on another thread if there are many.
 //!
-//! Each leader answers for its own shards. For the HTTP API, `merge` assembles one page from the answers of several
+//! Each leader answers for its own shards. For the coordinator, `merge` assembles one page from the answers of several
 //! leaders.
 //!
 //! `brief` needs no summary: it reads one target without the large tables of its policy.

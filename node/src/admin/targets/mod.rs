@@ -13,7 +13,6 @@ mod submit;
 pub mod summary;
 mod tenant_trail;
 mod tenants;
-pub mod warnings;
 
 pub(super) use self::read::write_view;
 pub(super) use self::submit::TargetLocks;

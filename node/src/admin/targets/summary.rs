@@ -3,60 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use weir_admission::{DimensionName, LabelName, ProviderName};
 use weir_client::LedgerRow;
-use weir_policy::diff::{Change, changes};
 use weir_proto::spelling::composed;
 use weir_proto::v1 as wire;
 use weir_proto::v1::admit_response::Decision;
-
-/// A policy that is about to be put, and what that changes.
-#[non_exhaustive]
-pub struct Planned {
-    /// The target's name.
-    pub target: String,
-    /// The current version, 0 if there is none.
-    pub in_force: u64,
-    /// The keys that differ from that version.
-    pub changes: Vec<Change>,
-    /// The policy to put.
-    pub policy: wire::Policy,
-}
-
-impl Planned {
-    /// Plans to replace the `old` policy, whose version is `in_force`.
-    pub fn new(
-        target: String,
-        in_force: u64,
-        old: Option<&wire::Policy>,
-        policy: wire::Policy,
-    ) -> Planned {
-        let changes = changes(old, &policy);
-        // If only the order of the limits differs, the cluster must not take it for a change.
-        let same = old.filter(|_| changes.is_empty()).cloned();
-        Planned {
-            target,
-            in_force,
-            changes,
-            policy: same.unwrap_or(policy),
-        }
-    }
-
-    /// The plan with what became of it.
-    pub fn with_result(self, result: Result<wire::PutTargetResponse, String>) -> Applied {
-        Applied {
-            planned: self,
-            result,
-        }
-    }
-}
-
-/// A planned change and its result.
-#[non_exhaustive]
-pub struct Applied {
-    /// What was put.
-    pub planned: Planned,
-    /// The version that is in force now, or the text of the error.
-    pub result: Result<wire::PutTargetResponse, String>,
-}
 
 /// What happened at a target between two samples.
 #[derive(Clone, Debug, PartialEq)]

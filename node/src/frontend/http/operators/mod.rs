@@ -1,54 +1,39 @@
 //! The routes for operators. `docs/reference/http-operators.md` is their contract.
 //!
 //! Each row of `routes` names a method of the gRPC API. A request is authenticated for that method, and then its query or its JSON
-//! is read as the method's message. `relay` takes that to the node that can serve it, where the gRPC service does so. Roles,
-//! confinement, checks and the audit trail are therefore the same for both protocols.
+//! is read as the method's message. The [`Coordinator`] takes that to the nodes that can serve it, where the gRPC service does so.
+//! Roles, confinement, checks and the audit trail are therefore the same for both protocols. The answer is written as JSON.
 //!
-//! Where a gRPC client makes several calls, this node makes them: `gather` lists the targets of all shards, `history` sums what
-//! all nodes have recorded and keeps `recent` answers, and `policy_file` applies, replays and exports files.
-//! The `summaries` that consoles poll are merged from the answers of all `leaders`.
+//! Two routes have a `policy_file` as their body instead.
 
-mod gather;
-mod history;
-mod leaders;
 mod policy_file;
-mod recent;
-mod relay;
 pub(super) mod routes;
-mod summaries;
 
-use self::relay::decode;
 use self::routes::{ROUTES, Route, Verb, Way};
 use super::{Api, Failure, Request, body, paths, with_media_type};
 use crate::access::grpc::credential_of;
 use crate::access::{Caller, Method};
 use crate::admin::Admin;
+use crate::admin::coordinator::{Coordinator, decode, encoded};
 use crate::delegate::DEFAULT_TENANT;
-use crate::frontend::admin::ResponseBudget;
-use crate::limits::{ANSWER_BYTES_MAX, OPERATOR_FORWARDS_MAX, TRANSLATE_INLINE_BYTES_MAX};
+use crate::frontend::admin::{ResponseBudget, call};
+use crate::limits::ANSWER_BYTES_MAX;
 use crate::net::listen::ConnectionHandle;
 use crate::region::link::Peers;
 use crate::request::error::{internal, malformed};
-use crate::request::shards::Shards;
 use bytes::Bytes;
 use http::header::CONTENT_LENGTH;
 use http_body_util::Full;
 use prost::Message;
 use prost_reflect::DynamicMessage;
-use tokio::sync::Semaphore;
 use tonic::body::Body;
 use weir_json::reflect;
 use weir_proto::error::WireError;
 use weir_raft::NodeId;
 
-/// Serves the operators' calls for the whole cluster.
+/// Translates the operators' requests and their answers.
 pub(crate) struct Operators {
-    admin: Admin,
-    shards: Shards,
-    peers: Peers,
-    /// One permit for each call that is with another node.
-    forwards: Semaphore,
-    recent: history::RecentAnswers,
+    coordinator: Coordinator,
     pages: ResponseBudget,
     /// For answers that may take half of a budget each. Two slow ones must not keep every page waiting.
     large_answers: ResponseBudget,
@@ -109,13 +94,15 @@ impl Api {
 }
 
 impl Operators {
-    pub(crate) fn new(admin: &Admin, shards: &Shards, peers: &Peers) -> Operators {
+    pub(crate) fn new(admin: &Admin, peers: &Peers) -> Operators {
         Operators {
-            admin: admin.clone(),
-            shards: shards.clone(),
-            peers: peers.clone(),
-            forwards: Semaphore::new(OPERATOR_FORWARDS_MAX),
-            recent: history::RecentAnswers::default(),
+            coordinator: Coordinator::new(
+                admin,
+                peers,
+                |admin, caller, method, request, patience| {
+                    Box::pin(call(admin, caller, method, request, patience))
+                },
+            ),
             pages: ResponseBudget::new(),
             large_answers: ResponseBudget::new(),
         }
@@ -147,7 +134,10 @@ impl Operators {
         }
         let length = body.len();
         let read = move || reflect::from_body(&descriptor, route.required, &body);
-        Ok((self.translate(length, read).await??, Bytes::new()))
+        Ok((
+            self.coordinator.offload_if_long(length, read).await??,
+            Bytes::new(),
+        ))
     }
 
     /// The encoded answer.
@@ -158,27 +148,31 @@ impl Operators {
         request: DynamicMessage,
         file: Bytes,
     ) -> Result<Bytes, Failure> {
-        let call = || match route.verb {
-            Verb::Get => self.read(caller, route.method, &request),
-            Verb::Post | Verb::Put | Verb::Delete => self.change(caller, route.method, &request),
+        let cluster = &self.coordinator;
+        let relay = || match route.verb {
+            Verb::Get => cluster.read(caller, route.method, &request),
+            Verb::Post | Verb::Put | Verb::Delete => cluster.change(caller, route.method, &request),
         };
         let answer = match route.way {
-            Way::Here => call().anywhere().await,
+            Way::Here => relay().anywhere().await,
             Way::AtNode => {
                 let node = request.get_field_by_name("node_id");
                 let node = NodeId(node.and_then(|it| it.as_u64()).unwrap_or(0));
-                call().only_at(node).await
+                relay().only_at(node).await
             }
-            Way::Brief => self.read_policies(caller, route, typed(&request)?).await,
-            Way::Overview => (self.read_overview(caller, typed(&request)?).await).map(encoded),
-            Way::Tenant => (self.read_tenant(caller, typed(&request)?).await).map(encoded),
-            Way::Budgets => (self.read_budgets(caller, typed(&request)?).await).map(encoded),
-            Way::Targets => (self.list_targets(caller, typed(&request)?).await).map(encoded),
-            Way::History => self.read_history(caller, typed(&request)?).await,
-            Way::Shares => (self.read_shares(caller, typed(&request)?).await).map(encoded),
-            Way::Spend => (self.read_spend(caller, typed(&request)?).await).map(encoded),
-            Way::SpendFile => self.export_spend(caller, typed(&request)?).await,
-            Way::Export => self.export(caller, typed(&request)?).await,
+            Way::Brief => {
+                let (whole, brief) = (route.method, route.brief_method());
+                (cluster.read_policies(caller, whole, brief, typed(&request)?)).await
+            }
+            Way::Overview => (cluster.read_overview(caller, typed(&request)?).await).map(encoded),
+            Way::Tenant => (cluster.read_tenant(caller, typed(&request)?).await).map(encoded),
+            Way::Budgets => (cluster.read_budgets(caller, typed(&request)?).await).map(encoded),
+            Way::Targets => (cluster.list_targets(caller, typed(&request)?).await).map(encoded),
+            Way::History => cluster.read_history(caller, typed(&request)?).await,
+            Way::Shares => (cluster.read_shares(caller, typed(&request)?).await).map(encoded),
+            Way::Spend => (cluster.read_spend(caller, typed(&request)?).await).map(encoded),
+            Way::SpendFile => cluster.export_spend(caller, typed(&request)?).await,
+            Way::Export => cluster.export(caller, typed(&request)?).await,
             Way::Apply => Ok(encoded(self.apply(caller, typed(&request)?, file).await?)),
             Way::WhatIf => Ok(encoded(self.what_if(caller, file).await?)),
         };
@@ -197,7 +191,7 @@ impl Operators {
         let length = answer.len();
         let write =
             move || DynamicMessage::decode(descriptor, answer).map(|it| reflect::to_json(&it));
-        let json = self.translate(length, write).await?;
+        let json = self.coordinator.offload_if_long(length, write).await?;
         let json = json.map_err(|error| internal(&error.to_string()))?;
         if json.len() > ANSWER_BYTES_MAX {
             let rule = format!("must ask for less: the answer exceeds {ANSWER_BYTES_MAX} bytes");
@@ -205,27 +199,6 @@ impl Operators {
         }
         // The budget counts its length, and its buffer may be twice that.
         Ok(("application/json", json.into_boxed_slice().into()))
-    }
-
-    /// Translates a message of this `length` in bytes. A long one would hold up the workers' requests.
-    async fn translate<T: Send + 'static>(
-        &self,
-        length: usize,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, WireError> {
-        if length <= TRANSLATE_INLINE_BYTES_MAX {
-            return Ok(work());
-        }
-        self.offload(work).await
-    }
-
-    async fn offload<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, WireError> {
-        let threads = &self.shards.groups().host().threads;
-        let done = threads.offload(move || Ok(work())).await;
-        done.map_err(|error| internal(&error.to_string()))
     }
 }
 
@@ -240,8 +213,4 @@ fn name_default_tenant(request: &mut DynamicMessage) {
 
 fn typed<T: Message + Default>(message: &DynamicMessage) -> Result<T, WireError> {
     decode(message.encode_to_vec().into())
-}
-
-fn encoded(message: impl Message) -> Bytes {
-    message.encode_to_vec().into()
 }

@@ -3,7 +3,7 @@
 use super::{json, json_text, lines, span, table};
 use crate::ctl::Form;
 use std::collections::BTreeMap;
-use weir_node::admin::targets::summary::{Applied, Planned};
+use weir_node::admin::planner::{Applied, Planned};
 use weir_node::plural::counted;
 use weir_policy::diff::{Change, Field, changes};
 use weir_policy::prices::{Import, Note};

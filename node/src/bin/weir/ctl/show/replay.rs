@@ -4,7 +4,7 @@ use super::accounts::amount;
 use super::{Form, json_text, lines, span, table};
 use weir_admission::DimensionName;
 use weir_node::admin::json;
-use weir_node::admin::targets::summary::Planned;
+use weir_node::admin::planner::Planned;
 use weir_node::plural::counted;
 use weir_proto::v1 as wire;
 

@@ -1,12 +1,12 @@
 //! `apply` and `rollback`: show the changes of a policy, then replace only the version they were shown against.
 //!
 //! `prices.rs` changes only the prices of a policy, in the same way. `export` prints what `apply` reads.
-//! `batch.rs` makes the requests for the targets of a file.
+//! The planner of the node's library makes and puts the plans, with the requests in `cluster.rs`.
 
-mod batch;
+mod cluster;
 pub(in crate::ctl) mod prices;
 
-use self::batch::{PUTS_AT_ONCE, READS_AT_ONCE, request_each};
+use self::cluster::{PUTS_AT_ONCE, READS_AT_ONCE, Remote, pace};
 use crate::ctl::progress::Progress;
 use crate::ctl::show;
 use crate::ctl::unknown::{self, Reference};
@@ -14,15 +14,13 @@ use crate::ctl::{CtlError, Form, confirm};
 use clap::Args;
 use std::path::{Path, PathBuf};
 use weir_admission::Rules;
-use weir_client::{Client, Error};
-use weir_node::admin::targets::summary::Planned;
-use weir_node::admin::targets::warnings;
+use weir_client::Client;
+use weir_node::admin::planner::{self, AfterFailure, Planned, Warning};
 use weir_node::exit::Exit;
 use weir_node::file_arg;
 use weir_node::limits::TOML_FILE_BYTES_MAX;
 use weir_node::plural::counted;
 use weir_node::toml_text;
-use weir_policy::diff::changes;
 use weir_policy::{FileTarget, Mistake};
 use weir_proto::convert;
 use weir_proto::v1 as wire;
@@ -80,31 +78,22 @@ struct ChangeArgs {
     yes: bool,
 }
 
-/// Plans to replace the version `in_force` of a policy, and warns if that closes the target for a while or opens it
-/// wide.
-fn plan(
-    target: String,
-    in_force: u64,
-    old: Option<&wire::Policy>,
-    policy: wire::Policy,
-) -> Planned {
-    for warning in warnings::of_change(old, &policy) {
-        eprintln!("warning: {target}: {warning}");
+/// Prints the warnings of a plan that depend on the cluster.
+fn warn(plan: &Planned) {
+    let target = &plan.target;
+    for warning in &plan.warnings {
+        match warning {
+            // These were printed before the cluster was asked, since `--check` needs them too.
+            Warning::OfFile(_) => {}
+            Warning::OfEffect(sentence) => eprintln!("warning: {target}: {sentence}"),
+            Warning::StillHeld(held) => {
+                let own = (held.held_for_us > 0).then(|| show::hold(target, held.held_for_us));
+                for hold in own.into_iter().chain(show::provider_holds(held)) {
+                    eprintln!("warning: {target}: still {hold}");
+                }
+            }
+        }
     }
-    Planned::new(target, in_force, old, policy)
-}
-
-/// A sentence for each thing that the target has beside its policy, and that the plan affects or leaves as it is against
-/// expectation.
-fn warnings_of_state(old: &wire::Target, plan: &Planned) -> Vec<String> {
-    let mut warnings = warnings::of_terms(old, plan);
-    // Only a policy that changes ends a hold.
-    if plan.changes.is_empty() {
-        let held = (old.held_for_us > 0).then(|| show::hold(&plan.target, old.held_for_us));
-        let holds = held.into_iter().chain(show::provider_holds(old));
-        warnings.extend(holds.map(|hold| format!("still {hold}")));
-    }
-    warnings
 }
 
 pub(in crate::ctl) async fn apply(
@@ -131,26 +120,12 @@ pub(in crate::ctl) async fn apply(
             "--expect-version needs a file with exactly one target",
         ));
     }
-    let read = |target: FileTarget| async move {
-        match client.get_target(&target.name).await {
-            Ok(in_force) => Ok((target, in_force)),
-            Err(Error::TargetUnknown { .. }) => Ok((target, wire::Target::default())),
-            Err(error) => Err(error.into()),
-        }
-    };
-    let current = {
+    let planned = {
         let _progress = Progress::start("the current policies");
-        request_each(client, targets, READS_AT_ONCE, |it| &it.name, read).await?
+        let pace = pace(client, targets.len(), READS_AT_ONCE).await?;
+        planner::plan_all(&Remote(client), targets, pace).await?
     };
-    let mut planned = Vec::new();
-    for (target, old) in current {
-        let policy = target.spelt_out().unwrap_or(target.policy);
-        let plan = plan(target.name, old.version, old.policy.as_ref(), policy);
-        for warning in warnings_of_state(&old, &plan) {
-            eprintln!("warning: {}: {warning}", plan.target);
-        }
-        planned.push(plan);
-    }
+    planned.iter().for_each(warn);
     if args.what_if {
         return what_if(client, &planned, args.change.defaults, form).await;
     }
@@ -195,13 +170,12 @@ pub(in crate::ctl) async fn rollback(
     let wanted = find_version(&args.target, &versions, Some(args.version))?;
     let policy = wanted.policy.clone().unwrap_or_default();
     let (version, old) = (in_force.version, in_force.policy.as_ref());
-    let planned = plan(args.target, version, old, policy);
+    let mut planned = Planned::new(args.target, version, old, policy);
     // The versions lack terms and holds. A rollback must not fail for want of a warning.
     if let Ok(state) = client.get_target(&planned.target).await {
-        for warning in warnings_of_state(&state, &planned) {
-            eprintln!("warning: {}: {warning}", planned.target);
-        }
+        planned.warn_of_state(&state);
     }
+    warn(&planned);
     carry_out(client, vec![planned], &args.change, form).await
 }
 
@@ -294,50 +268,19 @@ async fn carry_out(
         return Err(CtlError::Refused("nothing changed".into()));
     }
     let _progress = Progress::start("the cluster to apply the policies");
+    let pace = pace(client, planned.len(), PUTS_AT_ONCE).await?;
+    let (cluster, expected) = (Remote(client), args.expect_version);
+    let results = planner::put_all(&cluster, planned, expected, pace, AfterFailure::Continue);
     let mut applied = Vec::new();
     let mut exit = Exit::Success;
-    let put = |planned: Planned| async move {
-        let expected = args.expect_version.unwrap_or(planned.in_force);
-        Ok((put(client, &planned, expected).await, planned))
-    };
-    let results = request_each(client, planned, PUTS_AT_ONCE, |it| &it.target, put);
-    for (result, planned) in results.await? {
-        let result = result.map_err(|error| {
+    for one in results.await {
+        let result = one.result.map_err(CtlError::from).map_err(|error| {
             exit = error.exit();
             error.to_string()
         });
-        applied.push(planned.with_result(result));
+        applied.push(one.planned.with_result(result));
     }
     Ok((show::applied(&applied, form), exit))
-}
-
-async fn put(
-    client: &Client,
-    planned: &Planned,
-    expected: u64,
-) -> Result<wire::PutTargetResponse, CtlError> {
-    let policy = planned.policy.clone();
-    let answer = client
-        .put_target(&planned.target, policy, Some(expected))
-        .await;
-    match answer {
-        Ok(put) => Ok(put),
-        Err(conflict @ Error::Conflict { .. }) => {
-            // If the first answer was lost, the client's retry conflicts with its own success.
-            let now = client.get_target(&planned.target).await?;
-            let own = now.version == expected.saturating_add(1)
-                && changes(now.policy.as_ref(), &planned.policy).is_empty();
-            if own {
-                Ok(wire::PutTargetResponse {
-                    version: now.version,
-                    changed: true,
-                })
-            } else {
-                Err(conflict.into())
-            }
-        }
-        Err(error) => Err(error.into()),
-    }
 }
 
 /// Reads a file and lists all its errors by line.

@@ -9,7 +9,7 @@ use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use weir_admission::LabelName;
 use weir_client::Client;
-use weir_node::admin::targets::summary::Planned;
+use weir_node::admin::planner::Planned;
 use weir_node::exit::Exit;
 use weir_node::file_arg;
 use weir_node::limits::PRICE_TABLE_BYTES_MAX;

@@ -1,7 +1,7 @@
 //! Replays of a policy.
 
 use super::*;
-use weir_node::admin::targets::summary::Planned;
+use weir_node::admin::planner::Planned;
 
 /// Of 100 calls, these are admitted, and the others wait for a `limit` on money.
 fn result(admitted: u64, limit: &str) -> wire::ReplayResult {

@@ -2,7 +2,8 @@
 
 use super::*;
 use weir_client::TargetList;
-use weir_node::admin::targets::summary::{Activity, Planned};
+use weir_node::admin::planner::Planned;
+use weir_node::admin::targets::summary::Activity;
 
 fn a_policy() -> wire::Policy {
     let text = r#"

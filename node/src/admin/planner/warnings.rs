@@ -1,7 +1,6 @@
 //! What a change of a policy does beyond what its plan shows. What is probably a mistake in a file by itself is found by
 //! [`FileTarget::warnings`](weir_policy::FileTarget::warnings).
 
-use super::summary::Planned;
 use crate::text::plural::quoted;
 use std::collections::BTreeSet;
 use weir_admission::{DimensionName, TargetName, pool_of};
@@ -10,7 +9,7 @@ use weir_proto::spelling::Spellings;
 use weir_proto::v1 as wire;
 
 /// A sentence for each way in which replacing the `old` policy closes the target for a while or opens it wide.
-pub fn of_change(old: Option<&wire::Policy>, new: &wire::Policy) -> Vec<String> {
+pub(super) fn of_change(old: Option<&wire::Policy>, new: &wire::Policy) -> Vec<String> {
     let plain = starting_full(old, new).map(|it| (&it.name, &it.dimension, it.per_us));
     let shared = shared_starting_full(old, new).map(|it| (&it.name, &it.dimension, it.per_us()));
     let mut warnings = Vec::from_iter(plain.chain(shared).map(|(name, dimension, per_us)| {
@@ -51,9 +50,9 @@ pub fn of_change(old: Option<&wire::Policy>, new: &wire::Policy) -> Vec<String> 
     warnings
 }
 
-/// A sentence for each of the tenants' terms that the plan puts out of effect.
-pub fn of_terms(old: &wire::Target, plan: &Planned) -> Vec<String> {
-    let removed = no_longer_for_terms(old, &plan.policy).into_iter();
+/// A sentence for each of the tenants' terms that the `new` policy puts out of effect.
+pub(super) fn of_terms(old: &wire::Target, new: &wire::Policy) -> Vec<String> {
+    let removed = no_longer_for_terms(old, new).into_iter();
     Vec::from_iter(removed.map(|(what, name)| {
         format!(
             "the {what} {name:?} is removed, so what `weir ctl tenant` has set under that name no longer applies; keep \

@@ -3,9 +3,8 @@
 //! Each shard is asked of one node only, so nothing counts twice while an old leader still believes in itself. If a node leaves
 //! out a shard, the search begins again with what is left.
 
-use super::Operators;
-use super::gather::is_fault;
-use super::relay::decode;
+use super::Coordinator;
+use super::relay::{decode, is_fault};
 use crate::access::{Caller, Method};
 use crate::admin::overview::merge::Seek;
 use crate::admin::overview::select::Window;
@@ -46,7 +45,7 @@ pub(super) trait Listing {
 /// The shards that each node is asked for.
 type Plan = BTreeMap<NodeId, Vec<u32>>;
 
-impl Operators {
+impl Coordinator {
     /// The `page` of the rows of all shards, or of `only` one.
     ///
     /// # Errors

@@ -3,9 +3,8 @@
 //! A call is tried here first. That checks it, and if it needs a leader, the error names that node. It is repeated only after an
 //! error that says that nothing happened and that another node may lead. The other node never forwards it in turn.
 
-use super::Operators;
+use super::Coordinator;
 use crate::access::{Caller, Method};
-use crate::frontend::admin;
 use crate::limits::{
     CALL_DURATION_MAX, FORWARD_LEADER_WAIT_MAX, FORWARD_PAUSE, POLICY_MESSAGE_BYTES_MAX,
     RETRY_HINT_MAX,
@@ -22,15 +21,15 @@ use weir_raft::NodeId;
 const HINTS_MAX: usize = 2;
 
 /// One call of a method, from when it is made.
-pub(super) struct Relay<'a> {
-    operators: &'a Operators,
+pub(crate) struct Relay<'a> {
+    coordinator: &'a Coordinator,
     caller: &'a Caller,
     call: OperatorCall<'a>,
 }
 
-impl Operators {
+impl Coordinator {
     /// A call that changes nothing.
-    pub(super) fn read<'a>(
+    pub(crate) fn read<'a>(
         &'a self,
         caller: &'a Caller,
         method: Method,
@@ -44,14 +43,14 @@ impl Operators {
             deadline: Instant::now() + CALL_DURATION_MAX,
         };
         Relay {
-            operators: self,
+            coordinator: self,
             caller,
             call,
         }
     }
 
     /// A call that may change something.
-    pub(super) fn change<'a>(
+    pub(crate) fn change<'a>(
         &'a self,
         caller: &'a Caller,
         method: Method,
@@ -65,8 +64,8 @@ impl Operators {
 
 impl Relay<'_> {
     /// The response of this node, or of the leader that it names.
-    pub(super) async fn anywhere(&self) -> Result<Bytes, WireError> {
-        let own = self.operators.shards.identity().node;
+    pub(crate) async fn anywhere(&self) -> Result<Bytes, WireError> {
+        let own = self.coordinator.shards.identity().node;
         self.follow(|| Some(own), Ok).await
     }
 
@@ -76,7 +75,7 @@ impl Relay<'_> {
         first: impl Fn() -> Option<NodeId>,
         accept: impl Fn(Bytes) -> Result<T, WireError>,
     ) -> Result<T, WireError> {
-        let own = self.operators.shards.identity().node;
+        let own = self.coordinator.shards.identity().node;
         let give_up_at = Instant::now() + FORWARD_LEADER_WAIT_MAX;
         while Instant::now() < give_up_at {
             let mut next = first();
@@ -99,8 +98,8 @@ impl Relay<'_> {
     }
 
     /// The response of one node, which is asked once.
-    pub(super) async fn only_at(&self, node: NodeId) -> Result<Bytes, WireError> {
-        let shards = &self.operators.shards;
+    pub(crate) async fn only_at(&self, node: NodeId) -> Result<Bytes, WireError> {
+        let shards = &self.coordinator.shards;
         if node != shards.identity().node && !shards.members().contains_key(&node) {
             let rule = format!("must be a member of the cluster, node {node} is not");
             return Err(malformed("node_id", rule));
@@ -114,21 +113,22 @@ impl Relay<'_> {
     }
 
     async fn try_at(&self, node: NodeId) -> Result<Bytes, WireError> {
-        let (operators, call) = (self.operators, &self.call);
+        let (coordinator, call) = (self.coordinator, &self.call);
         if call.request.len() > POLICY_MESSAGE_BYTES_MAX {
             let rule = format!("must take at most {POLICY_MESSAGE_BYTES_MAX} bytes in protobuf");
             return Err(malformed("body", rule));
         }
-        if node != operators.shards.identity().node {
-            let _room = operators.forwards.try_acquire().map_err(|_| {
+        if node != coordinator.shards.identity().node {
+            let _room = coordinator.forwards.try_acquire().map_err(|_| {
                 let message = "this node has too many forwarded calls in flight";
                 WireError::new(Reason::Overloaded, message).retry_after(RETRY_HINT_MAX)
             })?;
-            return operators.peers.operate(node, call).await;
+            return coordinator.peers.operate(node, call).await;
         }
         let (method, request) = (call.method, call.request.clone());
         let patience = call.deadline.saturating_duration_since(Instant::now());
-        let served = admin::call(&operators.admin, self.caller, method, request, patience);
+        let served =
+            (coordinator.serve_locally)(&coordinator.admin, self.caller, method, request, patience);
         let served = timeout_at(call.deadline, served).await;
         served.unwrap_or_else(|_| Err(self.too_slow()))
     }
@@ -146,7 +146,12 @@ impl Relay<'_> {
     }
 }
 
+/// True if the request is at fault, and not the node.
+pub(super) fn is_fault(error: &WireError) -> bool {
+    error.reason.retry() == Retry::Never && error.reason != Reason::RulesTooOld
+}
+
 /// Reads what a node has encoded.
-pub(super) fn decode<T: Message + Default>(bytes: Bytes) -> Result<T, WireError> {
+pub(crate) fn decode<T: Message + Default>(bytes: Bytes) -> Result<T, WireError> {
     T::decode(bytes).map_err(|error| internal(&error.to_string()))
 }

@@ -1,9 +1,8 @@
-//! The routes that consoles poll: summaries of all shards, and brief policies.
+//! The answers that consoles poll: summaries of all shards, and brief policies.
 
 use super::leaders::Listing;
 use super::relay::decode;
-use super::routes::Route;
-use super::{Operators, encoded};
+use super::{Coordinator, encoded};
 use crate::access::{Caller, Method};
 use crate::admin::overview::select::Window;
 use crate::admin::overview::{BudgetsQuery, OverviewQuery, TenantQuery, abridge, add_totals};
@@ -13,8 +12,8 @@ use weir_proto::error::{Reason, WireError};
 use weir_proto::v1 as wire;
 
 /// Each checks its request itself, since there may be no leader to do so.
-impl Operators {
-    pub(super) async fn read_overview(
+impl Coordinator {
+    pub(crate) async fn read_overview(
         &self,
         caller: &Caller,
         request: wire::ReadOverviewRequest,
@@ -26,7 +25,7 @@ impl Operators {
         Ok(answer)
     }
 
-    pub(super) async fn read_tenant(
+    pub(crate) async fn read_tenant(
         &self,
         caller: &Caller,
         request: wire::ReadTenantRequest,
@@ -37,7 +36,7 @@ impl Operators {
         Ok(answer)
     }
 
-    pub(super) async fn read_budgets(
+    pub(crate) async fn read_budgets(
         &self,
         caller: &Caller,
         request: wire::ReadBudgetsRequest,
@@ -48,16 +47,17 @@ impl Operators {
     }
 }
 
-impl Operators {
-    /// The encoded answer of `GetTarget` or `ListVersions`, or of its brief counterpart. All four have requests with the same
-    /// field, and a brief answer only adds one.
-    pub(super) async fn read_policies(
+impl Coordinator {
+    /// The encoded answer of `whole`, which is `GetTarget` or `ListVersions`, or of its `brief` counterpart. All four have
+    /// requests with the same field, and a brief answer only adds one.
+    pub(crate) async fn read_policies(
         &self,
         caller: &Caller,
-        route: &Route,
+        whole: Method,
+        brief: Method,
         request: wire::ReadTargetRequest,
     ) -> Result<Bytes, WireError> {
-        let (whole, brief, target) = (route.method, route.brief_method(), request.target);
+        let target = request.target;
         let named = wire::GetTargetRequest { target };
         if request.brief {
             match self.read(caller, brief, &named).anywhere().await {
@@ -70,7 +70,7 @@ impl Operators {
             return Ok(answer);
         }
         let length = answer.len();
-        (self.translate(length, move || abridged(whole, answer))).await?
+        (self.offload_if_long(length, move || abridged(whole, answer))).await?
     }
 }
 

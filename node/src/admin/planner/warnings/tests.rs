@@ -125,16 +125,6 @@ fn names_that_terms_may_refer_to_are_missed() {
 }
 
 #[test]
-fn another_order_of_limits_is_no_change() {
-    let minute = limit("minute", 60, wire::LimitKind::Sliding);
-    let day = limit("day", 86_400, wire::LimitKind::Sliding);
-    let old = policy(&[&minute, &day]);
-    let planned = Planned::new("a/x".into(), 1, Some(&old), policy(&[&day, &minute]));
-    assert!(planned.changes.is_empty());
-    assert_eq!(planned.policy, old);
-}
-
-#[test]
 fn a_home_that_is_not_followed_is_explained() {
     let member = |region: &str, edge| wire::Member {
         region: region.into(),

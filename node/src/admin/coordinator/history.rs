@@ -1,9 +1,8 @@
 //! The history of use, the shares and the spend, each added up from what all nodes have recorded.
 
-use super::Operators;
-use super::gather::is_fault;
+use super::Coordinator;
 use super::recent::{Made, Recent};
-use super::relay::decode;
+use super::relay::{decode, is_fault};
 use crate::access::{Caller, Method};
 use crate::admin::history::{ClusterSum, Sheet, shares, split_request};
 use crate::limits::{
@@ -50,7 +49,7 @@ impl Answers {
     }
 }
 
-impl Operators {
+impl Coordinator {
     /// Asks every node. The errors of this one are the answer, and so are those of another that blame the request, unless
     /// `is_new` says that an older program would not understand it.
     async fn ask_all(
@@ -85,7 +84,7 @@ impl Operators {
     }
 
     /// The use of a target. Nodes that do not answer are named.
-    pub(super) async fn read_history(
+    pub(crate) async fn read_history(
         &self,
         caller: &Caller,
         request: wire::ReadHistoryRequest,
@@ -108,11 +107,11 @@ impl Operators {
                 ..sum.finish(&request, now_s)
             }))
         };
-        self.translate(length, add_up).await?
+        self.offload_if_long(length, add_up).await?
     }
 
     /// How a target was shared.
-    pub(super) async fn read_shares(
+    pub(crate) async fn read_shares(
         &self,
         caller: &Caller,
         request: wire::ReadSharesRequest,
@@ -137,7 +136,8 @@ impl Operators {
         let make = async {
             let answers = self.ask_all(caller, Method::ReadTenantSums, &query, false);
             let answers = answers.await?;
-            let made = self.translate(answers.bytes(), move || answers.decode().map(shares_of));
+            let made =
+                self.offload_if_long(answers.bytes(), move || answers.decode().map(shares_of));
             let made = made.await??;
             made.ok_or_else(|| WireError::target_unknown(target.as_str()))
         };
@@ -149,7 +149,7 @@ impl Operators {
     }
 
     /// A page of the spend.
-    pub(super) async fn read_spend(
+    pub(crate) async fn read_spend(
         &self,
         caller: &Caller,
         request: wire::ReadSpendRequest,
@@ -159,7 +159,7 @@ impl Operators {
     }
 
     /// All of it as CSV.
-    pub(super) async fn export_spend(
+    pub(crate) async fn export_spend(
         &self,
         caller: &Caller,
         mut request: wire::ExportSpendRequest,
@@ -197,7 +197,8 @@ impl Operators {
         let make = async {
             let answers = self.ask_all(caller, Method::ExportSpend, &request, false);
             let answers = answers.await?;
-            let made = self.translate(answers.bytes(), move || answers.decode().map(sheet_of));
+            let made =
+                self.offload_if_long(answers.bytes(), move || answers.decode().map(sheet_of));
             made.await?
         };
         let threads = &self.shards.groups().host().threads;

@@ -1,18 +1,18 @@
-//! Answers that are put together from those of several nodes.
+//! The list of all targets, put together from the lists of their leaders.
 
-use super::Operators;
+use super::Coordinator;
 use super::relay::decode;
 use crate::access::{Caller, Method};
 use std::collections::BTreeMap;
 use weir_admission::{ShardId, TargetName};
 use weir_proto::convert::page::Page;
-use weir_proto::error::{Reason, Retry, WireError};
+use weir_proto::error::WireError;
 use weir_proto::limits::PAGE_TARGETS_MAX;
 use weir_proto::v1 as wire;
 
-impl Operators {
+impl Coordinator {
     /// A page of the targets of all shards. It fails rather than leave one out.
-    pub(super) async fn list_targets(
+    pub(crate) async fn list_targets(
         &self,
         caller: &Caller,
         mut request: wire::ListTargetsRequest,
@@ -70,11 +70,6 @@ impl Operators {
         let call = self.read(caller, Method::ListTargets, request);
         call.follow(leader, accept).await
     }
-}
-
-/// True if the request is at fault, and not the node.
-pub(super) fn is_fault(error: &WireError) -> bool {
-    error.reason.retry() == Retry::Never && error.reason != Reason::RulesTooOld
 }
 
 fn fill(page: &mut Page, shard: u32, targets: Vec<wire::Target>) {

@@ -1,0 +1,209 @@
+//! Policy files for the whole cluster: what `weir ctl apply` and `weir ctl export` do as clients.
+
+use super::Coordinator;
+use super::relay::decode;
+use crate::access::{Caller, Method};
+use crate::admin::planner::{
+    self, AfterFailure, Applied, Cluster, Order, Pace, Planned, Warning, warnings,
+};
+use crate::limits::APPLY_AT_ONCE;
+use crate::request::error::malformed;
+use crate::text::plural::counted;
+use bytes::Bytes;
+use weir_admission::Violation;
+use weir_policy::FileTarget;
+use weir_proto::error::{Reason, WireError};
+use weir_proto::v1 as wire;
+
+/// The pace of reads and puts. In the order of the file, the puts that a failure prevents are the last ones.
+const PACE: Pace = Pace {
+    at_once: APPLY_AT_ONCE,
+    order: Order::AsGiven,
+};
+
+/// The cluster as one caller may read and change it.
+struct AsCaller<'a> {
+    coordinator: &'a Coordinator,
+    caller: &'a Caller,
+}
+
+impl Cluster for AsCaller<'_> {
+    type Error = WireError;
+
+    async fn get(&self, target: &str) -> Result<Option<wire::Target>, WireError> {
+        let target = target.to_owned();
+        let get = wire::GetTargetRequest { target };
+        let call = self.coordinator.read(self.caller, Method::GetTarget, &get);
+        match call.anywhere().await {
+            Ok(response) => Ok(decode::<wire::GetTargetResponse>(response)?.target),
+            Err(error) if error.reason == Reason::TargetUnknown => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn put(
+        &self,
+        plan: &Planned,
+        expected: u64,
+    ) -> Result<wire::PutTargetResponse, WireError> {
+        let put = wire::PutTargetRequest {
+            target: plan.target.clone(),
+            policy: Some(plan.policy.clone()),
+            expected_version: Some(expected),
+        };
+        let call = (self.coordinator).change(self.caller, Method::PutTarget, &put);
+        // The call has the encoded request, so this copy of the policy need not wait with it.
+        drop(put);
+        decode(call.anywhere().await?)
+    }
+
+    async fn compare(&self, current: wire::Target, file: FileTarget) -> Result<Planned, WireError> {
+        let compare = move || Planned::of_file(&current, file);
+        self.coordinator.offload(compare).await
+    }
+}
+
+impl Coordinator {
+    /// One version of a target's policy as a file.
+    ///
+    /// # Errors
+    /// Those of `ListVersions`; `MALFORMED` if the target does not remember that version.
+    pub(crate) async fn export(
+        &self,
+        caller: &Caller,
+        request: wire::ExportPolicyRequest,
+    ) -> Result<Bytes, WireError> {
+        let wire::ExportPolicyRequest { target, version } = request;
+        let list = wire::ListVersionsRequest { target };
+        let call = self.read(caller, Method::ListVersions, &list);
+        let wire::ListVersionsResponse { versions } = decode(call.anywhere().await?)?;
+        let known = Vec::from_iter(versions.iter().map(|it| it.version.to_string())).join(", ");
+        let mut versions = versions.into_iter();
+        let found = versions.find(|it| version.is_none_or(|version| it.version == version));
+        let policy = found.and_then(|it| it.policy).ok_or_else(|| {
+            malformed(
+                "version",
+                format!("must be one that the target remembers: {known}"),
+            )
+        })?;
+        let write = move || weir_policy::write(&list.target, &policy);
+        Ok(self.offload(write).await?.into())
+    }
+
+    /// Plans the valid `targets` of a file, and puts them unless this is a dry run. Returns each plan with the version that is
+    /// in force afterwards.
+    ///
+    /// # Errors
+    /// Nothing is put if a target cannot be read, or if the first one does not have the expected version. Once a put has
+    /// failed no further one begins, and the error says how many targets were applied even so.
+    pub(crate) async fn apply(
+        &self,
+        caller: &Caller,
+        request: wire::ApplyPoliciesRequest,
+        targets: Vec<FileTarget>,
+    ) -> Result<Vec<(Planned, wire::PutTargetResponse)>, WireError> {
+        let cluster = AsCaller {
+            coordinator: self,
+            caller,
+        };
+        let homes = self.warnings_of_homes(caller, &targets).await;
+        let mut plans = planner::plan_all(&cluster, targets, PACE).await?;
+        for (plan, home) in plans.iter_mut().zip(homes) {
+            plan.warnings.extend(home.map(Warning::OfEffect));
+        }
+        if let (Some(expected), Some(plan)) = (request.expected_version, plans.first())
+            && expected != plan.in_force
+        {
+            return Err(conflict(plan, expected));
+        }
+        if request.dry_run {
+            let not_put = |plan: Planned| {
+                let (version, changed) = (plan.in_force, false);
+                (plan, wire::PutTargetResponse { version, changed })
+            };
+            return Ok(plans.into_iter().map(not_put).collect());
+        }
+        let all = plans.len();
+        let results = planner::put_all(&cluster, plans, None, PACE, AfterFailure::Stop).await;
+        let (mut applied, mut failures) = (Vec::new(), Vec::new());
+        for Applied { planned, result } in results {
+            match result {
+                Ok(put) => applied.push((planned, put)),
+                Err(error) => failures.push((planned.target, error)),
+            }
+        }
+        failure_of(&failures, applied.len(), all).map_or(Ok(applied), Err)
+    }
+
+    /// Replays each target of a file at its leader. They take turns, since a node runs few replays at once.
+    ///
+    /// # Errors
+    /// The first error of a `Replay`.
+    pub(crate) async fn what_if(
+        &self,
+        caller: &Caller,
+        file: Vec<FileTarget>,
+    ) -> Result<wire::ReplayPoliciesResponse, WireError> {
+        let mut targets = Vec::new();
+        for target in file {
+            let request = wire::ReplayRequest {
+                policy: Some(target.spelt_out().unwrap_or(target.policy)),
+                target: target.name,
+            };
+            let call = self.read(caller, Method::Replay, &request);
+            targets.push(decode(call.anywhere().await?)?);
+        }
+        Ok(wire::ReplayPoliciesResponse { targets })
+    }
+
+    /// For each target, why its `home` will not be followed. The members only serve this warning, so there is none if they
+    /// cannot be listed.
+    async fn warnings_of_homes(
+        &self,
+        caller: &Caller,
+        targets: &[FileTarget],
+    ) -> Vec<Option<String>> {
+        let mut members = None;
+        if targets.iter().any(|it| it.policy.home.is_some()) {
+            members = self.admin.list_members(caller).await.ok();
+        }
+        Vec::from_iter(targets.iter().map(|target| {
+            warnings::of_home(
+                members.as_ref()?,
+                &target.name,
+                target.policy.home.as_ref()?,
+            )
+        }))
+    }
+}
+
+fn conflict(plan: &Planned, expected: u64) -> WireError {
+    let (target, version) = (&plan.target, plan.in_force);
+    let message = format!("target {target:?} has version {version}, and not {expected}");
+    WireError {
+        version: Some(version),
+        ..WireError::new(Reason::VersionConflict, message)
+    }
+}
+
+/// The first of the `failures` by target, with all of them, and with how many of `all` targets were `applied` even so.
+fn failure_of(failures: &[(String, WireError)], applied: usize, all: usize) -> Option<WireError> {
+    let (target, first) = failures.first()?;
+    if all == 1 {
+        return Some(first.clone());
+    }
+    let violations = failures.iter().map(|(target, error)| Violation {
+        field: format!("target[{target:?}]"),
+        description: error.message.clone(),
+    });
+    let message = format!(
+        "{applied} of {} applied; sending the file again applies the rest; target {target:?}: {}",
+        counted(all, "target"),
+        first.message
+    );
+    Some(WireError {
+        message,
+        violations: violations.collect(),
+        ..first.clone()
+    })
+}

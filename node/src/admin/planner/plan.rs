@@ -1,0 +1,94 @@
+//! The plan for one target: the policy to put, the keys that change, and all that its author is told beforehand.
+
+use super::warnings;
+use weir_policy::FileTarget;
+use weir_policy::diff::{Change, changes};
+use weir_proto::v1 as wire;
+
+/// A policy that is about to be put, and what that changes.
+#[non_exhaustive]
+pub struct Planned {
+    /// The target's name.
+    pub target: String,
+    /// The current version, 0 if there is none.
+    pub in_force: u64,
+    /// The keys that differ from that version.
+    pub changes: Vec<Change>,
+    /// The policy to put.
+    pub policy: wire::Policy,
+    /// What the author should know beside the changes, in the order in which it is shown.
+    pub warnings: Vec<Warning>,
+}
+
+/// Something that does not prevent a put, but that the policy's author may not expect.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Warning {
+    /// A sentence on what is valid in the file, but probably a slip. It does not depend on the cluster.
+    OfFile(String),
+    /// A sentence on what the policy does in this cluster, beyond changing its keys.
+    OfEffect(String),
+    /// This target or one of its provider accounts is held, and stays so, because only a policy that changes ends a hold. It has
+    /// no sentence, since each frontend names its own way to end a hold.
+    StillHeld(Box<wire::Target>),
+}
+
+impl Planned {
+    /// Plans to replace the `old` policy, whose version is `in_force`. Both policies must have all their defaults filled in.
+    pub fn new(
+        target: String,
+        in_force: u64,
+        old: Option<&wire::Policy>,
+        policy: wire::Policy,
+    ) -> Planned {
+        let effects = warnings::of_change(old, &policy).into_iter();
+        let changes = changes(old, &policy);
+        // If only the order of the limits differs, the cluster must not take it for a change.
+        let same = old.filter(|_| changes.is_empty()).cloned();
+        Planned {
+            target,
+            in_force,
+            changes,
+            policy: same.unwrap_or(policy),
+            warnings: effects.map(Warning::OfEffect).collect(),
+        }
+    }
+
+    /// Plans to give a target the policy that a `file` has for it. For a new target, `current` is the default message.
+    pub fn of_file(current: &wire::Target, file: FileTarget) -> Planned {
+        let slips = file.warnings().into_iter().map(Warning::OfFile);
+        let policy = file.spelt_out().unwrap_or(file.policy);
+        let mut plan = Planned::new(file.name, current.version, current.policy.as_ref(), policy);
+        plan.warnings.splice(..0, slips);
+        plan.warn_of_state(current);
+        plan
+    }
+
+    /// Adds the warnings about what the `current` target has beside its policy: the terms of its tenants, and its holds.
+    pub fn warn_of_state(&mut self, current: &wire::Target) {
+        let terms = warnings::of_terms(current, &self.policy).into_iter();
+        self.warnings.extend(terms.map(Warning::OfEffect));
+        let mut accounts = current.provider_accounts.iter();
+        let is_held = current.held_for_us > 0 || accounts.any(|it| it.held_for_us > 0);
+        if is_held && self.changes.is_empty() {
+            let target = Box::new(current.clone());
+            self.warnings.push(Warning::StillHeld(target));
+        }
+    }
+
+    /// The plan with what became of it.
+    pub fn with_result<E>(self, result: Result<wire::PutTargetResponse, E>) -> Applied<E> {
+        Applied {
+            planned: self,
+            result,
+        }
+    }
+}
+
+/// A planned change and its result. For tables and JSON, the error is a text.
+#[non_exhaustive]
+pub struct Applied<E = String> {
+    /// What was put.
+    pub planned: Planned,
+    /// The version that is in force now, or why the put has failed.
+    pub result: Result<wire::PutTargetResponse, E>,
+}
