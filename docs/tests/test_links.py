@@ -9,8 +9,8 @@ from links import Repository, files_of
 from pages import ROOT
 
 README_LINES_MAX = 130
-# These name pages that need not exist: the past, frozen inputs, and the examples below.
-NOT_CURRENT = ("CHANGELOG.md", "fuzz/seeds/", str(Path(__file__).resolve().relative_to(ROOT)))
+# These name pages that need not exist: the past, and the examples below.
+NOT_CURRENT = ("CHANGELOG.md", str(Path(__file__).resolve().relative_to(ROOT)))
 SAMPLE = {"docs/a.md": "# The `cap`, and why?\n## Twice\n## Twice\n```sh\n# Comment\n```\n", "src/lib.rs": ""}
 
 

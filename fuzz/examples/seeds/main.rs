@@ -1,5 +1,5 @@
 //! Generates the initial inputs of all fuzz targets in `seeds/` from the fixtures, golden scripts and policy files
-//! of the other crates: `cargo run --example seeds`.
+//! of the other crates, and from the inputs in `found/`: `cargo run --example seeds`.
 
 mod accounts;
 mod http;
@@ -74,7 +74,7 @@ fn main() -> Result<(), Failure> {
         let name = file.replace('/', "-");
         seeds.put("policy_file", &name, None, &std::fs::read(root.join(file))?)?;
     }
-    Ok(())
+    seeds.found(&fuzz.join("found"))
 }
 
 /// Files of a directory, sorted by name.
@@ -135,6 +135,21 @@ impl Seeds {
     ) -> Result<(), Failure> {
         let (name, kind) = (format!("{name}-{of:?}"), kind(&client_frame::KINDS, of));
         self.put("client_frame", &name, Some(kind), &request.encode_to_vec())
+    }
+
+    /// The inputs that fuzzing has found. Each target has a file `TARGET.hex`, with one input on each line.
+    fn found(&self, dir: &Path) -> Result<(), Failure> {
+        for (name, text) in files(dir)? {
+            let target = name.strip_suffix(".hex");
+            let target = target.ok_or_else(|| format!("found/{name} must be named TARGET.hex"))?;
+            for (number, line) in (1..).zip(String::from_utf8(text)?.lines()) {
+                let byte = |at: usize| u8::from_str_radix(line.get(at..at + 2)?, 16).ok();
+                let bytes: Option<Vec<u8>> = (0..line.len()).step_by(2).map(byte).collect();
+                let bytes = bytes.ok_or_else(|| format!("found/{name}:{number} is not hex"))?;
+                self.put(target, &format!("found-{number}"), None, &bytes)?;
+            }
+        }
+        Ok(())
     }
 
     /// The built-in profiles, and the cases of their tests.

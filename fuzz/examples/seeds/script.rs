@@ -12,6 +12,10 @@ const WORDS: &[&str] = &[
     "start", "answered", "holds", "used",
 ];
 
+/// The limit for a policy that has only scoped limits or a provider. Those are not converted, and a policy without any
+/// limit is invalid.
+const STAND_IN_LIMIT: (&str, &str) = ("req", "1000/60");
+
 /// Reads commands and writes steps.
 #[derive(Default)]
 pub(crate) struct Script {
@@ -215,7 +219,11 @@ impl Script {
             ..PolicyPlan::default()
         };
         let burst = find(args, "burst").map(micros).transpose()?;
-        for (name, value) in dimensions(args) {
+        let mut limits = Vec::from_iter(dimensions(args).filter(|(_, value)| value.contains('/')));
+        if limits.is_empty() {
+            limits.push(STAND_IN_LIMIT);
+        }
+        for (name, value) in limits {
             let parts: Vec<_> = value.split('/').collect();
             let [cap, seconds, ..] = parts[..] else {
                 continue;
