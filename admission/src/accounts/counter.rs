@@ -9,19 +9,20 @@ use crate::limits::{REFUND_WAIT, RETRY_IN_MIN};
 use crate::types::time::Time;
 use crate::{Micros, ScopedKind};
 
-/// The number of bins into which a sliding counter divides its period. A call therefore counts for at most one bin
-/// longer than the period.
+/// The number of time bins into which a sliding window's counter divides its period. The calls of a bin expire
+/// together, so a call counts for at most one bin longer than the period.
 const SLIDING_BINS: u64 = 16;
-/// A call that waits for slots is told to wait at least the usual holding time of a slot divided by this number.
+/// A call that waits for a slot (a unit of a limit on running calls) is told to ask again no sooner than the usual
+/// duration of a call divided by this number.
 const SLOT_POLLS: u64 = 32;
 
-/// What is needed to read or change a counter, and is not stored in it: the time, the account's cap and the limit's
-/// settings.
+/// The inputs that a [`Counter`] needs in order to be read or changed, and does not store: the current time, the
+/// account's cap and the limit's settings.
 #[derive(Clone, Copy)]
 pub(super) struct Gauge {
     pub(super) now: Time,
     pub(super) cap: u64,
-    /// The limit's period. For a limit of slots, the time for which calls usually keep a slot.
+    /// The limit's period. For a limit on running calls, the time for which a call usually keeps its slot.
     pub(super) per: Micros,
     /// The depth of a token bucket, as the time in which the cap refills it. The bucket holds `cap * depth / per`
     /// units.
@@ -30,30 +31,32 @@ pub(super) struct Gauge {
     pub(super) window: u64,
     /// When the current fixed window resets. `None` if that is unknown, or the limit has no fixed window.
     pub(super) end: Option<Time>,
-    /// When the current fixed window ends by the wall clock, which may be before `end`. A call that may reach the
-    /// provider at or after this time counts in the next window too.
+    /// When the current fixed window should end by the wall clock, which may be before it really resets. A call that
+    /// may reach the provider at or after this time counts in the next window too. `None` if unknown, or there is no
+    /// window.
     pub(super) due: Option<Time>,
 }
 
-/// The room that a call needs in a counter: for its own cost, and for the calls that wait ahead of it.
+/// The units for which a call needs room under one limit: its own cost, and that of the calls that wait ahead of it.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Need {
     /// The call's own cost, in units.
     pub(super) cost: u64,
-    /// The total cost of the calls ahead, in units.
+    /// The total cost, in units, of the calls that wait ahead of this one.
     pub(super) ahead: u64,
-    /// The number of calls ahead.
+    /// The number of calls that wait ahead of this one.
     pub(super) calls_ahead: u64,
 }
 
-/// The use of one limit in one account, with one variant for each [`ScopedKind`].
+/// How much one account, such as a tenant's, has used of one limit. There is one variant for each [`ScopedKind`].
 #[derive(Clone, Debug)]
 pub(super) enum Counter {
-    /// A sliding window: for each bin that still counts, the latest start in it and its total units, oldest bin first.
+    /// A sliding window, divided into time bins. Each entry has the latest start of a call in one bin and the bin's
+    /// total units, oldest bin first.
     Sliding(Vec<(Time, u64)>),
     Bucket(Bucket),
     Fixed(Tally),
-    /// A limit of slots: the number of slots that running calls hold.
+    /// A limit on running calls: the number of its units, called slots, that calls hold now.
     Slots(u64),
 }
 
@@ -63,25 +66,26 @@ pub(super) enum Counter {
 pub(super) struct Bucket {
     full_at: Time,
     rest: u64,
-    /// The refill rate in units per period, which is set from the cap at each charge. After a change of the cap, the
-    /// missing units stay missing, and the new rate applies from the next charge on.
+    /// The bucket's refill rate in units per period. Each charge sets it to the cap, or higher if the bucket is deep in
+    /// debt. After a change of the cap, the missing units stay missing, and the new rate applies from the next charge
+    /// on.
     rate: u64,
-    /// The total time by which `full_at` has ever been moved earlier, as by refunds. A later refund uses it to tell how
-    /// much of its charge is still missing from the bucket.
+    /// The total time by which refunds and rate changes have ever moved `full_at`, when the bucket is full again,
+    /// earlier. A later refund uses it to tell how much of its charge is still missing from the bucket.
     given_back: Micros,
 }
 
-/// The use of one account in a fixed window.
+/// How much one account has used of a fixed-window limit since the last reset.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Tally {
-    /// The sequence number of the window to which the other fields refer.
+    /// The sequence number of the fixed window whose use this tally holds.
     window: u64,
     used: u64,
-    /// The part of `used` whose calls may reach the provider after the reset, and which therefore counts in the next
-    /// window too.
+    /// The part of the `used` units whose calls may reach the provider only after the window's reset, and which
+    /// therefore counts in the next window too.
     carried: u64,
-    /// The part of `used` that running calls were charged above their lowest possible cost, and that their releases may
-    /// refund.
+    /// The part of the `used` units that may still be refunded: what running calls were charged above their lowest
+    /// possible cost.
     refundable: u64,
 }
 
@@ -117,7 +121,8 @@ impl Counter {
         }
     }
 
-    /// When all present use will have expired. `None` for slots, and for a fixed window whose end is unknown.
+    /// When all use that the counter has now will have expired; for a fixed window, its next reset. `None` for a limit
+    /// on running calls, and for a fixed window whose end is unknown.
     pub(super) fn resets_at(&self, gauge: &Gauge) -> Option<Time> {
         match self {
             Counter::Sliding(bins) => Some(
@@ -131,8 +136,9 @@ impl Counter {
         }
     }
 
-    /// The earliest time, from now on, at which the counter has room for a call and the calls ahead of it. If the call
-    /// has to wait for a slot, or for a refund in a fixed window, the time is only an estimate of when to ask again.
+    /// The earliest time, from `gauge.now` on, at which the counter has room for a call and the calls ahead of it. If
+    /// the room depends on running calls, which may free a slot or get a refund, it is only an estimate of when to ask
+    /// again.
     pub(super) fn earliest(&self, gauge: &Gauge, need: Need) -> Time {
         let Gauge { now, cap, per, .. } = *gauge;
         let units = need.cost.saturating_add(need.ahead);
@@ -182,8 +188,8 @@ impl Counter {
 
 /// Methods that change a counter.
 impl Counter {
-    /// Charges `units` for a call that starts at `at` and may reach the provider as late as `latest`. Returns a mark by
-    /// which [`Counter::correct`] finds the charge again.
+    /// Charges `units` for a call that starts at `at` and may reach the provider as late as `latest`. A fixed window
+    /// counts it in the next window too if `latest >= gauge.due`. Returns a mark to pass to [`Counter::correct`].
     pub(super) fn charge(&mut self, gauge: &Gauge, (at, latest): (Time, Time), units: u64) -> u64 {
         match self {
             Counter::Sliding(bins) => {
@@ -210,8 +216,9 @@ impl Counter {
         }
     }
 
-    /// Applies `change` to the refundable units of a fixed window, if the charge with this `mark` was made in the
-    /// window that the counter is in. Other kinds of counters do not change.
+    /// Applies `change` to a fixed window's sum of the units that running calls may get refunded. `mark` is what
+    /// [`Counter::charge`] returned. Does nothing if that charge was made in another window, or for other kinds of
+    /// counters.
     pub(super) fn change_refundable(&mut self, mark: u64, change: impl Fn(u64) -> u64) {
         if let Counter::Fixed(tally) = self
             && tally.window == mark / 2
@@ -251,7 +258,8 @@ impl Counter {
     }
 }
 
-/// The bins of a sliding counter that still count, each as the time at which it expires and its units.
+/// The time bins of a sliding counter that have not expired at `gauge.now`. It takes each bin as its latest start and
+/// its units, and yields it as its time of expiry and its units.
 fn counting(bins: &[(Time, u64)], gauge: &Gauge) -> impl Iterator<Item = (Time, u64)> {
     let bins = bins
         .iter()
@@ -259,8 +267,8 @@ fn counting(bins: &[(Time, u64)], gauge: &Gauge) -> impl Iterator<Item = (Time, 
     bins.filter(|(until, _)| *until > gauge.now)
 }
 
-/// Applies `change` to the units of the sliding counter's bin that contains the start `at`, and drops the bins that are
-/// empty or have expired.
+/// Applies `change` to the units in a sliding counter's time bin for a call that starts `at`, and creates the bin if
+/// needed. A start that has expired changes nothing. Then drops the bins that are empty or have expired.
 fn change_bin(bins: &mut Vec<(Time, u64)>, gauge: &Gauge, at: Time, change: impl Fn(u64) -> u64) {
     let width = gauge.per.div_ceil(SLIDING_BINS);
     let number = |at: Time| at.since(Time::ZERO).checked_div(width);
@@ -309,7 +317,8 @@ impl Bucket {
             .saturating_add(divided_up(all.saturating_sub(first), gauge.cap))
     }
 
-    /// Sets what the bucket lacks at the time `at`, in the unit of [`Bucket::owed`], and its refill rate.
+    /// Sets the bucket to lack `owed` of being full at the time `at`, in units multiplied by the period in
+    /// microseconds, and to refill at `rate` units a period, or at least 1.
     fn owe(&mut self, at: Time, owed: u128, rate: u64) {
         let rate = rate.max(1);
         let whole = owed.checked_div(rate.into()).unwrap_or(0);
@@ -323,8 +332,9 @@ impl Bucket {
         };
     }
 
-    /// Takes `units` out of the bucket, which may leave it in debt. A debt of more than about two periods is refilled
-    /// faster than the cap, because one wrongly reported cost must not close an account for days.
+    /// Takes `units` out of the bucket at the time `at`, which may leave it in debt. If refilling would take longer
+    /// than a period plus the bucket's depth, the rate is raised above the cap: one wrong cost must not close an
+    /// account for days.
     fn take(&mut self, gauge: &Gauge, at: Time, units: u64) {
         let owed = self.owed(at).saturating_add(product(units, gauge.per));
         // The debt of granted calls is always repaid within `span`, even for those that start later, so only an
@@ -337,8 +347,8 @@ impl Bucket {
 }
 
 impl Tally {
-    /// The tally as it stands in the given window, which is its own or a later one. The next window begins with the
-    /// carried units, and any later one begins empty.
+    /// This use as it stands in the fixed window with the sequence number `window`, which is its own or a later one.
+    /// The next window begins with the `carried` units, which count in both, and any later one begins empty.
     fn within(self, window: u64) -> Tally {
         match window.saturating_sub(self.window) {
             0 => self,
@@ -354,8 +364,9 @@ impl Tally {
         }
     }
 
-    /// Applies `change` to the use of the windows in which a charge counts. The charge's `mark` is twice the number of
-    /// its window, plus 1 if it counts in the next window too.
+    /// Advances to the current fixed window, and applies `change` to its use and to the use carried into the next, as
+    /// far as a charge counts in them. The charge's `mark` is twice the number of its window, plus 1 if it counts in
+    /// the next too.
     fn change(&mut self, gauge: &Gauge, mark: u64, change: impl Fn(u64) -> u64) {
         *self = self.within(gauge.window);
         let (first, last) = (mark / 2, mark.div_ceil(2));

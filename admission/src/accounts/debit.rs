@@ -17,30 +17,34 @@ use crate::types::time::Time;
 use crate::types::units::{Share, Units, at};
 use crate::{Admitted, GrantId, Labels, LimitName, Micros, Policy, ProviderCounts, ScopedKind};
 
-/// The send spread that is assumed, if the policy sets none, to decide whether a call may reach the provider after a
-/// fixed window's reset. It is the largest default of `send_spread`.
+/// The variation in a call's travel time to the provider that is assumed if the policy sets no `send_spread`; it is
+/// that setting's largest default. It decides whether a call may arrive after a fixed window's reset.
 const SPREAD_DEFAULT: Micros = 100_000;
 
-/// What a grant remembers under a policy with accounts, so that its end can correct the charges and free its slots.
+/// The record of what one granted call was charged in its accounts. The grant keeps it, so that the charges can be
+/// corrected and the call's slots freed when the call ends.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Debits {
     pub(crate) labels: Labels,
-    /// The keyed digest of the tenant's name.
+    /// The hash of the tenant's name under the target's secret key.
     pub(crate) digest: u128,
-    /// One debit for each scoped limit that has counted the grant.
+    /// What the granted call was charged in each scoped limit that counted it, one entry for each limit.
     pub(super) list: Vec<Debit>,
-    /// The places that the call had in account queues. The call's end corrects the fair order there by its real use.
+    /// The places that the granted call had in the queues of its accounts. When the call ends, its tenant's turn in
+    /// each of those queues is corrected by what it really used.
     pub(crate) places: Vec<AccountPlace>,
-    /// When the grant's slots lapse; `None` if it has taken none.
+    /// When the grant loses its slots in limits on running calls unless a heartbeat comes; `None` if it never took any.
     pub(super) lease: Option<Lease>,
     pub(crate) bill: Option<Bill>,
     /// The first limit with `enforce = false` that would have made the call wait, if any.
     would_hold: Option<LimitName>,
-    /// The charge in a provider account. It is taken out when a response or a refund settles it.
+    /// The call's charge in the account that follows the provider's limits. `None` if it has none, or once a response
+    /// or a refund has settled it.
     pub(super) provider: Option<providers::Debit>,
 }
 
-/// What one grant was charged in one scoped limit.
+/// What one granted call was charged in one account of one scoped limit. It is kept so that the charge can be
+/// corrected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Debit {
     /// The id of the limit that was charged.
@@ -50,8 +54,8 @@ pub(super) struct Debit {
     /// The part of `units` above the call's lowest possible cost, which its release may refund. It is kept only for a
     /// fixed window, and is 0 once the grant has ended.
     pub(super) refundable: u64,
-    /// Lets a correction find this charge again: the counter's creation time, which changes with each reset, and the
-    /// mark that [`Counter::charge`](super::counter::Counter::charge) returned.
+    /// Lets a correction find this charge again: the creation time of the account's counter, which changes when an
+    /// operator resets it, and the mark that [`Counter::charge`](super::counter::Counter::charge) returned.
     pub(super) mark: (Time, u64),
 }
 
@@ -73,31 +77,32 @@ canonical!(Debit {
     mark
 });
 
-/// What accounts need to know about a grant that is being made.
+/// The details of a new grant, the permission to send one call, that are needed to charge it to its accounts.
 #[derive(Clone, Copy)]
 pub(crate) struct Granted<'a> {
     pub(crate) id: GrantId,
     pub(crate) start: Start,
     /// The grant's reply window: how long after its start the call may still be sent.
     pub(crate) window: Micros,
-    /// The call's lowest possible cost, if the ask gave upper bounds with `cost_max`.
+    /// The call's lowest possible cost in each dimension, if its caller gave a range (`cost` to `cost_max`); else
+    /// `None`.
     pub(crate) least: Option<&'a Units>,
 }
 
-/// What accounts need to know about a grant that has ended, to correct its charges.
+/// The details of a grant that has ended which are needed to replace its charges in accounts by the call's real use.
 #[derive(Clone, Copy)]
 pub(crate) struct Ended<'a> {
     pub(crate) start: Start,
     pub(crate) charge: &'a Charge,
     /// The units that the call really used. `None` if the whole charge is to be refunded.
     pub(crate) used: Option<&'a Units>,
-    /// How long after its start the call was sent, if the caller has said so.
+    /// An upper bound, from the caller, on how long after its granted start the call was sent; `None` if unknown.
     pub(crate) sent_late: Option<Micros>,
 }
 
 impl Debits {
-    /// Adds to the answer of an admitted call how often it must send a heartbeat for its slots, and which unenforced
-    /// limit would have made it wait.
+    /// Fills in two fields of the answer to an admitted call: how often it must send a heartbeat to keep its slots (0
+    /// if it has none), and the first unenforced limit that would have made it wait.
     pub(crate) fn tell(&self, admitted: &mut Admitted) {
         admitted.extend_every = self.lease.map_or(0, |lease| lease.ttl / HEARTBEATS_PER_TTL);
         admitted.would_hold.clone_from(&self.would_hold);
@@ -105,8 +110,9 @@ impl Debits {
 }
 
 impl Accounts {
-    /// Charges a granted call to every account on its route, and advances the fair order of the account queues in which
-    /// it has `places`. Returns what the grant must keep to correct that later.
+    /// Charges a granted call to every account on its `route`, and counts it as served in the account queues in which
+    /// it has `places`. Returns the record of the charges, which the grant keeps so that they can be corrected when it
+    /// ends.
     pub(crate) fn charge(
         &mut self,
         now: Time,
@@ -139,8 +145,8 @@ impl Accounts {
         debits
     }
 
-    /// Charges a grant to one limit in the account of a stop, and records the charge in `debits`. `position` is the
-    /// limit's index in the policy. Returns `None` if the limit is missing or the table has no room for the account.
+    /// Charges a granted call to `policy.scoped_limits[position]` in the account `stop.account`, and records the charge
+    /// in `debits`. Returns `None`, and charges nothing, if the limit is missing or there is no room for a new account.
     fn charge_limit(
         &mut self,
         now: Time,
@@ -203,8 +209,8 @@ impl Accounts {
         Some(())
     }
 
-    /// True if the limit with index `position` in the policy would not grant this charge now, even if no call waited
-    /// ahead. It tells what a limit that is not enforced would have done.
+    /// True if `policy.scoped_limits[position]` has no room to grant this charge now in the account `stop.account`,
+    /// even with no call ahead. It tells what a limit that is not enforced would have done.
     fn holds(
         &self,
         now: Time,
@@ -233,8 +239,9 @@ impl Accounts {
         })
     }
 
-    /// Charges a call that was sent without a grant to the accounts on its route. The charge may exceed their caps. It
-    /// takes no slots, because the call has already ended.
+    /// Charges a call that was sent at `start` without a grant, as in an outage, to the accounts on its `route`, even
+    /// beyond their caps. It skips limits in which `start` no longer counts, and limits on running calls, because the
+    /// call is over.
     pub(crate) fn charge_ungated(
         &mut self,
         now: Time,
@@ -270,7 +277,8 @@ impl Accounts {
         }
     }
 
-    /// Frees the slots of a grant that has ended, and stops counting its units as refundable in fixed windows.
+    /// Ends a grant, whose charges are `debits`: frees its slots in limits on running calls, and stops expecting a
+    /// refund from it in fixed windows. The other charges stay as they are.
     pub(crate) fn end(&mut self, now: Time, debits: &mut Debits) {
         self.free_slots(now, debits);
         for debit in debits.list.iter_mut().filter(|it| it.refundable > 0) {
@@ -280,8 +288,9 @@ impl Accounts {
         }
     }
 
-    /// [Ends](Self::end) a grant, and replaces its charges in all limits but those of slots by what the call really
-    /// used.
+    /// [Ends](Self::end) a grant, which frees its slots, and replaces its other `debits` by what the call really used.
+    /// A limit that counts reservations keeps at least the charge, unless all is refunded. A charge in a provider
+    /// account that no response has settled is refunded.
     pub(crate) fn settle(
         &mut self,
         now: Time,
@@ -334,7 +343,8 @@ impl Accounts {
         }
     }
 
-    /// Corrects the fair order of the account queues in which a grant had places, now that its real use is known.
+    /// Corrects a tenant's turn in the fair order of each account queue in which a granted call had a place, from the
+    /// call's estimated share of the capacity to its real one. `ending` says whether the call is over or waits again.
     ///
     /// `used` has the units that the call used, their dominant share of the limits of the whole target, and how long
     /// the call held its slots. With `None`, the tenant gets the call's whole share back.
@@ -359,8 +369,9 @@ impl Accounts {
         }
     }
 
-    /// Tells the meters that counted a grant how `late` after its start the call was really sent. They then stop
-    /// allowing for the rest of its reply window.
+    /// Tells the shared meters and the provider account that counted a running call that it was sent at most `late`
+    /// after its `start`. If its caller had asked for a longer time to send it (its own reply window), the charge then
+    /// expires sooner. `None` means that the time is unknown, and frees nothing.
     pub(crate) fn confirm(
         &mut self,
         now: Time,
@@ -390,9 +401,10 @@ impl Accounts {
         }
     }
 
-    /// After a 429, pauses until `until` the limits that the provider enforces, that have an `only`, and that counted
-    /// this grant. Returns false if there is no such limit, so that the whole target has to be paused instead. A target
-    /// that follows its provider always returns true, because its provider accounts decide on their own holds.
+    /// After a call got a 429, pauses until `until` each enforced limit that it was charged to (`debits`), if the limit
+    /// is the provider's and counts only some calls (`only`). Returns false if there is none, so that the whole target
+    /// has to pause. If the policy follows a provider, it only returns true: the provider accounts decide on their own
+    /// pauses.
     pub(crate) fn hold(
         &mut self,
         now: Time,
@@ -416,7 +428,8 @@ impl Accounts {
         held
     }
 
-    /// Ends the holds of all scoped limits and provider accounts. Returns the time that was left of the longest hold.
+    /// Ends the pauses, as after a 429, of all scoped limits and provider accounts. Returns the time that was left of
+    /// the longest, or 0 if there was none.
     pub(crate) fn resume(&mut self, now: Time) -> Micros {
         let mut longest = 0;
         for (key, left) in self.providers.resume(now) {
@@ -436,7 +449,8 @@ impl Accounts {
         longest
     }
 
-    /// The scoped limits of the current policy to which a grant was charged.
+    /// The state of each scoped limit that a grant's `debits` were charged to, without limits that have left the
+    /// policy.
     pub(super) fn debited(&mut self, debits: &Debits) -> impl Iterator<Item = &mut Tracked> {
         let limits = self.setup.limits.iter_mut();
         limits.filter(|tracked| debits.list.iter().any(|debit| debit.limit == tracked.id))

@@ -14,29 +14,31 @@ use crate::{
     ScopedLimit, TenantName,
 };
 
-/// The state of one scoped limit, apart from the counters in its accounts.
+/// The state of one scoped limit that is common to all its accounts. The use of each tenant or label value is not here,
+/// but in a counter in its [`Account`].
 #[derive(Debug)]
 pub(super) struct Tracked {
-    /// The limit's id, by which counters and debits refer to it. A new policy keeps the id if the limit still counts in
-    /// the same scope and in the same way.
+    /// The limit's id, by which counters and the charges of grants refer to it. A new policy keeps the id if the limit
+    /// keeps its scope and either counts in the same way or keeps its meter.
     pub(super) id: u64,
-    /// The id of the limit's scope.
+    /// The id of the limit's scope, which says which calls the limit counts together.
     pub(super) scope: u64,
-    /// True if the limit has no `each`, and so has one account for all tenants.
+    /// True if the limit has no `each` setting, and so counts all tenants together in one account.
     pub(super) is_shared: bool,
     pub(super) shape: Shape,
-    /// The index of the limit's dimension in the arrays of costs.
+    /// The index of the limit's dimension, such as tokens, in each array of costs.
     pub(super) index: usize,
     /// The depth of a token bucket, as the time in which the cap refills it: the limit's `burst`, or else its period.
     pub(super) depth: Micros,
     /// True if the provider enforces the limit, and false if only Weir does.
     pub(super) is_provided: bool,
-    /// The meter that counts the use of a sliding limit or a bucket without `each`. `None` for all other limits, which
-    /// have counters in their accounts.
+    /// The paced record of use of a sliding limit or a bucket that counts all tenants together (no `each`). `None` for
+    /// all other limits, which have a counter in each account.
     pub(super) meter: Option<Box<SharedMeter>>,
-    /// The current window, if the limit is a fixed window. Other kinds do not use it.
+    /// The current window between two resets, if the limit is a fixed window. Other kinds of limits do not use it.
     pub(super) window: Window,
-    /// The mean time for which calls keep a slot, if the limit counts slots. Other kinds do not use it.
+    /// The mean time for which a running call keeps its slot, if this is a limit on running calls. Other kinds of
+    /// limits do not use it.
     pub(super) holding: Holding,
     /// The end of the pause after a provider's Retry-After. No call that the limit counts starts before it.
     pub(super) held_until: Time,
@@ -46,12 +48,14 @@ pub(super) struct Tracked {
     pub(super) counts: Counts,
 }
 
-/// The settings of a limit that determine what its counters mean. The name and the cap are not among them.
+/// What a scoped limit counts, in which way and over which period: the settings that give its counters their meaning.
+/// The name and the cap are not among them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Shape {
     pub(super) dimension: DimensionName,
     pub(super) kind: ScopedKind,
-    /// The limit's period. For a calendar window it is the usual length of a day or a month, and for slots their TTL.
+    /// The limit's period. For a calendar window it is the usual length of a day or a month. For a limit on running
+    /// calls it is the TTL, the time for which a slot outlives its last heartbeat.
     pub(super) per: Micros,
     pub(super) calendar: Option<CalendarPeriod>,
 }
@@ -59,11 +63,12 @@ pub(super) struct Shape {
 /// Statistics of one limit, which operators see and which no decision depends on.
 #[derive(Debug, Default)]
 pub(super) struct Counts {
-    /// The number of asks that the limit has deferred or rejected.
+    /// The number of asks that were deferred or rejected while this limit had the longest wait of all scoped limits.
     pub(super) held: u64,
     /// The number of calls that the limit would have made wait if it were enforced.
     pub(super) would_hold: u64,
-    /// The tenants whose calls the limit would lately have made wait, each with the number of calls, most recent first.
+    /// The last [`WOULD_HOLD_TENANTS_MAX`] tenants whose calls the limit would have made wait if it were enforced, each
+    /// with the number of such calls, most recent first.
     pub(super) would_hold_tenants: Vec<(TenantName, u64)>,
 }
 
@@ -80,8 +85,8 @@ impl Shape {
         }
     }
 
-    /// True if a limit of the `other` shape can continue with this one's counters unchanged. That needs equal shapes,
-    /// except that slots may differ in their TTL.
+    /// True if a limit of the `other` shape can take over this one's counters unchanged. That needs equal shapes,
+    /// except that two limits of slots (running calls) need only the same dimension.
     pub(super) fn counts_like(&self, other: &Shape) -> bool {
         let are_slots = self.kind == ScopedKind::Slots && other.kind == ScopedKind::Slots;
         self == other || (are_slots && self.dimension == other.dimension)
@@ -89,8 +94,9 @@ impl Shape {
 }
 
 impl ScopedLimit {
-    /// Converts the scoped limit to a limit of the whole target that needs the same margins. The result sets up a
-    /// shared meter, and enters the choice of the reply window.
+    /// Converts this scoped limit to a plain [`Limit`], for the code that sets up meters and computes how late calls
+    /// may be sent. A fixed window or a limit of slots becomes a sliding limit, with half the period if it is a
+    /// provider's window.
     pub(super) fn as_limit(&self) -> Limit {
         let per = Shape::of(self).per;
         let (kind, per, enforced_by) = match self.kind {
@@ -112,15 +118,16 @@ impl ScopedLimit {
         }
     }
 
-    /// True if the limit counts in a [`SharedMeter`] and not in counters: it is a sliding limit or a bucket without
-    /// `each`.
+    /// True if the limit is a sliding limit or a bucket for all tenants together (no `each`). Such a limit counts in
+    /// one paced [`SharedMeter`], and any other in a counter in each account.
     pub(super) fn is_metered(&self) -> bool {
         self.each.is_none() && matches!(self.kind, ScopedKind::Sliding | ScopedKind::Bucket)
     }
 }
 
 impl Tracked {
-    /// Creates the state of a limit with no use. Call [`Tracked::follow`] before using it.
+    /// Creates the state of a limit with no use, in the scope with the id `scope`. Call [`Tracked::follow`] before
+    /// using it, to fill in the remaining settings.
     pub(super) fn new(id: u64, scope: u64, limit: &ScopedLimit) -> Tracked {
         Tracked {
             id,
@@ -155,15 +162,16 @@ impl Tracked {
         }
     }
 
-    /// Advances a fixed window to the one that contains `now`. Call it before each change of a counter, because the
-    /// counter records the window's number.
+    /// If the limit is a fixed window, advances it past all resets up to `now`. Call it before each change of one of
+    /// the limit's counters, because a counter records the number of its window.
     pub(super) fn roll(&mut self, now: Time) {
         if self.shape.kind == ScopedKind::Fixed {
             self.window = self.window.at(now, self.rhythm());
         }
     }
 
-    /// The settings with which to read or change, at `now`, this limit's counter in an account that has this `cap`.
+    /// Bundles `now`, an account's `cap` and this limit's period and current window, which a counter needs in order to
+    /// be read or changed.
     pub(super) fn gauge(&self, now: Time, cap: u64) -> Gauge {
         let mut gauge = Gauge {
             now,
@@ -186,7 +194,8 @@ impl Tracked {
         gauge
     }
 
-    /// True if a call that started at `start` still counts against the limit at `now`. Call [`Tracked::roll`] first.
+    /// True if a call that started at `start` lies within the limit's last period or current fixed window. Always true
+    /// for a limit with a meter, which decides that itself. Call [`Tracked::roll`] first.
     pub(super) fn still_counts(&self, now: Time, start: Time) -> bool {
         match self.shape.kind {
             ScopedKind::Fixed => self.window.has_begun_by(start, self.rhythm()),
@@ -196,7 +205,8 @@ impl Tracked {
         }
     }
 
-    /// The units that count against this limit now in an account. `account` is `None` if it does not exist yet.
+    /// The units that count against this limit at `now` in one `account`; 0 if that is `None` because it does not exist
+    /// yet. A limit with a shared meter ignores `account` and returns the meter's use.
     pub(super) fn used(&self, now: Time, account: Option<&Account>) -> u64 {
         match &self.meter {
             Some(shared) => shared.used(now),
@@ -206,7 +216,8 @@ impl Tracked {
         }
     }
 
-    /// The largest cost that an account with this `cap` can ever admit: the cap, or the depth of a bucket.
+    /// The largest cost that this limit can ever admit in an account with this `cap`: the cap, or for a token bucket
+    /// the units that it holds when full.
     pub(super) fn largest_fitting(&self, cap: u64) -> u64 {
         if self.shape.kind != ScopedKind::Bucket || self.depth == self.shape.per {
             return cap;
@@ -217,8 +228,9 @@ impl Tracked {
             .unwrap_or(cap)
     }
 
-    /// The time in nanoseconds that an account with this `cap` takes to allow `units` at an even rate. For slots, the
-    /// period is the time for which they are `held`, or the limit's mean if that is unknown.
+    /// The time in nanoseconds that this limit takes to allow `units` at an even rate of `cap` a period, but at most
+    /// one period. For a limit of slots, the period is how long a call keeps its slot: `held`, or if that is unknown
+    /// the limit's mean, or else [`HOLDING_START`].
     pub(super) fn cap_time_ns(&self, units: u64, cap: u64, held: Holding) -> u64 {
         let per = match self.shape.kind {
             ScopedKind::Slots => held.or(self.holding.or(HOLDING_START)),
@@ -227,7 +239,7 @@ impl Tracked {
         divided_up(product(units.min(cap), per.saturating_mul(1_000)), cap)
     }
 
-    /// Records that this limit, which is not enforced, would have made `more` calls of a tenant wait.
+    /// Records in the statistics that this limit, which is not enforced, would have made `more` calls of a tenant wait.
     pub(super) fn would_hold(&mut self, tenant: &TenantName, more: u64) {
         let Counts {
             would_hold,

@@ -75,35 +75,39 @@ pub(crate) use queues::{Head, Listed, QueueId, Standing};
 pub(crate) use scope::{AccountRoute, Caller, Stop};
 pub(crate) use wait::{AccountWait, QueueMax};
 
-/// The scoped limits of one target, with their accounts and the calls that wait for them.
+/// A target's scoped limits, which count calls by tenant or label, in fixed windows or in slots. It has the accounts in
+/// which they count, the accounts that follow the provider's limits, and the calls that wait for any of these.
 #[derive(Debug, Default)]
 pub(crate) struct Accounts {
     setup: Setup,
     table: Table,
-    /// The tiers and caps that operators have set for single tenants, by the digest of the tenant's name.
+    /// The tiers and caps that operators have set for single tenants outside the policy, by the keyed hash of the
+    /// tenant's name.
     terms: DigestMap<TenantTerms>,
     queues: Queues,
     slots: Slots,
     providers: Providers,
-    /// The reply windows that the policy's limits allow. `None` if the policy has neither scoped limits nor a provider.
+    /// How late after its start a call may be sent under the policy's limits, by default and at most. `None` if the
+    /// policy has neither scoped limits nor a provider.
     reply_windows: Option<ReplyWindows>,
 }
 
-/// The scoped limits of a target and their scopes, without the use of single accounts.
+/// A target's scoped limits and their scopes, which say which calls count together. The use of single accounts is not
+/// here, but in [`Table`].
 #[derive(Debug, Default)]
 struct Setup {
-    /// The key with which names are hashed to digests. It is the shard's secret at the time when the target first had a
-    /// policy under rules with accounts, and never changes afterwards.
+    /// The secret key with which tenant names and label values are hashed. It is copied from the shard at the target's
+    /// first policy under rules that have accounts. It is `None` until then, and never changes afterwards.
     secret: Option<u128>,
-    /// The scopes of the limits in force, in the order in which a call passes them, followed by the scopes that only
-    /// retired limits have.
+    /// The scopes (`each` and `only`) of the current policy's limits, narrowest first, as a call waits for them. After
+    /// them come the scopes that only removed limits still have.
     scopes: Vec<Scope>,
-    /// The state of each scoped limit of the policy, in the policy's order.
+    /// The state of each scoped limit, at the same index as the limit has in `policy.scoped_limits`.
     limits: Vec<Tracked>,
     /// Limits that a policy change has removed, each with the time by which its use has expired. Calls are not charged
     /// to them. They are kept so that a later policy that brings one back continues with its use.
     retired: Vec<(Time, Tracked)>,
-    /// The counter from which new scopes and limits get their ids.
+    /// The last id that was given to a scope or a limit. The next one gets this plus one.
     next_id: u64,
 }
 
@@ -140,13 +144,13 @@ impl Accounts {
         &mut self.queues
     }
 
-    /// The time by which the use of all removed limits, and of the provider accounts of an earlier policy, has expired.
+    /// The time until which the use of limits and provider accounts that a policy change has removed may still count.
     pub(crate) fn retired_until(&self) -> Time {
         let untils = self.setup.retired.iter().map(|(until, _)| *until);
         untils.fold(self.providers.retired_until(), Time::max)
     }
 
-    /// The total number of accounts, tenants with terms, account queues and provider accounts.
+    /// The total number of accounts, tenants with a tier or caps of their own, account queues and provider accounts.
     pub(crate) fn record_count(&self) -> usize {
         self.table
             .len()
@@ -184,14 +188,15 @@ impl Accounts {
         ]
     }
 
-    /// Rebuilds the state that a snapshot omits because it follows from the policy. The caller then has to add the
-    /// stored tickets and grants, with [`Queues::restore_ticket`] and [`Accounts::restore_grant`].
+    /// After a snapshot is read, rebuilds the state that it omits because that follows from the policy. The caller then
+    /// has to add the stored waiting calls and grants, with [`Queues::restore_ticket`] and [`Accounts::restore_grant`].
     pub(crate) fn restore(&mut self, policy: &Policy, dimensions: &Dimensions) {
         self.derive(policy, dimensions);
         self.queues.restore(policy, dimensions.width());
     }
 
-    /// Computes the reply windows and the providers' settings from the policy.
+    /// Recomputes the fields that follow from the policy and are not stored: how late calls may be sent
+    /// (`reply_windows`), and the settings of the provider accounts.
     fn derive(&mut self, policy: &Policy, dimensions: &Dimensions) {
         self.reply_windows = ReplyWindows::of(policy);
         let window = self.reply_windows.map_or(0, |all| all.usual);
@@ -199,8 +204,8 @@ impl Accounts {
             .restore(self.secret(), policy, dimensions, window);
     }
 
-    /// Checks the invariants: the limits match the policy in force, and the slots in use match the `debits` of all live
-    /// grants.
+    /// Checks that the scoped limits and their counters match `policy`, and that the slots in use are those that
+    /// `debits`, the charges of all live grants, hold. Returns the first invariant that is broken.
     pub(crate) fn check<'a>(
         &self,
         policy: &Policy,

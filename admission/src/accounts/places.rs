@@ -11,34 +11,38 @@ use crate::types::time::Time;
 use crate::types::units::{Share, Units, at};
 use crate::{Labels, ScopedKind};
 
-/// How far a tenant that waits for slots can fall behind in the fair order and still catch up, as a multiple of the
-/// mean time until a slot becomes free. The share of a call for slots is corrected by its whole duration when it ends,
-/// which the usual credit of two seconds would not cover.
+/// How far a tenant that waits for slots (a limit on running calls) can fall behind in the fair order and still catch
+/// up, as a multiple of the mean time until a slot becomes free. A call's share is corrected by its whole duration when
+/// it ends, which the usual allowance of two seconds would not cover.
 const SLOT_CREDIT_TURNS: u64 = 64;
 
-/// A waiting call's position in the queue of each account that counts it. A ticket has one under a policy with
-/// accounts.
+/// A waiting call's places in the queues of the accounts that count it, as far as it has come. The call's ticket holds
+/// this if the policy has accounts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct AccountPositions {
     pub(crate) labels: Labels,
-    /// The keyed digest of the tenant's name.
+    /// The hash of the tenant's name under the target's secret key.
     pub(crate) digest: u128,
-    /// The call's place at each stop of its route, up to the stop at which it is blocked.
+    /// The call's place in the queue of each account that counts it, narrowest account first, up to and including the
+    /// first account that has no room for it.
     pub(crate) places: Vec<AccountPlace>,
-    /// True if the call waits for the account of its last place. It then has no place in the target's queue.
+    /// True if the call waits for room in the last account in which it has a place. It then has no place in the
+    /// target's main queue.
     pub(crate) is_blocked: bool,
-    /// True if the call has lost its place in a full queue to a newer call. Its ticket stays, marked as lapsed, until
-    /// the caller has been told.
+    /// True if the call was pushed out of a full queue by a newer call. Its ticket stays, marked as lapsed, so that the
+    /// next ask is rejected as shed. It is dropped after a deadline, whether or not the caller was told.
     pub(crate) is_shed: bool,
 }
 
-/// A call's place in one account queue. Calls are ordered by `tag`, and then by the serial number of their tickets.
+/// A call's place in the queue for one account. Calls of one priority are ordered by `tag`, their virtual start time,
+/// and then by arrival.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct AccountPlace {
     pub(crate) stop: Stop,
     /// The call's virtual start time in the queue's fair order.
     pub(super) tag: Tag,
-    /// The dominant share that the call counts for in this queue, by which it has advanced its tenant's virtual time.
+    /// The call's size for fairness in this queue: the longest time that any limit takes to allow its cost. The call
+    /// has advanced its tenant's virtual time by this share.
     pub(super) share: Share,
 }
 
@@ -51,21 +55,22 @@ canonical!(AccountPositions {
 });
 canonical!(AccountPlace { stop, tag, share });
 
-/// What accounts need to know about a call that asks or waits.
+/// A call that asks for admission or waits for it, with what is needed to queue it in its accounts and to charge them.
 #[derive(Clone, Copy)]
 pub(crate) struct Waiter<'a> {
     pub(crate) caller: Caller<'a>,
     pub(crate) member: Member<'a>,
     pub(crate) serial: u64,
     pub(crate) charge: &'a Charge,
-    /// The call's dominant share of the limits of the whole target, without the scoped limits.
+    /// The call's size for fairness: the longest time that any limit of the whole target takes to allow its cost at an
+    /// even rate. Scoped limits are left out.
     pub(crate) share: Share,
-    /// The mean time for which calls of this tenant keep their slots.
+    /// The mean time for which this tenant's calls keep their slots in limits on running calls; 0 if not known yet.
     pub(crate) holding: Holding,
 }
 
 impl AccountPositions {
-    /// The stop at whose account the call is blocked; `None` if it has passed all its accounts.
+    /// The account for which the call waits, with its queue there; `None` if no account blocks the call.
     pub(crate) fn blocked_at(&self) -> Option<Stop> {
         self.places
             .last()
@@ -79,7 +84,8 @@ impl AccountPositions {
 }
 
 impl AccountPlace {
-    /// A copy of the call's ticket for this place's account queue, with the tag and the share that the call has there.
+    /// Copies the waiting call's ticket `of` for use in this account queue. The copy has this place's tag and share,
+    /// the given `presence`, and no account positions.
     pub(super) fn ticket(&self, of: &Ticket, presence: Presence) -> Ticket {
         let place = Place {
             tag: self.tag,
@@ -96,9 +102,9 @@ impl AccountPlace {
 }
 
 impl Accounts {
-    /// The dominant share that a cost counts for in the queue of a stop: the largest of its shares in that account's
-    /// limits, and at least `least`, its share of the limits of the whole target. Both count because the order at this
-    /// stop decides who gets either.
+    /// The size for fairness of a call that costs `units`, in the queue for `stop.account`: the longest time that an
+    /// enforced limit there takes to allow them. It is at least `least`, the size under the limits of the whole target,
+    /// because this queue decides who gets those too. `held` is how long the call keeps its slots.
     pub(super) fn share(
         &self,
         caller: Caller<'_>,
@@ -120,8 +126,8 @@ impl Accounts {
         shares.chain(of_provider).fold(least, Share::max)
     }
 
-    /// Gives a call a place at each of these `stops`, and returns the places. The call keeps its `old` places at these
-    /// stops and gives up its other ones. Its ticket must be out of the queues during this call.
+    /// Gives a call a place in the account queue of each of `stops`, and returns the places. Of its `old` places, it
+    /// keeps those in these queues and gives up the others. The call's ticket must not be in any queue meanwhile.
     pub(crate) fn take_places(
         &mut self,
         now: Time,
@@ -172,8 +178,9 @@ impl Accounts {
         places
     }
 
-    /// How far, in nanoseconds of virtual time, a tenant that waits for slots at this stop may fall behind and still
-    /// catch up. It is 0 if the stop has no enforced limit of slots.
+    /// How far, in nanoseconds of virtual time, a tenant may fall behind in the queue for `stop.account` and still
+    /// catch up: the time in which [`SLOT_CREDIT_TURNS`] slots become free. It is 0 if no enforced limit there counts
+    /// running calls.
     fn slot_credit_ns(&self, now: Time, caller: Caller<'_>, stop: Stop) -> u64 {
         let slots = self
             .enforced(caller.policy, stop)
@@ -185,8 +192,8 @@ impl Accounts {
         credits.max().unwrap_or(0)
     }
 
-    /// Gives up places in account queues that will not be served. Their shares go back to the tenant, so its later
-    /// calls are not delayed by them.
+    /// Gives up a call's `places` in account queues without serving them. The virtual time that they took goes back to
+    /// the tenant, so that they do not delay its later calls.
     pub(crate) fn give_up<'a>(
         &mut self,
         now: Time,
@@ -201,8 +208,8 @@ impl Accounts {
         }
     }
 
-    /// The places that a call gets back when its grant is undone. A place is left out if its queue no longer knows the
-    /// tenant, because the queue was dropped or created anew since the grant.
+    /// The places in account queues that a call gets back when its grant is undone: its former `places`, but none later
+    /// than a new call would get. A place is left out if its queue was dropped since, or no longer knows the tenant.
     pub(crate) fn reclaim(&self, member: Member<'_>, places: &[AccountPlace]) -> Vec<AccountPlace> {
         let kept = places.iter().filter_map(|place| {
             let order = self
@@ -217,8 +224,9 @@ impl Accounts {
         kept.collect()
     }
 
-    /// Advances the fair order of each account queue in which a granted call has a place. The queues do not track the
-    /// grant as running, because they may be dropped before it ends.
+    /// Counts a granted call as served in the fair order of each account queue in which it has one of `places`, and
+    /// updates each place's share to what was counted. The queues do not track the call as running: they may be dropped
+    /// before it ends.
     pub(super) fn serve(&mut self, now: Time, waiter: &Waiter<'_>, places: &mut [AccountPlace]) {
         let Waiter {
             caller,

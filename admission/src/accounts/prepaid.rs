@@ -9,7 +9,8 @@ use crate::types::units::{Units, at};
 use crate::{Micros, Policy, ProviderCounts, ScopedKind};
 
 impl Accounts {
-    /// True if a call that costs these `units` would take a slot in any limit on its route.
+    /// True if a call that costs these `units` would count in any limit on running calls in the accounts of its
+    /// `route`.
     pub(crate) fn takes_slots(&self, policy: &Policy, route: &AccountRoute, units: &Units) -> bool {
         let mut limits = route
             .stops
@@ -20,8 +21,8 @@ impl Accounts {
         })
     }
 
-    /// The largest number of calls that the accounts on a route allow one prepaid grant to have; `None` if no account
-    /// bounds it.
+    /// The most calls that one prepaid grant, which admits many calls at once, may have under the enforced limits of
+    /// the accounts on `route`. `sizing` has the cost of one call. `None` if no account bounds the number.
     pub(crate) fn portion(
         &self,
         caller: Caller<'_>,
@@ -61,8 +62,9 @@ impl Accounts {
         of_stops.chain(of_provider.flatten()).min()
     }
 
-    /// Applies a step, which is a caller's report on a prepaid grant, to every account that the grant was charged to.
-    /// `started` is the number of calls that have started since the previous step.
+    /// Corrects a prepaid grant's charges in its accounts after its caller has reported their use. `revision` has the
+    /// charge before and after the report, and `started` is the number of calls that have started since the previous
+    /// one. `late` is at most how long after `start` the last of them was sent, if known.
     pub(crate) fn revise(
         &mut self,
         now: Time,
@@ -114,8 +116,8 @@ impl Accounts {
 }
 
 impl Debits {
-    /// Describes the one call of a prepaid grant whose response was passed on as a sample of `stands_for` calls. `None`
-    /// if the grant was not charged to a provider account.
+    /// Describes one call of a prepaid grant to the provider account, which takes that call's response as a sample of
+    /// `stands_for` calls. The grant stays charged. `None` if it has no charge in a provider account.
     pub(crate) fn sample<'a>(
         &self,
         start: Start,

@@ -11,8 +11,8 @@ use crate::queue::order::Sums;
 use crate::types::time::Time;
 use crate::{LimitName, Micros, ProviderAccount, Response};
 
-/// The value of `Stop::scope` that marks the stop of a provider account. No policy has so many scopes that this could
-/// be a real index.
+/// The value of `Stop::scope`, which is otherwise an index into the target's scopes, that marks the account as one that
+/// follows the provider's limits. No policy has so many scopes that this could be a real index.
 pub(super) const PROVIDER_SCOPE: usize = u16::MAX as usize;
 
 impl Stop {
@@ -29,15 +29,15 @@ impl AccountRoute {
 
 /// Methods that read provider accounts.
 impl Accounts {
-    /// The provider account at a stop. `None` if the stop is for another kind of account, or the provider account has
-    /// not been created yet.
+    /// The provider account (what is known of the provider's limits for one model) that `stop` refers to. `None` if
+    /// `stop` refers to another kind of account, or the provider account has not been created yet.
     pub(super) fn provider_at(&self, stop: Stop) -> Option<&ProviderAccountState> {
         stop.is_providers()
             .then(|| self.providers.get(stop.account))?
     }
 
-    /// Calls `question` with the provider account of a route, or with a temporary new one if that does not exist yet.
-    /// `None` if the target follows no provider.
+    /// Returns the result of `question` for the provider account that counts the calls of `route`, or for a temporary
+    /// new one if that does not exist yet. `None` if the target does not follow a provider's limits.
     pub(super) fn ask_provider<T>(
         &self,
         route: &AccountRoute,
@@ -47,8 +47,8 @@ impl Accounts {
         self.providers.ask(stop.account, &route.labels, question)
     }
 
-    /// How long the provider account of a stop delays a charge behind the calls `ahead`. An account that does not exist
-    /// yet causes no delay.
+    /// How long the provider's limits, as known in the account `stop.account`, delay a call with this `charge` behind
+    /// the calls `ahead`. An account that does not exist yet causes no delay.
     pub(super) fn provider_delay(
         &self,
         now: Time,
@@ -70,15 +70,16 @@ impl Accounts {
         }
     }
 
-    /// The name of the limit or hold for which a call waits in a provider account, as its deferral shows it.
+    /// The name of the provider's limit or pause that causes this `wait`, for the answer to the deferred call. `None`
+    /// if the wait is not for a provider account.
     pub(crate) fn obstacle_name(&self, now: Time, wait: &AccountWait) -> Option<LimitName> {
         self.provider_at(wait.stop)?
             .name_of(now, wait.longest.obstacle?)
     }
 
-    /// The longest time that a deferred caller should sleep while the cap that it waits for is doubling each second;
-    /// `None` if the cap is not. A computed wait of n seconds then takes only about log2(n) seconds. Callers far back
-    /// in the queue sleep longer, so that they do not all ask at once.
+    /// The longest time that a deferred caller should sleep if it waits for a provider's limit whose assumed cap still
+    /// doubles each second; otherwise `None`. A computed wait of n seconds then takes only about log2(n) seconds.
+    /// Callers far back in the queue sleep longer, so that they do not all ask at once.
     pub(crate) fn sleep_while_rising(&self, wait: &AccountWait) -> Option<Micros> {
         let is_rising = self
             .provider_at(wait.stop)?
@@ -90,7 +91,8 @@ impl Accounts {
         is_rising.then(|| RISING_SLEEP.saturating_mul(spread.max(doublings.into()).max(1)))
     }
 
-    /// The time left of the hold on a route's provider account; 0 if there is no hold or no such account.
+    /// The time left of a pause, as after a Retry-After, of the provider account that counts the calls of `route`; 0 if
+    /// there is no pause or no such account.
     pub(crate) fn provider_held_for(&self, now: Time, route: &AccountRoute) -> Micros {
         let account = route.provider_stop().and_then(|it| self.provider_at(it));
         account.map_or(0, |account| account.held_for(now))
@@ -103,8 +105,8 @@ impl Accounts {
 
 /// Methods that change provider accounts.
 impl Accounts {
-    /// Charges a granted call to the provider account of a stop, and creates the account if needed. `None` if there is
-    /// no room for a new one.
+    /// Charges a granted call to the provider account `stop.account`, which is created if needed. Returns the record by
+    /// which the charge is settled later, or `None` if there is no room for a new account.
     pub(super) fn charge_provider(
         &mut self,
         now: Time,
@@ -119,8 +121,8 @@ impl Accounts {
         Some(account.charge(now, caller.policy, (start, charge), is_wanted))
     }
 
-    /// Tells the provider account of a stop, if it has one, that a call is blocked there. The search for a cap raises
-    /// only caps that calls wait for.
+    /// If `stop` refers to an existing provider account, tells it that a call has to wait for it. Weir finds a
+    /// provider's caps by trying higher ones, and raises only those that calls wait for.
     pub(crate) fn note_blocked(&mut self, now: Time, waiter: &Waiter<'_>, stop: Stop) {
         if stop.is_providers()
             && let Some(account) = self.providers.get_mut(stop.account)
@@ -129,8 +131,9 @@ impl Accounts {
         }
     }
 
-    /// Settles a call by the provider's response, as [`Providers::respond`](crate::providers::Providers::respond)
-    /// describes, and schedules a check of the queues of the accounts that have changed.
+    /// Corrects a call's charge and the provider's known limits by the provider's `response`, and schedules a check of
+    /// the queues of the changed accounts. If `counts` is false, the provider has not counted the call, and it is
+    /// refunded. See [`Providers::respond`](crate::providers::Providers::respond).
     pub(crate) fn respond(&mut self, now: Time, sent: Sent<'_>, response: &Response, counts: bool) {
         for key in self.providers.respond(now, sent, response, counts) {
             self.queues.account_changed(now, key);
@@ -153,8 +156,8 @@ impl Accounts {
         }
     }
 
-    /// Applies to the provider accounts what depends on time, such as the steps of a search. Returns true if a cap has
-    /// changed in an account for which calls are blocked.
+    /// Advances the provider accounts to `now`, which may change the caps that Weir finds by trying, and removes idle
+    /// accounts. Returns true if the limits or the pace have changed in an account for which calls are blocked.
     #[inline]
     pub(crate) fn advance_providers(&mut self, now: Time) -> bool {
         let mut is_noticed = false;
@@ -167,8 +170,8 @@ impl Accounts {
 }
 
 impl Debits {
-    /// Removes the grant's charge in a provider account and returns it for settling, so that it is settled only once.
-    /// `late` is how long after its start the call was sent, if known.
+    /// Removes and returns the grant's charge in a provider account, so that it is settled only once; `None` if it has
+    /// none left. `late` is an upper bound on how long after its `start` the call was sent, if known.
     pub(crate) fn take_sent<'a>(
         &mut self,
         start: Start,

@@ -7,22 +7,25 @@ use crate::encoding::codec::canonical;
 use crate::{Extent, LabelName, LabelValue, Labels, Policy, PriorityName, ScopedLimit, TenantName};
 use std::collections::BTreeSet;
 
-/// Identifies an account by its scope, tenant and label value. It is made of keyed digests, so callers cannot choose
-/// names that collide.
+/// Identifies an account, which holds the use of one scope's limits by one tenant, one label value, or all calls. It is
+/// made of hashes under a secret key, so callers cannot choose names that collide.
 pub(super) type AccountKey = u128;
 
 /// An odd multiplier with evenly mixed bits, which spreads small ids over the whole range of account keys.
 const SPREAD: u128 = 0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835;
 
-/// Which calls some limits count together: the `each` and `only` that those limits have in common.
+/// Which calls some limits count together. `only` selects the calls, and `each` divides them into one account for each
+/// tenant or label value. Limits with equal settings have the same scope.
 #[derive(Debug)]
 pub(super) struct Scope {
-    /// The scope's id, which is part of the keys of its accounts. It stays the same when values are added to `only` or
-    /// removed from it, so the accounts keep their use.
+    /// The scope's id, which is part of the keys of its accounts. It survives a policy change that adds or removes some
+    /// values of the `only` filter, so the accounts keep their use.
     pub(super) id: u64,
-    /// The label, or `tenant`, for each of whose values the scope has an account. `None` for one shared account.
+    /// What the scope keeps separate accounts for: each tenant if this is `tenant`, and otherwise each value of this
+    /// label within each tenant. `None` for one account that all tenants share.
     pub(super) each: Option<LabelName>,
-    /// The label and the values that a call must have to be counted. `None` if all calls are counted.
+    /// A label, and the values of which a call must have one to be counted. The label `priority` stands for the call's
+    /// priority. `None` if all calls are counted.
     pub(super) only: Option<(LabelName, BTreeSet<LabelValue>)>,
     /// The indexes, in the policy's `scoped_limits`, of the limits that have this scope.
     pub(super) limits: Vec<usize>,
@@ -41,7 +44,7 @@ canonical!(Scope {
 pub(crate) struct Caller<'a> {
     pub(crate) policy: &'a Policy,
     pub(crate) tenant: &'a TenantName,
-    /// The keyed digest of the tenant's name.
+    /// The hash of the tenant's name under the target's secret key.
     pub(crate) digest: u128,
     pub(crate) labels: &'a Labels,
 }
@@ -50,22 +53,26 @@ pub(crate) struct Caller<'a> {
 #[derive(Debug)]
 pub(crate) struct AccountRoute {
     pub(crate) labels: Labels,
-    /// The keyed digest of the tenant's name.
+    /// The hash of the tenant's name under the target's secret key.
     pub(crate) digest: u128,
-    /// One stop for each account, from the narrowest to the broadest.
+    /// The accounts that count the call, each with its queue, from the narrowest (one label value) to the broadest (all
+    /// calls).
     pub(crate) stops: Vec<Stop>,
-    /// A hash of the accounts that the call shares with other tenants but not with all calls, such as a model's. It is
-    /// 0 if the call has no such account.
+    /// A hash of the call's accounts that tenants share but that count only some calls, such as one model's; 0 if it
+    /// has none. It is mixed into the tenant's key in the fair queue, so that a backlog for one model does not delay
+    /// another.
     pub(crate) shared: u128,
 }
 
-/// One account on a call's route, with the queue in which the call waits for that account.
+/// One of the accounts that a call has to pass in turn, with the queue in which the call waits for that account.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Stop {
-    /// The index of the account's scope in `Setup::scopes`, or [`PROVIDER_SCOPE`] for a provider account.
+    /// The index of the account's scope in `Setup::scopes`, or [`PROVIDER_SCOPE`] for an account that follows the
+    /// provider's limits and so has no scope.
     pub(super) scope: usize,
     pub(super) account: AccountKey,
-    /// The queue in which the call waits here. Its id is a hash of this account and of all later ones on the route.
+    /// The queue in which the call waits for this account. Its id is a hash of this account and of all accounts that
+    /// the call has to pass after it.
     pub(crate) queue: QueueId,
     /// True if the account counts the calls of all tenants together.
     pub(crate) is_shared: bool,
@@ -103,14 +110,16 @@ impl Scope {
         }
     }
 
-    /// True if the limit has exactly this scope's `each` and `only`.
+    /// True if the limit belongs to this scope: it selects the same calls (`only`) and divides them into accounts in
+    /// the same way (`each`).
     pub(super) fn is_that_of(&self, limit: &ScopedLimit) -> bool {
         self.each == limit.each
             && self.only.as_ref().map(|(label, values)| (label, values)) == limit.selector()
     }
 
-    /// True if both scopes have the same `each`, and their `only` select common calls: one of them has no `only`, or
-    /// they name the same label and have a value in common.
+    /// True if both scopes divide calls into accounts in the same way (`each`), and their `only` filters overlap: one
+    /// has no filter, or both name the same label and have a value in common. Filters on different labels do not
+    /// overlap.
     pub(super) fn overlaps(&self, other: &Scope) -> bool {
         self.each == other.each
             && match (&self.only, &other.only) {
@@ -121,8 +130,9 @@ impl Scope {
             }
     }
 
-    /// The scope's rank on a route, from 0 (an account for each label value) to 3 (one account for all calls). Narrow
-    /// scopes come first, so that a call waits for its own accounts before it takes a place in one that others need.
+    /// How many calls share one of the scope's accounts: 0 for one label value, 1 for one tenant, 2 for all that `only`
+    /// selects, 3 for all calls. A call waits for narrow accounts first, before it takes a place in one that others
+    /// need.
     pub(super) fn breadth(&self) -> u8 {
         match (&self.each, &self.only) {
             (Some(_), _) if self.label().is_some() => 0,
@@ -132,12 +142,14 @@ impl Scope {
         }
     }
 
-    /// True if the scope has an `each` or an `only`, and false if it has one account for all calls.
+    /// True if the scope has separate accounts for tenants or label values (`each`), or counts only some calls
+    /// (`only`). False if it has one account for all calls.
     fn is_narrow(&self) -> bool {
         self.each.is_some() || self.only.is_some()
     }
 
-    /// The label for each of whose values the scope has an account. `None` if `each` is missing or is `tenant`.
+    /// The label for each of whose values the scope has an account. `None` if it has one account for each tenant, or a
+    /// single one for all.
     pub(super) fn label(&self) -> Option<&LabelName> {
         self.each
             .as_ref()
@@ -153,8 +165,8 @@ impl Scope {
         }
     }
 
-    /// Whether the scope's `only` matches a call with this priority and these labels. `None` if the label or the
-    /// priority that `only` names is not given.
+    /// Whether the scope counts a call with this priority and these labels; always true if it has no `only` filter.
+    /// `None` if the filter needs a label or a priority that is not given.
     pub(super) fn selects(&self, priority: Option<&PriorityName>, labels: &Labels) -> Option<bool> {
         let Some((label, values)) = &self.only else {
             return Some(true);
@@ -166,7 +178,8 @@ impl Scope {
     }
 }
 
-/// The key of the single account of a scope without `each`, from the scope's id.
+/// The key of the single account that all tenants share in the scope with the id `scope`. In a scope with separate
+/// accounts, each key is this value XOR the hash of the account's owner.
 pub(super) fn shared_account(scope: u64) -> AccountKey {
     u128::from(scope).wrapping_add(1).wrapping_mul(SPREAD)
 }
@@ -176,8 +189,8 @@ impl Accounts {
         keyed(self.secret(), b't', [tenant.as_str().as_bytes()])
     }
 
-    /// The key of the account in which a scope counts the calls of this tenant with these labels. `digest` is the keyed
-    /// digest of the tenant's name.
+    /// The key of the account in which `scope` counts the calls of this tenant with these labels. A missing label
+    /// counts as an empty value. `digest` is the hash of the tenant's name, from [`Accounts::digest_of`].
     pub(super) fn account_in(
         &self,
         scope: &Scope,
@@ -200,9 +213,9 @@ impl Accounts {
         owner ^ shared_account(scope.id)
     }
 
-    /// True if calls that share an account can have different accounts later on their routes, so that one account can
-    /// have several queues. Each queue must then publish its [`Head`](super::Head), even while it is the only one.
-    /// Otherwise calls on another route that always fit would overtake it for ever.
+    /// True if calls that wait for the same account may have to pass different accounts after it, so that one account
+    /// can have several queues. Each queue must then record its first call as its [`Head`](super::Head), even while it
+    /// is the only queue. Otherwise calls with other later accounts that always fit would overtake it for ever.
     pub(crate) fn routes_fork(&self) -> bool {
         let mut scopes = self.setup.scopes.iter().filter(|it| !it.limits.is_empty());
         let has_first = scopes.next().is_some();
@@ -265,7 +278,8 @@ impl Accounts {
     }
 }
 
-/// Adds one account to the hash of a list of accounts. The hash of the empty list is 0.
+/// Adds `account` to `others`, the hash of a list of accounts, and returns the new hash. The hash of the empty list is
+/// 0.
 fn chain(others: u128, account: AccountKey) -> u128 {
     (others ^ account).wrapping_mul(SPREAD).rotate_left(61)
 }

@@ -21,25 +21,30 @@ use crate::types::units::{Units, at};
 use crate::{GrantId, Micros, Policy, ScopedKind};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How long one grant may keep its slots without a further heartbeat.
+/// How long one granted call keeps its slots, the units of limits on running calls, without a further heartbeat from
+/// its worker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Lease {
     grant: GrantId,
-    /// The shortest TTL among the limits in which the grant holds slots.
+    /// How long each heartbeat keeps the call's slots: the shortest `ttl` among the limits in which it first took
+    /// slots.
     pub(super) ttl: Micros,
-    /// When the slots lapse unless a heartbeat comes; `None` once they have been freed.
+    /// When the call loses its slots unless a heartbeat comes; `None` once they are freed, because it ended or was
+    /// late.
     until: Option<Time>,
 }
 
-/// Tracks when the slots of a target's grants lapse.
+/// Tracks when each running call of a target loses its slots, the units of limits on running calls, unless its worker
+/// sends a heartbeat.
 #[derive(Debug, Default)]
 pub(super) struct Slots {
-    /// The end of the grace time after a gap in the log. No slot lapses before it.
+    /// No call loses its slots for a missing heartbeat before this time. It is set after a gap in the Raft log, during
+    /// which heartbeats could not arrive.
     grace_until: Time,
     schedule: Schedule,
 }
 
-/// The grants that hold slots, ordered by the time at which their slots lapse.
+/// The grants that hold slots in limits on running calls, ordered by when they lose them unless a heartbeat comes.
 #[derive(Debug, Default)]
 struct Schedule(BTreeSet<(Time, GrantId)>);
 
@@ -51,8 +56,8 @@ canonical!(Slots {
 transient!(Schedule);
 
 impl Lease {
-    /// The lease of a grant that starts at `at` and takes slots in a limit with this `ttl`. If the grant has a `known`
-    /// lease from other limits, the shorter TTL applies.
+    /// A lease that keeps a grant's slots from `at` for one `ttl`. If the grant already has a `known` lease from other
+    /// limits, the shorter of the two TTLs applies.
     pub(super) fn shortest(known: Option<Lease>, grant: GrantId, at: Time, ttl: Micros) -> Lease {
         let ttl = known.map_or(ttl, |known| known.ttl.min(ttl));
         Lease {
@@ -84,21 +89,21 @@ impl Debits {
 }
 
 impl Accounts {
-    /// True if any grant of the target holds slots.
+    /// True if any grant of the target holds slots, which are the units of a limit on running calls.
     pub(crate) fn holds_slots(&self) -> bool {
         !self.slots.schedule.0.is_empty()
     }
 
-    /// The grant whose slots have been due to lapse for longest. `None` if none are due at `now`, or a grace time is
-    /// running.
+    /// The grant whose heartbeat is most overdue, and whose slots should therefore be freed. `None` if none is overdue
+    /// at `now`, or while workers have a grace time after a gap in the Raft log.
     pub(crate) fn next_lapse(&self, now: Time) -> Option<GrantId> {
         let (until, grant) = self.slots.schedule.0.first()?;
         (now >= self.slots.grace_until.max(*until)).then_some(*grant)
     }
 
-    /// Records that the log had no entry between `from` and `now`. After a gap of more than half the shortest TTL,
-    /// workers get a grace time to send heartbeats. A gap that begins during a grace time starts no new one, so that a
-    /// shard that keeps failing still frees the slots of dead workers.
+    /// Records that the Raft log had no entry between `from` and `now`, so that no heartbeat could arrive. If that is
+    /// over half the shortest TTL of slots, no slot expires for one heartbeat interval. A gap that begins during such a
+    /// grace time starts no new one, so that a shard that keeps failing still frees the slots of dead workers.
     pub(crate) fn note_gap(&mut self, from: Time, now: Time) {
         let slots = self
             .setup
@@ -113,7 +118,8 @@ impl Accounts {
         }
     }
 
-    /// Frees the slots that a grant holds. Does nothing if it holds none.
+    /// Frees the slots that the grant with these `debits` holds in limits on running calls. Does nothing if it holds
+    /// none.
     pub(crate) fn free_slots(&mut self, now: Time, debits: &mut Debits) {
         if let Some(lease) = &mut debits.lease
             && let Some(until) = lease.until.take()
@@ -123,7 +129,8 @@ impl Accounts {
         }
     }
 
-    /// Extends a grant's hold on its slots to one TTL from `now`. If the slots have lapsed, it takes them again.
+    /// Lets the grant with these `debits` keep its slots in limits on running calls for at least one TTL from `now`. If
+    /// they have expired, it takes them again, even above the cap. Does nothing for a grant that never took slots.
     pub(crate) fn heartbeat(&mut self, now: Time, debits: &mut Debits) {
         let Some(lease) = debits
             .lease
@@ -159,7 +166,8 @@ impl Accounts {
         }
     }
 
-    /// Adds the time for which a released call has `held` its slots to the mean of each limit of slots that counted it.
+    /// Adds the duration `held` of a finished call to the moving mean of each limit on running calls that it was
+    /// charged to (`debits`). Waits for slots are estimated from that mean.
     pub(crate) fn learn_holding(&mut self, debits: &Debits, held: Holding) {
         for tracked in self
             .debited(debits)
@@ -169,8 +177,9 @@ impl Accounts {
         }
     }
 
-    /// After a policy change, makes a running call take slots in the limits on its route that have not counted it yet.
-    /// If the call held no slots before, its worker sends no heartbeats, so the new slots lapse after one TTL.
+    /// After a policy change, makes the running call `id`, which costs `units`, take slots in the limits on running
+    /// calls on its `route` that have not counted it yet. If it never had slots, its worker sends no heartbeats, so the
+    /// new ones expire after one TTL. If its slots have expired, it takes the new ones only with its next heartbeat.
     pub(crate) fn adopt(
         &mut self,
         now: Time,
@@ -207,12 +216,14 @@ impl Accounts {
         debits.list.append(&mut new);
     }
 
-    /// Puts the lease of a grant that was read from a snapshot back into the schedule of lapses.
+    /// For a grant that was read from a snapshot, schedules again the time at which it loses its slots, if it holds
+    /// any.
     pub(crate) fn restore_grant(&mut self, debits: &Debits) {
         self.slots.add(debits.lease);
     }
 
-    /// Checks that the slots counted in the accounts are exactly those of the live grants whose leases have not lapsed.
+    /// Checks that the accounts count exactly the slots (units of limits on running calls) that the live grants still
+    /// hold, and that each such grant has its expiry scheduled. `debits` has the charges of every live grant.
     pub(super) fn check_slots<'a>(&self, debits: impl Iterator<Item = &'a Debits>) -> Checked {
         let is_slots = |id| {
             self.setup

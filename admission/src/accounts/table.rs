@@ -13,11 +13,11 @@ use crate::invariant::{Checked, ensure};
 use crate::limits::{ACCOUNTS_MAX, TENANT_MEMORY, TTL_MIN};
 use crate::types::time::Time;
 
-/// All accounts of a target, by their keys.
+/// All accounts of a target's scoped limits, by their keys, with the schedule for removing those that have no use left.
 #[derive(Debug, Default)]
 pub(super) struct Table {
     accounts: DigestMap<Account>,
-    /// The schedule of the sweep: one entry for each account, with the time at which to check whether it still has use.
+    /// When to check each account for whether it still has use or can be removed: one entry for each, in FIFO order.
     checks: PagedQueue<(Time, AccountKey)>,
 }
 
@@ -30,13 +30,14 @@ pub(super) struct Account {
     epoch: Epoch,
 }
 
-/// The counter of one limit in an account, with what identifies it.
+/// One account's counter of its use of one limit, with the limit's id and the counter's creation time.
 #[derive(Debug)]
 struct Kept {
     /// The id of the limit that the counter belongs to.
     limit: u64,
-    /// When the counter was created, plus one microsecond for each reset by an operator. A debit records this value. If
-    /// it has changed since, the counter does not contain that charge, and a refund would free the use of other calls.
+    /// When the counter was created, plus one microsecond for each reset by an operator. Each charge records this
+    /// value. If it has changed since, the counter does not contain that charge, and a refund would free the use of
+    /// other calls.
     since: Time,
     counter: Counter,
 }
@@ -62,7 +63,7 @@ impl Account {
             .map(|kept| &kept.counter)
     }
 
-    /// The account's counter for a limit, which is created empty if it is missing.
+    /// The account's counter for a limit, which is created empty if it is missing. The result is never `None`.
     pub(super) fn counter_mut(&mut self, now: Time, limit: &Tracked) -> Option<&mut Counter> {
         self.kept_mut(now, limit).map(|kept| &mut kept.counter)
     }
@@ -89,8 +90,8 @@ impl Table {
         self.accounts.get(key)
     }
 
-    /// The account with this key, which is created if it is missing. `None` if it is missing, the table is full and the
-    /// limit is not a shared one.
+    /// The account with this key, which is created if it is missing. `None` if it is missing and the table has
+    /// [`ACCOUNTS_MAX`] accounts, unless `limit` counts all tenants together: its one account is always created.
     pub(super) fn open(
         &mut self,
         now: Time,
@@ -103,8 +104,8 @@ impl Table {
         Some(self.reopen(now, key, limit))
     }
 
-    /// Like [`Table::open`], but creates the account even if the table is full, because the slots of a live grant must
-    /// always count. The bound on grants bounds the number of such accounts.
+    /// The account with this key, which is created if it is missing, even if the table is full: the slots of a running
+    /// call must always count. The bound on grants bounds the number of such accounts.
     pub(super) fn reopen(&mut self, now: Time, key: AccountKey, limit: &Tracked) -> &mut Account {
         self.accounts.get_or_insert_with(key, || {
             self.checks
@@ -113,11 +114,11 @@ impl Table {
         })
     }
 
-    /// Charges `units` to a limit's counter in an account with this `cap`. `start` is the call's start and the latest
-    /// time at which it may reach the provider.
+    /// Charges `units` to a limit's counter in the account `key`, whose cap is `cap`. `start` is the call's start and
+    /// the latest time at which it may reach the provider.
     ///
-    /// Returns the mark by which a correction finds the charge again, or `None` if the table has no room for the
-    /// account.
+    /// Returns the mark by which a correction finds the charge again, or `None` if the account is new and the table is
+    /// full.
     pub(super) fn charge(
         &mut self,
         now: Time,
@@ -134,9 +135,9 @@ impl Table {
         ))
     }
 
-    /// Counts `units` for which no grant was made, such as ungated calls or use inherited from an older limit, as if
-    /// they had started at `start`. They go to the limit's meter if it has one, and otherwise to its counter in the
-    /// account.
+    /// Counts `units` for which no grant was made, such as calls sent in an outage or use inherited from an older
+    /// limit, as if they had started at `start`. They go to the limit's shared meter if it has one, and otherwise to
+    /// the account `key`, whose cap is `cap`. They are lost if that account is new and the table is full.
     pub(super) fn assume(
         &mut self,
         now: Time,
@@ -158,8 +159,8 @@ impl Table {
         }
     }
 
-    /// Replaces the units that a `debit` has charged by `units`, for a call that started at `start`. Nothing is
-    /// refunded if the counter was reset or created anew since the charge.
+    /// Changes an earlier charge, `debit`, to `units`, for a call that started at `start` in an account with this
+    /// `cap`. If the account's counter was reset or created anew since the charge, only an increase is applied.
     pub(super) fn correct(
         &mut self,
         now: Time,
@@ -180,8 +181,9 @@ impl Table {
         }
     }
 
-    /// Applies `change` to the refundable units of the counter to which a `debit` was charged, unless that counter was
-    /// reset or created anew since.
+    /// Applies `change` to the sum of units that running calls may get refunded, in the fixed window's counter that
+    /// `debit` was charged to. Does nothing if that counter has been reset or created anew since, or is of another
+    /// kind.
     pub(super) fn change_refundable(&mut self, debit: &Debit, change: impl Fn(u64) -> u64) {
         let (since, mark) = debit.mark;
         let account = self.accounts.get_mut(debit.account);
@@ -191,7 +193,8 @@ impl Table {
         }
     }
 
-    /// Sets the use of the limit with this id back to zero in one account.
+    /// Sets the use of the limit with the id `limit` back to zero in the account `key`. Earlier charges there can no
+    /// longer be refunded.
     pub(super) fn reset(&mut self, key: AccountKey, limit: u64) {
         let counters = self
             .accounts
@@ -208,8 +211,8 @@ impl Table {
         self.accounts.change_each(change);
     }
 
-    /// Checks the next account that is due: drops its counters that have no use, and removes the account if none is
-    /// left. Returns false if no account is due.
+    /// Cleans up the next account in the schedule of checks, if its time has come: drops its counters that have no use,
+    /// and removes the account if none is left, or else schedules it again. Returns false if that time has not come.
     pub(super) fn sweep_next(&mut self, now: Time, setup: &Setup) -> bool {
         let Some((_, key)) = self.checks.pop_front_if(|(at, _)| *at <= now) else {
             return false;
@@ -261,8 +264,8 @@ impl Table {
     }
 }
 
-/// The time between two checks of whether an account with this period is still in use. The schedule is a FIFO queue, in
-/// which a late entry delays those behind it, so the time has an upper bound.
+/// The time between two checks of whether an account is still in use: its limit's period `per`, clamped to between
+/// [`TTL_MIN`] and [`TENANT_MEMORY`]. The checks are a FIFO queue, in which a late entry would delay those behind it.
 fn check_every(per: Micros) -> Micros {
     per.clamp(TTL_MIN, TENANT_MEMORY)
 }

@@ -33,9 +33,9 @@ impl Record for TenantTerms {
 }
 
 impl Accounts {
-    /// The cap that a limit has for this caller's account. The most specific setting wins: a cap for the label value,
-    /// then one for the tenant, then the cap of the tenant's tier, then the limit's own. A tenant's terms go before the
-    /// policy's exception for that tenant.
+    /// The cap that a scoped limit has for this caller. A limit without `each` has only its own cap. Otherwise the
+    /// first that is set wins: the policy's cap for the caller's label value, an operator's cap for the tenant, the
+    /// policy's cap for the tenant, the cap of the tenant's tier, the limit's own.
     pub(super) fn cap(&self, limit: &ScopedLimit, caller: Caller<'_>) -> u64 {
         let has_exceptions =
             !limit.caps.is_empty() || !limit.tier_caps.is_empty() || self.terms.len() > 0;
@@ -59,8 +59,8 @@ impl Accounts {
         exception.or_else(of_tier).copied().unwrap_or(limit.cap)
     }
 
-    /// The tier of the caller's tenant. That is the tier in the tenant's terms if the policy still defines it, and
-    /// otherwise the tier that lists the tenant in the policy.
+    /// The tier (a group of tenants with the same caps) of the caller's tenant: the one that an operator has set, if
+    /// the policy still defines it, or else the one that lists the tenant in the policy. `None` if there is neither.
     pub(super) fn tier<'a>(&'a self, caller: Caller<'a>) -> Option<&'a TierName> {
         let tiers = &caller.policy.tiers;
         let own = self
@@ -76,8 +76,8 @@ impl Accounts {
             .or_else(|| listing().map(|(tier, _)| tier))
     }
 
-    /// Applies an operator's update of one tenant: sets its tier and caps, and resets the use that the update names.
-    /// Returns the tenant's new terms, or why the update is refused.
+    /// Applies an operator's update of one tenant: sets its tier and caps, and zeroes its use of the limits that the
+    /// update resets. Returns the tenant's new tier and caps, or why the update is refused.
     pub(crate) fn update_tenant(
         &mut self,
         now: Time,
@@ -131,8 +131,8 @@ fn per_tenant<'a>(policy: &'a Policy, name: &LimitName) -> Option<&'a ScopedLimi
         .find(|limit| limit.name == *name && limit.each.is_some())
 }
 
-/// The reason to refuse an operator's update of a tenant, or `None` if it is valid. Removing a tenant's cap is valid
-/// even if the limit has left the policy.
+/// The reason to refuse an operator's update of a tenant: an unknown tier or limit, or a reset of slots or without the
+/// label that it needs. `None` if it is valid. Removing a tenant's cap is valid even if the limit has left the policy.
 fn refusal(policy: &Policy, update: &UpdateTenant) -> Option<TenantOutcome> {
     let tier = update
         .tier

@@ -10,8 +10,8 @@ use crate::types::units::at;
 use crate::{AccountsView, LimitAhead, LimitLeft, Policy, PriorityName, Quota, ScopedUse};
 
 impl Accounts {
-    /// The operator's view of the scoped limits and their use. The fields that come from the ledger or from the rest of
-    /// the target are left at their defaults, for the caller to fill in.
+    /// The operator's view of the scoped limits, with the use of those that all tenants share. The fields that come
+    /// from the ledger of spend or from the rest of the target are left at their defaults, for the caller to fill in.
     pub(crate) fn view(&self, now: Time, policy: &Policy) -> AccountsView {
         let limits = self
             .setup
@@ -39,8 +39,9 @@ impl Accounts {
         }
     }
 
-    /// A tenant's quota: its tier, its terms, and what it has used and has left of each scoped limit that may count its
-    /// calls.
+    /// A tenant's quota: its tier, the caps that an operator has set for it, and what it has used and has left of each
+    /// scoped limit. It leaves out the limits whose `only` filter excludes the caller's labels or the `priority`, if
+    /// one is given.
     pub(crate) fn quota(
         &self,
         now: Time,
@@ -110,8 +111,9 @@ impl Accounts {
         }
     }
 
-    /// Explains a call's wait: for each limit on its route, the use, the units ahead, and how long that limit alone
-    /// would delay the call.
+    /// Explains a call's wait: for each limit in the accounts of its `route`, the use, the units that wait ahead, and
+    /// how long that limit alone would delay the call. Without `positions`, its places in the queues, it counts as a
+    /// new call.
     pub(crate) fn explain(
         &self,
         now: Time,

@@ -19,16 +19,17 @@ use crate::{
 };
 use std::cmp::Reverse;
 
-/// How long a call has to wait for one account on its route.
+/// How long a call has to wait for one of the accounts that count it, with and without the sleeping callers ahead of
+/// it.
 #[derive(Clone, Copy)]
 pub(crate) struct AccountWait {
     pub(crate) stop: Stop,
-    /// The delay if every call ahead in the queue is served first.
+    /// The call's delay if every call ahead of it in the account's queue is served first.
     pub(crate) longest: Delay,
-    /// The delay if blocked calls whose callers sleep are overtaken, so that only eligible calls and active callers
-    /// count as ahead.
+    /// The call's delay if it overtakes the calls ahead that do not fit yet and whose callers sleep until a later ask.
+    /// It equals `longest` unless that brings the grant sooner.
     pub(crate) shortest: Delay,
-    /// The number of calls ahead, sleeping ones included.
+    /// The number of calls that go before this one in the account, including those whose callers sleep.
     pub(crate) ahead: u64,
 }
 
@@ -37,22 +38,25 @@ pub(crate) struct AccountWait {
 pub(crate) struct Delay {
     /// The time from now until the call can start.
     pub(crate) time: Micros,
-    /// The time from now until the call can be granted. It is a horizon less than `time` for a limit with a meter,
-    /// which can grant starts in the future.
+    /// The time from now until the call can be granted, which may be before it can start: a limit with a shared meter,
+    /// or a provider account, grants a start up to the policy's `horizon` ahead.
     pub(crate) until_grant: Micros,
-    /// The index in the policy of the scoped limit that delays the grant longest; `None` if no such limit delays it.
+    /// The index in `policy.scoped_limits` of the limit that delays the call's grant longest; `None` if no scoped limit
+    /// delays it.
     pub(crate) limit: Option<usize>,
-    /// The smallest `queue_max` among the limits that delay the grant.
+    /// The smallest bound on the number of waiting calls among the limits that delay this call's grant; `None` if none
+    /// of them sets a `queue_max`.
     pub(crate) queue_max: Option<QueueMax>,
-    /// True if the limit that delays the grant longest counts slots. The times are then estimates, because nobody knows
-    /// when running calls will end.
+    /// True if the limit that delays the grant longest is one on running calls. The delay is then an estimate, because
+    /// nobody knows when those calls will end.
     pub(crate) is_for_slots: bool,
-    /// For a provider account, the hold or the limit that delays the call longest.
+    /// The provider's limit or the pause that delays the call longest. `None` if nothing does, or the account is not
+    /// one that follows the provider's limits.
     pub(crate) obstacle: Option<Obstacle>,
 }
 
-/// The `queue_max` of a limit that delays a call. Values are ordered so that the minimum is the smallest bound, and
-/// among equal bounds that of the limit with the longest wait.
+/// A limit's `queue_max`, the most calls that may wait for one of its accounts. Values are ordered so that the minimum
+/// is the smallest bound, and among equal bounds that of the limit that delays the call longest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct QueueMax {
     pub(crate) calls: u32,
@@ -62,9 +66,9 @@ pub(crate) struct QueueMax {
 }
 
 impl AccountWait {
-    /// True if the account has room for the call now, so that it may go on to its next stop. The call leaves room for
-    /// sleeping callers ahead only if it `trusts_sleepers` to come back in time. It never does so for slots, where
-    /// sleepers were told only an estimate of their start.
+    /// True if the account has room now for the call and the calls ahead, so that it may go on to its next account.
+    /// Callers ahead that sleep count only if it `trusts_sleepers` to come back in time. They never count in a wait for
+    /// a limit on running calls, where they were told only an estimate of their start.
     pub(crate) fn passes(&self, trusts_sleepers: bool) -> bool {
         self.until_passing(trusts_sleepers).until_grant == 0
     }
@@ -79,8 +83,8 @@ impl AccountWait {
 }
 
 impl Accounts {
-    /// The scoped limits that count in the account of a stop, each as its index in the policy, its state and its
-    /// settings.
+    /// The scoped limits that count in the account `stop.account`, each as its index in `policy.scoped_limits`, its
+    /// state and its settings. A provider account has none.
     pub(super) fn limits_at<'a>(
         &'a self,
         policy: &'a Policy,
@@ -100,7 +104,8 @@ impl Accounts {
         })
     }
 
-    /// Like [`Accounts::limits_at`], but only the limits that are enforced, and so can make a call wait.
+    /// The limits that count in the account `stop.account` and are enforced, and so can make a call wait. Each comes as
+    /// its index in `policy.scoped_limits`, its state and its settings.
     pub(super) fn enforced<'a>(
         &'a self,
         policy: &'a Policy,
@@ -122,8 +127,8 @@ impl Accounts {
         limits.map(|(_, tracked, limit)| (tracked, limit))
     }
 
-    /// Raises a call's lower cost bound to its upper bound in each dimension in which a limit on its route counts what
-    /// calls reserve and not what they use.
+    /// Raises a call's lower cost bound to its upper bound in each dimension in which an enforced limit on its `route`
+    /// counts the most that a call may use (its reservation), and not what it really uses.
     pub(crate) fn reserve(&self, policy: &Policy, route: &AccountRoute, bounds: &mut Bounds) {
         self.ask_provider(route, |account| account.reserve(bounds));
         for (tracked, limit) in self.enforced_on(policy, route) {
@@ -135,7 +140,9 @@ impl Accounts {
         }
     }
 
-    /// The largest cost, in the dimension with this `index`, that every account on a route can ever admit.
+    /// The largest cost that every enforced limit in the accounts of `route` can ever admit, in the dimension at
+    /// `index` in the arrays of costs. It is at most [`UNITS_MAX`], which is also the result if no limit counts that
+    /// dimension.
     pub(crate) fn largest_fitting(
         &self,
         caller: Caller<'_>,
@@ -151,8 +158,8 @@ impl Accounts {
             .fold(UNITS_MAX, u64::min)
     }
 
-    /// Returns a rejection if a call costs more than an account on its route can ever admit, or if it needs a new
-    /// account and the target has reached its bound on accounts. Otherwise `None`.
+    /// Returns a rejection if a call's lowest cost is more than an enforced limit on its `route` can ever admit, or if
+    /// it needs a new account and the target has no room for one. Otherwise `None`.
     pub(crate) fn never_fits(
         &self,
         caller: Caller<'_>,
@@ -199,8 +206,8 @@ impl Accounts {
             .or_else(of_provider)
     }
 
-    /// Computes how long a call waits for the account of a stop. It uses the call's place there if `positions` has one,
-    /// and otherwise the place that a new call would get.
+    /// Computes how long a call waits for the account `stop.account`. It uses the call's place in that account's queue
+    /// if `positions` has one, and otherwise the place that a new call would get.
     pub(crate) fn wait(
         &self,
         now: Time,
@@ -233,8 +240,9 @@ impl Accounts {
         }
     }
 
-    /// Sums the costs and the number of the calls that go before this call at a stop. These are the calls ahead in its
-    /// own queue, and the head of another queue of the same account if that has precedence.
+    /// Sums the costs and the number of the calls that go before this call in the account `stop.account`: those ahead
+    /// in its own queue, and the first call of one other queue of that account if it has precedence. `among` says
+    /// whether sleeping callers count. A call without a place in `positions` counts as a new one.
     pub(super) fn ahead(
         &self,
         waiter: &Waiter<'_>,
@@ -301,8 +309,9 @@ impl Accounts {
         delay
     }
 
-    /// The earliest time, from `now` on, at which one limit has room in an account for a charge and the calls `ahead`
-    /// of it.
+    /// The earliest time, from `now` on, at which one scoped limit is not paused and has room for a `charge` and the
+    /// calls `ahead` of it. `account` is `None` if it has no use yet. A cost that can never fit counts as the largest
+    /// that can.
     pub(super) fn earliest(
         &self,
         now: Time,
@@ -342,8 +351,8 @@ impl Accounts {
             .max(tracked.spent_until)
     }
 
-    /// The earliest start of a call in the account that `wait` is about, ignoring the calls ahead. For a call that
-    /// passes the account, that is `now` unless a shared meter puts it up to a horizon later.
+    /// The earliest start of a call in the account `wait.stop`, ignoring the calls ahead. If the account can grant the
+    /// call already, that is `now`, or up to the policy's `horizon` later for a limit that paces its starts.
     pub(crate) fn start(
         &self,
         now: Time,
@@ -360,8 +369,8 @@ impl Accounts {
         }
     }
 
-    /// The time until the account that `wait` is about has room for a charge, ignoring the calls ahead, and assuming
-    /// that no running call gets a refund.
+    /// The time until the account `wait.stop` has room for a `charge`, ignoring the calls ahead. A fixed window that is
+    /// too full counts until its reset, even if refunds to running calls may make room sooner.
     pub(crate) fn room_in(
         &self,
         now: Time,
@@ -386,8 +395,8 @@ impl Accounts {
             .since(now)
     }
 
-    /// The call's dominant share at a stop, in microseconds: how long the limits take to allow the certain part of its
-    /// cost at an even rate.
+    /// The longest time, in microseconds, that any limit of the account `stop.account` or of the whole target takes to
+    /// allow the call's lowest possible cost at an even rate.
     pub(crate) fn time_to_free(&self, waiter: &Waiter<'_>, stop: Stop) -> Micros {
         let share = self.share(
             waiter.caller,
@@ -399,9 +408,9 @@ impl Accounts {
         share.as_nanos().unsigned_abs() / 1_000
     }
 
-    /// Describes, for a deferral, the limit with index `position` in the policy: which calls it counts together, and
-    /// that it has room after `room_in`. `None` if the provider enforces the limit, or if it counts slots, whose waits
-    /// are unknown.
+    /// Describes `policy.scoped_limits[position]` for the answer to a call that it defers: which calls it counts
+    /// together, in which dimension, and that it has room after `room_in`. `None` if there is no such limit, if the
+    /// provider enforces it, or if it limits running calls, whose ends are unknown.
     pub(crate) fn own_limit(policy: &Policy, position: usize, room_in: Micros) -> Option<Extent> {
         let limit = policy.scoped_limits.get(position)?;
         let only = limit.selector().map(|(label, _)| label.clone());
@@ -413,8 +422,8 @@ impl Accounts {
         })
     }
 
-    /// Adds one to the statistic of asks that were deferred or rejected by the limit with index `position` in the
-    /// policy.
+    /// Adds one to the operators' count of asks that `policy.scoped_limits[position]` has deferred or rejected. Of the
+    /// scoped limits that delay an ask, only the one with the longest wait is counted.
     pub(crate) fn count_held(&mut self, position: usize) {
         if let Some(tracked) = self.setup.limits.get_mut(position) {
             tracked.counts.held = tracked.counts.held.saturating_add(1);
@@ -423,7 +432,8 @@ impl Accounts {
 }
 
 impl Tracked {
-    /// How far in the future the limit can grant a start: the policy's horizon if it has a meter, and otherwise 0.
+    /// How far in the future the limit can grant a start: the policy's `horizon` if it counts all tenants in a shared
+    /// meter, and 0 if it has a counter in each account.
     pub(super) fn reach(&self, policy: &Policy) -> Micros {
         if self.meter.is_some() {
             policy.horizon

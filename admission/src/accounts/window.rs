@@ -20,29 +20,32 @@ pub(super) struct Rhythm<'a> {
     pub(super) per: Micros,
     /// The calendar unit and time zone of the windows. `None` if they end at multiples of `per` since the Unix epoch.
     pub(super) calendar: Option<&'a CalendarPeriod>,
-    /// How long after the wall-clock boundary the window resets. The delay allows for a provider's clock that is behind
-    /// ours.
+    /// How long after its boundary on the wall clock a fixed window resets. The delay allows for a provider's clock
+    /// that is behind ours, and is 0 for a limit that only Weir enforces.
     pub(super) delay: Micros,
 }
 
-/// The current fixed window of one limit. All accounts of the limit reset together.
+/// The current window of one fixed-window limit: its number, and when it began and ends. All accounts of the limit
+/// reset together.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Window {
     /// The window's sequence number, which rises by one with each reset.
     pub(super) number: u64,
-    /// The wall time at which the window ends; `None` until a calendar has made that known.
+    /// The wall time at which the window ends; `None` until the leader has sent a [`Calendar`] from which that follows.
     boundary: Option<WallTime>,
     /// The cluster time of the reset that began this window; `None` for the limit's first window.
     began: Option<Time>,
     clock: Clock,
 }
 
-/// The leader's last [`Calendar`]: the wall time `wall` that corresponds to the cluster time `at`.
+/// Converts cluster time, which is stamped on log entries, to wall time. It holds the leader's last [`Calendar`], by
+/// which the wall clock showed `wall` at the cluster time `at`.
 #[derive(Clone, Copy, Debug, Default)]
 struct Clock {
     at: Time,
     wall: WallTime,
-    /// The wall times at which the coming days or months end. All are zero if the calendar had none for this limit.
+    /// The wall times at which the coming days or months end. All are zero if the limit does not reset by the calendar,
+    /// or the leader has not sent the ends for its time zone.
     ends: [WallTime; CALENDAR_ENDS],
 }
 
@@ -71,22 +74,22 @@ impl Clock {
 }
 
 impl Window {
-    /// The cluster time at which the wall clock says that the window should reset; `None` while its boundary is
-    /// unknown.
+    /// The cluster time at which the window should reset: its boundary on the wall clock, plus `rhythm.delay`. `None`
+    /// while that boundary is unknown.
     pub(super) fn due(&self, rhythm: Rhythm<'_>) -> Option<Time> {
         let wall = self.boundary?.saturating_add(rhythm.delay);
         Some(self.clock.at.after(wall.saturating_sub(self.clock.wall)))
     }
 
-    /// The cluster time at which the window really resets: when it is [due](Window::due), but at least half a period
-    /// after it began. `None` while its boundary is unknown.
+    /// The cluster time at which the window really resets: when the wall clock says that it is [due](Window::due), but
+    /// at least half a period after the last reset. `None` while its wall-clock boundary is unknown.
     pub(super) fn end(&self, rhythm: Rhythm<'_>) -> Option<Time> {
         let soonest = self.began.map(|began| began.after(rhythm.per / 2));
         Some(self.due(rhythm)?.max(soonest.unwrap_or(Time::ZERO)))
     }
 
-    /// True if a call that started at `start` counts in this window: it started after the last reset, or so shortly
-    /// before it that the provider's clock may put it after.
+    /// True if a call that started at `start` counts in this window: there was no reset yet, or it started after the
+    /// last one, or so shortly before it (twice `rhythm.delay`) that the provider's clock may put it after.
     pub(super) fn has_begun_by(&self, start: Time, rhythm: Rhythm<'_>) -> bool {
         self.began
             .is_none_or(|began| start.after(rhythm.delay.saturating_mul(2)) >= began)
@@ -113,8 +116,9 @@ impl Window {
         self
     }
 
-    /// Sets the window's clock from a `calendar` that the leader proposed at the cluster time `at`, which is `now` or
-    /// earlier.
+    /// Applies the resets up to `now`, and then sets the window's wall clock from a `calendar` that the leader read at
+    /// the cluster time `at`, which is `now` or earlier. The window gets a new boundary only if it has no plausible
+    /// one.
     pub(super) fn set_clock(
         &mut self,
         now: Time,

@@ -25,20 +25,21 @@ use crate::{
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// The reply windows that all limits of a policy allow together: those of the whole target, the scoped ones and the
-/// provider's. A reply window is how late after its start a call may be sent. [`MeterSet`] computes the values.
+/// The reply windows of a policy, which say how late after its granted start a call may be sent. They suit all its
+/// limits together: those of the whole target, the scoped ones and the provider's. [`MeterSet`] computes the values.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReplyWindows {
-    /// The reply window of callers that ask for none.
+    /// How late after its granted start a call may be sent, if its caller asks for no reply window of its own.
     pub(crate) usual: Micros,
-    /// The longest reply window that a caller can get.
+    /// The longest reply window that a caller can ask for: how late after its granted start it may send a call.
     pub(crate) longest: Micros,
     /// The shortest period of any limit that a provider enforces; `None` if there is no such limit.
     pub(crate) shortest_period: Option<Micros>,
 }
 
 impl ReplyWindows {
-    /// Computes the reply windows of a policy. `None` if it has neither scoped limits nor a provider.
+    /// Computes how late after their starts calls may be sent under a policy, by default and at most. `None` if the
+    /// policy has neither scoped limits nor a provider.
     pub(super) fn of(policy: &Policy) -> Option<ReplyWindows> {
         if policy.scoped_limits.is_empty() && policy.provider.is_none() {
             return None;
@@ -70,7 +71,8 @@ impl ReplyWindows {
     }
 }
 
-/// A policy for setting up meters: it has these `limits`, and the reply window and the send spread of `policy`.
+/// A policy that serves only to set up meters. It has these `limits`, the timing settings `reply_window` and
+/// `send_spread` of `policy`, and defaults for the rest.
 fn with_limits(policy: &Policy, limits: Vec<Limit>) -> Policy {
     Policy {
         limits,
@@ -80,12 +82,12 @@ fn with_limits(policy: &Policy, limits: Vec<Limit>) -> Policy {
     }
 }
 
-/// The limits from before a policy change that no new limit has continued yet. The time is `None` for a limit that was
-/// in force, and for a retired one it is when its use expires.
+/// During a policy change, the old limits whose use no new limit has taken over yet. The time is `None` for a limit of
+/// the outgoing policy. For one that an earlier change removed, it is when its use expires.
 type Unclaimed = Vec<(Option<Time>, Tracked)>;
 
-/// The use that a new shared limit inherits from one old scope that overlaps its own. It comes from that scope's limit
-/// in the same dimension with the nearest period.
+/// In a policy change, the use that a new limit for all tenants inherits from one old scope that counted some of the
+/// same calls. It comes from that scope's limit in the same dimension with the nearest period.
 struct Overlap {
     scope: u64,
     used: u64,
@@ -98,7 +100,8 @@ impl Accounts {
     }
 
     /// Replaces the scoped limits of the `former` policy by those of `policy`, carries their use over, and drops all
-    /// account queues. `dimensions` must already be those of the new policy, and `traffic` is the whole target's.
+    /// account queues. `dimensions` must already be those of the new policy, and `traffic` is the whole target's record
+    /// of starts. `secret`, the key for hashing names, is used only if none is set yet.
     ///
     /// It takes time linear in the number of accounts if a limit with `each` changes its kind, its period or its scope.
     pub(crate) fn put(
@@ -165,8 +168,9 @@ impl Accounts {
         self.queues.clear(policy, dimensions.width());
     }
 
-    /// For each scoped limit of a new policy, what the old scopes that overlap its scope have used in its dimension.
-    /// The list is empty if the scope is already in force, if the limit has an `each`, or if it counts slots.
+    /// For each of a new policy's `scoped_limits`, what each old scope that counted some of the same calls has used in
+    /// its dimension. A limit's list is empty if its scope is already in force, if it has an `each`, or if it counts
+    /// slots.
     fn used_by_overlapping(&self, now: Time, policy: &Policy) -> Vec<Vec<Overlap>> {
         let Setup { scopes, limits, .. } = &self.setup;
         let used = |limit: &ScopedLimit| {
@@ -196,9 +200,9 @@ impl Accounts {
         policy.scoped_limits.iter().map(used).collect()
     }
 
-    /// Carries use over to a limit from the one among the `replaced` limits that has the nearest period. In each
-    /// account, what the old limit counts beyond the new one is charged as if it had started now. A shared account is
-    /// also charged `others`, the units that it inherits from elsewhere.
+    /// In a policy change, carries use over to the new limit `tracked` from the `replaced` limit with the nearest
+    /// period, if any. In each account, what the old limit counts beyond the new one is charged as if it had started
+    /// now. An account for all tenants is also charged `others`, the units that it inherits from elsewhere.
     fn inherit(
         &mut self,
         now: Time,
@@ -234,22 +238,24 @@ impl Accounts {
         });
     }
 
-    /// Keeps a limit marked as used up if a restore has marked its predecessor so `until` that time. The mark lasts at
-    /// most one of the limit's own periods beyond the latest start of any grant so far.
+    /// Marks a new limit as used up `until` the time to which a restore from a backup had so marked the limit that it
+    /// replaces. The mark lasts at most one of the new limit's periods beyond the last time that a granted call can be
+    /// sent.
     fn keep_closed(&self, now: Time, tracked: &mut Tracked, until: Time) {
         let at_most = self.latest_start(now).after(tracked.shape.longest_period());
         tracked.spent_until = tracked.spent_until.max(until.min(at_most));
     }
 
-    /// The latest time at which a call that has been granted by `now` can be sent: after the longest horizon and reply
-    /// window.
+    /// An upper bound on when any call that has been granted by `now` can be sent: its start may lie [`HORIZON_MAX`]
+    /// ahead, and it may be sent the longest reply window after that.
     fn latest_start(&self, now: Time) -> Time {
         now.after(HORIZON_MAX)
             .after(self.reply_windows.map_or(WINDOW_KNOB_MAX, |it| it.longest))
     }
 
-    /// The use that the shared limit with index `position` in the policy hands over to a limit of the whole target that
-    /// replaces it. It is at least the cap while a restore has marked the limit as used up.
+    /// The use that `policy.scoped_limits[position]`, a limit for all tenants, hands over to an unscoped limit that
+    /// replaces it. It is at least the cap while the limit counts as used up after a restore from a backup. `None` if
+    /// there is no such limit.
     pub(crate) fn handed_over(&self, now: Time, policy: &Policy, position: usize) -> Option<u64> {
         let is_closed = self.setup.limits.get(position)?.spent_until > now;
         let cap = policy.scoped_limits.get(position)?.cap;
@@ -257,14 +263,15 @@ impl Accounts {
         Some(if is_closed { used.max(cap) } else { used })
     }
 
-    /// The units that count now in the shared limit with index `position` in the policy.
+    /// The units that count now in `policy.scoped_limits[position]`, which must be a limit for all tenants together.
+    /// `None` if there is no such limit.
     fn shared_use(&self, now: Time, position: usize) -> Option<u64> {
         let tracked = self.setup.limits.get(position)?;
         Some(tracked.used(now, self.table.get(shared_account(tracked.scope))))
     }
 
-    /// Raises the use of the shared limit with index `position` in the policy to at least `used`. The missing units
-    /// count as if they had started now.
+    /// Raises the use of `policy.scoped_limits[position]`, a limit for all tenants together, to at least `used`. The
+    /// missing units count as if they had started now.
     pub(crate) fn top_up(&mut self, now: Time, policy: &Policy, position: usize, used: u64) {
         let lacking = used.saturating_sub(self.shared_use(now, position).unwrap_or(0));
         if let Some((tracked, limit)) = self
@@ -279,8 +286,9 @@ impl Accounts {
         }
     }
 
-    /// Retires all scoped limits and drops all account queues, because the target is deleted. The terms of tenants stay
-    /// as long as the target is remembered.
+    /// Removes all scoped limits and drops all account queues, because the target is deleted. The limits' use is kept
+    /// until it expires, in case the target returns. The tiers and caps set for tenants stay while the target is
+    /// remembered.
     pub(crate) fn delete(&mut self, now: Time, dimensions: &Dimensions, traffic: &Traffic) {
         if let Some(secret) = self.setup.secret {
             // The former policy can be empty here. Its names only match old limits to new ones, and there are no new
@@ -290,8 +298,8 @@ impl Accounts {
         }
     }
 
-    /// Checks a bounded number of accounts that are due, and removes those without use. Returns true if no more are
-    /// due.
+    /// Checks up to [`SWEEP_PER_OPERATION_MAX`] accounts whose periodic check is due, and removes those without use.
+    /// Returns true if it got through all that were due, and false if it stopped at that bound.
     pub(crate) fn sweep(&mut self, now: Time) -> bool {
         (0..SWEEP_PER_OPERATION_MAX).any(|_| !self.table.sweep_next(now, &self.setup))
     }
@@ -327,18 +335,21 @@ impl Accounts {
             .filter(|it| it.shape.kind == ScopedKind::Fixed)
     }
 
-    /// For each fixed-window limit, the calendar unit and time zone whose boundaries the leader must tell it. The item
-    /// is `None` for a window with a plain period, which needs only the wall time.
+    /// For each fixed-window limit, the calendar unit (day or month) and time zone whose boundaries the leader must
+    /// supply. The item is `None` for a window with a plain period, which needs only the wall time.
     pub(crate) fn calendar_periods(&self) -> impl Iterator<Item = Option<&CalendarPeriod>> {
         self.fixed().map(|it| it.shape.calendar.as_ref())
     }
 
-    /// True if some fixed window does not know when it ends, and so needs a calendar from the leader.
+    /// True if some fixed-window limit does not know when its window ends, and so needs the leader to send the wall
+    /// time and the coming ends of days or months.
     pub(crate) fn lacks_calendar(&self, now: Time) -> bool {
         self.fixed().any(|it| it.gauge(now, 0).end.is_none())
     }
 
-    /// Sets the clock of every fixed window from a `calendar` that the leader proposed at the cluster time `at`.
+    /// Gives every fixed-window limit the wall time and the coming ends of days and months, from a `calendar` that the
+    /// leader read at the cluster time `at`. A limit that counts as used up after a restore then opens at its next
+    /// reset, unless that is overdue.
     pub(crate) fn set_calendar(&mut self, now: Time, at: Time, calendar: &Calendar) {
         for tracked in self
             .setup
@@ -361,19 +372,23 @@ impl Accounts {
     }
 }
 
-/// The reasons for which a limit of a new policy may continue an old limit of the same scope, strongest first.
+/// The reasons for which a limit of a new policy may take over the use of an old limit of the same scope, strongest
+/// first.
 #[derive(Clone, Copy)]
 enum Claim {
-    /// The new limit has the same name as the old one, and counts in the same way.
+    /// The new limit has the same name as the old one, and counts the same dimension in the same way. The cap may
+    /// differ.
     Unchanged,
-    /// The new limit counts in the same way as the old one, whatever its name.
+    /// The new limit counts the same dimension in the same way as the old one, whatever its name and its cap.
     Renamed,
-    /// Both limits count the same dimension in a shared meter, which converts its use to the new kind or period.
+    /// The old and the new limit are both sliding limits or buckets for all tenants, in the same dimension. The old
+    /// one's meter is kept, and converts its use to the new kind or period.
     Converted,
 }
 
-/// For each scoped limit of a new policy, removes from `old` and returns the limit that it continues, if any. `scopes`
-/// has the id of each new limit's scope, and `ids` has the ids of the limits in force by their names.
+/// For each of a new policy's `scoped_limits`, removes from `old` and returns the limit whose use it takes over, if
+/// any. `scopes` has the id of each new limit's scope, and `ids` has the ids of the outgoing policy's limits by their
+/// names.
 fn claim_all(
     old: &mut Unclaimed,
     ids: &BTreeMap<&LimitName, u64>,
@@ -414,19 +429,19 @@ impl Shape {
         self.per.saturating_add(more)
     }
 
-    /// True if a limit of one shape can inherit use from a limit of the other: both count the same dimension, and
-    /// neither counts slots.
+    /// True if a limit of one shape can inherit use from a limit of the other in a policy change: both count the same
+    /// dimension, and neither is a limit on running calls.
     fn is_related_to(&self, other: &Shape) -> bool {
         self.dimension == other.dimension && ![self.kind, other.kind].contains(&ScopedKind::Slots)
     }
 }
 
 impl Tracked {
-    /// Sets up this limit's meter, if it has one, from a `policy` that has only this limit. `traffic`, if given, is
-    /// used in place of the meter's own record of starts.
+    /// Sets up this limit's shared meter, if it has one, from a `policy` that has only this limit. `traffic`, if given,
+    /// is the whole target's record of starts, and is used in place of the meter's own.
     ///
-    /// Returns the units that were lost because a bucket became a sliding window: a bucket has no log of starts to hand
-    /// over.
+    /// Returns the units of use that were lost because a bucket became a sliding window, and otherwise 0. A bucket has
+    /// no log of starts to hand over.
     fn put_meter(
         &mut self,
         now: Time,
@@ -457,8 +472,8 @@ impl Setup {
         self.next_id
     }
 
-    /// Builds the scopes of a new policy. Each keeps the id of an equal old scope, or of an overlapping one that leaves
-    /// the policy, and so keeps its accounts. Returns the scope id of each limit, in the policy's order.
+    /// Builds the scopes (`each` and `only`) of a new policy. Each keeps the id, and so the accounts, of an equal old
+    /// scope, or of an overlapping one that leaves the policy. Returns the scope id of each of `policy.scoped_limits`.
     fn put_scopes(&mut self, policy: &Policy) -> Vec<u64> {
         let mut old = std::mem::take(&mut self.scopes);
         let is_kept = |scope: &Scope| {
@@ -493,8 +508,9 @@ impl Setup {
         ids
     }
 
-    /// Keeps the `old` limits that no new one continues as retired. If there are too many, those whose use expires last
-    /// stay. Then drops the scopes that have no limit left, in force or retired.
+    /// Keeps the `old` limits, which a policy change has removed, until their use has expired, in case a later policy
+    /// brings them back. At most [`SCOPED_LIMITS_MAX`] stay, those that expire last. Then drops the scopes that no
+    /// limit has.
     fn retire(&mut self, now: Time, old: Unclaimed) {
         // Keep a retired limit for twice its period, which covers margins, use that is carried over a reset, and months
         // of 31 days.

@@ -16,25 +16,27 @@ use crate::types::time::Time;
 use crate::{Policy, ScopedLimit};
 use std::collections::BTreeMap;
 
-/// A limit with `each` that a new policy removes, and that has counted some of the calls which a new limit selects.
+/// A limit for each tenant or label value that a policy change removes, and whose use a new limit inherits because it
+/// counts some of the same calls.
 pub(super) struct Predecessor {
     limit: u64,
     scope: u64,
     spent_until: Time,
 }
 
-/// The use that the limits of a new policy inherit from removed limits in other scopes.
+/// The use of each tenant or label value that the limits of a new policy inherit from removed limits in other scopes.
 pub(super) struct Succession {
-    /// The predecessors of each scoped limit of the new policy, in the policy's order.
+    /// For each of the new policy's `scoped_limits`, at the same index, the removed limits whose use it inherits.
     predecessors: Vec<Vec<Predecessor>>,
-    /// For each predecessor's id, the units used in each of its accounts. An account is given by its owner: the digest
-    /// of its tenant or label value, without the scope.
+    /// By the id of each removed limit, the units used in each of its accounts. An account is given by the hash of its
+    /// tenant or label value, which is its key without the part for the scope.
     used: BTreeMap<u64, Vec<(AccountKey, u64)>>,
 }
 
 impl Accounts {
-    /// For each scoped limit of a new policy, the removed limits whose use it inherits: at most one from each old scope
-    /// that overlaps its own. Call it before the scopes are changed.
+    /// For each of a new policy's `scoped_limits`, the removed limits with `each` whose use it inherits: at most one
+    /// from each old scope that counted some of the same calls. An unchanged limit has none. Call it before the scopes
+    /// change.
     pub(super) fn predecessors(&self, policy: &Policy) -> Vec<Vec<Predecessor>> {
         let scopes = self.setup.scopes.iter().filter(|it| it.each.is_some());
         let in_force = scopes.flat_map(|scope| {
@@ -62,9 +64,9 @@ impl Accounts {
             .collect()
     }
 
-    /// Reads the use that has to be copied from the `predecessors`. Call it after the new limits have their `scopes`,
-    /// and before the limits themselves are replaced. If anything has to be copied, it sorts all accounts, which is
-    /// slow.
+    /// In a policy change, reads each account's use of the `predecessors`, the removed limits from which each new limit
+    /// inherits. `scopes` has each new limit's scope id; a predecessor in the same scope needs no copy and is dropped.
+    /// Call it before the limits are replaced. If anything has to be copied, it sorts all accounts, which is slow.
     pub(super) fn succession(
         &self,
         now: Time,
@@ -89,8 +91,9 @@ impl Accounts {
         Succession { predecessors, used }
     }
 
-    /// Raises the use in each account of a new limit to that of its predecessors. The missing units count as if they
-    /// had started now. `position` is the limit's index in the new policy.
+    /// Raises the use in each account of the new limit `policy.scoped_limits[position]` to that of the fullest removed
+    /// limit from which it inherits. The missing units count as if they had started now. No account is created once the
+    /// table has [`ACCOUNTS_COPIED_MAX`].
     pub(super) fn succeed(
         &mut self,
         now: Time,
@@ -113,8 +116,9 @@ impl Accounts {
     }
 }
 
-/// Chooses the predecessors of a new `limit` among the `leaving` ones. From each overlapping scope it takes the limit
-/// in the same dimension with the nearest period, and prefers one of the same kind.
+/// Chooses the limits whose use a new `limit` inherits, among those that are `leaving` the policy. From each
+/// overlapping scope it takes the limit in the same dimension with the nearest period, and in a tie one of the same
+/// kind.
 fn nearest_of_each_scope(leaving: &[(&Scope, &Tracked)], limit: &ScopedLimit) -> Vec<Predecessor> {
     let (new, shape) = (Scope::of(0, limit), Shape::of(limit));
     let mut related: Vec<&Tracked> = leaving

@@ -6,12 +6,13 @@ use crate::accounts::scope::AccountKey;
 use crate::types::time::Time;
 use std::collections::BTreeMap;
 
-/// The most queues of one account that are checked when its use changes, in the order of their heads' precedence.
-/// Callers in the account's other queues come back by their own timers.
+/// The most queues of one account that are checked for calls that now fit when the account's use changes. They are
+/// taken in the order in which their first calls are served. Callers in its other queues come back by their own timers.
 const SIBLINGS_CHECKED_MAX: usize = 8;
 
 impl Queues {
-    /// Schedules an immediate check of an account's queues, because its use or its cap has changed.
+    /// Schedules an immediate check of which waiting calls fit into an account, because its use or its cap has changed.
+    /// It covers at most the first [`SIBLINGS_CHECKED_MAX`] of the account's queues.
     pub(in crate::accounts) fn account_changed(&mut self, now: Time, account: AccountKey) {
         let Some(siblings) = self.by_account.get(&account) else {
             return;
@@ -22,7 +23,7 @@ impl Queues {
         }
     }
 
-    /// Makes sure that a queue is checked at the time `at` or earlier.
+    /// Makes sure that the account queue `id`, if it exists, is checked at `at` or earlier for which of its calls fit.
     pub(super) fn check_by(&mut self, id: QueueId, at: Time) {
         if self
             .by_id
@@ -43,8 +44,9 @@ impl Queues {
         self.due.extend(at.map(|at| (at, id)));
     }
 
-    /// Ends a check that found no call to move in a queue. Records the queue's `head`, and schedules its next check for
-    /// `at`, if given. A queue without calls is dropped.
+    /// Ends a check of the account queue `id` that found no call to let through or to block. Sets its next check to
+    /// `at`, or to none, and drops it if it is empty. Records its first call as `head`; if that has changed, the
+    /// account's queues are checked again.
     pub(crate) fn checked(&mut self, now: Time, id: QueueId, at: Option<Time>, head: Option<Head>) {
         self.schedule(id, at);
         let Some(queue) = self.by_id.get_mut(id) else {
@@ -72,7 +74,8 @@ impl Queues {
         }
     }
 
-    /// Drops all account queues, because a new policy changes the routes. `width` is the number of dimensions in costs.
+    /// Drops all account queues, because a new policy changes which accounts count each call. `width` is the number of
+    /// dimensions that a cost has under that policy.
     pub(in crate::accounts) fn clear(&mut self, policy: &Policy, width: usize) {
         // Remove the queues one by one, so that a checkpoint in progress can still copy each of them.
         let ids: Vec<_> = self.by_id.sorted().map(|(id, _)| id).collect();
@@ -80,8 +83,8 @@ impl Queues {
         self.restore(policy, width);
     }
 
-    /// Rebuilds the indexes from the stored queues, without any tickets. [`Queues::restore_ticket`] then adds the
-    /// tickets.
+    /// Rebuilds the indexes of the account queues from what a snapshot stores, but without the waiting calls, which
+    /// [`Queues::restore_ticket`] then adds. `width` is the number of dimensions that a cost has.
     pub(in crate::accounts) fn restore(&mut self, policy: &Policy, width: usize) {
         let (by_id, shed) = (
             std::mem::take(&mut self.by_id),

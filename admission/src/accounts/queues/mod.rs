@@ -22,80 +22,85 @@ use crate::types::time::Time;
 use crate::types::units::Units;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Identifies an account queue. It is a hash of the account and of all later accounts on the route of the queue's
-/// calls.
+/// Identifies a queue of calls that wait for one account. It is a hash of that account and of all accounts that the
+/// queue's calls have to pass after it.
 pub(crate) type QueueId = u128;
 
-/// Whether a call in an account queue fits into the account. A blocked call whose caller sleeps has no standing, and is
-/// not looked at until its caller asks again.
+/// Whether a call in an account's queue fits into that account. A call that does not fit and whose caller sleeps has
+/// neither standing, and is not looked at until its caller asks again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Standing {
-    /// The call fits into the account behind the calls ahead, so it also has a place at its next stop or in the
-    /// target's queue.
+    /// The call fits into the account behind the calls ahead, so it also has a place in the queue of its next account,
+    /// or after the last one in the target's main queue.
     Eligible,
-    /// The call does not fit into the account yet, and its caller is active.
+    /// The call does not fit into the account yet, and its caller is active: it can be woken, or is due to ask again.
     Blocked,
 }
 
-/// Orders calls across the queues of one account, as a rank and a serial number. Strict priorities go first by their
-/// rank, and otherwise the older call does.
+/// Orders calls across the queues of one account; the smaller value goes first. It is the rank of the call's priority
+/// if that is strict, or else [`Rank::NONE`], and then the call's serial number, so that older calls go first.
 pub(super) type Precedence = (Rank, u64);
 
-/// The first call of an account queue, for which the account's other queues leave room. A queue has no head while its
-/// first call is blocked at a later account.
+/// The first call of an account queue, as its precedence and its cost. The account's other queues leave room for it if
+/// it goes before their calls. A queue has no head while its first call is blocked at a later account.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Head {
     precedence: Precedence,
     units: Units,
 }
 
-/// The queue of the calls that wait for one account and have the same accounts later on their routes.
+/// The queue of the calls that wait for one account and have to pass the same accounts after it.
 #[derive(Debug)]
 struct AccountQueue {
     account: AccountKey,
-    /// The fair order of the queue's calls. An eligible call counts as active in it even while its caller sleeps,
-    /// because its part of the account is set aside for it.
+    /// The order in which priorities and tenants take turns in this queue. A call that fits into the account counts as
+    /// active here even while its caller sleeps, because its part of the account is set aside for it.
     order: FairQueue,
     head: Option<Head>,
-    /// When to check next whether a call has become eligible or blocked. `None` if only an event, such as a release,
-    /// can cause that.
+    /// When to check next whether a waiting call has come to fit into the account, or no longer fits. `None` if only an
+    /// event, such as the end of a running call, can cause that.
     check_at: Option<Time>,
     members: Members,
     epoch: Epoch,
 }
 
-/// The index of the calls in one account queue, which is rebuilt from their tickets.
+/// The number and the order of the calls in one account queue. A snapshot omits this index, which is rebuilt from the
+/// calls' tickets.
 #[derive(Debug, Default)]
 struct Members {
-    /// The number of calls with a place in the queue, including those whose tickets have lapsed.
+    /// The number of calls with a place in the queue, including those that keep it but no longer wait, because their
+    /// tickets have lapsed.
     count: u64,
-    /// The calls that have a standing, ordered by that, by priority and by place.
+    /// The keys of the queue's calls, ordered by whether they fit into the account, by priority and by place. It omits
+    /// calls whose tickets have lapsed, and blocked calls whose callers sleep.
     by_place: BTreeMap<(Standing, Rank, Key), AdmissionKey>,
 }
 
-/// All queues of one account. An account has several if its calls go on to different accounts.
+/// All queues of one account. An account has several if its calls have to pass different accounts after it.
 #[derive(Debug, Default)]
 struct Siblings {
-    /// The number of calls that are blocked at the account, not counting lapsed tickets.
+    /// The number of calls that wait for room in this account, without those whose tickets have lapsed.
     blocked: u64,
-    /// The account's queues, ordered by the precedence of their heads. Queues without a head come last.
+    /// The ids of the account's queues, ordered by the precedence of their first calls. Queues that have recorded no
+    /// first call come last.
     queues: BTreeSet<(Precedence, QueueId)>,
 }
 
-/// All account queues of a target.
+/// All queues in which a target's calls wait for their accounts, such as a tenant's, before they join its main queue.
 #[derive(Debug, Default)]
 pub(crate) struct Queues {
     by_id: DigestMap<AccountQueue>,
-    /// The calls that have lately lost their places in a full queue, each as the time of that and its serial number.
-    /// Their callers are woken to learn it.
+    /// The calls that newer ones have lately pushed out of a full queue, each as the time of that and its serial
+    /// number. Their callers are woken to learn it.
     shed: PagedQueue<(Time, u64)>,
     by_account: BTreeMap<AccountKey, Siblings>,
-    /// The queues that have a check scheduled, ordered by its time.
+    /// The account queues that are scheduled for a check of which of their calls fit, ordered by the time of that
+    /// check.
     due: BTreeSet<(Time, QueueId)>,
-    /// The waiting calls that count against the target's `queue_max`, by the rank of their priority and their serial
-    /// number. `None` if the policy has no `queue_max`.
+    /// The keys of the calls that count against the target's `queue_max`, by the rank of their priority and their
+    /// serial number: all that wait, except for their own tenant's accounts. `None` if the policy has no `queue_max`.
     backlog: Option<BTreeMap<(Rank, u64), AdmissionKey>>,
-    /// The number of calls that are blocked at any account, not counting lapsed tickets.
+    /// The number of calls that wait for room in any account, without those whose tickets have lapsed.
     blocked: u64,
     /// The number of calls that are blocked at an account of their own tenant and not at a shared one, including lapsed
     /// tickets.
@@ -132,7 +137,7 @@ impl AccountQueue {
     }
 }
 
-/// A waiting call as the account queues need it: its ticket, with its key, tenant, priority and account positions.
+/// A waiting call as the account queues need it: its key, tenant, priority and ticket, and its places in those queues.
 #[derive(Clone, Copy)]
 pub(crate) struct Listed<'a> {
     pub(crate) key: AdmissionKey,
@@ -143,8 +148,9 @@ pub(crate) struct Listed<'a> {
 }
 
 impl Listed<'_> {
-    /// The standing and the presence that the call has in one of its account queues, if its ticket has this `presence`.
-    /// An eligible call counts as active there even while its caller sleeps.
+    /// How the call counts in the account queue `queue` if its caller has this `presence`: whether it fits there, and
+    /// its presence there. A call that fits counts as active even while its caller sleeps. The standing is `None` for a
+    /// lapsed ticket, and for a blocked call whose caller sleeps.
     fn within(&self, queue: QueueId, presence: Presence) -> (Option<Standing>, Presence) {
         let is_blocked = self
             .positions
@@ -189,7 +195,7 @@ impl Queues {
         self.blocked_by_own
     }
 
-    /// The number of calls that are blocked at the account of a stop, in all its queues.
+    /// The number of calls that wait for room in the account `stop.account`, in all its queues, without lapsed tickets.
     pub(crate) fn blocked_at(&self, stop: Stop) -> u64 {
         self.blocked_on(stop.account)
     }
@@ -204,8 +210,8 @@ impl Queues {
         siblings.map_or(0, |siblings| siblings.blocked)
     }
 
-    /// The cost for which a call at this stop must leave room: that of the foremost head among the account's other
-    /// queues, if that head goes before the call, whose precedence is `before`.
+    /// The cost for which a call must leave room in the account `stop.account`: that of the foremost head (first call)
+    /// among the account's other queues. `None` if no such head goes before the call, whose precedence is `before`.
     ///
     /// A call that `is_next` in its own queue takes the precedence of that queue's head if that is earlier. The head
     /// may be an older call of a lower priority. Without this rule three calls could deadlock: the call waits for
@@ -225,13 +231,14 @@ impl Queues {
         self.by_id.get(*id)?.head.as_ref().map(|head| &head.units)
     }
 
-    /// The waiting calls that count against the target's `queue_max`, by the rank of their priority and their serial
-    /// number. `None` if the policy has no `queue_max`.
+    /// The keys of the calls that count against the target's `queue_max`, by the rank of their priority and their
+    /// serial number: all that wait, except for their own tenant's accounts. `None` if the policy has no `queue_max`.
     pub(crate) fn backlog(&self) -> Option<&BTreeMap<(Rank, u64), AdmissionKey>> {
         self.backlog.as_ref()
     }
 
-    /// The serial numbers of the calls that have lost their places in a full queue within the last [`WAKE_GRACE`].
+    /// The serial numbers of the calls that were pushed out of a full queue within the last [`WAKE_GRACE`], and whose
+    /// callers should be woken to learn it.
     pub(crate) fn just_shed(&self, now: Time) -> impl Iterator<Item = u64> {
         let recent = self
             .shed
@@ -240,7 +247,8 @@ impl Queues {
         recent.map(|(_, serial)| *serial)
     }
 
-    /// The queue whose check has been due for longest; `None` if no check is due at `now`.
+    /// The account queue that is most overdue for a check of which of its calls fit; `None` if no check is due at
+    /// `now`.
     pub(crate) fn next_due(&self, now: Time) -> Option<QueueId> {
         self.due
             .first()
@@ -248,7 +256,8 @@ impl Queues {
             .map(|(_, id)| *id)
     }
 
-    /// For each priority in a queue, the first and the last of its calls that have this standing.
+    /// For each priority in the account queue `id`, the keys of the first and the last of its calls that have this
+    /// `standing` (eligible or blocked). Priorities without such a call are skipped.
     pub(crate) fn ends(
         &self,
         id: QueueId,
@@ -265,7 +274,8 @@ impl Queues {
         })
     }
 
-    /// Checks the invariant that the account queues contain exactly the places that these tickets have.
+    /// Checks the invariant that the account queues contain exactly the places of `tickets`, which are all waiting
+    /// calls.
     pub(crate) fn check<'a>(
         &self,
         policy: &Policy,
@@ -313,8 +323,9 @@ impl Queues {
 }
 
 impl Head {
-    /// Chooses the head of the queue `id` from the `first` call of each priority: the one with the earliest precedence.
-    /// `None` if there is no call, or if that call is blocked at a later account.
+    /// Chooses the head of the account queue `id`, the call for which other queues leave room, from the `first` calls
+    /// of its priorities: strict priorities first, then the oldest. `None` if there is no call, or it is blocked at a
+    /// later account.
     pub(crate) fn among<'a>(
         policy: &Policy,
         id: QueueId,

@@ -9,12 +9,13 @@ use crate::queue::ticket::{Place, Presence};
 use crate::types::time::Time;
 use crate::{Policy, Rules};
 
-/// The most shed calls that are remembered at once so that their callers can be woken. The callers of others learn that
-/// they were shed when they next ask.
+/// The most calls pushed out of a full queue that are remembered at once, so that their callers can be woken. The
+/// callers of older ones learn of it when they next ask.
 const SHED_WAKES_MAX: usize = 1_024;
 
 impl Queues {
-    /// The fair order of the account queue at a stop. The queue is created if it is missing.
+    /// The fair queue in which calls wait for the account `stop.account`, found by the id `stop.queue`. It is created
+    /// if it is missing.
     pub(in crate::accounts) fn open(&mut self, stop: Stop, policy: &Policy) -> &mut FairQueue {
         let queue = self.by_id.get_or_insert_with(stop.queue, || {
             let mut order = FairQueue::new(Rules::V4);
@@ -43,7 +44,8 @@ impl Queues {
         self.by_id.get_mut(id).map(|queue| &mut queue.order)
     }
 
-    /// Adds a ticket to every account queue in which it has a place, and schedules a check of those queues.
+    /// Adds a waiting call to every account queue in which it has a place, and schedules an immediate check of which
+    /// calls fit in those queues.
     pub(crate) fn enter(&mut self, now: Time, listed: Listed<'_>) {
         for place in &listed.positions.places {
             if let Some(order) = self.order_mut(place.stop.queue) {
@@ -57,7 +59,8 @@ impl Queues {
         self.update(now, listed, Presence::Lapsed, listed.ticket.presence);
     }
 
-    /// Removes a ticket from every account queue in which it has a place, and schedules a check of those queues.
+    /// Removes a waiting call from every account queue in which it has a place, and schedules an immediate check of
+    /// which calls fit in those queues.
     pub(crate) fn leave(&mut self, now: Time, listed: Listed<'_>) {
         self.update(now, listed, listed.ticket.presence, Presence::Lapsed);
         self.count(listed, -1);
@@ -71,8 +74,8 @@ impl Queues {
         }
     }
 
-    /// Updates the account queues of a ticket whose presence changes between active, sleeping and lapsed, and schedules
-    /// a check of them.
+    /// Updates a waiting call in its account queues when its caller changes between active, sleeping and lapsed, and
+    /// schedules an immediate check of which calls fit in those queues.
     pub(crate) fn update(&mut self, now: Time, listed: Listed<'_>, from: Presence, to: Presence) {
         self.shift(listed, from, to);
         for place in &listed.positions.places {
@@ -80,8 +83,8 @@ impl Queues {
         }
     }
 
-    /// Adds a ticket from a snapshot to the indexes. Unlike [`Queues::enter`], it does not enter the ticket in the
-    /// queues' fair orders as a new one, because the stored orders count it already.
+    /// Adds a waiting call from a snapshot to the indexes of its account queues. Unlike [`Queues::enter`], it does not
+    /// count the call as a new one in the queues' fair orders, because the stored orders count it already.
     pub(crate) fn restore_ticket(&mut self, listed: Listed<'_>) {
         self.count(listed, 1);
         self.shift(listed, Presence::Lapsed, listed.ticket.presence);
