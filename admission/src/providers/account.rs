@@ -20,17 +20,19 @@ use crate::types::time::Time;
 use crate::types::units::{Share, Units, at};
 use crate::{DimensionName, LimitName, Micros, Policy, ProviderLimit, Rejected};
 
-/// What a target knows of the provider's limits for one model, and how much of them it has used.
+/// What a target knows of the provider's rate limits for one model: their caps and use, the workers' latest responses,
+/// and any pause or slowdown that the provider has caused.
 #[derive(Debug)]
 pub(crate) struct ProviderAccountState {
-    /// The account's id, by which the debits of grants refer to it. Unlike the key, it stays the same under a new
-    /// policy, and no later account gets it again.
+    /// The provider account's id, by which a grant remembers where it was charged. Unlike the key, it stays the same
+    /// under a new policy, and no later account gets it again.
     pub(super) id: u64,
     pub(super) key: AccountKey,
     pub(super) name: Name,
-    /// The account's limits in the order of their ids, at most [`PROVIDER_ACCOUNT_LIMITS_MAX`].
+    /// The provider's limits for this model, in the order of their ids. There are at most
+    /// [`PROVIDER_ACCOUNT_LIMITS_MAX`].
     pub(super) limits: Vec<Followed>,
-    /// The id that the next new limit gets. All existing limits have lower ones.
+    /// The id that the next limit added to this provider account gets. All its existing limits have lower ones.
     pub(super) limits_end: u64,
     pub(super) reporters: Reporters,
     pub(super) hold: Hold,
@@ -40,8 +42,8 @@ pub(crate) struct ProviderAccountState {
     pub(super) last_response: Option<Time>,
     /// True once the provider has answered a call for this model successfully, which shows that the model exists.
     pub(super) is_proven: bool,
-    /// When a probe last succeeded during a hold for a billing error, which showed that billing does not refuse this
-    /// model.
+    /// When a trial call (a probe) last succeeded while this model was paused for a billing error. For a while after
+    /// that, billing errors of the provider's other models do not pause this one.
     pub(super) paid_at: Option<Time>,
     /// When a call last had to wait for this account, or was rejected in place of waiting.
     wanted_at: Time,
@@ -76,8 +78,9 @@ pub(crate) enum Obstacle {
 
 /// Methods that read an account.
 impl ProviderAccountState {
-    /// The earliest time at which a call with this charge can start behind the calls `ahead`, and the hold or limit
-    /// that delays it longest, if any does.
+    /// The earliest time at which this provider account lets a call with this charge start, behind the waiting calls
+    /// whose number and units `ahead` sums up. With it comes the hold or limit that delays the call longest, if any
+    /// does.
     pub(crate) fn earliest(
         &self,
         now: Time,
@@ -101,13 +104,14 @@ impl ProviderAccountState {
         self.limits.iter().filter(|limit| !limit.is_open())
     }
 
-    /// The limit that was most recently found to delay calls, among the limits that have a cap.
+    /// The limit that most recently made the next call wait longest, among the limits that have a cap. If none has
+    /// delayed a call yet, it is the last of them. `None` only if no limit has a cap.
     pub(super) fn binding(&self) -> Option<&Followed> {
         self.bounded().max_by_key(|limit| limit.binds_until)
     }
 
-    /// The dominant share of a cost: the longest time that any of the account's limits, at its present cap, takes to
-    /// allow these units.
+    /// The size of a call for fair queueing (its dominant share): the longest time that any of the account's limits, at
+    /// its present cap, takes to allow these units.
     pub(crate) fn share(&self, units: &Units) -> Share {
         let shares = self.limits.iter().map(|it| it.meter.meters.share(units));
         shares.fold(Share::LEAST, Share::max)
@@ -123,14 +127,15 @@ impl ProviderAccountState {
         }
     }
 
-    /// The largest cost, in the dimension with this `index`, that the account can ever admit.
+    /// The largest cost that the account can ever admit in the dimension (such as tokens) at this `index` of the
+    /// policy's dimensions. It is [`UNITS_MAX`] if neither the policy nor the provider gives a cap for it.
     pub(crate) fn largest_fitting(&self, index: usize) -> u64 {
         let limits = self.limits.iter().filter(|limit| limit.index == index);
         limits.fold(UNITS_MAX, |most, it| most.min(it.largest_fitting()))
     }
 
     /// Returns a rejection if a call's lowest cost exceeds a cap that the policy sets or the provider reports. A cap
-    /// that was only found by the search rejects nothing.
+    /// that was only found by trial rejects nothing. `policy_version` is just copied into the rejection.
     pub(crate) fn never_fits(&self, bounds: &Bounds, policy_version: u64) -> Option<Rejected> {
         self.limits.iter().find_map(|limit| {
             let (cap, cost) = (limit.largest_fitting(), at(&bounds.lower, limit.index));
@@ -143,8 +148,8 @@ impl ProviderAccountState {
         })
     }
 
-    /// True if the obstacle is a limit whose cap is still rising fast in slow start, so that the real wait will be far
-    /// shorter than the computed one.
+    /// True if the obstacle is a limit whose cap is still being raised fast (slow start), so that the real wait will be
+    /// far shorter than the computed one. A limit over more than a minute counts only if the provider reports its size.
     pub(crate) fn is_rising(&self, obstacle: Obstacle) -> bool {
         self.limits.iter().any(|limit| {
             obstacle == Obstacle::Limit(limit.id)
@@ -154,7 +159,8 @@ impl ProviderAccountState {
         })
     }
 
-    /// A time by which the account's use has expired in all limits whose caps the policy sets.
+    /// A time by which the account's past calls no longer count in any limit whose cap the policy sets: its last use,
+    /// plus the longest such period (at least a minute), plus the largest safety margin.
     pub(super) fn counts_until(&self) -> Time {
         let typed = self.limits.iter().filter(|it| it.known.cap.is_some());
         let periods = typed.map(|it| it.meter.meters.longest_period());
@@ -162,9 +168,9 @@ impl ProviderAccountState {
         self.last_used.after(longest).after(2 * WINDOW_KNOB_MAX)
     }
 
-    /// True if the account can be removed: it has no use and no hold, and has been idle for long enough. The time is a
-    /// day if the provider has ever served the model. It is much shorter otherwise, so that a misspelt model does not
-    /// occupy one of the target's few accounts for a day.
+    /// True if the account can be removed: it has no use and no hold, and has been idle for long enough. That is a day
+    /// if the provider has ever served the model. Otherwise it is ten minutes, or one once any call has reported its
+    /// end, so that a misspelt model does not occupy one of the target's few accounts for a day.
     pub(super) fn is_forgettable(&self, now: Time) -> bool {
         let memory = match (self.is_proven, self.reporters.has_reports()) {
             (true, _) => PROVIDER_ACCOUNT_MEMORY,
@@ -188,8 +194,9 @@ impl ProviderAccountState {
 
 /// Methods that change an account's use.
 impl ProviderAccountState {
-    /// Charges a granted call to all limits of the account. `is_wanted` is true if other calls wait for the account.
-    /// Returns the debit by which the charge is settled later.
+    /// Charges a granted call to all limits of the account. `is_wanted` is true if other calls wait for the account,
+    /// which keeps the pace even and lets the cap that delays them rise. Returns the record by which the charge is
+    /// later corrected or refunded.
     pub(crate) fn charge(
         &mut self,
         now: Time,
@@ -231,9 +238,9 @@ impl ProviderAccountState {
         self.last_used = now;
     }
 
-    /// Records that a call waits for the account, and which limit would delay a call with this charge longest. The
-    /// search raises only the caps of limits that delay calls. The calls ahead are left out, because they may be
-    /// waiting for something else, and would make a cap rise that no call tests.
+    /// Records that a call waits for the account, and which limit would delay a call with this charge longest. Only
+    /// such a limit has its cap raised by trial. Calls ahead in the queue are left out, because they may be waiting for
+    /// something else, and would make a cap rise that no call tests.
     pub(crate) fn note_binding(&mut self, now: Time, policy: &Policy, charge: &Charge) {
         self.wanted_at = now;
         let (until, obstacle) = self.earliest(now, policy, charge, &Sums::default());
@@ -247,9 +254,9 @@ impl ProviderAccountState {
         }
     }
 
-    /// Ends the account's hold on an operator's request. Also forgets each limit that was learned from responses and is
-    /// used up for longer than [`PROBE_EVERY`], since the operator may have paid for more. Returns true if a limit was
-    /// forgotten.
+    /// Ends the account's hold (a pause that the provider caused) on an operator's request. Also forgets each limit
+    /// that is known only from responses and delays the next call by more than [`PROBE_EVERY`], since the operator may
+    /// have paid for more. Returns true if a limit was forgotten.
     pub(super) fn resume(&mut self, now: Time) -> bool {
         let before = self.limits.len();
         self.end_hold();
@@ -301,8 +308,9 @@ impl ProviderAccountState {
         account
     }
 
-    /// Gives the account the limits that a policy names, and the usual per-minute limits that most providers have. A
-    /// limit that it already has keeps its use and what was learned about it.
+    /// Gives the account the limits that a new policy names, and the usual per-minute limits that most providers have.
+    /// A limit that it already has keeps its use and what was learned about it. Limits that only the old policy named
+    /// are dropped, and so are those whose dimension is gone.
     pub(super) fn follow_policy(&mut self, now: Time, setup: &Setup) {
         let known = setup.known_of(&self.name);
         // If the policy names a limit of a minute or less, its author knows which limit binds, so the usual limits
@@ -343,8 +351,8 @@ impl ProviderAccountState {
         self.each_limit(setup, |limit, context| limit.follow_policy(now, context));
     }
 
-    /// Adds a limit whose search begins at the cap `start`. It inherits the recent use of the account's limit with the
-    /// longest period in the same dimension, if there is one.
+    /// Adds a limit with the settings `known`, whose cap begins at `start` and then follows the responses. It inherits
+    /// the recent use of the account's limit with the longest period in the same dimension, if there is one.
     pub(super) fn add_limit(
         &mut self,
         now: Time,
@@ -362,8 +370,9 @@ impl ProviderAccountState {
         self.limits.push(limit);
     }
 
-    /// Advances the account's searches, its backoff and the expiry of its reports to `now`. `is_wanted` is true if
-    /// calls wait for it. Returns true if a cap or a pace has changed, or a limit was dropped.
+    /// Applies the time up to `now`: raises caps that are found by trial, adjusts the slowdown for overload, and drops
+    /// old responses and the limits that only they named. `is_wanted` is true if calls wait for the account. Returns
+    /// true if a cap or a pace has changed, or a limit was dropped.
     pub(super) fn advance(&mut self, now: Time, is_wanted: bool, setup: &Setup) -> bool {
         let interval = Interval {
             from: std::mem::replace(&mut self.advanced_at, now),
@@ -387,7 +396,8 @@ impl ProviderAccountState {
         changed || self.limits.len() < before
     }
 
-    /// Recomputes the cap and the pace of every limit from what is known now. Returns true if any has changed.
+    /// Recomputes the cap and the pace (the rate at which starts are spaced) of every limit from the latest responses.
+    /// Returns true if any has changed.
     pub(super) fn update(&mut self, now: Time, setup: &Setup) -> bool {
         let mut changed = false;
         self.each_limit(setup, |it, context| changed |= it.update(now, context));
@@ -415,8 +425,8 @@ fn is_same(one: &ProviderLimit, other: &ProviderLimit) -> bool {
     (&one.dimension, one.per) == (&other.dimension, other.per)
 }
 
-/// Creates the settings of a limit that the policy does not name. Its name is like `provider:tokens` for a period of a
-/// minute, and like `provider:requests/1d` for another period.
+/// Creates default settings for a provider's limit that the policy does not name. It is called `provider:tokens`, say,
+/// for a period of a minute, and `provider:requests/1d` for another period. `None` if no valid name results.
 pub(super) fn unnamed(dimension: DimensionName, per: Micros) -> Option<ProviderLimit> {
     let seconds = per / SECOND;
     let mut units = [(86_400, 'd'), (3_600, 'h'), (60, 'm'), (1, 's')].into_iter();

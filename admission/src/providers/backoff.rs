@@ -15,20 +15,24 @@ const FULL: u64 = 1_024;
 /// The lowest factor, a sixteenth of the full pace. It lets enough calls through to notice that the provider has
 /// recovered.
 const LEAST: u64 = FULL / 16;
-/// How much the factor rises after a good round, under a policy with `slow_after`.
+/// How much the pace rises after a round of calls with few slow or overloaded responses, if the policy sets
+/// `slow_after`. It is a 128th of the full pace.
 const STEP: u64 = FULL / 128;
-/// The number of starts that a round needs before it can end, so that chance does not decide its result.
+/// The number of calls that must have started before the backoff judges their responses and changes the pace, so that
+/// chance does not decide.
 const ROUND_STARTS: u64 = 16;
-/// The age from which a round can end with only [`LONG_ROUND_STARTS`] starts.
+/// Once the backoff has counted calls for this long, [`LONG_ROUND_STARTS`] of them are enough to decide on the pace.
 const ROUND_LONG: Micros = 7_500_000;
 const LONG_ROUND_STARTS: u64 = 2;
-/// If a round has too few starts to end, the pace doubles each time this much time has passed.
+/// While too few calls start to tell whether the provider is still overloaded, the lowered pace doubles each time this
+/// much time has passed.
 const ROUND_QUIET: Micros = 60_000_000;
-/// The most reporters whose bad responses are counted separately in a round. With more reporters, no single one can
-/// sway the result.
+/// The most workers whose overloaded or slow responses are counted separately between two decisions on the pace. Those
+/// of further workers are counted together, since no single one can then sway the result.
 const TALLIES_MAX: usize = 16;
 
-/// How far one provider account has slowed down because its provider is overloaded.
+/// How far calls for one model are slowed down because the provider is overloaded: a factor on their pace, and the
+/// counts of calls and of overloaded or slow responses that decide its next change.
 #[derive(Clone, Debug)]
 pub(super) struct Backoff {
     /// The fraction of the normal pace that is allowed now, as `factor / FULL`.
@@ -37,22 +41,26 @@ pub(super) struct Backoff {
     round: Round,
 }
 
-/// The calls and the bad responses since the backoff last decided on the pace.
+/// The number of calls that have started, and of overloaded or slow responses, since the backoff last decided on the
+/// pace.
 #[derive(Clone, Debug, Default)]
 struct Round {
     began: Time,
     starts: u64,
-    /// The bad responses of each reporter in this round, with the reporter's id.
+    /// For each worker that has passed on an overloaded or slow response in this round, its reporter id and its count
+    /// of them. There are at most [`TALLIES_MAX`].
     tallies: Vec<(u64, Tally)>,
-    /// The bad responses of all reporters beyond the first [`TALLIES_MAX`], counted together.
+    /// The overloaded or slow responses of all workers beyond the first [`TALLIES_MAX`], counted together.
     rest: Tally,
 }
 
-/// The number of overloaded or slow responses in one round.
+/// A count of overloaded or slow responses since the last decision on the pace: all of them, and those to calls that
+/// started after the pace was last lowered.
 #[derive(Clone, Copy, Debug, Default)]
 struct Tally {
     all: u64,
-    /// The bad responses whose calls started after the pace was last lowered. Only these can lower it again.
+    /// The number of overloaded or slow responses to calls that started after the pace was last lowered. Only these can
+    /// lower it again.
     fresh: u64,
 }
 
@@ -82,7 +90,8 @@ impl Backoff {
         self.factor >= FULL
     }
 
-    /// Reduces a pace by the current backoff factor.
+    /// Scales a rate of calls or units down for the provider's overload: not at all without a backoff, and to a
+    /// sixteenth at most.
     pub(super) fn apply(&self, pace: u64) -> u64 {
         scaled(pace, self.factor.min(FULL), FULL)
     }
@@ -91,8 +100,9 @@ impl Backoff {
         self.round.starts = self.round.starts.saturating_add(calls.into());
     }
 
-    /// Counts an overloaded or slow response from a reporter, for a call that started at `start`. `calls` is the number
-    /// of calls that the response stands for.
+    /// Counts an overloaded or slow response towards the next decision on the pace. `reporter` identifies the worker
+    /// that got it, and `calls` is the number of calls that it stands for. It can lower the pace only if the call's
+    /// `start` is after the last lowering.
     pub(super) fn count_bad(&mut self, reporter: u64, start: Time, calls: u32) {
         let Round { tallies, rest, .. } = &mut self.round;
         if tallies.len() < TALLIES_MAX && tallies.iter().all(|(it, _)| *it != reporter) {
@@ -107,8 +117,13 @@ impl Backoff {
         }
     }
 
-    /// Ends the current round if it has had enough calls and time, and lowers or raises the pace by its share of bad
-    /// responses. `several` is true if the account has more than one reporter.
+    /// Decides on the pace once enough calls have started, and begins a new round of counting. The pace falls by a
+    /// quarter if overloaded or slow responses exceed half of the calls, and otherwise rises by a quarter. With too few
+    /// calls, only [`Backoff::recover_when_quiet`] can end the round.
+    ///
+    /// `slow_after` is the policy's latency above which a response is slow. If it is set, a round lasts at least twice
+    /// that long, an eighth of the calls is enough to lower the pace, and it rises only in small steps. If `several`
+    /// workers report, the worst one counts for no more than the second worst.
     pub(super) fn end_round(&mut self, now: Time, slow_after: Option<Micros>, several: bool) {
         let (round, age) = (&self.round, now.since(self.round.began));
         let needed = if age < ROUND_LONG {
@@ -137,9 +152,9 @@ impl Backoff {
         (self.factor, self.round) = (factor.clamp(LEAST, FULL), Round::from(now));
     }
 
-    /// Doubles the pace for each [`ROUND_QUIET`] that a round has lasted with hardly any calls, and begins a new round.
-    /// An overload does not last for ever, and the low pace may be why there are so few calls. A round with bad
-    /// responses gets no rise unless it has lasted twice that long.
+    /// Lets a lowered pace recover while there are too few calls to judge it: doubles it for each [`ROUND_QUIET`] since
+    /// counting began, up to the full pace, and restarts the count. Before the first such time it does nothing. If
+    /// there were overloaded or slow responses, the pace rises only if two such times have passed.
     pub(super) fn recover_when_quiet(&mut self, now: Time) {
         let quiet_rounds = now.since(self.round.began) / ROUND_QUIET;
         if quiet_rounds == 0 {
@@ -161,9 +176,9 @@ impl Round {
         }
     }
 
-    /// The number of bad responses in the round, as `count` takes them from each tally. If there are `several`
-    /// reporters, the worst one counts for no more than the second worst, so that one broken worker cannot slow all
-    /// others down.
+    /// The number of overloaded or slow responses in the round, as `count` takes them from each worker's tally. If
+    /// `several` workers report, the worst one counts for no more than the second worst, so that one broken worker
+    /// cannot slow all others down.
     fn bad(&self, count: impl Fn(&Tally) -> u64, several: bool) -> u64 {
         let mut counts: Vec<_> = self.tallies.iter().map(|(_, it)| count(it)).collect();
         counts.sort_unstable();

@@ -9,10 +9,11 @@ use crate::encoding::codec::canonical_newtype;
 use crate::types::time::Time;
 use std::collections::BTreeMap;
 
-/// The number of bins into which the history divides one period.
+/// The number of time bins into which the record of served units divides one period of a limit.
 const RESOLUTION: u64 = 256;
 
-/// The units that were served in the last two periods, by the number of the time bin in which their calls started.
+/// The units (such as tokens) that calls have used of one limit in its last two periods. The key is the number of the
+/// time bin in which they started, counted from time 0 with [`RESOLUTION`] bins in a period.
 #[derive(Debug, Default)]
 pub(super) struct History(BTreeMap<u64, u64>);
 
@@ -37,8 +38,8 @@ impl History {
         bins.map(move |(bin, units)| (Time::ZERO.after(end(*bin)), *units))
     }
 
-    /// Replaces the `old` units of a call that started at `start` by `new` ones, and drops the bins that are older than
-    /// two periods.
+    /// Corrects the recorded use of a call that started at `start` from `old` units to `new` ones; `old` is 0 for a new
+    /// call. If they differ, it also drops what is older than twice the limit's period `per`.
     pub(super) fn replace(&mut self, now: Time, per: Micros, start: Time, old: u64, new: u64) {
         if old == new {
             return;

@@ -9,7 +9,8 @@ use crate::limits::PROBE_EVERY;
 use crate::types::time::Time;
 use crate::{HoldCause, Micros};
 
-/// The pause of one provider account after a Retry-After, a spent quota or a billing error.
+/// A pause of the calls for one model after a Retry-After, a spent quota or a billing error: its end, its cause, and
+/// when the next trial call (a probe) may start.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Hold {
     until: Time,
@@ -17,7 +18,8 @@ pub(super) struct Hold {
     /// When the hold was last set or extended. Only the success of a call that started later shows that the hold is no
     /// longer needed.
     since: Time,
-    /// The earliest time at which the next probe may start.
+    /// The earliest time at which the next probe may start. That is a single call that is let through the hold, to see
+    /// whether the provider serves again.
     probe_at: Time,
 }
 
@@ -42,30 +44,30 @@ impl Hold {
         self.until.since(now)
     }
 
-    /// The earliest start that the hold allows a call with this many calls `ahead`. Each call ahead takes one probe's
-    /// turn, and all can start when the hold ends.
+    /// The earliest start that the hold allows a call with this many calls `ahead`; `now` if there is no hold. One call
+    /// in each [`PROBE_EVERY`] is let through as a probe, in their order, and all can start when the hold ends.
     pub(super) fn earliest(&self, now: Time, ahead: u64) -> Time {
         let probe = self.probe_at.max(now);
         let turn = probe.after(ahead.saturating_mul(PROBE_EVERY));
         turn.min(self.until).max(now)
     }
 
-    /// True if the hold is in force and a call that started at `start` is a probe of it, so that the call's success
-    /// ends the hold.
+    /// True if the hold is in force, and a call that started at `start` did so after the hold was last set or extended.
+    /// The success of such a call (a probe) ends the hold.
     pub(super) fn is_tested_by(&self, now: Time, start: Time) -> bool {
         now < self.until && start > self.since
     }
 
-    /// Records that a call starts at `start`. If that is during the hold, the call is a probe, and the next one has to
-    /// wait for [`PROBE_EVERY`].
+    /// Records that a call starts at `start`. If that is during the hold, it is the one trial call (probe) that is let
+    /// through, and the next has to wait for [`PROBE_EVERY`].
     pub(super) fn started(&mut self, start: Time) {
         if start < self.until {
             self.probe_at = start.after(PROBE_EVERY);
         }
     }
 
-    /// Starts or extends the hold, so that it lasts at least `until` that time. A longer hold stays as it is, with its
-    /// cause.
+    /// Starts or extends the hold, so that it lasts `until` that time, with that cause. Nothing changes if the time has
+    /// passed or the hold already lasts as long. A new hold lets its first trial call through after [`PROBE_EVERY`].
     pub(super) fn extend(&mut self, now: Time, (until, cause): (Time, HoldCause)) {
         if until <= self.until.max(now) {
             return;

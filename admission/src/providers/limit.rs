@@ -22,11 +22,12 @@ use crate::{
 };
 
 pub(super) const SECOND: Micros = 1_000_000;
-/// If less than the cap divided by this number was served, a single 429 under a reported limit is taken for an
-/// accident, and does not end slow start.
+/// Use is far below a cap if less than the cap divided by this number was served in the last period. A 429 is then
+/// probably about something else, so it lowers the cap more cautiously.
 const FAR_BELOW_PART: u64 = 4;
 
-/// One limit of a provider account, whose cap follows the provider's responses.
+/// One rate limit of a provider for one model, whose cap follows the provider's responses: its settings, its use, the
+/// size that the provider reports, and the cap that was found by trial.
 #[derive(Debug)]
 pub(super) struct Followed {
     /// The limit's id. It is unique within the account, and a limit that is added later has a higher one.
@@ -34,36 +35,40 @@ pub(super) struct Followed {
     /// The limit's name, dimension and period, with any caps and other settings that the policy gives it.
     pub(super) known: ProviderLimit,
     pub(super) origin: Origin,
-    /// The index of the limit's dimension in the arrays of costs.
+    /// The position of the limit's dimension (such as tokens) among the policy's dimensions, and so in each array of
+    /// costs.
     pub(super) index: usize,
-    /// How the provider counts this limit according to the last reading: its kind of window, and whether it counts use
-    /// or reservations.
+    /// How the provider counts this limit according to the last response that described it: its kind of window, and
+    /// whether it counts what calls use or what they reserve.
     pub(super) read_as: (ProviderWindow, ProviderCounts),
-    /// True if the limit's period is a guess, which a reading derived from the time until a reset.
+    /// True if the limit's period is a guess: a response gave only the time until a reset, and the period is at least
+    /// that long.
     pub(super) is_guessed: bool,
     pub(super) meter: SharedMeter,
     pub(super) history: History,
     pub(super) reported: Reported,
     pub(super) search: Search,
-    /// True if the cap that the search has found is below its [ceiling](Followed::ceiling), so that it may still rise.
+    /// True if the cap that was found by trial is below its [ceiling](Followed::ceiling), which the policy or the
+    /// provider's reported limit sets, so that it may still rise.
     pub(super) is_below_ceiling: bool,
     /// The time until which this limit was last known to delay the next call longer than the account's other limits do.
     pub(super) binds_until: Time,
 }
 
-/// Why a provider account has a certain limit.
+/// Why a provider account has a certain limit: the policy names it, every account gets it, or a response described it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Origin {
     /// The policy names the limit.
     Policy,
-    /// Most providers have such a limit, so every account gets it. Its use has to be counted from the beginning, so
-    /// that a later 429 can be turned into a cap.
+    /// Most providers have such a limit (requests or tokens per minute), so every account gets it. Its use has to be
+    /// counted from the beginning, so that a later 429 can be turned into a cap.
     Usual,
-    /// A reading in a response named the limit.
+    /// The limit is known only because a provider's response described it.
     Reading,
 }
 
-/// The parts of a provider account and of the policy that a limit needs to compute its cap and its pace.
+/// What a provider's limit needs to compute its cap and its pace: the policy's settings, the workers' latest responses,
+/// and the slowdown for overload.
 #[derive(Clone, Copy)]
 pub(super) struct Context<'a> {
     pub(super) setup: &'a Setup,
@@ -71,14 +76,16 @@ pub(super) struct Context<'a> {
     pub(super) backoff: &'a Backoff,
 }
 
-/// The time since a provider account was last advanced, with the facts about the account that the search depends on.
+/// The time since a provider account was last brought up to date, with the facts that decide whether its caps may rise:
+/// when calls waited, whether the provider is healthy, and whether it reports limits.
 #[derive(Clone, Copy)]
 pub(super) struct Interval {
     pub(super) from: Time,
     pub(super) to: Time,
     /// When a call last had to wait for the account.
     pub(super) wanted_at: Time,
-    /// True if the account is neither on hold nor backing off.
+    /// True if the account is neither paused (on hold) nor slowed down for the provider's overload. Only then are its
+    /// caps raised by trial.
     pub(super) is_healthy: bool,
     /// True if the provider's responses report the size of at least one of the account's limits.
     pub(super) has_reports: bool,
@@ -111,14 +118,15 @@ impl Interval {
     }
 }
 
-/// The cap at which the search for a limit begins: the policy's `start_cap`, or else its `cap`, or else a cautious
-/// default.
+/// The cap with which a provider's limit begins, before responses raise or lower it: the policy's `start_cap`, or else
+/// its `cap`, or else a cautious default.
 pub(super) fn start_cap(known: &ProviderLimit) -> u64 {
     let typed = known.start_cap.or(known.cap);
     typed.unwrap_or_else(|| cautious_cap(known))
 }
 
-/// A cap for the limit's period that is so low that nearly every provider allows it.
+/// A cap for the limit's period that is so low that nearly every provider allows it: [`START_REQUESTS_PER_SECOND`] for
+/// requests, and [`START_UNITS_PER_SECOND`] for anything else.
 fn cautious_cap(known: &ProviderLimit) -> u64 {
     let each_second = match known.dimension.as_str() {
         DimensionName::REQUESTS => START_REQUESTS_PER_SECOND,
@@ -129,9 +137,9 @@ fn cautious_cap(known: &ProviderLimit) -> u64 {
 
 /// Methods that read a limit.
 impl Followed {
-    /// The kind of window with which the provider counts this limit, by the policy or else by the last reading. A
-    /// bucket with a long period is treated as a sliding window. Weir does not pace such a limit, so its own calls can
-    /// drain the bucket, which must not be taken for outside use.
+    /// The kind of window with which the provider counts this limit, by the policy or else by the last response. A
+    /// bucket with a period above [`PACED_PERIOD_MAX`] is treated as a sliding window. Weir does not pace such a limit,
+    /// so its own calls can drain the bucket, which must not be taken for use by others.
     pub(super) fn window(&self) -> ProviderWindow {
         match self.known.window.unwrap_or(self.read_as.0) {
             ProviderWindow::Bucket if self.known.per > PACED_PERIOD_MAX => ProviderWindow::Sliding,
@@ -145,8 +153,8 @@ impl Followed {
         self.known.provider_counts.unwrap_or(self.read_as.1) == ProviderCounts::Reservation
     }
 
-    /// True if the limit is known only from responses: the policy does not name it, and it is not one of the usual
-    /// limits.
+    /// True if the limit is known only from responses: the policy does not name it, and it is not one of the per-minute
+    /// limits that every provider account gets.
     pub(super) fn is_learned(&self) -> bool {
         self.origin == Origin::Reading
     }
@@ -169,7 +177,9 @@ impl Followed {
         bounds.fold(UNITS_MAX, u64::min).max(self.floor())
     }
 
-    /// The highest cap that the search may reach, and whether the policy or the provider's reported limit sets it.
+    /// The highest value to which the cap may rise, and what sets it. That is the lower of the policy's cap and the
+    /// target's `share` of the limit that the provider reports, but at least `min_cap`. With neither, it is
+    /// [`UNITS_MAX`].
     pub(super) fn ceiling(&self, setup: &Setup) -> (u64, Bound) {
         let typed = self.known.cap.unwrap_or(UNITS_MAX);
         let share = |limit| scaled(limit, setup.share, SHARE_MAX.into());
@@ -180,8 +190,9 @@ impl Followed {
         }
     }
 
-    /// Computes the limit's cap and its pace, both in units per period, and says what bounds the pace. The cap bounds
-    /// the use in any window of one period, and the pace spaces the starts.
+    /// Computes the limit's cap, which bounds the use in any window of one period, and its pace, which spaces the
+    /// starts. Both are in units per period, and at least `min_cap` or 1. The third value says what sets the pace: the
+    /// policy, the reported limit, the search by trial, use by others, or the backoff.
     pub(super) fn rates(&self, context: Context<'_>) -> (u64, u64, Bound) {
         let (found, (ceiling, bound)) = (self.search.found, self.ceiling(context.setup));
         let room = self.reported.room(self.window()).filter(|it| *it < found);
@@ -204,7 +215,8 @@ impl Followed {
         (cap.max(self.floor()), pace.max(self.floor()), bound)
     }
 
-    /// A policy that has only this limit, with this `cap`, from which the limit's meter is set up.
+    /// Builds a policy that has only this limit, with this `cap` and the real policy's margins. It serves only to set
+    /// up the meter that counts the limit's use.
     fn meter_policy(&self, cap: u64, setup: &Setup) -> Policy {
         let ProviderLimit {
             name, dimension, ..
@@ -236,7 +248,8 @@ impl Followed {
 
 /// Methods that create and change a limit.
 impl Followed {
-    /// Creates a limit with no use, whose search begins at the cap `start`.
+    /// Creates a limit with the settings `known` and no use, whose cap begins at `start` ([`UNITS_MAX`] for none). Its
+    /// meter is not set up until [`Followed::follow_policy`] is called.
     pub(super) fn new(id: u64, known: ProviderLimit, origin: Origin, start: u64) -> Followed {
         Followed {
             id,
@@ -254,8 +267,8 @@ impl Followed {
         }
     }
 
-    /// Replaces the limit's settings by those of a new policy. The search begins anew at `start` if the policy sets
-    /// another starting cap than before, or gives one to a limit that had no cap.
+    /// Replaces the limit's settings by those of a new policy. The cap that was found by trial is reset to `start` if
+    /// the policy sets another starting cap than before, or gives one to a limit that had no cap.
     pub(super) fn redefine(&mut self, known: ProviderLimit, origin: Origin, start: u64) {
         let was = (self.origin == Origin::Policy).then(|| start_cap(&self.known));
         let is_typed = known.start_cap.or(known.cap).is_some();
@@ -276,7 +289,8 @@ impl Followed {
         }
     }
 
-    /// Adapts the limit's meter to the dimensions and margins of a new policy, and keeps its use.
+    /// Adapts the limit to the dimensions and safety margins of a new policy, and recomputes its cap and its pace. Its
+    /// use is kept.
     pub(super) fn follow_policy(&mut self, now: Time, context: Context<'_>) {
         let dimensions = &context.setup.dimensions;
         let index = dimensions.index_of(&self.known.dimension);
@@ -287,7 +301,10 @@ impl Followed {
         self.update(now, context);
     }
 
-    /// Lowers the cap after a 429 that no reading explains, and that is blamed on this limit.
+    /// Lowers the cap after a 429 that is blamed on this limit, and that the response's rate-limit headers do not
+    /// explain. The cap normally falls to just below what was served in the last period. If use was far below the cap,
+    /// it falls at most once in an eighth of a period, and the first time only by half if the provider reports the
+    /// limit.
     pub(super) fn cut(&mut self, now: Time) {
         let per = self.known.per;
         let served = self.history.between(per, now.before(per), now);
@@ -308,7 +325,9 @@ impl Followed {
         }
     }
 
-    /// Advances the search for the cap, and ages the records of use, by the time in an interval.
+    /// Applies the time in an interval: raises the cap by trial, and expires old use. In slow start the cap doubles
+    /// each second if the provider reports this limit, or if it reports only others and calls wait for this one.
+    /// Otherwise it rises in steps, while calls wait for it and the provider is healthy.
     pub(super) fn advance(&mut self, interval: Interval) {
         let has_bound =
             |within| interval.wanted_at.min(self.binds_until).after(within) > interval.to;
@@ -333,8 +352,8 @@ impl Followed {
         self.meter.meters.expire(interval.to);
     }
 
-    /// Recomputes the cap and the pace from the reporters' vote, the search and the backoff, and sets the meter to
-    /// them. Returns true if either has changed.
+    /// Recomputes the cap and the pace from the workers' latest responses, the cap that was found by trial and the
+    /// slowdown for overload, and puts them into force. Returns true if either has changed.
     pub(super) fn update(&mut self, now: Time, context: Context<'_>) -> bool {
         let (per, reporters) = (self.known.per, context.reporters);
         let vote = reporters.vote(now, self.id, per);

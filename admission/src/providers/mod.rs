@@ -50,12 +50,13 @@ pub(crate) use respond::Sent;
 /// Identifies a provider account. It is a keyed digest of the provider's and the model's names.
 pub(crate) type AccountKey = u128;
 
-/// The provider accounts of one target.
+/// The provider accounts of one target. Each tracks the provider's rate limits, and their use, for one model or for a
+/// group of models that share limits.
 #[derive(Debug, Default)]
 pub(crate) struct Providers {
     /// The accounts. There are at most [`PROVIDER_ACCOUNTS_MAX`], so few that a linear search is faster than an index.
     accounts: Vec<ProviderAccountState>,
-    /// The id that the next new account gets.
+    /// The id that the next new provider account gets. Ids are never used again.
     next_id: u64,
     next_advance: Time,
     /// If the policy has no provider any more, the time until which the accounts of the earlier policy are kept. A
@@ -99,7 +100,8 @@ impl Providers {
         self.following.0.is_some()
     }
 
-    /// The time until which the provider accounts of an earlier policy are kept, because their use may still count.
+    /// If the policy has lost its provider, the time until which the earlier provider accounts are kept, because their
+    /// use would still count if it came back.
     pub(crate) fn retired_until(&self) -> Time {
         self.retired_until
     }
@@ -119,13 +121,15 @@ impl Providers {
         self.accounts.iter().find(|account| account.key == key)
     }
 
-    /// True if the account with this key exists, or the target has room to create it.
+    /// True if the provider account with this key exists, or the target has fewer than [`PROVIDER_ACCOUNTS_MAX`], so
+    /// that it can be created.
     pub(crate) fn has_room_for(&self, key: AccountKey) -> bool {
         self.len() < PROVIDER_ACCOUNTS_MAX || self.get(key).is_some()
     }
 
-    /// Calls `question` with the account that has this key. If that does not exist yet, it gets a temporary new account
-    /// for these labels. `None` if no account exists and the policy has no provider.
+    /// Returns the result of `question` for the provider account with this key. If that does not exist yet, `question`
+    /// gets a new account for a call with these labels, which is not stored. `None` if no account exists and the policy
+    /// has no provider.
     pub(crate) fn ask<T>(
         &self,
         key: AccountKey,
@@ -170,8 +174,8 @@ impl Providers {
         self.accounts.iter_mut().find(|account| account.key == key)
     }
 
-    /// The account with this key, which is created for these labels if it is missing. `None` if there is no room for
-    /// it, or the policy has no provider.
+    /// The provider account with this key. If it is missing, it is created for the provider and model in a call's
+    /// `labels`. `None` if that would exceed [`PROVIDER_ACCOUNTS_MAX`], or the policy has no provider.
     pub(crate) fn open(
         &mut self,
         now: Time,
@@ -196,8 +200,8 @@ impl Providers {
     }
 
     /// Applies what depends on time to all accounts, at most once in [`PROVIDER_ADVANCE_EVERY`], and removes idle ones.
-    /// `waiting` gives the number of calls that wait for an account. Returns the keys of the accounts whose caps or
-    /// paces have changed.
+    /// Without a provider in the policy, it only drops all accounts once their use has expired. `waiting` gives the
+    /// number of calls that wait for an account. Returns the keys of the accounts whose limits have changed.
     #[inline]
     pub(crate) fn advance(
         &mut self,
@@ -221,8 +225,9 @@ impl Providers {
         changed
     }
 
-    /// Rebuilds the provider's settings from the policy. `reply_window` is the reply window of callers that ask for
-    /// none.
+    /// Rebuilds the provider's settings, which are not stored, from the policy, and leaves the accounts as they are.
+    /// `secret` keys the digests that identify accounts. `reply_window` is how late after its start a call may be sent,
+    /// unless its caller asks for another window.
     pub(crate) fn restore(
         &mut self,
         secret: u128,
@@ -234,7 +239,7 @@ impl Providers {
     }
 
     /// Adapts each account to a new policy, keeping its use and what it has learned. Call [`Providers::restore`] with
-    /// that policy first.
+    /// that policy first. If it has no provider, the accounts are only kept until their use has expired.
     ///
     /// If the new policy makes several models share their limits, their accounts are merged: the one that was used last
     /// stays, and gets the use of the others.
@@ -257,8 +262,8 @@ impl Providers {
         }
     }
 
-    /// Ends the holds of all accounts, and forgets the learned limits that are used up. Returns the key of each account
-    /// that has changed, with the time that was left of its hold.
+    /// On an operator's request, ends the holds (pauses) of all accounts, and forgets the used-up limits that are known
+    /// only from responses. Returns the key of each account that has changed, with the time that was left of its hold.
     pub(crate) fn resume(&mut self, now: Time) -> Vec<(AccountKey, Micros)> {
         let held = self.accounts.iter_mut().filter_map(|account| {
             let left = account.hold.left(now);

@@ -7,7 +7,8 @@ use crate::meters::{Sizing, Start};
 use crate::types::time::Time;
 
 impl ProviderAccountState {
-    /// The largest number of calls that this account allows one prepaid grant to have; `None` if it sets no bound.
+    /// The largest number of calls that this account allows in one prepaid grant, on which a caller starts many calls
+    /// without asking again. It is 1 while the account is on hold, and `None` if no limit bounds it.
     pub(crate) fn portion(&self, sizing: Sizing<'_>) -> Option<u64> {
         // During a hold only probes start, so a grant may have just one call.
         let held = self.hold.cause(sizing.now).map(|_| 1);
@@ -15,8 +16,9 @@ impl ProviderAccountState {
         limits.chain(held).min()
     }
 
-    /// Applies a step, which is a caller's report on a prepaid grant, to the limits that counted the grant. `started`
-    /// is the number of calls that have started since the previous step. Returns the account's key.
+    /// Corrects the limits that counted a prepaid grant (one grant for many calls) by its caller's report of their use.
+    /// `revision` has the totals before and after the report, and `started` is the number of calls that have started in
+    /// between. `late` is how long after `start` the calls were sent, if known. Returns the account's key.
     pub(crate) fn revise(
         &mut self,
         now: Time,

@@ -13,8 +13,8 @@ use crate::types::time::Time;
 use crate::{Certainty, Reading};
 
 impl ProviderAccountState {
-    /// Finds the limit that a reading is about, and adds one if none fits. `taken` has the limits that other readings
-    /// of the same response have matched, which cannot be matched again.
+    /// Finds the account's limit that a reading (what a response's headers say of one limit) is about, and adds one if
+    /// none fits. `taken` has the limits that other readings of the same response have matched.
     ///
     /// `None` if the policy lacks the reading's dimension, if the limit is taken, or if the account has no room for a
     /// new one.
@@ -48,9 +48,9 @@ impl ProviderAccountState {
         Some(limit)
     }
 
-    /// Forgets a limit's reported size if no reporter names that limit any more, and this report gives the same size
-    /// for another period of the same dimension. The earlier readings were then about that other limit, with a wrongly
-    /// guessed period.
+    /// Corrects a wrongly guessed period. If `report` gives the accepted size of one limit, another limit of that
+    /// dimension with the same size was probably the same one. That other limit loses its reported size, unless a
+    /// worker's latest response still names it.
     pub(super) fn forget_misread(&mut self, report: &Report) {
         for seen in &report.readings {
             let read = self.limits.iter().find(|limit| limit.id == seen.id);
@@ -70,23 +70,26 @@ impl ProviderAccountState {
     }
 }
 
-/// The reasons to match a reading with an existing limit of its dimension, from the weakest to the strongest.
+/// How well an existing limit matches what a response's headers say of a limit in the same dimension. The variants go
+/// from the weakest match to the strongest.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Fitness {
     SamePeriod,
-    /// The limit's period was guessed from a reset that was at least as far away as the reading's.
+    /// The limit's period is itself a guess, and is at least as long as the shortest that the response's reset time
+    /// allows. Their sizes are not known to be equal.
     FurtherReset,
-    /// The limit's period is a guess, and its reported size equals the reading's.
+    /// The limit's period is a guess, and the size that the provider reported for it earlier equals the size in this
+    /// response.
     SameSize,
     SamePeriodAndSize,
-    /// The policy names the limit, and its period is compatible with the reading.
+    /// The policy names the limit, and its period is compatible with what the response says.
     Named,
 }
 
 impl Followed {
-    /// How well this limit matches a reading of its dimension; `None` if the reading cannot be about it. A limit that
-    /// `is_taken` by another reading of the same response matches only by an equal period, which keeps a second limit
-    /// with that period from being added.
+    /// How well this limit matches a reading (what a response says of one limit) of its dimension, by period and size;
+    /// `None` if the reading cannot be about it. A limit that `is_taken` by another reading of the same response
+    /// matches only by an equal period, which keeps a second limit with that period from being added.
     fn fitness(&self, reading: &Reading, is_taken: bool) -> Option<Fitness> {
         let (per, is_named) = (self.known.per, self.origin == Origin::Policy);
         let has_size = self.reported.limit == Some(reading.limit);
@@ -108,9 +111,9 @@ impl Followed {
         fitness.or((per == reading.per).then_some(Fitness::SamePeriod))
     }
 
-    /// True if a reading may be about this limit although it assumes another period. It compares the reading's size, by
-    /// ratio, with the cap in the policy and with that cap scaled to the reading's period, and is false if the scaled
-    /// one is nearer. A limit without a cap in the policy is like every reading.
+    /// True if a response's `reading` may be about this limit, although it may assume another period. It is false only
+    /// if the reading's size is nearer, by ratio, to the policy's cap scaled to the reading's period than to that cap
+    /// itself. It is always true if the policy gives no cap.
     fn is_like(&self, reading: &Reading) -> bool {
         self.known.start_cap.or(self.known.cap).is_none_or(|typed| {
             let stretched = scaled(typed, reading.per, self.known.per);

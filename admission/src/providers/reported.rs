@@ -7,46 +7,51 @@ use crate::encoding::codec::canonical;
 use crate::types::time::Time;
 use crate::{Micros, ProviderWindow, Reading};
 
-/// The number of periods for which a reported limit is kept without a new reading. Some providers name a limit only in
-/// their 429s.
+/// The number of its periods for which a limit's reported size is kept after the responses have stopped naming it, up
+/// to [`KEPT_MAX`]. Some providers name a limit only in their 429s.
 const KEPT_PERIODS: u64 = 10;
-/// The longest time for which a reported limit is kept without a new reading. A quota that is used up lets no call
-/// through whose response could show that it was raised.
+/// The longest time for which a limit's reported size is kept after the responses have stopped naming it. A quota that
+/// is used up lets no call through whose response could show that it was raised.
 const KEPT_MAX: Micros = 600_000_000;
-/// Outside use of up to the limit divided by this number is ignored as noise. That is one bin of the history.
+/// Use of a provider's limit by callers outside this target is ignored as noise up to the limit divided by this number.
+/// That is one time bin of the record of our own use.
 const NOISE_PART: u64 = 256;
-/// A provider's bucket may lack the limit divided by this number before anything counts as outside use. Our own paced
-/// calls keep it nearly full.
+/// A provider's token bucket may lack its size divided by this number before the rest counts as use by callers outside
+/// this target. Our own paced calls keep it nearly full.
 const BUCKET_SLACK_PART: u64 = 8;
 /// Providers round the time until a reset to whole seconds, so it may be too long by this much.
 const RESET_ROUNDING: Micros = 1_000_000;
-/// However large the outside use is, this target keeps the limit divided by this number. Otherwise the others could
-/// keep the whole limit for good.
+/// However much others use of a provider's limit, this target may still use the limit divided by this number. Otherwise
+/// the others could keep the whole limit for good.
 const LEAST_PART: u64 = 16;
-/// Our knowledge of outside use is one call's duration old, so a safety margin stays free. It is the outside use
-/// divided by this number, plus the limit divided by [`LIMIT_MARGIN_PART`].
+/// Sizes the safety margin that stays free while others use a provider's limit too. The margin is their use, or what
+/// they leave if that is less, divided by this number, plus the limit divided by [`LIMIT_MARGIN_PART`].
 const OUTSIDE_MARGIN_PART: u64 = 16;
 const LIMIT_MARGIN_PART: u64 = 64;
-/// The number of search steps for which the peak of outside use is remembered. They span a little more than one period.
+/// The number of time steps, each an eighth of a limit's period, for which the peak of its use by others is remembered.
+/// They span a little more than one period.
 const PEAKS: usize = STEPS_PER_PERIOD as usize + 1;
 
-/// The size of a limit and its outside use, as the medians of what the reporters have read.
+/// The size of a provider's limit, and the units of it that callers outside this target use. Each is the median over
+/// the workers' latest responses.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Vote {
     pub(super) limit: u64,
     pub(super) outside: u64,
-    /// True if only one reporter has a reading of the limit.
+    /// True if the latest response of only one worker describes the limit, so that no second one confirms it.
     pub(super) is_alone: bool,
 }
 
-/// What is currently believed about one limit from the responses: its size and its outside use.
+/// What is currently believed about one provider limit from the responses: its size, if any is reported, and the units
+/// of it that callers outside this target use.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Reported {
     pub(super) limit: Option<u64>,
     pub(super) outside: u64,
     kept_until: Time,
     is_alone: bool,
-    /// The highest outside use during each of the last steps of the search, newest first. Only fixed windows use it.
+    /// The highest use of the limit by others in each of the last eighths of its period, newest first. It is kept only
+    /// if the provider counts in fixed windows.
     peaks: [u64; PEAKS],
 }
 
@@ -59,8 +64,10 @@ canonical!(Reported {
 });
 
 impl Reported {
-    /// Adopts the reporters' `vote` on the limit. Without a vote the last size is kept for a while. It is dropped at
-    /// once if only one reporter had named it, and there are `several` reporters now.
+    /// Adopts the limit's size and its outside use (by other callers) from `vote`, the medians of the workers'
+    /// responses. Without a vote that use is 0, and the last size is kept for a while, or dropped at once if only one
+    /// worker had named it and `several` report now. For a fixed window, the outside use is the peak of the last
+    /// period.
     pub(super) fn follow(
         &mut self,
         now: Time,
@@ -83,15 +90,17 @@ impl Reported {
         }
     }
 
-    /// Moves the peaks of outside use back by this many steps of the search, and forgets the oldest.
+    /// Ages the recorded peaks of use by others by this many `steps`, each an eighth of the limit's period, and forgets
+    /// the oldest.
     pub(super) fn age(&mut self, steps: u64) {
         let steps = usize::try_from(steps).unwrap_or(PEAKS).min(PEAKS);
         self.peaks.rotate_right(steps);
         self.peaks.iter_mut().take(steps).for_each(|it| *it = 0);
     }
 
-    /// The units per period that this target may use after outside use and a safety margin are taken off the limit.
-    /// `None` if there is no outside use, or no reported limit.
+    /// The units per period that are left for this target after the use by others and a safety margin (none for a
+    /// bucket), but at least a sixteenth of the limit. `None` if nobody else uses the limit, or its size is not
+    /// reported.
     pub(super) fn room(&self, window: ProviderWindow) -> Option<u64> {
         let limit = self.limit.filter(|_| self.outside > 0)?;
         let left = limit.saturating_sub(self.outside);
@@ -107,9 +116,9 @@ impl Reported {
     }
 }
 
-/// Estimates the units that others had used when the call with this reading reached the provider: the provider's count
-/// less our own use. Our use is taken as of the call's own `start`, so neither the order nor the delay of responses
-/// matters. The result is 0 if it is within the noise.
+/// Estimates the units of a limit that callers outside this target had used when a call reached the provider: the count
+/// in the call's `reading`, less our own `history` up to its `start`. For a bucket, a fixed allowance stands for our
+/// use. The result is 0 if it is within the noise, or if the reading does not say what remains.
 pub(super) fn outside_use(
     reading: &Reading,
     (per, window): (Micros, ProviderWindow),

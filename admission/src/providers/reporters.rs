@@ -9,45 +9,49 @@ use crate::limits::{REPORTER_MEMORY, REPORTER_RESPONSES, REPORTERS_MAX};
 use crate::types::time::Time;
 use crate::{HoldCause, Micros};
 
-/// What the rules keep of one provider response that a worker has passed on.
+/// What is kept of one provider response that a worker (the reporter) has passed on: the limits that it describes, the
+/// pause that it asks for, and the limit on which its 429 is blamed.
 #[derive(Clone, Debug)]
 pub(super) struct Report {
     pub(super) reporter: u64,
     /// The start time of the call that got the response.
     pub(super) start: Time,
     pub(super) received_at: Time,
-    /// False if the worker passed on only the call's outcome and no headers. Its lack of readings then does not count
-    /// against the readings of others.
+    /// False if the worker passed on only the call's outcome and no headers. That it names no limits then does not
+    /// count against the limits that other workers name.
     pub(super) has_headers: bool,
     pub(super) readings: Vec<Seen>,
-    /// The hold that the response asks for, as its end and its cause.
+    /// The pause of all calls that the response asks for, as its end and its cause; `None` if it asks for none.
     pub(super) hold: Option<(Time, HoldCause)>,
-    /// For a 429 that no reading explains, the id of the limit that it is blamed on.
+    /// For a 429 that the response's rate-limit headers do not explain, the id of the provider account's limit that it
+    /// is blamed on. Otherwise `None`, also for a trial call during a hold.
     pub(super) blamed: Option<u64>,
 }
 
-/// One reading of a response, matched with a limit: the size that the provider reports, and the outside use that
-/// follows from it.
+/// What one response says of one limit of a provider account: the limit's id, the size that the provider reports, and
+/// the estimated units of it that callers outside this target use.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Seen {
-    /// The id of the account's limit that the reading is about.
+    /// The id of the provider account's limit that this part of a response describes.
     pub(super) id: u64,
     pub(super) limit: u64,
     pub(super) outside: u64,
 }
 
-/// The newest reports of a provider account, which vote on its limits and holds.
+/// The newest provider response of each of a few workers (the reporters) for one model. Limits and pauses are taken
+/// from what they agree on, so that one broken worker cannot mislead all.
 #[derive(Debug, Default)]
 pub(super) struct Reporters {
-    /// The newest report of each of at most [`REPORTERS_MAX`] reporters. Each comes with the value that `responses` had
-    /// at the reporter's last response, which tells when it has fallen silent.
+    /// The newest response of each of at most [`REPORTERS_MAX`] workers. The number with it is the account's total of
+    /// responses when that worker last reported, which shows how many have come from others since.
     newest: Vec<(u64, Report)>,
     /// The number of responses that the account has ever got.
     responses: u64,
     dissent: Option<Dissent>,
 }
 
-/// A reporter whose responses disagree with what is believed, and the times of its first and its last such response.
+/// A worker whose responses disagree with the accepted limits or hold of a provider account, and the times of its first
+/// and its last such response.
 #[derive(Clone, Copy, Debug)]
 struct Dissent {
     reporter: u64,
@@ -92,17 +96,19 @@ impl Reporters {
         self.newest.iter().map(|(_, report)| report)
     }
 
-    /// The number of reporters that must make a claim to confirm it: two, or one if there is no second reporter.
+    /// The number of workers whose responses must agree before a hold or a 429 is acted on: two, or one if fewer than
+    /// two have lately reported.
     fn quorum(&self) -> usize {
         self.len().clamp(1, 2)
     }
 
-    /// The number of reporters whose newest report had response headers, and so could have had readings.
+    /// The number of workers whose newest kept response came with headers, and so could have described limits.
     pub(super) fn with_headers(&self) -> usize {
         self.reports().filter(|it| it.has_headers).count()
     }
 
-    /// Each reporter's newest reading of the limit with this id, with the time at which it was received.
+    /// What each worker's newest response says of the limit with this id, with the time at which it was received.
+    /// Responses that do not describe that limit are left out.
     pub(super) fn readings(&self, id: u64) -> impl Iterator<Item = (Time, &Seen)> {
         self.reports().filter_map(move |report| {
             let seen = report.readings.iter().find(|seen| seen.id == id)?;
@@ -110,8 +116,9 @@ impl Reporters {
         })
     }
 
-    /// The median size and outside use that the reporters have read for the limit with this id; `None` if too few have
-    /// a reading. Outside use that was read more than a period (`per`) ago counts as 0.
+    /// The medians, over the workers' newest responses, of the size of the limit with this id and of its outside use
+    /// (by callers outside this target). Such use counts as 0 if it was read a period (`per`) ago or more. `None` if no
+    /// response describes the limit, or only one although several have headers.
     ///
     /// Of two middle values the more generous one counts, because a 429 soon corrects a cap that is too high, and
     /// nothing corrects one that is too low.
@@ -136,21 +143,23 @@ impl Reporters {
         (count >= self.with_headers().min(2)).then_some(vote)
     }
 
-    /// The longest hold that enough reporters ask for to confirm it, as its end and its cause.
+    /// The end and the cause of the pause that the workers' newest responses confirm: the second longest that they ask
+    /// for, or that of the only worker. `None` if too few ask for one.
     pub(super) fn hold(&self) -> Option<(Time, HoldCause)> {
         let mut holds: Vec<_> = self.reports().filter_map(|it| it.hold).collect();
         holds.sort_by_key(|(until, _)| *until);
         holds.into_iter().nth_back(self.quorum().saturating_sub(1))
     }
 
-    /// True if enough reporters blame a 429 on the limit with this id. Only calls for whose start `tested` is true
-    /// count, so that 429s from before the last cut are ignored.
+    /// True if the newest responses of two workers, or of the only one, blame a 429 on the limit with this id. Only
+    /// calls for whose start `tested` is true count, so that 429s from before the cap was last lowered are ignored.
     pub(super) fn confirm_blame(&self, id: u64, tested: impl Fn(Time) -> bool) -> bool {
         let blames = |it: &&Report| it.blamed == Some(id) && tested(it.start);
         self.reports().filter(blames).count() >= self.quorum()
     }
 
-    /// For how long one reporter has kept disagreeing with what the others confirm; 0 if none does.
+    /// For how long one worker's responses have kept disagreeing with the accepted limits or hold, from its first such
+    /// response to its last. It is 0 if none does, or if the last is [`REPORTER_MEMORY`] old.
     pub(super) fn outvoted_for(&self, now: Time) -> Micros {
         let current = self.dissent.filter(|it| !it.is_over(now));
         current.map_or(0, |it| it.last.since(it.since))
@@ -159,8 +168,9 @@ impl Reporters {
 
 /// Methods that change the reports.
 impl Reporters {
-    /// Stores a report in place of its reporter's previous one, or of the oldest one if the list is full. It is dropped
-    /// if the report that it would replace is about a later call.
+    /// Stores a response in place of the same worker's previous one. A new worker's is added, or replaces the one with
+    /// the oldest call if [`REPORTERS_MAX`] are stored. It is dropped if the one that it would replace is about a later
+    /// call.
     pub(super) fn add(&mut self, now: Time, report: Report) {
         self.responses = self.responses.saturating_add(1);
         self.expire(now);
@@ -184,7 +194,8 @@ impl Reporters {
         }
     }
 
-    /// Drops the reports of workers that have fallen silent, so that they do not outvote those that are left.
+    /// Drops a worker's stored response once it is [`REPORTER_MEMORY`] old, or once more than [`REPORTER_RESPONSES`]
+    /// responses have come from others since. So workers that have fallen silent do not outvote those that are left.
     pub(super) fn expire(&mut self, now: Time) {
         self.newest.retain(|(number, report)| {
             self.responses.saturating_sub(*number) <= REPORTER_RESPONSES
@@ -192,14 +203,14 @@ impl Reporters {
         });
     }
 
-    /// Removes the requests for a hold from all reports, so that they cannot confirm a new hold after this one has
-    /// ended.
+    /// Clears the request for a hold (a pause of all calls) in every stored response, so that these cannot confirm a
+    /// new hold after the present one has ended.
     pub(super) fn forget_holds(&mut self) {
         self.newest.iter_mut().for_each(|(_, it)| it.hold = None);
     }
 
-    /// Records whether a reporter's latest response `agrees` with what is believed. Only one disagreeing reporter is
-    /// tracked at a time: the first, until it agrees again or falls silent.
+    /// Records whether a worker's latest response `agrees` with the accepted limits and hold, so that operators can see
+    /// a worker that is outvoted. Only one is tracked at a time: the first, until it agrees again or falls silent.
     pub(super) fn note_agreement(&mut self, now: Time, reporter: u64, agrees: bool) {
         self.dissent = match self.dissent.filter(|it| !it.is_over(now)) {
             Some(other) if other.reporter != reporter => Some(other),

@@ -14,15 +14,16 @@ use crate::types::units::at;
 use crate::{DimensionName, HoldCause, LabelValue, Micros, Reading, Response, Verdict};
 use std::collections::BTreeSet;
 
-/// A reading explains a 429 if the limit had less left than the call's cost plus the limit divided by this number. The
-/// slack is needed because the provider estimates the cost differently than we do.
+/// A response's rate-limit headers explain its 429 if a limit had less left than the call's cost plus the limit divided
+/// by this number. The slack is needed because the provider estimates the cost differently than we do.
 const NEARLY_SPENT_PART: u64 = 64;
 
-/// How long after a successful probe a model is spared the holds for billing errors of the provider's other models. It
-/// may be a free model.
+/// For how long a model is not paused by billing errors of the provider's other models, after a call to it has
+/// succeeded during such a pause. It may be a free model.
 const PAID_MEMORY: Micros = 3_600_000_000;
 
-/// A call that was charged to a provider account, with what is needed to settle that charge.
+/// A call that was charged to a provider account, with what is needed to correct that charge when it ends: where and
+/// what it was charged, its start, and how late it was sent.
 #[derive(Clone, Copy)]
 pub(crate) struct Sent<'a> {
     pub(crate) debit: Debit,
@@ -30,14 +31,16 @@ pub(crate) struct Sent<'a> {
     pub(crate) charge: &'a Charge,
     /// How long after its start the call was sent, if the caller has said so.
     pub(crate) late: Option<Micros>,
-    /// The number of calls that this call's response represents: 1, unless it is the sample of a prepaid grant.
+    /// The number of calls that this call's response represents. It is 1, except for a prepaid grant (one grant for
+    /// many calls), whose caller passes on one response as a sample of several.
     pub(crate) stands_for: u32,
 }
 
 impl Sent<'_> {
-    /// The time at which our own use is taken, to compare it with the readings of this call's response. That is the
-    /// call's start, but for a prepaid grant the end of its window. A grant's sample is among its last calls, and by
-    /// then later grants have begun, whose use must not be mistaken for outside use.
+    /// The time up to which our own use is summed, to compare it with the provider's count in this call's response.
+    /// That is the call's start, but for a prepaid grant (one for many calls) the end of its window. Its response is
+    /// from one of its last calls, and by then later grants have begun, whose use must not be mistaken for that of
+    /// others.
     fn read_at(&self) -> Time {
         let within = self.start.within.filter(|_| self.charge.calls > 0);
         self.start.at.after(within.unwrap_or(0))
@@ -96,8 +99,8 @@ impl Providers {
         changed
     }
 
-    /// True if a billing error of this provider is confirmed: two reporters name one, on any of its models, or the only
-    /// reporter does.
+    /// True if a billing error of this provider is confirmed: the newest responses of two workers show one, on any of
+    /// its models, or that of the only worker does. It is also true if no response is stored.
     fn is_unpaid(&self, provider: &Option<LabelValue>) -> bool {
         let accounts = self
             .accounts
@@ -122,8 +125,8 @@ impl ProviderAccountState {
         limits.filter(move |limit| limit.id < debit.limits_end)
     }
 
-    /// Tells the limits that counted a call how late after its start it was really sent. They then stop allowing for
-    /// the rest of its reply window.
+    /// Tells the limits that counted a call how late after its start it was really sent. They then stop counting it for
+    /// the extra time by which it might have been later still.
     pub(crate) fn confirm(&mut self, now: Time, sent: Sent<'_>) {
         for limit in self.debited(sent.debit) {
             let meters = &mut limit.meter.meters;
@@ -148,7 +151,7 @@ impl ProviderAccountState {
     }
 
     /// Replaces a call's charge in each limit by what the provider has counted according to its response. Without a
-    /// response, the whole charge is refunded.
+    /// response, the whole charge is refunded. A call that the provider refused is not recorded as served.
     fn settle(&mut self, now: Time, sent: Sent<'_>, response: Option<&Response>) {
         let Sent { start, charge, .. } = sent;
         for limit in self.debited(sent.debit) {
@@ -168,9 +171,9 @@ impl ProviderAccountState {
 }
 
 impl Followed {
-    /// The units that this limit finally counts for a call that was `charged` these units and got this response. That
-    /// is normally the use that the response names. It is at least the charge if the response is partial, or if the
-    /// provider counts reservations and its readings do not show less.
+    /// The units that this limit finally counts for a call that was `charged` these units and got this response: the
+    /// use that the response names, or else the charge. It is at least the charge if the response is partial. So it is
+    /// for a success if the provider counts reservations, unless its headers show a lower total use.
     fn counted(&self, response: &Response, charged: u64) -> u64 {
         let counted = response.counted.get(&self.known.dimension);
         if response.is_partial {
@@ -184,8 +187,9 @@ impl Followed {
         }
     }
 
-    /// The total use of this limit's dimension that a response's readings show, including the call's own; `u64::MAX` if
-    /// they show none. It is an upper bound on what the provider has reserved for the call.
+    /// The provider's total count in this limit's dimension, the call's own part included, as a response's rate-limit
+    /// headers show it: the lowest if there are several, and `u64::MAX` if none. It bounds what the provider has
+    /// reserved for the call.
     fn shown_use(&self, response: &Response) -> u64 {
         let readings = response.readings.iter();
         let own = readings.filter(|reading| reading.dimension == self.known.dimension);
@@ -199,8 +203,8 @@ impl Followed {
         used.min().unwrap_or(u64::MAX)
     }
 
-    /// True if a reading shows that this limit had no room for a call of this `cost` that started at `start`, which
-    /// explains a 429.
+    /// True if a response's `reading` of this limit shows less left than the call's `cost` plus a small slack, which
+    /// explains a 429. If it does not say what is left, our own use in the period before `start` is taken off its size.
     fn is_spent(&self, reading: &Reading, start: Time, cost: u64) -> bool {
         let per = self.known.per;
         let ours = || self.history.between(per, start.before(per), start);
@@ -308,8 +312,8 @@ impl ProviderAccountState {
         }
     }
 
-    /// The id of the limit that a 429 is blamed on: the one with the shortest period in the dimension that the response
-    /// names, or else in requests.
+    /// The id of the account's limit that a 429 is blamed on: the one with the shortest period in the dimension that
+    /// the response names, or else in requests. `None` if there is no such limit.
     fn blamed(&self, response: &Response) -> Option<u64> {
         let shortest = |dimension: &str| {
             let limits = self.limits.iter();
@@ -322,8 +326,8 @@ impl ProviderAccountState {
             .or_else(|| shortest(DimensionName::REQUESTS))
     }
 
-    /// Removes the cautious cap on total tokens once the provider has reported separate limits on input and output
-    /// tokens. The cap stays if the policy names it, the provider reports it, or a 429 has cut it.
+    /// Removes the low default cap on total tokens per minute once the provider has reported separate limits on input
+    /// and output tokens. The cap stays if the policy names it, the provider reports it, or a 429 has lowered it.
     fn open_total(&mut self, now: Time, setup: &Setup) {
         let is_in = |limit: &Followed, name| limit.known.dimension.as_str() == name;
         let is_reported = |name| {
@@ -347,8 +351,8 @@ impl ProviderAccountState {
         }
     }
 
-    /// True if a report agrees with what the account believes: it asks for a hold only if there is one, and each of its
-    /// readings has the size that is believed.
+    /// True if a worker's response agrees with the account's state: it asks for a hold (a pause) only if one is in
+    /// force, and gives each limit the size that the account has accepted.
     fn agrees_with(&self, now: Time, report: &Report) -> bool {
         let is_believed = |seen: &Seen| {
             let mut limits = self.limits.iter();
@@ -359,8 +363,9 @@ impl ProviderAccountState {
     }
 }
 
-/// The hold that a response asks for, as its end and its cause, at most `hold_max` long. An overloaded response asks
-/// for none: a wait that comes with it applies only to its own caller.
+/// The pause of all calls that a response asks for, as its end and its cause. It lasts the wait that the response
+/// names, at most `hold_max`; a spent quota or a billing error without a wait gets `hold_max`. `None` for a 429 without
+/// a wait, for any other verdict (an overload's wait is only for its caller), or if `hold_max` is 0.
 fn hold_for(now: Time, response: &Response, hold_max: Micros) -> Option<(Time, HoldCause)> {
     let named = Some(response.wait).filter(|wait| *wait > 0);
     let (wait, cause) = match response.verdict {

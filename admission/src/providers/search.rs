@@ -10,22 +10,26 @@ use crate::encoding::codec::canonical;
 use crate::limits::UNITS_MAX;
 use crate::types::time::Time;
 
-/// How many times in one period the search may raise the cap.
+/// How many steps the search for a limit's cap takes in one period of that limit. Each step may raise the cap.
 pub(super) const STEPS_PER_PERIOD: u64 = 8;
-/// The unit of a step's size: a step of size n raises the cap by `n / STEP_PARTS` of itself.
+/// The denominator of the steps by which a cap is raised by trial: a step of size n raises it by `n / STEP_PARTS` of
+/// itself.
 const STEP_PARTS: u64 = 256;
-/// The size of the largest step, which raises the cap by half. Slow start uses it.
+/// The largest step by which a cap is raised by trial, in parts of [`STEP_PARTS`]: it adds half of the cap. A search
+/// begins with this size (slow start).
 const STEP_MAX: u64 = STEP_PARTS / 2;
-/// A cut sets the cap to what was served, less that amount divided by this number. A smaller cut would draw the next
-/// 429 sooner, and a larger one would leave more of the limit unused.
+/// After a 429, a cap is cut to what the provider served in the last period, less that amount divided by this number. A
+/// smaller cut would draw the next 429 sooner, and a larger one would leave more of the limit unused.
 const CUT_PART: u64 = 16;
 
-/// The state of the search for one limit's cap.
+/// The search by trial for the cap of one provider limit, which rises until a 429 cuts it: the cap so far, the size of
+/// its last step up, and when it was last lowered.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Search {
     /// The cap that the search has reached, in units per period. It is [`UNITS_MAX`] while the limit has no cap.
     pub(super) found: u64,
-    /// The size of the last step: it raised the cap by `step / STEP_PARTS` of itself. A cut sets it to 0.
+    /// The size of the last step up, which raises the cap by `step / STEP_PARTS` of itself. It begins at [`STEP_MAX`],
+    /// is 0 after a cut for a 429, and then grows by 1 with each step.
     step: u64,
     cut_at: Option<Time>,
 }
@@ -37,7 +41,7 @@ canonical!(Search {
 });
 
 impl Search {
-    /// Begins a search in slow start, at the cap `found`.
+    /// Begins the search by trial for a limit's cap at the cap `found`, with the largest steps up (slow start).
     pub(super) fn from(found: u64) -> Search {
         Search {
             found,
@@ -46,8 +50,8 @@ impl Search {
         }
     }
 
-    /// True while the cap rises in the largest steps: before the first cut, and again once the steps have grown back to
-    /// that size.
+    /// True while the cap rises in the largest steps: before a 429 first cuts it, and again once the steps have grown
+    /// back to that size.
     pub(super) fn is_in_slow_start(&self) -> bool {
         self.step >= STEP_MAX
     }
@@ -60,13 +64,14 @@ impl Search {
         self.cut_at.is_some_and(|cut_at| cut_at >= time)
     }
 
-    /// True if a call that started at `start` has tested the present cap, because it started after the last cut. The
-    /// 429 of an earlier call says nothing about the present cap.
+    /// True if a call that started at `start` has tested the present cap: it started after the cap was last lowered, or
+    /// that has never happened. The 429 of an earlier call says nothing about the present cap.
     pub(super) fn has_tested(&self, start: Time) -> bool {
         self.cut_at.is_none_or(|cut_at| start > cut_at)
     }
 
-    /// Cuts the cap to a little below what the provider has `served` in the last period.
+    /// After a 429, cuts the cap to a little below what the provider has `served` in the last period, and restarts its
+    /// rise with the smallest steps. It never raises the cap.
     ///
     /// If there were hardly any calls, what was served says little. So the cap does not fall below half its value or
     /// below the `cautious` cap, whichever is lower.
@@ -80,8 +85,9 @@ impl Search {
         };
     }
 
-    /// Halves the cap but stays in slow start, after a 429 that is probably not about this limit. If the cap was
-    /// already lowered at or after `since`, the 429 is no accident: then it changes nothing and returns false.
+    /// Halves the cap after a 429 that is probably not about this limit, lets it go on rising as fast as before, and
+    /// returns true. If the cap was already lowered at or after `since`, the 429 is no accident: then it changes
+    /// nothing and returns false.
     pub(super) fn stumble(&mut self, now: Time, since: Time) -> bool {
         let is_first = !self.was_cut_since(since);
         if is_first {
@@ -90,8 +96,9 @@ impl Search {
         is_first
     }
 
-    /// Advances the search by this many `steps`, each a little larger than the last. The cap rises only if it `binds`,
-    /// which means that calls wait for it. Otherwise no call would test the higher cap.
+    /// Raises the cap in this many `steps`, each a little larger than the last, but in at most [`STEPS_PER_PERIOD`] at
+    /// once. The cap rises only if it `binds`, which means that calls wait for it and would test a higher one.
+    /// Otherwise only the size of the next step grows.
     pub(super) fn step(&mut self, steps: u64, binds: bool) {
         // Rise by at most one period's steps at once. Waiting callers come back within a period, and the cap must not
         // run ahead of the calls that test it.

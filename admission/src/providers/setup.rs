@@ -21,33 +21,36 @@ pub(super) struct Name {
 
 canonical!(Name { provider, model });
 
-/// The settings of a policy that concern its provider.
+/// The settings of a policy that its provider accounts need: the provider, the limits that it describes, which models
+/// share limits, and the bounds for holds and slow responses.
 #[derive(Debug)]
 pub(super) struct Setup {
     secret: u128,
     /// The provider that the policy names. `None` if the policy says `any`, so that each call names its provider in a
     /// label.
     provider: Option<LabelValue>,
-    /// Maps each model that a limit lists in its `only` to the first model of the group that shares its limits. That
-    /// model names the group's account.
+    /// For models that share limits, because a limit of the policy lists them in its `only`: maps each to the first
+    /// model of its group. That model names the group's provider account.
     families: BTreeMap<LabelValue, LabelValue>,
     /// The provider's limits that the policy describes. If two have the same dimension and period, the settings of the
     /// earlier one apply, with the lower cap.
     known: Vec<ProviderLimit>,
-    /// The bursts of the policy's limits, by name. A limit is missing if it has the default burst of a sliding limit.
+    /// The burst of each of the policy's limits, by name, as the time whose worth of units may start at once. A limit
+    /// is missing if it has the default burst of a sliding limit.
     bursts: BTreeMap<LimitName, Micros>,
-    /// The percentage of each reported limit that this target may use.
+    /// The percentage of each limit that the provider reports which this target may use.
     pub(super) share: u64,
     pub(super) slow_after: Option<Micros>,
     pub(super) hold_max: Micros,
-    /// A policy without limits that has only the reply window and the send spread, from which the meters get their
-    /// margins.
+    /// A policy without limits that has only the reply window and the send spread (how late a call may be sent, and how
+    /// its travel time varies). From these follows for how long beyond its period a limit counts a call.
     pub(super) margins: Policy,
     pub(super) dimensions: Dimensions,
 }
 
 impl Setup {
-    /// Extracts the provider's settings from a policy. `None` if the policy has no provider.
+    /// Extracts the provider's settings from a policy; `None` if it has no provider. `secret` keys the digests that
+    /// identify accounts, and `reply_window` is how late after its start a call may be sent by default.
     pub(super) fn of(
         secret: u128,
         policy: &Policy,
@@ -102,8 +105,8 @@ impl Setup {
         })
     }
 
-    /// Maps a provider and a model to the name of their account under this policy. The policy's provider replaces the
-    /// given one, and a model that shares its limits is replaced by the first of its group.
+    /// Maps a provider and a model to the name of their account under this policy. If the policy names a provider, that
+    /// replaces the given one. A model that shares its limits is replaced by the first of its group.
     pub(super) fn rename(&self, Name { provider, model }: Name) -> Name {
         let family = model.as_ref().and_then(|model| self.families.get(model));
         Name {
@@ -118,12 +121,14 @@ impl Setup {
         keyed(self.secret, b'p', parts)
     }
 
-    /// The burst of the policy's limit with this name; `None` if it has the default.
+    /// The burst of the policy's limit with this name, as the time whose worth of units may start at once. `None` if it
+    /// has the default, or the policy has no such limit.
     pub(super) fn burst_of(&self, name: &LimitName) -> Option<Micros> {
         self.bursts.get(name).copied()
     }
 
-    /// All models whose calls the account with this name counts.
+    /// All models whose calls the provider account with this name counts: its own, then those that share its limits. It
+    /// is empty for the account of calls that name no model.
     pub(super) fn models_of(&self, name: &Name) -> Vec<LabelValue> {
         let family = self.families.iter();
         let family = family.filter(|(_, first)| name.model.as_ref() == Some(*first));
@@ -131,8 +136,9 @@ impl Setup {
         name.model.iter().chain(others).cloned().collect()
     }
 
-    /// The limits that the policy describes for the account with this name: one for each dimension and period. If
-    /// several apply, it gets the lowest of their caps.
+    /// The policy's limits that apply to the model of the account with this name: one for each dimension and period,
+    /// and at most [`PROVIDER_KNOWN_LIMITS_MAX`]. Several with the same dimension and period become one with the lowest
+    /// cap.
     pub(super) fn known_of(&self, name: &Name) -> Vec<ProviderLimit> {
         let holds = |limit: &&ProviderLimit| {
             let model = name.model.as_ref();
@@ -156,7 +162,8 @@ impl Setup {
     }
 }
 
-/// Collects, by limit name, each burst that the policy sets. A bucket without one gets its period, which is its depth.
+/// Collects the burst of each of the policy's limits by name, as the time whose worth of units may start at once. A
+/// bucket that sets none gets its whole period, and other limits that set none are left out.
 fn bursts(policy: &Policy) -> BTreeMap<LimitName, Micros> {
     let plain = policy.limits.iter().map(|it| {
         let depth = (it.kind == Kind::Bucket).then_some(it.per);

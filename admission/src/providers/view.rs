@@ -11,8 +11,8 @@ use crate::types::units::at;
 use crate::{FollowedLimit, HoldCause, LimitAhead, LimitName, Micros, Policy, ProviderAccount};
 
 impl Providers {
-    /// The operator's view of all provider accounts, sorted by provider and model. `waiting` gives the number of calls
-    /// that wait for an account.
+    /// Describes each provider account for operators, with its limits, use and hold, sorted by provider and model.
+    /// `waiting` gives the number of calls that wait for an account. It is empty if the policy has no provider.
     pub(crate) fn view(
         &self,
         now: Time,
@@ -57,13 +57,14 @@ impl ProviderAccountState {
         }
     }
 
-    /// The time left of the account's hold; 0 if it is not on hold.
+    /// The time until the account's hold ends, which is a pause after a Retry-After, a spent quota or a billing error;
+    /// 0 if it is not on hold.
     pub(crate) fn held_for(&self, now: Time) -> Micros {
         self.hold.left(now)
     }
 
-    /// The name under which a deferral shows an obstacle: the limit's name, or one like `provider:retry-after` for a
-    /// hold. `None` if the limit or the hold is gone.
+    /// The name by which a waiting caller is told what delays it: the limit's name, or one like `provider:retry-after`
+    /// for a hold. `None` if the limit or the hold is gone.
     pub(crate) fn name_of(&self, now: Time, obstacle: Obstacle) -> Option<LimitName> {
         let name = match obstacle {
             Obstacle::Limit(id) => {
@@ -79,8 +80,8 @@ impl ProviderAccountState {
         LimitName::new(name).ok()
     }
 
-    /// Explains a call's wait: for each limit that has a cap, the use, the units ahead, and how long that limit alone
-    /// would delay the call.
+    /// Explains the wait of a call with this charge: for each limit that has a cap, its cap and use, the units of the
+    /// waiting calls `ahead`, and how long that limit alone would delay the call.
     pub(crate) fn explain(
         &self,
         now: Time,

@@ -13,8 +13,8 @@ use weir_proto::v1 as wire;
 
 /// Each of these methods fails with the same errors as the method whose brief form it is.
 impl Admin {
-    /// Reads a target like [`Admin::get_target`], but omits the large tables of its policy, and says how many entries
-    /// were omitted.
+    /// Reads a target like [`Admin::get_target`], but omits the large tables of its policy (entries for single tenants,
+    /// and most prices), and says how many entries were omitted.
     pub(crate) async fn get_brief_target(
         &self,
         caller: &Caller,
@@ -34,8 +34,8 @@ impl Admin {
         found.ok_or_else(|| self.unknown(&caller, &target))
     }
 
-    /// Lists a policy's versions like [`Admin::list_versions`], but omits their large tables, and says how many entries
-    /// were omitted.
+    /// Lists a policy's versions like [`Admin::list_versions`], but omits their large tables (entries for single
+    /// tenants, and most prices), and says for each how many entries were omitted.
     pub(crate) async fn list_brief_versions(
         &self,
         caller: &Caller,
@@ -55,8 +55,9 @@ impl Admin {
     }
 }
 
-/// Removes the large tables from a policy in place, and returns how many entries were removed. It is for answers from a
-/// leader of an older release, which sends policies in full.
+/// Removes the large tables (entries for single tenants, and most prices) from a policy in place, and returns how many
+/// entries were removed; none for `None`. It is for answers from a leader of an older release, which sends policies in
+/// full.
 pub(crate) fn abridge(policy: &mut Option<wire::Policy>) -> wire::Omitted {
     let Some(policy) = policy else {
         return wire::Omitted::default();
@@ -87,7 +88,7 @@ fn brief_view(view: TargetView<&Policy>) -> TargetView {
 }
 
 /// Copies a policy without its large tables: the weights of tenants, the members of tiers, the caps for single tenants
-/// or values, and all but the first prices. The copy names no tenant.
+/// or label values, and the prices of all but the first [`BRIEF_PRICED_VALUES_MAX`] values.
 fn brief(policy: &Policy) -> Policy {
     let scoped = policy.scoped_limits.iter().map(|limit| ScopedLimit {
         caps: BTreeMap::new(),
@@ -119,8 +120,8 @@ fn brief(policy: &Policy) -> Policy {
     }
 }
 
-/// Counts the entries that [`brief`] omits from a policy. For a `caller` who is confined to some tenants, it counts
-/// only the entries that this caller would be shown.
+/// Counts, by table, the entries that [`brief`] omits from a policy: tenants' weights, tiers' members, single caps and
+/// prices. For a `caller` who may see only some tenants, it counts only the entries that this caller would be shown.
 fn omitted(policy: &Policy, caller: Option<&Caller>) -> wire::Omitted {
     let confined = caller.filter(|it| !it.sees_all_tenants());
     let count = |tenants: &mut dyn ExactSizeIterator<Item = &str>| match confined {

@@ -18,17 +18,18 @@ use weir_proto::error::{Reason, WireError};
 use weir_proto::v1 as wire;
 use weir_raft::Leadership;
 
-/// The target, and perhaps the tenant, that an operator has changed, so that cached summaries of it are out of date.
+/// Names what an operator has changed: a target with its shard, and perhaps one tenant in it. The cached figures that
+/// consoles read of it are then out of date.
 pub(in crate::admin) struct Change {
     shard: ShardId,
     target: TargetName,
-    /// The tenant, if only its terms or its use have changed. `None` if the whole target has.
+    /// The tenant, if only its tier, caps or use have changed. `None` if the whole target has, as by a new policy.
     tenant: Option<TenantName>,
 }
 
 impl Change {
-    /// The change that an operation makes. `None` for an operation that is not an operator's, or on which no summary
-    /// depends.
+    /// The target, and perhaps the tenant, whose cached figures an operation makes out of date. `None` if the operation
+    /// is not an operator's, or only takes billed spend out of the ledger.
     pub(in crate::admin) fn of(shard: ShardId, operation: &Operation) -> Option<Change> {
         let Operation::Admin(operation) = operation else {
             return None;
@@ -49,15 +50,18 @@ impl Change {
     }
 }
 
-/// The summary of one shard, as a reader gets it.
+/// The cached figures of one shard as a reader gets them: an entry `E` for each listed target, the confirmation that
+/// this node leads the shard, and how old they are.
 pub(super) struct Summary<E> {
     pub(super) lead: Lead,
     pub(super) entries: Entries<E>,
-    /// The time at which the summary was known to be current. None of its figures is older.
+    /// The earlier of when the pass that built these entries began, and when this node was confirmed as the leader.
+    /// None of the figures is older.
     as_of: Instant,
 }
 
-/// Describes for an answer which shards these summaries cover, and the age of the oldest of them.
+/// Describes for an answer which shards its cached figures come from, and the age of the oldest of them. It lists no
+/// shard as missing.
 pub(super) fn coverage<E>(summaries: &[Summary<E>]) -> wire::Coverage {
     let age = summaries.iter().map(|it| it.as_of.elapsed()).max();
     wire::Coverage {
@@ -67,39 +71,44 @@ pub(super) fn coverage<E>(summaries: &[Summary<E>]) -> wire::Coverage {
     }
 }
 
-/// The cached summaries of one kind: the overview's, the tenants' or the budgets'. Clones share the same cache.
+/// A cache of figures about each target, by subject and shard, which all readers share and which is rebuilt only when
+/// it is read. A node has three: for the overview, for single tenants, and for budgets. Clones share the same cache.
 pub(super) struct SummaryCache<S: Subject> {
-    /// A lock that lets only one pass of this cache run at a time. Passes that ran side by side would each take a slice
-    /// between two admissions, and so delay them longer.
+    /// A lock that lets only one pass over a shard run at a time for this cache. Passes that ran side by side would
+    /// each take a slice of time between two admissions, and so delay them longer.
     turn: Arc<tokio::sync::Mutex<()>>,
     contents: Arc<Mutex<Contents<S>>>,
 }
 
 struct Contents<S: Subject> {
     slots: BTreeMap<S, Slot<S::Entry>>,
-    /// Limits the rate of new subjects. The first summary of each adds a multiple of its work to this time, and new
-    /// subjects are refused while it lies too far in the future.
+    /// The time by which the passes over shards for newly cached subjects, such as tenants, are paid off. Each first
+    /// pass adds a multiple of its work, and new subjects are refused while this lies more than
+    /// [`FIRST_SUMMARY_DEBT_MAX`] ahead.
     paid_at: Option<Instant>,
     /// True while the [`sweep`] task runs, which drops the summaries that nobody reads.
     is_swept: bool,
 }
 
-/// The cached summaries of one subject, such as one tenant, with their pending changes, by shard.
+/// What is cached for one subject, such as one tenant: when it was last read, and for each shard its entries and the
+/// operators' changes that they still lack.
 struct Slot<E> {
     read_at: Instant,
     made: BTreeMap<ShardId, Made<E>>,
     changes: BTreeMap<ShardId, Changes>,
 }
 
-/// The latest summary that was built of one shard.
+/// The cached entries of one shard's targets, with the leadership under which they were built, and the time and the
+/// cost of the last pass over all of them.
 struct Made<E> {
     entries: Entries<E>,
     leadership: Leadership,
-    /// When the last pass over all targets of the shard began. Later amendments do not move it.
+    /// When the last pass over all targets of the shard began. Later updates of single targets do not move it.
     began: Instant,
-    /// The work that this pass took, in estimated nanoseconds.
+    /// The work that the last pass over all targets of the shard took, in estimated nanoseconds.
     work: u64,
-    /// True if the pass had no recent summary to compare counters with, so that its entries have no rates yet.
+    /// True if no earlier pass over the shard lay within [`RATE_SPAN_MAX`] before this one. There were then no counters
+    /// to compare with, so the entries have no rates yet.
     is_first: bool,
 }
 
@@ -125,8 +134,9 @@ impl<S: Subject> Default for SummaryCache<S> {
 }
 
 impl<S: Subject> SummaryCache<S> {
-    /// Returns a subject's summary of each shard in `leads`, after rebuilding those that are due. A shard is left out
-    /// if this node has lost its leadership meanwhile. If recent summaries exist, it waits only briefly for new ones.
+    /// Returns the cached entries about a subject, such as one tenant, for each shard in `leads`, after rebuilding
+    /// those that are due. A shard is left out if this node has lost its leadership meanwhile. If all shards have
+    /// recent entries, it waits at most [`SUMMARY_REFRESH_WAIT`] for new ones, and then returns the old.
     ///
     /// # Errors
     /// `OVERLOADED` if the subject is not cached, and too many other new subjects were read lately.
@@ -157,7 +167,9 @@ impl<S: Subject> SummaryCache<S> {
         Ok(leads.filter_map(summary).collect())
     }
 
-    /// Queues an operator's change for every cached summary that it affects. The next read applies it.
+    /// Queues an operator's change of a target or a tenant for all cached entries that it affects, so that the next
+    /// read updates them. Beyond [`SUMMARY_CHANGES_MAX`] of either in a shard, a change is left to the next pass over
+    /// the whole shard.
     pub(super) fn note(&self, change: &Change) {
         for (subject, slot) in &mut lock(&self.contents).slots {
             let Changes { targets, tenants } = slot.changes.entry(change.shard).or_default();
@@ -173,8 +185,9 @@ impl<S: Subject> SummaryCache<S> {
         }
     }
 
-    /// Rebuilds or amends those of a subject's summaries that are due. The work runs in its own task, so it is finished
-    /// for the next reader even if this one stops waiting.
+    /// Updates a subject's cached entries for each shard in `leads`: by a pass over all its targets if that is due, or
+    /// else for operators' changes. The work runs in its own task, so it is finished for the next reader even if this
+    /// one stops waiting. It fails with `OVERLOADED` if the subject is new, and too many were lately.
     async fn refresh(&self, shards: &Shards, subject: &S, leads: &[Lead]) -> Result<(), WireError> {
         let turn = self.turn.clone().lock_owned().await;
         let (is_new, jobs) = {
@@ -214,16 +227,17 @@ impl<S: Subject> Contents<S> {
         made.filter(|it| it.leadership == lead.leadership)
     }
 
-    /// The pause between two rebuilds of a summary. It grows with the total work of all summaries in this cache, which
-    /// bounds the share of processor time that they take.
+    /// The time from one full pass over a shard until the next is due: a multiple of the work of all passes in this
+    /// cache, but at least [`SUMMARY_PAUSE_MIN`]. That bounds the share of processor time that they take.
     fn pause(&self) -> Duration {
         let made = self.slots.values().flat_map(|slot| slot.made.values());
         let work: u64 = made.map(|it| it.work).sum();
         Duration::from_nanos(work.saturating_mul(S::PAUSE_FACTOR)).max(SUMMARY_PAUSE_MIN)
     }
 
-    /// Records that a subject is being read. Returns true if each shard in `leads` has a summary that is recent enough
-    /// to be returned while a new one is still being built.
+    /// Records that a subject is being read. Returns true if each shard in `leads` has cached entries from its present
+    /// leadership that are recent enough to be returned while new ones are built: younger than twice the pause between
+    /// passes, plus [`SUMMARY_GRACE`].
     fn are_recent(&mut self, subject: &S, leads: &[Lead]) -> bool {
         if let Some(slot) = self.slots.get_mut(subject) {
             slot.read_at = Instant::now();
@@ -233,8 +247,9 @@ impl<S: Subject> Contents<S> {
         made.all(|made| made.is_some_and(|it| it.began.elapsed() < age_max))
     }
 
-    /// Makes sure that a subject has a slot in the cache, and evicts the least recently read one if the cache is full.
-    /// Returns true if the subject is new, and `OVERLOADED` if too many new subjects were read lately.
+    /// Makes sure that a subject, such as one tenant, has a slot in the cache, and evicts the least recently read one
+    /// if the cache is full. Returns true if the subject is new, and `OVERLOADED` if too many new ones were read
+    /// lately.
     fn open(&mut self, subject: &S) -> Result<bool, WireError> {
         if self.slots.contains_key(subject) {
             return Ok(false);
@@ -262,7 +277,8 @@ impl<S: Subject> Contents<S> {
         Ok(true)
     }
 
-    /// Charges the `work` of a new subject's first summary to the rate limit on new subjects.
+    /// Charges the first pass over a shard for a newly cached subject, such as a tenant, to the rate limit on new
+    /// subjects. Its `work`, in estimated nanoseconds, takes [`FIRST_SUMMARY_FACTOR`] times as long to pay off.
     fn owe(&mut self, work: u64) {
         let from = self.paid_at.into_iter().fold(Instant::now(), Instant::max);
         self.paid_at = Some(from + Duration::from_nanos(work.saturating_mul(FIRST_SUMMARY_FACTOR)));
@@ -293,8 +309,9 @@ impl<S: Subject> Contents<S> {
         jobs.flatten().collect()
     }
 
-    /// Stores the new entries of a shard's summary. If they come from a pass over all targets, `whole` has the time at
-    /// which that began and its work. For an amendment it is `None`.
+    /// Stores a subject's new entries for one shard, unless the subject has been dropped from the cache. If they come
+    /// from a pass over all targets, `whole` has the time at which that began and its work in estimated nanoseconds. It
+    /// is `None` if only changed targets were updated.
     fn put(
         &mut self,
         subject: &S,
@@ -321,8 +338,8 @@ impl<S: Subject> Contents<S> {
     }
 }
 
-/// A background task that periodically drops the summaries that nobody has read lately. It ends when the cache is empty
-/// or gone.
+/// A background task that periodically drops from the cache the subjects that nobody has read for [`SUMMARY_MEMORY`],
+/// and the shards that have long not been rebuilt. It ends when the cache is empty or gone.
 async fn sweep<S: Subject>(contents: Weak<Mutex<Contents<S>>>) {
     loop {
         sleep(SUMMARY_MEMORY).await;

@@ -18,8 +18,8 @@ pub(super) struct Shared<'a> {
     models: &'a [LabelValue],
 }
 
-/// Lists a target's enforced limits that tenants share: those of the whole target, then the scoped ones without `each`,
-/// then the provider's.
+/// Lists the use and cap of a target's enforced limits that all tenants share: those on all its calls, then the scoped
+/// ones with a single account (no `each`), then those that follow the provider.
 pub(super) fn shared<'a>(view: &'a TargetView<&Policy>) -> impl Iterator<Item = Shared<'a>> {
     let plain = view.policy.limits.iter().zip(&view.limits);
     let plain = plain.map(|(limit, it)| Shared {
@@ -90,16 +90,17 @@ pub(super) fn used_ppm(used: u64, cap: u64) -> u64 {
     }
 }
 
-/// The time left of the longest hold on the target, on one of its scoped limits, or on one of its provider accounts.
+/// The time left of the longest hold (a pause that the provider caused) on the target, on one of its scoped limits, or
+/// on one of its provider accounts; 0 if there is none.
 pub(super) fn held_for(view: &TargetView<&Policy>) -> Micros {
     let scoped = view.accounts.limits.iter().map(|it| it.held_for);
     let followed = view.provider_accounts.iter().map(|it| it.held_for);
     scoped.chain(followed).fold(view.held_for, Micros::max)
 }
 
-/// The target's condition: the first that applies of held, throttled, at its cap, active and idle. `lately` has its
-/// recent counts. `queue_waits` is called only if needed, and tells whether a limit keeps the calls in the target's
-/// queue from starting.
+/// The target's condition, which is the first that applies of: held (paused), throttled (a recent 429), at its cap (a
+/// shared limit is nearly full or makes calls wait), active and idle. `lately` has its recent counts. `queue_waits` is
+/// called only if needed, and tells whether a limit keeps the calls in the target's queue from starting.
 pub(super) fn condition(
     view: &TargetView<&Policy>,
     lately: Counters,
@@ -127,7 +128,8 @@ pub(super) fn condition(
 }
 
 /// True if calls are waiting for a limit that tenants share, and not only for their own quotas. Use alone does not show
-/// that, because a paced limit makes calls wait long before it is full.
+/// that, because a paced limit makes calls wait long before it is full. `lately` has the target's recent counts, and
+/// `queue_waits` tells whether a limit keeps its queued calls from starting.
 fn waits_for_shared(
     view: &TargetView<&Policy>,
     lately: Counters,

@@ -34,8 +34,9 @@ impl Lead {
 pub(super) struct Leaderships(Arc<Mutex<BTreeMap<ShardId, (Leadership, Instant)>>>);
 
 impl Leaderships {
-    /// Returns the shards that this node is confirmed to lead, limited to those in `part` if that is given. If no
-    /// quorum answers, it takes one election timeout and returns none.
+    /// Returns the shards that this node leads, among those in `part` if that is given. A quorum confirms each, unless
+    /// it has within [`LEADERSHIP_CONFIRMED_FOR`]. A shard whose quorum does not answer is left out, after one election
+    /// timeout.
     pub(super) async fn confirm(&self, shards: &Shards, part: Option<&wire::Part>) -> Vec<Lead> {
         let is_wanted = |it: &&Group| part.is_none_or(|part| part.shards.contains(&it.shard().0));
         let groups = Vec::from_iter(shards.groups().all().filter(is_wanted).cloned());

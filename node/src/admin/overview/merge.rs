@@ -8,12 +8,14 @@ use super::select::Window;
 use crate::limits::{MERGE_SAMPLES, MERGE_SKIP_MAX};
 use std::cmp::Ordering;
 
-/// The state of the search for one page across several sorted lists.
+/// The search for one page of the merged order of several sorted lists at other nodes. It narrows down in rounds how
+/// many rows of each list lie before the page, so that those need not be sent.
 #[derive(Debug)]
 pub(crate) struct Seek {
     /// For each list, the number of its rows that are known to lie before the page.
     skipped: Vec<u32>,
-    /// The number of rows before the page that are not yet counted in `skipped`.
+    /// The number of rows before the wanted page, in the merged order, that are not yet assigned to a list in
+    /// `skipped`.
     left: u32,
     rows: u32,
 }
@@ -29,7 +31,8 @@ impl Seek {
         }
     }
 
-    /// For each list, the window of rows or of samples to request in the next round.
+    /// For each sorted list, what to request in the next round: its rows after those known to lie before the page, or
+    /// only evenly spaced samples of them while many are left to skip.
     pub(crate) fn windows(&self) -> Vec<Window> {
         let (rows, stride) = match self.stride() {
             0 => (self.left + self.rows, 0),
@@ -43,8 +46,9 @@ impl Seek {
         self.skipped.iter().map(window).collect()
     }
 
-    /// Processes one round: `sent` has what each list returned for its window, and `order` compares rows. Returns the
-    /// page, or `None` if another round is needed.
+    /// Processes one round of the search for a page of several merged lists. `sent` has what each list returned for its
+    /// entry of [`Seek::windows`], and `order` compares rows. Returns the page, which is empty if the lists end before
+    /// it, or `None` if another round is needed.
     pub(crate) fn advance<R>(
         &mut self,
         sent: Vec<Vec<R>>,
@@ -77,8 +81,8 @@ impl Seek {
         None
     }
 
-    /// The number of rows that each sample stands for in this round. It is 0 once so few rows are left to skip that the
-    /// lists send all rows.
+    /// The distance in rows between the samples that each list sends in this round. It is 0, for every row, once at
+    /// most [`MERGE_SKIP_MAX`] rows before the page are left to skip.
     fn stride(&self) -> u32 {
         if self.left <= MERGE_SKIP_MAX {
             return 0;

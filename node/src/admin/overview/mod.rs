@@ -46,7 +46,8 @@ use crate::request::error::internal;
 use weir_proto::error::WireError;
 use weir_raft::Groups;
 
-/// The cached summaries of one node, of all three kinds. Clones share the same caches.
+/// A node's caches of what consoles poll across targets: the overview, single tenants' quotas, and budget forecasts,
+/// with the confirmations of which shards it leads. Clones share the same caches.
 #[derive(Clone, Default)]
 pub(super) struct Summaries {
     leaderships: Leaderships,
@@ -65,8 +66,8 @@ impl Summaries {
     }
 }
 
-/// Runs `work` that goes through this many `entries`. Small work runs in place, and large work on another thread, so
-/// that it does not delay admissions.
+/// Runs `work`, which goes through this many `entries`: in place for up to [`SELECT_INLINE_MAX`], and otherwise on
+/// another thread, so that it does not delay admissions. It fails only if that thread does.
 async fn aside<T: Send + 'static>(
     groups: &Groups,
     entries: usize,

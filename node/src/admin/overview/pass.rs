@@ -10,10 +10,10 @@ use weir_raft::Group;
 pub(super) struct Pass {
     shards: Shards,
     group: Group,
-    /// The shard's cluster time at the beginning of the current slice.
+    /// The shard's cluster time when this pass over its state began, or last resumed after yielding to other tasks.
     now: Stamp,
     work: u64,
-    /// The value of `work` at which the current slice ends, and the pass yields.
+    /// The total of `work`, in estimated nanoseconds, at which this pass over a shard next yields to other tasks.
     slice_until: u64,
 }
 
@@ -28,8 +28,8 @@ impl Pass {
         }
     }
 
-    /// Calls `read` with the shard's state and its cluster time, after yielding if the slice is used up. `read` must
-    /// add the work that it does to its third argument.
+    /// Calls `read` with the shard's state and its cluster time. It first yields to other tasks if [`WORK_PER_SLICE`]
+    /// has been done since it last did. `read` must add its work, in estimated nanoseconds, to its third argument.
     pub(super) async fn read<R>(&mut self, read: impl FnOnce(&State, Stamp, &mut u64) -> R) -> R {
         if self.work >= self.slice_until {
             tokio::task::yield_now().await;
@@ -39,7 +39,8 @@ impl Pass {
         (self.group).peek(|state| read(state, now.max(state.now()), work))
     }
 
-    /// The total work of this pass so far, in estimated nanoseconds.
+    /// The processor time that this pass over a shard has taken so far, in nanoseconds. It is the sum of estimates, and
+    /// is not measured.
     pub(super) fn work(&self) -> u64 {
         self.work
     }

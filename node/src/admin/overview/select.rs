@@ -9,7 +9,7 @@ use weir_proto::error::WireError;
 use weir_proto::spelling::Spellings;
 use weir_proto::v1 as wire;
 
-/// A range of rows in a sorted list, such as one page.
+/// A range of rows in a sorted list, such as one page. With a `stride`, it selects only evenly spaced samples.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Window {
     /// The number of rows to skip at the beginning of the list.
@@ -21,9 +21,9 @@ pub(crate) struct Window {
 }
 
 impl Window {
-    /// Builds a window from a request's `offset`, `page_size` and `part`. `usual` is the default page size. `most` is
-    /// the largest one, except for a request with a `part`, which comes from a node that merges pages and may ask for
-    /// more.
+    /// Builds a range of rows from a request's `offset` and `page_size`, for which 0 means `usual`. `most` is the
+    /// largest page size. A request with a `part` comes from a node that merges pages: it may ask for up to
+    /// [`MERGE_ROWS_MAX`] rows, and for samples.
     ///
     /// # Errors
     /// `page_size` or `offset` is above its bound.
@@ -49,8 +49,8 @@ impl Window {
         })
     }
 
-    /// Returns this window's rows of an unsorted list, in sorted order. To save time, it sorts only the rows within the
-    /// window.
+    /// Returns the rows that this window selects from `all` in sorted order, or with a `stride` only the last of each
+    /// block of that many. `all` need not be sorted, and only the rows within the window are sorted here.
     pub(super) fn of<T: Ord>(self, mut all: Vec<T>) -> Vec<T> {
         let (offset, step) = (self.offset as usize, self.stride.max(1) as usize);
         let end = offset.saturating_add(step.saturating_mul(self.rows as usize));

@@ -6,19 +6,21 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use weir_admission::{TargetName, TenantName};
 
-/// What a summary is about: all targets, one tenant, or the budgets. It decides what the summary keeps of each target.
+/// A kind of cached report on a shard's targets (a summary): the overview, one tenant's quotas, or the budgets. It
+/// builds the entry that is cached for each target, and its value is the key in the cache.
 pub(super) trait Subject: Clone + Ord + Send + Sync + 'static {
-    /// What the summary keeps of one target.
+    /// The data that is cached for one target, such as its row of the overview or the accounts of its budgets.
     type Entry: Send + Sync + 'static;
 
-    /// The pause before a summary is rebuilt, as a multiple of the time needed to rebuild all summaries of its kind.
+    /// The time between two full passes over a shard, as a multiple of the time that it takes to rebuild everything
+    /// that is cached for this kind of subject.
     const PAUSE_FACTOR: u64;
-    /// True if entries have rates, which need two summaries to compare. The first summary is then followed by a second
-    /// after the shortest pause.
+    /// True if entries have rates, which need two passes over the shard to compare counters. The first pass is then
+    /// followed by a second after the shortest pause.
     const HAS_RATES: bool = false;
 
-    /// Builds the entry of one target. `before` is its entry in the previous summary, if any. Returning `None` leaves
-    /// the target out of the summary.
+    /// Reads one target through `pass`, and builds the entry to cache for it. `before` is its previous entry, if any.
+    /// Returning `None` leaves the target out.
     fn look(
         &self,
         pass: &mut Pass,
@@ -26,11 +28,13 @@ pub(super) trait Subject: Clone + Ord + Send + Sync + 'static {
         before: Option<&Self::Entry>,
     ) -> impl Future<Output = Option<Self::Entry>> + Send;
 
-    /// True if a change of this tenant's terms or use can change the summary.
+    /// True if an operator's change of this tenant's tier, caps or use can affect this subject's cached entries, so
+    /// that they have to be updated.
     fn concerns(&self, tenant: &TenantName) -> bool;
 
-    /// Rebuilds the entry of a target in which only the terms or the use of some tenants have changed. By default it
-    /// builds the whole entry again with [`Subject::look`].
+    /// Updates the cached entry `before` of a target in which an operator has changed only the tier, caps or use of
+    /// some tenants. Returning `None` drops the entry. By default it builds the whole entry again with
+    /// [`Subject::look`].
     fn amend(
         &self,
         pass: &mut Pass,
@@ -42,26 +46,29 @@ pub(super) trait Subject: Clone + Ord + Send + Sync + 'static {
     }
 }
 
-/// One target in a summary: its name and its entry.
+/// One target in the cached figures of a shard: its name, prepared for searches, and the data `E` that is cached for
+/// it.
 pub(super) struct Listed<E> {
     pub(super) name: Searchable,
     pub(super) entry: E,
 }
 
-/// The entries of one shard's summary, sorted by the names of their targets.
+/// The cached data `E` of one shard's targets, each with its target's name, sorted by name. Readers share it.
 pub(super) type Entries<E> = Arc<Vec<Arc<Listed<E>>>>;
 
-/// The targets and tenants of a shard that operators have changed since its summary was last updated.
+/// The targets, and the tenants within targets, that operators have changed in a shard since its cached entries were
+/// last updated.
 #[derive(Default)]
 pub(super) struct Changes {
     pub(super) targets: BTreeSet<TargetName>,
     pub(super) tenants: BTreeSet<(TargetName, TenantName)>,
 }
 
-/// How the summary of one shard is to be updated: rebuilt as a whole, or amended for some changes.
+/// How the cached entries of one shard are to be updated: by a pass over all its targets, or only for the targets and
+/// tenants that operators have changed.
 pub(super) enum Job<E> {
-    /// Rebuild the summary from all targets. It has the previous entries, if this node built any in its current term as
-    /// leader.
+    /// Build the entries anew in a pass over all targets of the shard. It holds the previous entries, if this node
+    /// built any in its current term as leader.
     Whole(Option<Entries<E>>),
     Amend(Entries<E>, Changes),
 }

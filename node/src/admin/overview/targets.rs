@@ -17,8 +17,8 @@ use weir_proto::error::WireError;
 use weir_proto::v1::{self as wire, Condition, OverviewOrder};
 
 impl Admin {
-    /// Returns one page of the overview. It covers the targets that the caller may see, in the shards that this node
-    /// leads.
+    /// Returns one page of the overview, which has a row for each target with its condition, fullest limit and rates.
+    /// It covers the targets that the caller may see, in the shards that this node leads.
     ///
     /// # Errors
     /// A field of the request is out of range.
@@ -46,13 +46,16 @@ impl Admin {
     }
 }
 
-/// The subject of the overview's summaries, which keep a [`Row`] for every target.
+/// Selects the kind of cached shard summary from which the overview is served. It keeps a [`Row`] with the condition,
+/// the fullest limit and the rates of every target.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Targets;
 
-/// What the overview's summary keeps of one target.
+/// One target's cached row of the overview: its condition, fullest limit, waiting and running calls, and rates. It also
+/// has the earlier counters from which the next rates are computed.
 pub(super) struct Row {
-    /// The target's figures as they are sent. The name is left empty, and is filled in for each answer.
+    /// The target's condition, fullest limit, calls and rates, as they are sent. The name is left empty, and is filled
+    /// in for each answer.
     summary: wire::TargetSummary,
     /// The fullest limit that does not count money. Callers who may not see all tenants' spend get this one. It is set
     /// only if the fullest of all limits counts money, and has `None` inside if there is no other limit.
@@ -79,9 +82,9 @@ impl Subject for Targets {
 }
 
 impl Row {
-    /// Builds the row of a target from its state and its previous row, and adds the cost of that to `work`. `None` if
-    /// the target does not exist. `drew_429` is true if the target has lately got a 429, which a trend that began later
-    /// would miss.
+    /// Builds a target's row of the overview, with rates from the counters in its previous row `before`, and adds the
+    /// estimated nanoseconds for that to `work`. `None` if the target does not exist. `drew_429` says that the target
+    /// has lately got a 429, and makes it count as throttled even if the counters do not show one.
     pub(super) fn of(
         state: &State,
         name: &TargetName,
@@ -146,7 +149,8 @@ impl Row {
     }
 }
 
-/// The figures of a row by which the overview is sorted, and from which its totals are summed.
+/// The figures of one target by which the overview is sorted, and from which its totals are summed: its condition,
+/// fullest limit, waiting calls and rates.
 struct Figures<'a> {
     condition: Condition,
     fullest: Option<&'a wire::FullestLimit>,
@@ -164,7 +168,8 @@ impl Figures<'_> {
         }
     }
 
-    /// The row's sort key under an order. Rows with lower keys come first.
+    /// The target's sort key in the overview; lower keys come first. The default order is by condition and then by the
+    /// fullest limit. The others put the highest use, waiting calls or spend first, and `Name` ranks all alike.
     fn rank(&self, order: OverviewOrder) -> (i32, Reverse<u64>) {
         let used = || self.fullest.map_or(0, |it| used_ppm(it.used, it.cap));
         let (first, highest) = match order {
@@ -192,7 +197,8 @@ impl Figures<'_> {
     }
 }
 
-/// Adds the totals of `more` targets to `sum`. The sum has rates if either of the two has.
+/// Adds the overview's totals of `more` targets to `sum`: the targets in each condition, the waiting calls and the
+/// rates. The sum has rates if either of the two has.
 pub(crate) fn add_totals(sum: &mut wire::OverviewTotals, more: &wire::OverviewTotals) {
     let add = |sum: &mut u64, more: u64| *sum = sum.saturating_add(more);
     add(&mut sum.targets, more.targets);
@@ -211,7 +217,8 @@ pub(crate) fn add_totals(sum: &mut wire::OverviewTotals, more: &wire::OverviewTo
     }
 }
 
-/// A request for the overview whose fields have been validated.
+/// A validated request for the overview of targets: a search in their names, a condition to filter by, an order and a
+/// page.
 pub(crate) struct Query {
     search: Search,
     condition: Condition,
@@ -249,8 +256,9 @@ impl Query {
         (rank(one), &one.name).cmp(&(rank(other), &other.name))
     }
 
-    /// Filters, sorts and pages these rows into an answer, with totals over all rows that match the search. The caller
-    /// fills in the answer's `coverage`.
+    /// Filters targets' rows by this query's search and condition, and sorts and pages them into an answer. Its totals
+    /// cover all rows that match the search, whatever their condition. Without `sees_money`, spend rates and limits on
+    /// money are hidden. The answer's `coverage` is left empty.
     pub(super) fn select<'a>(
         &self,
         rows: impl Iterator<Item = &'a Listed<Row>>,

@@ -67,14 +67,15 @@ impl Admin {
     }
 }
 
-/// A request for one tenant's targets whose fields have been validated.
+/// A validated request for one tenant's quotas across targets: the tenant, a search in the targets' names, and a page.
 pub(crate) struct Query {
     pub(crate) tenant: TenantName,
     search: Search,
     pub(crate) window: Window,
 }
 
-/// The entries on one page, each with the index of the shard's summary that it comes from.
+/// The targets on one page of a tenant's quotas. Each cached entry comes with the position of its shard in the list of
+/// shard summaries that the request has read.
 type Page = Vec<(usize, Arc<Listed<Presence>>)>;
 
 impl Query {
@@ -97,7 +98,8 @@ impl Query {
         })
     }
 
-    /// The sort key of a row: targets that know the tenant come first, and then the order is by name.
+    /// The sort key of a target in the list of a tenant's quotas. Targets at which the tenant `is_known` (by calls, use
+    /// or settings) come first, and then the order is by name.
     pub(crate) fn rank(is_known: bool, target: &str) -> (bool, &str) {
         (!is_known, target)
     }
@@ -123,17 +125,19 @@ impl Query {
     }
 }
 
-/// The subject of one tenant's summary. The tenant's name is kept in the Unicode spelling in which it was requested.
+/// The key under which one tenant's entries for all targets are cached. It is the tenant's name, in the Unicode
+/// spelling in which it was requested.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Tenant(pub(super) TenantName);
 
-/// What a tenant's summary keeps of one target.
+/// What is cached about one tenant at one target: whether the target knows the tenant, and the tenant's waiting and
+/// running calls.
 pub(super) struct Presence {
-    /// True if the tenant has lately asked at the target, has terms or use there, or is named in its policy. If false,
-    /// the target is listed only because it has limits for each tenant.
+    /// True if the tenant has lately asked at the target, has use or its own tier or caps there, or is named in its
+    /// policy. If false, the target is listed only because it has limits for each tenant.
     pub(super) is_known: bool,
-    /// The tenant's calls in each priority when the summary was built. A request uses them if the target has too many
-    /// tenants to count the calls anew.
+    /// The tenant's waiting and running calls in each priority when this entry was cached. A request uses them only if
+    /// the target has more than [`LIVE_TENANTS_MAX`] tenants, and otherwise counts anew.
     queues: Vec<wire::TenantQueue>,
 }
 
@@ -159,8 +163,9 @@ impl Subject for Tenant {
 }
 
 impl Tenant {
-    /// Builds the entry of one target for this tenant's summary, and adds the cost of that to `work`. `None` if the
-    /// target neither knows the tenant nor has limits for each tenant.
+    /// Finds out whether the target `name` knows this tenant, counts the tenant's calls there, and adds the estimated
+    /// nanoseconds for that to `work`. `None` if the target does not exist, or neither knows the tenant nor has limits
+    /// for each tenant.
     pub(super) fn presence(
         &self,
         state: &State,
@@ -187,7 +192,8 @@ impl Tenant {
         })
     }
 
-    /// Reads this tenant's current quota and calls in a target. The caller fills in the row's `target` and `is_known`.
+    /// Reads this tenant's current quota and calls in a target; `None` if that is gone. In a target with many tenants,
+    /// the calls come from the cached `presence`. The row's `target` and `is_known` are left for the caller to fill in.
     ///
     /// Shared limits on money are left out unless the caller `sees_money` of all tenants. Otherwise a tenant could
     /// subtract its own spend from their use, and learn that of the others.

@@ -7,15 +7,17 @@ use weir_proto::v1 as wire;
 const MINUTE: u128 = 60_000_000;
 const PICO_PER_MICRO: u128 = 1_000_000;
 
-/// The running totals of one target from which its rates are computed.
+/// The running totals of one target from which its rates and its condition are computed: calls admitted, rejected and
+/// throttled, asks that shared limits stopped, and money spent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Counters {
     pub(super) admitted: u64,
     pub(super) rejected: u64,
     pub(super) throttled: u64,
-    /// The number of asks that shared scoped limits, which have no `each`, have deferred or rejected.
+    /// The number of asks that were deferred or rejected by scoped limits that all tenants share (those without
+    /// `each`).
     pub(super) held_by_shared: u64,
-    /// The money that has been booked to the target's ledger, in pico-USD.
+    /// The total price of the target's calls, as booked to its ledger, in pico-USD.
     booked: u128,
 }
 
@@ -58,16 +60,17 @@ struct Mark {
 /// cover the last 30 to 60 seconds.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Trend {
-    /// The reading at the beginning of the span over which rates are measured.
+    /// The target's counters, with their time, at the beginning of the span over which rates are averaged.
     from: Mark,
-    /// A newer reading, which replaces `from` once it is half of [`RATE_SPAN_MAX`] old.
+    /// Newer counters, with their time. Once they are half of [`RATE_SPAN_MAX`] old they replace `from`, so that the
+    /// span of the average moves on.
     next: Mark,
     last: Mark,
 }
 
 impl Trend {
-    /// Adds the `counters` that were read at `now` to the trend `before`. It begins a new trend if there is none, if
-    /// that is too old, or if a counter has fallen.
+    /// Returns the trend `before` with the `counters` that were read at `now` added. It begins a new trend if there is
+    /// none, if its last counters are older than [`RATE_SPAN_MAX`], or if a counter has fallen.
     pub(super) fn after(before: Option<&Trend>, now: Stamp, counters: Counters) -> Trend {
         let at = now.as_micros();
         let last = Mark { at, counters };
@@ -86,14 +89,16 @@ impl Trend {
         }
     }
 
-    /// How much each counter has grown over the span that the trend covers.
+    /// How much each of the target's counters has grown over the span of the moving average, which is at most
+    /// [`RATE_SPAN_MAX`]. All are 0 if the counters were read only once.
     pub(super) fn lately(&self) -> Counters {
         let counted = self.last.counters.since(self.from.counters);
         counted.unwrap_or_default()
     }
 
-    /// The average rates over the trend's span; `None` while that is shorter than [`RATE_SPAN_MIN`]. They are rounded
-    /// up, so that a rate is 0 only if nothing was counted.
+    /// The target's recent average rates: calls admitted, rejected and throttled per minute, and spend per hour. `None`
+    /// while the counters span less than [`RATE_SPAN_MIN`]. They are rounded up, so that a rate is 0 only if nothing
+    /// was counted.
     pub(super) fn rates(&self) -> Option<wire::Rates> {
         let span = self.last.at.saturating_sub(self.from.at);
         let (span, lately) = ((span >= RATE_SPAN_MIN).then_some(span)?, self.lately());

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use weir_admission::{LabelValue, LimitName, Micros, Stamp, TenantName};
 
-/// One account of a budget that has use in the current window, with its forecast. Amounts are in micro-USD.
+/// The spending of one owner (a tenant, a tenant's label value, or all tenants together) under a limit on money in its
+/// current window: cap, use, and forecast until the reset. Amounts are in micro-USD.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct BudgetAccount {
     /// The tenant that owns the account; `None` if all tenants share it.
@@ -29,7 +30,8 @@ impl BudgetAccount {
     }
 }
 
-/// What all accounts of one budget have in common: the limit, and the state of its current window.
+/// What all accounts of one budget (a limit on money that resets) have in common: the limit's name, whether it is
+/// enforced, and how far its current window has come.
 #[derive(Clone)]
 pub(super) struct Heading {
     pub(super) limit: LimitName,
@@ -44,8 +46,8 @@ impl Heading {
         self.at.after(self.progress.resets_in)
     }
 
-    /// Builds an account of this budget, with its forecast, from its owner, its use and its cap. `None` if it has no
-    /// use.
+    /// Builds an account of this budget, with its forecast, from its use and its cap in micro-USD. Its owner is a
+    /// tenant and a label value, or neither if all tenants share it. `None` if it has no use.
     pub(super) fn account(
         &self,
         (tenant, value): (Option<&TenantName>, Option<&LabelValue>),
@@ -71,18 +73,20 @@ impl Heading {
     }
 }
 
-/// All accounts with use of one budget. A clone shares the accounts, and copies only the amendments.
+/// The cached accounts with use of one budget (a limit on money), with their forecasts, indexed by tenant and by how
+/// soon they run out. A clone shares the accounts, and copies only later corrections for single tenants.
 #[derive(Clone)]
 pub(in crate::admin::overview) struct Book {
     pub(super) heading: Heading,
-    /// The accounts as they were when the summary was built, sorted by tenant and label value.
+    /// The budget's accounts as they were at the last full pass over the shard, sorted by tenant and label value.
     accounts: Arc<[BudgetAccount]>,
     /// The indexes in `accounts` of those that are forecast to run out before the reset, soonest first.
     urgent: Arc<[usize]>,
-    /// The current accounts of each tenant that an operator has changed since the summary was built. They replace that
-    /// tenant's entries in `accounts`.
+    /// The current accounts of each tenant whose caps or use an operator has changed since the last full pass over the
+    /// shard. They replace that tenant's entries in `accounts`.
     amended: BTreeMap<TenantName, Vec<BudgetAccount>>,
-    /// The numbers of accounts in use and at risk, with the amendments applied.
+    /// How many of the budget's accounts have use, and how many will run out before the reset. It includes the
+    /// corrections in `amended`.
     counts: Counts,
 }
 
@@ -123,12 +127,14 @@ impl Book {
         self.counts
     }
 
-    /// The number of tenants whose accounts have been replaced with [`Book::amend`].
+    /// The number of tenants whose cached accounts have been replaced with [`Book::amend`], after an operator changed
+    /// them.
     pub(super) fn amendments(&self) -> usize {
         self.amended.len()
     }
 
-    /// The accounts of one tenant in this budget, as amended if they were.
+    /// The accounts with use of one tenant in this budget: those last given to [`Book::amend`], or else the original
+    /// ones. It is empty if the tenant has none.
     pub(super) fn of(&self, tenant: &TenantName) -> &[BudgetAccount] {
         let owner = Some(tenant);
         let from = (self.accounts).partition_point(|it| it.tenant.as_ref() < owner);
@@ -137,7 +143,8 @@ impl Book {
         amended.or(self.accounts.get(from..to)).unwrap_or_default()
     }
 
-    /// Replaces all accounts of one tenant in this budget, and updates the counts.
+    /// Replaces all cached accounts of one tenant in this budget, after an operator has changed the tenant. It also
+    /// updates the counts of accounts in use and at risk.
     pub(super) fn amend(&mut self, tenant: &TenantName, accounts: Vec<BudgetAccount>) {
         let (old, new) = (Counts::of(self.of(tenant)), Counts::of(&accounts));
         self.counts = Counts {
@@ -147,20 +154,22 @@ impl Book {
         self.amended.insert(tenant.clone(), accounts);
     }
 
-    /// All accounts of the budget, with the amendments applied, in no particular order.
+    /// All accounts with use of the budget, in no particular order. A tenant that was corrected with [`Book::amend`]
+    /// appears with its new accounts.
     pub(super) fn all(&self) -> impl Iterator<Item = &BudgetAccount> {
         let kept = self.accounts.iter().filter(|it| self.is_kept(it));
         kept.chain(self.amended())
     }
 
-    /// The accounts that are forecast to run out, soonest first and then by owner. It omits amended tenants, whose
-    /// accounts [`Book::amended`] gives.
+    /// The accounts that are forecast to run out before the reset, soonest first and then by owner. It omits tenants
+    /// that were corrected with [`Book::amend`], whose accounts [`Book::amended`] gives.
     pub(super) fn urgent(&self) -> impl Iterator<Item = &BudgetAccount> {
         let urgent = self.urgent.iter().filter_map(|at| self.accounts.get(*at));
         urgent.filter(|it| self.is_kept(it))
     }
 
-    /// The current accounts of all amended tenants, whether at risk or not, in no particular order.
+    /// The new accounts of all tenants that were corrected with [`Book::amend`], whether they will run out or not, in
+    /// no particular order.
     pub(super) fn amended(&self) -> impl Iterator<Item = &BudgetAccount> {
         self.amended.values().flatten()
     }

@@ -13,12 +13,14 @@ pub(super) fn is_budget(limit: &ScopedLimit) -> bool {
 /// budget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Progress {
-    /// The time over which the use so far is averaged. It is never 0.
+    /// The time over which the use so far is averaged: what has passed of the window, or the limit's age if that is
+    /// less. It is at least the period divided by [`FORECAST_SPAN_PART`], and never 0.
     span: Micros,
     pub(super) resets_in: Micros,
 }
 
-/// The forecast for one account until its budget resets.
+/// The forecast for one account of a limit on money, at its average rate so far: its total by the next reset, and when
+/// it reaches its cap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Forecast {
     /// The use that the account would reach by the reset, if its cap did not stop it.
@@ -28,9 +30,9 @@ pub(super) struct Forecast {
 }
 
 impl Progress {
-    /// Computes the progress of a limit's window at the wall time `wall`. `age` is how long the limit has existed, if
-    /// known, so that a young limit's use is not averaged over time that it did not count. `None` if this program does
-    /// not know the limit's time zone.
+    /// Computes how much of a limit's window has passed at the wall time `wall`, counting at least a 24th of the
+    /// period. `age` is how long the limit has existed, if known, so that a young limit's use is not averaged over time
+    /// that it did not count. `None` if the limit has no period, or a time zone that this program does not know.
     pub(super) fn of(
         limit: &ScopedLimit,
         wall: WallTime,

@@ -24,7 +24,8 @@ use weir_admission::{ShardId, Stamp, TargetName};
 use weir_proto::error::WireError;
 use weir_proto::v1 as wire;
 
-/// A request for budgets whose fields have been validated.
+/// A validated request for the budgets that will run out soonest: the one target to look at, if any, and how many rows
+/// to return.
 pub(crate) struct Query {
     /// If the request is limited to one target, that target and its shard.
     pub(crate) only: Option<(TargetName, ShardId)>,
@@ -46,7 +47,7 @@ impl Query {
 }
 
 impl Admin {
-    /// Validates a request for budgets.
+    /// Validates a request for the budgets that will run out soonest, and resolves the target that it may name.
     ///
     /// # Errors
     /// A field of the request is out of range, or the caller may not see the target.
@@ -123,16 +124,17 @@ impl Admin {
     }
 }
 
-/// One budget as a request reads it: its book, its target, and the current time of the target's shard.
+/// One budget (a limit on money) as a request reads it: its cached accounts, its target, and the current time of the
+/// target's shard.
 struct Open<'a> {
     target: &'a TargetName,
     book: &'a Book,
     now: Stamp,
 }
 
-/// Builds an answer with up to `most` accounts that will run out soonest, and leaves its `coverage` empty. `confined`,
-/// if given, says which tenants the caller may see. Such a caller gets no shared account, since that includes the spend
-/// of others.
+/// Builds an answer with up to `most` accounts that will run out soonest, and the counts of those in use and at risk.
+/// It skips budgets that have reset since they were read, and leaves `coverage` empty. `confined`, if given, says which
+/// tenants the caller may see. Such a caller gets no shared account, since that includes the spend of others.
 fn select(
     mut books: Vec<Open<'_>>,
     confined: Option<impl Fn(&str) -> bool>,

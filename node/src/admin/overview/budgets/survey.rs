@@ -21,7 +21,8 @@ use weir_admission::{
     State, TargetName, TenantName,
 };
 
-/// The subject of the budgets' summaries, which keep a [`Book`] for each budget of a target.
+/// Selects the kind of cached shard summary that forecasts budgets. For each target it keeps one [`Book`] of accounts
+/// for each limit on money with a fixed window.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::admin::overview) struct Budgets;
 
@@ -84,26 +85,30 @@ impl Subject for Budgets {
     }
 }
 
-/// One budget, with the accounts that the survey has found for it so far.
+/// One budget (a limit on money) while its accounts are collected: its name and window, and the accounts with use that
+/// were found so far.
 type Page = (Heading, Vec<BudgetAccount>);
 
-/// The state of the search for the budget accounts of one target.
+/// The state of the search for those accounts of one target's budgets (limits on money) that have use: what was found
+/// so far, and which owners have to be looked up.
 struct Survey<'a> {
     name: &'a TargetName,
     pages: Vec<Page>,
-    /// True if some budget has an `each`, so that the survey has to look up single tenants.
+    /// True if some budget counts separately for each tenant or label value (its `each`), so that single tenants have
+    /// to be looked up.
     has_owners: bool,
     /// True if some budget has an account for each value of the label by which the policy sets prices.
     has_values: bool,
-    /// True if the survey may rely on the ledger alone to name the tenants, as long as nothing was taken from it. That
-    /// is so if the target has too many tenants to list in one slice, has prices, and its ledger counts no calls that
-    /// overflowed it.
+    /// True if the ledger (the record of each tenant's spend) is taken to name all tenants, as long as no operator has
+    /// taken spend out of it. That is so if the target has prices and more than [`LISTED_TENANTS_MAX`] tenants, and the
+    /// ledger holds no call for whose tenant it lacked a row.
     trusts_ledger: bool,
 }
 
 impl<'a> Survey<'a> {
-    /// Begins the survey of a target: lists its budgets, and reads the accounts that all tenants share. `None` if the
-    /// target has no budget or no account, or the shard does not know the wall time yet.
+    /// Begins the survey of a target's budgets (limits on money): lists them, reads the accounts that all tenants
+    /// share, and adds the estimated nanoseconds for that to `work`. `None` if the target has no budget or no account,
+    /// or the shard does not know the wall time yet.
     fn begin(state: &State, name: &'a TargetName, now: Stamp, work: &mut u64) -> Option<Self> {
         *work += WORK_PER_NAME;
         let policy = state.policy(name)?;
@@ -187,8 +192,9 @@ impl<'a> Survey<'a> {
     }
 }
 
-/// Reads one tenant's quota, and adds its accounts with use to the `pages` of their budgets. With a `value` of the
-/// priced label it adds the accounts for that value, and without one the accounts for the whole tenant.
+/// Reads one tenant's quota at the target `name`, and adds each of its accounts with use to the entry of that budget in
+/// `pages`. With a `value` of the label by which prices are set, such as a model, it adds the accounts for that value,
+/// and without one the accounts for the whole tenant.
 async fn visit(
     pass: &mut Pass,
     name: &TargetName,
@@ -211,8 +217,8 @@ async fn visit(
 }
 
 /// How long a budget has been counting: the age of the oldest version of the policy that had a budget with the same
-/// `each` and period. `versions` are the remembered ones, newest first. `None` if the budget may be older than all of
-/// them.
+/// period and the same kind of owner (`each`). `versions` are the remembered ones, newest first. `None` if the budget
+/// may be older than all of them.
 fn age(limit: &ScopedLimit, versions: &[PolicyVersion]) -> Option<Micros> {
     // Ignore the name and the cap, because a limit keeps its use when those change.
     let is_alike = |it: &ScopedLimit| {
