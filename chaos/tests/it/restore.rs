@@ -2,7 +2,9 @@
 //!
 //! With `$WEIR_OLD_BIN`, the backup is made by that release, and restored by today's program.
 
-use crate::rig::{Rig, SHARDS, TARGET, counted, old_program, one_request, program, served, until};
+use crate::rig::{
+    Billing, Rig, SHARDS, TARGET, counted, old_program, one_request, program, served, until,
+};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use weir_chaos::judge::{Promises, judge};
@@ -93,7 +95,7 @@ async fn grow_and_judge(rig: &mut Rig, first: u64, fleet: Fleet) -> u64 {
     };
     let found = judge(&rig.recorder.snapshot(), &promises);
     assert!(found.is_empty(), "{found:?}");
-    counted(&rig.client.list_targets().await.unwrap().targets[0])["ledger"]
+    counted(&rig.target().await)["ledger"]
 }
 
 #[tokio::test]
@@ -103,6 +105,7 @@ async fn what_was_granted_after_a_backup_is_not_granted_again() {
     rig.enable_access_control().await;
     let auditor = ("auditor".to_owned(), rig.add_principal("auditor").await);
     let old_id = rig.client.status().await.unwrap().cluster_id;
+    let billing = Billing::start_if_supported(&rig).await;
     let fleet = fleet(&rig);
     until_sent(&rig, 1).await;
     let sent_before = sent(&rig);
@@ -122,6 +125,10 @@ async fn what_was_granted_after_a_backup_is_not_granted_again() {
     assert!(expected.contains(&used), "{used} is not in {expected:?}");
     assert_ne!(rig.client.status().await.unwrap().cluster_id, old_id);
     rig.assert_admits_only(&[auditor]).await;
+    // A backup lacks the spend by day. Open HTTP grants stay charged: they are signed with the old cluster's id.
+    if let Some(billing) = billing {
+        billing.assert_accounts().await;
+    }
 }
 
 #[tokio::test]

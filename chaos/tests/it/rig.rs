@@ -1,13 +1,17 @@
 //! A cluster under load, with the checks that apply to every run.
 
 mod access;
+mod billing;
 
-use std::collections::BTreeMap;
+pub(crate) use billing::Billing;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
+use weir_admission::Rules;
 use weir_chaos::judge::{Cap, Promises, audit, judge};
 use weir_chaos::load::duplicating_client::DuplicatingClient;
 use weir_chaos::load::fleet::{Fleet, Plan};
@@ -190,6 +194,15 @@ impl Rig {
     pub(crate) async fn groups(&self) -> Vec<GroupStatus> {
         let nodes = self.client.status().await.unwrap().nodes;
         nodes.into_iter().flat_map(|node| node.groups).collect()
+    }
+
+    /// The version of the rules that all groups have, which is the cluster's feature level.
+    pub(crate) async fn rules(&self) -> Rules {
+        let number = until("all groups have the same rules", async || {
+            let numbers = BTreeSet::from_iter(self.groups().await.iter().map(|it| it.rules));
+            numbers.first().copied().filter(|_| numbers.len() == 1)
+        });
+        Rules::from_number(number.await).unwrap()
     }
 
     /// Puts the policy; putting the same one again changes nothing.
