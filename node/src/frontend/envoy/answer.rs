@@ -1,19 +1,17 @@
 //! Writes what Envoy is told.
 
 use super::descriptors::{REFUSED, TIMES};
+use super::wire::{Code, DescriptorStatus, Entry, RateLimitResponse};
 use crate::delegate::Permit;
 use crate::frontend::http::Failure;
 use crate::frontend::texts::DEFAULT_DIMENSION;
 use crate::telemetry::metrics::Metrics;
 use bytes::{BufMut, Bytes};
-use envoy_types::pb::envoy::config::core::v3::HeaderValue as Header;
-use envoy_types::pb::envoy::service::ratelimit::v3::RateLimitResponse;
-use envoy_types::pb::envoy::service::ratelimit::v3::rate_limit_response::{Code, DescriptorStatus};
-use envoy_types::pb::google::protobuf::{Duration, Struct, Value, value::Kind};
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue};
 use http_body_util::{BodyExt, Full};
 use prost::Message;
+use prost_types::{Duration, Struct, Value, value::Kind};
 use tonic::body::Body;
 use tonic::{Status, metadata::GRPC_CONTENT_TYPE};
 
@@ -73,10 +71,9 @@ pub(super) fn refused(
     });
     let statuses = statuses.collect();
     let (head, body) = failure.written(metrics).into_parts();
-    let headers = head.headers.iter().map(|(name, value)| Header {
+    let headers = head.headers.iter().map(|(name, value)| Entry {
         key: name.to_string(),
         value: String::from_utf8_lossy(value.as_bytes()).into(),
-        raw_value: Vec::new(),
     });
     RateLimitResponse {
         overall_code: Code::OverLimit.into(),
@@ -84,7 +81,6 @@ pub(super) fn refused(
         response_headers_to_add: headers.collect(),
         raw_body: body.into(),
         dynamic_metadata: Some(facts),
-        ..RateLimitResponse::default()
     }
 }
 
@@ -107,7 +103,6 @@ fn status(code: Code, duration_until_reset: Option<Duration>) -> DescriptorStatu
     DescriptorStatus {
         code: code.into(),
         duration_until_reset,
-        ..DescriptorStatus::default()
     }
 }
 

@@ -3,12 +3,11 @@
 //! The entries of all descriptors are first merged into [`Fields`], so it does not matter which descriptor has which. Only a
 //! `hits_addend` belongs to its own descriptor. The key `grant` marks the end of a call.
 
+use super::wire::{RateLimitDescriptor, RateLimitRequest};
 use crate::delegate::{Call, DEFAULT_TENANT};
 use crate::frontend::http::Failure;
 use crate::frontend::texts::{DEFAULT_DIMENSION, millis, shortened, units};
 use crate::limits::SEND_WITHIN_DEFAULT;
-use envoy_types::pb::envoy::extensions::common::ratelimit::v3::RateLimitDescriptor;
-use envoy_types::pb::envoy::service::ratelimit::v3::RateLimitRequest;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use weir_json::nearest;
@@ -138,7 +137,7 @@ impl<'a> Fields<'a> {
             let rule = "is not supported; send the actual use when the stream is done";
             return self.refuse("is_negative_hits", rule);
         }
-        let own_hits = descriptor.hits_addend.as_ref().map(|it| it.value);
+        let own_hits = descriptor.hits_addend;
         let mut has_amount = false;
         for entry in descriptor.entries.iter().filter(|it| !it.value.is_empty()) {
             let value = Cow::from(&entry.value);

@@ -15,8 +15,10 @@ mod answer;
 mod descriptors;
 #[cfg(test)]
 mod tests;
+mod wire;
 
 use self::descriptors::{Asked, Ended, Question};
+use self::wire::{RateLimitRequest, RateLimitResponse};
 use super::http::{Api, Failure, Request};
 use super::metadata::deadline_in;
 use crate::access::Caller;
@@ -27,7 +29,6 @@ use crate::limits::{
 use crate::telemetry::metrics::{Protocol, ProxyOutcome};
 use crate::telemetry::spans;
 use crate::telemetry::traceparent::TraceParent;
-use envoy_types::pb::envoy::service::ratelimit::v3::{RateLimitRequest, RateLimitResponse};
 use futures::future::BoxFuture;
 use prost::Message;
 use std::convert::Infallible;

@@ -1,13 +1,10 @@
 //! From descriptors to calls, and from refusals to statuses.
 
+use super::wire::{Code, Entry, RateLimitDescriptor};
 use super::*;
 use crate::delegate::Call;
 use crate::frontend::texts::{millis, units};
 use crate::telemetry::metrics::{Metrics, SpanMetrics};
-use envoy_types::pb::envoy::extensions::common::ratelimit::v3::RateLimitDescriptor;
-use envoy_types::pb::envoy::extensions::common::ratelimit::v3::rate_limit_descriptor::Entry;
-use envoy_types::pb::envoy::service::ratelimit::v3::rate_limit_response::Code;
-use envoy_types::pb::google::protobuf::UInt64Value;
 use proptest::prelude::*;
 use proptest::sample::select;
 use std::collections::BTreeMap;
@@ -24,11 +21,8 @@ fn request(text: &str) -> RateLimitRequest {
                     value: value.into(),
                 }),
                 ("negative", _) => it.is_negative_hits = true,
-                ("override", _) => it.limit = Some(Default::default()),
-                (hits, _) => {
-                    let value = hits.parse().unwrap();
-                    it.hits_addend = Some(UInt64Value { value });
-                }
+                ("override", _) => it.limit = Some(()),
+                (hits, _) => it.hits_addend = Some(hits.parse().unwrap()),
             }
         }
         it
@@ -270,7 +264,7 @@ fn any_descriptor() -> impl Strategy<Value = RateLimitDescriptor> {
     let hits = prop::option::weighted(0.2, prop_oneof![0..3_u64, any::<u64>()]);
     (prop::collection::vec(entry, 0..3), hits).prop_map(|(entries, hits)| RateLimitDescriptor {
         entries,
-        hits_addend: hits.map(|value| UInt64Value { value }),
+        hits_addend: hits,
         ..RateLimitDescriptor::default()
     })
 }
