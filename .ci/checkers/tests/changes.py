@@ -39,5 +39,5 @@ class Sample:
 
 
 def python(script: str) -> list[str]:
-    """The command that runs one of the Python programs in compat/."""
+    """The command that runs one of the Python programs in .ci/checkers/."""
     return [sys.executable, script]
