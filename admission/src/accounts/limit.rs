@@ -32,8 +32,8 @@ pub(super) struct Tracked {
     pub(super) depth: Micros,
     /// True if the provider enforces the limit, and false if only Weir does.
     pub(super) is_provided: bool,
-    /// The paced record of use of a sliding limit or a bucket that counts all tenants together (no `each`). `None` for
-    /// all other limits, which have a counter in each account.
+    /// The meter, which records use and spaces out starts, of a sliding limit or a bucket that counts all tenants together
+    /// (no `each`). `None` for all other limits, which have a counter in each account.
     pub(super) meter: Option<Box<SharedMeter>>,
     /// The current window between two resets, if the limit is a fixed window. Other kinds of limits do not use it.
     pub(super) window: Window,

@@ -7,8 +7,9 @@ use crate::encoding::codec::canonical;
 use crate::{Extent, LabelName, LabelValue, Labels, Policy, PriorityName, ScopedLimit, TenantName};
 use std::collections::BTreeSet;
 
-/// Identifies an account, which holds the use of one scope's limits by one tenant, one label value, or all calls. It is
-/// made of hashes under a secret key, so callers cannot choose names that collide.
+/// Identifies an account, which holds the use of one scope's limits by one tenant, by one label value within a tenant, or
+/// by all tenants together. A provider's account has such a key too.
+/// It is made of hashes under a secret key, so callers cannot choose names that collide.
 pub(super) type AccountKey = u128;
 
 /// An odd multiplier with evenly mixed bits, which spreads small ids over the whole range of account keys.

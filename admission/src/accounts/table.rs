@@ -160,7 +160,8 @@ impl Table {
     }
 
     /// Changes an earlier charge, `debit`, to `units`, for a call that started at `start` in an account with this
-    /// `cap`. If the account's counter was reset or created anew since the charge, only an increase is applied.
+    /// `cap`. If the account's counter was reset or created anew since the charge, only an increase is applied. Even that
+    /// is dropped if the account is gone and the table has no room for it.
     pub(super) fn correct(
         &mut self,
         now: Time,

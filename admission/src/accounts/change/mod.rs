@@ -31,7 +31,7 @@ use std::collections::BTreeMap;
 pub(crate) struct ReplyWindows {
     /// How late after its granted start a call may be sent, if its caller asks for no reply window of its own.
     pub(crate) usual: Micros,
-    /// The longest reply window that a caller can ask for: how late after its granted start it may send a call.
+    /// The longest time after its granted start in which a call may be sent. A caller that asks for more gets this.
     pub(crate) longest: Micros,
     /// The shortest period of any limit that a provider enforces; `None` if there is no such limit.
     pub(crate) shortest_period: Option<Micros>,

@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 const SIBLINGS_CHECKED_MAX: usize = 8;
 
 impl Queues {
-    /// Schedules an immediate check of which waiting calls fit into an account, because its use or its cap has changed.
-    /// It covers at most the first [`SIBLINGS_CHECKED_MAX`] of the account's queues.
+    /// Schedules an immediate check of which waiting calls fit into an account, because its use, its cap, its pause or the
+    /// first call of a queue has changed. It covers at most the first [`SIBLINGS_CHECKED_MAX`] of the account's queues.
     pub(in crate::accounts) fn account_changed(&mut self, now: Time, account: AccountKey) {
         let Some(siblings) = self.by_account.get(&account) else {
             return;

@@ -23,7 +23,8 @@ use weir_raft::Leadership;
 pub(in crate::admin) struct Change {
     shard: ShardId,
     target: TargetName,
-    /// The tenant, if only its tier, caps or use have changed. `None` if the whole target has, as by a new policy.
+    /// The tenant whose cached figures are out of date, because an operator changed its tier, caps or use. `None` if those
+    /// of the whole target are, because its policy was put or deleted, or it was resumed.
     tenant: Option<TenantName>,
 }
 
