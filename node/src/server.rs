@@ -79,9 +79,9 @@ const HISTORY_DIR: &str = "history";
 /// Why a node ended.
 #[derive(Debug)]
 pub enum Ended {
-    /// It was asked to stop, or was removed from its cluster.
+    /// The node was asked to stop, or was removed from its cluster.
     Stopped,
-    /// It failed and cannot continue.
+    /// The node failed and cannot continue.
     Failed(Failure),
 }
 
@@ -119,7 +119,7 @@ pub struct Server {
     _leading: AbortOnDropHandle<()>,
     /// Cancelled to close the client port: clients are asked to disconnect, and no new ones are accepted.
     closing: CancellationToken,
-    /// The same for the peer port.
+    /// Cancelled to close the peer port, as `closing` does the client port.
     closing_peer: CancellationToken,
     _cut_when_dropped: DropGuard,
 }

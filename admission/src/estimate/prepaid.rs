@@ -12,11 +12,12 @@ pub(crate) struct Tab {
     pub(crate) ended: Units,
     /// The use of the ended calls as the limits that follow the provider count it, such as without cached prompts.
     pub(crate) counted: Units,
-    /// The part of either that falls to calls which the provider has refused.
+    /// The part of `ended` or `counted` that falls to calls which the provider has refused.
     pub(crate) refused: Units,
     /// False if the use of refused calls is refunded.
     pub(crate) refused_counts: bool,
-    /// The part that a provider may count only when calls end. It never falls, since it is logged as it is reported.
+    /// The part of the use that a provider may count only when calls end. It never falls, since it is logged as it is
+    /// reported.
     pub(crate) late: Units,
     /// The charge of the calls that still run.
     pub(crate) running: Units,

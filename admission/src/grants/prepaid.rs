@@ -39,7 +39,7 @@ pub(crate) struct Step {
 pub(crate) struct Money {
     /// The amount booked in the ledger for the calls that have ended.
     pub(crate) booked: u64,
-    /// The part of that which is no estimate.
+    /// The part of `booked` that is no estimate.
     pub(crate) settled: u64,
     /// The cost of the calls that still run, should the grant expire.
     pub(crate) owed: u64,

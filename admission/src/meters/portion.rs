@@ -35,7 +35,7 @@ pub(crate) struct Availability {
     pub(crate) per: Micros,
     /// The largest cost that the limit can ever admit.
     pub(crate) largest: u64,
-    /// The part of that which is not in use.
+    /// The part of `largest` that is not in use.
     pub(crate) left: u64,
     /// The units that the limit frees in one horizon at an even pace.
     pub(crate) slice: u64,

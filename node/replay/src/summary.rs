@@ -44,7 +44,7 @@ pub struct Calls {
     pub deferred: u64,
     /// The median time from the first ask to the start, over admitted and waiting calls.
     pub wait_p50: Micros,
-    /// The 95th percentile of the same.
+    /// The 95th percentile of the time from the first ask to the start, over admitted and waiting calls.
     pub wait_p95: Micros,
     /// The limit that deferred or rejected most of these calls.
     pub limit: Option<LimitName>,

@@ -19,14 +19,15 @@ pub struct Caller {
     pub(super) credential: Credential,
     pub(super) name: Principal,
     pub(super) owner: Principal,
-    /// `None` while access control is off, and for a node, whose methods name no target.
+    /// The caller's principal with its rights; `None` while access control is off, and for a node, whose methods name
+    /// no target.
     pub(super) record: Option<Arc<PrincipalRecord>>,
-    /// Of the policy that has the record; `None` for a caller to whom every refusal is final.
+    /// How current the policy with that record is; `None` for a caller to whom every refusal is final.
     pub(super) freshness: Option<Freshness>,
 }
 
 impl Caller {
-    /// What it presented.
+    /// The credential that the caller presented.
     pub(crate) fn credential(&self) -> &Credential {
         &self.credential
     }
@@ -47,18 +48,19 @@ impl Caller {
         })
     }
 
-    /// Who calls, for logs and the audit trail.
+    /// The caller's name, for logs and the audit trail.
     pub fn name(&self) -> &Principal {
         &self.name
     }
 
-    /// Who owns its places and grants. While access control is off that is `anonymous`, so that a call can move between
-    /// workers that have their credentials and workers that do not yet.
+    /// The principal that owns the caller's places and grants. While access control is off that is `anonymous`, so that
+    /// a call can move between workers that have their credentials and workers that do not yet.
     pub(crate) fn owner(&self) -> &Principal {
         &self.owner
     }
 
-    /// As whom it looks at calls. Observers see those of all principals, as `anonymous` does.
+    /// The principal as which the caller looks at calls. Observers see the calls of all principals, as `anonymous`
+    /// does.
     pub(crate) fn viewer(&self) -> Result<Principal, WireError> {
         match self.rights() {
             Some(rights) if rights.has(Role::Observer) => anonymous(),
@@ -101,7 +103,7 @@ impl Caller {
         Ok(())
     }
 
-    /// The same for a request that covers all of the caller's targets or tenants unless it names one.
+    /// Like [`Caller::confine`], for a request that covers all of the caller's targets or tenants unless it names one.
     pub(crate) fn confine_filters(
         &self,
         target: &str,
@@ -122,7 +124,7 @@ impl Caller {
         format!("{:?}", self.rights().map(|it| (&it.targets, &it.tenants)))
     }
 
-    /// True if it is not confined to some targets.
+    /// True if the caller is not confined to some targets.
     pub(crate) fn sees_all_targets(&self) -> bool {
         self.rights().is_none_or(|it| it.targets.is_all())
     }
@@ -146,24 +148,24 @@ impl Caller {
         })
     }
 
-    /// True if a list may show it this target.
+    /// True if a list may show this target to the caller.
     pub(crate) fn sees(&self, target: &str) -> bool {
         self.rights().is_none_or(|it| it.targets.contains(target))
     }
 
-    /// True if a policy may show it this tenant.
+    /// True if a policy may show this tenant to the caller.
     pub(crate) fn sees_tenant(&self, tenant: &str) -> bool {
         self.rights().is_none_or(|it| it.tenants.contains(tenant))
     }
 
-    /// True if it is not confined to some tenants.
+    /// True if the caller is not confined to some tenants.
     pub(crate) fn sees_all_tenants(&self) -> bool {
         self.rights().is_none_or(|it| it.tenants.is_all())
     }
 
     fn forbidden(&self, kind: &str, given: &str) -> WireError {
         let name = &self.name;
-        // Its length has not been checked yet.
+        // The length of `given` has not been checked yet.
         let (given, _) = given.split_at(given.floor_char_boundary(NAME_BYTES_MAX));
         let message = match given {
             "" => format!("principal {name:?} must name one of its {kind}s"),

@@ -15,7 +15,7 @@ pub struct Credential {
     pub(super) connection: Presented,
     /// The node that was called, where it matters: a node's certificate may drain that node and no other.
     pub(super) at: Option<NodeId>,
-    /// Where the call comes from. It gives no rights.
+    /// The address that the call comes from. It gives no rights.
     pub(super) address: Option<IpAddr>,
 }
 
@@ -40,7 +40,8 @@ impl Credential {
         Credential { address, ..self }
     }
 
-    /// For a credential that another member forwards. A hash proves nothing if it comes from anyone else.
+    /// A credential that another member forwards, with the token's hash. A hash proves nothing if it comes from anyone
+    /// else.
     pub(crate) fn hashed(token: Option<TokenHash>, connection: Presented) -> Credential {
         Credential {
             token,
@@ -62,7 +63,8 @@ impl Credential {
         &self.connection
     }
 
-    /// The error if it belongs to no principal. A revoked token cannot be told from one that never existed.
+    /// The error for a credential that belongs to no principal. A revoked token cannot be told from one that never
+    /// existed.
     pub(super) fn unknown(&self) -> WireError {
         let message = match (&self.token, &self.connection) {
             (Some(token), _) => format!("token {} is unknown or revoked", token.id()),

@@ -22,7 +22,7 @@ pub(super) struct Freshness {
 struct Reads {
     is_under_way: bool,
     confirmed_at: Option<Instant>,
-    /// Of the last one, if it failed.
+    /// When the last read failed, if it did.
     failed_at: Option<Instant>,
 }
 
@@ -66,7 +66,8 @@ impl Freshness {
         matches!(ended, Ok(Ok(reads)) if reads.failed_at.is_none())
     }
 
-    /// In a task of its own, which outlasts impatient callers and helps their next try.
+    /// Starts a linearizable read of the catalog, unless one is under way. It runs in a task of its own, which outlasts
+    /// impatient callers and helps their next try.
     fn begin_read(&self) {
         let begin = |reads: &mut Reads| !std::mem::replace(&mut reads.is_under_way, true);
         if !self.reads.send_if_modified(begin) {

@@ -18,14 +18,14 @@ macro_rules! methods {
             pub(super) const ALL: &[(&str, Method)] =
                 &[$((concat!(stringify!($service), "/", stringify!($method)), Method::$method),)+];
 
-            /// Its `Service/Method`.
+            /// The method's name as `Service/Method`.
             pub(crate) fn name(self) -> &'static str {
                 match self {
                     $(Method::$method => concat!(stringify!($service), "/", stringify!($method)),)+
                 }
             }
 
-            /// Who may call it while access control is on.
+            /// Who may call the method while access control is on.
             pub(super) fn need(self) -> Need {
                 match self {
                     $(Method::$method => $need,)+
@@ -85,8 +85,8 @@ impl Method {
         found.map(|(_, method)| *method)
     }
 
-    /// True if a node cannot serve it before it belongs to a cluster. The methods of cluster admins would wait for that and
-    /// then act unchecked; the others would describe a cluster that does not exist.
+    /// True if a node cannot serve the method before it belongs to a cluster. The methods of cluster admins would wait
+    /// for that and then act unchecked; the others would describe a cluster that does not exist.
     pub(super) fn needs_catalog(self) -> bool {
         self.need().roles() == [Role::ClusterAdmin]
             || matches!(self, Method::WhoAmI | Method::ListMembers)

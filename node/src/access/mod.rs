@@ -122,7 +122,7 @@ impl Access {
         self.verifier().policy.enabled
     }
 
-    /// What only the nodes know, which is empty until there is a principal, and whether access control is on.
+    /// The token that only the nodes know, which is empty until there is a principal, and whether access control is on.
     pub(crate) fn secret(&self) -> (String, bool) {
         let policy = &self.verifier().policy;
         (policy.node_token.clone(), policy.enabled)

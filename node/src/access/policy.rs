@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use weir_admission::Principal;
 
-/// Who may do what. No token, token id or certificate name belongs to two principals.
+/// The access policy, which says who may do what. No token, token id or certificate name belongs to two principals.
 ///
 /// Not `Debug`, so that `node_token` cannot end up in a log.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -14,8 +14,8 @@ pub(super) struct Policy {
     /// While false, everyone may do everything, and credentials only name their callers.
     pub(super) enabled: bool,
     pub(super) principals: BTreeMap<Principal, Arc<PrincipalRecord>>,
-    /// With this the nodes read each other's status, also without TLS. It permits nothing else. Empty until the first
-    /// change.
+    /// The token with which the nodes read each other's status, also without TLS. It permits nothing else. Empty until
+    /// the first change.
     pub(super) node_token: String,
 }
 
@@ -23,7 +23,7 @@ pub(super) struct Policy {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct PrincipalRecord {
     pub(super) rights: Rights,
-    /// Their names.
+    /// The names in the principal's certificates.
     pub(super) certificates: Vec<String>,
     /// Oldest first.
     pub(super) tokens: Vec<Token>,
@@ -40,7 +40,7 @@ impl PrincipalRecord {
     }
 }
 
-/// What is kept of a token.
+/// The record of a token, which has only its hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Token {
     pub(super) hash: TokenHash,

@@ -14,7 +14,7 @@ pub(crate) enum Role {
 }
 
 impl Role {
-    /// Its name in messages and on the command line.
+    /// The role's name in messages and on the command line.
     pub(super) fn as_str(self) -> &'static str {
         match self {
             Role::Client => "client",
@@ -64,9 +64,9 @@ impl Patterns {
 /// The tenants of a principal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Tenants {
-    /// Its requests may name these.
+    /// The principal's requests may name the tenants that match these patterns.
     Among(Patterns),
-    /// This one replaces whichever its requests name.
+    /// This tenant replaces whichever the principal's requests name.
     Bound(TenantName),
 }
 
@@ -92,7 +92,7 @@ pub(super) struct Rights {
 }
 
 impl Rights {
-    /// These roles, for all targets and tenants.
+    /// The rights of these roles, for all targets and tenants.
     pub(super) fn of(roles: impl IntoIterator<Item = Role>) -> Rights {
         Rights {
             roles: roles.into_iter().collect(),

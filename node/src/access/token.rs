@@ -33,7 +33,7 @@ impl TokenHash {
         bytes.try_into().ok().map(TokenHash)
     }
 
-    /// Its 32 bytes.
+    /// The 32 bytes of the hash.
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
     }

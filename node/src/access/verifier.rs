@@ -37,7 +37,7 @@ impl Verifier {
         }
     }
 
-    /// Its tokens that another policy lacks.
+    /// The tokens of this policy that the `other` lacks.
     pub(super) fn tokens_unknown_to<'a>(
         &'a self,
         other: &'a Verifier,
@@ -46,7 +46,7 @@ impl Verifier {
         own.filter(|token| !other.tokens.contains_key(token))
     }
 
-    /// Whose credential this is.
+    /// The principal to which a credential belongs, if any.
     pub(super) fn identify(
         &self,
         credential: &Credential,

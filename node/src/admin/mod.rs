@@ -95,7 +95,7 @@ use weir_tls::Tls;
 pub(crate) struct Admin {
     shards: Shards,
     history: History,
-    /// A drain waits for them to give their loans back.
+    /// The node's branches. A drain waits for them to give their loans back.
     branches: Arc<Branches>,
     target_locks: TargetLocks,
     tenant_trail: TenantTrail,
@@ -103,7 +103,7 @@ pub(crate) struct Admin {
     peer_status: PeerStatus,
     /// One permit for each part of a backup that may be in memory.
     backup_permits: Arc<Semaphore>,
-    /// `None` without TLS.
+    /// The node's certificates; `None` without TLS.
     certificates: Option<Tls>,
     /// One permit for each replay that may run.
     replay_permits: Arc<Semaphore>,
@@ -146,7 +146,7 @@ impl Admin {
         self.shards.access().authorize(caller, method)
     }
 
-    /// Where long work runs.
+    /// The threads on which long work runs.
     pub(crate) fn threads(&self) -> &weir_raft::host::Threads {
         &self.groups().host().threads
     }

@@ -25,10 +25,10 @@ pub struct HttpConfig {
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum OutageMode {
-    /// It lets them through, and reports them later.
+    /// The node lets calls through, and reports them later.
     #[default]
     Open,
-    /// It refuses them.
+    /// The node refuses calls.
     Closed,
 }
 

@@ -14,9 +14,9 @@ pub struct MembershipConfig {
     pub join: Vec<String>,
     /// The node's failure domain; empty for none.
     pub zone: String,
-    /// Its region; empty for none.
+    /// The node's region; empty for none.
     pub region: String,
-    /// True if it carries no replica.
+    /// True for an edge node, which carries no replica.
     pub edge: bool,
     /// Replicas per shard in a cluster that it founds: 1, 3 or 5. `None` means 3, or 5 with five founders.
     pub replicas: Option<u32>,

@@ -118,11 +118,11 @@ pub struct Config {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default, expecting = "a table")]
 pub struct Member {
-    /// For clients.
+    /// The address for clients.
     pub client: String,
-    /// For the other nodes.
+    /// The address for the other nodes.
     pub peer: String,
-    /// For metrics and health over HTTP.
+    /// The address for metrics and health over HTTP.
     pub admin: String,
 }
 

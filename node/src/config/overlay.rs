@@ -42,7 +42,7 @@ pub enum ConfigError {
     File {
         /// The file.
         file: PathBuf,
-        /// What is wrong, with line and column.
+        /// What is wrong with the file, with line and column.
         message: String,
     },
     /// An environment variable is malformed.
@@ -74,7 +74,7 @@ pub struct Overlay {
     export_disabled: bool,
     /// Variables that count as unset because they are empty, each with its key.
     empty: Vec<(String, String)>,
-    /// What an operator may not have intended.
+    /// Warnings about what an operator may not have intended.
     warnings: Vec<String>,
 }
 
@@ -82,9 +82,9 @@ pub struct Overlay {
 #[derive(Clone, Debug)]
 struct Source {
     name: String,
-    /// In TOML. A `toml::Table` could not hold the node ids from 2^63.
+    /// The settings in TOML. A `toml::Table` could not hold the node ids from 2^63.
     document: String,
-    /// What it sets, as `section.key`.
+    /// The keys that this source sets, as `section.key`.
     keys: Vec<String>,
 }
 

@@ -19,7 +19,7 @@ impl Provenance {
             .is_some_and(|source| source.split(" (").next() != Some(DEFAULTS))
     }
 
-    /// What was odd, for commands that have no log.
+    /// Warnings about the configuration, for commands that have no log.
     pub(crate) fn warnings(&self) -> &[String] {
         &self.warnings
     }

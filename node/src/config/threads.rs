@@ -15,14 +15,15 @@ const COUNT_VARIABLE: &str = "WEIR__THREADS__COUNT";
 #[serde(deny_unknown_fields, default, expecting = "a table")]
 #[non_exhaustive]
 pub struct ThreadsConfig {
-    /// All of them, with the main thread; 0 chooses by the number of cores.
+    /// The number of threads, with the main thread; 0 chooses by the number of cores.
     pub count: usize,
-    /// Those that run shards, with the main thread; 0 chooses by `count`. The others serve clients.
+    /// The number of threads that run shards, with the main thread; 0 chooses by `count`. The others serve clients.
     pub shards: usize,
 }
 
 impl ThreadsConfig {
-    /// For nodes that share a process and its cores: one thread each, unless the variable for `threads.count` asks for more.
+    /// The threads of nodes that share a process and its cores: one each, unless the variable for `threads.count` asks
+    /// for more.
     pub(crate) fn in_one_process() -> ThreadsConfig {
         let text = std::env::var_os(COUNT_VARIABLE).filter(|it| !it.is_empty());
         let count = text.map_or(1, |text| {
@@ -70,7 +71,8 @@ impl ThreadsConfig {
         }
     }
 
-    /// Only the main thread can do both jobs, and only if it is alone.
+    /// The lowest `count` that `shards` allows. Only the main thread can both run shards and serve clients, and only if
+    /// it is alone.
     pub(super) fn count_min(self) -> usize {
         if self.shards > 1 { self.shards + 1 } else { 1 }
     }

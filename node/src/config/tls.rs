@@ -12,7 +12,7 @@ pub struct TlsConfig {
     pub ca: PathBuf,
     /// This node's certificate, with any intermediates.
     pub cert: PathBuf,
-    /// Its private key.
+    /// The certificate's private key.
     pub key: PathBuf,
     /// Where plain text remains.
     pub mode: TlsMode,
@@ -32,7 +32,7 @@ pub enum TlsMode {
 }
 
 impl TlsConfig {
-    /// `None` if no file is set; or the rule that is violated, as key and message.
+    /// The checked settings; `None` if no file is set. The error is the rule that is violated, as key and message.
     pub(super) fn checked(mut self) -> Result<Option<TlsConfig>, (String, String)> {
         if self == TlsConfig::default() {
             return Ok(None);
@@ -45,7 +45,7 @@ impl TlsConfig {
             rule(!file.as_os_str().is_empty(), key, || {
                 "must be set: TLS needs ca, cert and key".into()
             })?;
-            // Its warning is about directories.
+            // The warning of `expand` is dropped, since it is about directories.
             *file = tilde::expand(file, drop).map_err(|rule| (key.to_owned(), rule))?;
             *file = weir_tls::stdin_if_dash(file);
         }

@@ -38,9 +38,9 @@ const LEAPS: [u32; 3] = [100, 6_000, 8_640_000];
 /// What a caller says about which call it means.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Naming {
-    /// Its name for the call.
+    /// The caller's name for the call.
     pub(crate) id: Option<String>,
-    /// Its name for this run of the work.
+    /// The caller's name for this run of the work.
     pub(crate) attempt: Option<String>,
     /// The ticket of an earlier deferral.
     pub(crate) ticket: Option<String>,
@@ -56,12 +56,12 @@ pub(super) struct Identity {
     ask: u32,
     /// The leaps that are left; none once an ask was found to be current.
     leaps: &'static [u32],
-    /// True if its caller can ask for it again.
+    /// True if the caller can ask for this call again.
     is_named: bool,
 }
 
 impl Identity {
-    /// For a call that nobody has named.
+    /// A random identity for a call that nobody has named.
     pub(super) fn fresh(random: [u64; 2]) -> Identity {
         let [id, attempt] = random;
         Identity {
@@ -73,7 +73,7 @@ impl Identity {
         }
     }
 
-    /// For a call that its caller names, at `wall` since 1970. `None` if it names none.
+    /// The identity of a call that its caller names, at `wall` since 1970; `None` if the caller names none.
     ///
     /// # Errors
     /// `MALFORMED` if the names contradict each other.

@@ -64,7 +64,7 @@ pub(crate) struct Delegate {
     config: HttpConfig,
     seal: Seal,
     outages: Outages,
-    /// `None` unless `http.prepaid` is set.
+    /// The state of prepaid calls; `None` unless `http.prepaid` is set.
     prepaid: Option<Arc<Prepaid>>,
     metrics: DelegateMetrics,
     warned: Warned,
@@ -77,7 +77,7 @@ pub(crate) struct Delegate {
 }
 
 impl Delegate {
-    /// Its tasks end when `cut` is cancelled.
+    /// Starts the delegate, whose tasks end when `cut` is cancelled.
     pub(crate) fn start(
         handler: &Arc<Handler>,
         shards: &Shards,
@@ -158,7 +158,8 @@ impl Delegate {
         self.handler.count_refusal(error);
     }
 
-    /// For a request that this node has decided within `within`, as the branch if the cluster spans regions.
+    /// The context of a request that this node is to have decided within `within`, as the branch if the cluster spans
+    /// regions.
     fn context(&self, caller: &Caller, within: Duration) -> Context {
         Context {
             caller: caller.clone(),

@@ -30,7 +30,7 @@ impl Warned {
 }
 
 impl Permit {
-    /// For a peek, which charges nothing.
+    /// The permit for a peek, which charges nothing.
     pub(super) fn of_peek(is_ungated: bool) -> Permit {
         Permit {
             grant: String::new(),

@@ -38,7 +38,7 @@ pub(super) struct Grant {
     /// How much of the reply window had passed when the node answered.
     #[prost(uint64, tag = "3")]
     pub(super) late_us: u64,
-    /// How much of it the caller was given.
+    /// How much of the reply window the caller was given.
     #[prost(uint64, tag = "4")]
     pub(super) send_within_us: u64,
     #[prost(message, optional, boxed, tag = "5")]
@@ -55,12 +55,12 @@ pub(super) struct PrepaidCall {
     /// Drawn when that node started.
     #[prost(fixed64, tag = "2")]
     pub(super) run: u64,
-    /// Among the calls of that run.
+    /// The call's number among those of that run.
     #[prost(uint64, tag = "3")]
     pub(super) number: u64,
     #[prost(string, tag = "4")]
     pub(super) owner: String,
-    /// By which a replica finds the call's provider.
+    /// The prepaid grant, by which a replica finds the call's provider.
     #[prost(message, optional, tag = "5")]
     pub(super) grant: Option<v1::Grant>,
 }
@@ -68,12 +68,12 @@ pub(super) struct PrepaidCall {
 /// A call that the rules know nothing of.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Ungated {
-    /// Its report, with its estimate.
+    /// The call's report, with its estimate.
     #[prost(message, required, tag = "1")]
     pub(super) call: v1::UngatedCall,
     #[prost(string, tag = "2")]
     pub(super) owner: String,
-    /// When it was let through, since 1970.
+    /// When the call was let through, in microseconds since 1970.
     #[prost(uint64, tag = "3")]
     pub(super) at_us: u64,
 }
@@ -95,7 +95,7 @@ pub(super) struct Ticket {
 
 /// A message that travels as signed text.
 pub(super) trait Sealed: Message + Default {
-    /// The field that holds it in a request. Its first letter begins the text.
+    /// The field of a request that holds the sealed value. The field's first letter begins the text.
     const FIELD: &'static str;
 }
 
@@ -107,7 +107,7 @@ impl Sealed for Ticket {
     const FIELD: &'static str = "ticket";
 }
 
-/// For an ungated or a prepaid call, the check that the rules make for other grants.
+/// Checks that the caller owns an ungated or a prepaid call, as the rules do for other grants.
 pub(super) fn check_owner(owner: &str, caller: &Caller) -> Result<(), WireError> {
     let names = [owner, caller.owner().as_str()];
     if names[0] == names[1] || names.contains(&Principal::ANONYMOUS) {
@@ -120,14 +120,14 @@ pub(super) fn check_owner(owner: &str, caller: &Caller) -> Result<(), WireError>
 /// Signs and verifies with the keys of this node's catalog.
 pub(super) struct Seal {
     shards: Shards,
-    /// With the version of the catalog that they are from.
+    /// The keys, with the version of the catalog that they are from.
     keys: Mutex<Option<(Option<u64>, Arc<Keys>)>>,
 }
 
 struct Keys {
-    /// `None` while access control is on.
+    /// The key of an open cluster; `None` while access control is on.
     open: Option<hmac::Key>,
-    /// `None` until the cluster has a principal.
+    /// The key that only the nodes know; `None` until the cluster has a principal.
     secret: Option<hmac::Key>,
 }
 

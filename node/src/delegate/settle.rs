@@ -63,7 +63,7 @@ impl Delegate {
         let grant: Grant = self.unseal(grant)?;
         if let Some(ungated) = grant.ungated {
             check_owner(&ungated.owner, caller)?;
-            // It holds nothing that could expire.
+            // An ungated call holds nothing that could expire.
             return Ok(ExtendOutcome::Unknown);
         }
         let mut extend = Extend::default();

@@ -18,7 +18,7 @@ pub enum ChangeError {
     /// The change is not possible.
     #[error(transparent)]
     Member(#[from] MemberError),
-    /// It took longer than this, and goes on.
+    /// The change took longer than this, and goes on.
     #[error("replicas or leaders are still moving after {0:?}")]
     Timeout(Duration),
 }

@@ -111,7 +111,7 @@ pub struct Cluster {
     base_port: Option<u16>,
     /// Removed ones included: ids and directories are not used again.
     nodes_created: u64,
-    /// Between its regions, if they are apart.
+    /// The network between the cluster's regions, if they are apart.
     network: Option<Network>,
     /// Removed when dropped.
     temporary: Option<TempDir>,

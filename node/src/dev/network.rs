@@ -83,7 +83,7 @@ impl Network {
 /// The way of one connection.
 struct Path {
     network: Network,
-    /// Its two ends; none if it stays within a region.
+    /// The regions at the connection's two ends; none if it stays within a region.
     regions: Vec<String>,
     round_trip: Duration,
 }
@@ -91,7 +91,7 @@ struct Path {
 impl Path {
     async fn passable(&self) {
         let is_whole = |map: &Map| !self.regions.iter().any(|it| map.cut_off.contains(it));
-        // It cannot fail: the path holds a sender.
+        // The wait cannot fail: the path holds a sender.
         let _ = self.network.0.subscribe().wait_for(is_whole).await;
     }
 

@@ -26,7 +26,7 @@ const REBIND_WITHIN: Duration = Duration::from_secs(5);
 
 /// Why a node did not start.
 pub(super) enum NodeError {
-    /// Its thread or sockets cannot be set up.
+    /// The node's thread or sockets cannot be set up.
     Thread(io::Error),
     /// The server failed to start.
     Start(StartError),
@@ -140,7 +140,7 @@ impl Running {
         sockets: Sockets<TcpListener>,
     ) -> Result<Running, NodeError> {
         let sockets = sockets.detached()?;
-        // The same runtime as a node process has, see `cli::block_on`.
+        // This is the runtime that a node process has, see `cli::block_on`.
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()?;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 use weir_json::{Millis, Units};
 
-/// What a proxy's call is counted in if it names no dimension.
+/// The dimension in which a proxy's call is counted if it names none.
 pub(super) const DEFAULT_DIMENSION: &str = "requests";
 /// Bytes of a name that a message repeats.
 const QUOTED_BYTES_MAX: usize = 64;
@@ -14,7 +14,7 @@ pub(super) fn units(text: &str) -> Result<u64, String> {
     read.map_err(|_| format!("must be a whole number from 0, is {:?}", shortened(text)))
 }
 
-/// A number of milliseconds, likewise.
+/// A number of milliseconds, written as in JSON. The error continues a sentence that begins with the field.
 pub(super) fn millis(text: &str) -> Result<Duration, String> {
     let read = serde_json::from_str(text).map(|Millis(it)| it);
     read.map_err(|_| format!("must be a number of milliseconds, is {:?}", shortened(text)))

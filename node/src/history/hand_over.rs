@@ -68,7 +68,7 @@ impl History {
                 if rows.is_empty() {
                     break;
                 }
-                // They are not put back after an error. If they have arrived, they would count twice.
+                // The rows are not put back after an error. If they have arrived, they would count twice.
                 if successor.takes_tables || table == Some(Table::Tenants) {
                     successor.add(groups, rows).await?;
                 }
@@ -158,9 +158,9 @@ fn decode(sent: &[HistoryRow]) -> Option<(Vec<Row>, Vec<Entry>)> {
 struct Successor {
     node: NodeId,
     client: HistoryHandOverServiceClient<Channel>,
-    /// False for an older program.
+    /// False if the node runs an older program, which takes only the table of tenants.
     takes_tables: bool,
-    /// For how long it keeps spend.
+    /// For how many days the node keeps spend.
     spend_days: u32,
 }
 
@@ -201,7 +201,7 @@ impl Successor {
         best
     }
 
-    /// Is greater for a node that keeps more.
+    /// A rank that is greater for a node that keeps more of the history.
     fn keeps(&self) -> (bool, u32) {
         (self.takes_tables, self.spend_days)
     }

@@ -59,7 +59,7 @@ const DISABLED: &str = "disabled by history.retention_hours = 0";
 /// The history of one node. Cheap to clone. When all clones are dropped, the thread ends without writing.
 #[derive(Clone)]
 pub struct History {
-    /// `None` if no history is kept.
+    /// The state shared with the history's thread; `None` if no history is kept.
     shared: Option<Arc<Shared>>,
     commands: SyncSender<Command>,
 }
@@ -170,7 +170,7 @@ impl History {
         self.ask(move |it| it.read_sums(&read, shard)).await?
     }
 
-    /// What was spent by this node's decisions.
+    /// The money that was spent by this node's decisions.
     pub(crate) async fn read_spend(
         &self,
         read: ReadSpend,

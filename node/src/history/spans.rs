@@ -21,7 +21,7 @@ impl Spans {
         self.0.insert(first, span);
     }
 
-    /// True if it has any of these seconds.
+    /// True if any second of `span` is in these spans.
     pub(crate) fn overlaps(&self, span: &Range<u64>) -> bool {
         let first = self.0.partition_point(|it| it.end <= span.start);
         self.0.get(first).is_some_and(|it| it.start < span.end)
@@ -44,12 +44,12 @@ impl Spans {
         gaps
     }
 
-    /// Its ranges in order.
+    /// The ranges in order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = Range<u64>> {
         self.0.iter().cloned()
     }
 
-    /// As in a response.
+    /// The spans as in a response.
     pub(crate) fn to_wire(&self) -> Vec<TimeSpan> {
         let span = |it: Range<u64>| TimeSpan {
             from_unix_s: it.start,

@@ -35,7 +35,7 @@ pub(super) struct StoreWorker {
     store: Option<Store>,
     /// Why the store is unavailable; empty if it works.
     trouble: String,
-    /// When to try opening it again.
+    /// When to try opening the store again.
     open_at: Instant,
     /// Rows of one write that the store has failed to take. Later counts stay with the recorder meanwhile.
     pending: Vec<Row>,
@@ -210,7 +210,7 @@ impl StoreWorker {
         self.write_pending();
     }
 
-    /// True if the store has taken them all.
+    /// Writes the pending rows. Returns true if the store has taken them all.
     fn write_pending(&mut self) -> bool {
         let (mut rows, mut written) = (std::mem::take(&mut self.pending), 0);
         while let Some(rest @ [_, ..]) = rows.get(written..)
@@ -318,7 +318,7 @@ impl StoreWorker {
             return Ok(troubled("disabled by history.spend_days = 0"));
         }
         self.open();
-        // That only appends to the journal, and takes the recorder's lock for less time than a copy would.
+        // Writing only appends to the journal, and takes the recorder's lock for less time than a copy would.
         self.write_spend();
         let first = self.first_day();
         match (self.store.as_ref()).map(|it| spend::export(&it.spend, read, first)) {

@@ -16,7 +16,7 @@ pub const BRANCH_REQUESTS_MAX: usize = 32 * 1024;
 pub const LINK_REQUESTS_MAX: usize = super::QUEUE_OPERATIONS_MAX / 2;
 /// Releases and cancels of one target that wait for the leader to come back. A call beyond them keeps its estimated charge.
 pub const BRANCH_RETRIES_MAX: usize = LINK_REQUESTS_MAX;
-/// How long they wait: by then most grants have expired.
+/// How long releases and cancels wait for the leader to come back: by then most grants have expired.
 pub const BRANCH_RETRY_AGE_MAX: Duration = Duration::from_micros(UNRELEASED_MEMORY_MIN);
 /// Unreleased grants from the leader that a branch remembers per target. Older ones do not add to what it may use alone.
 pub const RELAYED_GRANTS_MAX: usize = 16 * 1024;
@@ -43,9 +43,11 @@ pub const SLEEPERS_SWEEP: Duration = Duration::from_secs(1);
 /// How long a leaving node waits for the releases of the calls that it started: most calls, and short for an operator.
 /// Longer ones keep their estimated charge.
 pub const LEAVE_CALLS_WITHIN: Duration = Duration::from_secs(10);
-/// How long it then tries to hand in the rest and to give its loans back: through a few elections.
+/// How long a leaving node tries, after [`LEAVE_CALLS_WITHIN`], to report its other calls and to give its loans back:
+/// through a few elections.
 pub const LEAVE_LOANS_WITHIN: Duration = Duration::from_secs(20);
-/// How long a drain waits for that: two loan extensions and their way. The node goes on with it afterwards.
+/// How long a drain waits for the node's branches to give their loans back: two loan extensions and their way. The node
+/// goes on with that afterwards.
 pub const DRAIN_LOANS_WITHIN: Duration = Duration::from_secs(3);
 /// Pause before a node asks again for its old loans in shards whose leader did not answer. Nothing waits for it.
 pub const OLD_LOANS_RETRY: Duration = Duration::from_secs(1);

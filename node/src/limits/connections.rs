@@ -7,8 +7,8 @@ use std::time::Duration;
 /// first clients could lock out the rest for ever.
 /// Over HTTP/1.1, each long poll needs one of its own.
 pub const CONNECTIONS_MAX: usize = 32 * 1024;
-/// Those of them that speak HTTP/2, with the same evictions among themselves. Each can hold a thousand calls and their buffers.
-/// A fleet with more processes than this keeps evicting its own connections.
+/// Client connections that speak HTTP/2, with the same evictions among themselves. Each can hold a thousand calls and
+/// their buffers. A fleet with more processes than this keeps evicting its own connections.
 pub const HTTP2_CONNECTIONS_MAX: usize = 16 * 1024;
 /// Client connections from which on a node counts as large: it keeps as many free of HTTP/1, and has room for all peers.
 pub const CONNECTIONS_MANY: usize = 4096;
@@ -32,7 +32,7 @@ pub const FILES_OWN: usize = 96;
 pub const CONNECTIONS_MIN: usize = 16;
 /// Bytes that must arrive on a new connection in time: the HTTP/2 preface. Any HTTP/1 request is longer.
 pub const PREFACE_BYTES: usize = 24;
-/// Timeout for these bytes. Then the connection is closed as silent.
+/// Timeout for the first [`PREFACE_BYTES`] of a connection. Then the connection is closed as silent.
 pub const PREFACE_WITHIN: Duration = Duration::from_secs(5);
 /// A refused connection to the peer port stays open for this long, so that its caller learns why. A node then dials
 /// again, perhaps with a new certificate.
@@ -40,17 +40,17 @@ pub const REFUSED_PEER_FOR: Duration = Duration::from_secs(2);
 /// A new connection cannot be evicted for this long, so that it can make its first call: callers send it together
 /// with the HTTP/2 preface.
 pub const FIRST_CALL_GRACE: Duration = Duration::from_millis(50);
-/// The same on the client port: when many clients connect at once, the first call waits for CPU on both sides, and
-/// evicted clients reconnect and add load. Clients give up after as long.
+/// Replaces [`FIRST_CALL_GRACE`] on the client port: when many clients connect at once, the first call waits for CPU on
+/// both sides, and evicted clients reconnect and add load. Clients give up after as long.
 pub const CLIENT_FIRST_CALL_GRACE: Duration = Duration::from_secs(1);
 /// Connections that are being refused with a GOAWAY at the same time. Each takes one of [`FILES_OWN`]; further ones are
 /// closed without it.
 pub const GOAWAYS_MAX: usize = 32;
-/// Bytes read from such a client: the headers of a request, or a body.
+/// Bytes read from a client that is being refused with a GOAWAY: the headers of a request, or a body.
 pub const GOAWAY_READ_BYTES_MAX: u64 = 64 * 1024;
-/// Timeout for reading them, and for the client to close after the GOAWAY. As long as an accepted client has for its
-/// first call: one that waits for CPU sends its call late, and if the connection closes before, it takes the node for
-/// dead and connects again at once.
+/// Timeout for reading a refused client's request, and for the client to close after the GOAWAY. As long as an accepted
+/// client has for its first call: one that waits for CPU sends its call late, and if the connection closes before, it
+/// takes the node for dead and connects again at once.
 pub const GOAWAY_WITHIN: Duration = CLIENT_FIRST_CALL_GRACE;
 /// A client connection can be evicted once it has been idle for this long: short, because new connections wait for
 /// it, and longer than the gaps between the calls of a busy client.

@@ -21,7 +21,7 @@ pub const WAKE_SPREAD_PER_POLL: Duration = Duration::from_micros(100);
 
 /// The time from a node's answer until the call is sent, unless the caller names one: enough for a script near the node.
 pub const SEND_WITHIN_DEFAULT: Duration = Duration::from_millis(50);
-/// The shortest such time that a caller may name: one tick of a timer.
+/// The shortest time from a node's answer until the call is sent that a caller may name: one tick of a timer.
 pub const SEND_WITHIN_MIN: Duration = Duration::from_millis(1);
 /// The longest: no reply window is longer.
 pub const SEND_WITHIN_MAX: Duration = Duration::from_secs(10);
@@ -31,18 +31,20 @@ pub const OWN_DELAY_MIN: Duration = Duration::from_millis(10);
 pub const LATE_GRANTS_MAX: u32 = 4;
 /// The first pause after a failed ask. It doubles, with jitter, up to [`ASK_PAUSE_MAX`].
 pub const ASK_PAUSE_MIN: Duration = Duration::from_millis(20);
-/// The longest such pause: a small part of an election.
+/// The longest pause after a failed ask: a small part of an election.
 pub const ASK_PAUSE_MAX: Duration = Duration::from_millis(320);
 /// How long an ask waits for its decision, unless decisions take longer: then four times as long as they do.
 pub const ASK_WITHIN: Duration = Duration::from_secs(1);
-/// How long a caller that knows other nodes is held without a decision, likewise.
+/// How long a caller that knows other nodes is held without a decision. Like [`ASK_WITHIN`], it grows if decisions take
+/// longer.
 pub const FAILOVER_AFTER: Duration = Duration::from_millis(500);
 /// How long a release, an extension, a cancel or a report waits for its answer: an election and a commit.
 pub const SETTLE_WITHIN: Duration = Duration::from_secs(3);
-/// How long one is repeated whose caller does not wait for it. The rules remember a released call for longer.
+/// How long a release or another request that settles a call is repeated if its caller does not wait for it. The rules
+/// remember a released call for longer.
 pub const SETTLE_LATER_FOR: Duration = Duration::from_secs(10);
-/// How many of those are under way at once: one for each long poll that hangs up. Further ones are lost, and their places and
-/// grants expire.
+/// Requests that are repeated for [`SETTLE_LATER_FOR`] at once: one for each long poll that hangs up. Further ones are
+/// lost, and their places and grants expire.
 pub const SETTLE_LATER_MAX: usize = LONG_POLLS_MAX;
 
 /// Pause between two probes of a shard that does not answer.
@@ -60,16 +62,17 @@ pub const HELD_RETRY: Duration = Duration::from_secs(1);
 
 /// Prepaid calls that have started on this node and are not yet released, of about 300 bytes each. Further calls ask singly.
 pub const PREPAID_RUNNING_MAX: usize = 128 * 1024;
-/// How long such a call waits for its release or its next extension, and how long a step is repeated: as long as any grant lives.
+/// How long a prepaid call waits for its release or its next extension, and how long a step is repeated: as long as any
+/// grant lives.
 pub const PREPAID_CALL_FOR: Duration = Duration::from_secs(600);
-/// How often the node looks for those whose time is over. Looking at all of them takes about a millisecond.
+/// How often the node looks for prepaid calls whose time is over. Looking at all of them takes about a millisecond.
 pub const PREPAID_SWEEP_EVERY: Duration = Duration::from_secs(10);
 /// The longest pause before a step is sent again. In an outage, thousands may wait.
 pub const PREPAID_STEP_PAUSE_MAX: Duration = Duration::from_secs(5);
 
 /// An answer to Envoy leaves when this part of its timeout is left, for the request's way here and the answer's way back.
 pub const ENVOY_MARGIN_PART: u32 = 4;
-/// But never earlier than this before the timeout: a way around the world.
+/// An answer to Envoy never leaves earlier than this before the timeout: a way around the world.
 pub const ENVOY_MARGIN_MAX: Duration = Duration::from_millis(500);
 /// Bytes of a problem in a header. nginx has 4 KiB for all headers of an answer.
 pub const PROBLEM_HEADER_BYTES_MAX: usize = 3 * 1024;

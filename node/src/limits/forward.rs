@@ -18,12 +18,12 @@ pub const FORWARD_WAITING_MAX: usize = FORWARD_OPERATIONS_MAX / 2;
 pub const FORWARD_TOO_OLD_FOR: Duration = Duration::from_secs(1);
 /// How long a request looks for a leader, unless its deadline is sooner: about two elections.
 pub const FORWARD_LEADER_WAIT_MAX: Duration = Duration::from_secs(4);
-/// Pause before it tries again, unless a new leader is known sooner: a small part of an election.
+/// Pause before a request looks for a leader again, unless a new one is known sooner: a small part of an election.
 pub const FORWARD_PAUSE: Duration = Duration::from_millis(250);
-/// Nodes that it is offered to, one after the other: enough to last for that wait.
+/// Nodes that a request is offered to, one after the other: enough to last for [`FORWARD_LEADER_WAIT_MAX`].
 pub const FORWARD_TRIES_MAX: u32 = 16;
-/// How long it waits for a node's answer, unless its deadline is sooner: the leader's own bounds, and a way around the
-/// world.
+/// How long a forwarded request waits for a node's answer, unless its deadline is sooner: the leader's own bounds, and
+/// a way around the world.
 pub const FORWARD_ANSWER_WAIT_MAX: Duration = Duration::from_secs(5);
 /// Bytes of one forwarded request: more than the largest report.
 pub const FORWARD_MESSAGE_BYTES_MAX: usize = 2 * 1024 * 1024;

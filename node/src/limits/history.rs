@@ -7,16 +7,17 @@ use weir_admission::limits::DIMENSIONS_MAX;
 /// Combinations of target, priority and tenant with their own row in one minute of the usage history: about 5 MB.
 /// Further ones are counted with their target and priority.
 pub const HISTORY_KEYS_MAX: usize = 8_192;
-/// Such common rows in one minute, including the one for all other targets: three priorities of 10,000 targets. A minute that
-/// needs more becomes a gap for the targets without a row.
+/// Rows in one minute that the tenants of a target and priority share, including the one for all other targets: three
+/// priorities of 10,000 targets. A minute that needs more becomes a gap for the targets without a row.
 pub const HISTORY_RESTS_MAX: usize = 32_768;
 /// Dimensions of one row: enough for two consecutive policies within a minute. Further ones are counted together.
 pub const HISTORY_DIMENSIONS_MAX: usize = 2 * DIMENSIONS_MAX;
 /// Minutes waiting to be written; if there are more, the oldest are dropped. Two are normal.
 pub const HISTORY_MINUTES_MAX: usize = 5;
-/// Counts of a key and a step in those minutes, above which the oldest minute is dropped too: about 120 MB.
+/// Counts of a key and a step in the minutes that wait to be written, above which the oldest minute is dropped too:
+/// about 120 MB.
 pub const HISTORY_UNWRITTEN_MAX: usize = 200_000;
-/// How often they are written. A crash loses the counts since the last write.
+/// How often the counts are written. A crash loses the counts since the last write.
 pub const HISTORY_INTERVAL: Duration = Duration::from_secs(10);
 /// Milliseconds between fsyncs of the store, each of which competes with the Raft log for the disk. A power failure
 /// loses as much more than a crash.
@@ -39,14 +40,16 @@ pub const HISTORY_CLOSE_WITHIN: Duration = Duration::from_millis(500);
 pub const HISTORY_HAND_OVER_WITHIN: Duration = Duration::from_secs(25);
 /// How long the node that stays may take for one request: a round trip around the world, and a busy disk.
 pub const HISTORY_ADD_WITHIN: Duration = Duration::from_secs(5);
-/// Bytes of rows after which such a request is full: a whole batch of usual rows fits, and its message is at most twice that.
+/// Bytes of rows after which a request that hands over history is full: a whole batch of usual rows fits, and its
+/// message is at most twice that.
 pub const HISTORY_HAND_OVER_BYTES: usize = 512 * 1024;
 
 /// Minutes for which steps of five seconds are kept: an hour, and room for a range that is rounded outwards.
 pub const HISTORY_FINE_MINUTES: u32 = 65;
 /// How often a node looks which shards it leads.
 pub const HISTORY_LEAD_EVERY: Duration = Duration::from_millis(500);
-/// Seconds between two such looks beyond which the node was frozen or its clock has jumped. It does not claim that time.
+/// Seconds between two checks of which shards a node leads, beyond which the node was frozen or its clock has jumped.
+/// It does not claim that time.
 pub const HISTORY_LEAD_PAUSE_S_MAX: u64 = 5;
 /// Seconds without a record that are no gap yet. Those looks and the nodes' clocks differ by so much at a handover.
 pub const HISTORY_JITTER_S: u64 = 2;
@@ -87,7 +90,7 @@ pub const SPEND_POST_EVERY_S: u64 = 300;
 pub const SPEND_UNPOSTED_MAX: usize = 250_000;
 /// Entries of the journal from which it is posted sooner: about 50 MB, which a start reads in a few seconds.
 pub const SPEND_JOURNAL_MAX: usize = 1_000_000;
-/// Entries in one of its rows: a few kilobytes, since sled rewrites a row with its neighbours.
+/// Entries in one row of the spend's journal: a few kilobytes, since sled rewrites a row with its neighbours.
 pub const SPEND_JOURNAL_ROW_MAX: usize = 100;
 /// Days in a request for spend: this month and the same of last year.
 pub const SPEND_DAYS_MAX: u32 = 400;
@@ -102,13 +105,14 @@ pub const SPEND_PAGE_MAX: usize = 1_000;
 
 /// Stored rows that an answer with shares or spend must have taken to read before it is kept: a few milliseconds.
 pub const RECENT_ROWS_MIN: u64 = 2_000;
-/// How long it is kept for each of them: about a hundred times what the row has cost ...
+/// How long a recent answer is kept for each stored row that it took to read: about a hundred times what the row has
+/// cost ...
 pub const RECENT_FOR_ROW: Duration = Duration::from_micros(400);
 /// ... and at most.
 pub const RECENT_FOR_MAX: Duration = Duration::from_secs(60);
 /// Answers of each kind that are made at once, at most. One may hold 100 MB, but a distant node must not make all wait in turn.
 pub const RECENT_MADE_AT_ONCE: usize = 4;
-/// Such answers that are kept of each kind: a few for each of ten consoles.
+/// Recent answers that are kept of each kind: a few for each of ten consoles.
 pub const RECENT_ANSWERS_MAX: usize = 64;
 
 const _: () = assert!(

@@ -49,7 +49,8 @@ pub const ANSWERS_PER_TURN: usize = 16;
 
 /// Targets that the refusal of an unknown one names: enough to spot a slip, and still one line.
 pub const TARGETS_NAMED_MAX: usize = 8;
-/// Targets among which they are chosen. A whole fleet may have the wrong name, so a refusal must stay cheap.
+/// Targets among which those that a refusal names are chosen. A whole fleet may have the wrong name, so a refusal must
+/// stay cheap.
 pub const TARGETS_SEARCHED_MAX: usize = 128;
 
 /// Operations of one submission: one frame of a session.
@@ -61,10 +62,10 @@ pub const QUEUE_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Part of the queue, in operations, reserved for Release, Extend, Cancel and Report: operations that free capacity
 /// must get through when asks do not.
 pub const QUEUE_OPERATIONS_RESERVED: usize = QUEUE_OPERATIONS_MAX / 4;
-/// Part of the queue, in bytes, reserved for the same operations.
+/// Part of the queue, in bytes, reserved for operations that free capacity.
 pub const QUEUE_BYTES_RESERVED: usize = QUEUE_BYTES_MAX / 4;
-/// Such operations of one shard that go on waiting for room in its queue when their caller is gone: one more queue of
-/// them. Further ones wait only as long as their caller does.
+/// Operations that free capacity and go on waiting for room in a shard's queue when their caller is gone: one more
+/// queue of them. Further ones wait only as long as their caller does.
 pub const QUEUE_OVERFLOW_OPERATIONS_MAX: usize = QUEUE_OPERATIONS_MAX;
 /// A queue that has had more than this (one full set of entries in flight) for [`QUEUE_CONGESTED_AFTER`] accepts asks
 /// only up to it, until less than one entry waits. That keeps the log busy; a longer queue would only add latency
@@ -130,26 +131,27 @@ pub const WAKE_NEAR_MAX: usize = 512;
 /// Minimum time between a deferral and its wake. It doubles each time that the rules defer a woken call again although
 /// its start seemed near, as may happen with estimated costs.
 pub const WAKE_DELAY_MIN: Duration = Duration::from_millis(20);
-/// The longest such time: three asks a second cost little, and a start is not missed by much.
+/// The longest time by which a wake is delayed after a deferral: three asks a second cost little, and a start is not
+/// missed by much.
 pub const WAKE_DELAY_MAX: Duration = Duration::from_millis(320);
 /// When the leader of a shard changes, waiting calls ask the new one at random times within this, to spread the load.
 pub const WAKE_SPREAD: Duration = Duration::from_millis(500);
 /// Unreachable waiters reported to the rules in one submission: half an entry, to leave room for asks.
 pub const UNREACHABLE_BATCH_MAX: usize = 256;
-/// Delay before retrying such a submission if the queue is full. It is not urgent.
+/// Delay before unreachable waiters are submitted again if the queue is full. It is not urgent.
 pub const UNREACHABLE_RETRY: Duration = Duration::from_millis(100);
 /// Bytes of one response; listings of policies are the largest.
 pub const ANSWER_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Bytes of large responses that are being built or waiting to be read, over all connections. Each gRPC service with such
 /// responses has this much, and the HTTP API twice. A listing reserves the maximum size while it is built, so two are built at once.
 pub const LARGE_RESPONSE_BYTES_MAX: usize = 2 * ANSWER_BYTES_MAX;
-/// Calls waiting for such memory: a few operators and dashboards. Further ones are refused.
+/// Calls waiting for a part of [`LARGE_RESPONSE_BYTES_MAX`]: a few operators and dashboards. Further ones are refused.
 pub const RESPONSES_WAITING_MAX: usize = 64;
 /// Timeout of that wait.
 pub const RESPONSE_WAIT_MAX: Duration = Duration::from_secs(2);
 /// Timeout for the client to read a large response: enough for the largest at 9 Mbit/s. Then its connection is closed.
 pub const RESPONSE_READ_TIMEOUT: Duration = Duration::from_secs(60);
-/// Timeout for the client to read one piece of it.
+/// Timeout for the client to read one piece of a large response.
 pub const PIECE_READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// Size of a piece: HTTP/2 buffers no more than this if the client does not read.
 pub const RESPONSE_PIECE_BYTES: usize = 16 * 1024;
@@ -204,8 +206,8 @@ pub const LOG_EVERY: Duration = Duration::from_secs(1);
 pub const LOG_REPEATS_MAX: u64 = 10;
 /// See [`LOG_REPEATS_MAX`].
 pub const LOG_REPEATS_PERIOD: Duration = Duration::from_secs(60);
-/// Different lines counted in one such period: several for every shard and peer, two megabytes in all. Further ones are
-/// logged without a limit.
+/// Different lines counted in one [`LOG_REPEATS_PERIOD`]: several for every shard and peer, two megabytes in all.
+/// Further ones are logged without a limit.
 pub const LOG_LINES_COUNTED_MAX: usize = 4096;
 /// Bytes of a line's fields that tell it from others: a message and three names.
 pub const LOG_LINE_COMPARED_BYTES: usize = 512;
@@ -221,11 +223,12 @@ pub const PRINCIPAL_TOKENS_MAX: usize = 8;
 /// How long a change of access waits for the other nodes to have it: more than the interval of their gossip, and less
 /// than a client's first timeout.
 pub const ACCESS_SPREAD_WITHIN: Duration = Duration::from_millis(700);
-/// How often it looks meanwhile: about the time of a sync and a round trip.
+/// How often a change of access checks whether the other nodes have it: about the time of a sync and a round trip.
 pub const ACCESS_SPREAD_POLL: Duration = Duration::from_millis(10);
 /// How long a node tries to confirm that its access policy is the newest: a read around the world, on a busy machine.
 pub const ACCESS_CONFIRM_WITHIN: Duration = Duration::from_secs(2);
-/// How long a call without a deadline waits for that before it is refused: less than a client's shortest try by default.
+/// How long a call without a deadline waits for the access policy to be confirmed before it is refused: less than a
+/// client's shortest try by default.
 pub const ACCESS_CONFIRM_WAIT: Duration = Duration::from_millis(200);
 /// How long a confirmation counts, so that strangers cause few reads. A change waits longer for a node that answers.
 pub const ACCESS_CONFIRMED_FOR: Duration = Duration::from_millis(500);
@@ -248,7 +251,7 @@ pub const TENANT_RECORDS_BURST: u32 = 20;
 pub const TENANT_RECORD_EVERY: Duration = Duration::from_secs(30 * 60);
 /// How long the other updates are collected for one record. Without a pause, these fill the trail in a month.
 pub const TENANT_BATCH_AGE_MAX: Duration = Duration::from_secs(5 * 60);
-/// Batches of them that a node keeps open, one for each principal and target: 16 MiB.
+/// Batches of tenants' updates that a node keeps open, one for each principal and target: 16 MiB.
 pub const TENANT_BATCHES_MAX: usize = 1_024;
 
 /// A shard without a known leader for longer than this is logged as a warning. Planned moves take less, and so do most
@@ -259,7 +262,8 @@ pub const LEADERLESS_MAX: Duration = Duration::from_secs(2);
 pub const FRESH_MEMBERS_WAIT: Duration = Duration::from_millis(300);
 /// Timeout for another node to return its status.
 pub const STATUS_WAIT: Duration = Duration::from_millis(500);
-/// The same for a node in another region. With TLS its answer takes three round trips, of up to 400 ms each.
+/// Timeout for a node in another region to return its status. With TLS its answer takes three round trips, of up to 400
+/// ms each.
 pub const STATUS_WAIT_DISTANT: Duration = Duration::from_millis(1500);
 /// Timeout for a drain to move all leaderships: several attempts per shard, all shards in parallel.
 pub const DRAIN_LEADS_WITHIN: Duration = Duration::from_secs(5);

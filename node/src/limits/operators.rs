@@ -19,16 +19,18 @@ pub const TRANSLATE_INLINE_BYTES_MAX: usize = 16 * 1024;
 /// read quotas this way, and so get 2,500 a second from a leader that is 100 ms away. Each call takes two streams, on the
 /// connection that also carries a branch's link for each shard and its workers' releases, and must leave room for those.
 pub const OPERATOR_FORWARDS_MAX: usize = 256;
-/// Bytes of such a call: a policy, and what goes with it.
+/// Bytes of an operator's call that is sent to another node: a policy, and what goes with it.
 pub const OPERATOR_MESSAGE_BYTES_MAX: usize = POLICY_MESSAGE_BYTES_MAX + 4096;
-/// How long it waits for a sign of life from the other node: a new connection around the world.
+/// How long a forwarded operator's call waits for a sign of life from the other node: a new connection around the
+/// world.
 pub const OPERATOR_PROBE_WITHIN: Duration = Duration::from_millis(1500);
 /// Nodes that are asked for their history at once. Each answer may have megabytes.
 pub const HISTORY_NODES_AT_ONCE: usize = 8;
 /// Targets in a policy file that is applied over HTTP. Each takes three commits, and the caller hears nothing until the last.
 pub const APPLY_TARGETS_MAX: usize = 1000;
-/// Dots and opening brackets in such a file, each of which can open a table. The parser takes nearly 2 kB for a table, so a body
-/// full of them would take gigabytes. This is enough for 30 limits in each of the most targets.
+/// Dots and opening brackets in a policy file that is applied over HTTP, each of which can open a table. The parser
+/// takes nearly 2 kB for a table, so a body full of them would take gigabytes. This is enough for 30 limits in each of
+/// the most targets.
 pub const APPLY_OPENINGS_MAX: usize = 100_000;
 /// Targets that are put at once, and share their syncs.
 pub const APPLY_AT_ONCE: usize = 16;

@@ -25,13 +25,15 @@ pub const WORK_PER_SLICE: u64 = 1_000_000;
 
 /// The overview is made again after this many times its work, so it takes 0.7 % of a core: every 5 s for 10,000 targets.
 pub const OVERVIEW_PAUSE_FACTOR: u64 = 150;
-/// The same for the summaries of all tenants together, and for the budgets. Both change more slowly.
+/// Replaces [`OVERVIEW_PAUSE_FACTOR`] for the summaries of all tenants together, and for the budgets. Both change more
+/// slowly.
 pub const ACCOUNTS_PAUSE_FACTOR: u64 = 400;
 /// No summary is made more often, however small it is.
 pub const SUMMARY_PAUSE_MIN: Duration = Duration::from_millis(750);
 /// How long a reader waits for a new summary if the last one is only a little overdue.
 pub const SUMMARY_REFRESH_WAIT: Duration = Duration::from_millis(200);
-/// It is only a little overdue until this long after twice its pause. That covers readers who poll every few seconds.
+/// A summary counts as only a little overdue until this long after twice its pause. That covers readers who poll every
+/// few seconds.
 pub const SUMMARY_GRACE: Duration = Duration::from_secs(5);
 /// A summary that nobody has read for this long is dropped, within as long again.
 pub const SUMMARY_MEMORY: Duration = Duration::from_secs(60);
@@ -39,7 +41,8 @@ pub const SUMMARY_MEMORY: Duration = Duration::from_secs(60);
 pub const SUMMARIZED_TENANTS_MAX: usize = 32;
 /// The first summary of a tenant cannot wait for a pause. It is paid off afterwards, over this many times its work.
 pub const FIRST_SUMMARY_FACTOR: u64 = 50;
-/// With more than this left to pay off, further tenants are refused as overload. That allows a burst of 30 among 10,000 targets.
+/// With more than this of the first summaries' work left to pay off, further tenants are refused as overload. That
+/// allows a burst of 30 among 10,000 targets.
 pub const FIRST_SUMMARY_DEBT_MAX: Duration = Duration::from_secs(60);
 /// Changes of targets, and likewise of tenants, that are put into a summary ahead of its time. With more targets it is made
 /// anew, which costs less than their changes did; further tenants wait for the next summary.
@@ -77,7 +80,7 @@ pub const BRIEF_PRICED_VALUES_MAX: usize = 50;
 pub const SUMMARY_OFFSET_MAX: u32 = 100_000;
 /// Rows of a page of targets or budgets, by default and at most.
 pub const SUMMARY_PAGE: (u32, u32) = (50, 200);
-/// The same for a tenant's targets, each of which has a whole quota.
+/// Rows of a page of a tenant's targets, by default and at most. Each row has a whole quota.
 pub const TENANT_PAGE: (u32, u32) = (25, 100);
 /// Rows before a page that leaders send in full, for the merging node to skip. A deeper page is found by samples.
 pub const MERGE_SKIP_MAX: u32 = 100;
@@ -87,7 +90,7 @@ pub const MERGE_SAMPLES: u32 = 256;
 pub const MERGE_ROWS_MAX: u32 = MERGE_SKIP_MAX + SUMMARY_PAGE.1;
 /// How long that node waits for a leader that is alive but slow. A silent one is given up as soon as its heartbeats are missed.
 pub const MERGE_WAIT_MAX: Duration = Duration::from_secs(4);
-/// How often it looks whether they are.
+/// How often a node that merges checks whether the heartbeats of a leader are missed.
 pub const MERGE_WATCH_EVERY: Duration = Duration::from_millis(50);
 
 // Each round of samples leaves at most a quarter of the rows to skip.

@@ -51,12 +51,12 @@ pub fn read(path: &Path, bytes_max: usize) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// True if it is a name for standard input.
+/// True if the path is a name for standard input.
 pub fn is_stdin(path: &Path) -> bool {
     standard(path, io::stdin()).is_ok_and(|stdin| stdin.is_some())
 }
 
-/// True if it cannot be read again: that would find nothing, or wait for another writer.
+/// True if the file cannot be read again: that would find nothing, or wait for another writer.
 pub fn is_read_once(path: &Path) -> bool {
     let is_special = |it: Metadata| !it.is_file() && !it.is_dir();
     path == Path::new(DASH) || is_descriptor(path) || path.metadata().is_ok_and(is_special)

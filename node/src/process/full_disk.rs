@@ -40,7 +40,7 @@ pub(crate) struct FullDisk<'a> {
 }
 
 impl<'a> FullDisk<'a> {
-    /// `None` if there is room to start. Measurements go to `space`.
+    /// Checks whether the disk is too full to start on; `None` if there is room. Measurements go to `space`.
     pub(crate) fn find(host: &'a Host, data_dir: &'a Path, space: Space) -> Option<Self> {
         Some(FullDisk {
             host,

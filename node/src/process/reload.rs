@@ -59,9 +59,9 @@ pub(crate) async fn off_thread<T: Send + 'static>(
 struct Reloaded {
     config: Config,
     provenance: Provenance,
-    /// What all sources say together.
+    /// The settings of all sources together.
     values: Values,
-    /// What the file alone says.
+    /// The settings of the file alone.
     of_file: Values,
 }
 
@@ -87,14 +87,15 @@ pub(crate) struct Reloader {
     file: Option<PathBuf>,
     /// Variables and flags, which last as long as the process.
     fixed: Vec<Overlay>,
-    /// What the node was started with.
+    /// The settings with which the node was started.
     started: Values,
-    /// What the file alone said at the start.
+    /// The settings of the file alone at the start.
     started_file: Values,
 }
 
 impl Reloader {
-    /// For a node that was started with these overlays, of which the first is from the `file`, if there is one.
+    /// The reloader of a node that was started with these overlays, of which the first is from the `file`, if there is
+    /// one.
     pub(crate) fn new(file: Option<PathBuf>, overlays: Vec<Overlay>) -> Reloader {
         let started = Values::of(&overlays);
         let mut overlays = overlays.into_iter();

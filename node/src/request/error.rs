@@ -95,7 +95,7 @@ pub(crate) fn upgrade_error(error: UpgradeError, needs: &str, shards: &Shards) -
     WireError::new(Reason::RulesTooOld, format!("{needs}: {steps}"))
 }
 
-/// What to do about the nodes that hold up an upgrade.
+/// Advice on the nodes that hold up an upgrade.
 pub(crate) fn steps_to_upgrade(older: &[NodeId], silent: &[NodeId]) -> String {
     let steps: Vec<String> = [("upgrade", older), ("bring back", silent)]
         .iter()

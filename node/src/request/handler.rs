@@ -29,9 +29,10 @@ use weir_proto::error::WireError;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Routing {
-    /// It answers `NOT_LEADER` with the leader's address. A caller that follows the hint saves a hop on each later request.
+    /// The node answers `NOT_LEADER` with the leader's address. A caller that follows the hint saves a hop on each
+    /// later request.
     Redirect,
-    /// It has the leader decide, and waits for an election if necessary. The caller never gets `NOT_LEADER`.
+    /// The node has the leader decide, and waits for an election if necessary. The caller never gets `NOT_LEADER`.
     Forward,
 }
 
@@ -39,9 +40,9 @@ pub enum Routing {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Context {
-    /// Who sends it, from [`Handler::authenticate`].
+    /// The sender of the request, from [`Handler::authenticate`].
     pub caller: Caller,
-    /// Whether its sender can follow a hint.
+    /// Whether the sender can follow a hint.
     pub routing: Routing,
     /// The caller's region, if it names one. A node of that region then serves it as a branch.
     pub region: Option<RegionName>,
@@ -51,7 +52,7 @@ pub struct Context {
 }
 
 impl Context {
-    /// For a caller that names no region and no deadline.
+    /// The context of a caller that names no region and no deadline.
     pub fn new(caller: Caller, routing: Routing) -> Context {
         Context {
             caller,
@@ -97,8 +98,8 @@ pub struct Handler {
     pub(super) own_waiters: Waiters,
     pub(super) branches: Arc<Branches>,
     pub(super) forwarder: Forwarder,
-    /// One for each thread that serves clients, since a frame is decoded under its lock. Its callers share it, since many send
-    /// one operation at a time.
+    /// A cache of names for each thread that serves clients, since a frame is decoded under its lock. The thread's
+    /// callers share it, since many send one operation at a time.
     pub(super) names: Vec<Mutex<NameCache>>,
 }
 

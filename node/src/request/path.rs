@@ -32,7 +32,7 @@ enum Origin<'a> {
         caller: &'a Caller,
         /// True if this node is the branch of the worker's region.
         has_branch: bool,
-        /// True if its connection can carry a wake.
+        /// True if the worker's connection can carry a wake.
         can_wake: bool,
     },
     /// A node that forwards for this caller.
@@ -48,7 +48,7 @@ pub(super) struct Path<'a> {
 }
 
 impl<'a> Path<'a> {
-    /// For a worker that says it is in `region`.
+    /// The path for a worker that says it is in `region`.
     pub(super) fn of_worker(
         handler: &'a Handler,
         caller: &'a Caller,

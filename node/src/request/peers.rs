@@ -17,11 +17,11 @@ use weir_proto::error::WireError;
 
 /// What the leader tells a branch about an operation.
 pub(crate) enum BranchReply {
-    /// To what a worker may send.
+    /// The answer to an operation that a worker may send.
     Answer(Answer),
-    /// To the extension of a loan.
+    /// The answer to the extension of a loan.
     Loan(RenewOutcome),
-    /// It was applied, and there is no more to say.
+    /// The operation was applied, and there is no more to say.
     Applied,
 }
 
@@ -31,7 +31,8 @@ impl Handler {
         self.wakes.session(waker)
     }
 
-    /// Likewise for a link on which a node forwards the requests of many callers.
+    /// Registers a link on which a node forwards the requests of many callers, so that its deferred calls are woken
+    /// through `waker`.
     pub(crate) fn shared_waiters(&self, waker: Arc<dyn Waker>) -> Waiters {
         self.wakes.shared_session(waker)
     }

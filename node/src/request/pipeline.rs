@@ -45,11 +45,11 @@ pub(crate) struct Pipeline {
     /// The region that the caller names.
     region: Option<RegionName>,
     waiters: Waiters,
-    /// The branch refers to it weakly, once for each of the caller's calls that waits there.
+    /// The caller's waker. The branch refers to it weakly, once for each of the caller's calls that waits there.
     waker: Arc<dyn Waker>,
     /// The requests that the branch answers.
     at_branch: FuturesUnordered<Join<Ready<u64>, BoxFuture<'static, Answered>>>,
-    /// By the sequence number of their first request.
+    /// The submissions that await answers, by the sequence number of their first request.
     in_flight: BTreeMap<u64, InFlight>,
     /// Each resolves to a key of `in_flight` and the batcher's answer.
     decisions: FuturesUnordered<Join<Ready<u64>, Accepted>>,
@@ -70,8 +70,8 @@ struct Part {
     submission: Submission,
     of_asks: bool,
     sequences: Vec<u64>,
-    /// The longest timeout of its requests; `None` if one has none. A caller that left earlier undoes what it missed
-    /// with its next ask.
+    /// The longest timeout of the part's requests; `None` if one has none. A caller that left earlier undoes what it
+    /// missed with its next ask.
     timeout_us: Option<u64>,
 }
 

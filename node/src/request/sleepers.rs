@@ -17,7 +17,7 @@ pub(crate) struct Sleepers(Mutex<Registry>);
 
 #[derive(Default)]
 struct Registry {
-    /// By attempt and a serial number, because a repeated request may overlap with the first.
+    /// The sleepers by attempt and a serial number, because a repeated request may overlap with the first.
     by_attempt: BTreeMap<(u64, u64), (ShardId, watch::Sender<Duration>)>,
     serial: u64,
 }

@@ -104,8 +104,8 @@ pub(super) enum Metadata {
     Throttled(DimensionName),
     /// A release with a response, until it is submitted.
     Unparsed(Arc<Unparsed>),
-    /// The same from then on, with the dimension in which the provider refused the call. The operation may lose its response
-    /// on the way to the log.
+    /// A release with a response once it is submitted: the response's meaning, and the dimension in which the provider
+    /// refused the call. The operation may lose its response on the way to the log.
     Parsed(Box<(Meaning, Option<DimensionName>)>),
 }
 
@@ -156,7 +156,7 @@ pub(super) struct Prepared {
     pub(super) shard: ShardId,
     pub(super) operation: Operation,
     pub(super) metadata: Metadata,
-    /// Of its worker, if that is known.
+    /// The address of the operation's worker, if that is known.
     pub(super) address: Option<IpAddr>,
 }
 
@@ -167,7 +167,7 @@ pub(super) struct Submission {
     pub(super) operations: Vec<Operation>,
     /// One for each operation.
     pub(super) metadata: Vec<Metadata>,
-    /// Of the worker, if that is known.
+    /// The address of the worker, if that is known.
     pub(super) address: Option<IpAddr>,
 }
 

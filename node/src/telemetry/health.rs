@@ -24,7 +24,7 @@ pub const ADMISSION_SERVICE: &str = "weir.v1.AdmissionService";
 pub enum Readiness {
     /// Every shard has a known leader.
     Ready,
-    /// These shards have no known leader.
+    /// The listed shards have no known leader.
     Leaderless(Vec<ShardId>),
     /// Too many peers refuse this node for it to be part of a quorum. What it knows about leaders is unreliable.
     ShutOut(BTreeSet<NodeId>),

@@ -92,7 +92,8 @@ impl Reading {
         }
     }
 
-    /// `None` if few grants were late, or if a counter fell because a priority was removed.
+    /// The warning about the grants that came too late since `before`; `None` if few did, or if a counter fell because
+    /// a priority was removed.
     fn warning_since(&self, before: Reading) -> Option<String> {
         let late = self.late.checked_sub(before.late)?;
         let unnamed = self.late_unnamed.checked_sub(before.late_unnamed)?;

@@ -29,7 +29,7 @@ pub(in crate::gate) enum EarliestStart {
 pub(in crate::gate) struct Wait {
     /// The call's first possible start behind all tickets ahead.
     pub(in crate::gate) earliest: Earliest,
-    /// The time until then.
+    /// The time until `earliest`.
     pub(in crate::gate) longest: Micros,
     /// The time until the call could start if no sleeping caller returned.
     shortest: Micros,

@@ -20,11 +20,11 @@ use std::collections::BTreeMap;
 
 /// How far a call gets on its route.
 pub(super) struct Progress {
-    /// The first account that blocks it, with its position on the route.
+    /// The first account that blocks the call, with its position among the call's accounts.
     pub(super) blocked: Option<(usize, AccountWait)>,
-    /// The one that would do so longest.
+    /// The account that would block the call longest.
     pub(super) longest: Option<AccountWait>,
-    /// The time until that one has room with nobody ahead.
+    /// The time until the `longest` account has room with nobody ahead.
     pub(super) room_in: Micros,
     /// The tightest `queue_max` that is reached in any of the call's accounts.
     pub(super) full: Option<QueueMax>,

@@ -17,7 +17,7 @@ const ROLES: [(wire::Role, Role); 4] = [
 ];
 
 impl Access {
-    /// Whose credential the caller has, by this node's copy of the policy.
+    /// The principal to which the caller's credential belongs, by this node's copy of the access policy.
     pub(crate) fn describe(&self, caller: &Caller) -> wire::WhoAmIResponse {
         let verifier = self.verifier();
         let known = verifier.identify(&caller.credential);

@@ -10,7 +10,7 @@ use weir_proto::error::WireError;
 use weir_proto::v1 as wire;
 use weir_raft::NodeId;
 
-/// What a call to the node `at` presents.
+/// The credential that a call to the node `at` presents.
 pub(crate) fn credential_of<B>(request: &http::Request<B>, at: NodeId) -> Credential {
     let header = request.headers().get(AUTHORIZATION);
     let header = header.and_then(|header| header.to_str().ok());
@@ -44,14 +44,14 @@ impl Caller {
                 if limit.each() == LabelName::TENANT {
                     limit.caps.retain(|tenant, _| self.sees_tenant(tenant));
                 } else if !self.sees_all_tenants() {
-                    // These name users or keys, and do not say whose.
+                    // The keys of these caps name users or API keys, and do not say whose.
                     limit.caps.clear();
                 }
             }
         }
     }
 
-    /// The same for a target, with its policy.
+    /// Removes what the caller may not see of other tenants from a target and its policy.
     pub(crate) fn redact_target(&self, target: &mut wire::Target) {
         self.redact(&mut target.policy);
         if let Some(accounts) = target

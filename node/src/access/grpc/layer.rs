@@ -100,7 +100,8 @@ impl AccessLayer {
         let needs_catalog = method_at(method).is_some_and(Method::needs_catalog);
         let is_for_any_node = Need::of(method) != CLIENT && !needs_catalog;
         if error.reason == Reason::NoQuorum && is_for_any_node && is_older_client(request) {
-            // It would take such a request to another node only if this one does not answer as a Weir node.
+            // An older client would take such a request to another node only if this one does not answer as a Weir
+            // node.
             return Status::unavailable(&error.message);
         }
         error.to_status()

@@ -28,7 +28,7 @@ pub(in crate::access) fn method_at(path: &str) -> Option<Method> {
 }
 
 impl Need {
-    /// What the method at this path of HTTP/2 needs.
+    /// Who may call the gRPC method at this path.
     pub(in crate::access) fn of(path: &str) -> Need {
         let own = path.strip_prefix("/weir.v1.");
         match METHODS.iter().find(|(method, _)| own == Some(method)) {

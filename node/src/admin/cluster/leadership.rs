@@ -70,7 +70,7 @@ impl Admin {
                 WireError::new(Reason::NoQuorum, message)
             })
         };
-        // It runs to its end: if the caller leaves, a failed drain is still taken back.
+        // The drain runs to its end: if the caller leaves, a failed drain is still taken back.
         let intent = self.drain_audit(principal, true);
         audited(self.groups(), intent, drain, as_intended).await?;
         drop(timeout(DRAIN_LOANS_WITHIN, self.branches.tasks_ended()).await);

@@ -8,7 +8,7 @@ use weir_proto::v1 as wire;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ShardView {
-    /// The node that leads it with a quorum, as far as the reports tell.
+    /// The node that leads the shard with a quorum, as far as the reports tell.
     pub leader: Option<u64>,
     /// The newest term that a replica reports.
     pub term: u64,
@@ -84,7 +84,7 @@ impl ShardView {
         }
     }
 
-    /// The most urgent thing to say of it: `REPLICAS DIFFER`, `no leader`, `degraded` or `ok`.
+    /// The most urgent thing to say of the shard: `REPLICAS DIFFER`, `no leader`, `degraded` or `ok`.
     pub fn state(&self) -> &'static str {
         if self.diverged {
             "REPLICAS DIFFER"

@@ -73,7 +73,8 @@ impl Admin {
         Ok(wire::ReadTenantSumsResponse { terms, ..sums })
     }
 
-    /// Checks such a request. A share tells the use of all other tenants, so the caller must see them all.
+    /// Checks a request for the sums of tenants. A share tells the use of all other tenants, so the caller must see
+    /// them all.
     pub(crate) fn check_tenant_sums(
         &self,
         caller: &Caller,

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use weir_admission::{State, TargetName};
 use weir_proto::v1 as wire;
 
-/// What the policy of a target says about shares; `None` if it has none.
+/// The terms by which a target's priorities and tenants share its capacity; `None` if it has no policy.
 pub(super) fn terms(state: &State, target: &TargetName) -> Option<wire::ShareTerms> {
     let view = state.borrowed_view(target, Default::default())?;
     let policy = view.policy;
@@ -38,7 +38,7 @@ struct Part {
     used: f64,
     admitted: u64,
     backlogged: u64,
-    /// What it would have used besides, at most.
+    /// The most that the priority or tenant would have used besides.
     unmet: f64,
     owed: f64,
 }
@@ -197,7 +197,7 @@ pub(crate) fn shares(
         }
     }
     let mut tenants = Vec::from_iter(tenants);
-    // One that is starved belongs at the top too.
+    // A tenant that is starved belongs at the top too.
     let size = |it: &Part| it.used.max(it.owed);
     tenants.sort_by(|a, b| size(&b.1).total_cmp(&size(&a.1)));
     let tenant = |(name, part): &(&str, Part)| part.share(name, Some(weight(name)), total);

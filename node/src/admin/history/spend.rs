@@ -33,7 +33,7 @@ impl Admin {
         rows.map_err(|error| read_error(error, too_many_rows))
     }
 
-    /// One page of the same.
+    /// One page of what [`Admin::export_spend`] returns.
     pub(crate) async fn read_spend(
         &self,
         caller: &Caller,
@@ -144,7 +144,7 @@ pub(crate) fn split_request(
 #[derive(Debug, Default)]
 pub(crate) struct Sheet {
     rows: Vec<wire::SpendRow>,
-    /// What all pages have in common.
+    /// The fields that all pages have in common.
     pub(crate) whole: wire::ReadSpendResponse,
 }
 

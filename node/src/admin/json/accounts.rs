@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use weir_client::{Ledger, Quota, Terms};
 use weir_proto::{money, v1 as wire};
 
-/// What a tenant has left.
+/// A tenant's quota as JSON.
 pub fn quota(target: &str, tenant: &str, quota: &Quota) -> Value {
     let limits = quota.limits.iter().map(|limit| {
         let resets_in = limit.resets_in.map(|it| it.as_micros());

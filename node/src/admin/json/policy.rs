@@ -109,7 +109,7 @@ pub fn imported(by_label: &BTreeMap<String, wire::LabelPrices>, notes: &[Note]) 
     json!({ "prices": prices(by_label), "notes": Value::from_iter(notes) })
 }
 
-/// What a dry run would change.
+/// The changes that a dry run has planned, as JSON.
 pub fn planned(planned: &[Planned]) -> Value {
     let list = planned.iter().map(|one| {
         json!({
@@ -121,7 +121,7 @@ pub fn planned(planned: &[Planned]) -> Value {
     json!({ "dry_run": true, "targets": list.collect::<Vec<_>>() })
 }
 
-/// What became of each planned change.
+/// The result of each planned change, as JSON.
 pub fn applied(applied: &[Applied]) -> Value {
     json!({ "targets": applied.iter().map(applied_json).collect::<Vec<_>>() })
 }

@@ -6,11 +6,11 @@ use weir_proto::v1 as wire;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Share {
-    /// Shards in which it votes.
+    /// Shards in which the member votes.
     pub replicas: usize,
-    /// Shards in which it votes once all moves are done.
+    /// Shards in which the member votes once all moves are done.
     pub wanted: usize,
-    /// Shards that it leads.
+    /// Shards that the member leads.
     pub leads: usize,
 }
 

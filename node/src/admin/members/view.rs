@@ -64,7 +64,8 @@ fn of_catalog(catalog: &Catalog) -> wire::Membership {
     }
 }
 
-/// Without a catalog every founder has a replica of every shard, and the leaders rotate.
+/// The membership of a cluster without a catalog, in which every founder has a replica of every shard, and the leaders
+/// rotate.
 fn of_founders(founders: &BTreeMap<NodeId, Profile>, shards: u32) -> wire::Membership {
     let all: Vec<u64> = founders.keys().map(|node| node.0).collect();
     let led_by = |leader: &u64| wire::GroupPlacement {

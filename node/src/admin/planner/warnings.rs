@@ -141,8 +141,8 @@ fn starting_full<'a>(
     })
 }
 
-/// The same for scoped limits with one account, which inherit only from other scoped ones. The rules for this are in
-/// `admission/src/accounts/change/`.
+/// Like `starting_full`, for scoped limits with one account, which inherit only from other scoped ones. The rules for
+/// this are in `admission/src/accounts/change/`.
 fn shared_starting_full<'a>(
     old: Option<&'a wire::Policy>,
     new: &'a wire::Policy,

@@ -110,7 +110,7 @@ impl TargetChange for Put {
 
     /// A client that reads a policy, changes it and puts it back drops the keys that it does not know.
     fn check(&self, now: &TargetView) -> Result<(), WireError> {
-        // One that sends such keys knows them, whatever it is called.
+        // A client that sends such keys knows them, whatever it is called.
         let knows = self.knows.max(self.put.policy.rules_needed());
         if now.policy.rules_needed() <= knows {
             return Ok(());
@@ -175,7 +175,7 @@ impl TargetChange for DeletePolicy {
 struct Resume(TargetName);
 
 impl TargetChange for Resume {
-    /// What was left of the hold.
+    /// The time that was left of the hold.
     type Answer = Micros;
 
     fn operation(&self) -> AdminOperation {

@@ -57,7 +57,7 @@ impl TargetChange for TakeLedger {
         AdminOperation::TakeLedger(Box::new(self.clone()))
     }
 
-    /// Has the totals, with which an export can be matched to its take.
+    /// Records the totals, with which an export can be matched to its take.
     fn intent(&self, _: Option<&TargetView>) -> Intent {
         let sum =
             |of: fn(&LedgerRow) -> u128| self.rows.iter().map(of).fold(0, u128::saturating_add);

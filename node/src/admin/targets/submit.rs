@@ -22,18 +22,18 @@ pub(super) trait TargetChange: Send + Sync + 'static {
     /// What the operator is told of a success.
     type Answer: Send + 'static;
 
-    /// What the rules are to do.
+    /// The operation that the rules are to apply.
     fn operation(&self) -> AdminOperation;
 
-    /// What it would do to the target as that is `now`; `None` stands for a target without a policy.
+    /// What the change would do to the target as that is `now`; `None` stands for a target without a policy.
     fn intent(&self, now: Option<&TargetView>) -> Intent;
 
-    /// Refuses it, before anything is recorded, if it must not be made to the target as that is `now`.
+    /// Refuses the change, before anything is recorded, if it must not be made to the target as that is `now`.
     fn check(&self, _now: &TargetView) -> Result<(), WireError> {
         Ok(())
     }
 
-    /// Reads the outcome of its operation.
+    /// Reads the outcome of the change's operation.
     fn answer(outcome: Outcome, target: &TargetName) -> Result<Self::Answer, WireError>;
 
     /// What the audit trail says of a success, beyond the intent.
@@ -41,8 +41,9 @@ pub(super) trait TargetChange: Send + Sync + 'static {
         as_intended(answer)
     }
 
-    /// True if it only repeats what is in force. It is then recorded only if it [has changed](TargetChange::has_changed)
-    /// something after all: a job that applies the same file every minute must not push everything else out of the trail.
+    /// True if the change only repeats what is in force. It is then recorded only if it [has
+    /// changed](TargetChange::has_changed) something after all: a job that applies the same file every minute must not
+    /// push everything else out of the trail.
     fn repeats(&self, _now: &TargetView) -> bool {
         false
     }
@@ -59,7 +60,7 @@ pub(super) struct Intent {
     pub(super) verb: &'static str,
     /// Lines of `key = value` for what it replaces. The version of the policy is put before them.
     pub(super) before: Vec<String>,
-    /// The same for what it sets.
+    /// Lines of `key = value` for what the change sets.
     pub(super) after: Vec<String>,
 }
 

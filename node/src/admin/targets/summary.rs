@@ -111,7 +111,7 @@ pub fn dimensions(policy: &wire::Policy) -> BTreeSet<&str> {
         .collect()
 }
 
-/// Those of them that a call may name: under prices, its cost in money follows from the others.
+/// The dimensions of a policy that a call may name: under prices, its cost in money follows from the others.
 pub fn cost_dimensions(policy: &wire::Policy) -> BTreeSet<&str> {
     let mut dimensions = dimensions(policy);
     if !policy.prices.is_empty() {

@@ -42,12 +42,13 @@ struct Open {
     is_stopping: bool,
 }
 
-/// Dropping it closes it: its writer ends once all who have joined have told their outcomes.
+/// Updates that share their records in the audit trail. Dropping a batch closes it: its writer ends once all who have
+/// joined have told their outcomes.
 struct Batch {
     lines: mpsc::Sender<String>,
-    /// Bytes that its record will have at most.
+    /// Bytes that the batch's record will have at most.
     bytes: usize,
-    /// Whether its intent was recorded, once that is known.
+    /// Whether the batch's intent was recorded, once that is known.
     begun: watch::Receiver<Option<Result<(), WireError>>>,
 }
 
@@ -163,7 +164,7 @@ struct Writer {
     /// Weak, so that the batches of a node that has failed are closed.
     open: Weak<Mutex<Open>>,
     key: Key,
-    /// Tells its batch from a later one with the same key.
+    /// Tells this writer's batch from a later one with the same key.
     begun: watch::Receiver<Option<Result<(), WireError>>>,
 }
 

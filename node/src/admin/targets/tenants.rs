@@ -83,7 +83,7 @@ impl Admin {
         let mut entry = self.tenant_trail.join((who.clone(), target), line)?;
         entry.begun().await?;
         let perform = self.clone().apply_update(who, update, deadline);
-        // It is finished and recorded even if the caller leaves.
+        // The update is finished and recorded even if the caller leaves.
         let finish = async move {
             let result = perform.await;
             entry.end(&result);

@@ -46,7 +46,7 @@ fn with_tidy_lists(
 ) -> Vec<OsString> {
     let mut words = words.into_iter();
     let mut tidied = Vec::from_iter(words.next());
-    // Those of inner commands come last.
+    // The flags of inner commands come last.
     let mut flags = Vec::from_iter(command.get_arguments());
     // The flag whose value is the next word.
     let mut open: Option<&Arg> = None;

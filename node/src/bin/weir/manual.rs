@@ -73,8 +73,8 @@ const EXTRA: &str = ".SH EXTRA\n";
 const ROW: usize = 4;
 const TEXT: usize = 20;
 
-/// A line of such a table in roff. Rows become tagged paragraphs, which keep their columns at any width; as plain text
-/// they would be filled like prose.
+/// Converts a line of a table that explains columns to roff. Rows become tagged paragraphs, which keep their columns at
+/// any width; as plain text they would be filled like prose.
 fn with_columns(line: &str) -> String {
     if line.is_empty() {
         return ".PP".to_owned();

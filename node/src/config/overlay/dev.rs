@@ -75,7 +75,7 @@ impl DevConfig {
         }
     }
 
-    /// One for each variable that has no effect.
+    /// A warning for each variable that has no effect.
     pub fn warnings(&self) -> &[String] {
         self.provenance.warnings()
     }

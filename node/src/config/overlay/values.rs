@@ -45,7 +45,7 @@ impl Values {
     }
 }
 
-/// The same text for values that differ only in quotes, layout or the order of keys.
+/// Writes a value so that values which differ only in quotes, layout or the order of keys get the same text.
 fn canonical(value: &DeValue<'_>) -> String {
     match value {
         DeValue::String(text) => format!("{text:?}"),

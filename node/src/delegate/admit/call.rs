@@ -14,7 +14,7 @@ use weir_proto::v1;
 pub(crate) struct Call {
     pub(crate) target: String,
     pub(crate) tenant: String,
-    /// Empty if the policy has only one.
+    /// The call's priority; empty if the policy has only one.
     pub(crate) priority: String,
     pub(crate) cost: BTreeMap<String, u64>,
     pub(crate) cost_max: BTreeMap<String, u64>,
@@ -32,18 +32,18 @@ pub(crate) struct Call {
     pub(crate) answer_by: Option<Instant>,
     /// True to learn only whether the call would be admitted. Its permit has no grant.
     pub(crate) is_peek: bool,
-    /// True if its caller never tells how it ends. If it is prepaid, it ends at once, and its permit has no grant.
+    /// True if the caller never tells how the call ends. A prepaid call then ends at once, and its permit has no grant.
     pub(crate) is_never_released: bool,
 }
 
 /// What becomes of a call.
 #[derive(Debug)]
 pub(crate) enum Admission {
-    /// It is to be sent now.
+    /// The call is to be sent now.
     Granted(Permit),
-    /// It has a place in the queue, which the ticket keeps. A peek has neither.
+    /// The call has a place in the queue, which the ticket keeps. A peek has neither.
     Deferred(v1::Deferred, Option<String>),
-    /// It has no place.
+    /// The call is rejected, and has no place.
     Rejected(v1::Rejected),
 }
 
@@ -52,11 +52,11 @@ pub(crate) enum Admission {
 pub(crate) struct Permit {
     /// Signed text, of characters that are safe in headers and URLs.
     pub(crate) grant: String,
-    /// When it was given.
+    /// When the permit was given.
     pub(crate) at: Instant,
-    /// The time from then within which the call must be sent.
+    /// The time from `at` within which the call must be sent.
     pub(crate) send_within: Duration,
-    /// What the rules have said; only the charge for an ungated call, and its part for a prepaid one.
+    /// The answer of the rules. For an ungated call it has only the charge, and for a prepaid one only the call's part.
     pub(crate) admitted: v1::Admitted,
     pub(crate) is_ungated: bool,
     pub(crate) is_prepaid: bool,

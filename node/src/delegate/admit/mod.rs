@@ -45,7 +45,7 @@ pub(super) struct Admitting<'a> {
     pub(super) delegate: &'a Arc<Delegate>,
     pub(super) caller: &'a Caller,
     pub(super) watch: Arc<Watch>,
-    /// What all asks of the call have in common.
+    /// The fields that all asks of the call have in common.
     pub(super) terms: v1::AdmitRequest,
     pub(super) identity: Identity,
     arrived: Instant,
@@ -65,7 +65,7 @@ pub(super) struct Admitting<'a> {
     cancels_on_drop: bool,
 }
 
-/// What only a request that waits needs.
+/// The state that only a request which waits needs.
 struct LongPoll<'a> {
     sleeper: Sleeper,
     _room: SemaphorePermit<'a>,

@@ -25,13 +25,14 @@ use weir_proto::v1::{self, admit_response::Decision};
 /// What a node knows for the outages of all shards.
 pub(super) struct Outages {
     shards: Vec<Arc<Watch>>,
-    /// On a branch, which decides some targets of a shard without the leader and others not.
+    /// A watch for each target, if this node is a branch: it then decides some targets of a shard without the leader
+    /// and others not.
     targets: Mutex<BTreeMap<TargetName, Arc<Watch>>>,
     spent: Mutex<Spent>,
 }
 
 impl Delegate {
-    /// What this node knows of whoever decides a target.
+    /// The watch on whoever decides a target: its shard, or on a branch the target itself.
     pub(super) fn watch_of(&self, target: &TargetName) -> Result<Arc<Watch>, WireError> {
         let shard = self.shards.shard_of(target);
         if self.handler.branches().region().is_some() {
@@ -70,7 +71,7 @@ impl Outages {
                 spent.admitted(call, asked_at, charged);
             }
             Decision::Deferred(it) => spent.note(call, Shown::of_deferral(it)),
-            // It is about the ask, and not about the call.
+            // A stale rejection is about the ask, and says nothing about the call.
             Decision::Rejected(it) if it.reason() == v1::RejectReason::Stale => {}
             Decision::Rejected(it) => spent.note(call, Shown::of_rejection(it)),
         }

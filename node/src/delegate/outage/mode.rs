@@ -89,7 +89,7 @@ impl Admitting<'_> {
             at_us: micros(self.delegate.wall()),
         };
         if self.watch.unreported().has_released(&ungated) {
-            // Its id is used again, so this is another call.
+            // The id of a released call is used again, so this is another call.
             ungated.call.attempt = self.delegate.draw().max(1);
         }
         self.delegate.metrics.ungated.inc();

@@ -32,12 +32,12 @@ pub(super) struct Unreported {
     calls: BTreeMap<Key, (Caller, Ungated)>,
     /// The calls of the report that is on its way, in order. The rules go by the first report of an attempt.
     in_flight: Vec<Key>,
-    /// True while a task reports them.
+    /// True while a task reports these calls.
     is_served: bool,
 }
 
 impl Unreported {
-    /// True if it has the report of this attempt, and that has ended.
+    /// True if the report of this attempt is kept here, and the attempt has ended.
     pub(super) fn has_released(&self, ungated: &Ungated) -> bool {
         self.calls.contains_key(&key_of(ungated, false))
     }

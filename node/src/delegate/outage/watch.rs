@@ -24,10 +24,10 @@ pub(in crate::delegate) struct Watch {
 struct State {
     /// A running average of the time that decisions take, which rises faster than it falls.
     delay: Duration,
-    /// What the branch has last named as the time that the leader needs.
+    /// The time that the leader needs, as the branch has last named it.
     leader_within: Duration,
     answered_at: Option<Instant>,
-    /// Only set while a probe runs, so it cannot grow old unchecked.
+    /// The present time without an answer. It is only set while a probe runs, so it cannot grow old unchecked.
     silence: Option<Silence>,
     is_probed: bool,
 }
@@ -35,7 +35,7 @@ struct State {
 /// A time without an answer, during which this node was awake to hear one.
 struct Silence {
     since: Instant,
-    /// True once a probe that began within it has failed.
+    /// True once a probe that began within this silence has failed.
     is_confirmed: bool,
     /// When the probe's timer last fired.
     awake_at: Instant,

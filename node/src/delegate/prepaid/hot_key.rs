@@ -32,7 +32,7 @@ pub(super) struct HotKey {
     delegate: Weak<Delegate>,
     pub(super) key: Arc<Key>,
     watch: Arc<Watch>,
-    /// The time that its callers need from an answer until they send.
+    /// The time that the key's callers need from an answer until they send.
     margin: Duration,
     state: Mutex<State>,
     news: Notify,
@@ -150,7 +150,7 @@ impl Worker {
                 match action {
                     Action::Ask(ask) => self.hot_key.ask(ask, false),
                     Action::Step(step) => drop(self.send(step, &mut self.hot_key.lock())),
-                    // It has no place to give up, and its task gives back a grant that the cache no longer takes.
+                    // The ask has no place to give up, and its task gives back a grant that the cache no longer takes.
                     Action::Cancel(_) => {}
                     Action::Start(nobody, _) | Action::AskSingly(nobody) => match nobody {},
                 }
@@ -169,7 +169,7 @@ impl Worker {
             ask: identity.next_ask(),
             attempt: identity.attempt,
             admission_id: identity.id,
-            // It never gets a place in the queue.
+            // With so short a deadline, the ask never gets a place in the queue.
             deadline_us: 1,
             answer_within_us: micros(self.least_window() + self.hot_key.watch.own_delay()),
             ..request

@@ -38,16 +38,16 @@ use weir_client::Outcome;
 use weir_client::prepaid::{self, Costs, Key, Miss, Table};
 use weir_proto::v1;
 
-/// What a node has for prepaid calls. Its locks are taken in this order: `keys`, that of a key, `running`.
+/// A node's state for prepaid calls. Its locks are taken in this order: `keys`, that of a key, `running`.
 pub(super) struct Prepaid {
     /// Tells this run of the node from its earlier ones, whose calls had the same numbers.
     run: u64,
     origin: Instant,
     keys: Mutex<Table<Arc<HotKey>>>,
     running: Mutex<Running<Started>>,
-    /// What a graceful stop waits for.
+    /// The tasks for which a graceful stop waits.
     tasks: TaskTracker,
-    /// Of the first call that cannot be prepaid here.
+    /// Limits the warning that a call cannot be prepaid here to the first such call.
     warned: Once,
 }
 
@@ -60,7 +60,7 @@ struct Started {
 impl Prepaid {
     pub(super) fn new(run: u64) -> Arc<Prepaid> {
         let tasks = TaskTracker::new();
-        // It still takes tasks, and `wait` ends whenever it has none.
+        // A closed tracker still takes tasks, and `wait` ends whenever it has none.
         tasks.close();
         Arc::new(Prepaid {
             run,

@@ -7,12 +7,12 @@ use weir_admission::{ExtendOutcome, Micros, ReleaseOutcome};
 
 /// Calls by their numbers, which are given in order. So a released call needs no memory: it is one that is missing.
 pub(super) struct Running<T> {
-    /// With the times at which they expire.
+    /// The calls that run, with the times at which they expire.
     calls: BTreeMap<u64, (Micros, T)>,
     next: u64,
     /// The newest of the calls that have expired.
     expired: BTreeSet<u64>,
-    /// Of a missing call below this, it is not known how it has ended.
+    /// For a missing call with a number below this, it is not known how it has ended.
     known_from: u64,
 }
 

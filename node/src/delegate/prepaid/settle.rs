@@ -93,13 +93,14 @@ impl Delegate {
         })
     }
 
-    /// `Some` if this run of this node has started the call.
+    /// The state of prepaid calls, if this run of this node has started the call.
     fn holder_of(&self, call: &PrepaidCall) -> Option<&Prepaid> {
         let is_here = call.node == self.shards.identity().node.0;
         (self.prepaid.as_deref()).filter(|it| is_here && it.run == call.run)
     }
 
-    /// `None` if the call's node gives no answer.
+    /// Passes a request about a prepaid call on to the node that started it. Returns `None` if that node gives no
+    /// answer.
     async fn pass_on(
         &self,
         call: &PrepaidCall,

@@ -115,7 +115,7 @@ impl Encoded<'_> {
         Ok(self.serve(method).await?.encode_to_vec().into())
     }
 
-    /// The same for a response whose encoding could hold up the workers' requests.
+    /// Like `to`, but encodes the response on another thread, because that could hold up the workers' requests.
     async fn at_length<'a, Q: Message + Default, A: Message + 'static>(
         self,
         admin: &Admin,

@@ -42,7 +42,7 @@ pub(super) struct LargeResponses<S> {
     inner: S,
     /// Names of the methods with large responses.
     large: &'static [&'static str],
-    /// Names of those whose responses are seldom large.
+    /// Names of the methods whose responses are seldom large.
     seldom_large: &'static [&'static str],
     budget: ResponseBudget,
 }

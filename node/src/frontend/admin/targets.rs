@@ -13,7 +13,7 @@ use weir_proto::v1::targets_service_server::TargetsService;
 
 /// The methods with large responses.
 pub(super) const LARGE: &[&str] = &["ListTargets", "ListVersions"];
-/// Those whose responses can be large. `weir ctl apply` calls one for each target of its file.
+/// The methods whose responses are seldom large. `weir ctl apply` calls one for each target of its file.
 pub(super) const SELDOM_LARGE: &[&str] = &["GetTarget"];
 
 #[tonic::async_trait]

@@ -15,7 +15,7 @@ use prost_types::{Duration, Struct, Value, value::Kind};
 use tonic::body::Body;
 use tonic::{Status, metadata::GRPC_CONTENT_TYPE};
 
-/// For the end of a call, whose answer Envoy does not read. `counted` has the dimensions of each descriptor.
+/// The response to the end of a call, which Envoy does not read. `counted` has the dimensions of each descriptor.
 pub(super) fn noted(counted: &[Vec<String>]) -> RateLimitResponse {
     RateLimitResponse {
         overall_code: Code::Ok.into(),
@@ -24,7 +24,7 @@ pub(super) fn noted(counted: &[Vec<String>]) -> RateLimitResponse {
     }
 }
 
-/// For a call that is to be sent now.
+/// The response for a call that is to be sent now.
 pub(super) fn admitted(permit: Permit, counted: &[Vec<String>]) -> RateLimitResponse {
     let grant = match permit.admitted.charged.get(DEFAULT_DIMENSION) {
         Some(requests @ 2..) => format!("{}{TIMES}{requests}", permit.grant),
@@ -41,7 +41,7 @@ pub(super) fn admitted(permit: Permit, counted: &[Vec<String>]) -> RateLimitResp
     }
 }
 
-/// For a call that is not to be sent, with the headers and the body that the HTTP API has for it.
+/// The response for a call that is not to be sent, with the headers and the body that the HTTP API has for it.
 pub(super) fn refused(
     failure: Failure,
     metrics: &Metrics,

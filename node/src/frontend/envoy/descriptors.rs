@@ -44,9 +44,9 @@ const OF_END: [&str; 4] = ["status", "attempts", "actual", "header"];
 /// What Envoy wants.
 #[derive(Debug)]
 pub(super) enum Question {
-    /// To know whether it may send a call.
+    /// Envoy asks whether it may send a call.
     Asked(Box<Asked>),
-    /// To tell the end of a call. The texts say what had to be left out.
+    /// Envoy tells the end of a call. The texts say what had to be left out.
     Ended(Ended, Vec<String>),
 }
 
@@ -60,10 +60,10 @@ pub(super) struct Asked {
 /// What is to be done at the end of a call.
 #[derive(Debug, PartialEq)]
 pub(super) enum Ended {
-    /// It had no grant, and was not sent.
+    /// The call had no grant, and was not sent.
     Nothing,
     Granted(String, Box<Release>),
-    /// It was sent without a grant.
+    /// The call was sent without a grant.
     Ungated(Box<UngatedCall>),
 }
 
@@ -104,7 +104,7 @@ fn split(key: &str) -> (&str, &str) {
 /// The entries of all descriptors.
 #[derive(Default)]
 struct Fields<'a> {
-    /// By key and the name after it.
+    /// The values by key and by the name after the key.
     values: BTreeMap<(&'a str, &'a str), Cow<'a, str>>,
     /// The request's `hits_addend`, unless a descriptor has used it.
     unused_hits: Option<u64>,
@@ -257,7 +257,7 @@ impl<'a> Fields<'a> {
         let attempts = self.parsed(("attempts", ""), units);
         // Envoy sends a refused call all the same if its filter is not enforced.
         if grant == REFUSED && attempts.is_none_or(|it| it == 0) {
-            // They were in the refusal.
+            // The refusal has already named these mistakes.
             self.mistakes.clear();
             return Ended::Nothing;
         }

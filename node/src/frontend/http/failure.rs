@@ -35,7 +35,7 @@ struct Inner {
     status: StatusCode,
     problem: Problem,
     headers: HeaderMap,
-    /// False if it is counted where it arose, or is a decision.
+    /// True if the metrics have yet to count the failure: it was not counted where it arose, and is no decision.
     is_uncounted: bool,
 }
 
@@ -126,7 +126,7 @@ impl Failure {
             )
     }
 
-    /// Marks it as one that the metrics have already.
+    /// Marks the failure as one that the metrics have already counted.
     pub(super) fn counted(mut self) -> Failure {
         self.0.is_uncounted = false;
         self
@@ -137,7 +137,8 @@ impl Failure {
         self.written(metrics).map(Into::into)
     }
 
-    /// The same, for one who sends its parts in another form.
+    /// Counts the failure and returns its answer with the body as bytes, for a frontend that sends the parts in another
+    /// form.
     pub(crate) fn written(self, metrics: &Metrics) -> http::Response<Bytes> {
         if self.0.is_uncounted {
             metrics.refused(self.0.problem.reason);

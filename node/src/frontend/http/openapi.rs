@@ -40,7 +40,7 @@ const TOML: &str = "application/toml";
 )]
 struct Derived;
 
-/// Needs no credential: it tells nothing of the cluster.
+/// Serves the OpenAPI document. This needs no credential: it tells nothing of the cluster.
 pub(super) fn serve(request: &Request) -> Result<Response, Failure> {
     static DOCUMENT: LazyLock<Result<Bytes, WireError>> =
         LazyLock::new(|| Ok(format!("{:#}\n", document()?).into()));

@@ -17,7 +17,7 @@ use weir_json::{Map, Millis, Units, requests};
 use weir_proto::call::{Ending, ProviderResponse, Receipt, Release, UngatedCall};
 use weir_proto::money;
 
-/// The paths of these routes.
+/// The paths of the workers' routes.
 pub(super) const PATHS: [&str; 5] = [
     "/v1/admit",
     "/v1/release",

@@ -46,7 +46,7 @@ impl Places {
 }
 
 impl Place {
-    /// How long its client waits before it connects to another node.
+    /// How long the session's client waits before it connects to another node.
     pub(super) fn move_after(&self) -> Duration {
         match self.number.checked_sub(MOVE_AT_ONCE_MAX) {
             None => Duration::ZERO,
@@ -54,7 +54,7 @@ impl Place {
         }
     }
 
-    /// True if so many sessions have ended that its client would wait for a crowd that is no longer there.
+    /// True if so many sessions have ended that this one's client would wait for a crowd that is no longer there.
     pub(super) fn is_outdated(&self) -> bool {
         let numbers = self.places.numbers();
         let open = numbers.made - numbers.free.len();

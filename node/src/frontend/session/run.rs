@@ -199,7 +199,7 @@ impl Session {
                     if self.outbox.close_if_unread() {
                         return End::CutOff;
                     }
-                    // Its client opens another session when it needs one, and gets an earlier place.
+                    // The client opens another session when it needs one, and gets an earlier place.
                     if ending.is_none() && place.is_outdated() {
                         ending = Some(End::Goodbye(wire::GoodbyeReason::Idle));
                     }

@@ -15,14 +15,14 @@ pub(in crate::history) struct Cache(VecDeque<Cached>);
 struct Cached {
     read: ReadHistory,
     folded: Folded,
-    /// The end of its last step that was over.
+    /// The end of the read's last step that was over.
     settled_s: u64,
-    /// When its oldest points were read from the store.
+    /// When the entry's oldest points were read from the store.
     made_s: u64,
 }
 
 impl Cached {
-    /// True if its steps are the first of another read.
+    /// True if the cached steps are the first of another read.
     fn begins(&self, read: &ReadHistory) -> bool {
         let same_range = ReadHistory {
             from_s: read.from_s,

@@ -27,7 +27,7 @@ struct Fold<'a> {
     range: Range<u64>,
     points: BTreeMap<Place, Counts>,
     known: Spans,
-    /// Of a read about tenants: the calls of each minute that are in the series, but not yet found among the tenants.
+    /// For a read about tenants, the calls of each minute that are in the series, but not yet found among the tenants.
     unexplained: BTreeMap<u64, u64>,
 }
 

@@ -9,7 +9,7 @@ use weir_admission::{ShardId, TargetName};
 
 /// Where a read finds its rows. One key may be in several places, and its values then add up.
 pub(in crate::history) struct Source<'a> {
-    /// `None` while it is unavailable.
+    /// The store; `None` while it is unavailable.
     pub(in crate::history) store: Option<&'a Store>,
     /// Rows that a failed store has not taken, and those that are still being counted.
     pub(in crate::history) unwritten: [&'a [Row]; 2],
@@ -31,7 +31,7 @@ impl Source<'_> {
         self.scan(table, range, &suffix, visit)
     }
 
-    /// The seconds of those blocks in which this node led the shard.
+    /// The seconds in which this node led the shard, in the blocks that touch a range of Unix time.
     pub(super) fn led(&self, table: Table, range: &Range<u64>) -> Result<Spans, Failure> {
         let mut led = Spans::default();
         self.scan(table, range, &series::led_suffix(self.shard), |_, value| {

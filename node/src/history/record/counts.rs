@@ -6,7 +6,7 @@ use std::hash::{Hash, Hasher};
 use weir_admission::{DimensionName, PriorityName, TargetName, TenantName};
 use weir_proto::v1::Starts;
 
-/// What counts belong to. `None` stands for all entries beyond the bounds.
+/// The target, priority and tenant to which counts belong. `None` stands for all entries beyond the bounds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::history) struct Key {
     pub(in crate::history) target: Option<TargetName>,
@@ -14,7 +14,7 @@ pub(in crate::history) struct Key {
     pub(in crate::history) tenant: Option<TenantName>,
 }
 
-/// Only the texts, which takes half as long as the derived one. It is computed for every decision.
+/// Hashes only the texts, which takes half as long as the derived hash. It is computed for every decision.
 impl Hash for Key {
     fn hash<H: Hasher>(&self, state: &mut H) {
         state.write(
@@ -69,7 +69,7 @@ pub(in crate::history) struct Counts {
     pub(in crate::history) admitted: u64,
     /// Asks deferred.
     pub(in crate::history) deferred: u64,
-    /// Those of them that show no backlog: the wait is brief, or for a limit of the tenant's own.
+    /// Deferred asks that show no backlog: the wait is brief, or for a limit of the tenant's own.
     pub(in crate::history) no_backlog: u64,
     /// Asks rejected.
     pub(in crate::history) rejected: u64,

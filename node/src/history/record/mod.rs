@@ -21,8 +21,8 @@ use weir_admission::ShardId;
 #[derive(Debug, Default)]
 pub(super) struct Recorded {
     pub(super) minutes: Minutes,
-    /// `None` if no spend is kept.
+    /// The spend that is not written yet; `None` if no spend is kept.
     pub(super) spend: Option<Unwritten>,
-    /// Of the shards that this node leads.
+    /// The waiting calls of the shards that this node leads.
     pub(super) waiting: BTreeMap<ShardId, Waiting>,
 }

@@ -65,14 +65,15 @@ impl Propose for Counted {
     }
 }
 
-/// What an outcome does not tell. It is looked up in the policy that is in force a moment later.
+/// The facts about an operation that its outcome does not tell. They are looked up in the policy that is in force a
+/// moment later.
 #[derive(Clone, Debug, Default)]
 pub(in crate::history) struct Terms {
-    /// Of a report, its price in micro-USD.
+    /// The price of a reported call, in micro-USD.
     price: Option<u64>,
-    /// Of a grant or a report, its value of the priced label.
+    /// The value of the priced label, for a grant or a report.
     model: Option<LabelValue>,
-    /// Of a deferral, true if its limit counts each tenant by itself.
+    /// True for a deferral whose limit counts each tenant by itself.
     is_own_limit: bool,
 }
 
@@ -186,7 +187,7 @@ struct Entry<'a> {
     spend: Option<&'a mut Unwritten>,
     day: Day,
     waiting: &'a mut Waiting,
-    /// Its cluster time.
+    /// The entry's cluster time.
     stamp: Micros,
 }
 

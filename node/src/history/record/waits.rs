@@ -51,7 +51,7 @@ impl Histogram {
         self.buckets().map(|it| it.1).fold(0, u64::saturating_add)
     }
 
-    /// As in a response; `None` if it is empty.
+    /// The histogram as in a response; `None` if it is empty.
     pub(in crate::history) fn to_wire(&self) -> Option<wire::Waits> {
         summary(self.buckets().collect())
     }
@@ -63,7 +63,7 @@ pub(super) type Call<'a> = (&'a TargetName, &'a TenantName, &'a Principal, &'a [
 /// The calls of one shard that were deferred and have not started. All times are the shard's cluster time.
 #[derive(Debug, Default)]
 pub(in crate::history) struct Waiting {
-    /// By a hash of the call. A collision would only spoil one wait.
+    /// The waits by a hash of the call. A collision would only spoil one wait.
     calls: HashMap<u64, Wait, RandomState>,
     sweep_at: Micros,
 }

@@ -17,13 +17,13 @@ impl Day {
         Day(u32::try_from(unix_s / 86_400).unwrap_or(LAST).min(LAST))
     }
 
-    /// `None` unless the text is a day since 1970.
+    /// Parses a date such as `2026-01-31`; `None` unless the text is a day since 1970.
     pub(crate) fn parse(text: &str) -> Option<Day> {
         let date = Date::parse(text, format_description!("[year]-[month]-[day]")).ok()?;
         u32::try_from(date.to_julian_day() - EPOCH).ok().map(Day)
     }
 
-    /// The first day of its month.
+    /// The first day of this day's month.
     pub(crate) fn month(self) -> Day {
         Day(self.0 - u32::from(self.date().day() - 1))
     }

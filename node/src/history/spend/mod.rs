@@ -16,10 +16,10 @@ use foldhash::fast::RandomState;
 use std::collections::HashMap;
 use weir_admission::{LabelValue, TargetName, TenantName};
 
-/// Whose money it is. The order is that of the store.
+/// The tenant, target, model and day to which money belongs. The order is that of the store.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct SpendKey {
-    /// `None` for all beyond the bounds.
+    /// The tenant; `None` for all tenants beyond the bounds.
     pub(super) tenant: Option<TenantName>,
     pub(super) target: TargetName,
     /// The value of the priced label.
@@ -28,7 +28,8 @@ pub(super) struct SpendKey {
 }
 
 impl SpendKey {
-    /// The one that stands for it beyond the bounds. Callers choose the names of tenants and models, but not of targets.
+    /// The key under which this money is counted beyond the bounds. Callers choose the names of tenants and models, but
+    /// not of targets.
     pub(super) fn among_others(self) -> SpendKey {
         SpendKey {
             tenant: None,
@@ -81,7 +82,7 @@ impl Amount {
     }
 }
 
-/// What is added to a spend key.
+/// An amount to add, with the key to which it belongs.
 pub(super) type Entry = (SpendKey, Amount);
 
 /// The spend that is not in the store yet.
@@ -105,7 +106,7 @@ impl Unwritten {
         self.overflowed
     }
 
-    /// In no order.
+    /// The unwritten entries, in no order.
     pub(super) fn into_entries(self) -> Vec<Entry> {
         self.amounts.into_iter().collect()
     }

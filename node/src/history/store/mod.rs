@@ -34,7 +34,7 @@ const ROLLED_UP: &str = "rolled-up";
 /// Why the store is unavailable.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum StoreError {
-    /// Its contents are corrupt.
+    /// The store's contents are corrupt.
     #[error("damaged: {0}")]
     Damaged(String),
     /// This process still has the store open: the node's previous run is ending.
@@ -75,7 +75,7 @@ impl From<RowError> for StoreError {
 pub(super) struct Store {
     db: sled::Db,
     about: sled::Tree,
-    /// In the order in which [`Table`] lists them.
+    /// The tables, in the order in which [`Table`] lists them.
     trees: [sled::Tree; 4],
     /// Bytes of the rows of each, keys included.
     bytes: [u64; 4],

@@ -79,7 +79,7 @@ pub(in crate::history) fn put(bytes: &mut Vec<u8>, name: Option<&str>) {
 pub(in crate::history) struct Names<'a>(&'a [u8]);
 
 impl<'a> Names<'a> {
-    /// Those after so many bytes.
+    /// Reads the parts of `key` that follow its first `skipped` bytes.
     pub(in crate::history) fn after(skipped: usize, key: &'a [u8]) -> Names<'a> {
         Names(key.get(skipped..).unwrap_or_default())
     }

@@ -65,7 +65,7 @@ pub(in crate::history) fn decode_counts(value: &[u8]) -> Result<Counts, RowError
     Ok(counts)
 }
 
-/// What follows the minute in the keys that say when a shard was led.
+/// The bytes that follow the minute in the keys that say when a shard was led.
 pub(in crate::history) fn led_suffix(shard: ShardId) -> Vec<u8> {
     [0].into_iter().chain(shard.0.to_be_bytes()).collect()
 }

@@ -12,13 +12,14 @@ use std::collections::BTreeMap;
 /// A tree of the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::history) enum Table {
-    /// By minute, target, priority and tenant. This is sled's default tree, the only one that older programs read.
+    /// The counts by minute, target, priority and tenant. This is sled's default tree, the only one that older programs
+    /// read.
     Tenants,
     /// Under the same keys, the deferrals that show no backlog.
     NoBacklog,
     /// The [`series`] of each target by minute.
     Minutes,
-    /// The same by fine step.
+    /// The [`series`] of each target by fine step.
     Steps,
 }
 
@@ -39,7 +40,7 @@ impl Table {
         Table::Steps,
     ];
 
-    /// Its name in the store and between nodes.
+    /// The table's name in the store and between nodes.
     pub(in crate::history) fn name(self) -> &'static str {
         match self {
             Table::Tenants => "tenants",

@@ -423,7 +423,7 @@ async fn check(acts: &[Act]) -> Result<(), TestCaseError> {
         match act {
             Act::Wait(us) => world.now += us,
             Act::Minute => {
-                // That otherwise happens too rarely for minutes this short.
+                // Otherwise writes happen too rarely for minutes this short.
                 fixture.write().await;
                 world.minute += 1;
                 fixture.at(world.minute);

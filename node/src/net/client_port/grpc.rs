@@ -14,7 +14,7 @@ use tonic::service::Routes;
 use tonic::{Status, TimeoutExpired};
 use tower::{Layer, ServiceExt};
 
-/// What HTTP/2 adds to the length of each header (RFC 9113, 6.5.2).
+/// The bytes that HTTP/2 adds to the length of each header (RFC 9113, 6.5.2).
 const HEADER_OVERHEAD_BYTES: usize = 32;
 
 /// The services, behind access control.

@@ -45,7 +45,7 @@ pub(crate) struct ClientPort {
 /// One of the threads that serve the port.
 struct ClientThread {
     spawner: Spawner,
-    /// A copy of its own, since its connections lock the token whenever they are polled.
+    /// This thread's own copy of the port, since its connections lock the token whenever they are polled.
     port: Arc<ClientPort>,
     connections: TaskTracker,
 }

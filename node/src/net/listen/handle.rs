@@ -20,11 +20,11 @@ pub(super) struct ConnectionState {
     /// Cancelled when the connection has to end.
     pub(super) token: CancellationToken,
     has_called: AtomicBool,
-    /// Its calls and sessions in progress.
+    /// The connection's calls and sessions in progress.
     busy: AtomicU32,
     /// Room for further sessions.
     sessions: Arc<Semaphore>,
-    /// Since when there is none, on the limiter's clock.
+    /// Since when no call or session is in progress, on the limiter's clock.
     idle_since_us: AtomicU64,
 }
 
@@ -45,7 +45,7 @@ impl ConnectionState {
         }
     }
 
-    /// How long it has been idle; `None` if it is busy.
+    /// How long the connection has been idle; `None` if it is busy.
     pub(super) fn idle_for(&self, now: Instant) -> Option<Duration> {
         let is_idle = self.busy.load(Ordering::Acquire) == 0;
         let since = Duration::from_micros(self.idle_since_us.load(Ordering::Relaxed));
@@ -67,7 +67,7 @@ impl Drop for BusyGuard {
 }
 
 impl ConnectionHandle {
-    /// Records a call: it is no longer unused.
+    /// Records a call, so that the connection no longer counts as unused.
     pub fn note_call(&self) {
         let state = &self.0;
         if !state.has_called.swap(true, Ordering::Relaxed) {
@@ -75,7 +75,8 @@ impl ConnectionHandle {
         }
     }
 
-    /// Counts it among the connections of its protocol, and evicts one of them if need be. False if there is no place for it.
+    /// Counts the connection among those of its protocol, and evicts one of them if need be. Returns false if there is
+    /// no place for it.
     pub(crate) fn take_place(&self, protocol: Protocol) -> bool {
         let has_place = self.0.limiter.take_place(self.0.number, protocol);
         // One of HTTP/1 may still be served.
@@ -85,17 +86,17 @@ impl ConnectionHandle {
         has_place
     }
 
-    /// Records that it is refused for lack of a place.
+    /// Records that the connection is refused for lack of a place.
     pub(crate) fn note_refusal(&self) {
         self.0.limiter.note_refusal();
     }
 
-    /// Resolves when it has to end.
+    /// Resolves when the connection has to end.
     pub(super) fn ended(&self) -> WaitForCancellationFutureOwned {
         self.0.token.clone().cancelled_owned()
     }
 
-    /// Marks it as busy.
+    /// Marks the connection as busy until the guard is dropped.
     pub fn busy(&self) -> BusyGuard {
         self.0.busy.fetch_add(1, Ordering::Relaxed);
         BusyGuard(self.clone())

@@ -32,7 +32,7 @@ pub(super) struct ConnectionLimiter {
 struct OpenConnections {
     next: u64,
     open: usize,
-    /// Those without a place among the connections of a protocol.
+    /// The connections without a place among those of a protocol.
     unplaced: Pool,
     http1: Pool,
     http2: Pool,
@@ -83,7 +83,7 @@ impl Pool {
             self.idle = idle.into_iter().map(|(_, number)| number).collect();
         }
         while let Some(number) = self.idle.pop_front() {
-            // It may have gone, or called again.
+            // The connection may have gone, or called again.
             if self
                 .used
                 .get(&number)
@@ -98,7 +98,7 @@ impl Pool {
 }
 
 impl OpenConnections {
-    /// In the order in which they lose connections. One of HTTP/1 is the cheapest to make again.
+    /// The pools in the order in which they lose connections. A connection of HTTP/1 is the cheapest to make again.
     fn pools(&mut self) -> [&mut Pool; 3] {
         [&mut self.unplaced, &mut self.http1, &mut self.http2]
     }
@@ -114,7 +114,7 @@ impl OpenConnections {
 /// What becomes of a new connection.
 pub(super) enum PermitRequest {
     Granted(ConnectionPermit),
-    /// Once an evicted connection has closed.
+    /// There is room once an evicted connection has closed.
     Evicting,
     Full,
 }

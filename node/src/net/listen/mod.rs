@@ -44,7 +44,7 @@ pub enum BindError {
     Resolve {
         /// What the socket is for.
         key: &'static str,
-        /// As configured.
+        /// The address as configured.
         address: String,
         /// Why.
         error: io::Error,
@@ -57,15 +57,15 @@ pub enum BindError {
     Exposed {
         /// What the socket is for.
         key: &'static str,
-        /// As configured.
+        /// The address as configured.
         address: String,
     },
-    /// The system refuses it.
+    /// The system refuses to bind the socket.
     #[error("{key} {address:?}: {error}")]
     Bind {
         /// What the socket is for.
         key: &'static str,
-        /// As configured.
+        /// The address as configured.
         address: String,
         /// Why.
         error: io::Error,
@@ -141,7 +141,7 @@ async fn accept(listener: &TcpListener, seldom: &mut LogThrottle) -> TcpStream {
         match listener.accept().await {
             Ok((stream, _)) => match stream.set_nodelay(true) {
                 Ok(()) => return stream,
-                // Its caller is gone already.
+                // The connection's caller is gone already.
                 Err(error) => tracing::debug!(target: LOG, %error, "a new connection was lost"),
             },
             Err(error) if is_callers(&error) => {

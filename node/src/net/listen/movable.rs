@@ -13,7 +13,7 @@ use tonic::transport::server::{Connected, TcpConnectInfo};
 pub(crate) enum Movable {
     Unregistered(std::net::TcpStream),
     Registered(TcpStream),
-    /// It could not be registered.
+    /// The socket could not be registered.
     Closed,
 }
 

@@ -68,7 +68,7 @@ fn frame(kind: [u8; 2], stream: u32, payload: &[u8]) -> Vec<u8> {
 
 fn parts_of(response: Response) -> (Parts, Bytes) {
     let (head, body) = response.into_parts();
-    // It is complete from the start.
+    // The body is complete from the start.
     let body = body.collect().now_or_never().and_then(Result::ok);
     (head, body.unwrap_or_default().to_bytes())
 }

@@ -8,7 +8,7 @@ pub(crate) const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// What a connection speaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Protocol {
-    /// Also whatever is neither, which is then refused as a request.
+    /// HTTP/1, and also whatever is neither protocol, which is then refused as a request.
     Http1,
     Http2,
 }

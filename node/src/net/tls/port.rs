@@ -13,14 +13,15 @@ pub(crate) enum Port {
     Peer,
 }
 
-/// What holds for all requests of a connection.
+/// The credential or the refusal that holds for all requests of a connection.
 pub(crate) type Verdict = Result<Presented, Refused>;
 
 /// A connection that may make no request.
 #[derive(Clone, Debug)]
 pub(crate) struct Refused {
     pub(super) why: Refusal,
-    /// Counts its requests. A caller keeps its connection, so a count of connections would soon stand still.
+    /// Counts the connection's requests. A caller keeps its connection, so a count of connections would soon stand
+    /// still.
     pub(super) calls: Counter,
 }
 

@@ -7,7 +7,7 @@ use weir_admission::{ExtendOutcome, GrantId, Operation, ReleaseOutcome, WorkerOp
 use weir_proto::call::Answer;
 use weir_raft::NodeId;
 
-/// Not the highest bit, which some languages take for a sign.
+/// The bit that marks a grant of a branch. It is not the highest, which some languages take for a sign.
 const MARK: u64 = 1 << 62;
 const SERIAL_BITS: u32 = 38;
 const SERIAL: u64 = (1 << SERIAL_BITS) - 1;
@@ -36,7 +36,7 @@ pub(super) fn named_by(operation: &Operation) -> Option<GrantId> {
     (id.index >= MARK).then_some(id)
 }
 
-/// The answer to such an operation if its branch is gone, or has forgotten the grant.
+/// The answer to a release or an extension whose branch is gone, or has forgotten the grant.
 pub(in crate::region) fn unknown(operation: &Operation) -> Answer {
     if let Operation::Worker(WorkerOperation::Extend(_)) = operation {
         Answer::Extend(ExtendOutcome::Unknown)

@@ -55,9 +55,9 @@ pub(crate) enum Source {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     Open,
-    /// It starts no more calls and gives its loans back, but stays for the releases of its calls.
+    /// The node starts no more calls and gives its loans back, but stays for the releases of its calls.
     Closing,
-    /// It waits for no worker any more.
+    /// The node waits for no worker any more.
     Ending,
 }
 
@@ -80,7 +80,7 @@ pub(crate) struct Branches {
     abandoned: Notify,
     /// Cancelled when the node begins to stop.
     closing: CancellationToken,
-    /// Cancelled when it has ended.
+    /// Cancelled when the node has ended.
     cut: CancellationToken,
 }
 

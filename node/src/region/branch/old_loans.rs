@@ -132,7 +132,8 @@ impl Branches {
         Some(Operation::from(renew).into())
     }
 
-    /// `None` unless the leader has answered each. The next list lacks a target that was deleted meanwhile.
+    /// Sends extensions of loans to the leader; `None` unless it has answered each. The next list lacks a target that
+    /// was deleted meanwhile.
     async fn send_extensions(&self, leader: NodeId, extensions: &[Checked]) -> Option<()> {
         let mut link = self.peers.link(leader)?;
         for (sequence, extension) in (1..).zip(extensions) {

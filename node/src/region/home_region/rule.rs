@@ -8,7 +8,7 @@ use weir_raft::catalog::{Chosen, Home};
 pub(super) struct Round<'a> {
     /// The shard's home region now.
     pub(super) home: Option<&'a Home>,
-    /// What its policies [ask for](by_policies).
+    /// The home region that the shard's policies [ask for](by_policies).
     pub(super) named: Option<Home>,
     /// The leader's region.
     pub(super) here: &'a str,

@@ -34,7 +34,7 @@ pub(crate) struct Forwarder {
     /// The lock of a link is taken while it opens, so that requests that arrive meanwhile wait for the same one.
     links: Mutex<BTreeMap<NodeId, Arc<tokio::sync::Mutex<Link>>>>,
     pub(crate) rooms: Rooms,
-    /// Where the wakes go that come back.
+    /// The waiting calls to which the wakes go that come back.
     sleepers: Arc<Sleepers>,
     /// Cancelled when the node has ended.
     cut: CancellationToken,

@@ -42,7 +42,7 @@ pub(crate) struct Peers {
     channels: Arc<Channels>,
 }
 
-/// With the address that each was made for.
+/// The channel to each node, with the address that it was made for.
 type Channels = Mutex<BTreeMap<NodeId, (String, Channel)>>;
 
 /// The stream of one branch task to the node that it takes for the leader. It opens when `responses` is polled.
@@ -61,7 +61,7 @@ impl Peers {
         }
     }
 
-    /// `None` if the node is no member.
+    /// A client of another node's branch service; `None` if that node is no member.
     pub(super) fn client(&self, node: NodeId) -> Option<BranchServiceClient<Channel>> {
         self.channel(node).map(BranchServiceClient::new)
     }

@@ -21,10 +21,10 @@ use weir_raft::NodeId;
 /// The call of an operators' method.
 pub(crate) struct OperatorCall<'a> {
     pub(crate) method: Method,
-    /// Its encoded request.
+    /// The call's encoded request.
     pub(crate) request: Bytes,
     pub(crate) credential: &'a Credential,
-    /// False if it changes nothing, and so may be repeated at any time.
+    /// False if the call changes nothing, and so may be repeated at any time.
     pub(crate) is_change: bool,
     /// When to stop waiting.
     pub(crate) deadline: Instant,
@@ -91,7 +91,7 @@ impl Peers {
         })
     }
 
-    /// `None` if no answer comes.
+    /// Sends an operator's call to a node; `None` if no answer comes.
     async fn send(
         &self,
         node: NodeId,

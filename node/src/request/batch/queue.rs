@@ -27,9 +27,9 @@ pub(super) struct Queued {
     /// True if every operation frees capacity.
     frees_capacity: bool,
     answer: oneshot::Sender<Answer>,
-    /// That of the caller, if it serves only clients.
+    /// The caller's thread, if that serves only clients.
     thread: Option<Spawner>,
-    /// The span in which it was received, and the span of its time in the queue.
+    /// The span in which the submission was received, and the span of its time in the queue.
     receive: Span,
     _batch: Span,
 }
@@ -39,7 +39,7 @@ pub(super) struct Queued {
 pub(super) struct Waiter {
     pub(super) operations: usize,
     deadline: Option<Instant>,
-    /// `None` once answered.
+    /// The channel for the answer; `None` once it is sent.
     answer: Option<oneshot::Sender<Answer>>,
     thread: Option<Spawner>,
 }
@@ -123,8 +123,8 @@ impl Queued {
         self.deadline.is_some_and(|deadline| deadline <= now)
     }
 
-    /// True if it waited too long. Operations that free capacity count from the last committed entry, so they are
-    /// dropped only if the log makes no progress.
+    /// True if the submission has waited too long. Operations that free capacity count from the last committed entry,
+    /// so they are dropped only if the log makes no progress.
     pub(super) fn is_stuck(&self, now: Instant, progress: Instant) -> bool {
         let since = if self.frees_capacity {
             self.since.max(progress)

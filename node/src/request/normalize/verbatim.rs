@@ -10,7 +10,7 @@ use weir_admission::{State, TargetName, pool_of};
 use weir_proto::error::WireError;
 use weir_proto::spelling::Spellings;
 
-/// The targets of these pools in all their spellings, from a node that has every shard.
+/// The targets of the pools that are not stored composed, in all their spellings, from a node that has every shard.
 ///
 /// # Errors
 /// `NOT_LEADER` if the node has just started and cannot tell yet what is stored.
@@ -25,7 +25,7 @@ pub(crate) fn verbatim_targets(shards: &Shards) -> Result<BTreeSet<String>, Wire
     Ok(verbatim.into_targets())
 }
 
-/// Collects them from one shard after the other.
+/// Collects the result of [`verbatim_targets`] from one shard after the other.
 #[derive(Default)]
 pub(crate) struct Verbatim {
     /// Targets whose pool has several spellings, each after the composed one.

@@ -20,7 +20,7 @@ const MISTAKES_MAX: usize = 2;
 pub struct LoadedProfiles {
     dir: Option<PathBuf>,
     current: Arc<RwLock<Profiles>>,
-    /// True if a missing one was logged since they were read.
+    /// True if a missing profile was logged since the profiles were read.
     has_warned: Arc<AtomicBool>,
 }
 

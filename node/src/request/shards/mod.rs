@@ -81,7 +81,7 @@ impl Shards {
         self.groups.identity()
     }
 
-    /// Who may use them.
+    /// The access control for these shards.
     pub(crate) fn access(&self) -> &Access {
         &self.access
     }

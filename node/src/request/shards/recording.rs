@@ -40,7 +40,7 @@ impl Recordings {
                     operations: &committed.operations,
                     outcomes: &committed.outcomes,
                 }),
-                // It may be applied all the same, and the recording would lack it.
+                // The entry may be applied all the same, and the recording would lack it.
                 (Some((recorder, _)), Err(ProposeError::Unknown)) => lock(&recorder).forget(shard),
                 (Some(_), Err(_)) | (None, _) => {}
             }

@@ -30,7 +30,7 @@ impl Throttles {
         seen.last.insert(target.clone(), now);
     }
 
-    /// True if the target had one within [`THROTTLED_MEMORY`].
+    /// True if the target had a 429 within [`THROTTLED_MEMORY`].
     pub(crate) fn has_recent(&self, target: &TargetName) -> bool {
         self.lock().last.get(target).is_some_and(is_recent)
     }

@@ -149,15 +149,15 @@ struct Waiter {
     /// The waiting ask.
     unwake: Box<AskName>,
     since: Instant,
-    /// How long after its deferral it may be woken.
+    /// How long after its deferral the call may be woken.
     delay: Duration,
-    /// It was woken, but stays registered until it asks again, in case its session ends before that.
+    /// True if the call was woken. It stays registered until it asks again, in case its session ends before that.
     woken: bool,
 }
 
 struct Session {
     waker: Arc<dyn Waker>,
-    /// Its waiters by attempt: one place each, unless a client reused an attempt number for several calls.
+    /// The session's waiters by attempt: one place each, unless a client reused an attempt number for several calls.
     waiting: BTreeMap<u64, BTreeSet<TicketRef>>,
 }
 

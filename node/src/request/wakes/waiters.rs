@@ -11,7 +11,7 @@ use weir_admission::{AdmitOutcome, AskName, Outcome, ShardId, WorkerOutcome};
 pub struct Waiters {
     pub(super) wakes: Wakes,
     pub(super) session: u64,
-    /// True if it has many callers. A stale ask of one must then not end the wait of another.
+    /// True if the session has many callers. A stale ask of one must then not end the wait of another.
     pub(super) is_shared: bool,
 }
 

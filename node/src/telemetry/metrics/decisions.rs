@@ -33,7 +33,7 @@ struct RejectionLabels {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct UpstreamLabels {
     target: String,
-    /// Empty if the provider named none.
+    /// The dimension that the provider named; empty if it named none.
     dimension: String,
 }
 
@@ -98,7 +98,7 @@ struct Durations(Arc<Mutex<Buckets>>);
 #[derive(Debug)]
 struct Buckets {
     sum: f64,
-    /// Each after its upper bound.
+    /// The upper bound and the count of each bucket.
     counts: Vec<(f64, u64)>,
 }
 
@@ -184,7 +184,7 @@ impl DecisionMetrics {
                 {
                     count += 1;
                     let (counter, outcome) = match decided {
-                        // Its calls count once a step says how many have started.
+                        // The calls of a prepaid grant count once a step says how many have started.
                         AdmitOutcome::Admitted(it) if it.calls > 0 => continue,
                         AdmitOutcome::Admitted(_) => (&mut counters.admitted, "admitted"),
                         AdmitOutcome::Deferred(deferred) => {
@@ -312,7 +312,7 @@ impl DecisionMetrics {
     }
 }
 
-/// Only metrics use floating-point time.
+/// Converts microseconds to seconds. Only metrics use floating-point time.
 fn seconds(us: Micros) -> f64 {
     Duration::from_micros(us).as_secs_f64()
 }

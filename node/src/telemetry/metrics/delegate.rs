@@ -15,7 +15,7 @@ pub(crate) struct DelegateMetrics {
     pub(crate) prepaid: NodePrepaidMetrics,
 }
 
-/// Of the calls that this node starts on prepaid grants.
+/// The metrics of the calls that this node starts on prepaid grants.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NodePrepaidMetrics {
     pub(crate) calls: Counter,

@@ -29,9 +29,9 @@ pub(crate) enum ProxyOutcome {
     Invalid,
     /// Refused because there was no decision in time.
     Undecided,
-    /// It told the end of a call that had a grant.
+    /// The request told the end of a call that had a grant.
     Released,
-    /// It told the end of a call that was sent without one.
+    /// The request told the end of a call that was sent without a grant.
     Reported,
 }
 

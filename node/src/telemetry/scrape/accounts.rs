@@ -48,7 +48,7 @@ const TARGET_GAUGES: [Metric<AccountsView>; 5] = [
     ),
 ];
 
-/// With `each` every account has its own use and cap, so such limits have neither.
+/// The gauges of use and cap of a scoped limit. With `each`, every account has its own, so such a limit has neither.
 const LIMIT_GAUGES: [Metric<ScopedUse, Option<u64>>; 2] = [
     (
         "limit_used_units",

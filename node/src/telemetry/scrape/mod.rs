@@ -58,7 +58,7 @@ struct PriorityLabels {
 /// A gauge per group: name, help, value.
 type GroupGauge = (&'static str, &'static str, fn(&Positions) -> u64);
 
-/// For every shard.
+/// The gauges that every shard has.
 const LEADER_GAUGES: [GroupGauge; 2] = [
     (
         "raft_is_leader",
@@ -72,7 +72,7 @@ const LEADER_GAUGES: [GroupGauge; 2] = [
     ),
 ];
 
-/// For the shards of which this node has a replica.
+/// The gauges of the shards of which this node has a replica.
 const REPLICA_GAUGES: [GroupGauge; 5] = [
     ("raft_term", "Term of the shard's group", |group| group.term),
     (

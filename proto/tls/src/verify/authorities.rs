@@ -27,7 +27,8 @@ pub(crate) static CRYPTO: LazyLock<Arc<CryptoProvider>> =
 /// The trusted authorities, at least one. Cheap to clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Authorities {
-    /// The one that lasts longest comes first, so that a renewed authority counts before its predecessor.
+    /// The authorities' certificates. The one that lasts longest comes first, so that a renewed authority counts before
+    /// its predecessor.
     certificates: Arc<[Certificate]>,
     /// The certificates as trust anchors for webpki, in the same order.
     anchors: Arc<[TrustAnchor<'static>]>,

@@ -244,7 +244,7 @@ fn stage(dir: &Path, path: &Path, pem: &str, mode: u32) -> io::Result<NamedTempF
         eprintln!(
             "warning: {path:?} cannot keep its owner and group: {error}; set them and its mode again"
         );
-        // These rights were meant for another group.
+        // The group's permissions were meant for another group.
         mode &= !0o070;
     }
     file.as_file()

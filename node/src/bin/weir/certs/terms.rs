@@ -10,7 +10,7 @@ pub(super) struct Terms {
     pub(super) names: Vec<SanType>,
     pub(super) days: u32,
     pub(super) replaces: Option<Issued>,
-    /// What is kept and what is dropped, for the operator.
+    /// Notes for the operator on what is kept and what is dropped.
     pub(super) notes: Vec<String>,
 }
 
@@ -74,7 +74,7 @@ fn earlier(path: &Path, holder: &Holder) -> Result<Option<Issued>, String> {
     }
 }
 
-/// Its lifetime in whole days, which leaves out the time by which it was backdated.
+/// A certificate's lifetime in whole days, which leaves out the time by which it was backdated.
 fn days_of(issued: &Issued) -> u32 {
     let days = (issued.lifetime_s + DAY.as_secs() / 2) / DAY.as_secs();
     u32::try_from(days)

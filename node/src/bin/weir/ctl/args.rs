@@ -108,7 +108,7 @@ pub(super) struct ReleaseArgs {
 }
 
 impl ReleaseArgs {
-    /// The dimensions that it names, if any.
+    /// The dimensions that the arguments name, if any.
     pub(super) fn reference(&self) -> Option<Reference> {
         let named = self.actual.keys().chain([&self.dimension]);
         let dimensions = Vec::from_iter(named.filter(|it| !it.is_empty()).cloned());

@@ -1,6 +1,6 @@
 //! Explanations of table columns, for `--help` and the manual.
 
-/// For `status`.
+/// The columns of `status`.
 pub(super) const STATUS: &str = "\
 The rules version says how calls are decided. Shards switch to version 2 when all nodes answer and know it, and to
 later ones with the feature level, which `upgrade` raises.
@@ -19,7 +19,7 @@ Columns of shards:
     STATE           ok, degraded (a replica does not answer), no leader, or REPLICAS DIFFER (replicas that applied the
                     same entries have different states: a bug)";
 
-/// For `member list`.
+/// The columns of `member list`.
 pub(super) const MEMBERS: &str = "\
 Columns:
     CLIENTS, PEERS  addresses for clients and for the other nodes
@@ -30,7 +30,7 @@ Columns:
     STATE           invited (it may join), active, or leaving (its replicas move away); edge if it takes no replicas;
                     no answer, or `unreachable from` nodes that cannot connect to its peer address";
 
-/// For `placement`.
+/// The columns of `placement`.
 pub(super) const PLACEMENT: &str = "\
 Columns:
     SHARD           a shard, or the catalog, which keeps members and placement
@@ -41,7 +41,7 @@ Columns:
     STATE           ok, waiting (for its turn to move, or for a node), moving, degraded (a voter does not answer), or no
                     leader";
 
-/// For `targets`.
+/// The columns of `targets`.
 pub(super) const TARGETS: &str = "\
 Columns:
     VERSION         current version of the policy
@@ -51,7 +51,7 @@ Columns:
     WAITING         calls in the queue, and after a + those that are blocked: they wait for an account
     GRANTS          admitted calls that are not released yet";
 
-/// For `target`.
+/// The columns of `target`.
 pub(super) const TARGET: &str = "\
 Columns of limits:
     USED, CAP, PER  units currently counted against the cap; the cap; its period
@@ -100,7 +100,7 @@ Columns of priorities:
 
 `weir ctl policy-keys` explains the settings below the tables.";
 
-/// For `explain`.
+/// The columns of `explain`.
 pub(super) const EXPLAIN: &str = "\
 Columns of limits, which for a scoped limit are about the call's account:
     COST            units that the call would be charged
@@ -119,7 +119,7 @@ Columns of priorities:
                     waiting calls, and calls ahead, whose callers can be woken or are due back. The others sleep: they
                     keep their places, but not the capacity that passes meanwhile";
 
-/// For `watch`.
+/// The columns of `watch`.
 pub(super) const WATCH: &str = "\
 Columns:
     LEADER          node that leads the target's shard
@@ -130,7 +130,7 @@ Columns:
                     Retry-After, which `weir ctl resume` ends. With a provider, also the binding or fullest limit of
                     three models, those that are held first";
 
-/// For `history`.
+/// The columns of `history`.
 pub(super) const HISTORY: &str = "\
 Columns:
     TIME (UTC)      start of the time step
@@ -146,7 +146,7 @@ Columns:
     SPENT           their use in money, each call rounded up to a millionth of a dollar. Bill from `weir ctl ledger`
     USED            units charged, adjusted by the releases of the step: negative if they refunded more";
 
-/// For `quota`.
+/// The columns of `quota`.
 pub(super) const QUOTA: &str = "\
 Columns:
     USED            units that count against the cap now; corrections can take this above the cap
@@ -158,7 +158,7 @@ Columns:
 
 Limits that follow a provider are not listed: `weir ctl target` shows them.";
 
-/// For `ledger`.
+/// The columns of `ledger`.
 pub(super) const LEDGER: &str = "\
 Columns:
     TENANT          the tenant; (overflow) for all calls that found the ledger full, which is empty in CSV and JSON
@@ -173,7 +173,7 @@ apostrophe in front, and so does a name that begins with one. The same holds for
 name, remove one apostrophe from each part that begins with one. If any name is not ASCII, the file begins
 with the byte order mark of UTF-8.";
 
-/// For `versions`.
+/// The columns of `versions`.
 pub(super) const VERSIONS: &str = "\
 Columns:
     VERSION         version number; restoring a policy creates a new version

@@ -11,7 +11,7 @@ use weir_proto::error::{Reason, WireError};
 pub(crate) enum CtlError {
     /// Wrong flags or files.
     Usage(String),
-    /// Not done, although nothing is wrong with the cluster.
+    /// The command was not carried out, although nothing is wrong with the cluster.
     Refused(String),
     /// Reported by the client library.
     Client(weir_client::Error),
@@ -75,7 +75,7 @@ fn reason_exit(reason: Reason) -> Exit {
     }
 }
 
-/// For a status without Weir's error details.
+/// The exit code for a gRPC status without Weir's error details.
 fn code_exit(code: tonic::Code) -> Exit {
     use tonic::Code;
     match code {

@@ -191,7 +191,7 @@ enum Command {
 }
 
 impl Command {
-    /// The names in it that the cluster accepts whether they exist or not.
+    /// The names in the command that the cluster accepts whether they exist or not.
     #[expect(
         clippy::wildcard_enum_match_arm,
         reason = "the other commands refuse what does not exist"
@@ -206,7 +206,7 @@ impl Command {
         }
     }
 
-    /// The file that it reads, if any.
+    /// The file that the command reads, if any.
     fn input(&self) -> Option<&Path> {
         if let Command::Prices(command) = self {
             return Some(command.file());
@@ -217,7 +217,7 @@ impl Command {
         Some(&args.file)
     }
 
-    /// True if it asks questions or reports its own progress, which a [`Progress`] would write over.
+    /// True if the command asks questions or reports its own progress, which a [`Progress`] would write over.
     fn uses_terminal(&self) -> bool {
         matches!(
             self,

@@ -92,7 +92,7 @@ async fn look(client: &Client, server: &str) -> Found {
     };
     match timeout(FOUND_WITHIN, node.status(StatusRequest { local: false })).await {
         Ok(Ok(status)) => Found::Node(status.into_inner()),
-        // It hangs, or has no room for another connection.
+        // The server hangs, or has no room for another connection.
         Err(_) => Found::Nothing,
         Ok(Err(status)) if status.code() == Code::ResourceExhausted => Found::Nothing,
         Ok(Err(status)) if WireError::from_status(&status).is_some() => {

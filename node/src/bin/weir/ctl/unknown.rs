@@ -80,7 +80,7 @@ struct LookUps<'a> {
 }
 
 impl LookUps<'_> {
-    /// `None` if the cluster did not tell.
+    /// Warnings about the names in a reference that do not exist; `None` if the cluster did not tell.
     async fn warnings(&mut self, reference: &Reference) -> Option<Vec<String>> {
         let warning = match reference {
             Reference::Targets(pattern) => {
@@ -148,7 +148,7 @@ impl LookUps<'_> {
     }
 }
 
-/// `None` unless every shard has answered.
+/// The names of all targets; `None` unless every shard has answered.
 async fn target_names(client: &Client) -> Option<Vec<String>> {
     let list = client.list_targets().await.ok()?;
     let names = list.targets.into_iter().map(|it| it.name);

@@ -28,7 +28,7 @@ pub(crate) struct Gap {
 }
 
 impl Gap {
-    /// Its duration.
+    /// The gap's duration.
     pub(crate) fn length(&self) -> Duration {
         self.to - self.from
     }

@@ -57,7 +57,7 @@ pub(crate) fn policy(workload: &Workload, provider: &ProviderConfig) -> wire::Po
     }
 }
 
-/// The same without any limit: the cluster learns them from the provider's responses.
+/// The demo's policy without any limit: the cluster learns the limits from the provider's responses.
 pub(crate) fn following(workload: &Workload, provider: &ProviderConfig) -> wire::Policy {
     wire::Policy {
         provider: Some("http".into()),

@@ -44,15 +44,15 @@ pub(crate) struct Report {
     pub(crate) window: Duration,
     /// The fleet behind the cluster that is woken.
     pub(crate) weir: Measured,
-    /// The one that sleeps.
+    /// The fleet behind the cluster that sleeps.
     pub(crate) sleeping: Measured,
     /// The run without the cluster.
     pub(crate) ungated: Measured,
-    /// `None` if the leader was kept.
+    /// The failover of the run; `None` if the leader was kept.
     pub(crate) failover: Option<Failover>,
     /// Calls that the woken fleet sent without a decision.
     pub(crate) ungated_calls: u64,
-    /// The same for the sleeping fleet.
+    /// Calls that the sleeping fleet sent without a decision.
     pub(crate) sleeping_ungated_calls: u64,
 }
 
@@ -61,7 +61,7 @@ pub(crate) struct Report {
 pub(crate) struct Summary {
     /// The fleet behind the cluster that is woken.
     pub(crate) weir: FleetSummary,
-    /// The one that sleeps.
+    /// The fleet behind the cluster that sleeps.
     pub(crate) sleeping: FleetSummary,
     /// The run without the cluster.
     pub(crate) ungated: FleetSummary,
@@ -69,7 +69,7 @@ pub(crate) struct Summary {
     pub(crate) failover_ms: Option<f64>,
     /// Calls that the woken fleet sent without a decision.
     pub(crate) ungated_calls: u64,
-    /// The same for the sleeping fleet.
+    /// Calls that the sleeping fleet sent without a decision.
     pub(crate) sleeping_ungated_calls: u64,
 }
 

@@ -26,7 +26,7 @@ pub(super) struct ProviderArgs {
 pub(super) struct Listening {
     listener: TcpListener,
     address: SocketAddr,
-    /// Why it is not on its default port, unless the user chose.
+    /// Why the provider is not on its default port, unless the user chose.
     moved: Option<String>,
 }
 
@@ -69,7 +69,7 @@ impl Listening {
         self.address
     }
 
-    /// Its address and limits, and commands to paste.
+    /// Describes the provider's address and limits, with commands to paste.
     pub(super) fn describe(&self) -> String {
         let (url, settings) = (format!("http://{}", self.address), Settings::default());
         let (requests, tokens) = (settings.requests_per_minute, settings.tokens_per_minute);

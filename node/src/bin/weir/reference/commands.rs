@@ -7,7 +7,7 @@ use weir_node::exit::EXIT_CODES;
 
 /// A command, with the arguments that it does not inherit.
 struct Entry<'a> {
-    /// As it is typed, for example `weir ctl member add`.
+    /// The command as it is typed, for example `weir ctl member add`.
     path: String,
     command: &'a Command,
     arguments: Vec<&'a Arg>,

@@ -8,7 +8,7 @@ use weir_node::config::{DEFAULT_CONFIG, Overlay, RELOADABLE_KEYS, env_overlay};
 
 /// A table of `default.toml`.
 struct Section {
-    /// With its brackets.
+    /// The table's header with its brackets.
     header: &'static str,
     comment: String,
     keys: Vec<Key>,
@@ -16,9 +16,9 @@ struct Section {
 
 struct Key {
     name: &'static str,
-    /// In TOML.
+    /// The default value in TOML.
     default: &'static str,
-    /// Empty if the key shares the comment of one before it.
+    /// The key's comment; empty if it shares that of a key before it.
     comment: String,
 }
 

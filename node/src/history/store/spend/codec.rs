@@ -27,7 +27,8 @@ const DAYS: Kind = Kind {
     format: 1,
 };
 
-/// The same money under different names, so that no common read has to add up more rows than it returns.
+/// One of the groupings in which the same money is stored, so that no common read has to add up more rows than it
+/// returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::history) enum Book {
     /// By tenant, target and model.
@@ -69,7 +70,7 @@ impl Holder<'_> {
 impl Book {
     pub(super) const ALL: [Book; 3] = [Book::Models, Book::Tenants, Book::Targets];
 
-    /// What the keys of a month with these first names begin with.
+    /// The prefix of the keys of a month that have these first names.
     pub(super) fn prefix(self, month: Day, names: &[&str]) -> Vec<u8> {
         let mut bytes = vec![self as u8];
         bytes.extend(month.0.to_be_bytes());

@@ -45,7 +45,7 @@ pub(in crate::history) struct SpendTree {
 }
 
 impl SpendTree {
-    /// Opens it, and reads all rows.
+    /// Opens the tree, and reads all rows.
     pub(super) fn open(db: &sled::Db) -> Result<SpendTree, StoreError> {
         let mut it = SpendTree {
             tree: db.open_tree(TREE)?,

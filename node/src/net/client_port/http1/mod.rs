@@ -45,7 +45,8 @@ struct Caller {
 }
 
 impl Serves for Caller {
-    /// Without a place it gets one answer, and can only settle: the long polls that fill the node may wait for just that.
+    /// Serves a request. A connection without a place gets one answer, and can only settle: the long polls that fill
+    /// the node may wait for just that.
     async fn serve(&self, request: Box<Request>) -> Response {
         if self.has_place {
             return self.origin.serve_api(request).await;

@@ -19,9 +19,9 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin + 'static> Io for T {}
 
 /// Why a connection serves no more requests.
 pub(super) enum End {
-    /// Its caller has hung up or does not read, or it was evicted.
+    /// The caller has hung up or does not read, or the connection was evicted.
     Gone,
-    /// It was idle, or either side has said that it is to be closed.
+    /// The connection was idle, or either side has said that it is to be closed.
     Closed,
     SlowHead,
     Unreadable(hyper::Error),
@@ -53,7 +53,7 @@ enum Phase {
         moved_at: Instant,
         is_taken: bool,
     },
-    /// Its end. hyper is done with it.
+    /// The end of the connection, with which hyper is done.
     Parting,
 }
 
@@ -96,7 +96,7 @@ impl<IO: Io> Socket<IO> {
         }
     }
 
-    /// Notes that its answer is ready. True if its body was read to the end.
+    /// Notes that the request's answer is ready. Returns true if the request's body was read to the end.
     pub(super) fn answer(&self) -> bool {
         let (mut state, now) = (self.state(), Instant::now());
         state.phase = Phase::Answering {

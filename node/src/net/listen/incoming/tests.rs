@@ -272,7 +272,7 @@ async fn only_the_client_port_evicts_idle_connections() {
     assert!(!is_cut(&mut first).await);
 }
 
-/// It would only reconnect.
+/// An evicted client would only reconnect.
 #[tokio::test(start_paused = true)]
 async fn a_client_is_not_evicted_before_its_first_call_can_be_read() {
     let mut scene = Scene::new(1);

@@ -15,7 +15,7 @@ use weir_raft::NodeId;
 pub(super) struct Call {
     /// The worker's ask.
     pub(super) ask: Admit,
-    /// Its answer, and when it was given.
+    /// The answer to the ask, and when it was given.
     pub(super) admitted: Admitted,
     pub(super) started: Stamp,
     pub(super) cover: Cover,
@@ -31,26 +31,27 @@ pub(super) enum Cover {
     Leader(GrantId),
     /// This grant of the rules, which report it later.
     Alone(GrantId),
-    /// It was not sent, or is [reported](super::report).
+    /// Nothing: the call was not sent, or is [reported](super::report).
     Nothing,
 }
 
-/// What the worker has said since.
+/// What the worker has said of a call since it was admitted.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stage {
     Running,
     Released,
-    /// Its attempt may ask again.
+    /// The call was cancelled, and its attempt may ask again.
     Cancelled,
 }
 
 /// A call on the block.
 pub(super) struct Owed {
     pub(super) debt: Debt,
-    /// The last ask that went to the leader for it, and the numbers left for more. None are left after a rejection.
+    /// The last ask that went to the leader for the call, and the numbers left for more. None are left after a
+    /// rejection.
     pub(super) ask: Admit,
     pub(super) numbers: Option<RangeInclusive<u32>>,
-    /// True if the leader has rejected it because its worker has asked again, elsewhere.
+    /// True if the leader has rejected the ask because the call's worker has asked again, elsewhere.
     pub(super) is_stale: bool,
     /// True while that ask is under way. A second one would undo its grant.
     pub(super) is_asking: bool,
@@ -64,7 +65,7 @@ pub(super) struct Calls {
     calls: BTreeMap<GrantId, Box<Call>>,
     /// The call of each admission, until another attempt asks.
     newest: BTreeMap<(TenantName, Box<[u8]>), GrantId>,
-    /// Those on the block, by debt and by attempt.
+    /// The calls on the block, by debt and by attempt.
     debts: BTreeMap<Debt, GrantId>,
     attempts: BTreeSet<(u64, GrantId)>,
     /// When a call on the block asks the leader again, and when any other is forgotten.

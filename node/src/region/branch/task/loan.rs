@@ -18,7 +18,7 @@ pub(super) struct Loan {
 
 struct Opening {
     region: RegionName,
-    /// It tells the rules that a block is wanted, and for which calls.
+    /// The first ask, which tells the rules that a block is wanted, and for which calls.
     first_ask: Option<Admit>,
 }
 

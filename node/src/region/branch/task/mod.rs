@@ -49,7 +49,7 @@ use weir_proto::call::Answer;
 pub(super) struct WorkerRequest {
     pub(super) checked: Checked,
     pub(super) answer_by: Instant,
-    /// Its session, if it has one.
+    /// The waker of the worker's session, if it has one.
     pub(super) waker: Option<Weak<dyn Waker>>,
     pub(super) reply: oneshot::Sender<Answered>,
     pub(super) _room: OwnedSemaphorePermit,

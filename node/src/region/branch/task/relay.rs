@@ -25,7 +25,7 @@ use weir_proto::call::{Answer, Receipt};
 /// What a branch task remembers of the leader's answers.
 #[derive(Default)]
 pub(super) struct Relayed {
-    /// By attempt and admission id.
+    /// The deferred workers to wake, by attempt and admission id.
     sleepers: BTreeMap<(u64, Box<[u8]>), Sleeper>,
     swept_at: Option<Instant>,
     /// Unreleased grants and when they came, if the branch may go on alone with what its region used.

@@ -35,7 +35,7 @@ impl Owed {
         }
     }
 
-    /// True if it cannot ask again under its admission id.
+    /// True if the call cannot ask again under its admission id.
     pub(super) fn is_stuck(&self) -> bool {
         self.numbers.as_ref().is_none_or(RangeInclusive::is_empty)
     }
@@ -63,9 +63,9 @@ impl BranchTask {
         if self.upstream.is_cut_off() {
             return self.calls.schedule(id, REPAY_RETRY);
         }
-        // Its own id may belong to another attempt or call by now. Without a grant it would take up the block for the
-        // longest period. But a rejection may also mean that its worker has asked elsewhere, which only a release rules
-        // out.
+        // The call's own id may belong to another attempt or call by now. Without a grant it would take up the block
+        // for the longest period. But a rejection may also mean that its worker has asked elsewhere, which only a
+        // release rules out.
         if is_superseded || (owed.is_stuck() && owed.release.is_some()) {
             owed.rename(id);
         }

@@ -30,7 +30,7 @@ pub(super) struct Unreported {
 struct Use {
     ask: Admit,
     units: Amounts,
-    /// The end of its reply window, on the branch task's clock.
+    /// The end of the call's reply window, on the branch task's clock.
     sent_by_us: u64,
 }
 
@@ -60,8 +60,8 @@ impl Unreported {
     }
 }
 
-/// What the provider has counted of a released call; `None` if nothing. A report cannot name a reservation, so it names
-/// the larger number.
+/// The units that the provider has counted for a released call; `None` if it has counted nothing. A report cannot name
+/// a reservation, so it names the larger number.
 fn counted(release: &Release, charged: &Amounts, policy: Option<&Policy>) -> Option<Amounts> {
     match release.outcome {
         CallOutcome::Ok | CallOutcome::Failed => {}
@@ -141,7 +141,7 @@ impl BranchTask {
         };
         let units = match &owed.release {
             Some((release, _)) => counted(release, &call.admitted.charged, self.rules.policy()),
-            // Its worker has asked elsewhere, and is counted there.
+            // The call's worker has asked elsewhere, and is counted there.
             None if owed.is_stale => None,
             None => Some(call.admitted.charged.clone()),
         };

@@ -19,7 +19,8 @@ use weir_admission::{
 const NOT_OWNER: Option<Outcome> = Some(Outcome::Refused(Refusal::NotOwner));
 
 impl Call {
-    /// As on the leader, calls outlast a switch of access control, without which all callers are anonymous.
+    /// True if `caller` may act on this call. As on the leader, calls outlast a switch of access control, without which
+    /// all callers are anonymous.
     pub(super) fn belongs_to(&self, caller: &Principal) -> bool {
         let owner = &self.ask.principal;
         owner == caller

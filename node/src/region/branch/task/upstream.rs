@@ -41,7 +41,7 @@ pub(super) enum Purpose {
     Report(GrantId),
     /// To report this call on the block.
     HandIn(GrantId),
-    /// Its answer tells only that the leader is there.
+    /// The answer tells only that the leader is there.
     Unheeded,
 }
 
@@ -107,9 +107,9 @@ pub(super) struct Upstream {
     hint: Option<NodeId>,
     relink_at: Instant,
     sequence: u64,
-    /// By sequence, with the time of sending.
+    /// The unanswered requests by sequence number, with the time of sending.
     in_flight: BTreeMap<u64, (Instant, Purpose)>,
-    /// When the requests among them have to be answered.
+    /// When the workers' requests in flight have to be answered.
     deadlines: BTreeSet<(Instant, u64)>,
     events: VecDeque<Event>,
     postponed: VecDeque<RetriedRequest>,
@@ -233,7 +233,7 @@ impl Upstream {
             .push_back(Event::Returned(purpose, Reply::Failed(error)));
     }
 
-    /// What happens next. Safe to cancel.
+    /// Waits for the next event. Safe to cancel.
     pub(super) async fn next(&mut self) -> Event {
         loop {
             if let Some(event) = self.events.pop_front() {

@@ -58,7 +58,7 @@ pub(in crate::ctl) enum AccessCommand {
 }
 
 impl AccessCommand {
-    /// The targets that it gives to a principal.
+    /// The targets that the command gives to a principal.
     pub(in crate::ctl) fn references(&self) -> Vec<Reference> {
         let AccessCommand::Set(set) = self else {
             return Vec::new();

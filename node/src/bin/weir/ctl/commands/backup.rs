@@ -12,7 +12,7 @@ use weir_node::signals;
 use weir_raft::backup::BackupFile;
 use weir_raft::disk::RealDisk;
 
-/// What a pipe cannot be told.
+/// The warning after a backup into a pipe has failed, since the pipe's reader cannot be told.
 const INCOMPLETE: &str = "the backup is incomplete: discard what was written";
 
 /// A backup that was written whole.

@@ -14,7 +14,7 @@ use weir_proto::region::ASK_STRIDE;
 use weir_proto::v1 as wire;
 use weir_proto::v1::admit_response::Decision;
 
-/// With `--region`, the client has to be of that region.
+/// Asks once for a call. With `--region`, the client has to be of that region.
 pub(in crate::ctl) async fn admit(
     client: &Client,
     args: AdmitArgs,
@@ -234,14 +234,14 @@ pub(in crate::ctl) async fn explain(
         Err(error) => return Err(with_known_names(client, &args.call, error.into()).await),
     };
     if answer.waits && args.call.priority.is_none() && answer.priorities.len() > 1 {
-        // Its place in the queue of another priority would say nothing.
+        // The call's place in the queue of another priority would say nothing.
         let names: Vec<&str> = answer.priorities.iter().map(|one| &*one.name).collect();
         let (id, names) = (&request.admission_id, names.join(", "));
         return Err(CtlError::Usage(format!(
             "call {id:?} is waiting: add its --priority ({names}) to see its place"
         )));
     }
-    // It has the call's provider account. Without it the answer is still whole.
+    // The target has the call's provider account. Without it the answer is still whole.
     let target = client.get_target(&request.target).await;
     let warn = |error: &_| {
         eprintln!("warning: what the target knows of its provider is left out: {error}")

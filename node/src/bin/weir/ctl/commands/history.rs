@@ -54,7 +54,7 @@ pub(in crate::ctl) struct HistoryArgs {
 }
 
 impl HistoryArgs {
-    /// Its target and priority, which may have existed only in the past.
+    /// The target and the priority that the arguments name, which may have existed only in the past.
     pub(in crate::ctl) fn reference(&self) -> Reference {
         Reference::Priority {
             target: self.target.clone(),

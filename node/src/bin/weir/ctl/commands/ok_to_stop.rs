@@ -33,11 +33,11 @@ pub(in crate::ctl) struct OkToStopArgs {
 /// What a stop would do to a shard, the mildest first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Effect {
-    /// It keeps its majority, or has too few replicas for any wait to help.
+    /// The shard keeps its majority, or has too few replicas for any wait to help.
     Harmless,
-    /// It does not work now. Waiting could hold up the very restart that mends it.
+    /// The shard does not work now. Waiting could hold up the very restart that mends it.
     AlreadyDown,
-    /// It would lose its majority, because of these nodes.
+    /// The shard would lose its majority, because of these nodes.
     LosesMajority(BTreeSet<u64>),
 }
 
@@ -125,7 +125,7 @@ fn effect(
     if answering.len() < majority || answering.iter().all(|(_, replica)| replica.leader == 0) {
         return Effect::AlreadyDown;
     }
-    // Of the earlier look, since a busy follower is always a little behind.
+    // The index is from the earlier status, since a busy follower is always a little behind.
     let applied = replicas(earlier, group.shard).map(|(_, replica)| replica.applied_index);
     let applied = applied.max().unwrap_or_default();
     let mut missing: BTreeSet<u64> = group.voters.iter().copied().collect();

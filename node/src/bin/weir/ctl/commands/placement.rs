@@ -23,7 +23,7 @@ pub(in crate::ctl) struct PlacementArgs {
 }
 
 impl PlacementArgs {
-    /// The pool that it gives a home region.
+    /// The pool to which the command gives a home region.
     pub(in crate::ctl) fn reference(&self) -> Option<Reference> {
         match self.change.as_ref()? {
             Change::Home { pool, place, .. } => {

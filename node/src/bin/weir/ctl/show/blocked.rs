@@ -14,7 +14,7 @@ pub(super) fn among_nodes(nodes: &[NodeStatus]) -> String {
     paragraph(nodes.iter().filter_map(remedy))
 }
 
-/// Like [`among_nodes`].
+/// Like [`among_nodes`], for a list of members.
 pub(super) fn among_members(members: &[Member]) -> String {
     paragraph(remedies_among(members))
 }

@@ -10,7 +10,7 @@ use weir_proto::money;
 use weir_proto::v1 as wire;
 use weir_proto::v1::admit_response::Decision;
 
-/// Only the grant; empty if there is none.
+/// Shows only the grant of an answer; empty if there is none.
 pub(in crate::ctl) fn grant_only(answer: &wire::AdmitResponse) -> String {
     match &answer.decision {
         Some(Decision::Admitted(admitted)) => admitted

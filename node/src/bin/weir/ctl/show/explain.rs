@@ -156,7 +156,7 @@ fn binds(decision: Option<&Decision>, answer: &wire::ExplainResponse) -> String 
     }
 }
 
-/// With an empty line after it; empty if no limit of the policy counts the call.
+/// The table of the limits that count a call, with an empty line after it; empty if no limit of the policy does.
 fn limits_table(decision: Option<&Decision>, answer: &wire::ExplainResponse) -> String {
     if answer.limits.is_empty() && answer.scoped_limits.is_empty() {
         return String::new();

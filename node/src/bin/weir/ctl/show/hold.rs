@@ -8,7 +8,7 @@ use weir_proto::v1 as wire;
 
 const AFTER_A_WAIT: &str = "after a Retry-After";
 
-/// What a deferral names in place of a limit while the call's provider account is held.
+/// The names that a deferral has in place of a limit while the call's provider account is held.
 const HOLD_NAMES: [(&str, wire::HoldCause); 3] = [
     ("provider:retry-after", wire::HoldCause::RetryAfter),
     ("provider:exhausted", wire::HoldCause::Exhausted),
@@ -49,7 +49,7 @@ pub(in crate::ctl) fn hold(target: &str, held_for_us: u64) -> String {
     held(target, held_for_us, AFTER_A_WAIT)
 }
 
-/// The same with any [`reason`].
+/// Says how long a target is held, for which [`reason`], and how to end that.
 pub(super) fn held(target: &str, held_for_us: u64, reason: &str) -> String {
     let (left, advice) = (span(held_for_us), how_to_end(target));
     format!("held for {left} {reason}; {advice}")

@@ -90,7 +90,7 @@ fn models(account: &wire::ProviderAccount, between: &str, write: fn(&str) -> Str
     }
 }
 
-/// Whose account it is: `"gpt-5" at "openai"`.
+/// Names a provider account by its models and provider: `"gpt-5" at "openai"`.
 pub(in crate::ctl) fn subject(account: &wire::ProviderAccount) -> String {
     let models = models(account, ", ", |it| format!("{it:?}"));
     match (models.as_str(), account.provider.as_str()) {
@@ -101,7 +101,7 @@ pub(in crate::ctl) fn subject(account: &wire::ProviderAccount) -> String {
     }
 }
 
-/// What its calls wait for, or else which limit they come closest to.
+/// Says what a provider account's calls wait for, or else which limit they come closest to.
 fn state(account: &wire::ProviderAccount, share: u32) -> String {
     let waiting = match account.waiting {
         0 => "no call waits".to_owned(),
@@ -130,7 +130,7 @@ fn foremost(account: &wire::ProviderAccount) -> Option<&wire::FollowedLimit> {
         let used_ppm = u128::from(limit.used) * 1_000_000 / u128::from(limit.cap.max(1));
         (limit.name == account.binding, used_ppm)
     };
-    // Of equal ones the last would win.
+    // Reversed, because of equal limits `max_by_key` takes the last.
     account.limits.iter().rev().max_by_key(rank)
 }
 

@@ -119,7 +119,7 @@ fn nodes_table(status: &wire::StatusResponse) -> String {
     lines(&table)
 }
 
-/// As `--version` prints it. Older programs tell no commit.
+/// A node's version as `--version` prints it. Older programs tell no commit.
 fn version(node: &wire::NodeStatus) -> String {
     if node.commit.is_empty() {
         node.version.clone()

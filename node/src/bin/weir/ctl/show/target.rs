@@ -219,7 +219,7 @@ fn weight(priority: &wire::Priority, strict: Option<&wire::StrictPriority>) -> S
 fn knobs(policy: &wire::Policy) -> String {
     let weights = ("tenant_weights", units(&policy.tenant_weights));
     let rows = settings(policy).into_iter().map(|it| match it.key {
-        // It would read as if the target's calls were prepaid.
+        // A bare `true` would read as if the target's calls were prepaid.
         "prepaid" if it.json == true => (it.key, it.text + " (allowed; callers turn it on)"),
         _ => (it.key, it.text),
     });

@@ -56,7 +56,7 @@ fn text(seen: &Seen) -> String {
     text
 }
 
-/// With one decimal: a few seconds of samples are no more precise.
+/// A rate per second with one decimal: a few seconds of samples are no more precise.
 fn per_second(count: u64, elapsed: Duration) -> String {
     format!("{:.1}", rate(count, elapsed))
 }

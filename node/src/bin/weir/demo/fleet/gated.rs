@@ -19,14 +19,14 @@ const LOG: &str = "weir::demo::gated";
 pub(crate) enum Waiting {
     /// The cluster notifies their worker.
     Woken,
-    /// They cannot be reached, and return by the engine's timer.
+    /// The calls cannot be reached, and return by the engine's timer.
     Sleeping,
 }
 
 /// How the cluster knows the provider's caps.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Caps {
-    /// They are in the policy, and workers release with an outcome.
+    /// The caps are in the policy, and workers release with an outcome.
     Typed,
     /// Workers release with the provider's response.
     Followed,
@@ -37,7 +37,8 @@ pub(crate) enum Caps {
 pub(crate) struct Gate {
     /// The name of the fleet.
     pub(crate) name: &'static str,
-    /// The name of its provider in the cluster. All are of one pool, so that they lose their leader together.
+    /// The target that stands for the fleet's provider in the cluster. All are of one pool, so that they lose their
+    /// leader together.
     pub(crate) target: &'static str,
     pub(crate) waiting: Waiting,
     pub(crate) caps: Caps,

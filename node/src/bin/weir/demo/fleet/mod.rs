@@ -51,15 +51,15 @@ pub(crate) enum Step {
 /// One call of a workflow.
 #[derive(Debug)]
 pub(crate) struct Call<M> {
-    /// Its tenant.
+    /// The call's tenant.
     pub(crate) tenant: &'static str,
-    /// Its priority.
+    /// The call's priority.
     pub(crate) priority: &'static str,
-    /// Its id, unique in the run.
+    /// The call's id, unique in the run.
     pub(crate) id: String,
-    /// Tokens of its prompt.
+    /// Tokens of the call's prompt.
     pub(crate) prompt_tokens: u64,
-    /// Upper bound of its completion.
+    /// The most tokens that the call's completion may have.
     pub(crate) max_tokens: u64,
     /// State of the activity.
     pub(crate) memory: M,

@@ -34,7 +34,7 @@ pub(crate) struct ClassFigures {
     pub(crate) done: u64,
     /// Median latency of a call, including waiting.
     pub(crate) p50: Duration,
-    /// 95th percentile of the same.
+    /// 95th percentile of the latency of a call, including waiting.
     pub(crate) p95: Duration,
     /// Longest wait of a call, including calls that were still waiting at the end.
     pub(crate) longest: Duration,

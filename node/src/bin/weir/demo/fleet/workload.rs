@@ -28,11 +28,11 @@ pub(crate) struct Workload {
 /// One priority.
 #[derive(Clone, Debug)]
 pub(crate) struct Class {
-    /// Its name.
+    /// The priority's name.
     pub(crate) name: &'static str,
-    /// Its weight.
+    /// The priority's weight.
     pub(crate) weight: u32,
-    /// Its tenants, which share it equally.
+    /// The priority's tenants, which share it equally.
     pub(crate) tenants: [&'static str; 2],
     /// Workflows per tenant: each makes one call after another, without a pause.
     pub(crate) workflows: usize,

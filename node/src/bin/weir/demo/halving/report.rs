@@ -11,7 +11,7 @@ use std::ops::Range;
 
 /// A fleet that has adapted uses at least this percentage of the new limit in every window.
 const ADAPTED_USE_PERCENT: u64 = 85;
-/// And at most this percentage of its calls in any window gets a 429.
+/// A fleet that has adapted gets a 429 for at most this percentage of its calls in any window.
 const ADAPTED_429_PERCENT: u64 = 1;
 
 /// Both fleets of the scene.

@@ -82,7 +82,7 @@ impl ProviderConfig {
     }
 }
 
-/// What is left of a cap.
+/// Half of a cap, rounded up.
 pub(crate) fn halved(cap: u64) -> u64 {
     cap.div_ceil(2)
 }
@@ -137,17 +137,17 @@ impl Provider {
         })
     }
 
-    /// Its address.
+    /// The provider's address.
     pub(crate) fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Its current records.
+    /// The provider's counts so far.
     pub(crate) fn counts(&self) -> Counts {
         self.shared.lock().call_log.counts()
     }
 
-    /// The start of its first second.
+    /// The start of the provider's first second.
     pub(crate) fn epoch(&self) -> Instant {
         self.shared.epoch
     }

@@ -215,7 +215,7 @@ pub(crate) enum Verdict {
     Rejected {
         /// The dimension that did not fit; if both, the one with the longer wait.
         dimension: Dimension,
-        /// Time until it fits, if no other calls arrive.
+        /// Time until the call fits, if no other calls arrive.
         retry_after_us: u64,
     },
     /// Too many arrivals to record: the run is invalid.
@@ -232,7 +232,7 @@ pub(crate) enum Dimension {
 }
 
 impl Dimension {
-    /// Its name in error bodies, headers and policies.
+    /// The dimension's name in error bodies, headers and policies.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Dimension::Requests => "requests",

@@ -26,10 +26,10 @@ pub(super) struct Answer {
     pub(super) number: u64,
     pub(super) call: Call,
     pub(super) output_tokens: u64,
-    /// True if it would have been longer.
+    /// True if the answer was cut short, and would have been longer.
     pub(super) is_cut: bool,
     pub(super) per_token: Duration,
-    /// The limits of its model, just after its arrival.
+    /// The limits of the call's model, just after the call's arrival.
     pub(super) buckets: Buckets,
 }
 

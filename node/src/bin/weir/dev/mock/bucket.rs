@@ -33,7 +33,7 @@ impl Bucket {
         self.used = earlier.used.min(self.depth as f64);
     }
 
-    /// Brings it up to `now`, at which the other methods then hold.
+    /// Refills the bucket up to `now`, the time at which the other methods then hold.
     pub(super) fn refill(&mut self, now: Instant) {
         let returned = (now - self.at).as_secs_f64() * self.limit as f64 / MINUTE_S;
         self.used = (self.used - returned).max(0.0);
@@ -59,7 +59,7 @@ impl Bucket {
         self.limit.saturating_sub(self.used.ceil() as u64)
     }
 
-    /// Time until it is full.
+    /// Time until the bucket is full.
     pub(super) fn reset(&self) -> Duration {
         self.time_for(self.used)
     }

@@ -8,13 +8,13 @@ use axum::http::StatusCode;
 use serde_json::Value;
 use std::time::Duration;
 
-/// What an image, a sound or a file in a prompt counts for, whatever its size.
+/// The tokens that an image, a sound or a file in a prompt counts for, whatever its size.
 const ATTACHMENT_TOKENS: u64 = 1_000;
 
 /// A request's body, or why it could not be read.
 pub(super) type Body = Result<Bytes, BytesRejection>;
 
-/// Whose headers and errors a call gets, and whose limits.
+/// The provider whose headers, errors and limits a call gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Api {
     OpenAi,
@@ -31,7 +31,7 @@ pub(super) enum Dimension {
 }
 
 impl Dimension {
-    /// Its name in messages. In headers it has hyphens.
+    /// The dimension's name in messages. In headers it has hyphens.
     pub(super) fn words(self) -> &'static str {
         match self {
             Dimension::Requests => "requests",
@@ -59,9 +59,9 @@ pub(super) enum Refusal {
     Invalid(String),
     NotFound(String),
     BodyTooLarge,
-    /// It exceeds a limit by itself.
+    /// The request exceeds a limit by itself.
     TooLarge(Excess),
-    /// It fits after this time.
+    /// The request fits after this time.
     Throttled(Excess, Duration),
     Overloaded,
     Unpaid,

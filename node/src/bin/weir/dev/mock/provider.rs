@@ -42,7 +42,7 @@ pub(super) struct Calls {
 pub(super) struct Refused {
     pub(super) api: Api,
     pub(super) why: Refusal,
-    /// The limits of its model, if one of them refused it.
+    /// The limits of the request's model, if one of them refused it.
     pub(super) buckets: Buckets,
 }
 
@@ -60,7 +60,7 @@ impl Provider {
             settings: Settings::default(),
             models: BTreeMap::new(),
             calls: Calls::default(),
-            // The same calls get the same answers in every run.
+            // With a fixed seed, the same calls get the same answers in every run.
             rng: StdRng::seed_from_u64(0),
         })))
     }

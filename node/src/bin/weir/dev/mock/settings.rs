@@ -46,7 +46,7 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// These settings with those in a JSON object replaced. The error names the key and its rule.
+    /// A copy of the settings, with those in a JSON object replaced. The error names the key and its rule.
     pub(super) fn with(mut self, changes: &[u8]) -> Result<Settings, String> {
         let changes: Map<String, Value> = serde_json::from_slice(changes).map_err(|error| {
             format!(r#"the body must be a JSON object, such as {{"state": "overloaded"}}: {error}"#)

@@ -23,7 +23,7 @@ const POLICIES: &str = include_str!("policies.toml");
 const EVERYWHERE: &str = "demo/embeddings";
 /// How long a call waits before its caller gives up. This also bounds the calls in flight, whatever the policy is changed to.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// What a pretended 429 asks for.
+/// The wait that a pretended 429 asks for.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 /// Longer than the mock provider takes with any sensible settings.
 const MOCK_TIMEOUT: Duration = Duration::from_secs(60);

@@ -13,14 +13,14 @@ const SWELL_EVERY_S: f64 = 150.0;
 /// Calls of one kind, which arrive at random.
 #[derive(Debug)]
 pub(super) struct Flow {
-    /// One of `policies.toml`.
+    /// One of the targets in `policies.toml`.
     pub(super) target: &'static str,
     pub(super) priority: &'static str,
-    /// Those that the target counts.
+    /// The dimensions that the target counts.
     pub(super) dimensions: &'static [&'static str],
-    /// Each with its part of the calls.
+    /// The tenants, each with its part of the calls.
     tenants: &'static [(&'static str, u32)],
-    /// Likewise; empty for calls without the label.
+    /// The models, each with its part of the calls; empty for calls without that label.
     models: &'static [(&'static str, u32)],
     /// Mean number of calls a second.
     rate: f64,
@@ -34,7 +34,7 @@ pub(super) struct Flow {
 pub(super) enum Provider {
     /// Nothing is sent: the call only takes this long, on average.
     Pretended(Duration),
-    /// The same, and the first call and then one in this many is answered with 429.
+    /// Like `Pretended`, but the first call and then one in this many is answered with 429.
     Throttling(Duration, u64),
     /// The mock provider, over HTTP.
     Mock,
@@ -47,7 +47,7 @@ pub(super) struct Job {
     pub(super) model: Option<&'static str>,
     pub(super) input_tokens: u64,
     pub(super) output_tokens: u64,
-    /// By how much it takes longer than the mean: 0.5 to 1.5.
+    /// The call's duration as a multiple of the mean: 0.5 to 1.5.
     pub(super) slowness: f64,
 }
 
@@ -140,7 +140,7 @@ impl Job {
     /// The longest answer that a call allows.
     pub(super) const OUTPUT_TOKENS_MAX: u64 = 400;
 
-    /// Its cost in a dimension, if its answer has this length.
+    /// The call's cost in a dimension, if its answer has this length.
     pub(super) fn units(&self, dimension: &str, output_tokens: u64) -> u64 {
         match dimension {
             "input_tokens" => self.input_tokens,

@@ -75,14 +75,14 @@ pub(in crate::ctl) async fn quota(
     Ok(show::quota(&args.target, &args.tenant, &quota, form))
 }
 
-/// Without a flag it only shows the terms.
+/// Changes a tenant's terms. Without a flag it only shows them.
 pub(in crate::ctl) async fn tenant(
     client: &Client,
     args: TenantArgs,
     form: Form,
 ) -> Result<String, CtlError> {
     let (target, tenant) = (&args.target, &args.tenant);
-    // It tells which limits count money.
+    // The quota tells which limits count money.
     let quota = client.quota(QuotaQuery::new(target, tenant)).await?;
     let update = update(&args, &quota)?;
     let terms = if update == TenantUpdate::new(target, tenant) {
@@ -151,7 +151,8 @@ fn parse_cap(text: &str) -> Result<Cap, String> {
     })
 }
 
-/// Money needs its currency: a shell turns `$49.99` into `9.99` and `$50` into `0`, which would pass for amounts.
+/// Converts the amount of a `--cap` to units. Money needs its currency: a shell turns `$49.99` into `9.99` and `$50`
+/// into `0`, which would pass for amounts.
 fn units_of(limit: &str, amount: &str, dimension: &str) -> Result<u64, String> {
     let lower = amount.to_lowercase();
     let dollars = (lower.strip_suffix("usd")).or(lower.starts_with('$').then_some(&lower));

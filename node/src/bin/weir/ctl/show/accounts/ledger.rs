@@ -10,7 +10,7 @@ use weir_node::plural::counted;
 use weir_node::spreadsheet::{self, as_text};
 use weir_proto::money::{self, PICO};
 
-/// What each tenant has spent.
+/// Shows what each tenant has spent.
 pub(in crate::ctl) fn ledger(ledger: &Ledger, form: Form) -> String {
     if form == Form::Json {
         return json_text(&json::ledger(ledger));
@@ -34,7 +34,7 @@ pub(in crate::ctl) fn ledger(ledger: &Ledger, form: Form) -> String {
     text
 }
 
-/// The same as CSV. The overflow row has an empty tenant.
+/// A ledger as CSV. The overflow row has an empty tenant.
 pub(in crate::ctl) fn ledger_csv(ledger: &Ledger) -> io::Result<String> {
     // A byte order mark may stand before the first column, so that is the one which scripts need least.
     let header = [
@@ -60,7 +60,7 @@ pub(in crate::ctl) fn ledger_csv(ledger: &Ledger) -> io::Result<String> {
     spreadsheet::csv([header.map(String::from)].into_iter().chain(rows))
 }
 
-/// Which of the rows that were written are to be billed.
+/// Says which of the rows that were written are to be billed.
 pub(in crate::ctl) fn taken(ledger: &Ledger) -> String {
     let (all, taken, in_doubt) = (ledger.rows(), ledger.taken(), ledger.in_doubt());
     let (takes, target) = (ledger.takes(), quoted(ledger.target()));

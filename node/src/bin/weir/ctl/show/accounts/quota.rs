@@ -8,7 +8,7 @@ use weir_admission::LabelName;
 use weir_client::{LimitLeft, Quota, Terms};
 use weir_node::plural::quoted;
 
-/// What a tenant has left.
+/// Shows what a tenant has left.
 pub(in crate::ctl) fn quota(target: &str, tenant: &str, quota: &Quota, form: Form) -> String {
     if form == Form::Json {
         return json_text(&json::quota(target, tenant, quota));
@@ -72,7 +72,7 @@ pub(in crate::ctl) struct TenantTerms<'a> {
     pub(in crate::ctl) reset: &'a [String],
 }
 
-/// What is set for a tenant outside the policy.
+/// Shows the tier and the caps that are set for a tenant outside the policy.
 pub(in crate::ctl) fn terms(shown: &TenantTerms<'_>, form: Form) -> String {
     let TenantTerms {
         target,

@@ -160,7 +160,7 @@ fn bars(range: &Range, history: &History, dimension: Option<&str>) -> BTreeMap<u
     bars
 }
 
-/// What the tightest limit of a dimension allows per step; `None` if there is no such limit.
+/// The units that the tightest limit of a dimension allows per step; `None` if there is no such limit.
 fn cap_of_step(policy: &wire::Policy, dimension: &str, step_s: u64) -> Option<u64> {
     let of_dimension = policy
         .limits
