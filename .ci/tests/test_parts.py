@@ -38,7 +38,9 @@ def run(tmp_path):
         calls.write_text("")
         path = f"{programs}:{os.defpath}"
         env = {"PATH": path, "HOME": str(tmp_path), "CALLS": str(calls), "FAILING": failing, "WEIR_BIN": "/bin/true"}
-        done = subprocess.run(["bash", copy / script, *arguments], env=env, capture_output=True, text=True, check=False)
+        # Tests that were started in the background ignore interrupts, and the script would inherit that.
+        command = ["env", "--default-signal=INT", "bash", copy / script, *arguments]
+        done = subprocess.run(command, env=env, capture_output=True, text=True, check=False)
         results = dict(re.findall(r"^([\w-]+) +(ok|FAILED|skipped) +\d+ s +\d+ s$", done.stdout, re.MULTILINE))
         return done.returncode, results, [it.strip() for it in calls.read_text().splitlines()]
 
@@ -82,6 +84,20 @@ def test_a_failure_fails_the_run_and_stops_no_other_part(run, part, call):
     assert status == 1
     assert {name for name, result in results.items() if result != "ok"} == {part}
     assert results["proxies"] == "ok"
+
+
+def test_an_interrupted_run_lets_its_suite_clean_up_and_starts_no_other(run, tmp_path):
+    (tmp_path / ".ci/go").write_text(
+        """trap 'echo cleaned up >>"$CALLS"; exit 2' INT
+        read -r _ _ _ _ group _ </proc/$$/stat
+        read -r _ _ _ script _ </proc/$group/stat
+        kill -INT "$script"
+        for _ in {1..300}; do sleep 0.1; done
+        """
+    )
+    status, _, calls = run("run", "go", "proxies")
+    assert status != 0
+    assert calls == ["cargo test --workspace --locked --no-run", "cleaned up"]
 
 
 def test_no_test_runs_after_a_failed_build(run):
