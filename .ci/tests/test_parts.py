@@ -100,6 +100,13 @@ def test_an_interrupted_run_lets_its_suite_clean_up_and_starts_no_other(run, tmp
     assert calls == ["cargo test --workspace --locked --no-run", "cleaned up"]
 
 
+def test_the_parts_of_a_killed_job_fail(run, tmp_path):
+    (tmp_path / ".ci/go").write_text("kill -KILL 0")
+    status, results, _ = run("run", "go", "proxies", "docs")
+    assert status == 1
+    assert [results[it] for it in ("go", "proxies", "docs")] == ["FAILED", "FAILED", "ok"]
+
+
 def test_no_test_runs_after_a_failed_build(run):
     status, results, _ = run("run", "go", "deny", failing="--no-run")
     assert (status, results) == (1, {"downloads": "ok", "deny": "ok", "build": "FAILED"})
