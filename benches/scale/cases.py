@@ -145,7 +145,7 @@ ELSEWHERE = {
         "asks_beyond_the_limit_are_refused_at_once_but_cancels_are_not",
     ),
     "Operations queued for a shard": (
-        "node/src/request/batch/tests.rs",
+        "node/src/shards/batch/tests.rs",
         "a_full_queue_refuses_asks_at_once_and_still_accepts_releases",
     ),
     "Operations passed on": ("node/tests/it/frontend.rs", "forwarding_is_bounded_in_time_and_in_requests"),

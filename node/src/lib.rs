@@ -10,23 +10,42 @@
 //! 2. A `frontend` decodes the request, and [`access`] identifies its caller.
 //! 3. The [`request::Handler`] authorizes, normalizes and checks it, and routes it: to its shard, to this node's branch in
 //!    `region`, or on to the leader.
-//! 4. The shard's [batcher](request::batch::Batcher) puts it into a log entry together with other operations.
+//! 4. The shard's [batcher](shards::batch::Batcher) puts it into a log entry together with other operations.
 //! 5. `weir_raft::Group` replicates the entry, and `weir_admission::State` decides.
 //! 6. The outcome returns the same way, and is counted in `telemetry` and [`history`].
 //!
 //! The comment of [`request`] describes steps 3 to 6, and that of `frontend` says how to add a protocol.
 //!
-//! # The other parts
+//! # The layers
+//!
+//! A module imports only from the rows below its own, so each can be read without those above it. `docs/tests/test_layout.py`
+//! compares this table with the imports. Only tests may reach upwards, to start a cluster.
 //!
 //! | module | job |
 //! |---|---|
-//! | [`server`] | Assembles a node from injected parts, and stops it in the right order. |
-//! | `delegate` | Does a client's work for the callers of the HTTP API, and for proxies. |
-//! | `admin` | Does what operators ask for: policies, members, backups, the audit trail. |
-//! | [`config`] | Reads the configuration from files, the environment and flags. |
-//! | [`limits`] | Has the bound of every queue, map and wait, with its reason. |
 //! | `process` | Runs a node as a program: its command line, signals and exit codes. |
 //! | [`dev`] | Runs a whole cluster in one process, for trying things out and for tests. |
+//! | [`server`] | Assembles a node from injected parts, and stops it in the right order. |
+//! | `monitor` | Shows the node's state to Prometheus and to probes. |
+//! | `frontend` | Decodes and encodes each protocol. |
+//! | [`admin`] | Does what operators ask for: policies, members, backups, the audit trail. |
+//! | `delegate` | Does a client's work for the callers of the HTTP API, and for proxies. |
+//! | [`request`] | Takes a worker's request from its frontend to its answer. |
+//! | `region` | Serves workers that are far from their leader, and links this node to others. |
+//! | `operation` | Completes an operation from its target's policy: spelling, priority and the provider's response. |
+//! | [`wakes`] | Wakes waiting calls when their turn is near. |
+//! | [`shards`] | Submits operations to the log in batches, and reads the replicated state. |
+//! | [`access`] | Identifies callers, and knows what each may do. |
+//! | `net` | Accepts, secures and counts connections. |
+//! | `telemetry` | Counts events, writes the log and exports traces. |
+//! | [`history`] | Keeps the use and the spend of each tenant on the node's disk. |
+//! | [`config`] | Reads the configuration from files, the environment and flags. |
+//! | [`file_arg`] | Opens the files and pipes that a command line names. |
+//! | `text` | Reads and writes lists, plurals, CSV and TOML for operators. |
+//! | `error` | Makes the API's errors that any part may answer with. |
+//! | [`limits`] | Has the bound of every queue, map and wait, with its reason. |
+//! | [`build_info`] | Has the version and the commit of this program. |
+//! | `stderr` | Prints to standard error without panicking. |
 //!
 //! # Rules that all parts follow
 //!
@@ -48,29 +67,31 @@ pub mod build_info;
 pub mod config;
 mod delegate;
 pub mod dev;
+mod error;
+pub mod file_arg;
 mod frontend;
 pub mod history;
 pub mod limits;
+mod monitor;
 mod net;
+mod operation;
 mod process;
 mod region;
 pub mod request;
 pub mod server;
+pub mod shards;
 mod telemetry;
 mod text;
+pub mod wakes;
 
 // The paths by which other crates know these modules.
+pub use monitor::health;
 pub use net::descriptors as files;
 pub use net::listen;
 pub use net::tls;
 pub use process::cli;
 pub use process::exit;
-pub use process::file_arg;
 pub use process::signals;
-pub use request::batch;
-pub use request::shards;
-pub use request::wakes;
-pub use telemetry::health;
 pub use telemetry::logging as trace;
 pub use telemetry::metrics;
 pub use telemetry::otlp;

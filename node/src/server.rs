@@ -7,6 +7,7 @@ use crate::admin::Admin;
 use crate::admin::members::departure;
 use crate::config::Config;
 use crate::delegate::Delegate;
+use crate::frontend::client_port::{ClientPort, Grpc};
 use crate::frontend::envoy::Envoy;
 use crate::frontend::forward::Forwards;
 use crate::frontend::http::{Api, Operators};
@@ -18,33 +19,27 @@ use crate::limits::{
     CLIENT_MESSAGE_BYTES_MAX, CLOSE_WITHIN, DRAIN_WITHIN, FORWARD_MESSAGE_BYTES_MAX,
     HAND_OVER_WITHIN, OTLP_CLOSE_WITHIN, STOP_WITHIN,
 };
-use crate::net::client_port::{ClientPort, Grpc};
+use crate::monitor::admin_port::{self, AdminConnections};
+use crate::monitor::health::{Health, Readiness};
+use crate::monitor::late_grants;
+use crate::monitor::scrape::{ShardCollector, SpaceCollector};
 use crate::net::descriptors::peer_connections_max;
-use crate::net::listen::{Incoming, TrackCallsLayer};
+use crate::net::listen::{Connections, Incoming, TrackCallsLayer};
 use crate::net::tls::{Port, PresentLayer, Transport};
-use crate::process::full_disk::SpaceCollector;
 use crate::region::branch::Branches;
 use crate::region::home_region;
-use crate::request::shards::{Recordings, Shards};
-use crate::request::wakes::Wakes;
-use crate::request::{Handler, LoadedProfiles};
-use crate::telemetry::admin_port::{self, AdminConnections};
-use crate::telemetry::health::{Health, Readiness};
-use crate::telemetry::late_grants;
+use crate::request::Handler;
+use crate::shards::{LoadedProfiles, Recordings, Shards};
 use crate::telemetry::metrics::{Metrics, PortMetrics, SpanMetrics};
-use crate::telemetry::scrape::ShardCollector;
-use futures::Stream;
+use crate::wakes::Wakes;
 use std::future::Future;
-use std::io;
 use std::sync::Arc;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::service::Routes;
-use tonic::transport::server::Connected;
 use tonic_health::pb::health_server::HealthServer;
 use weir_proto::frame::service::session_service_server::SessionServiceServer;
 use weir_proto::limits::FRAME_BYTES_MAX;
@@ -83,20 +78,6 @@ pub enum Ended {
     Stopped,
     /// The node failed and cannot continue.
     Failed(Failure),
-}
-
-/// A stream of connections.
-pub trait Connections: Stream<Item = io::Result<Self::Io>> + Send + Unpin + 'static {
-    /// One connection.
-    type Io: AsyncRead + AsyncWrite + Connected + Unpin + Send + 'static;
-}
-
-impl<S, IO> Connections for S
-where
-    S: Stream<Item = io::Result<IO>> + Send + Unpin + 'static,
-    IO: AsyncRead + AsyncWrite + Connected + Unpin + Send + 'static,
-{
-    type Io = IO;
 }
 
 /// A running node. Dropping it acts like a crash: connections are cut and leaderships are not handed over.
@@ -172,7 +153,7 @@ impl Server {
         let counters = metrics.port_metrics("client");
         let client = transport.secure(Port::Client, parts.client);
         let client = Incoming::new(client, parts.connections_max, counters, cut.clone());
-        let access = AccessLayer::new(&shards, &metrics);
+        let access = AccessLayer::new(shards.access(), &metrics);
         let grpc = Grpc::new(routes, CLIENT_SERVICES, &access);
         let port = ClientPort::new(grpc, api, &closing);
         let client = spawn(port.serve(client, parts.host.threads.of_clients()));

@@ -5,8 +5,8 @@
 
 use super::Admin;
 use crate::access::{Caller, Method};
+use crate::error::{catalog_error, internal};
 use crate::limits::{AUDIT_INTENT_WITHIN, AUDIT_OUTCOME_WAIT, AUDIT_PAGE_RECORDS_MAX};
-use crate::request::error::{catalog_error, internal};
 use std::num::{NonZeroU32, NonZeroU64};
 use tokio::time::timeout;
 use tracing::Instrument;

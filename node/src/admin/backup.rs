@@ -5,8 +5,9 @@
 
 use super::{Admin, audit};
 use crate::access::{Caller, Method};
+use crate::error::{catalog_error, malformed};
 use crate::limits::{BACKUP_CHUNK_BYTES, BACKUP_CHUNK_WITHIN};
-use crate::request::error::{catalog_error, malformed, wire_error};
+use crate::shards::error::wire_error;
 use bytes::Bytes;
 use futures::future::ready;
 use futures::stream::{BoxStream, StreamExt, once, poll_fn};

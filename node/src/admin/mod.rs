@@ -79,7 +79,7 @@ use crate::access::{Caller, Method};
 use crate::history::History;
 use crate::limits::{BACKUP_PARTS_AT_ONCE, REPLAYS_AT_ONCE};
 use crate::region::branch::Branches;
-use crate::request::shards::Shards;
+use crate::shards::Shards;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;

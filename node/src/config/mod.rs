@@ -26,6 +26,7 @@ mod address;
 mod founding;
 mod history;
 mod http;
+pub(crate) mod log_filter;
 mod membership;
 mod otel;
 mod overlay;
@@ -51,7 +52,6 @@ pub use self::tls::{TlsConfig, TlsMode};
 pub(crate) use self::founding::Purpose;
 pub(crate) use self::overruled::Stated;
 
-use crate::telemetry::logging::filter;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -218,7 +218,7 @@ impl Config {
         self.replay.check()?;
         self.http.check()?;
         self.check_trace()?;
-        filter::parse(&self.log.filter)
+        log_filter::parse(&self.log.filter)
             .map(|_| ())
             .map_err(|error| ("log.filter".to_owned(), error.to_string()))
     }

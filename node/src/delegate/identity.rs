@@ -12,7 +12,7 @@
 //!   up counts as the newest, and takes back the grant of the one that replaced it.
 
 use super::seal::Ticket;
-use crate::request::error::malformed;
+use crate::error::malformed;
 use ring::digest::{Context, SHA256};
 use std::ops::RangeInclusive;
 use std::time::Duration;

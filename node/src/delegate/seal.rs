@@ -12,8 +12,8 @@
 //! which only those can read who may do everything anyway. That key is refused once access control is on.
 
 use crate::access::Caller;
-use crate::request::error::malformed;
-use crate::request::shards::Shards;
+use crate::error::malformed;
+use crate::shards::Shards;
 use data_encoding::BASE64URL_NOPAD;
 use prost::Message;
 use ring::hmac;

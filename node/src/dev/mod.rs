@@ -262,7 +262,7 @@ impl Cluster {
     }
 
     /// The shards of a running node.
-    pub fn shards(&self, node: NodeId) -> Option<&crate::request::shards::Shards> {
+    pub fn shards(&self, node: NodeId) -> Option<&crate::shards::Shards> {
         self.running.get(&node).map(Running::shards)
     }
 

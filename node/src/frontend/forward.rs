@@ -2,9 +2,10 @@
 
 use super::peer::spawn_while_member;
 use crate::limits::FORWARD_OPERATIONS_MAX;
+use crate::operation::{Answered, Checked};
 use crate::region::link::message::{read_credential, write_answer};
-use crate::request::wakes::{Waiters, Waker};
-use crate::request::{Answered, Checked, Handler};
+use crate::request::Handler;
+use crate::wakes::{Waiters, Waker};
 use futures::StreamExt;
 use futures::stream::{BoxStream, FuturesUnordered};
 use std::sync::Arc;

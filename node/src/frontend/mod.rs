@@ -11,6 +11,8 @@
 //! | [`forward`] | peer | nodes that forward for their callers |
 //! | [`passed_on`] | peer | nodes that have got the release of a prepaid call which this one started |
 //!
+//! The [`client_port`] serves the connections of that port, and gives each request to the gRPC services or to the HTTP API.
+//!
 //! # Adding a frontend for workers
 //!
 //! Add a module here that does four things with each request. `node/tests/it/frontend/line.rs` is a complete example.
@@ -31,6 +33,7 @@
 //! [`Caller::of`](crate::access::Caller::of).
 
 pub(crate) mod admin;
+pub(crate) mod client_port;
 pub(crate) mod envoy;
 pub(crate) mod forward;
 pub(crate) mod http;

@@ -1,11 +1,12 @@
 //! The frontend for branches, on the peer port: see `branch.proto`. Their operations were checked by their own handlers.
 
 use crate::limits::LINK_REQUESTS_MAX;
+use crate::operation::Checked;
 use crate::region::branch::{Branches, old_loans};
 use crate::region::link::message::write_answer;
-use crate::request::shards::Shards;
-use crate::request::wakes::{Waiters, Waker};
-use crate::request::{BranchReply, Checked, Handler};
+use crate::request::{BranchReply, Handler};
+use crate::shards::Shards;
+use crate::wakes::{Waiters, Waker};
 use futures::future::{BoxFuture, ready};
 use futures::stream::{BoxStream, FuturesUnordered};
 use futures::{FutureExt, StreamExt, TryFutureExt};

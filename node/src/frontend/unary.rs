@@ -1,7 +1,8 @@
 //! The frontend for unary gRPC calls: ask, release, cancel, extend, report.
 
 use crate::access::Caller;
-use crate::frontend::metadata::{deadline_of, region_of};
+use crate::frontend::metadata::region_of;
+use crate::net::deadline::deadline_of;
 use crate::request::{Context, Handler, Routing};
 use crate::telemetry::spans;
 use crate::telemetry::traceparent::TraceParent;

@@ -24,6 +24,7 @@
 //! Times follow the wall clock of the node that counts.
 
 mod hand_over;
+mod metrics;
 mod read;
 mod record;
 mod spans;
@@ -33,8 +34,9 @@ mod store_worker;
 #[cfg(test)]
 mod tests;
 
+pub use self::metrics::HistoryMetrics;
 pub use self::read::{Answer, OTHER, ReadError};
-pub(crate) use self::record::recorder::Counted;
+pub(crate) use self::record::recorder::Source;
 pub(crate) use self::spans::Spans;
 
 use self::record::Recorded;
@@ -42,7 +44,6 @@ use self::spend::{ReadSpend, Unwritten};
 use self::store_worker::StoreWorker;
 use crate::config::HistoryConfig;
 use crate::limits::{HISTORY_CLOSE_WITHIN, HISTORY_COMMANDS_MAX};
-use crate::telemetry::metrics::HistoryMetrics;
 use std::path::PathBuf;
 use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -4,6 +4,7 @@
     reason = "sled needs real files, so this runs only on a real host's thread"
 )]
 
+use super::metrics::HistoryMetrics;
 use super::read::{Answer, Cache, Failure, ReadError, Source, tenant_sums};
 use super::spend::{self, Day, ReadSpend};
 use super::store::table::{Row, Table, rows_of};
@@ -14,7 +15,6 @@ use crate::limits::{
     HISTORY_FINE_MINUTES, HISTORY_INTERVAL, HISTORY_REOPEN, HISTORY_REOPEN_IN_USE,
     HISTORY_TRIM_BATCHES_MAX,
 };
-use crate::telemetry::metrics::HistoryMetrics;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};

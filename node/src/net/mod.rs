@@ -8,9 +8,10 @@
 //! 2. On the client and peer ports, [`tls`] does the handshake and judges the caller's certificate once for the whole
 //!    connection. A caller that is refused still gets an answer to each request, which says why.
 //! 3. [`listen`] counts the connection against its port's limit. At the limit it evicts one that is not in use, or refuses
-//!    the new one. The [`client_port`] then finds out whether it speaks HTTP/1 or HTTP/2, each of which has a limit of its own.
+//!    the new one. The server of the client port then finds out whether it speaks HTTP/1 or HTTP/2, each of which has a
+//!    limit of its own.
 //! 4. Each request gets the connection's verdict as an extension. Access control decides by that and by the token, and only a
-//!    request that it lets in marks the connection as used.
+//!    request that it lets in marks the connection as used. It waits no longer than the [`deadline`] of a gRPC call allows.
 //!
 //! The limits exist because a node that runs out of file descriptors cannot write its log or reach its peers. So
 //! [`descriptors`] sets aside what those need, and gives clients the rest. The order of the steps makes sure that strangers
@@ -19,7 +20,7 @@
 //! The connections that a node opens to its peers are in `weir_raft`. They use the same certificates, through the connector
 //! that [`tls`] puts into the node's `Host`.
 
-pub(crate) mod client_port;
+pub(crate) mod deadline;
 pub mod descriptors;
 pub mod listen;
 pub mod tls;

@@ -3,9 +3,10 @@
 use crate::config::{
     Config, ConfigError, Overlay, Provenance, RELOADABLE_KEYS, Values, file_overlay,
 };
+use crate::file_arg;
 use crate::net::tls::Transport;
-use crate::process::{file_arg, signals};
-use crate::request::LoadedProfiles;
+use crate::process::signals;
+use crate::shards::LoadedProfiles;
 use crate::telemetry::logging;
 use futures::{Stream, StreamExt as _};
 use std::io;

@@ -4,11 +4,11 @@
 //! so that `/livez` then shows whether the thread that decides is alive.
 
 use crate::limits::{START_ABANDONED_AFTER, START_PROBES_LINGER};
+use crate::monitor::admin_port::{AdminConnections, scrape};
+use crate::monitor::health::Readiness;
+use crate::monitor::scrape::SpaceCollector;
 use crate::process::exit::Exit;
-use crate::process::full_disk::SpaceCollector;
 use crate::process::systemd;
-use crate::telemetry::admin_port::{AdminConnections, scrape};
-use crate::telemetry::health::Readiness;
 use crate::telemetry::metrics::Metrics;
 use axum::Router;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
@@ -167,7 +167,7 @@ async fn abandon_after(stop: Stop) {
     std::process::exit(Exit::Success.code().into());
 }
 
-/// The paths of [`crate::telemetry::admin_port::router`]: alive, and not ready.
+/// The paths of [`crate::monitor::admin_port::router`]: alive, and not ready.
 fn router(metrics: Metrics, progress: Progress) -> Router {
     let metrics = move |headers: HeaderMap| std::future::ready(scrape(&metrics, &headers));
     let unready = move || {

@@ -1,7 +1,7 @@
 //! What a node tells systemd under `Type=notify`. Without `NOTIFY_SOCKET` nothing is sent.
 
 use crate::limits::SYSTEMD_STATUS_EVERY;
-use crate::telemetry::health::Readiness;
+use crate::monitor::health::Readiness;
 use sd_notify::NotifyState;
 use tokio::sync::watch;
 use tokio::time::sleep;

@@ -1,11 +1,11 @@
 //! What follows from outcomes: metrics, who waits to be woken, and the answers.
 
-use super::choices::list_in_policy;
-use super::responses::Setting;
+use super::Handler;
 use super::submission::{Metadata, Pending};
-use super::{Answered, Handler};
-use crate::request::batch::Decided;
-use crate::request::wakes::{TargetQueue, TicketRef, Waiters, ask_name};
+use crate::operation::choices::list_in_policy;
+use crate::operation::{Answered, Setting};
+use crate::shards::batch::Decided;
+use crate::wakes::{TargetQueue, TicketRef, Waiters, ask_name};
 use weir_admission::{
     AdmitOutcome, AskName, CallOutcome, DimensionName, LimitName, Operation, Outcome, Policy,
     RegionName, Rejected, ReleaseOutcome, ShardId, WorkerOperation, WorkerOutcome,

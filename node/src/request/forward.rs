@@ -4,14 +4,15 @@
 //! A try is repeated only after an error that says that nothing happened and that another node may lead. The leader never
 //! forwards in turn, so a request makes one hop.
 
-use super::batch::SubmitError;
 use super::path::Destination;
-use super::submission::{Remarks, Submission, meaning_of};
-use super::{Answered, Context, Handler};
+use super::submission::Submission;
+use super::{Context, Handler};
 use crate::limits::{
     FORWARD_ANSWER_WAIT_MAX, FORWARD_LEADER_WAIT_MAX, FORWARD_PAUSE, FORWARD_TRIES_MAX,
 };
+use crate::operation::{Answered, Remarks, meaning_of};
 use crate::region::link::{Forwarded, Room};
+use crate::shards::batch::SubmitError;
 use tokio::time::{Instant, timeout_at};
 use weir_proto::error::{Reason, Retry, WireError};
 use weir_raft::NodeId;

@@ -1,18 +1,18 @@
 //! The interface between frontends and the request path, for one request at a time.
 
-use super::choices::list_targets;
-use super::error::internal;
+use super::forward;
 use super::path::{Destination, Path};
-use super::shards::Shards;
-use super::sleepers::Sleepers;
-use super::submission::{Checked, Submission};
-use super::wakes::{Waiters, Waker, Wakes};
-use super::{Answered, forward};
+use super::submission::Submission;
 use crate::access::{Caller, Credential};
+use crate::error::internal;
+use crate::operation::choices::list_targets;
+use crate::operation::{Answered, Checked};
 use crate::region::branch::Branches;
 use crate::region::link::Forwarder;
+use crate::shards::Shards;
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::spans;
+use crate::wakes::{Sleepers, Waiters, Waker, Wakes};
 use futures::future::{BoxFuture, join_all};
 use std::fmt;
 use std::sync::{Arc, Mutex, Weak};

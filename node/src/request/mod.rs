@@ -10,17 +10,18 @@
 //!
 //! 1. **Authorize.** The caller must be allowed the request's target and tenant. This comes first, so that a refusal does
 //!    not tell what exists.
-//! 2. **Normalize.** Each name gets the Unicode spelling in which it is stored (`normalize/`), and a missing priority gets
-//!    its default (`priority.rs`).
+//! 2. **Normalize.** Each name gets the Unicode spelling in which it is stored (`operation/normalize/`), and a missing priority gets
+//!    its default (`operation/priority.rs`).
 //! 3. **Check.** Every field is validated, which gives an operation that the rules accept as input. This follows step 2
 //!    because a target's shard, which a grant must match, depends on the bytes of its name.
 //! 4. **Route.** The operation goes to this node's branch if the caller is in the region that the branch serves, or if the
 //!    branch gave the grant. Otherwise it goes to its shard. If another node leads that, the frontend's [`Routing`]
 //!    decides: the caller is redirected, or the request is forwarded (`forward.rs`).
-//! 5. **Submit.** The provider's response in a release is parsed (`responses/`). The shard's [batcher](batch) then puts the
-//!    operation into a log entry, and returns it with its outcome once the entry is committed and applied.
-//! 6. **Conclude.** The outcome is counted, a deferred call is registered for a [wake](wakes), and the outcome becomes an
-//!    answer (`conclude.rs`).
+//! 5. **Submit.** The provider's response in a release is parsed (`responses.rs`). The shard's
+//!    [batcher](crate::shards::batch) then puts the operation into a log entry, and returns it with its outcome once the entry
+//!    is committed and applied.
+//! 6. **Conclude.** The outcome is counted, a deferred call is registered for a [wake](crate::wakes), and the outcome
+//!    becomes an answer (`conclude.rs`).
 //!
 //! # The ways in
 //!
@@ -40,35 +41,17 @@
 //! - Normalizing is idempotent. A node without a replica cannot look into a policy, so the leader applies the same step to
 //!   what such a node sends.
 
-pub mod batch;
-pub(crate) mod choices;
 mod conclude;
-pub(crate) mod error;
 mod forward;
 mod handler;
-pub(crate) mod normalize;
 mod path;
 mod peers;
 mod pipeline;
-pub(crate) mod priority;
-pub(crate) mod responses;
-pub mod shards;
-mod sleepers;
+mod responses;
 mod submission;
 mod vet;
-pub mod wakes;
 
 pub use self::handler::{Context, Handler, Routing};
 
-pub use self::responses::LoadedProfiles;
-
 pub(crate) use self::peers::BranchReply;
 pub(crate) use self::pipeline::{AnswerSink, Pipeline};
-pub(crate) use self::sleepers::{Sleeper, Sleepers};
-pub(crate) use self::submission::{Checked, Remarks, meaning_of};
-
-use weir_proto::call::Answer;
-use weir_proto::error::WireError;
-
-/// The answer to one operation, or why it has none.
-pub(crate) type Answered = Result<Answer, WireError>;

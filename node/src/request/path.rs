@@ -1,11 +1,12 @@
 //! The steps before an operation is submitted: authorize, normalize, check and route. Every request of a worker takes them
 //! here, whichever way it came in.
 
-use super::error::internal;
-use super::normalize::{normalize, normalize_call};
-use super::submission::{Checked, Metadata, Prepared, Remarks, Submission};
-use super::{Handler, priority};
+use super::Handler;
+use super::submission::{Metadata, Prepared, Submission};
 use crate::access::Caller;
+use crate::error::internal;
+use crate::operation::normalize::{normalize, normalize_call};
+use crate::operation::{Checked, Remarks, priority};
 use crate::region::branch::Branches;
 use std::net::IpAddr;
 use std::sync::{Arc, MutexGuard, PoisonError};

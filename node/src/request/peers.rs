@@ -1,11 +1,12 @@
 //! Decides what other nodes send to the leader: the operations of branches, and forwarded requests.
 
+use super::Handler;
 use super::path::Path;
-use super::submission::{Checked, Submission};
-use super::wakes::{Waiters, Waker};
-use super::{Answered, Handler};
+use super::submission::Submission;
 use crate::access::Credential;
-use crate::request::error::{internal, malformed};
+use crate::error::{internal, malformed};
+use crate::operation::{Answered, Checked};
+use crate::wakes::{Waiters, Waker};
 use std::sync::Arc;
 use tokio::time::Instant;
 use weir_admission::{

@@ -4,16 +4,17 @@
 //! decided: no shard waits for another. Operations that free capacity go first and separately, since they have a reserved
 //! part of the queue and must not be dropped together with asks that time out.
 
-use super::choices::list_targets;
+use super::Handler;
 use super::path::{Destination, Path};
 use super::responses::drop_repeated_tables;
-use super::submission::{Checked, Metadata, Pending, Prepared, Submission};
-use super::{Answered, Handler};
+use super::submission::{Metadata, Pending, Prepared, Submission};
 use crate::access::Caller;
 use crate::limits::{RETRY_HINT_MIN, SESSION_ASKS_MAX, SESSION_OPERATIONS_MAX};
-use crate::request::batch::{Accepted, frees_capacity};
-use crate::request::wakes::{Waiters, Waker};
+use crate::operation::choices::list_targets;
+use crate::operation::{Answered, Checked};
+use crate::shards::batch::{Accepted, frees_capacity};
 use crate::telemetry::spans;
+use crate::wakes::{Waiters, Waker};
 use futures::StreamExt;
 use futures::future::{BoxFuture, Join, Ready, join, ready};
 use futures::stream::FuturesUnordered;

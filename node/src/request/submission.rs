@@ -1,35 +1,18 @@
 //! Valid operations on their way to a shard, and what the handler remembers of them meanwhile.
 
 use super::Handler;
-use super::batch::{Accepted, SubmitError};
-use super::error::{internal, wire_error};
-use super::responses::{Setting, prepare_for_log, release_of};
-use super::shards::Shards;
-use super::wakes::ask_name;
+use super::responses::prepare_for_log;
+use crate::operation::{Checked, Remarks, Setting, release_of};
+use crate::shards::Shards;
+use crate::shards::batch::{Accepted, SubmitError};
+use crate::shards::error::wire_error;
+use crate::wakes::ask_name;
 use std::net::IpAddr;
 use std::sync::Arc;
 use tokio::time::Instant;
-use weir_admission::{AskName, DimensionName, Operation, ShardId, TargetName, WorkerOperation};
+use weir_admission::{AskName, DimensionName, Operation, ShardId, WorkerOperation};
 use weir_proto::call::{Meaning, Unparsed};
 use weir_proto::error::WireError;
-
-/// A valid operation as it passes between handler and branch, and between nodes.
-#[derive(Clone, Debug)]
-pub(crate) struct Checked {
-    pub(crate) operation: Operation,
-    pub(crate) remarks: Remarks,
-}
-
-/// What the leader needs to know of a release besides the operation. Empty for all other operations.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Remarks {
-    /// After a 429: the dimension that the provider named.
-    pub(crate) throttled: Option<DimensionName>,
-    /// The address of its worker, which tells reporters apart.
-    pub(crate) address: Option<IpAddr>,
-    /// The text of its response. The operation already has what the sending node parsed from it.
-    pub(crate) unparsed: Option<Arc<Unparsed>>,
-}
 
 impl Remarks {
     /// The remarks for an operation that goes to a branch or another node. A release also gets its outcome and use from
@@ -60,23 +43,6 @@ impl Remarks {
     }
 }
 
-/// What the response in an operation means, if it has one.
-pub(crate) fn meaning_of(operation: &Operation) -> Option<Meaning> {
-    let Operation::Worker(WorkerOperation::Release(release)) = operation else {
-        return None;
-    };
-    release.response.as_deref().map(Meaning::of)
-}
-
-impl From<Operation> for Checked {
-    fn from(operation: Operation) -> Checked {
-        Checked {
-            operation,
-            remarks: Remarks::default(),
-        }
-    }
-}
-
 impl Checked {
     /// See [`Remarks::for_passing_on`].
     pub(super) fn new(
@@ -87,10 +53,6 @@ impl Checked {
     ) -> Checked {
         let remarks = Remarks::for_passing_on(shards, &mut operation, metadata, address);
         Checked { operation, remarks }
-    }
-
-    pub(crate) fn target(&self) -> Result<&TargetName, WireError> {
-        self.operation.target().ok_or_else(|| internal("no target"))
     }
 }
 

@@ -4,11 +4,11 @@
 //! all.
 
 use super::Handler;
-use super::choices::list_in_policy;
-use super::error::internal;
-use super::priority::{UNNAMED, fill_in, only};
-use super::responses::{Setting, release_of};
 use crate::access::Caller;
+use crate::error::internal;
+use crate::operation::choices::list_in_policy;
+use crate::operation::priority::{UNNAMED, fill_in, only};
+use crate::operation::{Setting, release_of};
 use weir_admission::{
     Admit, AdmitOutcome, GrantId, LimitName, Operation, Refusal, State, TargetName, WorkerOperation,
 };

@@ -1,12 +1,9 @@
-//! What a node shows of itself: metrics, probes, logs and traces.
+//! What the parts of a node report while they work: metrics, logs and traces.
 //!
-//! - **Metrics** are of two kinds. Events, such as decisions, are counted in [`metrics`] where they happen. State, such as log
-//!   positions and queue lengths, is read only when Prometheus asks (`scrape`), so it costs nothing in between and cannot be
-//!   stale. Both are served at the `admin_port`.
-//! - **Probes** are served there too. [`health`] follows the leaders of the shards, and gives the same answer to `/readyz`, to
-//!   gRPC's health service and to systemd.
+//! - **Metrics** of events, such as decisions, are counted in [`metrics`] where they happen. Metrics of state and the probes
+//!   have to read the other parts, and are in [`monitor`](crate::monitor).
 //! - **The log** is set up in [`logging`]. A module that has moved since a release logs under its released name, so that
-//!   operators' filters keep working. `late_grants` watches for a fault that no single request reveals, and warns of it.
+//!   operators' filters keep working.
 //! - **Traces** follow a request through the `spans` of its steps. They continue the caller's trace ([`traceparent`]), and
 //!   [`otlp`] exports them.
 //!
@@ -18,12 +15,8 @@
 //! The use of targets over time is no telemetry in this sense. It is kept by tenant, on the node's disk, in
 //! [`history`](crate::history).
 
-pub(crate) mod admin_port;
-pub mod health;
-pub(crate) mod late_grants;
 pub mod logging;
 pub mod metrics;
 pub mod otlp;
-pub(crate) mod scrape;
 pub(crate) mod spans;
 pub mod traceparent;

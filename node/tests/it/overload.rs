@@ -6,10 +6,10 @@ use tokio::task::JoinSet;
 use weir_admission::{
     Admit, Amounts, DimensionName, Operation, Principal, PriorityName, TargetName, TenantName,
 };
-use weir_node::batch::SubmitError;
 use weir_node::dev::{Cluster, ClusterOptions};
 use weir_node::limits::SUBMISSION_OPERATIONS_MAX;
 use weir_node::shards::Shards;
+use weir_node::shards::batch::SubmitError;
 use weir_proto::error::Reason;
 use weir_raft::{NodeId, Timing};
 

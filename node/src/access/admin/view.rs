@@ -3,7 +3,7 @@
 use crate::access::policy::{Policy, PrincipalRecord};
 use crate::access::rights::{Role, Tenants};
 use crate::access::{Access, Caller, stored};
-use crate::request::error::catalog_error;
+use crate::error::catalog_error;
 use weir_admission::Principal;
 use weir_proto::error::WireError;
 use weir_proto::v1 as wire;

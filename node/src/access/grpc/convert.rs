@@ -1,8 +1,8 @@
 //! Where credentials and callers meet the types of gRPC.
 
 use crate::access::{Access, Caller, Credential};
+use crate::error::internal;
 use crate::net::tls::Presented;
-use crate::request::error::internal;
 use http::header::AUTHORIZATION;
 use tonic::Request;
 use weir_admission::LabelName;

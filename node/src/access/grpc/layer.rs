@@ -6,8 +6,7 @@ use crate::access::method::not_founded;
 use crate::access::need::{CLIENT, Need};
 use crate::access::rights::Role;
 use crate::access::{Access, Caller, Credential, Method};
-use crate::frontend::metadata::deadline_of;
-use crate::request::shards::Shards;
+use crate::net::deadline::deadline_of;
 use crate::telemetry::metrics::Metrics;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Either};
@@ -35,8 +34,8 @@ pub(crate) struct AccessLayer {
 }
 
 impl AccessLayer {
-    pub(crate) fn new(shards: &Shards, metrics: &Metrics) -> AccessLayer {
-        let (access, metrics) = (shards.access().clone(), Arc::new(metrics.clone()));
+    pub(crate) fn new(access: &Access, metrics: &Metrics) -> AccessLayer {
+        let (access, metrics) = (access.clone(), Arc::new(metrics.clone()));
         AccessLayer { access, metrics }
     }
 

@@ -2,7 +2,6 @@
 
 use crate::access::Method;
 use crate::access::need::{CLIENT, Need};
-use crate::frontend::envoy;
 
 /// The workers' methods in the package `weir.v1`, the frequent ones first. Each of the others is a [`Method`].
 const METHODS: &[(&str, Need)] = &[
@@ -13,6 +12,9 @@ const METHODS: &[(&str, Need)] = &[
     ("AdmissionService/Report", CLIENT),
     ("SessionService/Session", CLIENT),
 ];
+
+/// The path of the only method of Envoy's rate limit service.
+pub(crate) const ENVOY_PATH: &str = "/envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimit";
 
 /// Standard methods: load balancers have no credential, and the schema is published.
 const STANDARD: &[&str] = &[
@@ -35,7 +37,7 @@ impl Need {
             Some((_, need)) => *need,
             None if STANDARD.contains(&path) => Need::Public,
             // It needs the role `client`, and checks that itself, because Envoy would take this layer's refusal for an outage.
-            None if path == envoy::PATH => Need::Public,
+            None if path == ENVOY_PATH => Need::Public,
             None => method_at(path).map_or(Need::Unlisted, Method::need),
         }
     }

@@ -3,9 +3,10 @@
 use crate::access::{Caller, Method};
 use crate::admin::Admin;
 use crate::admin::audit::{as_intended, audited, record};
+use crate::error::malformed;
 use crate::limits::{DRAIN_LEADS_WITHIN, DRAIN_LOANS_WITHIN};
-use crate::request::error::{malformed, not_leader};
-use crate::request::shards::Shards;
+use crate::shards::Shards;
+use crate::shards::error::not_leader;
 use crate::text::plural::named;
 use tokio::time::timeout;
 use weir_admission::{Principal, ShardId};

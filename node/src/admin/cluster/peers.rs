@@ -4,7 +4,7 @@
 //! To bound the connections there is one query to a node at a time, and all who waited for its end share the next.
 
 use crate::limits::{STATUS_WAIT, STATUS_WAIT_DISTANT};
-use crate::request::shards::Shards;
+use crate::shards::Shards;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,6 +1,5 @@
 //! What tables and JSON conclude from the reports of all nodes.
 
-use crate::telemetry::health::is_shut_out;
 use std::collections::{BTreeMap, BTreeSet};
 use weir_proto::v1 as wire;
 
@@ -130,4 +129,31 @@ pub fn rules_in_force(status: &wire::StatusResponse) -> Option<u32> {
 pub fn feature_level(status: &wire::StatusResponse) -> u32 {
     let reported = status.nodes.iter().map(|node| node.feature_level);
     reported.chain(rules_in_force(status)).fold(1, u32::max)
+}
+
+/// True if the peers that accept this node are too few for a quorum. A single refusal means less: the peer itself may
+/// be misconfigured.
+pub fn is_shut_out(refused_by: usize, members: usize) -> bool {
+    let quorum = members / 2 + 1;
+    members.saturating_sub(refused_by) < quorum
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_is_shut_out_if_it_can_be_part_of_no_quorum() {
+        let members_and_least = [
+            (1, None),
+            (2, Some(1)),
+            (3, Some(2)),
+            (4, Some(2)),
+            (5, Some(3)),
+        ];
+        for (members, least) in members_and_least {
+            let first = (0..members).find(|refused_by| is_shut_out(*refused_by, members));
+            assert_eq!(first, least, "of {members}");
+        }
+    }
 }

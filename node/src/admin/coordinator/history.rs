@@ -5,11 +5,11 @@ use super::recent::{Made, Recent};
 use super::relay::{decode, is_fault};
 use crate::access::{Caller, Method};
 use crate::admin::history::{ClusterSum, Sheet, shares, split_request};
+use crate::error::{internal, malformed};
 use crate::limits::{
     ANSWER_BYTES_MAX, HISTORY_NODES_AT_ONCE, HISTORY_SILENT_WITHIN, RECENT_ROWS_MIN,
     SHARES_TOP_DEFAULT, SHARES_TOP_MAX, SPEND_ROWS_MAX,
 };
-use crate::request::error::{internal, malformed};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use prost::Message;

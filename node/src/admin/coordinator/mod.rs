@@ -24,10 +24,10 @@ pub(crate) use self::relay::decode;
 
 use super::Admin;
 use crate::access::{Caller, Method};
+use crate::error::internal;
 use crate::limits::{OPERATOR_FORWARDS_MAX, TRANSLATE_INLINE_BYTES_MAX};
 use crate::region::link::Peers;
-use crate::request::error::internal;
-use crate::request::shards::Shards;
+use crate::shards::Shards;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use prost::Message;

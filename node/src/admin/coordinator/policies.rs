@@ -6,8 +6,8 @@ use crate::access::{Caller, Method};
 use crate::admin::planner::{
     self, AfterFailure, Applied, Cluster, Order, Pace, Planned, Warning, warnings,
 };
+use crate::error::malformed;
 use crate::limits::APPLY_AT_ONCE;
-use crate::request::error::malformed;
 use crate::text::plural::counted;
 use bytes::Bytes;
 use weir_admission::Violation;

@@ -5,12 +5,12 @@
 
 use super::Coordinator;
 use crate::access::{Caller, Method};
+use crate::error::{internal, malformed};
 use crate::limits::{
     CALL_DURATION_MAX, FORWARD_LEADER_WAIT_MAX, FORWARD_PAUSE, POLICY_MESSAGE_BYTES_MAX,
     RETRY_HINT_MAX,
 };
 use crate::region::link::OperatorCall;
-use crate::request::error::{internal, malformed};
 use bytes::Bytes;
 use prost::Message;
 use tokio::time::{Instant, sleep, timeout_at};

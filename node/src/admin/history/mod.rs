@@ -13,7 +13,7 @@ use super::Admin;
 use crate::access::{Caller, Method};
 use crate::history::{Answer, ReadError};
 use crate::limits::RETRY_HINT_MAX;
-use crate::request::normalize::normalize;
+use crate::operation::normalize::normalize;
 use std::collections::BTreeMap;
 use weir_admission::DimensionName;
 use weir_proto::convert;

@@ -3,16 +3,17 @@
 use super::read_error;
 use crate::access::{Caller, Method};
 use crate::admin::Admin;
+use crate::error::{internal, malformed};
 use crate::history::OTHER;
-use crate::history::spend::{Day, ReadSpend};
+use crate::history::spend::{Day, ReadSpend, Reader};
 use crate::limits::{
     SPEND_DAYS_MAX, SPEND_PAGE_DEFAULT, SPEND_PAGE_MAX, SPEND_ROWS_BYTES_MAX, SPEND_ROWS_MAX,
 };
-use crate::request::error::{internal, malformed};
-use crate::request::normalize::normalize;
+use crate::operation::normalize::normalize;
 use crate::text::spreadsheet::{self, as_text};
 use std::cmp::Reverse;
 use std::io;
+use std::sync::Arc;
 use weir_admission::{LabelValue, NameError, TargetName, TenantName};
 use weir_proto::error::WireError;
 use weir_proto::money;
@@ -83,8 +84,30 @@ impl Admin {
             tenant: filter("tenant", &names.tenant, TenantName::new)?,
             model: filter("model", &query.model, LabelValue::new)?,
             by: SpendBy::try_from(query.by).map_err(unknown)?,
-            confined: (!sees_all).then_some(caller),
+            confined: (!sees_all).then(|| Arc::new(caller) as Arc<dyn Reader>),
         })
+    }
+}
+
+impl Reader for Caller {
+    fn sees(&self, target: &str) -> bool {
+        Caller::sees(self, target)
+    }
+
+    fn sees_all_targets(&self) -> bool {
+        Caller::sees_all_targets(self)
+    }
+
+    fn sees_tenant(&self, tenant: &str) -> bool {
+        Caller::sees_tenant(self, tenant)
+    }
+
+    fn sees_all_tenants(&self) -> bool {
+        Caller::sees_all_tenants(self)
+    }
+
+    fn confinement(&self) -> String {
+        Caller::confinement(self)
     }
 }
 

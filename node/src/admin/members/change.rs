@@ -3,7 +3,7 @@
 #[cfg(test)]
 mod tests;
 
-use crate::request::error::malformed;
+use crate::error::malformed;
 use crate::text::plural::named;
 use std::collections::BTreeSet;
 use weir_admission::ShardId;

@@ -3,12 +3,12 @@
 use super::lead::Lead;
 use super::pass::Pass;
 use super::subject::{Changes, Entries, Job, Subject};
+use crate::error::internal;
 use crate::limits::{
     FIRST_SUMMARY_DEBT_MAX, FIRST_SUMMARY_FACTOR, RATE_SPAN_MAX, SUMMARIZED_TENANTS_MAX,
     SUMMARY_CHANGES_MAX, SUMMARY_GRACE, SUMMARY_MEMORY, SUMMARY_PAUSE_MIN, SUMMARY_REFRESH_WAIT,
 };
-use crate::request::error::internal;
-use crate::request::shards::Shards;
+use crate::shards::Shards;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Confirms which shards this node leads, and so may answer for with its summaries.
 
 use crate::limits::LEADERSHIP_CONFIRMED_FOR;
-use crate::request::shards::Shards;
+use crate::shards::Shards;
 use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -41,8 +41,8 @@ use self::cache::SummaryCache;
 use self::lead::Leaderships;
 use self::targets::Targets;
 use self::tenant::Tenant;
+use crate::error::internal;
 use crate::limits::SELECT_INLINE_MAX;
-use crate::request::error::internal;
 use weir_proto::error::WireError;
 use weir_raft::Groups;
 

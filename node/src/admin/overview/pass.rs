@@ -1,7 +1,7 @@
 //! Walks over a shard's state in short slices, between which admissions can go on.
 
 use crate::limits::{WORK_PER_LIMIT, WORK_PER_QUOTA, WORK_PER_SLICE, WORK_PER_TARGET};
-use crate::request::shards::Shards;
+use crate::shards::Shards;
 use weir_admission::{Policy, Stamp, State, TargetView};
 use weir_raft::Group;
 

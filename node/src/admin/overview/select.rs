@@ -1,7 +1,7 @@
 //! Selects the rows that a request asks for: a page by its offset and size, and a search by name.
 
+use crate::error::malformed;
 use crate::limits::{MERGE_ROWS_MAX, SUMMARY_OFFSET_MAX};
-use crate::request::error::malformed;
 use std::sync::Arc;
 use weir_admission::TargetName;
 use weir_admission::limits::NAME_BYTES_MAX;

@@ -12,9 +12,9 @@ use super::select::{Search, Window};
 use super::subject::{Listed, Subject};
 use crate::access::{Caller, Method};
 use crate::admin::Admin;
+use crate::error::malformed;
 use crate::limits::{ACCOUNTS_PAUSE_FACTOR, LIVE_TENANTS_MAX, TENANT_PAGE, WORK_PER_TENANT};
-use crate::request::error::malformed;
-use crate::request::normalize::tenant_under;
+use crate::operation::normalize::tenant_under;
 use std::sync::Arc;
 use weir_admission::{
     DimensionName, LabelName, Labels, LimitName, Policy, Quota, ScopedLimit, Stamp, State,

@@ -3,7 +3,7 @@
 use super::submit::{Intent, TargetChange};
 use crate::access::{Caller, Method};
 use crate::admin::Admin;
-use crate::request::error::malformed;
+use crate::error::malformed;
 use tokio::time::Instant;
 use weir_admission::{
     AdminOperation, AdminOutcome, DeletePolicy, Micros, Outcome, PutPolicy, Rules, TargetName,

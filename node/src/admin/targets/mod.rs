@@ -20,7 +20,7 @@ pub(super) use self::tenant_trail::TenantTrail;
 
 use super::Admin;
 use crate::access::Caller;
-use crate::request::normalize::{Named, normalize};
+use crate::operation::normalize::{Named, normalize};
 use weir_admission::{Principal, TargetName};
 use weir_proto::convert::{self, RequestContext};
 use weir_proto::error::WireError;

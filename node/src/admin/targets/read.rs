@@ -2,11 +2,11 @@
 
 use crate::access::{Caller, Method};
 use crate::admin::Admin;
-use crate::request::batch::SubmitError;
-use crate::request::choices::{list_in_policy, list_targets};
-use crate::request::error::wire_error;
-use crate::request::normalize::normalize_labels;
-use crate::request::priority;
+use crate::operation::choices::{list_in_policy, list_targets};
+use crate::operation::normalize::normalize_labels;
+use crate::operation::priority;
+use crate::shards::batch::SubmitError;
+use crate::shards::error::wire_error;
 use tokio::time::Instant;
 use weir_admission::{Operation, Rules, ShardId, Stamp, State, TargetName, TargetView};
 use weir_proto::convert;

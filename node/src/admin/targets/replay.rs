@@ -2,8 +2,8 @@
 
 use crate::access::{Caller, Method};
 use crate::admin::Admin;
+use crate::error::internal;
 use crate::limits::{REPLAY_WITHIN, RETRY_HINT_MAX};
-use crate::request::error::internal;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

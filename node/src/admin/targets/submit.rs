@@ -3,8 +3,9 @@
 use crate::admin::Admin;
 use crate::admin::audit::{as_intended, audited, record};
 use crate::admin::overview::Change;
+use crate::error::internal;
 use crate::limits::TARGET_CHANGES_MAX;
-use crate::request::error::{internal, upgrade_error, wire_error};
+use crate::shards::error::{upgrade_error, wire_error};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use tokio::sync::{Mutex, OwnedMutexGuard};

@@ -3,9 +3,9 @@
 use crate::access::{Caller, Method};
 use crate::admin::Admin;
 use crate::admin::audit::{as_intended, audited};
-use crate::request::choices::list_for_update;
-use crate::request::error::{internal, malformed};
-use crate::request::normalize::{normalize_labels, normalize_update};
+use crate::error::{internal, malformed};
+use crate::operation::choices::list_for_update;
+use crate::operation::normalize::{normalize_labels, normalize_update};
 use crate::text::plural::quoted;
 use tokio::time::Instant;
 use tracing::Instrument;

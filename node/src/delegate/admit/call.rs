@@ -1,8 +1,8 @@
 //! What a frontend asks, and what it is answered.
 
 use crate::delegate::identity::Naming;
+use crate::error::malformed;
 use crate::limits::{LONG_POLL_MAX, SEND_WITHIN_MAX, SEND_WITHIN_MIN};
-use crate::request::error::malformed;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;

@@ -25,11 +25,11 @@ use super::proxied::starts_too_late;
 use super::seal::Ticket;
 use super::{Delegate, micros};
 use crate::access::Caller;
+use crate::error::{internal, malformed};
 use crate::limits::{
     ASK_PAUSE_MAX, ASK_PAUSE_MIN, FAILOVER_AFTER, OUTAGE_NOTICED_WITHIN, RETRY_HINT_MAX,
 };
-use crate::request::Sleeper;
-use crate::request::error::{internal, malformed};
+use crate::wakes::Sleeper;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::SemaphorePermit;

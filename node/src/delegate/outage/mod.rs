@@ -12,8 +12,8 @@ mod watch;
 pub(super) use self::watch::Watch;
 
 use super::{Delegate, lock};
+use crate::error::internal;
 use crate::limits::BRANCH_TARGETS_MAX;
-use crate::request::error::internal;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use tokio::time::Instant;

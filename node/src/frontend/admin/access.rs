@@ -2,7 +2,7 @@
 
 use super::AdminService;
 use crate::access::Caller;
-use crate::request::error::malformed;
+use crate::error::malformed;
 use tonic::{Request, Response, Status};
 use weir_proto::v1 as wire;
 use weir_proto::v1::access_service_server::AccessService;

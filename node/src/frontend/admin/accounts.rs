@@ -2,7 +2,7 @@
 
 use super::AdminService;
 use crate::access::Caller;
-use crate::frontend::metadata::deadline_of;
+use crate::net::deadline::deadline_of;
 use tonic::{Request, Response, Status};
 use weir_proto::v1 as wire;
 use weir_proto::v1::accounts_service_server::AccountsService;

@@ -3,7 +3,7 @@
 use super::AdminService;
 use crate::access::{Caller, Method};
 use crate::admin::Admin;
-use crate::request::error::internal;
+use crate::error::internal;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use prost::Message;

@@ -3,10 +3,10 @@
 use super::encoded::{call, descriptor_of};
 use crate::access::Method;
 use crate::admin::Admin;
+use crate::error::internal;
 use crate::limits::{ANSWER_BYTES_MAX, CALL_DURATION_MAX, OPERATOR_MESSAGE_BYTES_MAX};
 use crate::region::link::message::read_credential;
-use crate::request::error::internal;
-use crate::request::shards::Shards;
+use crate::shards::Shards;
 use bytes::Bytes;
 use prost_reflect::{DynamicMessage, Value};
 use std::time::Duration;

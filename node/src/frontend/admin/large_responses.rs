@@ -8,12 +8,12 @@
 //! Server streaming would not replace this. Released clients call these methods as unary and read one message, so the unary
 //! methods and their bound would have to stay beside the streams; and a stream that nobody reads holds memory too.
 
+use crate::error::internal;
 use crate::limits::{
     ANSWER_BYTES_MAX, LARGE_RESPONSE_BYTES_MAX, PAGE_ANSWER_BYTES, PIECE_READ_TIMEOUT,
     RESPONSE_PIECE_BYTES, RESPONSE_READ_TIMEOUT, RESPONSE_WAIT_MAX, RESPONSES_WAITING_MAX,
 };
 use crate::net::listen::{BusyGuard, ConnectionHandle};
-use crate::request::error::internal;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http_body::{Body as _, Frame};

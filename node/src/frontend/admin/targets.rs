@@ -2,7 +2,7 @@
 
 use super::AdminService;
 use crate::access::Caller;
-use crate::frontend::metadata::deadline_of;
+use crate::net::deadline::deadline_of;
 use tonic::{Request, Response, Status};
 use weir_admission::Rules;
 use weir_proto::convert::page::Page;

@@ -20,12 +20,13 @@ mod wire;
 use self::descriptors::{Asked, Ended, Question};
 use self::wire::{RateLimitRequest, RateLimitResponse};
 use super::http::{Api, Failure, Request};
-use super::metadata::deadline_in;
 use crate::access::Caller;
+use crate::access::grpc::ENVOY_PATH;
 use crate::delegate::Permit;
 use crate::limits::{
     BODY_BYTES_MAX, CALL_DURATION_MAX, ENVOY_MARGIN_MAX, ENVOY_MARGIN_PART, RETRY_HINT_MAX,
 };
+use crate::net::deadline::deadline_in;
 use crate::telemetry::metrics::{Protocol, ProxyOutcome};
 use crate::telemetry::spans;
 use crate::telemetry::traceparent::TraceParent;
@@ -44,8 +45,6 @@ use weir_proto::error::{Reason, WireError};
 
 /// The name of the service, also for health checks.
 pub(crate) const SERVICE: &str = "envoy.service.ratelimit.v3.RateLimitService";
-/// The path of its only method.
-pub(crate) const PATH: &str = "/envoy.service.ratelimit.v3.RateLimitService/ShouldRateLimit";
 
 /// Serves `RateLimitService`.
 #[derive(Clone)]
@@ -104,7 +103,7 @@ impl Envoy {
     /// # Errors
     /// `UNAVAILABLE` while the node stops, so that Envoy asks another. `UNIMPLEMENTED` for another method.
     async fn serve(&self, request: Request, clock: Clock) -> Result<RateLimitResponse, Status> {
-        if request.uri().path() != PATH {
+        if request.uri().path() != ENVOY_PATH {
             return Err(Status::unimplemented("the only method is ShouldRateLimit"));
         }
         let mut counted = Vec::new();

@@ -27,7 +27,7 @@ use crate::config::HttpConfig;
 use crate::delegate::Delegate;
 use crate::net::listen::{BusyGuard, ConnectionHandle};
 use crate::request::Handler;
-use crate::request::shards::Shards;
+use crate::shards::Shards;
 use crate::telemetry::metrics::Metrics;
 use bytes::Bytes;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};

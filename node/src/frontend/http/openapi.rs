@@ -4,8 +4,8 @@
 use super::operators::routes::{ROUTES, Route, Way};
 use super::{Failure, Request, Response, check, require, with_media_type};
 use crate::access::Method;
+use crate::error::internal;
 use crate::frontend::admin::descriptor_of;
-use crate::request::error::internal;
 use bytes::Bytes;
 use http_body_util::Full;
 use serde_json::{Value, json};

@@ -1,6 +1,7 @@
 //! Decodes the messages of a session for its pipeline, and encodes the pipeline's answers.
 
-use crate::request::{AnswerSink, Answered, Pipeline};
+use crate::operation::Answered;
+use crate::request::{AnswerSink, Pipeline};
 use tonic::Status;
 use weir_admission::{Admitted, ShardId};
 use weir_proto::convert::session::write_answer;

@@ -2,7 +2,7 @@
 //! sent together. The buffer is bounded: if the client reads too slowly, the session is closed.
 
 use crate::limits::{SESSION_ANSWERS_MAX, SESSION_OUTGOING_BYTES_MAX, SESSION_READ_TIMEOUT};
-use crate::request::wakes::Waker;
+use crate::wakes::Waker;
 use futures::Stream;
 use prost::Message as _;
 use std::collections::VecDeque;

@@ -2,11 +2,10 @@
 //!
 //! The `recorder` adds the outcomes of each entry to the `counts` of their tenant. `minutes` holds those until they are
 //! written, and bounds their number. `waits` remembers when calls were first deferred, and `leading` notes the seconds in
-//! which this node led each shard. `metrics` has those that the recorder feeds on its way.
+//! which this node led each shard.
 
 pub(super) mod counts;
 mod leading;
-mod metrics;
 pub(super) mod minutes;
 pub(super) mod recorder;
 pub(super) mod waits;

@@ -2,68 +2,17 @@
 
 use super::Recorded;
 use super::counts::{Counts, Key};
-use super::metrics::{count_prepaid, measured};
 use super::minutes::Minute;
 use super::waits::Waiting;
 use crate::history::spend::{Amount, Day, SpendKey, Unwritten};
 use crate::history::{Recorder, Shared};
 use crate::limits::SHARES_BACKLOG_FROM_US;
-use crate::region::branch::Source;
-use crate::request::batch::Propose;
-use crate::request::shards::Recordings;
-use crate::telemetry::metrics::{EstimateMetrics, PrepaidMetrics};
-use futures::FutureExt;
-use futures::future::BoxFuture;
-use std::sync::Arc;
 use weir_admission::{
     Admit, AdmitOutcome, Amounts, CallOutcome, CancelOutcome, Deferred, DimensionName, GrantId,
     LabelValue, Labels, Micros, Operation, Outcome, Policy, ReportOutcome, Settlement, ShardId,
     State, TargetName, TenantName, WorkerOperation, WorkerOutcome,
 };
-use weir_raft::{Committed, Group, ProposeError};
-
-/// A group whose decisions are counted. Only entries that this node proposed return this way, so each decision is
-/// counted once, by the leader, and not again when a log is replayed.
-pub(crate) struct Counted {
-    pub(crate) group: Group,
-    pub(crate) recorder: Recorder,
-    /// Accuracy of estimates, counted even if no history is kept.
-    pub(crate) estimates: EstimateMetrics,
-    /// Prepaid grants and their calls, likewise.
-    pub(crate) prepaid: Arc<PrepaidMetrics>,
-    /// The calls for replays, likewise.
-    pub(crate) recordings: Recordings,
-}
-
-impl Propose for Counted {
-    type Pending = BoxFuture<'static, Result<Committed, ProposeError>>;
-
-    fn shard(&self) -> Option<ShardId> {
-        Some(self.group.shard())
-    }
-
-    async fn propose(&self, batch: Vec<Operation>) -> Result<Self::Pending, ProposeError> {
-        let pending = self.group.submit(batch).await?;
-        let pending = self.recordings.record(&self.group, pending);
-        let (history, estimates) = (self.recorder.0.clone(), self.estimates.clone());
-        let (group, prepaid) = (self.group.clone(), self.prepaid.clone());
-        let counted = async move {
-            let committed = pending.await?;
-            if let Some(history) = history {
-                let terms = if needs_terms(&committed) {
-                    group.peek(|state| terms(state, &committed))
-                } else {
-                    Vec::new()
-                };
-                history.count(group.shard(), &committed, &terms);
-            }
-            estimates.settled(measured(&committed));
-            count_prepaid(&prepaid, &committed);
-            Ok(committed)
-        };
-        Ok(counted.boxed())
-    }
-}
+use weir_raft::{Committed, Group};
 
 /// The facts about an operation that its outcome does not tell. They are looked up in the policy that is in force a
 /// moment later.
@@ -132,7 +81,29 @@ fn money(units: &Amounts) -> u64 {
     found.map_or(0, |(_, units)| units)
 }
 
+/// Who allowed a call that a branch starts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Source {
+    /// The branch, on its block.
+    Block,
+    /// The leader.
+    Leader,
+    /// The branch, while it is cut off.
+    Alone,
+}
+
 impl Recorder {
+    /// Counts the decisions of an entry that this node has proposed to `group`, and that was just committed.
+    pub(crate) fn count(&self, group: &Group, committed: &Committed) {
+        let Some(history) = &self.0 else { return };
+        let terms = if needs_terms(committed) {
+            group.peek(|state| terms(state, committed))
+        } else {
+            Vec::new()
+        };
+        history.count(group.shard(), committed, &terms);
+    }
+
     /// Counts a call that this node admitted as a branch.
     pub(crate) fn started(&self, ask: &Admit, source: Source) {
         let Some(history) = &self.0 else { return };

@@ -7,8 +7,8 @@ mod day;
 mod read;
 
 pub(crate) use self::day::Day;
-pub(crate) use self::read::ReadSpend;
 pub(super) use self::read::export;
+pub(crate) use self::read::{ReadSpend, Reader};
 
 use super::OTHER;
 use crate::limits::SPEND_UNWRITTEN_MAX;

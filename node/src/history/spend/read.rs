@@ -1,17 +1,31 @@
 //! Sums this node's spend as a request asks, from the smallest book that has the names for it.
 
 use super::{Amount, Day};
-use crate::access::Caller;
 use crate::history::OTHER;
 use crate::history::read::Failure;
 use crate::history::store::spend::{Book, Holder, SpendTree};
 use crate::limits::{RECENT_ROWS_MIN, SPEND_ROWS_BYTES_MAX, SPEND_ROWS_MAX};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use weir_admission::{LabelValue, TargetName, TenantName};
 use weir_proto::v1::{self as wire, SpendBy};
 
 /// Bytes of a row in protobuf besides its names, at most.
 const ROW_BYTES: usize = 48;
+
+/// The sender of a request for spend, who may see only some targets and tenants.
+pub(crate) trait Reader: Send + Sync {
+    /// True if the reader may see this target.
+    fn sees(&self, target: &str) -> bool;
+    /// True if the reader may see every target.
+    fn sees_all_targets(&self) -> bool;
+    /// True if the reader may see this tenant.
+    fn sees_tenant(&self, tenant: &str) -> bool;
+    /// True if the reader may see every tenant.
+    fn sees_all_tenants(&self) -> bool;
+    /// A text that two readers have in common only if they see the same, so that they can share a cached answer.
+    fn confinement(&self) -> String;
+}
 
 /// A valid request for spend.
 #[derive(Clone)]
@@ -25,7 +39,7 @@ pub(crate) struct ReadSpend {
     pub(crate) model: Option<LabelValue>,
     pub(crate) by: SpendBy,
     /// The caller, if it may not see all targets and tenants.
-    pub(crate) confined: Option<Caller>,
+    pub(crate) confined: Option<Arc<dyn Reader>>,
 }
 
 impl ReadSpend {

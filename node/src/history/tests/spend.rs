@@ -1,10 +1,8 @@
 //! The spend agrees with a plain list of charges, wherever it is stored.
 
 use super::*;
-use crate::access::{Caller, Credential};
-use crate::history::spend::{Amount, Day, SpendKey};
+use crate::history::spend::{Amount, Day, Reader, SpendKey};
 use crate::history::store::Store;
-use crate::net::tls::Presented;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 use weir_admission::LabelValue;
@@ -249,13 +247,37 @@ async fn a_node_tells_that_it_has_removed_a_month_to_make_room() {
     fixture.close().await;
 }
 
+struct WithoutTargets;
+
+impl Reader for WithoutTargets {
+    fn sees(&self, _target: &str) -> bool {
+        false
+    }
+
+    fn sees_all_targets(&self) -> bool {
+        false
+    }
+
+    fn sees_tenant(&self, _tenant: &str) -> bool {
+        true
+    }
+
+    fn sees_all_tenants(&self) -> bool {
+        true
+    }
+
+    fn confinement(&self) -> String {
+        "nothing".into()
+    }
+}
+
 #[tokio::test]
 async fn a_confined_caller_cannot_count_the_spend_keys_of_others() {
     let dir = tempfile::tempdir().unwrap();
     let fixture = Fixture::start(&dir.path().join("history"), HistoryConfig::default(), START);
     fixture.charge(["2026-01-31", "a/x", "t", "m"], 1);
     let read = ReadSpend {
-        confined: Some(Caller::without_rights(Credential::new(None, Presented::Plain)).unwrap()),
+        confined: Some(Arc::new(WithoutTargets)),
         ..read(SpendBy::Tenant)
     };
     let answer = fixture.history.read_spend(read).await.unwrap();

@@ -2,7 +2,7 @@
 //!
 //! A gRPC client gets a GOAWAY, which it takes for a lack of resources. A caller of the HTTP API gets a 503.
 
-use super::problem::{last_frames, last_words, no_room};
+use super::problem::{NoRoom, last_frames, last_words};
 use super::{HTTP2_PREFACE, Protocol};
 use crate::limits::{GOAWAY_READ_BYTES_MAX, GOAWAY_WITHIN};
 use futures::FutureExt;
@@ -27,16 +27,16 @@ pub(super) const NO_ROOM: &[u8] = &[0, 0, 8, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0,
 #[cfg(test)]
 pub(super) const A_CALL: [u8; 33] = *b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x01\x04\0\0\0\x01";
 
-/// Tells it and closes the connection.
-pub(crate) async fn tell_no_room(io: impl AsyncRead + AsyncWrite + Unpin) {
+/// Tells a caller that the node has no room for its connection, and closes that.
+pub(crate) async fn tell_no_room(io: impl AsyncRead + AsyncWrite + Unpin, no_room: NoRoom) {
     // It may be gone, or not listen.
-    let _ = timeout(GOAWAY_WITHIN, tell(io)).await;
+    let _ = timeout(GOAWAY_WITHIN, tell(io, no_room)).await;
 }
 
 /// Waits for the first request, because clients report an earlier GOAWAY as a broken connection. Then reads until the
 /// client closes: closing with unread bytes resets the connection, and a client that is still writing would see the
 /// reset before it reads the GOAWAY (RFC 9112, 9.6).
-async fn tell(mut io: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
+async fn tell(mut io: impl AsyncRead + AsyncWrite + Unpin, no_room: NoRoom) -> io::Result<()> {
     let mut received = Vec::new();
     let mut call = (&mut io).take(GOAWAY_READ_BYTES_MAX);
     while Protocol::of(&received).is_none() && call.read_buf(&mut received).await? > 0 {}
@@ -44,10 +44,10 @@ async fn tell(mut io: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
         // grpcio and grpc-js make no request before they have these.
         call.get_mut().write_all(SETTINGS).await?;
         while !has_asked(&received) && call.read_buf(&mut received).await? > 0 {}
-        let problem = |stream| last_frames(stream, no_room().into_response());
+        let problem = |stream| last_frames(stream, no_room());
         api_stream_in(&received).map_or_else(|| NO_ROOM.to_vec(), problem)
     } else {
-        last_words(no_room().into_response())
+        last_words(no_room())
     };
     io.write_all(&answer).await?;
     io.shutdown().await?;
@@ -114,7 +114,7 @@ mod tests {
     async fn a_client_that_waits_for_settings_learns_the_reason_at_once() {
         let (mut theirs, ours) = duplex(2 * 1024);
         let begun = Instant::now();
-        tokio::spawn(tell_no_room(ours));
+        tokio::spawn(tell_no_room(ours, Default::default));
         theirs.write_all(&greeting(&[(4, 18)])).await.unwrap();
         let mut received = Vec::new();
         theirs.read_buf(&mut received).await.unwrap();
@@ -129,7 +129,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_client_that_waits_for_cpu_before_its_call_learns_the_reason() {
         let (mut theirs, ours) = duplex(2 * 1024);
-        tokio::spawn(tell_no_room(ours));
+        tokio::spawn(tell_no_room(ours, Default::default));
         theirs.write_all(&greeting(&[(4, 18)])).await.unwrap();
         tokio::time::sleep(std::time::Duration::from_millis(500)).await;
         let call = &greeting(&[(1, 90)])[PREFACE..];
@@ -143,7 +143,7 @@ mod tests {
     async fn who_asks_is_told_and_who_does_not_is_not_waited_for() {
         let (mut theirs, ours) = duplex(2 * 1024);
         let begun = Instant::now();
-        let told = tokio::spawn(tell_no_room(ours));
+        let told = tokio::spawn(tell_no_room(ours, Default::default));
         theirs.write_all(&greeting(&[(4, 18)])).await.unwrap();
         tokio::time::sleep(GOAWAY_WITHIN / 2).await;
         assert!(!told.is_finished(), "it has not asked");
@@ -164,7 +164,7 @@ mod tests {
             let (mut theirs, ours) = duplex(4 * GOAWAY_READ_BYTES_MAX as usize);
             theirs.write_all(&words).await.unwrap();
             let begun = Instant::now();
-            tell_no_room(ours).await;
+            tell_no_room(ours, Default::default).await;
             assert!(begun.elapsed() <= GOAWAY_WITHIN + std::time::Duration::from_millis(1));
         }
     }

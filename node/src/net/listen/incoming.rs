@@ -14,7 +14,7 @@
 //!   one of them for it.
 
 use super::limiter::{ConnectionLimiter, ConnectionPermit, PermitRequest};
-use super::{ConnectionHandle, goaway};
+use super::{ConnectionHandle, NoRoom, goaway};
 use crate::limits::{GOAWAYS_MAX, PREFACE_BYTES, PREFACE_WITHIN};
 use crate::telemetry::metrics::{ClosedConnection, PortMetrics};
 use futures::Stream;
@@ -40,8 +40,8 @@ pub struct Incoming<S, IO> {
     cut: CancellationToken,
     /// Accepted, and waiting for an eviction.
     waiting: Option<IO>,
-    /// Limits how many clients are sent a GOAWAY at once; `None` sends none.
-    goaways: Option<Arc<Semaphore>>,
+    /// Limits how many clients are told of a refusal at once, and makes the answer over HTTP; `None` tells none.
+    goaways: Option<(Arc<Semaphore>, NoRoom)>,
     /// Where they are sent, which may take a TLS handshake.
     refuser: Spawner,
 }
@@ -67,12 +67,13 @@ impl<S, IO> Incoming<S, IO> {
 }
 
 impl<S, IO> Incoming<S, IO> {
-    /// Gives new connections longer, refuses with a GOAWAY, and evicts idle callers too. Call it before the first connection.
-    pub fn for_clients(mut self) -> Incoming<S, IO> {
+    /// Gives new connections longer, refuses with a GOAWAY or with `no_room`, and evicts idle callers too. Call it before the
+    /// first connection.
+    pub fn for_clients(mut self, no_room: NoRoom) -> Incoming<S, IO> {
         if let Some(limiter) = Arc::get_mut(&mut self.limiter) {
             limiter.serve_clients();
         }
-        self.goaways = Some(Arc::new(Semaphore::new(GOAWAYS_MAX)));
+        self.goaways = Some((Arc::new(Semaphore::new(GOAWAYS_MAX)), no_room));
         self
     }
 
@@ -97,10 +98,11 @@ impl<S, IO> Incoming<S, IO> {
     where
         IO: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
-        let goaways = self.goaways.clone();
-        if let Some(permit) = goaways.and_then(|it| it.try_acquire_owned().ok()) {
+        if let Some((goaways, no_room)) = self.goaways.clone()
+            && let Ok(permit) = goaways.try_acquire_owned()
+        {
             self.refuser.spawn(async move {
-                goaway::tell_no_room(io).await;
+                goaway::tell_no_room(io, no_room).await;
                 drop(permit);
             });
         }

@@ -18,23 +18,40 @@ mod track_calls;
 
 pub use self::handle::{BusyGuard, ConnectionHandle};
 pub use self::incoming::{Connection, Incoming};
+pub use self::problem::NoRoom;
 pub use self::track_calls::TrackCallsLayer;
 
 pub(crate) use self::goaway::tell_no_room;
 pub(crate) use self::log_throttle::LogThrottle;
 pub(crate) use self::movable::movable_tcp;
-pub(crate) use self::problem::{last_words, no_room};
+pub(crate) use self::problem::last_words;
 pub(crate) use self::protocol::{HTTP2_PREFACE, Protocol};
 pub(crate) use self::track_calls::TrackCalls;
 use crate::limits::{ACCEPT_PAUSE, ACCEPT_QUEUE};
-use futures::StreamExt;
 use futures::stream::BoxStream;
+use futures::{Stream, StreamExt};
 use std::io;
 use std::net::SocketAddr;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tonic::transport::server::Connected;
 
 /// The released name of this module in log filters.
 const LOG: &str = "weir_node::listen";
+
+/// A stream of connections.
+pub trait Connections: Stream<Item = io::Result<Self::Io>> + Send + Unpin + 'static {
+    /// One connection.
+    type Io: AsyncRead + AsyncWrite + Connected + Unpin + Send + 'static;
+}
+
+impl<S, IO> Connections for S
+where
+    S: Stream<Item = io::Result<IO>> + Send + Unpin + 'static,
+    IO: AsyncRead + AsyncWrite + Connected + Unpin + Send + 'static,
+{
+    type Io = IO;
+}
 
 /// Why a socket cannot be opened.
 #[derive(Debug, thiserror::Error)]

@@ -1,12 +1,14 @@
 //! The only or last answer of the HTTP API on a connection that no server runs for, as bytes.
 
-use crate::frontend::http::{Failure, Response};
-use crate::limits::RETRY_HINT_MAX;
 use bytes::Bytes;
 use futures::FutureExt;
 use http::response::Parts;
-use http_body_util::BodyExt;
-use weir_proto::error::{Reason, WireError};
+use http_body_util::{BodyExt, Full};
+
+type Response = http::Response<Full<Bytes>>;
+
+/// Makes the answer for a caller of the HTTP API whose connection is refused at the limit.
+pub type NoRoom = fn() -> Response;
 
 /// Types and flags of HTTP/2's frames (RFC 9113, 6).
 const DATA_AND_END: [u8; 2] = [0, 1];
@@ -14,13 +16,6 @@ const ALL_HEADERS: [u8; 2] = [1, 4];
 const GOAWAY: [u8; 2] = [7, 0];
 /// The longest text whose length HPACK writes in one byte (RFC 7541, 5.2).
 const SHORT_BYTES_MAX: u8 = 126;
-
-/// The refusal of a connection at the limit.
-pub(crate) fn no_room() -> Failure {
-    let message = "this node has as many connections as it can; wait, or ask another node";
-    let error = WireError::new(Reason::Overloaded, message);
-    error.retry_after(RETRY_HINT_MAX).into()
-}
 
 /// An answer in HTTP/1.1, which says that the connection ends.
 pub(crate) fn last_words(response: Response) -> Vec<u8> {

@@ -22,12 +22,12 @@ use crate::limits::{
     BRANCH_CALLS_MAX, BRANCH_REQUESTS_MAX, BRANCH_TARGETS_MAX, LEADER_WAIT_MAX, LEAVE_CALLS_WITHIN,
     LEAVE_LOANS_WITHIN, RETRY_HINT_MIN,
 };
-use crate::request::batch::SubmitError;
-use crate::request::error::{not_leader, wire_error};
-use crate::request::shards::Shards;
-use crate::request::wakes::Waker;
-use crate::request::{Answered, Checked, meaning_of};
+use crate::operation::{Answered, Checked, meaning_of};
+use crate::shards::Shards;
+use crate::shards::batch::SubmitError;
+use crate::shards::error::{not_leader, wire_error};
 use crate::telemetry::metrics::{BranchMetrics, Metrics};
+use crate::wakes::Waker;
 use futures::future::{BoxFuture, ready};
 use futures::{FutureExt, TryFutureExt};
 use std::collections::BTreeMap;
@@ -39,17 +39,6 @@ use tokio_util::sync::CancellationToken;
 use weir_admission::{Operation, RegionName, TargetName};
 use weir_proto::error::WireError;
 use weir_raft::{Host, NodeId};
-
-/// On whose word a call starts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Source {
-    /// The branch's, on its block.
-    Block,
-    /// The leader's.
-    Leader,
-    /// The branch's, while it is cut off.
-    Alone,
-}
 
 /// How far a node is from ceasing to be a branch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,8 +6,8 @@
 
 use super::Branches;
 use crate::limits::{BRANCH_TARGETS_MAX, LEADER_WAIT_MAX, OLD_LOANS_RETRY};
-use crate::request::Checked;
-use crate::request::shards::Shards;
+use crate::operation::Checked;
+use crate::shards::Shards;
 use futures::StreamExt;
 use futures::future::join_all;
 use std::collections::BTreeSet;

@@ -5,44 +5,15 @@ mod rule;
 
 use self::rule::{Challenger, Round, by_policies};
 use crate::limits::HOME_ROUND;
-use crate::request::batch::Decided;
+use crate::shards::{CallsByRegion, Demand};
 use futures::future::join_all;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use weir_admission::{
-    AdmitOutcome, Operation, Outcome, RegionName, ShardId, State, WorkerOperation, WorkerOutcome,
-    pool_of,
-};
+use weir_admission::{RegionName, State, pool_of};
 use weir_raft::catalog::{Audit, Catalog, Chosen, GroupId, Home};
 use weir_raft::{Group, Groups, NodeId};
 
 /// The released name of this module in log filters.
 const LOG: &str = "weir_node::homes";
-
-/// Admitted calls by the region of their branch, which is a member; `None` for workers that asked directly.
-type Calls = BTreeMap<Option<RegionName>, u64>;
-
-/// The calls that this node has admitted in the current round, by shard. Clones share them.
-#[derive(Clone, Default)]
-pub(crate) struct Demand(Arc<Mutex<BTreeMap<ShardId, Calls>>>);
-
-impl Demand {
-    /// Counts grants, not asks: how often a waiting call asks depends on its distance.
-    pub(crate) fn count(&self, shard: ShardId, region: Option<&RegionName>, decided: &Decided) {
-        let is_grant = |decided: &&_| matches!(decided, (Operation::Worker(WorkerOperation::Admit(ask)), Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(_)))) if !ask.dry_run);
-        let grants = decided.iter().filter(is_grant).count() as u64;
-        *self
-            .lock()
-            .entry(shard)
-            .or_default()
-            .entry(region.cloned())
-            .or_default() += grants;
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<ShardId, Calls>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
 
 /// Reviews the home regions of the shards that this node leads, for ever.
 pub(crate) async fn keep(groups: Groups, demand: Demand) {
@@ -68,9 +39,9 @@ impl HomeChooser<'_> {
     async fn run(mut self, demand: &Demand) {
         loop {
             tokio::time::sleep(HOME_ROUND).await;
-            let calls = demand.lock().remove(&self.group.shard());
+            let calls = demand.take(self.group.shard());
             if self.group.leadership().borrow().leader == Some(self.node) {
-                self.review(calls.unwrap_or_default()).await;
+                self.review(calls).await;
             } else {
                 self.challenger = Challenger::default();
             }
@@ -78,7 +49,7 @@ impl HomeChooser<'_> {
     }
 
     /// Ends a round; `None` if it could not be judged.
-    async fn review(&mut self, counted: Calls) -> Option<()> {
+    async fn review(&mut self, counted: CallsByRegion) -> Option<()> {
         let named = self.group.read(named_home).await.ok()?;
         let catalog = self.groups.catalog().get()?;
         let home = catalog.placement(self.id())?.home.as_ref();

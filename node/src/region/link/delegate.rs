@@ -3,7 +3,7 @@
 use super::message::read_answer;
 use super::{Peers, forget_if_refused};
 use crate::limits::SETTLE_WITHIN;
-use crate::request::Answered;
+use crate::operation::Answered;
 use tokio::time::timeout;
 use weir_admission::ShardId;
 use weir_proto::peer::v1::SettleCallRequest;

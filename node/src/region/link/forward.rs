@@ -10,9 +10,9 @@ use crate::limits::{
     FORWARD_ASKS_MAX, FORWARD_OPERATIONS_MAX, FORWARD_TOO_OLD_FOR, FORWARD_WAITING_MAX,
     LEADER_WAIT_MAX, RETRY_HINT_MIN,
 };
-use crate::request::batch::frees_capacity;
-use crate::request::wakes::Waker;
-use crate::request::{Answered, Remarks, Sleepers};
+use crate::operation::{Answered, Remarks};
+use crate::shards::batch::frees_capacity;
+use crate::wakes::{Sleepers, Waker};
 use futures::{Stream, StreamExt};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};

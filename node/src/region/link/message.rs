@@ -1,10 +1,10 @@
 //! Operations, credentials and answers in the form in which they travel between nodes.
 
 use crate::access::{Credential, TokenHash};
+use crate::error::{internal, malformed};
 use crate::limits::SUBMISSION_OPERATIONS_MAX;
 use crate::net::tls::Presented;
-use crate::request::error::{internal, malformed};
-use crate::request::{Answered, Checked, Remarks};
+use crate::operation::{Answered, Checked, Remarks};
 use std::net::IpAddr;
 use std::sync::Arc;
 use weir_admission::{DimensionName, Operation, Rules, ShardId, Stamp, SystemOperation};
@@ -158,7 +158,7 @@ pub(in crate::region) fn unreadable() -> WireError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::request::responses::release_of;
+    use crate::operation::release_of;
     use weir_admission::{Amounts, CallOutcome, Principal, Response, Verdict};
     use weir_proto::call;
     use weir_proto::convert::{RequestContext, admit};

@@ -16,7 +16,7 @@ pub(crate) use self::operator::OperatorCall;
 use self::message::read_answer;
 use super::branch::grant;
 use crate::limits::{LEADER_WAIT_MAX, LINK_REQUESTS_MAX};
-use crate::request::{Answered, Checked};
+use crate::operation::{Answered, Checked};
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryFutureExt, TryStreamExt};
 use std::collections::BTreeMap;

@@ -1,14 +1,13 @@
 //! Sets up logging and the export of spans.
 //!
 //! The process has one subscriber with two outputs, each behind a filter of its own. Log lines go to stderr, as text or JSON, if
-//! the operator's `filter` lets them and they are not `repeats`. The spans of requests go to the exporter, whatever that filter
+//! the operator's filter lets them and they are not `repeats`. The spans of requests go to the exporter, whatever that filter
 //! says. A reload replaces the log's filter while the node runs.
 
-pub(crate) mod filter;
 mod repeats;
 
 use self::repeats::Repeats;
-use crate::config::{LogConfig, LogFormat};
+use crate::config::{LogConfig, LogFormat, log_filter};
 use crate::telemetry::otlp::Exporter;
 use crate::telemetry::spans;
 use opentelemetry_sdk::trace::SdkTracer;
@@ -30,7 +29,7 @@ static SET_FILTER: OnceLock<Box<dyn Fn(EnvFilter) + Send + Sync>> = OnceLock::ne
 /// Requires a tokio runtime.
 pub fn init(log: &LogConfig, spans: Option<&Exporter>) {
     // The filter was validated with the configuration; fall back to "info" all the same.
-    let filter = filter::parse(&log.filter).unwrap_or_else(|_| EnvFilter::new("info"));
+    let filter = log_filter::parse(&log.filter).unwrap_or_else(|_| EnvFilter::new("info"));
     let repeats = Repeats::default();
     tokio::spawn(repeats.clone().summarize());
     // Fails only if a subscriber is already set, for example by a test harness.
@@ -57,7 +56,7 @@ fn replaceable<S: 'static>(filter: EnvFilter) -> reload::Layer<EnvFilter, S> {
 
 /// Puts the filter of a valid configuration in force.
 pub(crate) fn set_filter(log: &LogConfig) {
-    if let (Some(set), Ok(filter)) = (SET_FILTER.get(), filter::parse(&log.filter)) {
+    if let (Some(set), Ok(filter)) = (SET_FILTER.get(), log_filter::parse(&log.filter)) {
         set(filter);
     }
 }
@@ -77,7 +76,7 @@ pub fn filter_from_env(default: &str) -> String {
     let given = given.filter(|filter| !filter.trim().is_empty());
     let mut filter = given.unwrap_or_else(|| default.to_owned());
     // No error, since the variable may be meant for another program.
-    if let Err(error) = filter::parse(&filter) {
+    if let Err(error) = log_filter::parse(&filter) {
         eprintln!("warning: RUST_LOG is ignored; it {error}");
         default.clone_into(&mut filter);
     }

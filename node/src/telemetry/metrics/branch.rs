@@ -1,8 +1,8 @@
 //! Metrics of a branch: on whose word its workers' calls start.
 
 use super::series::{Series, value_if};
+use crate::history::Source;
 use crate::limits::METRIC_SERIES_MAX;
-use crate::region::branch::Source;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;

@@ -6,7 +6,7 @@ use crate::admin::overview::lead::Leaderships;
 use crate::admin::overview::pass::Pass;
 use crate::admin::overview::subject::Subject;
 use crate::dev::{Cluster, ClusterOptions};
-use crate::request::shards::Shards;
+use crate::shards::Shards;
 use std::time::Duration;
 use weir_admission::{Operation, Principal, PutPolicy, ShardId, TargetName, TenantName};
 use weir_proto::error::{Reason, WireError};

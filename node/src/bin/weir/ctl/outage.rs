@@ -8,7 +8,7 @@ use tokio::time::timeout;
 use tonic::Code;
 use tonic::transport::Endpoint;
 use weir_client::{Client, Error};
-use weir_node::health::is_shut_out;
+use weir_node::admin::cluster::summary::is_shut_out;
 use weir_node::plural::named;
 use weir_proto::error::WireError;
 use weir_proto::v1::cluster_service_client::ClusterServiceClient;

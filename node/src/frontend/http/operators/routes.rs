@@ -1,9 +1,9 @@
 //! The table of routes. Serving, `/openapi.json` and the manual's test all read it.
 
 use crate::access::Method;
+use crate::error::internal;
 use crate::frontend::admin::{descriptor_of, schema};
 use crate::limits::{ANSWER_BYTES_MAX, BODY_BYTES_MAX, PAGE_ANSWER_BYTES, POLICY_BODY_BYTES_MAX};
-use crate::request::error::internal;
 use prost_reflect::MessageDescriptor;
 use weir_proto::error::WireError;
 

@@ -212,7 +212,7 @@ async fn all_connections_end_with_the_node() {
 #[tokio::test(start_paused = true)]
 async fn the_longest_idle_client_is_evicted() {
     let mut scene = Scene::new(3);
-    scene.incoming = scene.incoming.for_clients();
+    scene.incoming = scene.incoming.for_clients(Default::default);
     let (_a, mut busy) = scene.connect_and_accept();
     let (_b, mut second) = scene.connect_and_accept();
     let (_c, mut first) = scene.connect_and_accept();
@@ -276,7 +276,7 @@ async fn only_the_client_port_evicts_idle_connections() {
 #[tokio::test(start_paused = true)]
 async fn a_client_is_not_evicted_before_its_first_call_can_be_read() {
     let mut scene = Scene::new(1);
-    scene.incoming = scene.incoming.for_clients();
+    scene.incoming = scene.incoming.for_clients(Default::default);
     let (_a, mut first) = scene.connect_and_accept();
     advance(CLIENT_FIRST_CALL_GRACE - Duration::from_millis(1)).await;
     assert!(scene.is_refused().await);
@@ -300,7 +300,7 @@ async fn a_client_is_not_evicted_before_its_first_call_can_be_read() {
 #[tokio::test(start_paused = true)]
 async fn only_so_many_clients_are_sent_a_goaway_at_once() {
     let mut scene = Scene::new(1);
-    scene.incoming = scene.incoming.for_clients();
+    scene.incoming = scene.incoming.for_clients(Default::default);
     let _first = scene.connect_and_accept();
     let crowd: Vec<_> = (0..GOAWAYS_MAX + 8).map(|_| scene.connect()).collect();
     assert!(scene.accepted().is_none());
@@ -320,7 +320,7 @@ async fn only_so_many_clients_are_sent_a_goaway_at_once() {
 #[tokio::test(start_paused = true)]
 async fn long_polls_leave_room_for_sessions() {
     let mut scene = Scene::new(8);
-    scene.incoming = scene.incoming.for_clients();
+    scene.incoming = scene.incoming.for_clients(Default::default);
     let mut open = Vec::new();
     let mut call = |protocol| {
         let (theirs, ours) = scene.connect_and_accept();
@@ -343,7 +343,7 @@ async fn long_polls_leave_room_for_sessions() {
 #[tokio::test(start_paused = true)]
 async fn a_connection_evicts_one_of_its_own_protocol_for_a_place() {
     let mut scene = Scene::new(crate::limits::CONNECTIONS_MAX);
-    scene.incoming = scene.incoming.for_clients();
+    scene.incoming = scene.incoming.for_clients(Default::default);
     let mut open = |protocol| {
         let (_, ours) = scene.connect_and_accept();
         let handle = ours.connect_info().0;

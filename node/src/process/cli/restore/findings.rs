@@ -1,6 +1,6 @@
 //! What is left of a cluster and what may be lost, for its operator.
 
-use crate::request::normalize::Verbatim;
+use crate::operation::normalize::Verbatim;
 use crate::text::plural::counted;
 use comfy_table::{Table, presets};
 use std::fmt;

@@ -2,8 +2,8 @@
 
 use super::BranchTask;
 use super::calls::{Call, Cover, Owed, Stage};
-use crate::region::branch::Source;
-use crate::request::wakes::ask_name;
+use crate::history::Source;
+use crate::wakes::ask_name;
 use std::cmp::Ordering;
 use tokio::sync::OwnedSemaphorePermit;
 use weir_admission::branch::Decider;

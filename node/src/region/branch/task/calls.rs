@@ -1,7 +1,7 @@
 //! The calls that a branch admitted itself, by the ids that it gave their grants.
 
+use crate::operation::Remarks;
 use crate::region::branch::grant;
-use crate::request::Remarks;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::time::Duration;

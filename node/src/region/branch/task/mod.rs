@@ -33,8 +33,8 @@ use self::upstream::{Event, Purpose, Reply, RetriedRequest, Upstream};
 
 use super::{Branches, Phase};
 use crate::limits::{BRANCH_TASK_LINGER, BRANCH_TASK_TICK, WAKE_SPREAD};
-use crate::request::wakes::Waker;
-use crate::request::{Answered, Checked, meaning_of};
+use crate::operation::{Answered, Checked, meaning_of};
+use crate::wakes::Waker;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
@@ -128,7 +128,7 @@ impl BranchTask {
     fn receive(&mut self, mut request: WorkerRequest) {
         self.requested_at = Instant::now();
         if let Some(policy) = self.rules.policy() {
-            crate::request::priority::resolve_by(policy, &mut request.checked.operation);
+            crate::operation::priority::resolve_by(policy, &mut request.checked.operation);
         }
         if let Operation::Worker(WorkerOperation::Admit(ask)) = &mut request.checked.operation {
             // The validity of a prepaid grant would be over before it got here, and a block is for single calls.

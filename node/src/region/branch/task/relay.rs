@@ -3,12 +3,12 @@
 use super::settle::complete;
 use super::upstream::{Purpose, is_silence};
 use super::{BranchTask, WorkerRequest, micros};
+use crate::history::Source;
 use crate::limits::{
     RELAYED_GRANTS_MAX, RELINK_AFTER, SLEEPERS_SWEEP, WAITER_AGE_MAX, WINDOW_IN_REGION,
 };
-use crate::region::branch::Source;
-use crate::request::Answered;
-use crate::request::wakes::{Waker, ask_name};
+use crate::operation::Answered;
+use crate::wakes::{Waker, ask_name};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Weak;

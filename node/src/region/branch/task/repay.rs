@@ -4,7 +4,7 @@ use super::BranchTask;
 use super::calls::{Cover, Owed};
 use super::upstream::Purpose;
 use crate::limits::REPAY_RETRY;
-use crate::request::Answered;
+use crate::operation::Answered;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 use weir_admission::branch::Debt;

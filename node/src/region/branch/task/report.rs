@@ -10,7 +10,7 @@ use super::calls::{Cover, Owed};
 use super::upstream::{Purpose, Reply};
 use crate::limits::BRANCH_CALLS_MAX;
 use crate::region::branch::Phase;
-use crate::request::wakes::ask_name;
+use crate::wakes::ask_name;
 use std::collections::{BTreeMap, BTreeSet};
 use weir_admission::limits::{CALLER_DURATION_MAX, REPORTS_AT_ONCE_MAX};
 use weir_admission::{

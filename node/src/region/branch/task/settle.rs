@@ -3,10 +3,9 @@
 
 use super::calls::{Call, Cover, Stage};
 use super::{BranchTask, micros};
+use crate::operation::{Checked, Remarks, Setting, release_of};
 use crate::region::branch::grant;
-use crate::request::responses::{Setting, release_of};
-use crate::request::wakes::ask_name;
-use crate::request::{Checked, Remarks};
+use crate::wakes::ask_name;
 use std::time::Duration;
 use weir_admission::branch::Branch;
 use weir_admission::limits::UNRELEASED_MEMORY_MIN;

@@ -7,10 +7,10 @@ use crate::limits::{
     BRANCH_RETRIES_MAX, BRANCH_RETRY_AGE_MAX, CUT_OFF_AFTER, LINK_REQUESTS_MAX, RELINK_AFTER,
     ROUND_TRIP_FIRST,
 };
+use crate::operation::{Answered, Checked};
 use crate::region::branch::Branches;
 use crate::region::link::message::{read_answer, unreadable};
 use crate::region::link::{Link, lost, unsent};
-use crate::request::{Answered, Checked};
 use futures::StreamExt;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;

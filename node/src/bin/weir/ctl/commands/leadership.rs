@@ -5,7 +5,7 @@ use crate::ctl::{CtlError, Form, show};
 use clap::Args;
 use std::time::Duration;
 use weir_client::{Channel, Client};
-use weir_node::health::is_shut_out;
+use weir_node::admin::cluster::summary::is_shut_out;
 use weir_node::plural::named;
 use weir_proto::error::{Reason, WireError};
 use weir_proto::v1 as wire;

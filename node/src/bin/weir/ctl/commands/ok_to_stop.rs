@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::net::lookup_host;
 use tokio::time::{Instant, sleep};
 use weir_client::Client;
-use weir_node::health::is_shut_out;
+use weir_node::admin::cluster::summary::is_shut_out;
 use weir_node::plural::{counted, named};
 use weir_proto::v1 as wire;
 

@@ -1,0 +1,57 @@
+//! A valid operation, with what has to travel beside it.
+
+use crate::error::internal;
+use std::net::IpAddr;
+use std::sync::Arc;
+use weir_admission::{DimensionName, Operation, Release, TargetName, WorkerOperation};
+use weir_proto::call::{Meaning, Unparsed};
+use weir_proto::error::WireError;
+
+/// A valid operation as it passes between handler and branch, and between nodes.
+#[derive(Clone, Debug)]
+pub(crate) struct Checked {
+    pub(crate) operation: Operation,
+    pub(crate) remarks: Remarks,
+}
+
+/// What the leader needs to know of a release besides the operation. Empty for all other operations.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Remarks {
+    /// After a 429: the dimension that the provider named.
+    pub(crate) throttled: Option<DimensionName>,
+    /// The address of its worker, which tells reporters apart.
+    pub(crate) address: Option<IpAddr>,
+    /// The text of its response. The operation already has what the sending node parsed from it.
+    pub(crate) unparsed: Option<Arc<Unparsed>>,
+}
+
+/// What the response in an operation means, if it has one.
+pub(crate) fn meaning_of(operation: &Operation) -> Option<Meaning> {
+    let Operation::Worker(WorkerOperation::Release(release)) = operation else {
+        return None;
+    };
+    release.response.as_deref().map(Meaning::of)
+}
+
+impl From<Operation> for Checked {
+    fn from(operation: Operation) -> Checked {
+        Checked {
+            operation,
+            remarks: Remarks::default(),
+        }
+    }
+}
+
+impl Checked {
+    pub(crate) fn target(&self) -> Result<&TargetName, WireError> {
+        self.operation.target().ok_or_else(|| internal("no target"))
+    }
+}
+
+/// The release that an operation is, if it is one.
+pub(crate) fn release_of(operation: &mut Operation) -> Option<&mut Release> {
+    let Operation::Worker(WorkerOperation::Release(release)) = operation else {
+        return None;
+    };
+    Some(release)
+}

@@ -1,0 +1,118 @@
+//! Adds the valid names to the refusal of an unknown one. The rules say only which name is wrong.
+
+use super::normalize::peek;
+use super::priority::{UNNAMED, only};
+use crate::access::Caller;
+use crate::error::malformed;
+use crate::limits::{RETRY_HINT_MIN, TARGETS_NAMED_MAX, TARGETS_SEARCHED_MAX};
+use crate::shards::Shards;
+use crate::text::plural::quoted;
+use weir_admission::{Admit, DimensionName, Policy, ScopedKind, TargetName, TierName, pool_of};
+use weir_proto::error::{Reason, WireError};
+
+/// Lists the priorities or dimensions of the policy, if the ask was refused for one that it does not have.
+pub(crate) fn list_in_policy(shards: &Shards, ask: &Admit, error: WireError) -> WireError {
+    if !matches!(
+        error.reason,
+        Reason::PriorityUnknown | Reason::DimensionUnknown
+    ) {
+        return error;
+    }
+    let listed = peek(shards, &ask.target, |state| {
+        let policy = state.policy(&ask.target)?;
+        Some(with_policy(ask, policy, error.clone()))
+    });
+    listed.ok().flatten().unwrap_or(error)
+}
+
+fn with_policy(ask: &Admit, policy: &Policy, error: WireError) -> WireError {
+    if error.reason == Reason::DimensionUnknown {
+        let all = policy.dimensions();
+        // Under prices, the cost in money follows from the others.
+        let may_name = |name: &&str| policy.prices.is_empty() || *name != DimensionName::MICRO_USD;
+        let dimensions = all.iter().map(DimensionName::as_str).filter(may_name);
+        return extended(error, &format!(" (they count {})", quoted(dimensions)));
+    }
+    let priorities = quoted(policy.priorities.iter().map(|it| it.name.as_str()));
+    if ask.priority.as_str() != UNNAMED {
+        return extended(error, &format!(" (it has {priorities})"));
+    }
+    if only(policy).is_some() {
+        // The policy was applied here between the check of the ask and its decision.
+        return WireError::new(Reason::NotLeader, "the policy has just changed; ask again")
+            .retry_after(RETRY_HINT_MIN);
+    }
+    let target = &ask.target;
+    let rule = format!("must be given, since target {target:?} has several: {priorities}");
+    malformed("priority", rule)
+}
+
+/// Lists the tiers of the policy, or its limits with `each`, if an update of a tenant was refused for one of them.
+pub(crate) fn list_for_update(shards: &Shards, target: &TargetName, error: WireError) -> WireError {
+    let Some(field) = error.violations.first().map(|it| it.field.as_str()) else {
+        return error;
+    };
+    let listed = peek(shards, target, |state| {
+        let policy = state.policy(target)?;
+        let limits = policy.scoped_limits.iter().filter(|it| it.each.is_some());
+        let resettable = limits.clone().filter(|it| it.kind != ScopedKind::Slots);
+        let (what, names) = match field {
+            "tier" => (
+                "its tiers",
+                quoted(policy.tiers.keys().map(TierName::as_str)),
+            ),
+            "caps" | "remove_caps" => ("such limits", quoted(limits.map(|it| it.name.as_str()))),
+            "reset" => (
+                "limits that can be reset",
+                quoted(resettable.map(|it| it.name.as_str())),
+            ),
+            _ => return None,
+        };
+        let names = if names.is_empty() { "none" } else { &names };
+        Some(format!(" ({what}: {names})"))
+    });
+    extended(error, &listed.ok().flatten().unwrap_or_default())
+}
+
+/// Names some targets that the caller may use, if its request was refused for an unknown one. Those of the same pool come
+/// first. A node knows only the shards of which it has a replica.
+pub(crate) fn list_targets(shards: &Shards, caller: &Caller, error: WireError) -> WireError {
+    let resource = error.resource.as_deref();
+    let wanted = resource
+        .filter(|_| error.reason == Reason::TargetUnknown)
+        .and_then(|it| TargetName::new(&it.name).ok());
+    let Some(wanted) = wanted else {
+        return error;
+    };
+    let mut names = some_targets(shards, &wanted);
+    names.retain(|it| caller.sees(it.as_str()));
+    names.sort_by_key(|it| pool_of(it) != pool_of(&wanted));
+    let named = quoted(names.iter().take(TARGETS_NAMED_MAX).map(TargetName::as_str));
+    let known = match names.len() {
+        0 => String::new(),
+        _ => format!("; the targets include {named}"),
+    };
+    let commands = "; `weir ctl targets` lists all, and `weir ctl apply` creates one";
+    extended(error, &format!("{known}{commands}"))
+}
+
+/// At most [`TARGETS_SEARCHED_MAX`] targets, beginning with the shard of `near`.
+fn some_targets(shards: &Shards, near: &TargetName) -> Vec<TargetName> {
+    let own = shards.shard_of(near);
+    let others = shards.groups().all().filter(|it| it.shard() != own);
+    let mut names = Vec::new();
+    for group in shards.replica(own).into_iter().chain(others) {
+        let room = TARGETS_SEARCHED_MAX - names.len();
+        group.peek(|state| names.extend(state.target_names().take(room).cloned()));
+    }
+    names
+}
+
+/// Clients show the violations if there are any, and otherwise the message.
+fn extended(mut error: WireError, text: &str) -> WireError {
+    error.message.push_str(text);
+    for violation in &mut error.violations {
+        violation.description.push_str(text);
+    }
+    error
+}

@@ -1,0 +1,150 @@
+//! Spellings under a policy with accounts: those of tenants, labels, tiers and limits.
+//!
+//! Two spellings of a tenant or a label's value would have two accounts, and so twice the cap. Under such a policy they get
+//! the spelling that it has, or else the composed one. Under other policies a name that is not listed stays as it is, as
+//! in all releases.
+
+use super::{known_spelling, peek};
+use crate::shards::Shards;
+use weir_admission::{
+    LabelName, LabelValue, Labels, LimitName, Operation, Policy, TargetName, TenantName, TierName,
+    UpdateTenant, WorkerOperation,
+};
+use weir_proto::error::WireError;
+use weir_proto::spelling::Spellings;
+
+/// Normalizes the labels of an ask or a report.
+///
+/// # Errors
+/// As [`normalize`](super::normalize).
+pub(crate) fn normalize_call(shards: &Shards, operation: &mut Operation) -> Result<(), WireError> {
+    if let Operation::Worker(WorkerOperation::Admit(ask)) = operation {
+        normalize_labels(shards, &ask.target, &mut ask.labels)
+    } else if let Operation::Worker(WorkerOperation::Report(call)) = operation {
+        normalize_labels(shards, &call.target, &mut call.labels)
+    } else {
+        Ok(())
+    }
+}
+
+/// Normalizes the names and values of labels. If two names would become the same, all stay as they are.
+///
+/// # Errors
+/// As [`normalize`](super::normalize).
+pub(crate) fn normalize_labels(
+    shards: &Shards,
+    target: &TargetName,
+    labels: &mut Labels,
+) -> Result<(), WireError> {
+    let list = labels.as_slice();
+    if (list.iter()).all(|(name, value)| name.as_str().is_ascii() && value.as_str().is_ascii()) {
+        return Ok(());
+    }
+    let respelt = peek(shards, target, |state| {
+        let policy = state.policy(target).filter(|it| has_accounts(it))?;
+        Labels::new(list.iter().map(|it| label(policy, it)).collect())
+    })?;
+    if let Some(respelt) = respelt {
+        *labels = respelt;
+    }
+    Ok(())
+}
+
+/// Normalizes the tier, the limits and the labels of an update.
+///
+/// # Errors
+/// As [`normalize`](super::normalize).
+pub(crate) fn normalize_update(
+    shards: &Shards,
+    update: &mut UpdateTenant,
+) -> Result<(), WireError> {
+    let target = update.target.clone();
+    normalize_labels(shards, &target, &mut update.labels)?;
+    peek(shards, &target, |state| {
+        let Some(policy) = state.policy(&target) else {
+            return;
+        };
+        let is_tier = |text: &str| policy.tiers.keys().any(|it| it.as_str() == text);
+        if let Some(Some(tier)) = &mut update.tier
+            && let Some(known) = known_spelling(tier.as_str(), is_tier)
+            && let Ok(known) = TierName::new(&known)
+        {
+            *tier = known;
+        }
+        let is_limit = |text: &str| {
+            policy
+                .scoped_limits
+                .iter()
+                .any(|it| it.name.as_str() == text)
+        };
+        let limit = |name: &LimitName| {
+            let known = known_spelling(name.as_str(), is_limit);
+            let known = known.and_then(|known| LimitName::new(&known).ok());
+            known.unwrap_or_else(|| name.clone())
+        };
+        update.caps = (update.caps.iter().map(|(name, cap)| (limit(name), *cap))).collect();
+        update.reset = update.reset.iter().map(limit).collect();
+    })
+}
+
+/// A tenant as a policy spells it.
+pub(crate) fn tenant_under(policy: &Policy, name: &TenantName) -> TenantName {
+    let stored = tenant(policy, name.as_str()).and_then(|it| TenantName::new(&it).ok());
+    stored.unwrap_or_else(|| name.clone())
+}
+
+/// The spelling of a tenant under a policy; `None` if it stays as it is.
+pub(super) fn tenant(policy: &Policy, name: &str) -> Option<String> {
+    let has_cap = |text: &str| {
+        let mut limits = policy.scoped_limits.iter();
+        LabelValue::new(text).is_ok_and(|tenant| {
+            limits.any(|it| is_each(&it.each, LabelName::TENANT) && it.caps.contains_key(&tenant))
+        })
+    };
+    let is_known = |text: &str| {
+        TenantName::new(text).is_ok_and(|tenant| {
+            policy.tenant_weights.contains_key(&tenant)
+                || policy.tiers.values().any(|tier| tier.contains(&tenant))
+        }) || has_cap(text)
+    };
+    if has_accounts(policy) {
+        known_or_composed(name, is_known).filter(|it| TenantName::new(it).is_ok())
+    } else {
+        known_spelling(name, is_known)
+    }
+}
+
+fn label(policy: &Policy, (name, value): &(LabelName, LabelValue)) -> (LabelName, LabelValue) {
+    let limits = || policy.scoped_limits.iter();
+    let is_label = |text: &str| {
+        let selectors = limits().flat_map(|it| it.only.keys().chain(&it.each));
+        selectors
+            .chain(policy.prices.keys())
+            .any(|it| it.as_str() == text)
+    };
+    let known = known_spelling(name.as_str(), is_label).and_then(|it| LabelName::new(&it).ok());
+    let name = known.unwrap_or_else(|| name.clone());
+    let is_listed = |value: LabelValue| {
+        (policy.prices.get(&name)).is_some_and(|prices| prices.contains_key(&value))
+            || limits().any(|it| {
+                it.only.get(&name).is_some_and(|only| only.contains(&value))
+                    || (is_each(&it.each, name.as_str()) && it.caps.contains_key(&value))
+            })
+    };
+    let is_value = |text: &str| LabelValue::new(text).is_ok_and(is_listed);
+    let known =
+        known_or_composed(value.as_str(), is_value).and_then(|it| LabelValue::new(&it).ok());
+    (name, known.unwrap_or_else(|| value.clone()))
+}
+
+fn known_or_composed(name: &str, is_known: impl Fn(&str) -> bool) -> Option<String> {
+    known_spelling(name, is_known).or_else(|| Some(Spellings::of(name)?.composed))
+}
+
+fn is_each(each: &Option<LabelName>, name: &str) -> bool {
+    each.as_ref().is_some_and(|each| each.as_str() == name)
+}
+
+fn has_accounts(policy: &Policy) -> bool {
+    !policy.scoped_limits.is_empty() || !policy.prices.is_empty()
+}
