@@ -5,7 +5,8 @@
 //!
 //! Wherever the two ways part, the code asks a predicate that names the behaviour, such as `rules.tracks_presence()`.
 //! It never compares versions itself. Each predicate is true from the version that brought it onwards, so a new version
-//! inherits all earlier behaviour without an edit anywhere else, and this file is the history of the rules.
+//! inherits all earlier behaviour without an edit anywhere else, and this file is the history of the rules. A predicate is
+//! public if another crate asks it.
 //!
 //! To change a rule, add a variant and its number, make it [`Rules::NEWEST`], and give the change a predicate below.
 //! State that the change needs is stored behind the new version's mark in `canonical!`, and gets its first value in
@@ -58,11 +59,34 @@ impl Rules {
     }
 }
 
-/// The one comparison of versions.
+/// The comparisons of versions.
 impl Rules {
     /// True if this version has all that `since` brought: its behaviour, its operations and its stored fields.
-    pub(crate) const fn includes(self, since: Rules) -> bool {
+    pub const fn includes(self, since: Rules) -> bool {
         self as u8 >= since as u8
+    }
+
+    /// True for the version that every program knows, and under which every log begins.
+    pub const fn is_first(self) -> bool {
+        !self.includes(Rules::V2)
+    }
+
+    /// True for the version that has all operations and stored fields of this program.
+    pub const fn is_newest(self) -> bool {
+        self.includes(Rules::NEWEST)
+    }
+
+    /// True if this is the first version for which a predicate holds.
+    ///
+    /// ```
+    /// use weir_admission::Rules;
+    ///
+    /// assert!(!Rules::V1.introduces(Rules::resumes_targets));
+    /// assert!(Rules::V2.introduces(Rules::resumes_targets));
+    /// assert!(!Rules::V3.introduces(Rules::resumes_targets));
+    /// ```
+    pub fn introduces(self, predicate: fn(Rules) -> bool) -> bool {
+        predicate(self) && !Rules::from_number(self.number() - 1).is_some_and(predicate)
     }
 }
 
@@ -77,7 +101,7 @@ impl Rules {
     /// A target measures how many deferred callers return, how punctually, and how far they oversleep, and tells
     /// sleepers to return for the start that this lets it expect. Before, it measured only their lateness, and they
     /// slept as if everybody ahead would return.
-    pub(crate) const fn learns_from_returns(self) -> bool {
+    pub const fn learns_from_returns(self) -> bool {
         self.includes(Rules::V2)
     }
 
@@ -114,6 +138,11 @@ impl Rules {
     /// The hold after a 429 ends after the policy's `hold_max`. Before, one wrong Retry-After closed a target for as
     /// long as it said.
     pub(crate) const fn bounds_holds(self) -> bool {
+        self.includes(Rules::V2)
+    }
+
+    /// An operator can end the hold after a 429.
+    pub const fn resumes_targets(self) -> bool {
         self.includes(Rules::V2)
     }
 }
@@ -167,13 +196,19 @@ impl Rules {
     pub(crate) const fn exempts_anonymous(self) -> bool {
         self.includes(Rules::V3)
     }
+
+    /// A shard switches to this version only once the cluster's catalog has the feature level for it. Before, a shard
+    /// switched as soon as all its voters knew the version.
+    pub const fn needs_catalog(self) -> bool {
+        self.includes(Rules::V3)
+    }
 }
 
 /// Version 4, which limits each customer and counts money.
 impl Rules {
     /// A target has accounts, terms of tenants and a ledger, and calls carry their labels. Before, the rules saw only
     /// a digest of the labels.
-    pub(crate) const fn has_accounts(self) -> bool {
+    pub const fn has_accounts(self) -> bool {
         self.includes(Rules::V4)
     }
 }
@@ -181,7 +216,7 @@ impl Rules {
 /// Version 4, for real providers.
 impl Rules {
     /// A release can carry the provider's response, and a target with a `provider` follows what it says.
-    pub(crate) const fn follows_providers(self) -> bool {
+    pub const fn follows_providers(self) -> bool {
         self.includes(Rules::V4)
     }
 }
@@ -227,6 +262,12 @@ impl Rules {
 
 /// Version 4, for upgrades.
 impl Rules {
+    /// A key that this version adds to a table of a policy file has to be written with its name. Earlier keys also have a
+    /// position in the short form of their table, which is a list of values.
+    pub const fn adds_keys_by_name_only(self) -> bool {
+        self.includes(Rules::V4)
+    }
+
     /// The upgrade forgets how far callers have overslept. Before, a replica kept what it had measured under version 1,
     /// which does not store that, so it could differ from one that had begun with a snapshot.
     pub(crate) const fn forgets_unstored_returns(self) -> bool {

@@ -13,10 +13,10 @@ impl Operation {
     #[inline]
     pub fn restrict_to(&mut self, rules: Rules) -> Result<(), Refusal> {
         // The usual case, on the path of every ask.
-        if rules == Rules::NEWEST {
+        if rules.is_newest() {
             return Ok(());
         }
-        if self.rules_to_store() > rules {
+        if !rules.includes(self.rules_to_store()) {
             return Err(Refusal::RulesTooOld);
         }
         match self {

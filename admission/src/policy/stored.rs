@@ -119,7 +119,7 @@ impl Key {
     }
 
     pub(super) fn write(&self, value: &impl Stored, out: &mut impl KeySink, format: Rules) {
-        if self.since <= format {
+        if format.includes(self.since) {
             value.write(out, format);
         }
     }
@@ -130,7 +130,7 @@ impl Key {
         from: &mut S,
         format: Rules,
     ) -> Result<T, S::Error> {
-        if self.since <= format {
+        if format.includes(self.since) {
             T::read(from, self, format)
         } else {
             Ok(default)

@@ -12,7 +12,7 @@ impl State {
         &mut self,
         operation: &AdminOperation,
     ) -> Result<AdminOutcome, Refusal> {
-        if operation.rules_needed() > self.rules {
+        if !self.rules.includes(operation.rules_needed()) {
             return Err(Refusal::RulesTooOld);
         }
         self.sweep(operation.target());

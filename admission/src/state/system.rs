@@ -9,7 +9,7 @@ impl State {
         &mut self,
         operation: &SystemOperation,
     ) -> Result<SystemOutcome, Refusal> {
-        if operation.rules_needed() > self.rules {
+        if !self.rules.includes(operation.rules_needed()) {
             return Err(Refusal::RulesTooOld);
         }
         match operation {
@@ -38,7 +38,7 @@ impl State {
 
     /// Takes time in proportion to the number of tenants, once.
     fn upgrade(&mut self, rules: Rules) {
-        if rules > self.rules {
+        if !self.rules.includes(rules) {
             self.rules = rules;
             self.targets.change_each(|target| target.upgrade(rules));
         }

@@ -205,7 +205,7 @@ impl Client {
     /// Refuses if a node says that it does not know these rules. A leader that knows them checks this itself, but one
     /// that does not would drop the new fields of a request and report success.
     async fn require_rules(&self, needed: Rules, needs: impl Fn() -> String) -> Result<(), Error> {
-        if needed == Rules::V1 {
+        if needed.is_first() {
             return Ok(());
         }
         let mut older = Vec::new();

@@ -3,7 +3,7 @@
 use crate::read::{Entries, Item, Reader};
 use crate::span::write_span;
 use weir_admission::limits::{DIMENSIONS_MAX, LIMITS_MAX, NAME_BYTES_MAX, SCOPED_LIMITS_MAX};
-use weir_admission::{Key as Row, KeyDefault, KeyRange, Micros, Rules};
+use weir_admission::{Key as Row, KeyDefault, KeyRange, Micros};
 use weir_proto::convert::policy::{WireTable, wire_choices};
 
 /// The [`Description::kind`] of durations.
@@ -117,7 +117,7 @@ impl Key {
     /// True if a table that is written as a list of values has one for this key. That list cannot grow, because files
     /// that have it must stay valid.
     pub(crate) fn is_positional(&self) -> bool {
-        self.row.since <= Rules::V3
+        !self.row.since.adds_keys_by_name_only()
     }
 }
 

@@ -89,7 +89,7 @@ impl<'a> World<'a> {
     }
 
     pub(crate) fn put(&mut self, policy: Policy) -> Result<(), ReplayError> {
-        if policy.rules_needed() > self.state.rules() {
+        if !self.state.rules().includes(policy.rules_needed()) {
             self.apply(Operation::System(SystemOperation::Upgrade(
                 policy.rules_needed(),
             )));

@@ -2,7 +2,7 @@
 
 use crate::shards::Shards;
 use weir_admission::{
-    Amounts, DimensionName, GrantId, LabelValue, Policy, ProviderName, Release, Rules, TargetName,
+    Amounts, DimensionName, GrantId, LabelValue, Policy, ProviderName, Release, TargetName,
 };
 use weir_proto::call::Unparsed;
 use weir_proto::v1::UsageRules;
@@ -44,7 +44,7 @@ impl Setting {
                     provider: state.policy(target)?.provider.clone(),
                     label: state.provider_of(target, grant).cloned(),
                     dimensions: state.dimensions(target).cloned().collect(),
-                    knows_partial: state.rules() >= Rules::V4,
+                    knows_partial: state.rules().follows_providers(),
                 })
             })
         });

@@ -140,7 +140,7 @@ impl<'a> Path<'a> {
         let prepared = self.finish(operation, remarks)?;
         let group = self.handler.shards.replica(prepared.shard);
         // It would take the other operations of its entry with it.
-        if group.is_some_and(|it| it.rules() < prepared.operation.rules_needed()) {
+        if group.is_some_and(|it| !it.rules().includes(prepared.operation.rules_needed())) {
             return Err(WireError::new(
                 Reason::RulesTooOld,
                 "the shard does not lend yet",

@@ -32,7 +32,7 @@ macro_rules! kinds {
             let unknown = || Fault::malformed("kind", "is unknown");
             match r.u32("kind")? {
                 $($number => {
-                    if r.format < Rules::$since {
+                    if !r.format.includes(Rules::$since) {
                         return Err(unknown());
                     }
                     $(let $value = Stored::read(r, stringify!($value))?;)?

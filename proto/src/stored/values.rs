@@ -56,7 +56,7 @@ impl<O: Output> Writer<O> {
         if *value != T::default() {
             self.needs(since);
         }
-        if since <= self.format() {
+        if self.format().includes(since) {
             value.write(self);
         }
     }
@@ -69,7 +69,7 @@ impl Reader<'_> {
         since: Rules,
         field: &'static str,
     ) -> Result<T, Fault> {
-        if since <= self.format {
+        if self.format.includes(since) {
             T::read(self, field)
         } else {
             Ok(T::default())

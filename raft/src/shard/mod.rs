@@ -121,7 +121,7 @@ impl Group {
         let rules = self.prepare(&leader_term).await?;
         let restricted = batch.iter_mut().try_for_each(|it| it.restrict_to(rules));
         // The encoder has the last word: an entry in a newer format would stop every voter that cannot read it.
-        if restricted.is_err() || (rules < Rules::NEWEST && batch_format(&batch) > rules) {
+        if restricted.is_err() || (!rules.is_newest() && !rules.includes(batch_format(&batch))) {
             return Err(ProposeError::NotABatch("it needs newer rules".to_owned()));
         }
         if Bug::AnswerBeforeCommit.is_planted()

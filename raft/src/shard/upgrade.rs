@@ -44,7 +44,7 @@ impl Group {
     pub async fn upgrade(&self) -> Result<(), UpgradeError> {
         let leader_term = self.leader_term().await?;
         let wanted = self.rules_wanted();
-        if self.rules() >= wanted {
+        if self.rules().includes(wanted) {
             return Ok(());
         }
         // Before the lock: a silent voter must not hold up the shard.
@@ -56,8 +56,11 @@ impl Group {
     /// Tries to switch whenever this node leads, until the newest rules are in force.
     pub(crate) async fn upgrade_when_possible(&self) {
         let mut leadership = self.leadership();
-        while self.rules() < self.inner.replica.host().levels.newest_rules() {
-            if self.rules() < self.rules_wanted() {
+        while !self
+            .rules()
+            .includes(self.inner.replica.host().levels.newest_rules())
+        {
+            if !self.rules().includes(self.rules_wanted()) {
                 // Errors are normal: on followers, and while nodes are upgraded one by one.
                 drop(self.upgrade().await);
             }
@@ -73,7 +76,7 @@ impl Group {
     pub(super) async fn prepare(&self, leader_term: &LeaderTerm) -> Result<Rules, ProposeError> {
         let (seeded, mut rules) = self.peek(|state| (state.is_seeded(), state.rules()));
         let wanted = self.rules_wanted();
-        if seeded && rules >= wanted {
+        if seeded && rules.includes(wanted) {
             return Ok(rules);
         }
         // Only the first batch in a shard's life waits for other nodes' answers.

@@ -112,7 +112,7 @@ impl TargetChange for Put {
     fn check(&self, now: &TargetView) -> Result<(), WireError> {
         // A client that sends such keys knows them, whatever it is called.
         let knows = self.knows.max(self.put.policy.rules_needed());
-        if now.policy.rules_needed() <= knows {
+        if knows.includes(now.policy.rules_needed()) {
             return Ok(());
         }
         let (target, keys) = (&now.name, newest_keys(&now.policy));

@@ -155,5 +155,5 @@ pub(in crate::admin) fn write_view(
 
 /// The first rules do not count who returns, and 0 % would look like a dead fleet.
 fn if_counted(returns_percent: Option<u32>, rules: Rules) -> Option<u32> {
-    returns_percent.filter(|_| rules > Rules::V1)
+    returns_percent.filter(|_| rules.learns_from_returns())
 }

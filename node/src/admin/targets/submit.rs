@@ -11,7 +11,7 @@ use std::sync::Arc;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::Instant;
 use weir_admission::{
-    AdminOperation, Operation, Outcome, Principal, Rules, ShardId, TargetName, TargetView,
+    AdminOperation, Operation, Outcome, Principal, ShardId, TargetName, TargetView,
 };
 use weir_proto::convert::needs::needs_rules;
 use weir_proto::error::{Reason, WireError};
@@ -141,12 +141,18 @@ impl Admin {
     /// Switches a shard to newer rules, if the operation needs them and the feature level has them.
     async fn require_rules(&self, shard: ShardId, operation: &Operation) -> Result<(), WireError> {
         let (groups, needed) = (self.groups(), operation.rules_needed());
-        let Some(group) = groups.group(shard).filter(|it| it.rules() < needed) else {
+        let Some(group) = groups
+            .group(shard)
+            .filter(|it| !it.rules().includes(needed))
+        else {
             return Ok(());
         };
         let needs = needs_rules(operation);
         let has_catalog = groups.catalog().get().is_some();
-        if needed > Rules::V2 && groups.is_founded() && !has_catalog && groups.catalog().is_behind()
+        if needed.needs_catalog()
+            && groups.is_founded()
+            && !has_catalog
+            && groups.catalog().is_behind()
         {
             let message = "this node has not caught up with the feature level; nothing happened";
             return Err(WireError::new(Reason::NoQuorum, message));
@@ -156,12 +162,12 @@ impl Admin {
                 format!("{needs}: once every node runs the new program, run `weir ctl upgrade`");
             WireError::new(Reason::RulesTooOld, message)
         };
-        if needed > Rules::V2 && groups.is_founded() && !has_catalog {
+        if needed.needs_catalog() && groups.is_founded() && !has_catalog {
             return Err(below_level());
         }
         let mut upgraded = group.upgrade().await;
-        if upgraded.is_ok() && group.rules() < needed {
-            if needed > Rules::V2 {
+        if upgraded.is_ok() && !group.rules().includes(needed) {
+            if needed.needs_catalog() {
                 return Err(below_level());
             }
             // This node itself keeps the level down.

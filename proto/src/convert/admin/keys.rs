@@ -9,7 +9,7 @@ use crate::v1;
 use std::collections::BTreeMap;
 use weir_admission::{
     DimensionName, Key, KeyDefault, KeyRange, LabelName, LimitName, PriorityName, ProviderName,
-    RegionName, Rules, TenantName, ZoneName,
+    RegionName, TenantName, ZoneName,
 };
 
 /// The field of a key in a message, for code that treats all keys alike, as that of policy files does.
@@ -245,7 +245,7 @@ numbers!(u32, u64);
 
 /// True for the default of a later key. Older nodes leave it unset, and the same policy should look the same from all.
 fn stays_unset(key: &Key, number: u64) -> bool {
-    key.since > Rules::V1 && (key.default)() == KeyDefault::Number(number)
+    !key.since.is_first() && (key.default)() == KeyDefault::Number(number)
 }
 
 macro_rules! names {
@@ -324,7 +324,7 @@ impl Wire<i32> for bool {
 
 /// False for the two choices that a message has to set: the kind of a limit of the first version, and who enforces it.
 pub(super) fn may_be_unset(key: &Key) -> bool {
-    key.since > Rules::V1 || !["kind", "enforced_by"].contains(&key.name)
+    !key.since.is_first() || !["kind", "enforced_by"].contains(&key.name)
 }
 
 /// Implements [`Wire`] from pairs of enum of the rules and enum of the wire.

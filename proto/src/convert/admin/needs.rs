@@ -38,7 +38,7 @@ pub fn newest_keys(policy: &Policy) -> String {
         (!policy.prepaid, "bans on prepaid grants (prepaid)"),
     ];
     let used = Vec::from_iter(of_version_4.iter().filter(|it| it.0).map(|it| it.1));
-    if needed == Rules::V4 && !used.is_empty() {
+    if needed.introduces(Rules::has_accounts) && !used.is_empty() {
         listed(&used)
     } else {
         listed(&added_by(needed))
@@ -47,7 +47,7 @@ pub fn newest_keys(policy: &Policy) -> String {
 
 /// All that operators can use only from this version on.
 fn added_by(rules: Rules) -> Vec<&'static str> {
-    let resume = (rules == Rules::V2).then_some("resume");
+    let resume = rules.introduces(Rules::resumes_targets).then_some("resume");
     Policy::keys_added_by(rules).chain(resume).collect()
 }
 

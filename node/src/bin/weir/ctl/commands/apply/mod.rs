@@ -13,7 +13,6 @@ use crate::ctl::unknown::{self, Reference};
 use crate::ctl::{CtlError, Form, confirm};
 use clap::Args;
 use std::path::{Path, PathBuf};
-use weir_admission::Rules;
 use weir_client::Client;
 use weir_node::admin::planner::{self, AfterFailure, Planned, Warning};
 use weir_node::exit::Exit;
@@ -212,7 +211,7 @@ fn find_version<'a>(
 async fn check_nodes(client: &Client, planned: &[Planned]) -> Result<(), CtlError> {
     let needed = planned.iter().filter_map(|one| {
         let needed = convert::policy::read(&one.policy).ok()?.rules_needed();
-        (needed > Rules::V3 && !one.changes.is_empty()).then_some((needed, &one.target))
+        (needed.has_accounts() && !one.changes.is_empty()).then_some((needed, &one.target))
     });
     let Some((needed, target)) = needed.max() else {
         return Ok(());
