@@ -1,4 +1,4 @@
-"""The source stays laid out so that a newcomer can find the way: small folders, each of which explains itself."""
+"""The source stays laid out so that a newcomer can find the way: small folders that explain themselves, in layers."""
 
 import re
 import subprocess
@@ -6,6 +6,7 @@ import tomllib
 from collections import Counter
 from pathlib import Path
 
+from imports import Library
 from pages import ROOT
 
 FILES_PER_FOLDER_MAX = 15
@@ -42,3 +43,24 @@ def test_no_unit_test_is_in_a_library_that_runs_none() -> None:
     with_tests = [it for it in rust if re.search(r"#\[(tokio::)?test\b", (ROOT / it).read_text())]
     assert with_tests
     assert [str(it) for it in with_tests if is_never_run(it)] == []
+
+
+def test_the_modules_of_a_node_import_only_from_the_layers_below() -> None:
+    src = ROOT / "node/src"
+    layers = re.findall(r"^//! \| \[?`(\w+)`\]? \|", (src / "lib.rs").read_text(), re.MULTILINE)
+    library = Library.read(src)
+    assert sorted(layers) == sorted(library.modules), "the table in lib.rs has one row for each module"
+    assert ("request", "shards") in {(it.importer, it.imported) for it in library.imports()}
+    upward = library.upward_imports(layers)
+    assert not upward, "\n".join(upward)
+
+
+def test_only_the_predicates_of_the_rules_compare_with_a_version() -> None:
+    version, comparison = r"(?:\w+::)*Rules::V\d+", r" (?:[<>]=?|[=!]=) "
+    compares = re.compile(rf"{comparison}{version}|{version}{comparison}|\.includes\({version}")
+    # The model is a second opinion, so it shares no predicate with the rules.
+    exempt = re.compile(r"^admission/src/rules\.rs$|^admission/model/|/tests[/.]")
+    files = [it for it in SOURCES if it.suffix == ".rs"]
+    found = [str(it) for it in files if compares.search((ROOT / it).read_text())]
+    assert "admission/src/rules.rs" in found
+    assert [it for it in found if not exempt.search(it)] == []
