@@ -31,11 +31,13 @@ pub enum Rules {
     V3,
     /// Scoped limits, fixed windows, slots, strict priorities, bounded queues, prices, and limits that follow the provider.
     V4,
+    /// A followed limit forgets the use that its provider has reset. Not released yet, so further changes can join it.
+    V5,
 }
 
 impl Rules {
     /// The newest version that this program knows.
-    pub const NEWEST: Rules = Rules::V4;
+    pub const NEWEST: Rules = Rules::V5;
 
     /// The version's number, from 1, as it is stored, sent and shown.
     pub const fn number(self) -> u32 {
@@ -44,6 +46,7 @@ impl Rules {
             Rules::V2 => 2,
             Rules::V3 => 3,
             Rules::V4 => 4,
+            Rules::V5 => 5,
         }
     }
 
@@ -54,6 +57,7 @@ impl Rules {
             2 => Some(Rules::V2),
             3 => Some(Rules::V3),
             4 => Some(Rules::V4),
+            5 => Some(Rules::V5),
             _ => None,
         }
     }
@@ -272,6 +276,16 @@ impl Rules {
     /// which does not store that, so it could differ from one that had begun with a snapshot.
     pub(crate) const fn forgets_unstored_returns(self) -> bool {
         self.includes(Rules::V4)
+    }
+}
+
+/// Version 5, for providers with fixed windows.
+impl Rules {
+    /// When a followed limit turns out to have a longer period than it was read with, it drops the use that the provider no
+    /// longer counts. Before, the calls of the provider's first window counted against the second, which left up to all of
+    /// that one unused.
+    pub(crate) const fn forgets_reset_use(self) -> bool {
+        self.includes(Rules::V5)
     }
 }
 

@@ -9,7 +9,7 @@ use crate::meters::Start;
 use crate::providers::{Debit, ProviderAccountState, Sent};
 use crate::queue::order::Sums;
 use crate::types::time::Time;
-use crate::{LimitName, Micros, ProviderAccount, Response};
+use crate::{LimitName, Micros, ProviderAccount, Response, Rules};
 
 /// The value of `Stop::scope`, which is otherwise an index into the target's scopes, that marks the account as one that
 /// follows the provider's limits. No policy has so many scopes that this could be a real index.
@@ -134,8 +134,15 @@ impl Accounts {
     /// Corrects a call's charge and the provider's known limits by the provider's `response`, and schedules a check of
     /// the queues of the changed accounts. If `counts` is false, the provider has not counted the call, and it is
     /// refunded. See [`Providers::respond`](crate::providers::Providers::respond).
-    pub(crate) fn respond(&mut self, now: Time, sent: Sent<'_>, response: &Response, counts: bool) {
-        for key in self.providers.respond(now, sent, response, counts) {
+    pub(crate) fn respond(
+        &mut self,
+        now: Time,
+        sent: Sent<'_>,
+        response: &Response,
+        counts: bool,
+        rules: Rules,
+    ) {
+        for key in self.providers.respond(now, sent, response, counts, rules) {
             self.queues.account_changed(now, key);
         }
     }

@@ -88,6 +88,23 @@ impl SharedMeter {
             .for_each(|it| it.delay(now, units));
     }
 
+    /// How long after its start a call may arrive at the provider: the reply window and the spread of the margin.
+    pub(crate) fn arrival_margin(&self) -> Micros {
+        let meter = self.meters.in_force.first();
+        meter.map_or(0, |it| {
+            it.spec
+                .margin
+                .reply_window
+                .saturating_add(it.spec.margin.spread)
+        })
+    }
+
+    /// Drops the oldest use from the limit's log until `kept` units are left, but none that is dated after `until`.
+    pub(crate) fn forget_oldest(&mut self, now: Time, until: Time, kept: u64) {
+        let meters = self.meters.in_force.iter_mut();
+        meters.for_each(|it| it.forget_oldest(now, until, kept));
+    }
+
     /// Takes the name and the margins of the one limit of a policy, which has its present cap.
     pub(crate) fn put_adjustable(&mut self, now: Time, policy: &Policy, dimensions: &Dimensions) {
         // A new meter has its cap as its pace, and takes over the old one's debt as a time.

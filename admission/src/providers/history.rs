@@ -31,6 +31,12 @@ impl History {
         bins.fold(0, |sum, (_, units)| sum.saturating_add(*units))
     }
 
+    /// The units of all calls that start at `from` or later, and up to a bin earlier. `per` is the limit's period.
+    pub(super) fn since(&self, per: Micros, from: Time) -> u64 {
+        let bins = self.0.range(bin(from, per)..);
+        bins.fold(0, |sum, (_, units)| sum.saturating_add(*units))
+    }
+
     /// For each bin, the time at which it ends and its units. `per` is the limit's period.
     pub(super) fn starts(&self, per: Micros) -> impl Iterator<Item = (Time, u64)> {
         let end = move |bin: u64| scaled(bin.saturating_add(1), per, RESOLUTION);

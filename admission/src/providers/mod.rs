@@ -11,6 +11,7 @@
 //! | `account.rs`, `respond.rs` | when a call fits an account, and what a response changes in it |
 //! | `prepaid.rs` | how many calls one grant may have, and what its steps correct |
 //! | `reading.rs` | which limit a reading is about |
+//! | `lengthening.rs` | what a limit counts when its period turns out to be longer |
 //! | `reporters.rs` | what is believed: no single worker can stop or flood a fleet |
 //! | `limit.rs` | the cap and the pace of one limit, from the three sources below |
 //! | `reported.rs`, `history.rs` | the limit that the provider reports, and how much of it others use |
@@ -25,6 +26,7 @@ mod account;
 mod backoff;
 mod history;
 mod hold;
+mod lengthening;
 mod limit;
 mod prepaid;
 mod reading;

@@ -11,7 +11,7 @@ use crate::limits::UNITS_MAX;
 use crate::meters::Start;
 use crate::types::time::Time;
 use crate::types::units::at;
-use crate::{DimensionName, HoldCause, LabelValue, Micros, Reading, Response, Verdict};
+use crate::{DimensionName, HoldCause, LabelValue, Micros, Reading, Response, Rules, Verdict};
 use std::collections::BTreeSet;
 
 /// A response's rate-limit headers explain its 429 if a limit had less left than the call's cost plus the limit divided
@@ -57,6 +57,7 @@ impl Providers {
         sent: Sent<'_>,
         response: &Response,
         counts: bool,
+        rules: Rules,
     ) -> Vec<AccountKey> {
         let position = self
             .accounts
@@ -75,7 +76,7 @@ impl Providers {
                 account.keep_pace(now, sent, counts.then_some(response));
             }
         }
-        account.record_response(now, sent, response, setup);
+        account.record_response(now, sent, response, setup, rules);
         let (key, provider) = (account.key, account.name.provider.clone());
         let mut changed = vec![key];
         let is_paid = was_unpaid && account.paid_at == Some(now);
@@ -226,7 +227,14 @@ impl Verdict {
 /// Methods that learn from responses.
 impl ProviderAccountState {
     /// Adds a response to the reporters' vote, and updates the hold, the backoff and the caps by the result.
-    fn record_response(&mut self, now: Time, sent: Sent<'_>, response: &Response, setup: &Setup) {
+    fn record_response(
+        &mut self,
+        now: Time,
+        sent: Sent<'_>,
+        response: &Response,
+        setup: &Setup,
+        rules: Rules,
+    ) {
         let (start, is_ok) = (sent.start.at, response.verdict == Verdict::Ok);
         self.last_used = now;
         self.is_proven |= is_ok;
@@ -259,8 +267,14 @@ impl ProviderAccountState {
                 limit.cut(now);
             }
         }
+        let lengthenings = rules
+            .forgets_reset_use()
+            .then(|| self.lengthenings(&report));
         self.forget_misread(&report);
         self.update(now, setup);
+        for seen in lengthenings.into_iter().flatten() {
+            self.forget_reset_use(now, start, response, seen);
+        }
         self.open_total(now, setup);
         let agrees = self.agrees_with(now, &report);
         self.reporters.note_agreement(now, report.reporter, agrees);

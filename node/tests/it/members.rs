@@ -264,8 +264,9 @@ async fn members_change_only_after_an_upgrade() {
         refused.to_string().contains("`weir ctl upgrade`"),
         "{refused}"
     );
+    let newest = format!("feature level {}", FeatureLevel::NEWEST);
     for _ in 0..2 {
-        expect(&cluster, "upgrade", 0, "feature level 4").await;
+        expect(&cluster, "upgrade", 0, &newest).await;
     }
     expect(&cluster, "member add 2", 0, "is invited").await;
     cluster.shutdown().await;

@@ -18,7 +18,9 @@ use weir_admission::{
 };
 use weir_proto::convert;
 use weir_proto::limits::{FRAME_BYTES_MAX, STORED_BATCH_BYTES_MAX};
-use weir_proto::stored::{batch_format, decode_batch, encode_batch, stored_bytes_max};
+use weir_proto::stored::{
+    BATCH_FORMAT, batch_format, decode_batch, encode_batch, stored_bytes_max,
+};
 
 /// Makes up a value in the range of each key that is read. Half of them are defaults, so that every key is at times the
 /// only one that is set among those of its version.
@@ -106,6 +108,11 @@ fn versions() -> Vec<Rules> {
     (1..).map_while(Rules::from_number).collect()
 }
 
+/// The versions that brought a format of batches.
+fn batch_formats() -> Vec<Rules> {
+    (1..=BATCH_FORMAT).filter_map(Rules::from_number).collect()
+}
+
 /// A valid policy with any keys of some version.
 fn policy() -> impl Strategy<Value = Policy> {
     let drawn = (prop::sample::select(versions()), vec(any::<u64>(), 200))
@@ -136,7 +143,7 @@ fn needing_each_format() -> Vec<Operation> {
     let strategy = policy();
     let mut policies = (0..1000).map(|_| strategy.new_tree(&mut runner).unwrap().current());
     let needing = |rules| policies.find(|it| it.rules_needed() == rules).unwrap();
-    versions()
+    batch_formats()
         .into_iter()
         .map(needing)
         .map(|it| put(&it))
@@ -160,7 +167,7 @@ fn check_in_every_format(operation: &Operation) -> Result<(), TestCaseError> {
         let size = encode_batch(Stamp::ZERO, &twice).unwrap().len() - bytes.len();
         prop_assert!(size <= stored_bytes_max(operation), "{size} bytes");
     }
-    let newer = versions().into_iter().filter(|format| *format >= own);
+    let newer = batch_formats().into_iter().filter(|format| *format >= own);
     prop_assert_eq!(formats.len(), newer.count());
     Ok(())
 }

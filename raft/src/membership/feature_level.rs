@@ -13,6 +13,7 @@ const LEVELS: &[(FeatureLevel, Rules)] = &[
     (FeatureLevel::REPLY_WINDOWS, Rules::V2),
     (FeatureLevel::CATALOG, Rules::V3),
     (FeatureLevel::ACCOUNTS, Rules::V4),
+    (FeatureLevel::PROVIDER_RESETS, Rules::V5),
 ];
 
 const _: () = assert!(
@@ -35,6 +36,8 @@ impl FeatureLevel {
     pub const CATALOG: FeatureLevel = FeatureLevel(3);
     /// The fourth rules: scoped limits, fixed windows, slots, strict priorities, bounded queues and prices.
     pub const ACCOUNTS: FeatureLevel = FeatureLevel(4);
+    /// The fifth rules: a followed limit forgets the use that its provider has reset.
+    pub const PROVIDER_RESETS: FeatureLevel = FeatureLevel(5);
     /// The highest level that this program knows.
     pub const NEWEST: FeatureLevel = FeatureLevels::KNOWN.newest();
 

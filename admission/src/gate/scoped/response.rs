@@ -120,6 +120,7 @@ impl Target {
                 &told
             }
         };
-        self.accounts.respond(now, sent, response, counts);
+        self.accounts
+            .respond(now, sent, response, counts, self.rules);
     }
 }

@@ -287,6 +287,15 @@ impl Meter {
         }
     }
 
+    /// Drops the oldest use from the logs of a sliding limit until `kept` units are left, but none that is dated after `until`.
+    pub(super) fn forget_oldest(&mut self, now: Time, until: Time, kept: u64) {
+        match &mut self.counter {
+            Counter::Sliding(sliding) => sliding.forget_oldest(now, until, kept),
+            // It has no log.
+            Counter::Bucket(_) => {}
+        }
+    }
+
     /// Drops what no longer counts.
     pub(super) fn expire(&mut self, now: Time) {
         match &mut self.counter {

@@ -239,6 +239,12 @@ impl Sliding {
         }
     }
 
+    /// See [`Window::forget_oldest`]. The pacer loses its credit, since the calls that are forgotten were no idle time.
+    pub(super) fn forget_oldest(&mut self, now: Time, until: Time, kept: u64) {
+        self.pacer.spend_until(now.as_nanos());
+        self.logs().for_each(|log| log.forget_oldest(until, kept));
+    }
+
     fn logs(&mut self) -> impl Iterator<Item = &mut Window> {
         std::iter::once(&mut self.window).chain(self.by_ends.as_deref_mut())
     }

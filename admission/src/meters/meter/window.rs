@@ -102,6 +102,20 @@ impl Window {
         }
     }
 
+    /// Takes units out of the oldest bins until `kept` are left, but none out of the bins after that of `until`.
+    pub(super) fn forget_oldest(&mut self, until: Time, kept: u64) {
+        let last = self.number(until);
+        while let Some(oldest) = self.bins.front().copied().filter(|it| it.number <= last) {
+            let units = self.units().saturating_sub(kept);
+            if units < oldest.units {
+                self.subtract(oldest.number, Cost::exact(units));
+                return;
+            }
+            let variance = oldest.variance;
+            self.subtract(oldest.number, Cost { units, variance });
+        }
+    }
+
     /// Index of a bin, or `Err` with its insertion index. Most starts belong to the newest bins, so
     /// these are checked first.
     #[inline(always)]

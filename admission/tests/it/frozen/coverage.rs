@@ -146,7 +146,8 @@ fn the_newest_states_have_every_stored_field_and_variant() {
     let mut seen = BTreeSet::new();
     for path in files(Path::new(FIXTURES), "bin") {
         let state = State::decode(&std::fs::read(path).unwrap()).unwrap();
-        if state.rules() == Rules::NEWEST {
+        // Version 5 lays out a state as version 4 does.
+        if state.rules() >= Rules::V4 {
             Value::parse(&format!("{state:#?}")).note(&stored, &mut seen);
         }
     }

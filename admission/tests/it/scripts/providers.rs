@@ -104,7 +104,7 @@ fn respond(args: &[Argument]) -> Result<Operation, Failure> {
     }))
 }
 
-/// `DIMENSION/PERIOD/LIMIT/REMAINING`, and any of `/bucket`, `/fixed`, `/reservation`, `/usual` and `/at_least`.
+/// `DIMENSION/PERIOD/LIMIT/REMAINING`, and any of `/bucket`, `/fixed`, `/reservation`, `/usual`, `/at_least` and `/reset:SECONDS`.
 fn reading(text: &str) -> Result<Reading, Failure> {
     let parts: Vec<_> = text.split('/').collect();
     let [dimension, per, limit, remaining, words @ ..] = &parts[..] else {
@@ -121,7 +121,10 @@ fn reading(text: &str) -> Result<Reading, Failure> {
             "reservation" => reading.counts = ProviderCounts::Reservation,
             "usual" => reading.per_is = Certainty::Usual,
             "at_least" => reading.per_is = Certainty::AtLeast,
-            other => return Err(format!("no word {other}").into()),
+            other => {
+                let reset = other.strip_prefix("reset:");
+                reading.reset = Some(seconds(reset.ok_or_else(|| format!("no word {other}"))?)?);
+            }
         }
     }
     Ok(reading)
