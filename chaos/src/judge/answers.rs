@@ -124,7 +124,7 @@ fn groups<'a>(run: &Run<'a>) -> BTreeMap<(u32, String), Group<'a>> {
 fn text_of(run: &Run<'_>, operation: Operation) -> String {
     let is_scoped =
         (operation.target()).is_some_and(|it| run.targets.scoped().contains(&it.as_str()));
-    if run.setting.upgrades && !is_scoped {
+    if run.setting.begins_at_level_3 && !is_scoped {
         let mut restricted = operation.clone();
         if restricted.restrict_to(Rules::V3).is_ok() {
             return format!("{restricted:?}");

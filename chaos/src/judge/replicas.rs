@@ -70,7 +70,7 @@ fn replay(run: &Run<'_>, log: &Log) -> Option<String> {
             operation.clone()
         }
     };
-    let mut model = if run.setting.upgrades {
+    let mut model = if run.setting.begins_at_level_3 {
         Model::under_third_rules()
     } else {
         Model::default()

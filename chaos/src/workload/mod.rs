@@ -91,7 +91,7 @@ pub struct Setting {
     /// True for one more target, whose callers use the HTTP API.
     pub calls_over_http: bool,
     /// True if the cluster begins under the third rules, and is upgraded while the faults last.
-    pub upgrades: bool,
+    pub begins_at_level_3: bool,
 }
 
 impl Setting {

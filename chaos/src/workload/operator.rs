@@ -10,7 +10,7 @@ use weir_proto::v1;
 
 pub(super) async fn create_targets(nodes: &Nodes) {
     let (scene, mut policies) = (&nodes.scene, nodes.scene.targets.policies());
-    if scene.setting.upgrades {
+    if scene.setting.begins_at_level_3 {
         policies.retain(|(target, _)| !scene.targets.scoped().contains(target));
     }
     create(nodes, policies).await;

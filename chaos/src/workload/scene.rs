@@ -61,7 +61,7 @@ impl Scene {
             record: RefCell::default(),
             serial: Cell::new(0),
             is_open: watch::Sender::new(false),
-            has_accounts: watch::Sender::new(!setting.upgrades),
+            has_accounts: watch::Sender::new(!setting.begins_at_level_3),
         }
     }
 

@@ -58,6 +58,8 @@ pub struct Plan {
     pub calls_over_http: bool,
     /// True if the last faults strike in quiet spells, or right after them.
     pub falls_quiet: bool,
+    /// True if an upgrade, if there is one, begins at feature level 4. Otherwise it begins at level 3.
+    pub upgrades_from_level_4: bool,
     /// Played beside the faults.
     pub scenario: Option<&'static Scenario>,
 }
@@ -89,6 +91,7 @@ impl Plan {
             prepays: seed % PREPAID_EVERY == 2,
             calls_over_http: seed % HTTP_EVERY == 4,
             falls_quiet: seed % QUIET_EVERY == 4,
+            upgrades_from_level_4: seed % (2 * UPGRADE_EVERY) == UPGRADE_EVERY + 3,
             scenario: None,
         };
         if seed % UPGRADE_EVERY == 3 {

@@ -71,7 +71,7 @@ pub fn run(plan: &Plan, set_clocks: fn(Duration)) -> Run {
         membership::found_with_few(&stage);
     }
     if plan.upgrades() {
-        upgrade::found_with_old_program(&stage);
+        upgrade::found_with_old_program(&stage, plan);
     }
     play(&stage, plan, set_clocks);
 
@@ -130,7 +130,7 @@ fn setting(plan: &Plan, cluster: &Cluster, rng: &mut StdRng) -> Setting {
         follows_providers: plan.follows_providers,
         prepays: plan.prepays,
         calls_over_http: plan.calls_over_http,
-        upgrades: plan.upgrades(),
+        begins_at_level_3: plan.upgrades() && !plan.upgrades_from_level_4,
     }
 }
 
@@ -183,7 +183,7 @@ async fn inject_faults(stage: &Stage, plan: &Plan) {
     };
     let upgrader = async {
         if plan.upgrades() {
-            upgrade::upgrade(stage).await;
+            upgrade::upgrade(stage, plan).await;
         }
     };
     let faults = Box::pin(join4(script, operator, upgrader, nemesis::run(stage, plan)));

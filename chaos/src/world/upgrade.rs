@@ -1,38 +1,53 @@
-//! An operator who upgrades the cluster while faults strike: it is founded by nodes that know only feature level 3, gets the
+//! An operator who upgrades the cluster while faults strike: it is founded by nodes that know only feature level 3 or 4, gets the
 //! new program one node at a time, and then has its level raised.
 
 use super::Fault;
 use super::membership::newest_catalog;
-use super::plan::END;
+use super::plan::{END, Plan};
 use super::stage::Stage;
 use crate::judge::Check;
 use std::time::Duration;
 use weir_admission::Rules;
 use weir_raft::{FeatureLevel, FeatureLevels, Group, NodeId, Raise, RaiseError, seam};
 
-/// The levels that the last release knows.
-const RELEASED: FeatureLevels = seam::feature_levels(&[
+/// The levels that the last release with level 3 knows.
+const UP_TO_THIRD: FeatureLevels = seam::feature_levels(&[
     (FeatureLevel::FIRST, Rules::V1),
     (FeatureLevel::REPLY_WINDOWS, Rules::V2),
     (FeatureLevel::CATALOG, Rules::V3),
+]);
+/// The levels that release 1.0 knows.
+const UP_TO_FOURTH: FeatureLevels = seam::feature_levels(&[
+    (FeatureLevel::FIRST, Rules::V1),
+    (FeatureLevel::REPLY_WINDOWS, Rules::V2),
+    (FeatureLevel::CATALOG, Rules::V3),
+    (FeatureLevel::ACCOUNTS, Rules::V4),
 ]);
 /// How long the operator waits for a node to stop, and then for it to start. Other faults may hinder both.
 const STEP_WITHIN: Duration = Duration::from_secs(2);
 /// When every replica must have the new rules.
 const SWITCHED_AT: Duration = END.saturating_sub(Duration::from_secs(3));
 
+fn old_program(plan: &Plan) -> FeatureLevels {
+    if plan.upgrades_from_level_4 {
+        UP_TO_FOURTH
+    } else {
+        UP_TO_THIRD
+    }
+}
+
 /// Gives all machines the old program. Call it before the first tick.
-pub(super) fn found_with_old_program(stage: &Stage) {
+pub(super) fn found_with_old_program(stage: &Stage, plan: &Plan) {
     for node in stage.cluster.nodes() {
-        stage.cluster.install(node, RELEASED);
+        stage.cluster.install(node, old_program(plan));
     }
 }
 
 /// Returns when the level is raised.
-pub(super) async fn upgrade(stage: &Stage) {
+pub(super) async fn upgrade(stage: &Stage, plan: &Plan) {
     // The old rules get calls, queues and snapshots of their own first.
     stage.sleep(stage.draw_ms(500..4_000)).await;
-    let is_old = || level(stage) == Some(RELEASED.newest());
+    let is_old = || level(stage) == Some(old_program(plan).newest());
     stage.within(END, is_old).await;
     let mut nodes = stage.shuffled(stage.cluster.nodes());
     while let Some(node) = nodes.pop() {

@@ -66,7 +66,7 @@ fn simulate(calls_over_http: bool) -> Run {
         follows_providers: !calls_over_http,
         prepays: !calls_over_http,
         calls_over_http,
-        upgrades: false,
+        begins_at_level_3: false,
     };
     let workload = Workload::in_turmoil(&mut sim, &setting);
     while sim.elapsed() < setting.end {

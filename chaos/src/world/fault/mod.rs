@@ -93,7 +93,7 @@ pub enum Fault {
     WrongWalls,
     /// All wall clocks jump together, and the lead moves. Later they jump back.
     AllWallsJump,
-    /// The nodes know only feature level 3, and get the new program one at a time. Then the level is raised.
+    /// The nodes know only feature level 3 or 4, and get the new program one at a time. Then the level is raised.
     Upgrade,
 }
 
