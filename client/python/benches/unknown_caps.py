@@ -1,9 +1,10 @@
 """The real SDKs of OpenAI and Anthropic against `mocklimit`, under a policy that names no limit.
 
-    PYTHONPATH=tests WEIR_BIN=../../target/release/weir python benches/unknown_caps.py [--seconds 140] [CASE...]
+    PYTHONPATH=tests WEIR_BIN=../../target/release/weir python benches/unknown_caps.py [OPTIONS] [CASE...]
 
-All cases run at once, on loopback, each with a target of its own and more callers than its limit can serve. Fails
-unless each reaches 90 % of its cap within 20 s, and from then on uses 90 % with at most 0.5 % of 429s.
+The cases run side by side, on loopback, each with a target of its own and more callers than its limit can serve. Fails
+unless each reaches 90 % of its cap within 20 s, and from then on uses 90 % with at most 0.5 % of 429s. A case with a
+fixed window runs once for each `--reset`, and makes its first call that many seconds before the window ends.
 `openai-unreserved` shows what the wrong profile costs. It misses that bar, and runs only if it is named.
 """
 
@@ -16,7 +17,7 @@ import tempfile
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, redirect_stdout, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -30,6 +31,9 @@ from weir_client import Client, http
 WITHIN_S, USE_MIN, REFUSED_MAX = 20, 0.9, 0.005
 # The time over which a rate is taken, to tell when it was reached.
 SPAN_S = 4
+PERIOD_S = 60
+# Up to 30 s the first window looks like a limit of a shorter period, whose cap is spent before it ends.
+DEFAULT_RESETS_S = [10, 20, 30, 50]
 CALLERS, MAX_TOKENS = 24, 500
 PROMPT: Any = [{"role": "user", "content": "word " * 200}]
 
@@ -46,6 +50,8 @@ class Case:
     """Without one, the mock's host gets the profile `http`."""
     reserves: bool = False
     """Whether the mock counts `max_tokens` whatever a call uses, as OpenAI does."""
+    reset_s: int | None = None
+    """Seconds from the first call to the end of the mock's fixed window."""
 
     def resource(self, field: str) -> dict[str, Any]:
         return RESERVED if self.reserves and field == "total_tokens" else RESOURCES[field]
@@ -79,6 +85,18 @@ RESOURCES: dict[str, dict[str, Any]] = {
 }
 
 
+def at_each_reset(names: list[str], resets_s: list[int]) -> dict[str, Case]:
+    """The cases with these names. One with a fixed window comes once for each reset, which its name then ends in."""
+    cases = {}
+    for name in names:
+        case = CASES[name]
+        if case.strategy == "fixed_window":
+            cases |= {f"{name}-{reset_s}s": replace(case, reset_s=reset_s) for reset_s in resets_s}
+        else:
+            cases[name] = case
+    return cases
+
+
 def policy_of(case: Case) -> dict[str, Any]:
     """For mocklimit, with the headers of the case's provider."""
     is_openai = case.sdk == "openai"
@@ -87,7 +105,7 @@ def policy_of(case: Case) -> dict[str, Any]:
     for field, cap in case.caps.items():
         limit = field.removeprefix("total_").replace("_", "-")
         headers = {part: pattern.format(part=part, limit=limit) for part in ("limit", "remaining", "reset")}
-        limits.append({"dimension": field, "limit": cap, "window_seconds": 60, "headers": headers})
+        limits.append({"dimension": field, "limit": cap, "window_seconds": PERIOD_S, "headers": headers})
     retry_after = {"header": "retry-after-ms", "unit": "milliseconds"} if is_openai else {}
     return {
         "strategy": case.strategy,
@@ -124,7 +142,6 @@ def mocklimit(directory: Path, cases: dict[str, Case]) -> Iterator[str]:
 async def load(weir: Client, target: str, url: str, case: Case, seconds: float) -> list[tuple[float, int | None]]:
     """For each answer its time and its units, or `None` for a 429. Retries are seen below the transport."""
     answers: list[tuple[float, int | None]] = []
-    began = time.monotonic()
 
     class Watching(httpx2.AsyncHTTPTransport):
         async def handle_async_request(self, request: httpx2.Request) -> httpx2.Response:
@@ -146,6 +163,10 @@ async def load(weir: Client, target: str, url: str, case: Case, seconds: float) 
                 answers.append((time.monotonic() - began, getattr(answer.usage, case.binding)))
 
     async with sdk:
+        if case.reset_s is not None:
+            # The mock's windows end at the whole minutes of the wall clock.
+            await asyncio.sleep((-time.time() - case.reset_s) % PERIOD_S)
+        began = time.monotonic()
         with suppress(asyncio.TimeoutError):
             await asyncio.wait_for(asyncio.gather(*(caller() for _ in range(CALLERS))), seconds)
     return answers
@@ -153,9 +174,8 @@ async def load(weir: Client, target: str, url: str, case: Case, seconds: float) 
 
 def judge(name: str, case: Case, answers: list[tuple[float, int | None]], seconds: int) -> bool:
     def use(start: float, end: float) -> float:
-        return (
-            sum(units or 0 for at, units in answers if start < at <= end) / (end - start) * 60 / case.caps[case.binding]
-        )
+        served = sum(units or 0 for at, units in answers if start < at <= end)
+        return served / (end - start) * PERIOD_S / case.caps[case.binding]
 
     reached = next((end for end in range(SPAN_S, seconds + 1) if use(end - SPAN_S, end) >= USE_MIN), None)
     later = [units for at, units in answers if at > WITHIN_S]
@@ -166,29 +186,37 @@ def judge(name: str, case: Case, answers: list[tuple[float, int | None]], second
     return reached is not None and reached <= WITHIN_S and used >= USE_MIN and refused <= REFUSED_MAX
 
 
-async def measure(seeds: list[str], names: list[str], url: str, seconds: int) -> bool:
+async def measure(seeds: list[str], cases: dict[str, Case], url: str, seconds: int) -> bool:
     weir = Client(seeds, mode="closed")
-    loads = (load(weir, name, f"{url}/{name}", CASES[name], seconds) for name in names)
+    loads = (load(weir, name, f"{url}/{name}", case, seconds) for name, case in cases.items())
     results = await asyncio.gather(*loads)
     print("| case | profile | binding limit, a minute | at 90 % after | use from 20 s | 429s from 20 s |")
     print("|---|---|---|--:|--:|--:|")
-    verdicts = [judge(name, CASES[name], answers, seconds) for name, answers in zip(names, results, strict=True)]
+    verdicts = [judge(name, cases[name], answers, seconds) for name, answers in zip(cases, results, strict=True)]
     return all(verdicts)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--seconds", type=int, default=140, help="by default two periods after the first 20 s")
+    parser.add_argument(
+        "--reset",
+        type=int,
+        action="append",
+        choices=range(1, PERIOD_S + 1),
+        metavar="S",
+        help=f"may be repeated; by default each of {DEFAULT_RESETS_S}",
+    )
     parser.add_argument("cases", nargs="*", metavar="CASE", help=f"of {', '.join(CASES)}")
     options = parser.parse_args()
     if options.seconds <= WITHIN_S or set(options.cases) - CASES.keys():
         parser.error(f"--seconds must be above {WITHIN_S}, and each case one of {', '.join(CASES)}")
-    cases = {name: CASES[name] for name in options.cases or DEFAULT_CASES}
+    cases = at_each_reset(options.cases or DEFAULT_CASES, options.reset or DEFAULT_RESETS_S)
     with ExitStack() as servers:
         directory = Path(servers.enter_context(tempfile.TemporaryDirectory()))
         weir, url = servers.enter_context(cluster(directory)), servers.enter_context(mocklimit(directory, cases))
         weir.apply("".join(f'[[target]]\nname = "{name}"\nprovider = "any"\n' for name in cases))
-        has_passed = asyncio.run(measure(weir.seeds, list(cases), url, options.seconds))
+        has_passed = asyncio.run(measure(weir.seeds, cases, url, options.seconds))
         if not has_passed:
             for name in cases:
                 print(name, json.dumps(weir.ctl("target", name)["provider_accounts"]), file=sys.stderr)
