@@ -1,7 +1,18 @@
 //! How a target follows its provider. The benchmark `providers` runs all cases, with more seeds.
 
-use weir_admission::ProviderWindow;
-use weir_benches::fleet::providers::cases;
+use weir_admission::{Micros, ProviderWindow, Rules};
+use weir_benches::fleet::providers::{Dialect, Figures, FirstCall, cases};
+
+const SECOND: Micros = 1_000_000;
+/// Each way to write a limit, with whether the limit on tokens binds.
+const HEADERS: [(Dialect, bool); 6] = [
+    (Dialect::Seconds, false),
+    (Dialect::Epoch, false),
+    (Dialect::Durations, false),
+    (Dialect::Durations, true),
+    (Dialect::Dates, false),
+    (Dialect::Dates, true),
+];
 
 /// One seed of the case with this name and window fails and uses about what is expected.
 fn assert_reached(name: &str, window: ProviderWindow) {
@@ -40,4 +51,81 @@ fn overload_gets_few_calls_and_is_recovered_from() {
 #[test]
 fn models_priorities_and_several_limits_begin_without_any_cap() {
     assert_reached("together: cold start", ProviderWindow::Bucket);
+}
+
+fn fixed(
+    period_s: u64,
+    first_reset: Micros,
+    (dialect, binds_tokens): (Dialect, bool),
+) -> FirstCall {
+    FirstCall {
+        window: ProviderWindow::Fixed,
+        dialect,
+        period: period_s * SECOND,
+        first_reset,
+        binds_tokens,
+    }
+}
+
+fn run_under_rules_4(case: FirstCall) -> Figures {
+    let mut load = case.load();
+    load.rules = Rules::V4;
+    load.run(&[1])
+}
+
+/// The first whole window is used. It may lack a burst of a tenth of the cap that started before it and is still in the
+/// sliding log, and a few points for margins.
+///
+/// No more calls get a 429 than under version 4 of the rules. A few do if a reset such as 31 s is taken for a rounded 30 s.
+fn assert_used(case: FirstCall) {
+    let seen = case.load().run(&[1]);
+    assert!(seen.used >= 85.0, "{case:?}: {seen:?}");
+    if seen.throttled_calls > 0.0 {
+        let before = run_under_rules_4(case).throttled_calls;
+        assert!(seen.throttled_calls <= before, "{case:?}: {seen:?}");
+    }
+}
+
+#[test]
+fn a_fixed_minute_is_used_whenever_the_first_call_falls() {
+    for (second, headers) in (1..=60).zip(HEADERS.into_iter().cycle()) {
+        assert_used(fixed(60, second * SECOND, headers));
+    }
+}
+
+#[test]
+fn fixed_windows_of_other_periods_are_used_whenever_the_first_call_falls() {
+    for period_s in [10, 3_600] {
+        for (sixths, headers) in (1..=6).zip(HEADERS) {
+            assert_used(fixed(period_s, period_s * SECOND * sixths / 6, headers));
+        }
+    }
+}
+
+/// Its use is about 90 % at best, so it is compared with that of a first call at the window's very beginning.
+#[test]
+fn a_fixed_second_is_used_equally_whenever_the_first_call_falls() {
+    for (sixths, headers) in (1..6).zip(HEADERS) {
+        let run = |first_reset| fixed(1, first_reset, headers).load().run(&[1]);
+        let (seen, best) = (run(SECOND * sixths / 6), run(SECOND));
+        let is_equal =
+            best.used >= 85.0 && seen.used >= best.used - 1.5 && seen.throttled_calls == 0.0;
+        assert!(is_equal, "{sixths}, {headers:?}: {seen:?} beside {best:?}");
+    }
+}
+
+#[test]
+fn buckets_and_sliding_windows_that_state_no_period_are_used_too() {
+    for window in [ProviderWindow::Bucket, ProviderWindow::Sliding] {
+        for headers in &HEADERS[2..] {
+            let case = fixed(60, 20 * SECOND, *headers);
+            assert_used(FirstCall { window, ..case });
+        }
+    }
+}
+
+#[test]
+fn rules_4_leave_most_of_the_second_window_unused() {
+    let seen = run_under_rules_4(fixed(60, 20 * SECOND, (Dialect::Dates, false)));
+    assert!(seen.used < 50.0, "{seen:?}");
 }

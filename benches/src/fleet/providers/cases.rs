@@ -2,7 +2,7 @@
 
 use super::{CHANGE, Excess, Headers, LIMIT, Load, MINUTE};
 use crate::fleet::{MS, SECOND};
-use weir_admission::{DimensionName, Micros, ProviderWindow, Response, Verdict};
+use weir_admission::{DimensionName, Micros, ProviderWindow, Response, Rules, Verdict};
 
 /// When a trouble that passes is over.
 const RECOVERY: Micros = CHANGE + 270 * SECOND;
@@ -58,9 +58,13 @@ pub fn cases() -> Vec<Case> {
 type Row = (&'static str, Load, Vec<(f64, f64)>);
 
 /// Twelve workers, and a provider that reports its one limit and answers after three seconds.
-fn usual() -> Load {
+pub(super) fn usual() -> Load {
     Load {
         window: ProviderWindow::Bucket,
+        rules: Rules::NEWEST,
+        period: MINUTE,
+        first_reset: None,
+        dialect: None,
         limit: |_| LIMIT,
         others: &[],
         outside: |_| 0.0,

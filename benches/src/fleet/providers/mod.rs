@@ -2,19 +2,24 @@
 //!
 //! The provider (`provider.rs`) has limits that change, customers that bypass Weir, and bad days. Workers pass its
 //! responses on, and some of them lie. [`cases`] has these situations, each with the figures that it should reach. All
-//! figures come from what the provider saw.
+//! figures come from what the provider saw. A [`FirstCall`] is a provider that does not state its period (`dialect.rs`),
+//! and whose window is under way when the calls begin.
 
 mod cases;
+mod dialect;
+mod phases;
 mod provider;
 mod run;
 
 pub use cases::{Case, cases};
+pub use dialect::Dialect;
+pub use phases::FirstCall;
 
 use super::SECOND;
 use std::ops::Range;
-use weir_admission::{Micros, ProviderWindow, Response, Verdict};
+use weir_admission::{Micros, ProviderWindow, Response, Rules, Verdict};
 
-/// The period of all limits.
+/// The usual period of limits.
 const MINUTE: Micros = 60 * SECOND;
 /// When things change.
 const CHANGE: Micros = 3 * MINUTE;
@@ -31,6 +36,14 @@ type OverTime<T> = fn(Micros) -> T;
 pub struct Load {
     /// How the provider counts.
     pub window: ProviderWindow,
+    /// The version of the rules that decides.
+    pub rules: Rules,
+    /// The period of all its limits.
+    period: Micros,
+    /// When its first fixed window ends; `None` for any time.
+    first_reset: Option<Micros>,
+    /// The headers in which it writes its limits; `None` if the rules get readings that state the period.
+    dialect: Option<Dialect>,
     /// Its limit in tokens at each time.
     limit: OverTime<u64>,
     /// Its other limits.
@@ -86,6 +99,8 @@ pub struct Figures {
     pub failed: f64,
     /// Their number.
     pub failed_calls: f64,
+    /// The calls that got a 429 in the whole run, also before the judged time.
+    pub throttled_calls: f64,
     /// What was served, in percent of what the tightest limit left us. More than 100 is taken from others, or from
     /// what a bucket held.
     pub used: f64,
@@ -106,6 +121,7 @@ impl Load {
         Figures {
             failed: mean(|it| it.failed),
             failed_calls: mean(|it| it.failed_calls),
+            throttled_calls: mean(|it| it.throttled_calls),
             used: mean(|it| it.used),
             outside_failed: mean(|it| it.outside_failed),
             unfairness: mean(|it| it.unfairness),

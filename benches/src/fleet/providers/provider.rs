@@ -1,6 +1,7 @@
 //! The provider of one model. It counts calls when they arrive, and not those that it refuses.
 
-use super::{CALL_TOKENS, Excess, Headers, Load, MINUTE};
+use super::dialect::LimitState;
+use super::{CALL_TOKENS, Excess, Headers, Load};
 use crate::fleet::names::valid;
 use crate::fleet::random::Random;
 use crate::fleet::{MS, SECOND};
@@ -72,7 +73,10 @@ impl<'a> Provider<'a> {
         Provider {
             load,
             halvings: model,
-            phase: random.draw(&(0..=MINUTE - 1)),
+            phase: match load.first_reset {
+                Some(reset) => load.period - reset,
+                None => random.draw(&(0..=load.period - 1)),
+            },
             counters: Vec::from_iter((0..=load.others.len()).map(|_| Counter::default())),
             busy_until: 0,
         }
@@ -109,7 +113,7 @@ impl<'a> Provider<'a> {
                 return (refused(Verdict::Overloaded), 0);
             }
             self.busy_until =
-                now + queued + (tokens.input + tokens.output) * MINUTE / capacity(now);
+                now + queued + (tokens.input + tokens.output) * self.load.period / capacity(now);
         }
         let mut response = match self.count(now, tokens) {
             None => Response {
@@ -128,7 +132,10 @@ impl<'a> Provider<'a> {
         let is_refused = response.verdict == Verdict::Throttled;
         if self.load.headers == Headers::All || (self.load.headers == Headers::In429s && is_refused)
         {
-            response.readings = self.readings(now);
+            response.readings = match self.load.dialect {
+                Some(dialect) => dialect.readings(now, !is_refused, &self.states(now)),
+                None => self.readings(now),
+            };
         }
         (response, queued)
     }
@@ -136,13 +143,13 @@ impl<'a> Provider<'a> {
     /// Counts a call if all limits have room. Otherwise returns the longest wait, with its dimension.
     pub(super) fn count(&mut self, now: Micros, tokens: Tokens) -> Option<(Micros, &'static str)> {
         let (limits, window, reset) = (self.limits(now), self.load.window, self.reset(now));
-        let mut longest = None;
+        let (period, mut longest) = (self.load.period, None);
         for (counter, &(dimension, limit)) in self.counters.iter_mut().zip(&limits) {
-            counter.expire(now, window, limit, reset);
+            counter.expire(now, (window, period), limit, reset);
             let lack = counter.used + tokens.units(dimension) as f64 - limit as f64;
             let wait = (lack > 0.0).then(|| match window {
-                ProviderWindow::Sliding => counter.freed_at(lack).saturating_sub(now),
-                ProviderWindow::Bucket => (lack * MINUTE as f64 / limit as f64) as Micros,
+                ProviderWindow::Sliding => counter.freed_at(lack, period).saturating_sub(now),
+                ProviderWindow::Bucket => (lack * period as f64 / limit as f64) as Micros,
                 ProviderWindow::Fixed => reset,
             });
             longest = longest.max(wait.map(|wait| (wait, dimension)));
@@ -157,7 +164,24 @@ impl<'a> Provider<'a> {
 
     /// The time until its fixed windows end.
     fn reset(&self, now: Micros) -> Micros {
-        MINUTE - (now + self.phase) % MINUTE
+        self.load.period - (now + self.phase) % self.load.period
+    }
+
+    /// What its headers tell of each limit. A bucket resets when it is full, and a sliding window when its oldest call leaves.
+    fn states(&self, now: Micros) -> Vec<LimitState> {
+        let period = self.load.period;
+        let limits = self.limits(now).into_iter().zip(&self.counters);
+        let state = |((dimension, limit), counter): ((&'static str, u64), &Counter)| LimitState {
+            dimension,
+            limit,
+            remaining: (limit as f64 - counter.used) as u64,
+            reset: match self.load.window {
+                ProviderWindow::Fixed => self.reset(now),
+                ProviderWindow::Bucket => (counter.used * period as f64 / limit as f64) as Micros,
+                ProviderWindow::Sliding => counter.freed_at(0.0, period) - now,
+            },
+        };
+        limits.map(state).collect()
     }
 
     /// What remains of tokens is rounded to a mean call, and resets to whole seconds.
@@ -173,7 +197,7 @@ impl<'a> Provider<'a> {
                 ((limit as f64 - counter.used) / rounding as f64).round() as u64 * rounding;
             Reading {
                 dimension: valid(DimensionName::new(dimension)),
-                per: MINUTE,
+                per: self.load.period,
                 per_is: Certainty::Stated,
                 window: self.load.window,
                 counts: ProviderCounts::Use,
@@ -188,19 +212,25 @@ impl<'a> Provider<'a> {
 }
 
 impl Counter {
-    fn expire(&mut self, now: Micros, window: ProviderWindow, limit: u64, reset: Micros) {
+    fn expire(
+        &mut self,
+        now: Micros,
+        (window, period): (ProviderWindow, Micros),
+        limit: u64,
+        reset: Micros,
+    ) {
         let passed = now - std::mem::replace(&mut self.counted_at, now);
         match window {
             ProviderWindow::Sliding => {
-                while let Some((_, units)) = self.log.pop_front_if(|(at, _)| *at + MINUTE <= now) {
+                while let Some((_, units)) = self.log.pop_front_if(|(at, _)| *at + period <= now) {
                     self.used -= units as f64;
                 }
             }
             ProviderWindow::Bucket => {
-                let refilled = passed as f64 * limit as f64 / MINUTE as f64;
+                let refilled = passed as f64 * limit as f64 / period as f64;
                 self.used = (self.used - refilled).clamp(0.0, limit as f64);
             }
-            ProviderWindow::Fixed if passed > MINUTE - reset => self.used = 0.0,
+            ProviderWindow::Fixed if passed > period - reset => self.used = 0.0,
             ProviderWindow::Fixed => {}
         }
     }
@@ -213,12 +243,12 @@ impl Counter {
     }
 
     /// When this many units have left the log.
-    fn freed_at(&self, mut lack: f64) -> Micros {
+    fn freed_at(&self, mut lack: f64, period: Micros) -> Micros {
         let last = self.log.iter().find(|(_, units)| {
             lack -= *units as f64;
             lack <= 0.0
         });
-        last.map_or(self.counted_at, |(at, _)| *at) + MINUTE
+        last.map_or(self.counted_at, |(at, _)| *at) + period
     }
 }
 

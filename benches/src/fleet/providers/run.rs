@@ -15,7 +15,7 @@ use weir_admission::{
 
 /// Calls that wait in each priority for each model.
 const WAITING: usize = 12;
-/// A leader looks this often for callers to wake.
+/// A leader looks this often for callers to wake. Under periods above a minute it is stretched with them, which keeps runs short.
 const WAKE_INTERVAL: Micros = 20 * MS;
 /// The 99th percentile of the time to a response over its median.
 const LATENCY_TAIL: f64 = 5.0;
@@ -47,6 +47,8 @@ enum Event {
 struct Record {
     calls: u64,
     failed: u64,
+    /// Unlike the rest, in the whole run.
+    throttled: u64,
     outside_calls: u64,
     outside_failed: u64,
     /// The units that were served and those that were available, by model and dimension.
@@ -74,7 +76,7 @@ pub(super) fn run(load: &Load, seed: u64) -> Figures {
     let mut run = Run {
         load,
         providers: providers.collect(),
-        state: State::with_rules(Default::default()),
+        state: State::with_rules(load.rules),
         random,
         now: 0,
         events: Events::until(load.judged.end),
@@ -116,7 +118,7 @@ fn put(load: &Load) -> Operation {
         ..ProviderLimit::new(
             valid(LimitName::new(tokens)),
             valid(DimensionName::new(tokens)),
-            MINUTE,
+            load.period,
         )
     };
     let weights = load.weights.iter().enumerate();
@@ -206,8 +208,10 @@ impl Run<'_> {
                     .schedule(self.now + deferred.retry_in + 3 * MS, Event::Ask(call));
             }
             AdmitOutcome::Admitted(admitted) => {
+                // The calls' ways differ by as much as a policy allows for by default.
+                let spread = (self.load.period / 600).clamp(10 * MS, 100 * MS);
                 let arrives =
-                    self.now + admitted.start_in + self.random.draw(&(20 * MS..=120 * MS));
+                    self.now + admitted.start_in + self.random.draw(&(20 * MS..=20 * MS + spread));
                 self.events.schedule(arrives, Event::Arrive(call, admitted));
                 self.begin(call.model, call.priority);
             }
@@ -216,7 +220,8 @@ impl Run<'_> {
     }
 
     fn wake(&mut self) {
-        self.events.schedule(self.now + WAKE_INTERVAL, Event::Wake);
+        let interval = WAKE_INTERVAL * self.load.period.div_ceil(MINUTE);
+        self.events.schedule(self.now + interval, Event::Wake);
         for ticket in self
             .state
             .near(&target(), Stamp::from_micros(self.now), 512)
@@ -231,6 +236,7 @@ impl Run<'_> {
         let (load, provider) = (self.load, &mut self.providers[call.model]);
         let (mut response, queued) = provider.call(self.now, call.tokens, &mut self.random);
         let is_served = response.verdict == Verdict::Ok;
+        self.record.throttled += u64::from(response.verdict == Verdict::Throttled);
         let service = self
             .random
             .skewed(load.latency, LATENCY_TAIL)
@@ -291,7 +297,7 @@ impl Run<'_> {
             while outside > 0.0 && at < now + SECOND {
                 at += self
                     .random
-                    .exponential((MINUTE as f64 / outside_calls) as Micros);
+                    .exponential((load.period as f64 / outside_calls) as Micros);
                 if at < now + SECOND {
                     self.events.schedule(at, Event::Outside(model));
                 }
@@ -304,7 +310,8 @@ impl Run<'_> {
                 let most = load
                     .capacity
                     .map_or(ours, |(capacity, _)| ours.min(capacity(now) as f64));
-                self.record.units.entry((model, dimension)).or_default().1 += most / 60.0;
+                self.record.units.entry((model, dimension)).or_default().1 +=
+                    most / (load.period / SECOND) as f64;
             }
         }
     }
@@ -344,6 +351,7 @@ impl Record {
         Figures {
             failed: percent(self.failed, self.calls),
             failed_calls: self.failed as f64,
+            throttled_calls: self.throttled as f64,
             used: (0..load.models).map(used).fold(f64::MAX, f64::min),
             outside_failed: percent(self.outside_failed, self.outside_calls),
             unfairness: if tokens > 0 {
