@@ -139,7 +139,7 @@ ELSEWHERE = {
         "a_long_call_is_settled_after_any_number_of_short_ones",
     ),
     "Branches with a loan": ("admission/tests/it/branch.rs", "loans_are_bounded"),
-    "Connections": ("node/src/net/listen/incoming/tests.rs", "used_connections_stay_and_new_ones_are_refused"),
+    "Connections": ("node/net/src/listen/incoming/tests.rs", "used_connections_stay_and_new_ones_are_refused"),
     "Unanswered asks of a session": (
         "node/tests/it/session.rs",
         "asks_beyond_the_limit_are_refused_at_once_but_cancels_are_not",
@@ -155,7 +155,7 @@ ELSEWHERE = {
     ),
     "Large answers": ("node/src/frontend/admin/large_responses.rs", "unread_responses_count_until_they_are_dropped"),
     "Rows in a minute of history": (
-        "node/src/history/record/minutes.rs",
+        "node/history/src/record/minutes.rs",
         "keys_beyond_the_bound_are_counted_with_their_target_and_priority",
     ),
     "Series of a metric": ("node/src/telemetry/metrics/decisions.rs", "series_beyond_the_bound_are_counted_together"),

@@ -6,13 +6,13 @@
 //!
 //! # The path of an ask
 //!
-//! 1. `net` accepts the connection, and checks its certificate if TLS is on.
+//! 1. [`weir_net`] accepts the connection, and checks its certificate if TLS is on.
 //! 2. A `frontend` decodes the request, and [`access`] identifies its caller.
 //! 3. The [`request::Handler`] authorizes, normalizes and checks it, and routes it: to its shard, to this node's branch in
 //!    `region`, or on to the leader.
 //! 4. The shard's [batcher](shards::batch::Batcher) puts it into a log entry together with other operations.
 //! 5. `weir_raft::Group` replicates the entry, and `weir_admission::State` decides.
-//! 6. The outcome returns the same way, and is counted in `telemetry` and [`history`].
+//! 6. The outcome returns the same way, and is counted in `telemetry` and [`weir_history`].
 //!
 //! The comment of [`request`] describes steps 3 to 6, and that of `frontend` says how to add a protocol.
 //!
@@ -36,16 +36,15 @@
 //! | [`wakes`] | Wakes waiting calls when their turn is near. |
 //! | [`shards`] | Submits operations to the log in batches, and reads the replicated state. |
 //! | [`access`] | Identifies callers, and knows what each may do. |
-//! | `net` | Accepts, secures and counts connections. |
 //! | `telemetry` | Counts events, writes the log and exports traces. |
-//! | [`history`] | Keeps the use and the spend of each tenant on the node's disk. |
-//! | [`config`] | Reads the configuration from files, the environment and flags. |
-//! | [`file_arg`] | Opens the files and pipes that a command line names. |
-//! | `text` | Reads and writes lists, plurals, CSV and TOML for operators. |
 //! | `error` | Makes the API's errors that any part may answer with. |
 //! | [`limits`] | Has the bound of every queue, map and wait, with its reason. |
 //! | [`build_info`] | Has the version and the commit of this program. |
 //! | `stderr` | Prints to standard error without panicking. |
+//!
+//! The parts that need no other module are crates of their own, and compile beside each other: [`weir_net`] accepts connections,
+//! [`weir_history`] keeps the use and the spend of each tenant, [`weir_config`] reads the configuration, and [`weir_text`] reads
+//! and writes text for operators.
 //!
 //! # Rules that all parts follow
 //!
@@ -64,16 +63,12 @@ mod stderr;
 pub mod access;
 pub mod admin;
 pub mod build_info;
-pub mod config;
 mod delegate;
 pub mod dev;
 mod error;
-pub mod file_arg;
 mod frontend;
-pub mod history;
 pub mod limits;
 mod monitor;
-mod net;
 mod operation;
 mod process;
 mod region;
@@ -81,14 +76,10 @@ pub mod request;
 pub mod server;
 pub mod shards;
 mod telemetry;
-mod text;
 pub mod wakes;
 
 // The paths by which other crates know these modules.
 pub use monitor::health;
-pub use net::descriptors as files;
-pub use net::listen;
-pub use net::tls;
 pub use process::cli;
 pub use process::exit;
 pub use process::signals;
@@ -96,7 +87,8 @@ pub use telemetry::logging as trace;
 pub use telemetry::metrics;
 pub use telemetry::otlp;
 pub use telemetry::traceparent;
-pub use text::list;
-pub use text::plural;
-pub use text::spreadsheet;
-pub use text::toml_text;
+pub use weir_config as config;
+pub use weir_net::descriptors as files;
+pub use weir_net::listen;
+pub use weir_net::tls;
+pub use weir_text::{file_arg, list, plural, spreadsheet, toml_text};

@@ -5,7 +5,6 @@
 use crate::access::AccessLayer;
 use crate::admin::Admin;
 use crate::admin::members::departure;
-use crate::config::Config;
 use crate::delegate::Delegate;
 use crate::frontend::client_port::{ClientPort, Grpc};
 use crate::frontend::envoy::Envoy;
@@ -14,7 +13,6 @@ use crate::frontend::http::{Api, Operators};
 use crate::frontend::peer::Links;
 use crate::frontend::session::Sessions;
 use crate::frontend::unary::Unary;
-use crate::history::History;
 use crate::limits::{
     CLIENT_MESSAGE_BYTES_MAX, CLOSE_WITHIN, DRAIN_WITHIN, FORWARD_MESSAGE_BYTES_MAX,
     HAND_OVER_WITHIN, OTLP_CLOSE_WITHIN, STOP_WITHIN,
@@ -23,14 +21,11 @@ use crate::monitor::admin_port::{self, AdminConnections};
 use crate::monitor::health::{Health, Readiness};
 use crate::monitor::late_grants;
 use crate::monitor::scrape::{ShardCollector, SpaceCollector};
-use crate::net::descriptors::peer_connections_max;
-use crate::net::listen::{Connections, Incoming, TrackCallsLayer};
-use crate::net::tls::{Port, PresentLayer, Transport};
 use crate::region::branch::Branches;
 use crate::region::home_region;
 use crate::request::Handler;
 use crate::shards::{LoadedProfiles, Recordings, Shards};
-use crate::telemetry::metrics::{Metrics, PortMetrics, SpanMetrics};
+use crate::telemetry::metrics::{Metrics, SpanMetrics};
 use crate::wakes::Wakes;
 use std::future::Future;
 use std::sync::Arc;
@@ -41,6 +36,12 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::service::Routes;
 use tonic_health::pb::health_server::HealthServer;
+use weir_config::Config;
+use weir_history::History;
+use weir_net::descriptors::peer_connections_max;
+use weir_net::listen::{Connections, Incoming, TrackCallsLayer};
+use weir_net::metrics::PortMetrics;
+use weir_net::tls::{Port, PresentLayer, Transport};
 use weir_proto::frame::service::session_service_server::SessionServiceServer;
 use weir_proto::limits::FRAME_BYTES_MAX;
 use weir_proto::peer::v1::branch_service_server::BranchServiceServer;
@@ -125,7 +126,9 @@ impl Server {
         let groups = Groups::start(replication, parts.host.clone()).await?;
         parts.config.threads.warn_of_idle(groups.identity().shards);
         let metrics = Metrics::new(parts.spans).with_threads(parts.host.threads.plan());
-        transport.register(&metrics);
+        if let Some(tls) = transport.collector() {
+            metrics.collect(tls);
+        }
         let dir = parts.config.data_dir.join(HISTORY_DIR);
         let history = History::start(dir, parts.config.history, &parts.host, metrics.history());
         let (counts, calls) = (history.recorder(), Recordings::new(parts.config.replay));

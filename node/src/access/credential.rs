@@ -1,7 +1,7 @@
 //! What a call presents to prove who makes it.
 
 use super::token::TokenHash;
-use crate::net::tls::Presented;
+use weir_net::tls::Presented;
 
 use std::net::IpAddr;
 use weir_proto::error::{Reason, WireError};

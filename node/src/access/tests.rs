@@ -3,8 +3,8 @@
 use super::need::{CLIENT, Need};
 use super::*;
 use crate::limits::{ACCESS_BYTES_MAX, ACCESS_NAMES_MAX, PRINCIPAL_TOKENS_MAX};
-use crate::net::tls::Presented;
 use proptest::prelude::*;
+use weir_net::tls::Presented;
 use weir_proto::call::Ask;
 use weir_proto::error::Reason;
 use weir_proto::v1::change_access_request::Change;

@@ -6,10 +6,10 @@ use super::need::Need;
 use super::policy::{Policy, PrincipalRecord};
 use super::token::TokenHash;
 use crate::error::internal;
-use crate::net::tls::Presented;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use weir_admission::Principal;
+use weir_net::tls::Presented;
 use weir_proto::error::{Reason, WireError};
 
 /// A policy, indexed by credential.

@@ -2,10 +2,7 @@
 
 use super::Admin;
 use crate::access::{Caller, Credential, TokenHash};
-use crate::config::HistoryConfig;
 use crate::dev::{Cluster, ClusterOptions};
-use crate::history::History;
-use crate::net::tls::Presented;
 use crate::region::branch::Branches;
 use crate::telemetry::metrics::{Metrics, SpanMetrics};
 use futures::TryStreamExt;
@@ -14,6 +11,9 @@ use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 use weir_admission::Rules;
 use weir_admission::ShardId;
+use weir_config::HistoryConfig;
+use weir_history::History;
+use weir_net::tls::Presented;
 use weir_proto::convert::page::Page;
 use weir_proto::error::{Reason, WireError};
 use weir_proto::v1::change_access_request::Change;

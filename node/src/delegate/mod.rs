@@ -36,7 +36,6 @@ use self::prepaid::Prepaid;
 use self::proxied::Warned;
 use self::seal::Seal;
 use crate::access::Caller;
-use crate::config::HttpConfig;
 use crate::limits::{LONG_POLLS_MAX, SETTLE_LATER_MAX};
 use crate::operation::normalize::tenant_under;
 use crate::request::{Context, Handler, Routing};
@@ -48,6 +47,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use weir_admission::{Labels, TargetName, TenantName};
+use weir_config::HttpConfig;
 use weir_proto::error::WireError;
 
 /// The tenant of a call that names none.

@@ -2,10 +2,10 @@
 
 use super::node::Sockets;
 use super::{Cluster, ClusterError, LOOK_EVERY, ports};
-use crate::config::{Config, MembershipConfig};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use weir_admission::ShardId;
+use weir_config::{Config, MembershipConfig};
 use weir_raft::catalog::{CatalogError, MemberError};
 use weir_raft::{Groups, NodeId};
 

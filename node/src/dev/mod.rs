@@ -18,9 +18,7 @@ pub use self::network::Network;
 pub use self::ports::base_port_max;
 
 use self::node::{NodeError, Running, Sockets};
-use crate::config::{Config, HistoryConfig, LogConfig, LogFormat, MembershipConfig, TraceConfig};
 use crate::limits::STOP_WITHIN;
-use crate::net::listen::BindError;
 use crate::request::Handler;
 use crate::server::Ended;
 use std::collections::BTreeMap;
@@ -31,6 +29,8 @@ use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::time::{Instant, timeout};
 use weir_admission::{ShardId, TargetName, shard_of};
+use weir_config::{Config, HistoryConfig, LogConfig, LogFormat, MembershipConfig, TraceConfig};
+use weir_net::listen::BindError;
 use weir_raft::{NodeId, StartError, Timing};
 
 /// Pause between two looks at what is waited for.
@@ -167,10 +167,10 @@ impl Cluster {
                     heartbeat_ms: options.timing.heartbeat_ms,
                     election_min_ms: options.timing.election_min_ms,
                     election_max_ms: options.timing.election_max_ms,
-                    threads: crate::config::ThreadsConfig::in_one_process(),
+                    threads: weir_config::ThreadsConfig::in_one_process(),
                     history: HistoryConfig::default(),
-                    replay: crate::config::ReplayConfig::default(),
-                    http: crate::config::HttpConfig::default(),
+                    replay: weir_config::ReplayConfig::default(),
+                    http: weir_config::HttpConfig::default(),
                     log: LogConfig {
                         format: LogFormat::Auto,
                         filter: "info".into(),

@@ -3,9 +3,7 @@
 //! Each node has threads and runtimes of its own, as a process would, so that a busy node does not delay the others or their
 //! clients.
 
-use crate::config::{Config, Member};
-use crate::limits::{CONNECTIONS_MAX, STOP_WITHIN};
-use crate::net::listen::{BindError, bind, movable_tcp, tcp};
+use crate::limits::STOP_WITHIN;
 use crate::request::Handler;
 use crate::server::{Ended, Parts, Server};
 use crate::shards::Shards;
@@ -18,6 +16,9 @@ use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
+use weir_config::{Config, Member};
+use weir_net::limits::CONNECTIONS_MAX;
+use weir_net::listen::{BindError, bind, movable_tcp, tcp};
 use weir_raft::host::ThreadPool;
 use weir_raft::{Host, NodeId, Retention, StartError};
 

@@ -3,9 +3,9 @@
 //! A node that is restarted needs its ports again. The system would meanwhile give one that it had chosen itself to any program
 //! that connects somewhere, so free ports are looked for below the range from which it chooses.
 
-use crate::config::Member;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU32, Ordering};
+use weir_config::Member;
 
 /// Distance between the ports of consecutive nodes, if the first is given.
 const PORTS_PER_NODE: u16 = 10;

@@ -1,8 +1,8 @@
 //! A cluster in one process whose nodes are far from each other.
 
 use super::{Cluster, ClusterError, ClusterOptions, Network};
-use crate::config::Config;
 use std::sync::Arc;
+use weir_config::Config;
 use weir_raft::Host;
 
 impl Cluster {

@@ -2,13 +2,13 @@
 
 use crate::access::Caller;
 use crate::frontend::metadata::region_of;
-use crate::net::deadline::deadline_of;
 use crate::request::{Context, Handler, Routing};
 use crate::telemetry::spans;
 use crate::telemetry::traceparent::TraceParent;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 use tracing::{Instrument, Span};
+use weir_net::deadline::deadline_of;
 use weir_proto::convert::{admit, cancel, extend, release, report};
 use weir_proto::error::WireError;
 use weir_proto::v1 as wire;

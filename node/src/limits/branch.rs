@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 use weir_admission::limits::{RENEW_EVERY, UNRELEASED_MEMORY_MIN};
+use weir_history::limits::HISTORY_HAND_OVER_WITHIN;
 use weir_raft::limits::PEER_STREAMS;
 
 /// Targets that a node serves as a branch at a time. Each has a stream to its leader, and all may share one connection.
@@ -55,7 +56,7 @@ pub const OLD_LOANS_RETRY: Duration = Duration::from_secs(1);
 const _: () = assert!(
     LEAVE_CALLS_WITHIN.as_secs()
         + LEAVE_LOANS_WITHIN.as_secs()
-        + super::HISTORY_HAND_OVER_WITHIN.as_secs()
+        + HISTORY_HAND_OVER_WITHIN.as_secs()
         < weir_raft::limits::LEAVE_WITHIN.as_secs()
 );
 const _: () = assert!(BRANCH_TARGETS_MAX < PEER_STREAMS as usize);

@@ -53,8 +53,6 @@ pub const PROBE_EVERY: Duration = Duration::from_millis(250);
 pub const STALLED_AFTER: Duration = Duration::from_secs(1);
 /// How long after `http.ungated_after_ms` a request gives up if no outage was found: enough for one ask and one probe.
 pub const OUTAGE_NOTICED_WITHIN: Duration = Duration::from_secs(4);
-/// Longest `http.ungated_after_ms`, as for the clients.
-pub const UNGATED_AFTER_MAX: Duration = Duration::from_secs(3600);
 /// Ungated calls that wait to be reported, usually of half a kilobyte each. Further ones are only counted.
 pub const UNREPORTED_MAX: usize = 128 * 1024;
 /// When a call that a spent limit holds during an outage is to ask again, at the latest: the cluster may be back by then.

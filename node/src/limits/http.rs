@@ -1,6 +1,6 @@
 //! Bounds of connections over HTTP/1, and of the headers of the HTTP API.
 
-use super::{CONNECTIONS_MANY, CONNECTIONS_MAX, HEADER_BYTES_MAX};
+use super::HEADER_BYTES_MAX;
 use std::time::Duration;
 
 /// Bytes of the request line and the headers. Proxies pass on all of their users' cookies: nginx takes up to 32 KiB of headers,
@@ -18,9 +18,5 @@ pub const HTTP_IDLE_MAX: Duration = Duration::from_secs(11 * 60);
 pub const HTTP_LINGER: Duration = Duration::from_secs(2);
 /// Bytes of later requests that are read while one is served. The end of a connection can be seen only behind them.
 pub const HTTP_READ_AHEAD_BYTES_MAX: usize = 64 * 1024;
-/// One in this many client connections, up to [`CONNECTIONS_MANY`], is not for HTTP/1. Long polls are never evicted, and
-/// would otherwise lock out all clients with sessions.
-pub const HTTP2_RESERVE_DIVISOR: usize = 4;
 
 const _: () = assert!(HEADER_BYTES_MAX <= HTTP_HEAD_BYTES_MAX);
-const _: () = assert!(CONNECTIONS_MAX / HTTP2_RESERVE_DIVISOR >= CONNECTIONS_MANY);

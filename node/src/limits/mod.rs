@@ -1,12 +1,11 @@
 //! The limits of a node, with units and reasons.
 //!
-//! Every queue, map, message and wait of a node has a bound, and all of them are here, so that its use of memory and its
+//! Every queue, map, message and wait of a node has a bound, and this crate's are all here, so that its use of memory and its
 //! timeouts can be reviewed in one place. They are constants rather than settings, because most depend on each other or on the
 //! limits of other crates; such relations are constant assertions. Each other file of this folder has the bounds of one part
-//! of a node.
+//! of a node. `weir_config`, `weir_history` and `weir_net` each have a module `limits` of their own.
 
 mod branch;
-mod connections;
 mod delegate;
 mod forward;
 mod history;
@@ -14,10 +13,8 @@ mod http;
 mod operators;
 mod overview;
 mod replay;
-mod threads;
 
 pub use self::branch::*;
-pub use self::connections::*;
 pub use self::delegate::*;
 pub use self::forward::*;
 pub use self::history::*;
@@ -25,10 +22,11 @@ pub use self::http::*;
 pub use self::operators::*;
 pub use self::overview::*;
 pub use self::replay::*;
-pub use self::threads::*;
 
 use std::time::Duration;
 use weir_admission::limits::{BATCH_OPERATIONS_MAX, RETRY_IN_MAX};
+use weir_history::limits::HISTORY_CLOSE_WITHIN;
+use weir_net::limits::HTTP2_CONNECTIONS_MAX;
 use weir_proto::limits::FRAME_OPERATIONS_MAX;
 
 /// Operations of one log entry. An entry costs far more than an operation in it, so entries should be few
@@ -91,9 +89,12 @@ pub const CLIENT_MESSAGE_BYTES_MAX: usize = weir_proto::limits::MESSAGE_BYTES_MA
 pub const POLICY_MESSAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Open sessions. A client has one per node. Further ones are refused.
 pub const SESSIONS_MAX: usize = HTTP2_CONNECTIONS_MAX;
-/// Open sessions of one connection: one, and a few that are ending. With more, a client that never closes its sessions
-/// would soon leave none for others.
-pub const SESSIONS_PER_CONNECTION_MAX: usize = 8;
+/// Clients that may move to another node at once when this one fails: as many as the others serve beside their election.
+pub const MOVE_AT_ONCE_MAX: usize = 1000;
+/// The next one waits for this long, which is when a new leader answers.
+pub const MOVE_FIRST_AFTER: Duration = Duration::from_secs(1);
+/// Each further one waits this much longer. Their new connections then leave a node time for its calls.
+pub const MOVE_EVERY: Duration = Duration::from_micros(450);
 /// Unanswered asks of one session: far more than a client needs to fill every entry. Further ones are answered with
 /// OVERLOADED.
 pub const SESSION_ASKS_MAX: usize = 1024;
@@ -181,8 +182,6 @@ pub const START_ABANDONED_AFTER: Duration = Duration::from_secs(4);
 const _: () = assert!(START_ABANDONED_AFTER.as_millis() < STOP_WITHIN.as_millis());
 /// Time for a probe that connected during the start to send its request: the default timeout of Kubernetes' probes.
 pub const START_PROBES_LINGER: Duration = Duration::from_secs(1);
-/// Bytes of a configuration or policy file. Far beyond any real one; it ends the reading of an endless pipe.
-pub const TOML_FILE_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// Bytes of a table of prices. The open ones have a few megabytes at most.
 pub const PRICE_TABLE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Longest time between two messages to systemd: `systemctl status` is at most this far behind `/readyz`.
@@ -200,8 +199,6 @@ pub const PENDING_RESETS_MAX: usize = STREAMS_PER_CONNECTION_MAX as usize;
 /// Calls of one connection that the node ended because of protocol errors; more close the connection.
 pub const BROKEN_CALLS_MAX: usize = 64;
 
-/// Minimum interval between log messages that any connection could cause.
-pub const LOG_EVERY: Duration = Duration::from_secs(1);
 /// Times that the same line is logged in one [`LOG_REPEATS_PERIOD`]: enough to show its rhythm, and a few megabytes a day.
 pub const LOG_REPEATS_MAX: u64 = 10;
 /// See [`LOG_REPEATS_MAX`].
@@ -211,8 +208,6 @@ pub const LOG_REPEATS_PERIOD: Duration = Duration::from_secs(60);
 pub const LOG_LINES_COUNTED_MAX: usize = 4096;
 /// Bytes of a line's fields that tell it from others: a message and three names.
 pub const LOG_LINE_COMPARED_BYTES: usize = 512;
-/// Pause after a connection could not be accepted, for example because there are no file descriptors.
-pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Bytes of all principals together: several thousand. The rest of the catalog's room is kept for a rescue.
 pub const ACCESS_BYTES_MAX: usize = weir_raft::limits::ACCESS_BYTES - 1024;

@@ -1,9 +1,7 @@
 //! Metrics and probes over HTTP.
 
 use super::health::Readiness;
-use crate::limits::ADMIN_CONNECTIONS_MAX;
-use crate::net::listen::{Connection, Incoming, tcp};
-use crate::telemetry::metrics::{Metrics, PortMetrics};
+use crate::telemetry::metrics::Metrics;
 use axum::Router;
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
@@ -17,6 +15,9 @@ use std::net::SocketAddr;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
+use weir_net::limits::ADMIN_CONNECTIONS_MAX;
+use weir_net::listen::{Connection, Incoming, tcp};
+use weir_net::metrics::PortMetrics;
 use weir_raft::Groups;
 use weir_raft::host::Threads;
 

@@ -4,7 +4,6 @@ use crate::admin::cluster::summary::is_shut_out;
 use crate::frontend::envoy;
 use crate::limits::LEADERLESS_MAX;
 use crate::shards::Shards;
-use crate::text::plural::{counted, named};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::sync::{Mutex, watch};
@@ -13,6 +12,7 @@ use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 use weir_admission::ShardId;
 use weir_raft::{Leadership, NodeId};
+use weir_text::plural::{counted, named};
 
 /// The released name of this module in log filters.
 const LOG: &str = "weir_node::health";

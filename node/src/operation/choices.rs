@@ -6,9 +6,9 @@ use crate::access::Caller;
 use crate::error::malformed;
 use crate::limits::{RETRY_HINT_MIN, TARGETS_NAMED_MAX, TARGETS_SEARCHED_MAX};
 use crate::shards::Shards;
-use crate::text::plural::quoted;
 use weir_admission::{Admit, DimensionName, Policy, ScopedKind, TargetName, TierName, pool_of};
 use weir_proto::error::{Reason, WireError};
+use weir_text::plural::quoted;
 
 /// Lists the priorities or dimensions of the policy, if the ask was refused for one that it does not have.
 pub(crate) fn list_in_policy(shards: &Shards, ask: &Admit, error: WireError) -> WireError {

@@ -5,7 +5,7 @@
 //! process in this order:
 //!
 //! 1. It installs the handlers of [`signals`] first, since until then each of them kills the process.
-//! 2. It reads and checks the configuration, and sets up the log. A file may be a pipe ([`file_arg`](crate::file_arg)) or on a
+//! 2. It reads and checks the configuration, and sets up the log. A file may be a pipe ([`file_arg`](weir_text::file_arg)) or on a
 //!    disk that hangs, so this happens on another thread, and a stop signal is obeyed meanwhile.
 //! 3. It binds the ports. Replaying a long log takes time, and so does waiting for room on a `full_disk`; until the node
 //!    serves, `starting` answers probes and scrapes for it.

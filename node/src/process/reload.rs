@@ -1,16 +1,16 @@
 //! SIGHUP: a node reads its certificates, its profiles and its configuration file again. Whatever it finds, it keeps running.
 
-use crate::config::{
-    Config, ConfigError, Overlay, Provenance, RELOADABLE_KEYS, Values, file_overlay,
-};
-use crate::file_arg;
-use crate::net::tls::Transport;
 use crate::process::signals;
 use crate::shards::LoadedProfiles;
 use crate::telemetry::logging;
 use futures::{Stream, StreamExt as _};
 use std::io;
 use std::path::{Path, PathBuf};
+use weir_config::{
+    Config, ConfigError, Overlay, Provenance, RELOADABLE_KEYS, Values, file_overlay,
+};
+use weir_net::tls::Transport;
+use weir_text::file_arg;
 
 /// The released name of this module in log filters.
 const LOG: &str = "weir_node::reload";

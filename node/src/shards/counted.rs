@@ -3,7 +3,6 @@
 
 use super::Recordings;
 use super::batch::Propose;
-use crate::history::Recorder;
 use crate::telemetry::metrics::{EstimateMetrics, Measured, PrepaidMetrics};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -11,6 +10,7 @@ use std::sync::Arc;
 use weir_admission::{
     AdmitOutcome, CallOutcome, GrantId, Operation, Outcome, ShardId, WorkerOperation, WorkerOutcome,
 };
+use weir_history::Recorder;
 use weir_raft::{Committed, Group, ProposeError};
 
 /// A group whose decisions are counted. Only entries that this node proposed return this way, so each decision is

@@ -2,10 +2,10 @@
 
 use super::Shards;
 use super::batch::SubmitError;
-use crate::text::plural::named;
 use std::time::Duration;
 use weir_proto::error::{LeaderHint, Reason, WireError};
 use weir_raft::{NodeId, UpgradeError};
+use weir_text::plural::named;
 
 /// Retry delay for a shard without a quorum: about one election.
 const NO_QUORUM_RETRY: Duration = Duration::from_millis(500);

@@ -23,7 +23,6 @@ pub(crate) use self::demand::{CallsByRegion, Demand};
 use self::counted::Counted;
 use self::throttles::Throttles;
 use crate::access::Access;
-use crate::history::Recorder;
 use crate::shards::batch::{Accepted, Batcher, Completion, Refused, SubmitError};
 use crate::telemetry::metrics::Metrics;
 use futures::future::BoxFuture;
@@ -34,6 +33,7 @@ use tokio::time::Instant;
 use weir_admission::{
     DimensionName, Operation, Outcome, ShardId, Stamp, State, TargetName, shard_of,
 };
+use weir_history::Recorder;
 use weir_raft::catalog::Profile;
 use weir_raft::disk::Room;
 use weir_raft::{Group, Groups, Identity, NodeId};

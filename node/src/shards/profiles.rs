@@ -1,16 +1,16 @@
 //! The profiles by which a node parses responses: the built-in ones, and those of `node.profiles_dir`.
 
-use crate::config::Config;
 use crate::error::malformed;
-use crate::text::plural::quoted;
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 use weir_admission::{ProviderName, TargetName};
+use weir_config::Config;
 use weir_proto::error::WireError;
 use weir_provider::{ProfileError, Profiles};
 use weir_raft::{Host, StartError};
+use weir_text::plural::quoted;
 
 /// The released name of this module in log filters.
 const LOG: &str = "weir_node::request::responses::profiles";

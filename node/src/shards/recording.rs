@@ -1,9 +1,9 @@
 //! Gives the entries that this node commits to the recorder for replays, and frees what it no longer needs.
 
-use crate::config::ReplayConfig;
 use crate::limits::RECORDING_EXPIRE_EVERY;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use weir_admission::{Stamp, TargetName};
+use weir_config::ReplayConfig;
 use weir_raft::{Committed, Group, Groups, ProposeError, Role};
 use weir_replay::{Entry, Recorder, Recording};
 

@@ -13,7 +13,7 @@
 //! nobody reads is one check of a flag.
 //!
 //! The use of targets over time is no telemetry in this sense. It is kept by tenant, on the node's disk, in
-//! [`history`](crate::history).
+//! [`weir_history`].
 
 pub mod logging;
 pub mod metrics;

@@ -10,10 +10,10 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 use weir_client::{Call, Client, Options, Outcome, Settlement};
+use weir_net::limits::{FIRST_CALL_GRACE, PEER_CONNECTIONS_MAX};
 use weir_node::build_info::COMMIT;
 use weir_node::dev::Cluster;
 use weir_node::health::ADMISSION_SERVICE;
-use weir_node::limits::{FIRST_CALL_GRACE, PEER_CONNECTIONS_MAX};
 use weir_proto::v1::admission_service_client::AdmissionServiceClient;
 use weir_raft::NodeId;
 

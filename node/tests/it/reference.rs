@@ -16,8 +16,9 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use weir_client::{Call, Client, Options, Outcome};
 use weir_kit::{Port, Process};
+use weir_net::metrics::ClosedConnection;
 use weir_node::dev::{Cluster, ClusterOptions, Network};
-use weir_node::metrics::{ClosedConnection, Metrics};
+use weir_node::metrics::Metrics;
 use weir_proto::v1::CallOutcome;
 
 /// The parts of the page, each with the beginnings of its metrics' names after `weir_`.

@@ -2,10 +2,10 @@
 
 use crate::access::{Access, Caller, Credential};
 use crate::error::internal;
-use crate::net::tls::Presented;
 use http::header::AUTHORIZATION;
 use tonic::Request;
 use weir_admission::LabelName;
+use weir_net::tls::Presented;
 use weir_proto::error::WireError;
 use weir_proto::v1 as wire;
 use weir_raft::NodeId;

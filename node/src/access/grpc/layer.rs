@@ -6,13 +6,13 @@ use crate::access::method::not_founded;
 use crate::access::need::{CLIENT, Need};
 use crate::access::rights::Role;
 use crate::access::{Access, Caller, Credential, Method};
-use crate::net::deadline::deadline_of;
 use crate::telemetry::metrics::Metrics;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Either};
 use http::header::USER_AGENT;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use weir_net::deadline::deadline_of;
 
 use tonic::Status;
 use tonic::body::Body;

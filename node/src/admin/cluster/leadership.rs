@@ -7,12 +7,12 @@ use crate::error::malformed;
 use crate::limits::{DRAIN_LEADS_WITHIN, DRAIN_LOANS_WITHIN};
 use crate::shards::Shards;
 use crate::shards::error::not_leader;
-use crate::text::plural::named;
 use tokio::time::timeout;
 use weir_admission::{Principal, ShardId};
 use weir_proto::error::{Reason, WireError};
 use weir_raft::catalog::Audit;
 use weir_raft::{NodeId, Role, TransferError};
+use weir_text::plural::named;
 
 /// The released name of this module in log filters.
 const LOG: &str = "weir_node::service::cluster";

@@ -7,14 +7,15 @@ use crate::access::{Caller, Method};
 use crate::admin::history::{ClusterSum, Sheet, shares, split_request};
 use crate::error::{internal, malformed};
 use crate::limits::{
-    ANSWER_BYTES_MAX, HISTORY_NODES_AT_ONCE, HISTORY_SILENT_WITHIN, RECENT_ROWS_MIN,
-    SHARES_TOP_DEFAULT, SHARES_TOP_MAX, SPEND_ROWS_MAX,
+    ANSWER_BYTES_MAX, HISTORY_NODES_AT_ONCE, HISTORY_SILENT_WITHIN, SHARES_TOP_DEFAULT,
+    SHARES_TOP_MAX,
 };
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use prost::Message;
 use std::sync::Arc;
 use tokio::time::timeout;
+use weir_history::limits::{RECENT_ROWS_MIN, SPEND_ROWS_MAX};
 use weir_proto::convert::history::is_fine;
 use weir_proto::error::{Reason, WireError};
 use weir_proto::v1 as wire;

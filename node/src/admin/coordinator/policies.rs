@@ -8,12 +8,12 @@ use crate::admin::planner::{
 };
 use crate::error::malformed;
 use crate::limits::APPLY_AT_ONCE;
-use crate::text::plural::counted;
 use bytes::Bytes;
 use weir_admission::Violation;
 use weir_policy::FileTarget;
 use weir_proto::error::{Reason, WireError};
 use weir_proto::v1 as wire;
+use weir_text::plural::counted;
 
 /// The pace of reads and puts. In the order of the file, the puts that a failure prevents are the last ones.
 const PACE: Pace = Pace {

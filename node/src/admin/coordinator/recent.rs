@@ -1,13 +1,12 @@
 //! Keeps answers that took long to make, for a time in proportion to that. However often one is asked for, making it then
 //! takes a small part of a processor. Cheap answers are always fresh.
 
-use crate::limits::{
-    RECENT_ANSWERS_MAX, RECENT_FOR_MAX, RECENT_FOR_ROW, RECENT_MADE_AT_ONCE, RECENT_ROWS_MIN,
-};
+use crate::limits::{RECENT_ANSWERS_MAX, RECENT_FOR_MAX, RECENT_FOR_ROW, RECENT_MADE_AT_ONCE};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
+use weir_history::limits::RECENT_ROWS_MIN;
 use weir_proto::error::WireError;
 use weir_raft::host::Threads;
 

@@ -1,7 +1,7 @@
 //! Adds up the histories of all nodes, and finds the times that none of them knows.
 
-use crate::history::Spans;
 use crate::limits::HISTORY_JITTER_S;
+use weir_history::Spans;
 use weir_proto::convert::history::Sum;
 use weir_proto::v1 as wire;
 

@@ -11,11 +11,11 @@ pub(crate) use self::spend::{Sheet, split_request};
 
 use super::Admin;
 use crate::access::{Caller, Method};
-use crate::history::{Answer, ReadError};
 use crate::limits::RETRY_HINT_MAX;
 use crate::operation::normalize::normalize;
 use std::collections::BTreeMap;
 use weir_admission::DimensionName;
+use weir_history::{Answer, ReadError};
 use weir_proto::convert;
 use weir_proto::convert::history::ReadHistory;
 use weir_proto::error::{Reason, WireError};

@@ -4,20 +4,19 @@ use super::read_error;
 use crate::access::{Caller, Method};
 use crate::admin::Admin;
 use crate::error::{internal, malformed};
-use crate::history::OTHER;
-use crate::history::spend::{Day, ReadSpend, Reader};
-use crate::limits::{
-    SPEND_DAYS_MAX, SPEND_PAGE_DEFAULT, SPEND_PAGE_MAX, SPEND_ROWS_BYTES_MAX, SPEND_ROWS_MAX,
-};
+use crate::limits::{SPEND_DAYS_MAX, SPEND_PAGE_DEFAULT, SPEND_PAGE_MAX};
 use crate::operation::normalize::normalize;
-use crate::text::spreadsheet::{self, as_text};
 use std::cmp::Reverse;
 use std::io;
 use std::sync::Arc;
 use weir_admission::{LabelValue, NameError, TargetName, TenantName};
+use weir_history::OTHER;
+use weir_history::limits::{SPEND_ROWS_BYTES_MAX, SPEND_ROWS_MAX};
+use weir_history::spend::{Day, ReadSpend, Reader};
 use weir_proto::error::WireError;
 use weir_proto::money;
 use weir_proto::v1::{self as wire, SpendBy};
+use weir_text::spreadsheet::{self, as_text};
 
 impl Admin {
     /// All rows of what this node has counted, without those of targets and tenants that are not the caller's.

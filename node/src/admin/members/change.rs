@@ -4,13 +4,13 @@
 mod tests;
 
 use crate::error::malformed;
-use crate::text::plural::named;
 use std::collections::BTreeSet;
 use weir_admission::ShardId;
 use weir_proto::error::{Reason, WireError};
 use weir_proto::v1 as wire;
 use weir_raft::NodeId;
 use weir_raft::catalog::{Audit, Catalog, Chosen, GroupId, Home, MemberState, Settings};
+use weir_text::plural::named;
 
 /// A change of members or placement. `members.proto` describes each.
 #[derive(Clone, Debug)]

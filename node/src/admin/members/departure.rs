@@ -3,11 +3,11 @@
 //! It does so last, when its replicas have moved away, and the cluster removes it only afterwards. Once removed, it
 //! could reach no other node.
 
-use crate::history::History;
 use crate::region::branch::Branches;
 use futures::FutureExt;
 use futures::future::join;
 use std::sync::Arc;
+use weir_history::History;
 use weir_raft::Groups;
 use weir_raft::catalog::Catalog;
 

@@ -1,12 +1,12 @@
 //! What a change of a policy does beyond what its plan shows. What is probably a mistake in a file by itself is found by
 //! [`FileTarget::warnings`](weir_policy::FileTarget::warnings).
 
-use crate::text::plural::quoted;
 use std::collections::BTreeSet;
 use weir_admission::{DimensionName, TargetName, pool_of};
 use weir_policy::write_span;
 use weir_proto::spelling::Spellings;
 use weir_proto::v1 as wire;
+use weir_text::plural::quoted;
 
 /// A sentence for each way in which replacing the `old` policy closes the target for a while or opens it wide.
 pub(super) fn of_change(old: Option<&wire::Policy>, new: &wire::Policy) -> Vec<String> {

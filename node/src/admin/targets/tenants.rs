@@ -6,7 +6,6 @@ use crate::admin::audit::{as_intended, audited};
 use crate::error::{internal, malformed};
 use crate::operation::choices::list_for_update;
 use crate::operation::normalize::{normalize_labels, normalize_update};
-use crate::text::plural::quoted;
 use tokio::time::Instant;
 use tracing::Instrument;
 use weir_admission::{
@@ -16,6 +15,7 @@ use weir_proto::convert::accounts::{answer_update, read_quota, read_update, writ
 use weir_proto::error::{Reason, WireError};
 use weir_proto::v1 as wire;
 use weir_raft::catalog::Audit;
+use weir_text::plural::quoted;
 
 /// Both fail with `TARGET_UNKNOWN` if the target has no policy, and with `NOT_LEADER` or `NO_QUORUM` unless this node leads
 /// its shard.

@@ -1,7 +1,6 @@
 //! The answer to a call during an outage.
 
 use super::{lock, subject};
-use crate::config::OutageMode;
 use crate::delegate::admit::{Admission, Admitting, Permit, no_decision};
 use crate::delegate::micros;
 use crate::delegate::seal::{Grant, Ungated};
@@ -9,6 +8,7 @@ use crate::limits::HELD_RETRY;
 use std::collections::BTreeMap;
 use tokio::time::Instant;
 use weir_client::spent::Hold;
+use weir_config::OutageMode;
 use weir_proto::error::WireError;
 use weir_proto::v1;
 

@@ -224,7 +224,7 @@ impl Delegate {
 mod tests {
     use super::*;
     use crate::access::Credential;
-    use crate::net::tls::Presented;
+    use weir_net::tls::Presented;
 
     #[test]
     fn a_call_cannot_be_withdrawn_while_its_report_is_on_its_way() {

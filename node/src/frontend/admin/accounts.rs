@@ -2,8 +2,8 @@
 
 use super::AdminService;
 use crate::access::Caller;
-use crate::net::deadline::deadline_of;
 use tonic::{Request, Response, Status};
+use weir_net::deadline::deadline_of;
 use weir_proto::v1 as wire;
 use weir_proto::v1::accounts_service_server::AccountsService;
 

@@ -13,7 +13,6 @@ use crate::limits::{
     ANSWER_BYTES_MAX, LARGE_RESPONSE_BYTES_MAX, PAGE_ANSWER_BYTES, PIECE_READ_TIMEOUT,
     RESPONSE_PIECE_BYTES, RESPONSE_READ_TIMEOUT, RESPONSE_WAIT_MAX, RESPONSES_WAITING_MAX,
 };
-use crate::net::listen::{BusyGuard, ConnectionHandle};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http_body::{Body as _, Frame};
@@ -31,6 +30,7 @@ use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::Service;
 use tonic::server::NamedService;
+use weir_net::listen::{BusyGuard, ConnectionHandle};
 use weir_proto::error::{Reason, WireError};
 
 /// The released name of this module in log filters.

@@ -2,9 +2,9 @@
 
 use super::AdminService;
 use crate::access::Caller;
-use crate::net::deadline::deadline_of;
 use tonic::{Request, Response, Status};
 use weir_admission::Rules;
+use weir_net::deadline::deadline_of;
 use weir_proto::convert::page::Page;
 use weir_proto::error::WireError;
 use weir_proto::v1 as wire;

@@ -4,8 +4,6 @@ use crate::access::AccessLayer;
 use crate::access::grpc::Checked;
 use crate::frontend::http::Request;
 use crate::limits::{CALL_DURATION_MAX, HEADER_BYTES_MAX};
-use crate::net::deadline::timeout_in;
-use crate::net::listen::{TrackCalls, TrackCallsLayer};
 use http::header::{CONTENT_TYPE, ORIGIN};
 use http::{HeaderName, HeaderValue, Response, StatusCode};
 use tokio::time::timeout;
@@ -13,6 +11,8 @@ use tonic::body::Body;
 use tonic::service::Routes;
 use tonic::{Status, TimeoutExpired};
 use tower::{Layer, ServiceExt};
+use weir_net::deadline::timeout_in;
+use weir_net::listen::{TrackCalls, TrackCallsLayer};
 
 /// The bytes that HTTP/2 adds to the length of each header (RFC 9113, 6.5.2).
 const HEADER_OVERHEAD_BYTES: usize = 32;

@@ -5,7 +5,6 @@ use crate::limits::{
     BROKEN_CALLS_MAX, HTTP_HEAD_BYTES_MAX, HTTP2_WINDOW_BYTES, KEEPALIVE_INTERVAL,
     KEEPALIVE_TIMEOUT, PENDING_RESETS_MAX, STREAMS_PER_CONNECTION_MAX,
 };
-use crate::net::tls::present;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use hyper::body::Incoming;
@@ -16,6 +15,7 @@ use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
 use tonic::body::Body;
+use weir_net::tls::present;
 
 /// The released name of this module in log filters.
 const LOG: &str = "weir_node::net::client_port::http2";

@@ -19,8 +19,6 @@ pub(crate) use self::grpc::Grpc;
 use self::opening::Opened;
 use crate::frontend::http::{Api, Failure, Request};
 use crate::limits::RETRY_HINT_MAX;
-use crate::net::listen::{Connection, ConnectionHandle, Incoming, Protocol, tell_no_room};
-use crate::net::tls::{Accepted, present};
 use futures::{Stream, StreamExt};
 use std::io;
 use std::sync::{Arc, OnceLock};
@@ -28,6 +26,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::body::Body;
 use tonic::transport::server::Connected;
+use weir_net::listen::{Connection, ConnectionHandle, Incoming, Protocol, tell_no_room};
+use weir_net::tls::{Accepted, present};
 use weir_proto::error::{Reason, WireError};
 use weir_raft::host::Spawner;
 

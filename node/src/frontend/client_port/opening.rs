@@ -1,11 +1,11 @@
 //! Tells the protocol of a connection by its first bytes.
 
-use crate::net::listen::Protocol;
 use bytes::{Buf, BytesMut};
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
+use weir_net::listen::Protocol;
 
 /// Bytes of the first read: a whole request. hyper doubles its buffer for good if it gets the headers in two parts.
 const FIRST_BYTES: usize = 4096;

@@ -26,7 +26,6 @@ use crate::delegate::Permit;
 use crate::limits::{
     BODY_BYTES_MAX, CALL_DURATION_MAX, ENVOY_MARGIN_MAX, ENVOY_MARGIN_PART, RETRY_HINT_MAX,
 };
-use crate::net::deadline::deadline_in;
 use crate::telemetry::metrics::{Protocol, ProxyOutcome};
 use crate::telemetry::spans;
 use crate::telemetry::traceparent::TraceParent;
@@ -41,6 +40,7 @@ use tonic::Status;
 use tonic::body::Body;
 use tonic::server::NamedService;
 use tracing::Instrument;
+use weir_net::deadline::deadline_in;
 use weir_proto::error::{Reason, WireError};
 
 /// The name of the service, also for health checks.

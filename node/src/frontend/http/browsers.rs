@@ -6,10 +6,10 @@
 //! certificate for the name, or with access control, since the page has no token.
 
 use super::{Api, Failure, Request};
-use crate::net::tls::Presented;
 use http::StatusCode;
 use http::header::{HOST, ORIGIN};
 use std::net::IpAddr;
+use weir_net::tls::Presented;
 
 /// Endings of names that nobody can register.
 const PRIVATE_ENDINGS: [&str; 4] = [".localhost", ".local", ".internal", ".svc"];

@@ -23,9 +23,7 @@ pub(crate) use self::operators::Operators;
 
 use crate::access::Caller;
 use crate::access::grpc::credential_of;
-use crate::config::HttpConfig;
 use crate::delegate::Delegate;
-use crate::net::listen::{BusyGuard, ConnectionHandle};
 use crate::request::Handler;
 use crate::shards::Shards;
 use crate::telemetry::metrics::Metrics;
@@ -36,6 +34,8 @@ use http_body_util::Full;
 use serde::Serialize;
 use std::sync::Arc;
 use tonic::body::Body;
+use weir_config::HttpConfig;
+use weir_net::listen::{BusyGuard, ConnectionHandle};
 
 /// A request, with the extensions that the port gives it.
 pub(crate) type Request = http::Request<Body>;

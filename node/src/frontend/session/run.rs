@@ -8,7 +8,6 @@ use crate::access::Caller;
 use crate::limits::{
     SESSION_ASKS_MAX, SESSION_HELLO_WITHIN, SESSION_IDLE_MAX, SESSION_READ_TIMEOUT,
 };
-use crate::net::listen::{BusyGuard, ConnectionHandle};
 use crate::request::Pipeline;
 use crate::telemetry::metrics::OpenSession;
 use crate::telemetry::spans;
@@ -20,6 +19,7 @@ use std::time::Duration;
 use tokio::time::{Instant, interval_at, sleep_until, timeout};
 use tonic::{Code, Status, Streaming};
 use weir_admission::{RegionName, Violation};
+use weir_net::listen::{BusyGuard, ConnectionHandle};
 use weir_proto::convert::session::{PROTOCOL_VERSION, check_frame, read_hello};
 use weir_proto::error::{Reason, WireError};
 use weir_proto::frame::{Answers, Encoded, Request};

@@ -1,7 +1,7 @@
 //! The flags of `weir server` with which a node joins a cluster and describes itself.
 
-use crate::config::{ConfigError, Overlay};
 use toml::Value;
+use weir_config::{ConfigError, Overlay};
 
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct MembershipArgs {

@@ -7,12 +7,6 @@ pub mod restore;
 
 use self::membership::MembershipArgs;
 use crate::build_info::{COMMIT, VERSION};
-use crate::config::{
-    Config, ConfigError, LogFormat, Overlay, Stated, TlsMode, env_overlay, file_overlay,
-};
-use crate::net::descriptors::{TooFewFiles, connections_max, raise_limit};
-use crate::net::listen::{BindError, bind, movable_tcp, tcp};
-use crate::net::tls::Transport;
 use crate::process::exit::Exit;
 use crate::process::full_disk::FullDisk;
 use crate::process::reload::{self, Reloader};
@@ -27,6 +21,12 @@ use futures::FutureExt as _;
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::net::TcpListener;
+use weir_config::{
+    Config, ConfigError, LogFormat, Overlay, Stated, TlsMode, env_overlay, file_overlay,
+};
+use weir_net::descriptors::{TooFewFiles, connections_max, raise_limit};
+use weir_net::listen::{BindError, bind, movable_tcp, tcp};
+use weir_net::tls::Transport;
 use weir_raft::host::{ThreadPlan, ThreadPool};
 use weir_raft::log::OpenError;
 use weir_raft::{Host, IdentityError, JoinError, Retention, StartError};

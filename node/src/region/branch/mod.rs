@@ -17,7 +17,6 @@ mod task;
 
 use self::task::{BranchTask, WorkerRequest};
 use super::link::{self, Peers};
-use crate::history::{History, Recorder};
 use crate::limits::{
     BRANCH_CALLS_MAX, BRANCH_REQUESTS_MAX, BRANCH_TARGETS_MAX, LEADER_WAIT_MAX, LEAVE_CALLS_WITHIN,
     LEAVE_LOANS_WITHIN, RETRY_HINT_MIN,
@@ -37,6 +36,7 @@ use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use weir_admission::{Operation, RegionName, TargetName};
+use weir_history::{History, Recorder};
 use weir_proto::error::WireError;
 use weir_raft::{Host, NodeId};
 

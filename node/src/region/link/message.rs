@@ -3,11 +3,11 @@
 use crate::access::{Credential, TokenHash};
 use crate::error::{internal, malformed};
 use crate::limits::SUBMISSION_OPERATIONS_MAX;
-use crate::net::tls::Presented;
 use crate::operation::{Answered, Checked, Remarks};
 use std::net::IpAddr;
 use std::sync::Arc;
 use weir_admission::{DimensionName, Operation, Rules, ShardId, Stamp, SystemOperation};
+use weir_net::tls::Presented;
 use weir_proto::convert::{link, release, session};
 use weir_proto::error::{Reason, WireError};
 use weir_proto::peer::v1::forwarded_credential::Connection;

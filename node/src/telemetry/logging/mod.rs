@@ -7,7 +7,6 @@
 mod repeats;
 
 use self::repeats::Repeats;
-use crate::config::{LogConfig, LogFormat, log_filter};
 use crate::telemetry::otlp::Exporter;
 use crate::telemetry::spans;
 use opentelemetry_sdk::trace::SdkTracer;
@@ -21,6 +20,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, fmt, registry, reload};
+use weir_config::{LogConfig, LogFormat, log_filter};
 
 /// Replaces the filter of the process's subscriber.
 static SET_FILTER: OnceLock<Box<dyn Fn(EnvFilter) + Send + Sync>> = OnceLock::new();

@@ -1,7 +1,6 @@
 //! Metrics of a branch: on whose word its workers' calls start.
 
 use super::series::{Series, value_if};
-use crate::history::Source;
 use crate::limits::METRIC_SERIES_MAX;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
@@ -10,6 +9,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use std::collections::BTreeMap;
 use weir_admission::{PriorityName, TargetName};
+use weir_history::Source;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct Labels {

@@ -8,7 +8,6 @@
 mod batch;
 mod branch;
 mod classic;
-mod connections;
 mod decisions;
 mod delegate;
 mod dimensions;
@@ -21,7 +20,6 @@ mod spans;
 
 pub use self::batch::BatchMetrics;
 pub(crate) use self::branch::BranchMetrics;
-pub use self::connections::{ClosedConnection, PortMetrics};
 pub(crate) use self::delegate::DelegateMetrics;
 pub use self::estimates::EstimateMetrics;
 pub(crate) use self::estimates::Measured;
@@ -31,11 +29,9 @@ pub(crate) use self::series::label_value;
 pub use self::sessions::OpenSession;
 pub use self::spans::SpanMetrics;
 
-use self::connections::ConnectionMetrics;
 use self::decisions::DecisionMetrics;
 use self::sessions::SessionMetrics;
 use crate::build_info::{COMMIT, VERSION};
-use crate::history::HistoryMetrics;
 use prometheus_client::collector::Collector;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -45,6 +41,8 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use weir_admission::{AdmitOutcome, DimensionName, PriorityName, TargetName, Verdict};
+use weir_history::HistoryMetrics;
+use weir_net::metrics::{ConnectionMetrics, PortMetrics};
 use weir_raft::host::ThreadPlan;
 
 /// The metrics of one node. Cheap to clone; clones share their counts.

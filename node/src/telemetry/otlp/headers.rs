@@ -3,9 +3,9 @@
 //! It reads both variables itself, but takes an empty one for traces as "no headers". The specification says that an
 //! empty variable counts as unset, so that the general one applies.
 
-use crate::text::list;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use tonic::metadata::MetadataMap;
+use weir_text::list;
 
 const FOR_TRACES: &str = "OTEL_EXPORTER_OTLP_TRACES_HEADERS";
 const GENERAL: &str = "OTEL_EXPORTER_OTLP_HEADERS";

@@ -10,7 +10,6 @@ mod send;
 mod tests;
 
 use self::send::Sender;
-use crate::config::Config;
 use crate::limits::{OTLP_CLOSE_WITHIN, OTLP_EXPORT_WITHIN, OTLP_QUEUE_MAX};
 use crate::telemetry::metrics::SpanMetrics;
 use crate::telemetry::spans::RECEIVE;
@@ -26,6 +25,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
+use weir_config::Config;
 
 /// The released name of this module in log filters.
 const LOG: &str = "weir_node::otlp";

@@ -15,7 +15,6 @@ use self::socket::{End, Io, Socket};
 use super::{Opened, Origin, Response, Secured, no_room};
 use crate::frontend::http::{Failure, Request, settles};
 use crate::limits::{HTTP_HEAD_BYTES_MAX, HTTP_HEAD_WITHIN, HTTP_HEADERS_MAX, HTTP_LINGER};
-use crate::net::listen::last_words;
 use crate::telemetry::metrics::Metrics;
 use http::header::CONNECTION;
 use http::{HeaderValue, StatusCode};
@@ -32,6 +31,7 @@ use tokio::io::{AsyncWriteExt, copy, sink};
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
+use weir_net::listen::last_words;
 
 /// Answers the requests of a connection.
 trait Serves: Sync {

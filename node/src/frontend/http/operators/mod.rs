@@ -19,7 +19,6 @@ use crate::delegate::DEFAULT_TENANT;
 use crate::error::{internal, malformed};
 use crate::frontend::admin::{ResponseBudget, call};
 use crate::limits::ANSWER_BYTES_MAX;
-use crate::net::listen::ConnectionHandle;
 use crate::region::link::Peers;
 use bytes::Bytes;
 use http::header::CONTENT_LENGTH;
@@ -28,6 +27,7 @@ use prost::Message;
 use prost_reflect::DynamicMessage;
 use tonic::body::Body;
 use weir_json::reflect;
+use weir_net::listen::ConnectionHandle;
 use weir_proto::error::WireError;
 use weir_raft::NodeId;
 

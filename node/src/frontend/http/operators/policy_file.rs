@@ -6,11 +6,11 @@ use crate::admin::planner::{Planned, Warning};
 use crate::limits::{
     APPLY_MISTAKES_MAX, APPLY_OPENINGS_MAX, APPLY_TARGETS_MAX, REPLAY_TARGETS_MAX,
 };
-use crate::text::toml_text;
 use bytes::Bytes;
 use weir_json::FieldError;
 use weir_policy::{FileTarget, Mistake};
 use weir_proto::v1 as wire;
+use weir_text::toml_text;
 
 /// Bytes of one mistake. The parser quotes the line, which may be the whole file.
 const MISTAKE_BYTES_MAX: usize = 1024;

@@ -1,13 +1,13 @@
 //! What is left of a cluster and what may be lost, for its operator.
 
 use crate::operation::normalize::Verbatim;
-use crate::text::plural::counted;
 use comfy_table::{Table, presets};
 use std::fmt;
 use std::time::Duration;
 use weir_admission::{LimitName, Micros, ShardId, State, TargetName};
 use weir_policy::write_span;
 use weir_raft::backup::{Head, Origin, ShardCopy};
+use weir_text::plural::counted;
 
 /// Collected shard by shard.
 pub(super) struct Findings {

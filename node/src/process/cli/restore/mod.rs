@@ -7,15 +7,15 @@ mod source;
 
 use self::findings::Findings;
 use super::{ServerArgs, block_on, overlays};
-use crate::config::{Config, ConfigError, Purpose, Stated};
-use crate::file_arg;
 use crate::process::exit::Exit;
-use crate::text::plural::named;
 use std::io::{self, Write};
 use std::path::PathBuf;
 use weir_admission::{Micros, Rules, ShardId, State};
+use weir_config::{Config, ConfigError, Purpose, Stated};
 use weir_raft::backup::{NewCluster, Remains, RestoreError};
 use weir_raft::{Host, IdentityError};
+use weir_text::file_arg;
+use weir_text::plural::named;
 
 /// Arguments of `weir restore`.
 #[derive(Clone, Debug, clap::Args)]

@@ -2,7 +2,6 @@
 
 use super::BranchTask;
 use super::calls::{Call, Cover, Owed, Stage};
-use crate::history::Source;
 use crate::wakes::ask_name;
 use std::cmp::Ordering;
 use tokio::sync::OwnedSemaphorePermit;
@@ -11,6 +10,7 @@ use weir_admission::{
     Admit, AdmitOutcome, Admitted, Operation, Outcome, Refusal, Rejected, Stamp, WorkerOperation,
     WorkerOutcome,
 };
+use weir_history::Source;
 use weir_proto::region::{ASK_STRIDE, spare_numbers};
 
 const STALE: AdmitOutcome = AdmitOutcome::Rejected(Rejected::Stale);

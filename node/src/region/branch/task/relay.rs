@@ -3,7 +3,6 @@
 use super::settle::complete;
 use super::upstream::{Purpose, is_silence};
 use super::{BranchTask, WorkerRequest, micros};
-use crate::history::Source;
 use crate::limits::{
     RELAYED_GRANTS_MAX, RELINK_AFTER, SLEEPERS_SWEEP, WAITER_AGE_MAX, WINDOW_IN_REGION,
 };
@@ -19,6 +18,7 @@ use weir_admission::{
     Admit, AdmitOutcome, Admitted, AskName, CallOutcome, Deferred, GrantId, Operation, Outcome,
     Release, ReleaseOutcome, Stamp, WorkerOperation, WorkerOutcome,
 };
+use weir_history::Source;
 
 use weir_proto::call::{Answer, Receipt};
 
