@@ -13,7 +13,7 @@ pub fn deadline_of(metadata: &MetadataMap) -> Option<Instant> {
     Instant::now().checked_add(timeout_in(text)?)
 }
 
-/// The same, for a service that reads its own requests.
+/// Like [`deadline_of`], for a service that reads its own requests.
 pub fn deadline_in(headers: &http::HeaderMap) -> Option<Instant> {
     Instant::now().checked_add(timeout_in(headers.get(HEADER)?.to_str().ok()?)?)
 }

@@ -19,9 +19,9 @@ pub(crate) struct Checked {
 pub(crate) struct Remarks {
     /// After a 429: the dimension that the provider named.
     pub(crate) throttled: Option<DimensionName>,
-    /// The address of its worker, which tells reporters apart.
+    /// The address of the release's worker, which tells reporters apart.
     pub(crate) address: Option<IpAddr>,
-    /// The text of its response. The operation already has what the sending node parsed from it.
+    /// The text of the release's response. The operation already has what the sending node parsed from it.
     pub(crate) unparsed: Option<Arc<Unparsed>>,
 }
 

@@ -10,17 +10,17 @@ use weir_provider::{Profile, Profiles, Raw};
 
 /// What a node knows of a call's target, as far as its response is concerned.
 pub(crate) struct Setting {
-    /// The policy's, if it has one.
+    /// The policy's provider, if it has one.
     provider: Option<ProviderName>,
     /// The call's label `provider`.
     label: Option<LabelValue>,
     dimensions: Vec<DimensionName>,
-    /// True if its rules know that the use in a partial response is only a lower bound.
+    /// True if the shard's rules know that the use in a partial response is only a lower bound.
     knows_partial: bool,
 }
 
 impl Setting {
-    /// For a call with this label `provider`. It reads all the policy's prices.
+    /// The setting under a policy, for a call with this label `provider`. This reads all the policy's prices.
     pub(crate) fn of_policy(policy: &Policy, label: Option<&LabelValue>) -> Setting {
         Setting {
             provider: policy.provider.clone(),
@@ -30,12 +30,13 @@ impl Setting {
         }
     }
 
-    /// From this node's replica. Without one, the target is taken to have no provider, and the usual dimensions.
+    /// The setting of a release, from this node's replica. Without one, the target is taken to have no provider, and
+    /// the usual dimensions.
     pub(crate) fn of_replica(shards: &Shards, release: &Release) -> Setting {
         Setting::of_grant(shards, &release.target, release.grant)
     }
 
-    /// The same for a live grant.
+    /// Like `of_replica`, for a live grant.
     pub(crate) fn of_grant(shards: &Shards, target: &TargetName, grant: GrantId) -> Setting {
         let replica = shards.replica(shards.shard_of(target));
         let known = replica.and_then(|replica| {

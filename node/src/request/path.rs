@@ -139,7 +139,7 @@ impl<'a> Path<'a> {
         }
         let prepared = self.finish(operation, remarks)?;
         let group = self.handler.shards.replica(prepared.shard);
-        // It would take the other operations of its entry with it.
+        // An operation that needs newer rules would make the other operations of its entry fail with it.
         if group.is_some_and(|it| !it.rules().includes(prepared.operation.rules_needed())) {
             return Err(WireError::new(
                 Reason::RulesTooOld,

@@ -20,9 +20,9 @@ pub(super) struct Counted {
     pub(super) recorder: Recorder,
     /// Accuracy of estimates, counted even if no history is kept.
     pub(super) estimates: EstimateMetrics,
-    /// Prepaid grants and their calls, likewise.
+    /// Prepaid grants and their calls, counted even if no history is kept.
     pub(super) prepaid: Arc<PrepaidMetrics>,
-    /// The calls for replays, likewise.
+    /// The calls for replays, recorded even if no history is kept.
     pub(super) recordings: Recordings,
 }
 

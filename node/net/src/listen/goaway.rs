@@ -29,7 +29,7 @@ pub(super) const A_CALL: [u8; 33] = *b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x0
 
 /// Tells a caller that the node has no room for its connection, and closes that.
 pub async fn tell_no_room(io: impl AsyncRead + AsyncWrite + Unpin, no_room: NoRoom) {
-    // It may be gone, or not listen.
+    // The caller may be gone, or not listen.
     let _ = timeout(GOAWAY_WITHIN, tell(io, no_room)).await;
 }
 

@@ -42,7 +42,7 @@ pub struct Incoming<S, IO> {
     waiting: Option<IO>,
     /// Limits how many clients are told of a refusal at once, and makes the answer over HTTP; `None` tells none.
     goaways: Option<(Arc<Semaphore>, NoRoom)>,
-    /// Where they are sent, which may take a TLS handshake.
+    /// The thread on which GOAWAYs are sent, which may take a TLS handshake.
     refuser: Spawner,
 }
 

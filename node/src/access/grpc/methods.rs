@@ -36,7 +36,8 @@ impl Need {
         match METHODS.iter().find(|(method, _)| own == Some(method)) {
             Some((_, need)) => *need,
             None if STANDARD.contains(&path) => Need::Public,
-            // It needs the role `client`, and checks that itself, because Envoy would take this layer's refusal for an outage.
+            // Envoy's method needs the role `client`, and checks that itself, because Envoy would take this layer's
+            // refusal for an outage.
             None if path == ENVOY_PATH => Need::Public,
             None => method_at(path).map_or(Need::Unlisted, Method::need),
         }

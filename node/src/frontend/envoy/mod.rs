@@ -124,7 +124,8 @@ impl Envoy {
         })
     }
 
-    /// `None` for the end of a call. Sets `counted` to the dimensions of each descriptor.
+    /// Decides a request of Envoy, and returns the call's permit, or `None` for the end of a call. Sets `counted` to
+    /// the dimensions of each descriptor.
     async fn decide(
         &self,
         request: Request,
