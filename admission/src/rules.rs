@@ -90,7 +90,8 @@ impl Rules {
     /// assert!(!Rules::V3.introduces(Rules::resumes_targets));
     /// ```
     pub fn introduces(self, predicate: fn(Rules) -> bool) -> bool {
-        predicate(self) && !Rules::from_number(self.number() - 1).is_some_and(predicate)
+        let earlier = Rules::from_number(self.number().saturating_sub(1));
+        predicate(self) && !earlier.is_some_and(predicate)
     }
 }
 
