@@ -1,6 +1,6 @@
 """The real SDKs of OpenAI and Anthropic against `mocklimit`, under a policy that names no limit.
 
-    PYTHONPATH=tests WEIR_BIN=../../target/release/weir python benches/unknown_caps.py [OPTIONS] [CASE...]
+    PYTHONPATH=tests WEIR_BIN=../../target/dist/weir python benches/unknown_caps.py [OPTIONS] [CASE...]
 
 The cases run side by side, on loopback, each with a target of its own and more callers than its limit can serve. Fails
 unless each reaches 90 % of its cap within 20 s, and from then on uses 90 % with at most 0.5 % of 429s. A case with a
