@@ -1,6 +1,6 @@
 //! Money by day, target, tenant and model.
 //!
-//! The recorder adds each charge and each correction to its [`SpendKey`] in [`Unwritten`]. The store (`store::spend`) keeps
+//! The recorder adds each charge and each correction to its `SpendKey` in `Unwritten`. The store (`store::spend`) keeps
 //! them by month, and `read` sums them as a request asks. A `day` is one in UTC.
 
 mod day;
