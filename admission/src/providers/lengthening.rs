@@ -4,8 +4,9 @@
 //! next window shows the real period. The sliding log of that period would still count the earlier calls, which the
 //! provider has just forgotten, and most of the new window would go unused. So the log drops them, once.
 //!
-//! The provider's own count decides how much is dropped. A sliding window that was misread has forgotten nothing, and then
-//! the log keeps everything.
+//! The provider's own count decides how much is dropped, so the log of a sliding window that was misread keeps all that the
+//! provider has counted. The reporters vote on the period, but the count is that of the one response which completes the vote.
+//! If that count is too low, up to one cap too much can start, once.
 
 use super::account::ProviderAccountState;
 use super::limit::Followed;
