@@ -75,7 +75,7 @@ impl Rules {
         !self.includes(Rules::V2)
     }
 
-    /// True for the version that has all operations and stored fields of this program.
+    /// True for the newest version that this program knows, under which no operation has to be restricted.
     pub const fn is_newest(self) -> bool {
         self.includes(Rules::NEWEST)
     }

@@ -5,8 +5,8 @@
 //! provider has just forgotten, and most of the new window would go unused. So the log drops them, once.
 //!
 //! The provider's own count decides how much is dropped, so the log of a sliding window that was misread keeps all that the
-//! provider has counted. The reporters vote on the period, but the count is that of the one response which completes the vote.
-//! If that count is too low, up to one cap too much can start, once.
+//! provider has counted. Of the reporters who vote for the longer period, the one with the highest count decides. So a worker
+//! with a wrong key cannot make the log forget what another worker's response still counts.
 
 use super::account::ProviderAccountState;
 use super::limit::Followed;
@@ -34,11 +34,11 @@ impl ProviderAccountState {
         report.readings.iter().filter(lengthens).copied().collect()
     }
 
-    /// Drops from a limit's log the use that the provider no longer counted when the call of `response` arrived. `seen`
-    /// is one of that response's [lengthenings](Self::lengthenings), and `start` is when the call started.
+    /// Drops from a limit's log the use that the provider no longer counts, by `response` and by those of the other reporters.
+    /// `seen` is one of that response's [lengthenings](Self::lengthenings), and `start` is when its call started.
     ///
     /// Returns `None`, and drops nothing, if the reporters' vote has not confirmed the longer period, if the response does
-    /// not say what remains and when it resets, or if the call started too long ago to tell what came after it.
+    /// not say when the limit resets, or if a reporter's call started too long ago to tell what came after it.
     pub(super) fn forget_reset_use(
         &mut self,
         now: Time,
@@ -54,13 +54,17 @@ impl ProviderAccountState {
         let readings = response.readings.iter().filter(is_its);
         let reading = readings.min_by_key(|it| it.remaining)?;
         let window_began = start.after(reading.reset?).before(limit.known.per);
-        let counted = reading.limit.saturating_sub(reading.remaining?);
-        // A call that started a little before this one may have arrived after it, and is then missing from the count.
-        let later =
-            self.served_since(now, limit.index, start.before(limit.meter.arrival_margin()))?;
-        let kept = counted
-            .saturating_add(reading.rounding)
-            .saturating_add(later);
+        let voters = self.reporters.reports().filter_map(|report| {
+            let theirs = report.readings.iter().find(|it| it.id == seen.id)?;
+            Some((report.start, theirs.counted))
+        });
+        let mut kept = 0;
+        for (start, counted) in voters.chain([(start, seen.counted)]) {
+            // A call that started a little before this one may have arrived after it, and is then missing from the count.
+            let from = start.before(limit.meter.arrival_margin());
+            let later = self.served_since(now, limit.index, from)?;
+            kept = counted.saturating_add(later).max(kept);
+        }
         let meter = &mut self.limits.get_mut(position)?.meter;
         meter.forget_oldest(now, window_began.min(start), kept);
         Some(())

@@ -36,6 +36,9 @@ pub(super) struct Seen {
     pub(super) id: u64,
     pub(super) limit: u64,
     pub(super) outside: u64,
+    /// The most units that the provider had counted against the limit when the call arrived. It is the limit's whole size if the
+    /// response does not say what remains, and 0 before version 5 of the rules.
+    pub(super) counted: u64,
 }
 
 /// The newest provider response of each of a few workers (the reporters) for one model. Limits and pauses are taken
@@ -68,7 +71,7 @@ canonical!(Report {
     hold,
     blamed
 });
-canonical!(Seen { id, limit, outside });
+canonical!(Seen { id, limit, outside; V5: counted });
 canonical!(Reporters {
     newest,
     responses,

@@ -245,7 +245,7 @@ impl ProviderAccountState {
             self.backoff
                 .count_bad(response.reporter, start, sent.stands_for);
         }
-        let report = self.report(now, sent, response, setup);
+        let report = self.report(now, sent, response, setup, rules);
         if report.has_headers {
             self.last_response = Some(now);
         }
@@ -280,7 +280,14 @@ impl ProviderAccountState {
         self.reporters.note_agreement(now, report.reporter, agrees);
     }
 
-    fn report(&mut self, now: Time, sent: Sent<'_>, response: &Response, setup: &Setup) -> Report {
+    fn report(
+        &mut self,
+        now: Time,
+        sent: Sent<'_>,
+        response: &Response,
+        setup: &Setup,
+        rules: Rules,
+    ) -> Report {
         let start = sent.start.at;
         let (mut readings, mut is_explained) = (Vec::new(), false);
         for reading in &response.readings {
@@ -295,12 +302,19 @@ impl ProviderAccountState {
                 &limit.history,
                 sent.read_at(),
             );
+            let used = reading.limit.saturating_sub(reading.remaining.unwrap_or(0));
+            let counted = used.saturating_add(reading.rounding);
             readings.push(Seen {
                 id: limit.id,
                 limit: reading.limit,
                 // Assume no outside use if the call started more than a period ago. The history no longer has all of
                 // our own use before that start, so it would look like outside use.
                 outside: if now.since(start) <= per { outside } else { 0 },
+                counted: if rules.forgets_reset_use() {
+                    counted
+                } else {
+                    0
+                },
             });
             let named = response.dimension.as_ref();
             is_explained |= response.verdict == Verdict::Throttled

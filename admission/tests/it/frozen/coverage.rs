@@ -1,4 +1,4 @@
-//! The frozen states of the newest format leave no stored field and no variant out.
+//! The frozen states of the newest released format leave no stored field and no variant out.
 //!
 //! A field that is always zero could be dropped, and two that are always equal could be swapped, without any change in
 //! the frozen bytes. So the lists of stored fields are read from the source, and compared with what the states show of
@@ -8,6 +8,11 @@ use super::FIXTURES;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use weir_admission::{Rules, State};
+
+/// The newest version that has frozen states.
+const RELEASED: Rules = Rules::V4;
+/// The mark of the fields that are not frozen yet.
+const UNRELEASED: &str = "V5";
 
 /// A value as `{:#?}` prints it.
 #[derive(Default, PartialEq)]
@@ -125,6 +130,8 @@ fn declared(name: &str) -> Vec<(String, Vec<String>)> {
 fn stored() -> Stored {
     let mut stored = Stored::new();
     for (owner, mut fields) in [declared("canonical"), declared("stored_fields")].concat() {
+        let unreleased = fields.iter().position(|word| word == UNRELEASED);
+        fields.truncate(unreleased.unwrap_or(fields.len()));
         // The others mark versions.
         fields.retain(|word| word.starts_with(char::is_lowercase));
         stored.entry(owner).or_default().push(fields);
@@ -146,8 +153,7 @@ fn the_newest_states_have_every_stored_field_and_variant() {
     let mut seen = BTreeSet::new();
     for path in files(Path::new(FIXTURES), "bin") {
         let state = State::decode(&std::fs::read(path).unwrap()).unwrap();
-        // Version 5 lays out a state as version 4 does.
-        if state.rules() >= Rules::V4 {
+        if state.rules() == RELEASED {
             Value::parse(&format!("{state:#?}")).note(&stored, &mut seen);
         }
     }
