@@ -72,7 +72,7 @@ def test_a_part_runs_alone_after_the_builds_that_it_needs(run):
     ("part", "call"),
     [
         ("format", "fmt --all"),
-        ("rust", "test --workspace --locked$"),
+        ("rust", "--no-fail-fast"),
         ("docs", "^docs"),
         ("go", "^go"),
         ("clippy", "clippy --workspace"),

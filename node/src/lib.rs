@@ -79,6 +79,7 @@ mod telemetry;
 pub mod wakes;
 
 // The paths by which other crates know these modules.
+pub use frontend::client_port::no_room;
 pub use monitor::health;
 pub use process::cli;
 pub use process::exit;

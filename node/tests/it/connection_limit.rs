@@ -21,7 +21,7 @@ async fn single_connection_server(for_clients: bool) -> String {
     );
     let mut incoming = Incoming::new(tcp(listener), 1, port_metrics, cut);
     if for_clients {
-        incoming = incoming.for_clients(Default::default);
+        incoming = incoming.for_clients(weir_node::no_room);
     }
     let (_reporter, service) = tonic_health::server::health_reporter();
     let server = Server::builder().add_service(service);

@@ -251,7 +251,8 @@ async fn members_change_only_after_an_upgrade() {
     expect(&cluster, "member list", 0, "3 of 3 shards in place").await;
     expect(&cluster, "upgrade", 1, "node 1").await;
     allow_upgrade(&mut cluster).await.unwrap();
-    expect(&cluster, "status", 0, "`weir ctl upgrade` raises it to 4").await;
+    let raises = format!("`weir ctl upgrade` raises it to {}", FeatureLevel::NEWEST);
+    expect(&cluster, "status", 0, &raises).await;
     expect(&cluster, "member add 2", 2, "`weir ctl upgrade`").await;
     let client = Client::new(Options::new(cluster.client_addresses())).unwrap();
     let mut with_home = policy();

@@ -115,8 +115,8 @@ impl ClientPort {
     }
 }
 
-/// The refusal of a connection at the limit.
-fn no_room() -> crate::frontend::http::Response {
+/// The answer for a caller of the HTTP API whose connection is refused at the limit.
+pub fn no_room() -> crate::frontend::http::Response {
     let message = "this node has as many connections as it can; wait, or ask another node";
     let error = WireError::new(Reason::Overloaded, message);
     Failure::from(error.retry_after(RETRY_HINT_MAX)).into_response()
