@@ -87,7 +87,7 @@ RESOURCES: dict[str, dict[str, Any]] = {
 
 def at_each_reset(names: list[str], resets_s: list[int]) -> dict[str, Case]:
     """The cases with these names. One with a fixed window comes once for each reset, which its name then ends in."""
-    cases = {}
+    cases: dict[str, Case] = {}
     for name in names:
         case = CASES[name]
         if case.strategy == "fixed_window":

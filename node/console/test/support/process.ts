@@ -81,7 +81,7 @@ export function directory(): string {
  * If one is taken, the server ends, and its caller tries others.
  */
 export function somePorts(): number {
-  return 12_000 + 50 * randomInt(200);
+  return 22_000 + 50 * randomInt(200);
 }
 
 /** Serves on loopback, and returns the origin. */
