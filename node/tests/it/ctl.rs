@@ -37,6 +37,23 @@ fn cap_of(target: &Value) -> u64 {
 }
 
 #[tokio::test]
+async fn a_file_with_an_unknown_provider_changes_nothing() {
+    let cluster = start(1).await;
+    let dir = tempfile::tempdir().unwrap();
+    let text = "[[target]]\nname = 'first'\nprovider = 'openai'\n[[target]]\nname = 'second'\nprovider = 'opnai'\n";
+    let file = file(dir.path(), "typo.toml", text);
+    for flag in ["--dry-run", "--yes"] {
+        let (code, _, stderr) = ctl(&cluster, &["apply", "-f", &file, flag]).await;
+        let is_named =
+            stderr.contains(r#""second""#) && stderr.contains(r#"did you mean "openai"?"#);
+        assert!(code == 2 && is_named, "{flag}: {code}: {stderr}");
+    }
+    let (_, targets, _) = ctl(&cluster, &["targets"]).await;
+    assert!(!targets.contains("first"), "{targets}");
+    cluster.shutdown().await;
+}
+
+#[tokio::test]
 async fn many_targets_are_applied_together_and_listed_in_the_order_of_their_file() {
     const TARGETS: usize = 150;
     let cluster = start(1).await;

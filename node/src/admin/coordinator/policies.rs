@@ -9,7 +9,7 @@ use crate::admin::planner::{
 use crate::error::malformed;
 use crate::limits::APPLY_AT_ONCE;
 use bytes::Bytes;
-use weir_admission::Violation;
+use weir_admission::{ProviderName, Violation};
 use weir_policy::FileTarget;
 use weir_proto::error::{Reason, WireError};
 use weir_proto::v1 as wire;
@@ -55,6 +55,18 @@ impl Cluster for AsCaller<'_> {
         // The call has the encoded request, so this copy of the policy need not wait with it.
         drop(put);
         decode(call.anywhere().await?)
+    }
+
+    async fn check_provider(&self, plan: &Planned, provider: &str) -> Result<(), WireError> {
+        // The file's parser has refused what is no name.
+        let Ok(provider) = ProviderName::new(provider) else {
+            return Ok(());
+        };
+        let checked = self.coordinator.shards.profiles().check(&provider);
+        checked.map_err(|error| WireError {
+            message: format!("target {:?}: {}", plan.target, error.message),
+            ..error
+        })
     }
 
     async fn compare(&self, current: wire::Target, file: FileTarget) -> Result<Planned, WireError> {
@@ -206,4 +218,20 @@ fn failure_of(failures: &[(String, WireError)], applied: usize, all: usize) -> O
         violations: violations.collect(),
         ..first.clone()
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_put_says_how_much_of_the_file_was_applied() {
+        let failures = [("odd".to_owned(), WireError::new(Reason::Full, "no room"))];
+        let error = failure_of(&failures, 1, 2).unwrap();
+        assert_eq!(error.reason, Reason::Full);
+        assert!(error.message.starts_with("1 of 2 targets applied"));
+        assert_eq!(error.violations[0].field, r#"target["odd"]"#);
+        assert_eq!(failure_of(&failures, 0, 1).unwrap().message, "no room");
+        assert!(failure_of(&[], 2, 2).is_none());
+    }
 }

@@ -18,6 +18,7 @@ pub mod warnings;
 pub use self::pace::{Order, Pace};
 pub use self::plan::{Applied, Planned, Warning};
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicBool, Ordering};
 use weir_policy::FileTarget;
@@ -41,6 +42,13 @@ pub trait Cluster: Sync {
         expected: u64,
     ) -> impl Future<Output = Result<wire::PutTargetResponse, Self::Error>> + Send;
 
+    /// Fails if the nodes have no profile for the `provider` of the plan's policy. A file alone cannot tell that.
+    fn check_provider(
+        &self,
+        plan: &Planned,
+        provider: &str,
+    ) -> impl Future<Output = Result<(), Self::Error>> + Send;
+
     /// Runs [`Planned::of_file`]. That takes long for a large policy, so a node does it on another thread.
     fn compare(
         &self,
@@ -63,7 +71,7 @@ pub enum AfterFailure {
 /// A plan for each of the valid `targets` of a file, in their order. Changes nothing.
 ///
 /// # Errors
-/// A target could not be read or compared.
+/// A target could not be read or compared, or names an unknown provider.
 pub async fn plan_all<C: Cluster>(
     cluster: &C,
     targets: Vec<FileTarget>,
@@ -73,7 +81,16 @@ pub async fn plan_all<C: Cluster>(
         let current = cluster.get(&file.name).await?;
         cluster.compare(current.unwrap_or_default(), file).await
     };
-    pace.request_each(targets, |it| &it.name, plan).await
+    let plans = pace.request_each(targets, |it| &it.name, plan).await?;
+    let mut checked = BTreeSet::new();
+    for plan in &plans {
+        if let Some(provider) = plan.policy.provider.clone()
+            && checked.insert(provider.clone())
+        {
+            cluster.check_provider(plan, &provider).await?;
+        }
+    }
+    Ok(plans)
 }
 
 /// Puts the `plans`, and returns their results in the same order. A plan that [`AfterFailure::Stop`] skips has no result.

@@ -115,6 +115,10 @@ impl Versions {
 impl Cluster for Versions {
     type Error = &'static str;
 
+    async fn check_provider(&self, _: &Planned, _: &str) -> Result<(), Self::Error> {
+        Ok(())
+    }
+
     async fn get(&self, target: &str) -> Result<Option<wire::Target>, Self::Error> {
         tokio::time::sleep(Duration::from_secs(1)).await;
         if target == "unreadable" {

@@ -311,17 +311,15 @@ async fn a_policy_file_is_compared_applied_and_exported() {
     let stale = caller.operate("POST policy?expected_version=0", file(TARGET, 5));
     assert_eq!(stale.await.problem(409, "VERSION_CONFLICT")["version"], 1);
     let unknown = file("odd", 1).replace("priority =", "provider = 'nobody'\npriority =");
-    let partly = caller
-        .operate("POST policy", file(TARGET, 5) + &unknown)
-        .await
-        .problem(400, "MALFORMED");
-    assert!(
-        partly["detail"]
-            .as_str()
-            .unwrap()
-            .starts_with("1 of 2 targets applied"),
-        "{partly}"
-    );
+    for route in ["POST policy?dry_run=true", "POST policy"] {
+        let refused = caller.operate(route, file(TARGET, 5) + &unknown).await;
+        let refused = refused.problem(400, "MALFORMED");
+        let detail = refused["detail"].as_str().unwrap();
+        assert!(detail.starts_with(r#"target "odd": "#), "{refused}");
+    }
+    // The refused file has left the first version in force.
+    let applied = caller.operate("POST policy?expected_version=1", file(TARGET, 5));
+    assert_eq!(applied.await.ok()["targets"][0]["version"], 2);
 
     let first = format!("{}/v1/policy?target={TARGET}&version=1", caller.url);
     let export = async || reqwest::get(&first).await.unwrap().error_for_status().ok();

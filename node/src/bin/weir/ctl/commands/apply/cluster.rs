@@ -1,11 +1,13 @@
 //! How the planner reaches the cluster from `weir ctl`: through the client, with many requests at once.
 
 use crate::ctl::CtlError;
+use weir_admission::ProviderName;
 use weir_client::{Client, Error};
 use weir_node::admin::planner::{Cluster, Order, Pace, Planned};
 use weir_node::limits::RESPONSES_WAITING_MAX;
 use weir_policy::diff::changes;
 use weir_proto::v1 as wire;
+use weir_provider::Profiles;
 
 /// Reads in flight. They may have to wait for memory on their node, which refuses those beyond its bound, also of other operators.
 pub(super) const READS_AT_ONCE: usize = RESPONSES_WAITING_MAX / 2;
@@ -40,6 +42,22 @@ impl Cluster for Remote<'_> {
             Ok(current) => Ok(Some(current)),
             Err(Error::TargetUnknown { .. }) => Ok(None),
             Err(error) => Err(error),
+        }
+    }
+
+    async fn check_provider(&self, plan: &Planned, provider: &str) -> Result<(), Error> {
+        if provider == ProviderName::ANY || Profiles::built_in().get(provider).is_some() {
+            return Ok(());
+        }
+        // Only a node knows its own profiles. A replay checks a policy as a put does, and changes nothing.
+        match self.0.replay(&plan.target, plan.policy.clone()).await {
+            Err(Error::Invalid { message }) if message.contains("policy.provider") => {
+                Err(Error::Invalid {
+                    message: format!("{message}; see target {:?}", plan.target),
+                })
+            }
+            // A replay can fail where a put would not, for example for lack of a permission.
+            Ok(_) | Err(_) => Ok(()),
         }
     }
 
