@@ -26,7 +26,9 @@ WEIR = os.environ.get("WEIR_BIN", str(PACKAGE.parents[1] / "target/debug/weir"))
 NOT_READY = (OSError, LookupError)
 
 # Below the ports that the system gives to outgoing connections, so that a restarted server finds its own still free.
-_ports = iter(random.SystemRandom().sample(range(12_000, 22_000), 10_000))
+# `.ci/run` moves the range for a suite that runs beside another one with these ports.
+_FIRST_PORT = int(os.environ.get("TESTS_FIRST_PORT", "12000"))
+_ports = iter(random.SystemRandom().sample(range(_FIRST_PORT, _FIRST_PORT + 10_000), 10_000))
 
 
 def free_port() -> int:
