@@ -2,6 +2,7 @@ package provider
 
 import (
 	"net/url"
+	"slices"
 	"strings"
 )
 
@@ -30,10 +31,18 @@ func providerOf(host string) string {
 	return host
 }
 
+// azureSuffixes end the hosts of the profile "azure".
+var azureSuffixes = []string{
+	".openai.azure.com", ".openai.azure.us", ".openai.azure.cn", ".cognitiveservices.azure.com",
+	".api.cognitive.microsoft.com", ".ai.azure.com",
+}
+
 // countsReservations reports whether the provider's limits count what a call may use. Without a maximum in the request,
 // they reserve no output.
 func countsReservations(provider string) bool {
-	return provider == "openai" || provider == "azure" || strings.HasSuffix(provider, ".azure.com")
+	host := strings.ToLower(provider)
+	return provider == "openai" || provider == "azure" || host == "models.github.ai" ||
+		slices.ContainsFunc(azureSuffixes, func(it string) bool { return strings.HasSuffix(host, it) })
 }
 
 // work is what a request asks a model to do.
@@ -48,6 +57,10 @@ const (
 
 func workOf(path string) work {
 	path = strings.TrimRight(path, "/")
+	// Vertex AI counts for Anthropic's models as if that were a model.
+	if strings.HasSuffix(path, "/count-tokens:rawPredict") {
+		return workCounts
+	}
 	switch path[strings.LastIndexAny(path, "/:")+1:] {
 	case "completions", "responses":
 		return workGenerates

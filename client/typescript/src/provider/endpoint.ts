@@ -16,13 +16,19 @@ export function profileOf(host: string): string | undefined {
   return host.toLowerCase().endsWith(".api.openai.com") ? "openai" : HOSTS.get(host.toLowerCase());
 }
 
+/** The hosts of the profile `azure`. */
+const AZURE =
+  /\.(openai\.azure\.(com|us|cn)|(cognitiveservices|ai)\.azure\.com|api\.cognitive\.microsoft\.com)$|^models\.github\.ai$/i;
+
 /** True if the provider's limits count what a call may use. Without a maximum in the request, they reserve no output. */
 export function countsReservations(provider: string): boolean {
-  return provider === "openai" || provider === "azure" || provider.endsWith(".azure.com");
+  return provider === "openai" || provider === "azure" || AZURE.test(provider);
 }
 
 /** Whether a model is to write an answer, only to read, or only to count tokens, which other limits govern. */
 export function workOf(path: string): "generates" | "reads" | "counts" | undefined {
+  // Vertex AI counts for Anthropic's models as if that were a model.
+  if (/\/count-tokens:rawPredict\/*$/.test(path)) return "counts";
   const last = path.split(/[/:]/).findLast(Boolean) ?? "";
   if (/^(completions|responses)$/.test(last)) return "generates";
   if (/^(embed(dings|Content)?|batchEmbedContents|moderations|rerank|speech|generations)$/.test(last)) return "reads";
