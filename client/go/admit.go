@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weir.invalid/weir/internal/clock"
+	"weir.invalid/weir/internal/pace"
 	"weir.invalid/weir/internal/wire"
 )
 
@@ -125,7 +126,7 @@ type decision struct {
 func (a *attempt) run(ctx context.Context, until time.Time) decision {
 	for wait := time.Duration(0); ; {
 		began := time.Now()
-		next := a.decide(ctx, wait)
+		next := a.decide(ctx, wait, until)
 		deferral := next.deferral
 		if deferral == nil {
 			return next
@@ -157,7 +158,7 @@ func (a *attempt) run(ctx context.Context, until time.Time) decision {
 }
 
 // decide asks until it has an answer or has tried a round of nodes.
-func (a *attempt) decide(ctx context.Context, wait time.Duration) decision {
+func (a *attempt) decide(ctx context.Context, wait time.Duration, until time.Time) decision {
 	c := a.client
 	var distrust error
 	for tries, wasStale := 0, false; ; wait = 0 {
@@ -175,7 +176,17 @@ func (a *attempt) decide(ctx context.Context, wait time.Duration) decision {
 			a.doublings = min(a.doublings+1, tryDoublingsMax)
 			return a.afterSilence(state.SilentSince)
 		}
-		reply, grant := a.ask(ctx, wait)
+		var turn *pace.Turn
+		// A long poll follows an answer, and needs no turn. It would keep it for seconds.
+		if wait == 0 {
+			if turn = a.takeTurn(ctx, until); turn == nil {
+				if ctx.Err() != nil || c.breakers.Call(a.call.Target, time.Now()).IsOut() {
+					continue
+				}
+				return deferLocally(c.pacer.Paused() + between(pauseMin, pauseMax))
+			}
+		}
+		reply, grant := a.ask(ctx, wait, turn)
 		switch {
 		case reply.Outcome == wire.Declined && reply.Problem.Reason == "STALE" && !wasStale:
 			// A proxy that repeats an ask makes it stale. If the next number is stale too, the attempt has ended.
@@ -188,8 +199,7 @@ func (a *attempt) decide(ctx context.Context, wait time.Duration) decision {
 				return next
 			}
 		case reply.Outcome == wire.Busy:
-			c.answered(&a.call)
-			return deferLocally(retryInOf(reply) + between(pauseMin, pauseMax))
+			return deferLocally(c.pacer.Paused() + between(pauseMin, pauseMax))
 		case reply.Outcome == wire.Short:
 			return a.afterShortage()
 		default:
@@ -201,8 +211,21 @@ func (a *attempt) decide(ctx context.Context, wait time.Duration) decision {
 	}
 }
 
-// ask sends one request. The grant is set if the reply is a success.
-func (a *attempt) ask(ctx context.Context, wait time.Duration) (wire.Reply, *Grant) {
+// takeTurn waits until the call may ask. It returns nil if the caller does not wait so long, or an outage begins or ends.
+func (a *attempt) takeTurn(ctx context.Context, until time.Time) *pace.Turn {
+	c := a.client
+	if !until.IsZero() {
+		if paused := c.pacer.Paused(); paused > 0 && paused > time.Until(until) {
+			return nil
+		}
+		// Even a caller without patience waits for the answers to other asks, as it would for its own.
+		until = time.Now().Add(max(time.Until(until), c.options.TryTimeout))
+	}
+	return c.pacer.Take(ctx, a.call.Target, until)
+}
+
+// ask sends one request, and ends its turn if it has one. The grant is set if the reply is a success.
+func (a *attempt) ask(ctx context.Context, wait time.Duration, turn *pace.Turn) (wire.Reply, *Grant) {
 	c := a.client
 	a.sendWithin = min(max(a.sendWithin, time.Duration(c.sendWithin.Load()), sendWithinMin), wire.SendWithinMax)
 	a.nextSequence()
@@ -217,7 +240,17 @@ func (a *attempt) ask(ctx context.Context, wait time.Duration) (wire.Reply, *Gra
 	var answer wire.Admitted
 	timeout := c.options.TryTimeout << a.doublings
 	sentAt, sent := time.Now(), clock.Now()
-	reply := c.nodes.Send(ctx, &a.tried, wait+timeout, "/v1/admit", request, &answer)
+	late := func(reply wire.Reply, _ wire.Answer) {
+		if reply.Outcome == wire.Busy {
+			c.refusedForOverload(request.Call.Attempt, reply)
+		} else if reply.Outcome == wire.Answered || reply.Outcome == wire.Declined {
+			c.silenceEnded(request.Target)
+		}
+	}
+	reply := c.nodes.Send(ctx, &a.tried, wire.Request{Path: "/v1/admit", Body: request, Answer: &answer, Timeout: wait + timeout, Late: late})
+	if turn != nil {
+		defer turn.End(resultOf(ctx, reply))
+	}
 	a.failure = reply.Err
 	if !isNotConnected(reply.Err) && reply.Outcome != wire.Distrusted {
 		a.mayHavePlace()
@@ -226,6 +259,8 @@ func (a *attempt) ask(ctx context.Context, wait time.Duration) (wire.Reply, *Gra
 	case wire.Answered:
 		c.spent.Admitted(&a.call, answer.Charged, sentAt)
 		return reply, c.grantOf(&a.call, &answer, sent)
+	case wire.Busy:
+		c.refusedForOverload(a.call.Attempt, reply)
 	case wire.Silent:
 		if ctx.Err() == nil {
 			// A long poll owes no answer while it waits.
@@ -233,6 +268,16 @@ func (a *attempt) ask(ctx context.Context, wait time.Duration) (wire.Reply, *Gra
 		}
 	}
 	return reply, nil
+}
+
+func resultOf(ctx context.Context, reply wire.Reply) pace.Result {
+	switch {
+	case reply.Outcome == wire.Answered, reply.Outcome == wire.Declined, reply.Outcome == wire.Busy:
+		return pace.Answered
+	case ctx.Err() != nil:
+		return pace.Unknown
+	}
+	return pace.Missed
 }
 
 func isNotConnected(err error) bool {
@@ -244,13 +289,14 @@ func isNotConnected(err error) bool {
 func (a *attempt) hasDecision() {
 	a.place.Attempts, a.place.HeldUntil = []asked{{a.call.Attempt.Attempt, a.sequence}}, 0
 	a.tried, a.late, a.isUnanswered, a.shortSince = 0, nil, false, time.Time{}
-	a.client.answered(&a.call)
+	a.client.answered(a.call.Attempt)
 	a.client.readPolicyIfDue(a.call.Target)
 }
 
 func (a *attempt) declined(reply wire.Reply) decision {
 	problem := reply.Problem
 	if problem.Status != 429 && problem.Status != 422 {
+		a.client.silenceEnded(a.call.Target)
 		// Nothing has happened, so whatever earlier asks left is still there.
 		a.isSettled = a.asks == 1 || problem.Status == 404 || problem.Status == 409
 		return decision{err: errorOf(reply)}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weir.invalid/weir/internal/outage"
+	"weir.invalid/weir/internal/pace"
 	"weir.invalid/weir/internal/wire"
 )
 
@@ -17,6 +18,7 @@ import (
 type Client struct {
 	options Options
 	nodes   *wire.Nodes
+	pacer   *pace.Pacer
 
 	breakers   *outage.Breakers
 	refusals   *outage.Refusals
@@ -51,7 +53,7 @@ func New(options Options) (*Client, error) {
 		return nil, err
 	}
 	c := &Client{
-		options: options, nodes: nodes,
+		options: options, nodes: nodes, pacer: pace.New(),
 		breakers: outage.NewBreakers(options.UngatedAfter, nodes.Len()), refusals: outage.NewRefusals(),
 		spent: outage.NewSpent(), shares: outage.NewShares(options.LocalShare), unanswered: outage.NewUnanswered(),
 		releases: newLane(), heartbeats: newLane(), reads: newLane(),

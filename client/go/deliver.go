@@ -83,18 +83,19 @@ func (c *Client) deliver(ctx context.Context, by *lane, within time.Duration, pa
 		distrust  wire.Reply
 	)
 	reply := wire.Reply{Err: errors.New("its turn did not come")}
+	request := wire.Request{Path: path, Body: body, Answer: answer}
 	until, turns := time.Now().Add(within), by.firstTries
 	for try := 0; try < c.round() || time.Now().Before(until); try, turns = try+1, by.repeats {
 		isFinal := false
 		hadTurn := inTurn(ctx, turns, func() {
-			timeout := c.options.TryTimeout << min(try/c.round(), tryDoublingsMax)
-			if reply = c.nodes.Send(ctx, &tried, timeout, path, body, answer); reply.Outcome == wire.Distrusted {
+			request.Timeout = c.options.TryTimeout << min(try/c.round(), tryDoublingsMax)
+			if reply = c.nodes.Send(ctx, &tried, request); reply.Outcome == wire.Distrusted {
 				distrusts, distrust = distrusts+1, reply
 			}
 			isFinal = reply.Outcome == wire.Answered || reply.Outcome == wire.Declined || distrusts >= c.round()
-			if !isFinal && try > 0 {
+			if !isFinal && (try > 0 || reply.Outcome == wire.Busy) {
 				// It keeps its turn meanwhile, which bounds the rate of all repeats together.
-				sleep(ctx, max(retryInOf(reply), between(pauseMin/2, pauseMax/2)))
+				sleep(ctx, retryInOf(reply)+between(pauseMin/2, pauseMax/2))
 			}
 		})
 		if isFinal {
@@ -159,7 +160,7 @@ func retryInOf(reply wire.Reply) time.Duration {
 	if reply.Outcome != wire.Busy {
 		return 0
 	}
-	return min(reply.Problem.RetryIn.Duration(), heldMax)
+	return min(reply.Problem.RetryIn.Duration(), overloadPauseMax)
 }
 
 // sleep returns false if the context ends first.

@@ -19,6 +19,8 @@ const (
 	// The pause doubles after each such time of silence, up to 6.4 s. No place in the queue expires that soon.
 	pauseDoublesEvery = 3 * time.Second
 	pauseDoublingsMax = 4
+	// The longest pause for overload that is kept. Nodes ask for seconds, so a longer one is a fault.
+	overloadPauseMax = time.Minute
 	// The time asked for between a node's answer and the send, unless answers have lately taken longer.
 	sendWithinMin = 50 * time.Millisecond
 	// Late grants that are replaced without a pause.
@@ -38,8 +40,12 @@ const (
 	ungatedAfterMax     = time.Hour
 	// Safe for a hundred clients.
 	localShareDefault = 0.01
-	// The pause between two probes of a silent target is a random time between these.
+	// The pause between two probes in an outage is a random time between these.
 	probeMin, probeMax = 250 * time.Millisecond, 750 * time.Millisecond
+	// In an outage, one of so many probes goes through the log, since a branch can decide without a quorum.
+	logProbeEvery = 4
+	// A timer that fires this late shows that this process stood still, and says nothing about the cluster.
+	stallMin = 200 * time.Millisecond
 	// The pause of a call that a spent limit holds. It need not hurry, but is back before its place expires.
 	heldMin, heldMax = 2 * time.Second, 5 * time.Second
 )
@@ -64,6 +70,10 @@ const (
 
 // The transport.
 const (
+	// By default a request waits for this part of its timeout at most. The provider needs the rest for its answer.
+	waitDivisor = 2
+	// The longest wait of a request that is signed for AWS, which accepts a signature for five minutes.
+	signedWaitMax = 4 * time.Minute
 	// How often a throttled call is sent again. A provider that still refuses it has a reason that Weir cannot see.
 	retriesMax = 3
 	// The pause before the first of these if the provider names none. It doubles, and up to half of it is left out.

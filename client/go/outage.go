@@ -1,7 +1,6 @@
 package weir
 
 import (
-	"crypto/rand"
 	"fmt"
 	"net/url"
 	"time"
@@ -96,70 +95,59 @@ func (a *attempt) goUngated(free func()) decision {
 }
 
 // answered notes that the cluster is there for a call.
-func (c *Client) answered(call *wire.Call) {
+func (c *Client) answered(call wire.Attempt) {
 	c.refusals.Note(call.Target, call.Tenant, nil, time.Now())
 	c.silenceEnded(call.Target)
 }
 
 func (c *Client) silenceEnded(target string) {
 	if c.breakers.Answered(target, time.Now()) {
+		c.pacer.Restart(target)
 		c.options.Logger.Info("weir: the cluster answers again", "target", target)
 	}
 }
 
-// missed notes a request that got no answer, which was owed for the given time. That must be at most its timeout: a request
+func (c *Client) outageBegan(target string, cause error) {
+	c.count(&c.stats.Outages, 1)
+	c.options.Logger.Warn("weir: the cluster does not answer, so the mode decides calls from now on",
+		"target", target, "mode", string(c.options.Mode), "error", cause)
+	c.pacer.Restart(target)
+}
+
+// missed notes an ask that got no answer, which was owed for the given time. That must be at most its timeout: a request
 // that seems to have waited longer was stopped with its process.
 func (c *Client) missed(call wire.Attempt, reply wire.Reply, owed time.Duration) {
 	now := time.Now()
-	began, needsProber := c.breakers.Missed(call.Target, reply.Node, now.Add(-max(owed, 0)), now)
-	if began {
-		c.count(&c.stats.Outages, 1)
-		c.options.Logger.Warn("weir: the cluster does not answer, so the mode decides calls from now on",
-			"target", call.Target, "mode", string(c.options.Mode), "error", reply.Err)
-	}
-	if needsProber {
+	if c.breakers.Missed(call.Target, reply.Node, now.Add(-max(owed, 0)), now) {
 		c.helpers.start(func() { c.probe(call) })
 	}
 }
 
-// probe finds out how long a target stays silent. It cancels a call that does not exist, which needs a quorum as an ask does,
-// charges nothing, and is never shed.
-func (c *Client) probe(call wire.Attempt) {
-	var tried wire.Tried
-	call.ID = rand.Text()
-	for sleep(c.background, between(probeMin, probeMax)) && c.breakers.KeepsProbing(call.Target, time.Now()) {
-		inTurn(c.background, c.reads.repeats, func() {
-			began := time.Now()
-			reply := c.nodes.Send(c.background, &tried, c.options.TryTimeout, "/v1/cancel", call, &wire.Done{})
-			switch {
-			case c.background.Err() != nil, reply.Outcome == wire.Short:
-			case reply.Outcome == wire.Silent:
-				c.missed(call, reply, min(time.Since(began), c.options.TryTimeout))
-			case reply.Outcome == wire.Distrusted:
-				c.refusals.Note(call.Target, call.Tenant, reply.Err, time.Now())
-				c.silenceEnded(call.Target)
-			default:
-				tried = 0
-				c.silenceEnded(call.Target)
-			}
-		})
-	}
+// refusedForOverload notes such a reply to an ask. It is an answer, and holds back all asks for the pause in it.
+func (c *Client) refusedForOverload(call wire.Attempt, reply wire.Reply) {
+	c.answered(call)
+	c.pacer.Pause(call.Target, retryInOf(reply))
 }
 
 // report charges a target's ungated calls whenever it answers, until none is left.
 func (c *Client) report(target string) {
-	for most := wire.ReportCallsMax; ; {
+	for most, pauses := wire.ReportCallsMax, true; ; {
+		// The clients of a fleet all come back at once, and a report frees nothing. Only a client that is closing hurries.
+		if pauses {
+			sleep(c.asking, between(pauseMin, pauseMax))
+		}
 		calls, report := c.ungated.Next(target, 1, time.Now())
 		if len(calls) == 0 {
 			return
 		}
 		reply, answer := wire.Reply{}, wire.Reported{}
-		if c.background.Err() == nil && c.breakers.Call(target, time.Now()).SilentSince.IsZero() {
+		if c.background.Err() == nil && !c.breakers.Call(target, time.Now()).IsOut() && c.pacer.Paused() == 0 {
 			if calls, report = c.ungated.Next(target, most, time.Now()); len(calls) == 0 {
 				return
 			}
 			reply = c.deliver(c.background, &c.releases, 0, "/v1/report", report, &answer)
 		}
+		pauses = reply.Outcome == wire.Answered
 		switch {
 		case reply.Outcome == wire.Answered:
 			c.reported(calls, answer.Statuses, nil)
@@ -169,7 +157,7 @@ func (c *Client) report(target string) {
 			most = len(calls) / 2
 		case reply.Outcome == wire.Declined:
 			c.reported(calls, nil, errorOf(reply))
-		case !sleep(c.background, between(pauseMin, pauseMax)):
+		case !sleep(c.background, retryInOf(reply)+between(pauseMin, pauseMax)):
 			c.count(&c.stats.ReportsLost, c.ungated.Drop(target))
 			return
 		}

@@ -6,6 +6,9 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"maps"
+	"net/http"
+	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -20,6 +23,9 @@ type Terms struct {
 	Labels map[string]string
 	// Cost replaces the whole estimate. CostMax without it replaces only the upper bounds that it names.
 	Cost, CostMax Units
+	// MaxWait is the longest that a request waits, over all its repeats. One that cannot start by then gets a final 429 whose
+	// [Refusal] is [ErrDeadline]. The default is half of the request's timeout, and no bound if it has none.
+	MaxWait time.Duration
 }
 
 type (
@@ -56,6 +62,7 @@ func (t Terms) over(outer Terms) Terms {
 	maps.Copy(labels, outer.Labels)
 	maps.Copy(labels, t.Labels)
 	t.Tenant, t.Priority, t.Labels = cmp.Or(t.Tenant, outer.Tenant), cmp.Or(t.Priority, outer.Priority), labels
+	t.MaxWait = cmp.Or(t.MaxWait, outer.MaxWait)
 	if t.Cost == nil {
 		if t.Cost = outer.Cost; t.CostMax == nil {
 			t.CostMax = outer.CostMax
@@ -75,6 +82,35 @@ func (t Terms) call(target string, estimate provider.Estimate) Call {
 		}
 	}
 	return call
+}
+
+// deadline returns the time by which a request has to start, or zero. By default half of its timeout is left for the
+// provider's answer, which would otherwise be paid for and abandoned.
+func (t Terms) deadline(request *http.Request, now time.Time) time.Time {
+	var timeouts []time.Duration
+	// An http.Client puts its Timeout there too.
+	if deadline, ok := request.Context().Deadline(); ok {
+		timeouts = append(timeouts, deadline.Sub(now))
+	}
+	// In these headers the SDKs of OpenAI, Anthropic and Google tell their timeout, in seconds.
+	for _, name := range []string{"X-Stainless-Timeout", "X-Server-Timeout"} {
+		if told, err := time.ParseDuration(request.Header.Get(name) + "s"); err == nil && told > 0 {
+			timeouts = append(timeouts, told)
+		}
+	}
+	var bounds []time.Duration
+	if t.MaxWait > 0 {
+		bounds = append(timeouts, t.MaxWait)
+	} else if len(timeouts) > 0 {
+		bounds = append(bounds, slices.Min(timeouts)/waitDivisor)
+	}
+	if strings.HasPrefix(request.Header.Get("Authorization"), "AWS4-") {
+		bounds = append(bounds, signedWaitMax)
+	}
+	if len(bounds) == 0 {
+		return time.Time{}
+	}
+	return now.Add(slices.Min(bounds))
 }
 
 // WithDeferral returns a context for a task that an engine can run again. If its first request through a [Transport] is not
@@ -117,7 +153,12 @@ func (d *deferring) admit(ctx context.Context, client *Client, call Call) (*Gran
 	// A request that comes back with another estimate is a new call, and would conflict with the place of the old one.
 	digest := sha256.Sum256(fmt.Appendf(nil, "%q %q %q %v %v", d.id, call.Priority, call.Labels, call.Cost, call.CostMax))
 	call.ID = fmt.Sprintf("%.24s/%x", d.id, digest[:12])
-	grant, deferral, err := client.AdmitWithin(ctx, call, "", d.patience)
+	// The task can run again, so the request's deadline bounds only its wait in place.
+	patience := d.patience
+	if !call.Deadline.IsZero() {
+		patience, call.Deadline = min(patience, time.Until(call.Deadline)), time.Time{}
+	}
+	grant, deferral, err := client.AdmitWithin(ctx, call, "", patience)
 	if deferral != nil {
 		detail := "the call keeps its place in the queue"
 		d.deferred = &Error{Kind: ErrDeferred, Reason: "deferred", Detail: detail, Limit: deferral.Limit, RetryIn: deferral.RetryIn}

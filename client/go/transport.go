@@ -36,19 +36,28 @@ type Transport struct {
 	Terms Terms
 }
 
-// RoundTrip implements [http.RoundTripper]. The wait in the queue counts against the deadline of the request's context.
+// RoundTrip implements [http.RoundTripper]. [Terms.MaxWait] says how long a request may wait.
 func (t *Transport) RoundTrip(request *http.Request) (*http.Response, error) {
 	if t.Client == nil {
 		closeBody(request)
 		return nil, invalid("Client", "of the Transport is nil; set it to what weir.New returned")
 	}
 	ctx := request.Context()
+	terms := termsOf(ctx).over(t.Terms)
+	if terms.MaxWait < 0 {
+		closeBody(request)
+		return nil, invalid("MaxWait", "must be positive, or zero for half of the timeout, not %v", terms.MaxWait)
+	}
+	// No provider is behind other schemes.
+	if request.URL.Scheme != "http" && request.URL.Scheme != "https" {
+		return cmp.Or(t.Base, http.DefaultTransport).RoundTrip(request)
+	}
 	request, content, err := repeatable(request)
 	if err != nil {
 		return nil, err
 	}
-	terms := termsOf(ctx).over(t.Terms)
 	call := terms.call(t.Target, provider.EstimateOf(cmp.Or(t.Provider, hostOf(request)), request.URL.EscapedPath(), content))
+	call.Deadline = terms.deadline(request, time.Now())
 	var throttled *http.Response
 	for retries := 0; ; retries++ {
 		grant, err := t.Client.admitFor(ctx, call)
@@ -60,7 +69,7 @@ func (t *Transport) RoundTrip(request *http.Request) (*http.Response, error) {
 		if err != nil || failure == nil {
 			return response, err
 		}
-		pause, isRepeated := failure.pause(ctx, response, retries, request.Body == nil || request.GetBody != nil)
+		pause, isRepeated := failure.pause(ctx, call.Deadline, response, retries, request.Body == nil || request.GetBody != nil)
 		if !isRepeated {
 			return response, nil
 		}
@@ -171,7 +180,9 @@ type failure struct {
 }
 
 // pause returns how long to wait before the call joins the queue again, unless the caller gets this response.
-func (f *failure) pause(ctx context.Context, response *http.Response, retries int, isRepeatable bool) (time.Duration, bool) {
+func (f *failure) pause(
+	ctx context.Context, deadline time.Time, response *http.Response, retries int, isRepeatable bool,
+) (time.Duration, bool) {
 	verdict, pause := provider.VerdictOf(f.parts)
 	limited, cancel := context.WithTimeout(ctx, verdictWithin)
 	defer cancel()
@@ -187,7 +198,7 @@ func (f *failure) pause(ctx context.Context, response *http.Response, retries in
 	}
 	pause = cmp.Or(pause, between(retryPause/2, retryPause)<<retries)
 	left := retryPauseMax
-	if deadline, ok := ctx.Deadline(); ok {
+	if !deadline.IsZero() {
 		left = time.Until(deadline)
 	}
 	if retries == retriesMax || pause >= left {
@@ -209,7 +220,8 @@ func final(response *http.Response) *http.Response {
 // notAdmitted answers a request whose call got no grant. throttled is the provider's last answer to it, if any.
 func (t *Transport) notAdmitted(request *http.Request, err error, throttled *http.Response, isEstimated bool) (*http.Response, error) {
 	var refusal *Error
-	if !errors.As(err, &refusal) || errors.Is(err, context.DeadlineExceeded) {
+	deadline, hasDeadline := request.Context().Deadline()
+	if !errors.As(err, &refusal) || (errors.Is(err, context.DeadlineExceeded) && hasDeadline && !time.Now().Before(deadline)) {
 		// The standard library and the SDKs compare with the context's error itself.
 		return nil, cmp.Or(request.Context().Err(), error(context.DeadlineExceeded))
 	}

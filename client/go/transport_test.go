@@ -14,8 +14,10 @@ import (
 	"runtime"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/fstest"
 	"time"
 )
 
@@ -236,12 +238,77 @@ func TestWeirsRefusalsLookLikeAProvidersErrors(t *testing.T) {
 	response = r.post(t.Context(), r.gate(nil), url, chat)
 	same(t, []any{response.StatusCode, strings.Contains(read(response), `Add provider = \"any\"`)}, []any{400, true})
 
-	// The time runs out while no node answers.
+	// The wait runs out while no node answers.
 	r.cutOff()
-	client.Timeout = soon
+	response = r.post(WithTerms(t.Context(), Terms{MaxWait: soon}), client, url, chat)
+	same(t, []any{response.StatusCode, fails(t, Refusal(response), ErrDeadline).Reason}, []any{429, "deadline"})
+
+	// So does all of the request's time.
+	client.Timeout, client.Transport.(*Transport).Terms.MaxWait = soon, time.Hour
 	_, err := client.Get(url)
 	var timeout net.Error
 	same(t, errors.As(err, &timeout) && timeout.Timeout(), true)
+}
+
+func TestHowLongARequestWaits(t *testing.T) {
+	t.Parallel()
+	now := time.Now()
+	for _, it := range []struct {
+		timeout, maxWait, want time.Duration
+		told, authorization    string
+	}{
+		{told: "0"},
+		{timeout: time.Minute, want: 30 * time.Second},
+		{timeout: time.Minute, told: "10", want: 5 * time.Second},
+		{timeout: time.Minute, maxWait: 50 * time.Second, want: 50 * time.Second},
+		{told: "10", maxWait: time.Hour, want: 10 * time.Second},
+		{maxWait: time.Second, want: time.Second},
+		{maxWait: time.Hour, authorization: "AWS4-HMAC-SHA256 Credential=a", want: 4 * time.Minute},
+	} {
+		request := &http.Request{Header: http.Header{"X-Stainless-Timeout": {it.told}, "Authorization": {it.authorization}}}
+		if it.timeout > 0 {
+			ctx, cancel := context.WithDeadline(t.Context(), now.Add(it.timeout))
+			defer cancel()
+			request = request.WithContext(ctx)
+		}
+		deadline := Terms{MaxWait: it.maxWait}.deadline(request, now)
+		same(t, []any{deadline.IsZero(), max(deadline.Sub(now), 0)}, []any{it.want == 0, it.want})
+	}
+}
+
+func TestAtTwiceTheCapAnsweredCallsReachTheirCallers(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, `limit = [{ dimension = "requests", cap = 40, per = "10s" }]`, Options{})
+	var answered, received atomic.Int64
+	url := serve(t, func(http.ResponseWriter, *http.Request) {
+		answered.Add(1)
+		time.Sleep(600 * time.Millisecond)
+	})
+	client := r.gate(one)
+	client.Timeout = 3 * time.Second
+	var calls sync.WaitGroup
+	for number := range 48 {
+		calls.Add(1)
+		time.AfterFunc(time.Duration(number)*125*time.Millisecond, func() {
+			defer calls.Done()
+			if response, err := client.Get(url); err == nil && read(response) == "" {
+				received.Add(1)
+			}
+		})
+	}
+	calls.Wait()
+	if answered.Load() < 10 || received.Load()*100 < answered.Load()*95 {
+		t.Fatalf("the provider answered %d calls, and the callers got %d", answered.Load(), received.Load())
+	}
+}
+
+func TestAnotherSchemePassesUngated(t *testing.T) {
+	t.Parallel()
+	client := open(t, Options{Servers: []string{serve(t, func(http.ResponseWriter, *http.Request) { t.Error("asked") })}})
+	files := http.NewFileTransportFS(fstest.MapFS{"a": {Data: []byte("text")}})
+	response, err := (&http.Client{Transport: &Transport{Client: client, Target: "t", Base: files}}).Get("file:///a")
+	succeeds(t, err)
+	same(t, read(response), "text")
 }
 
 func TestATaskIsDeferredOnceAndKeepsItsPlace(t *testing.T) {

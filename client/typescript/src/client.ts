@@ -140,6 +140,7 @@ export class Weir implements AsyncDisposable {
     await new Promise((resolve) => setTimeout(resolve));
     const isDelivered = await this.flush(timeoutMs);
     this.parts.outages.stop();
+    this.parts.nodes.stop();
     if (!isDelivered) {
       this.parts.outbox.stop();
       this.parts.context.warn("close", "the client was closed before all releases and reports were delivered");

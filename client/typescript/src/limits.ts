@@ -40,6 +40,20 @@ export const BACKOFF_MIN_MS = 20;
 export const BACKOFF_MAX_MS = 400;
 /** Longest such pause at all. The call is back before its place expires. */
 export const BACKOFF_LONG_MS = 5000;
+/** Longest pause for overload that is kept. Nodes ask for seconds, so a longer one is a fault. */
+export const PAUSE_MAX_MS = 60_000;
+/** Asks for one target that await their answers, without long polls. Each has a connection. Enough for 10,000 a second at 100 ms. */
+export const ASKS_MAX = 1024;
+/** Other requests of one kind that are sent at a time. Enough for 10,000 calls a second at 25 ms each. */
+export const FIRST_TRIES_MAX = 256;
+/** Those that may be repeating a request, so that a cluster in trouble gets a few hundred a second at most. */
+export const REPEATS_MAX = 16;
+/** How long a request stays open after its timeout. A late answer shows that the node lives, and saves the connection. */
+export const LINGER_MS = 3000;
+/** Such requests to one node. Further ones are closed, so that a node which hangs does not use up the file descriptors. */
+export const LINGERING_MAX = 32;
+/** How often those who wait for a turn look for one that a runtime has dropped. */
+export const TURN_CHECK_MS = 1000;
 /** How long a release or a cancel is repeated. The cluster remembers a call for longer, so it knows every repeat. */
 export const RETRY_MAX_MS = 10_000;
 /** Releases and cancels under way. Further ones are dropped and counted; their charge expires by itself. */
@@ -62,6 +76,16 @@ export const EXTEND_EVERY_MS = 180_000;
 
 /** Nodes that must have failed before an outage, unless there are fewer. Two of five may be down while the cluster works. */
 export const SILENT_NODES_MIN = 3;
+/** Parts of `ungatedAfterMs`, after each of which a silence is probed. Most silences end before the first. */
+export const SILENCE_PARTS = 3;
+/** Evidence of a quorum that is younger is recent, however short `ungatedAfterMs` is: five of a leader's heartbeats. */
+export const RECENT_MS = 500;
+/** Probes in a row that must find no quorum before an outage. A single one may have met a stale connection. */
+export const PROBES_TO_BEGIN = 2;
+/** In an outage, one of so many probes goes through the log, since a branch can decide without a quorum. */
+export const LOG_PROBE_EVERY = 4;
+/** A silence ends if the quorum lives and no ask has failed for this long: longer than a call pauses and asks. */
+export const CALM_MS = 7000;
 /** Mean pause between two probes in an outage. */
 export const PROBE_EVERY_MS = 500;
 /** Answered probes in a row that end an outage. One answer of an unstable cluster must not make a fleet wait again. */
@@ -78,6 +102,8 @@ export const UNGATED_MAX = 10_000;
 export const REPORT_CALLS_MAX = 256;
 /** Its bound for a report's size, less room for the envelope. */
 export const REPORT_BYTES_MAX = 240 * 1024;
+/** Longest pause before a report. The clients of a fleet all come back from an outage at once. */
+export const REPORT_PAUSE_MS = 400;
 /** Mean pause before a report is tried again. */
 export const REPORT_EVERY_MS = 2000;
 /** Calls, and as many accounts, that are remembered as held by a limit of our own. */
@@ -117,6 +143,12 @@ export const RESPONSE_MAX = { headers: 32, headerName: 128, headerValue: 512, er
 export const ERROR_BYTES_MAX = 64 * 1024;
 /** How long the node's verdict is waited for, before the status alone decides. */
 export const VERDICT_MS = 2000;
+/** The part of a request's timeout for which it waits by default. The provider needs the rest for its answer. */
+export const WAIT_SHARE = 0.5;
+/** Longest wait of a request that is signed for AWS, which accepts a signature for five minutes. */
+export const SIGNED_WAIT_MAX_MS = 240_000;
+/** Requests whose ages differ by less when they are aborted have met the same timeout. Timers are seldom later. */
+export const SAME_AGE_MS = 50;
 /** How often a throttled request is sent again. A provider that still refuses it has a reason that Weir cannot see. */
 export const RESENDS_MAX = 3;
 /** Before the first of these if the provider names no wait. It doubles. */

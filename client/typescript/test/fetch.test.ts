@@ -4,10 +4,15 @@ import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import type { ServerResponse } from "node:http";
 import { text } from "node:stream/consumers";
-import { test } from "node:test";
+import { test, type TestContext } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import Anthropic from "@anthropic-ai/sdk";
 import OpenAI from "openai";
 import { refusalOf, type FetchFields } from "weir-client";
+import { Context } from "../dist/context.js";
+import type { Seen } from "../dist/fetch/request.js";
+import { Timeouts } from "../dist/fetch/wait.js";
+import { settingsOf } from "../dist/options.js";
 import { freePort, limit, ONE, Probe, serve, SLOT, target, until, used } from "./support/index.ts";
 
 const MOCK = process.env.MOCK_PROVIDER ?? "";
@@ -158,4 +163,78 @@ test("a request without a deadline is sent again after a 429, however long it ha
   });
   const response = await weir.fetch({ target: name })(url);
   assert.deepEqual([response.status, await response.json(), tries], [200, {}, 2]);
+});
+
+test("an upload is one call, although the SDKs first fetch a data URL", async (t) => {
+  const [{ weir }, name] = [new Probe(t), await target([limit(9, "1h"), SLOT])];
+  const baseURL = await serve(t, (request, response) => void text(request).then(() => json(response, 200, {})));
+  const options = () => ({ apiKey: "none", baseURL, fetch: weir.fetch({ target: name }) });
+  const file = new File(["text"], "a.txt");
+  await new OpenAI(options()).files.create({ file, purpose: "batch" });
+  await new Anthropic(options()).beta.files.upload({ file });
+  assert.equal(weir.stats().admitted, 2);
+});
+
+test("a request waits for half of the timeout that it tells, unless deadlineMs is given", async (t) => {
+  const [probe, name] = [new Probe(t), await target([limit(9, "1h")])];
+  const baseURL = await serve(t, (_, response) => json(response, 200, {}));
+  const gated = (deadlineMs?: number) => probe.weir.fetch({ target: name, cost: ONE, deadlineMs });
+  const minutes = async (request: Promise<unknown>): Promise<number> => {
+    await request;
+    return Math.round(Number(probe.bodies("admit").at(-1)?.deadline_ms) / 60_000);
+  };
+  const options = { apiKey: "none", baseURL };
+  const openai = new OpenAI({ ...options, fetch: gated() });
+  const head = (headers: Record<string, string>) => gated()(baseURL, { method: "HEAD", headers });
+  assert.equal(await minutes(openai.chat.completions.create(CHAT, { timeout: 360_000 })), 3);
+  assert.equal(await minutes(new Anthropic({ ...options, fetch: gated() }).messages.create(CHAT)), 5);
+  assert.equal(await minutes(new Anthropic({ ...options, fetch: gated(480_000) }).messages.create(CHAT)), 8);
+  assert.equal(await minutes(head({ "x-server-timeout": "240" })), 2);
+  assert.equal(await minutes(head({ authorization: "AWS4-HMAC-SHA256 Credential=a" })), 4);
+});
+
+test("a timeout is inferred from aborts at the same age, and from nothing else", (t) => {
+  let clock = 0;
+  t.mock.method(performance, "now", () => clock);
+  // Each request has its beginning and its end. A star says that it was aborted.
+  for (const [requests, waitMs] of Object.entries({
+    "0 6000 *": Infinity,
+    "0 6000 *, 500 6500 *": 3000,
+    "0 6000 *, 10 6000 *, 500 6000 *": Infinity,
+    "0 6000, 500 6500": Infinity,
+    "0 60000, 60000 66000 *, 60500 66500 *": Infinity,
+    "0 6000 *, 500 6500 *, 0 9000": Infinity,
+  })) {
+    const timeouts = new Timeouts(new Context(settingsOf({ onWarning: () => undefined })), "t");
+    const request = (aborted: boolean) => ({ headers: new Headers(), signal: { aborted } }) as Seen;
+    for (const [began, ended, star] of requests.split(", ").map((it) => it.split(" "))) {
+      clock = Number(ended);
+      timeouts.ended(request(star === "*"), Number(began));
+    }
+    assert.equal(timeouts.waitMs(request(false), undefined), waitMs, requests);
+  }
+});
+
+test("at twice the cap, the calls that the provider answers reach their callers", { concurrency: 2 }, async (t) => {
+  const overload = async (Sdk: typeof OpenAI | typeof Anthropic, t: TestContext): Promise<void> => {
+    const [probe, name] = [new Probe(t), await target(['dimension = "requests", cap = 20, per = "10s"'])];
+    const counts = { answered: 0, received: 0 };
+    const provider: typeof fetch = async (_, init) => {
+      // OpenAI's SDK does not tell the timeout of its client, so the first calls that meet it are lost.
+      const isCounted = Sdk === Anthropic || probe.warnings.join().includes("time out after");
+      counts.answered += Number(isCounted);
+      await sleep(500, undefined, { signal: init?.signal ?? undefined });
+      return Response.json({ isCounted });
+    };
+    const gated = probe.weir.fetch({ target: name, cost: ONE, fetch: provider });
+    const sdk = new Sdk({ apiKey: "none", baseURL: MOCK, fetch: gated, timeout: 3000 });
+    const call = async (_: unknown, number: number): Promise<void> => {
+      await sleep(250 * number);
+      const { isCounted } = await sdk.post<{ isCounted: boolean }>("/chat", { body: CHAT });
+      counts.received += Number(isCounted);
+    };
+    await Promise.allSettled(Array.from({ length: 40 }, call));
+    assert.ok(counts.answered >= 3 && counts.received >= 0.95 * counts.answered, JSON.stringify(counts));
+  };
+  await Promise.all([OpenAI, Anthropic].map((Sdk) => t.test(Sdk.name, (t) => overload(Sdk, t))));
 });

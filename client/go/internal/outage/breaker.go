@@ -8,8 +8,9 @@ import (
 
 // Breakers know for each target whether the cluster decides its calls. Each has its own, since shards fail one by one.
 //
-// A target is answering until a request gets no answer. It is then silent: calls still ask, and so does a prober. After
-// long enough without any answer it is out: the mode decides calls at once, until the prober is answered.
+// A target is answering until an ask gets no answer. It is then silent: calls still ask, and a prober finds out whether its
+// quorum lives. If there has been no sign of that for long enough, it is out: the mode decides calls at once, until the
+// prober is answered.
 type Breakers struct {
 	after time.Duration
 	nodes int
@@ -19,12 +20,14 @@ type Breakers struct {
 }
 
 type breaker struct {
-	answeredAt, calledAt time.Time
-	silentSince          time.Time // zero while it answers
-	outSince             time.Time // zero unless it is out
-	silentNodes          uint64
-	probesAnswered       int
-	isProbed             bool
+	heardAt, calledAt time.Time // when the cluster was last known to be there, and when a call last needed it
+	missedAt          time.Time
+	silentSince       time.Time // zero while it answers
+	outSince          time.Time // zero unless it is out
+	silentNodes       uint64
+	probesFailed      int
+	probesAnswered    int
+	isProbed          bool
 }
 
 // NewBreakers takes the silence that is an outage, and the number of nodes.
@@ -42,10 +45,16 @@ func (b *Breakers) of(target string) *breaker {
 }
 
 // State is what is known of a target. Both times are zero while it answers.
-type State struct{ SilentSince, OutSince time.Time }
+type State struct {
+	SilentSince, OutSince time.Time
+	// IsReturning is true in an outage whose last probe was answered.
+	IsReturning bool
+}
 
 // IsOut reports whether the mode decides.
 func (s State) IsOut() bool { return !s.OutSince.IsZero() }
+
+func (it *breaker) state() State { return State{it.silentSince, it.outSince, it.probesAnswered > 0} }
 
 // Call notes that a call needs the target.
 func (b *Breakers) Call(target string, now time.Time) State {
@@ -53,29 +62,69 @@ func (b *Breakers) Call(target string, now time.Time) State {
 	defer b.mu.Unlock()
 	it := b.of(target)
 	it.calledAt = now
-	return State{it.silentSince, it.outSince}
+	return it.state()
 }
 
-// Missed notes that a node has owed an answer since the given time. It reports whether that began an outage, and whether the
-// caller has to start the target's prober.
-func (b *Breakers) Missed(target string, node int, since, now time.Time) (began, needsProber bool) {
+// Missed notes that a node has owed the answer to an ask since the given time. That alone begins no outage, since the nodes
+// may only be slow. It reports whether the caller has to start the target's prober.
+func (b *Breakers) Missed(target string, node int, since, now time.Time) (needsProber bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	it := b.of(target)
-	it.probesAnswered = 0
 	if it.silentSince.IsZero() {
-		if it.answeredAt.After(since) {
-			// The cluster has decided meanwhile, so this says something about one node only.
-			return false, false
-		}
-		it.silentSince = since
+		it.silentSince = later(since, it.heardAt)
 	}
-	it.silentNodes |= 1 << node
-	if it.outSince.IsZero() && now.Sub(it.silentSince) >= b.after && bits.OnesCount64(it.silentNodes) >= b.nodes {
-		it.outSince, began = now, true
-	}
+	it.missedAt, it.silentNodes = now, it.silentNodes|1<<node
 	needsProber, it.isProbed = !it.isProbed, true
-	return began, needsProber
+	return needsProber
+}
+
+// ProbeFailed notes a probe that got no answer, or no recent evidence of a quorum. It reports whether that began an outage.
+func (b *Breakers) ProbeFailed(target string, node int, now time.Time) (began bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	it := b.of(target)
+	if it.silentSince.IsZero() {
+		return false
+	}
+	it.probesAnswered, it.probesFailed, it.silentNodes = 0, it.probesFailed+1, it.silentNodes|1<<node
+	began = it.outSince.IsZero() && now.Sub(it.silentSince) >= b.after &&
+		it.probesFailed >= probesToBegin && bits.OnesCount64(it.silentNodes) >= b.nodes
+	if began {
+		it.outSince = now
+	}
+	return began
+}
+
+// Lived notes that a quorum worked at the given time. It reports whether that is recent: in a silence, which then begins
+// anew, or in an outage, where the caller has to treat it as an answer.
+func (b *Breakers) Lived(target string, at, now time.Time) (isRecent bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	it := b.of(target)
+	if !it.outSince.IsZero() {
+		return now.Sub(at) < max(b.after, recentMin)
+	}
+	if it.heardAt = later(it.heardAt, at); !it.silentSince.IsZero() {
+		it.silentSince = later(it.silentSince, at)
+	}
+	if now.Sub(at) >= max(b.after/SilenceParts, recentMin) {
+		return false
+	}
+	it.silentNodes, it.probesFailed = 0, 0
+	if now.Sub(it.missedAt) >= calmAfter {
+		it.silentSince = time.Time{}
+	}
+	return true
+}
+
+// Stalled leaves a time in which this process stood still out of the silence.
+func (b *Breakers) Stalled(target string, length time.Duration, now time.Time) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if it := b.of(target); !it.silentSince.IsZero() {
+		it.silentSince = it.silentSince.Add(min(length, now.Sub(it.silentSince)))
+	}
 }
 
 // Answered notes anything but silence, and reports whether that ended an outage.
@@ -87,19 +136,19 @@ func (b *Breakers) Answered(target string, now time.Time) (ended bool) {
 	if it.probesAnswered++; wasOut && it.probesAnswered < probesToEnd {
 		return false
 	}
-	*it = breaker{answeredAt: now, calledAt: it.calledAt, isProbed: it.isProbed}
+	*it = breaker{heardAt: now, calledAt: it.calledAt, isProbed: it.isProbed}
 	return wasOut
 }
 
 // KeepsProbing tells the prober whether to go on. A target that nobody needs is forgotten, so the next call asks again.
-func (b *Breakers) KeepsProbing(target string, now time.Time) bool {
+func (b *Breakers) KeepsProbing(target string, now time.Time) (State, bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	it := b.of(target)
 	if it.silentSince.IsZero() || now.Sub(it.calledAt) > probeIdle {
-		*it = breaker{answeredAt: it.answeredAt, calledAt: it.calledAt}
+		*it = breaker{heardAt: it.heardAt, calledAt: it.calledAt}
 	}
-	return it.isProbed
+	return it.state(), it.isProbed
 }
 
 // Out counts the targets that are out.

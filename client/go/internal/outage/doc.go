@@ -16,6 +16,14 @@ const (
 	targetsMax = 10_000
 	// Nodes that must have been silent before an outage begins, so that one or two dead addresses never cause one.
 	silentNodesMin = 3
+	// SilenceParts divides the silence that is an outage. A probe follows each part, and most silences end before the first.
+	SilenceParts = 3
+	// Evidence of a quorum that is younger is recent, however short that silence is: five of a leader's heartbeats.
+	recentMin = 500 * time.Millisecond
+	// Probes in a row that must find no quorum before an outage. A single one may have met a stale connection.
+	probesToBegin = 2
+	// A silence ends if the quorum lives and no ask has failed for this long: longer than a call pauses and asks.
+	calmAfter = 12 * time.Second
 	// Answered probes in a row that end an outage. One answer of an unstable cluster must not send a fleet back to waiting.
 	probesToEnd = 2
 	// Probing stops when no call has needed the target for this long.

@@ -29,32 +29,54 @@ func callOf(tenant, id, model string, tokens int64) *wire.Call {
 	}
 }
 
-func TestAnOutageNeedsTimeAndSeveralSilentNodes(t *testing.T) {
-	b := NewBreakers(3*time.Second, 5)
-	for step, it := range []struct {
-		event      string
-		node       int
-		since, now float64
-		isOut      bool
-	}{
-		{"miss", 0, 0, 1, false}, {"miss", 1, 1, 4, false}, {"miss", 1, 4, 5, false}, {"miss", 2, 5, 5, true},
-		// It takes two answers in a row to end it.
-		{"answer", 0, 0, 6, true}, {"miss", 0, 6, 7, true}, {"answer", 0, 0, 8, true}, {"answer", 0, 0, 9, false},
-		// Requests that were sent before the last answer show nothing.
-		{"miss", 0, 8, 12, false}, {"miss", 1, 8, 12, false}, {"miss", 2, 8, 12, false},
-		{"miss", 0, 12, 13, false}, {"miss", 1, 13, 14, false}, {"miss", 2, 14, 14.9, false}, {"miss", 2, 14, 15, true},
+func TestWhatAnOutageNeeds(t *testing.T) {
+	// Each event has a node or a time, and then its own time. A star says that there is an outage after it.
+	const threeSilent = "miss 0 0, miss 1 0, miss 2 0, "
+	for claim, events := range map[string]string{
+		"missed asks alone begin none":  threeSilent + "miss 0 60",
+		"time and two failed probes":    threeSilent + "fail 0 1, fail 1 2.9, fail 2 3 *",
+		"one failed probe is too few":   threeSilent + "fail 0 9, fail 0 9 *",
+		"three nodes must be silent":    "miss 0 0, fail 0 4, fail 1 5, fail 1 6, fail 2 7 *",
+		"recent evidence begins anew":   threeSilent + "fail 0 1, lived 1.9 2, fail 0 5, fail 1 5, fail 2 5 *",
+		"old evidence moves the start":  threeSilent + "fail 0 1, lived 1 2.5, fail 0 3.9, fail 0 4 *",
+		"not before the last answer":    "answer 0 2, " + threeSilent + "fail 0 3, fail 1 4.9, fail 2 5 *",
+		"a stall of the process is cut": threeSilent + "fail 0 1, stall 10 11.5, fail 1 12.9, fail 2 13 *",
+		"two answers in a row end it":   threeSilent + "fail 0 3, fail 1 3 *, answer 0 4 *, fail 0 5 *, answer 0 6 *, answer 0 7",
 	} {
-		if it.event == "miss" {
-			b.Missed("t", it.node, at(it.since), at(it.now))
-		} else {
-			b.Answered("t", at(it.now))
-		}
-		if b.Call("t", at(it.now)).IsOut() != it.isOut || b.Call("other", at(it.now)).IsOut() {
-			t.Fatalf("step %d: %+v", step, it)
+		b := NewBreakers(3*time.Second, 5)
+		for event := range strings.SplitSeq(events, ", ") {
+			var kind string
+			var value, now float64
+			fmt.Sscan(event, &kind, &value, &now)
+			switch kind {
+			case "miss":
+				b.Missed("t", int(value), at(now), at(now))
+			case "fail":
+				b.ProbeFailed("t", int(value), at(now))
+			case "lived":
+				b.Lived("t", at(value), at(now))
+			case "stall":
+				b.Stalled("t", at(value).Sub(at(0)), at(now))
+			default:
+				b.Answered("t", at(now))
+			}
+			if b.Call("t", at(now)).IsOut() != strings.HasSuffix(event, "*") || b.Call("other", at(now)).IsOut() {
+				t.Errorf("%s: wrong after %q", claim, event)
+			}
 		}
 	}
-	if !b.KeepsProbing("t", at(40)) || b.KeepsProbing("t", at(50)) || b.Out() != 0 {
-		t.Fatal("a target that nobody needs must be forgotten")
+}
+
+func TestATargetThatNobodyNeedsIsForgotten(t *testing.T) {
+	b := NewBreakers(time.Second, 1)
+	b.Call("t", at(0))
+	b.Missed("t", 0, at(0), at(0))
+	b.ProbeFailed("t", 0, at(2))
+	b.ProbeFailed("t", 0, at(2))
+	for _, now := range []float64{20, 40} {
+		if _, goesOn := b.KeepsProbing("t", at(now)); goesOn != (now < 30) || goesOn != (b.Out() == 1) {
+			t.Fatalf("wrong after %v s", now)
+		}
 	}
 }
 

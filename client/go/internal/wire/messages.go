@@ -167,6 +167,14 @@ type Reported struct {
 
 func (r *Reported) isWeirs() bool { return len(r.Statuses) > 0 }
 
+// Liveness answers a liveness probe.
+type Liveness struct {
+	// QuorumAge is the time since the node's latest evidence of a working quorum, or nil if it has none.
+	QuorumAge *Millis `json:"quorum_age_ms"`
+}
+
+func (*Liveness) isWeirs() bool { return true }
+
 // Problem is the body of any answer that is no success.
 type Problem struct {
 	Status     int       `json:"-"`

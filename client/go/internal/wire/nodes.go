@@ -11,6 +11,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
+	"reflect"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -27,6 +28,10 @@ const (
 	idleFor = 30 * time.Second
 	// A dial outlives the request that began it, so that a distant node is reached by the next one.
 	connectMax = 5 * time.Second
+	// How long a request stays open after its timeout. A late answer shows that the node lives, and saves the connection.
+	lingerFor = 3 * time.Second
+	// Such requests to one node. Further ones are closed, so that a node which hangs does not use up the file descriptors.
+	lingeringMax = 32
 	// The largest answer is a policy, of at most a few megabytes.
 	answerBytesMax = 16 << 20
 )
@@ -53,6 +58,7 @@ const (
 type Reply struct {
 	Outcome Outcome
 	Node    int
+	Status  int // of the response, or 0 without one
 	Problem *Problem
 	Err     error
 }
@@ -63,6 +69,10 @@ type Nodes struct {
 	token     string
 	transport *http.Transport
 	preferred atomic.Int32
+	lingering [NodesMax]atomic.Int32
+	// Close ends open, and with it the requests that linger.
+	open  context.Context
+	close context.CancelFunc
 }
 
 // NewNodes takes URLs without a trailing slash. It begins with a random one, so that a fleet spreads over them.
@@ -76,6 +86,7 @@ func NewNodes(urls []string, token string, config *tls.Config) *Nodes {
 		IdleConnTimeout:     idleFor,
 		DisableCompression:  true,
 	}}
+	n.open, n.close = context.WithCancel(context.Background())
 	n.Prefer(rand.IntN(len(urls)))
 	return n
 }
@@ -86,15 +97,17 @@ func (n *Nodes) Len() int { return len(n.urls) }
 // Prefer chooses the node for the next requests.
 func (n *Nodes) Prefer(node int) { n.preferred.Store(int32(node)) }
 
-// Close closes the connections that no request uses.
-func (n *Nodes) Close() { n.transport.CloseIdleConnections() }
+// Close closes the connections that no caller waits for.
+func (n *Nodes) Close() {
+	n.close()
+	n.transport.CloseIdleConnections()
+}
 
 // Tried is the set of nodes that a caller has asked.
 type Tried uint64
 
-// Send sends one request to the preferred node, or to the next one that is not yet in tried, and adds it. Once all are in
-// it, it begins anew. A nil body makes a GET.
-func (n *Nodes) Send(ctx context.Context, tried *Tried, timeout time.Duration, path string, body any, answer Answer) Reply {
+// Next returns the preferred node, or the next one that is not yet in tried, and adds it. Once all are in it, it begins anew.
+func (n *Nodes) Next(tried *Tried) int {
 	if *tried == ^Tried(0)>>(NodesMax-len(n.urls)) {
 		*tried = 0
 	}
@@ -103,18 +116,25 @@ func (n *Nodes) Send(ctx context.Context, tried *Tried, timeout time.Duration, p
 		node = (node + 1) % len(n.urls)
 	}
 	*tried |= 1 << node
-	limited, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	reply := n.exchange(limited, n.urls[node]+path, body, answer)
-	if reply.Node = node; reply.Err != nil {
-		// Callers would take a context's error, which a dial's timeout matches too, for that of their own deadline.
-		if reply.Outcome == Silent && limited.Err() != nil {
-			reply.Err = fmt.Errorf("no answer within %v", timeout)
-		} else if errors.Is(reply.Err, context.DeadlineExceeded) {
-			reply.Err = errors.New(reply.Err.Error())
-		}
-		reply.Err = fmt.Errorf("%s: %w", n.urls[node], reply.Err)
-	}
+	return node
+}
+
+// Request is what is sent to one node.
+type Request struct {
+	Path string
+	// Body is nil for a GET.
+	Body any
+	// Answer points to what a success is decoded into.
+	Answer  Answer
+	Timeout time.Duration
+	// Late, if set, gets a reply that comes after the timeout, with an Answer of its own.
+	Late func(Reply, Answer)
+}
+
+// Send sends a request to the [Nodes.Next] node, and prefers another if that one does not serve it.
+func (n *Nodes) Send(ctx context.Context, tried *Tried, request Request) Reply {
+	node := n.Next(tried)
+	reply := n.SendTo(ctx, node, request)
 	if (reply.Outcome == Silent || reply.Outcome == Distrusted || reply.Outcome == Busy) && ctx.Err() == nil {
 		// Of many requests that fail together, only the first moves on.
 		n.preferred.CompareAndSwap(int32(node), int32((node+1)%len(n.urls)))
@@ -122,11 +142,67 @@ func (n *Nodes) Send(ctx context.Context, tried *Tried, timeout time.Duration, p
 	return reply
 }
 
-func (n *Nodes) exchange(ctx context.Context, url string, body any, answer Answer) Reply {
-	request, err := n.request(ctx, url, body)
-	if err != nil {
+// SendTo sends a request to one node.
+func (n *Nodes) SendTo(ctx context.Context, node int, request Request) Reply {
+	reply := n.await(ctx, node, request)
+	if reply.Node = node; reply.Err != nil {
+		// Callers would take a context's error, which a dial's timeout matches too, for that of their own deadline.
+		if errors.Is(reply.Err, context.DeadlineExceeded) {
+			reply.Err = errors.New(reply.Err.Error())
+		}
+		reply.Err = fmt.Errorf("%s: %w", n.urls[node], reply.Err)
+	}
+	return reply
+}
+
+func (n *Nodes) await(ctx context.Context, node int, request Request) Reply {
+	// The exchange may outlast this call, so it has a context and an answer of its own.
+	open, hangUp := context.WithCancel(n.open)
+	outgoing, err := n.request(open, n.urls[node]+request.Path, request.Body)
+	if err != nil || ctx.Err() != nil {
+		hangUp()
+		if err == nil {
+			return Reply{Err: errors.New("the request was not sent")}
+		}
 		return Reply{Outcome: Declined, Problem: &Problem{Status: 400, Reason: "MALFORMED", Detail: err.Error()}, Err: err}
 	}
+	answer, replies := reflect.New(reflect.TypeOf(request.Answer).Elem()), make(chan Reply, 1)
+	go func() {
+		reply := n.exchange(outgoing, answer.Interface().(Answer))
+		hangUp()
+		replies <- reply
+	}()
+	timer := time.NewTimer(request.Timeout)
+	defer timer.Stop()
+	select {
+	case reply := <-replies:
+		reflect.ValueOf(request.Answer).Elem().Set(answer.Elem())
+		return reply
+	case <-ctx.Done():
+		hangUp()
+		return Reply{Err: errors.New("the request was given up")}
+	case <-timer.C:
+	}
+	go func() {
+		if reply := n.linger(node, replies, hangUp); reply.Outcome != Silent && request.Late != nil {
+			request.Late(reply, answer.Interface().(Answer))
+		}
+	}()
+	return Reply{Err: fmt.Errorf("no answer within %v", request.Timeout)}
+}
+
+// linger awaits the reply to a request whose timeout has passed. Over HTTP/1.1, giving up a request closes its connection,
+// and a slow node would then have to accept another.
+func (n *Nodes) linger(node int, replies <-chan Reply, hangUp func()) Reply {
+	defer n.lingering[node].Add(-1)
+	if n.lingering[node].Add(1) > lingeringMax {
+		hangUp()
+	}
+	defer time.AfterFunc(lingerFor, hangUp).Stop()
+	return <-replies
+}
+
+func (n *Nodes) exchange(request *http.Request, answer Answer) Reply {
 	response, err := n.transport.RoundTrip(request)
 	if err != nil {
 		return Reply{Outcome: outcomeOfError(err), Err: err}
@@ -140,7 +216,9 @@ func (n *Nodes) exchange(ctx context.Context, url string, body any, answer Answe
 		// A refusal in gRPC's form has the status 200, and must not pass for silence.
 		return Reply{Outcome: Distrusted, Err: fmt.Errorf("refused: %q", response.Header.Get("Grpc-Message"))}
 	}
-	return replyOf(response.StatusCode, text, answer)
+	reply := replyOf(response.StatusCode, text, answer)
+	reply.Status = response.StatusCode
+	return reply
 }
 
 func (n *Nodes) request(ctx context.Context, url string, body any) (*http.Request, error) {

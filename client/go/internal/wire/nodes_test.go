@@ -15,7 +15,7 @@ func TestADialsTimeoutIsNotTheCallersDeadline(t *testing.T) {
 	defer server.Close()
 	nodes := NewNodes([]string{server.URL}, "", nil)
 	nodes.transport.DialContext = (&net.Dialer{Deadline: time.Now().Add(-time.Second)}).DialContext
-	reply := nodes.Send(t.Context(), new(Tried), time.Minute, "/v1/quota", nil, &Quota{})
+	reply := nodes.Send(t.Context(), new(Tried), Request{Path: "/v1/quota", Answer: &Quota{}, Timeout: time.Minute})
 	if reply.Outcome != Silent || reply.Err == nil || errors.Is(reply.Err, context.DeadlineExceeded) {
 		t.Fatalf("got %+v, want a silence that matches no deadline", reply)
 	}

@@ -1,11 +1,12 @@
 /** One intention to send a call. However often it asks, and at whichever nodes, it is charged once. */
 
 import { invalid, RejectedError, UnavailableError, type WeirError } from "../errors.js";
-import { DECISION_MS, LATE_IN_A_ROW_MAX, POLL_MS, WINDOW_MAX_MS } from "../limits.js";
+import { BACKOFF_MAX_MS, DECISION_MS, LATE_IN_A_ROW_MAX, POLL_MS, WINDOW_MAX_MS } from "../limits.js";
 import type { Ungated } from "../outage/index.js";
 import { backoff } from "../transport/index.js";
 import { hasStatus } from "../transport/outbox.js";
-import type { Reply } from "../transport/reply.js";
+import type { EndTurn } from "../transport/pacer.js";
+import { isMissed, type Reply } from "../transport/reply.js";
 import { numberOf, objectOf, textOf, type Json } from "../util/index.js";
 import { abortable, jittered, now, sleep, stopwatch } from "../util/time.js";
 import type { Checked, Deferred, Named } from "./index.js";
@@ -68,7 +69,7 @@ export class Attempt {
       for (let isFirst = true; ; isFirst = false) {
         signal.throwIfAborted();
         if (!isFirst && now() >= this.#deadlineAt) throw this.#deadlinePassed();
-        const step = await this.#step(Math.min(pollMs, this.#deadlineAt - now()), signal);
+        const step = await this.#step(Math.min(pollMs, this.#deadlineAt - now()), began, waitMs, signal);
         if (!("cause" in step)) return step;
         const leftMs = began + waitMs - now();
         if (step.cause === "limit") {
@@ -108,31 +109,60 @@ export class Attempt {
     }
   }
 
-  async #step(pollMs: number, signal: AbortSignal): Promise<Terms | Wait> {
-    const { outages, context } = this.#parts;
-    const byMode = (): Ungated | Wait =>
-      outages.decide(this.call, this.#trail.attempt, this.#heldUntil, this.#deadlineAt);
-    if (outages.isOut(this.call)) return byMode();
+  async #step(pollMs: number, began: number, waitMs: number, signal: AbortSignal): Promise<Terms | Wait> {
+    const { outages, pacer } = this.#parts;
+    if (outages.isOut(this.call)) return this.#byMode();
+    // A long poll follows an answer, and needs no turn. It would keep it for seconds.
+    if (pollMs > 0) return this.#decide(pollMs, signal);
+    // A deadline of zero only says that the call wants no place in the queue.
+    const deadlineAt = this.call.deadlineMs === 0 ? began + DECISION_MS : this.#deadlineAt;
+    const until = Math.min(began + Math.max(waitMs, DECISION_MS), deadlineAt);
+    const isPausedTooLong = pacer.pauseMs > 0 && now() + pacer.pauseMs > began + waitMs;
+    const endTurn = isPausedTooLong ? undefined : await pacer.turn(this.call.target, { until, signal });
+    try {
+      signal.throwIfAborted();
+      if (outages.isOut(this.call)) return this.#byMode();
+      if (endTurn) return await this.#decide(0, signal, endTurn);
+      if (pacer.pauseMs > 0) return { cause: "overloaded", retryInMs: pacer.pauseMs };
+      return { cause: "unanswered", retryInMs: backoff(1) };
+    } finally {
+      endTurn?.();
+    }
+  }
+
+  #byMode(): Ungated | Wait {
+    return this.#parts.outages.decide(this.call, this.#trail.attempt, this.#heldUntil, this.#deadlineAt);
+  }
+
+  async #decide(pollMs: number, signal: AbortSignal, endTurn?: EndTurn): Promise<Terms | Wait> {
+    const { outages, context, pacer } = this.#parts;
     const [askedAt, elapsed] = [now(), stopwatch()];
     const askedMs = Math.min(Math.max(this.#windowMs, this.#parts.window.ms), WINDOW_MAX_MS);
     const reply = await this.#ask(pollMs, askedMs, signal);
-    if (reply.kind === "silence" || reply.kind === "refusal") {
+    if (!isMissed(reply)) this.#heard(reply);
+    endTurn?.(reply);
+    if (isMissed(reply)) {
       const isUntrusted = reply.kind === "refusal" && reply.error.reason === "untrusted";
       if (isUntrusted && ++this.#inARow.untrusted >= this.#parts.nodes.count) throw reply.error;
       // Nothing was wrong while a long poll lasted, nor does a stall of this process count.
       const silentMs = pollMs > 0 ? 0 : Math.min(now() - askedAt, context.settings.tryTimeoutMs);
-      if (outages.missed(this.call, now() - silentMs, reply.error)) return byMode();
+      if (outages.missed(this.call, now() - silentMs, reply.error)) return this.#byMode();
       return { cause: "unanswered", retryInMs: backoff(++this.#inARow.failures) };
     }
-    outages.answered(this.call.target);
     if (reply.kind === "busy") {
       context.warn("busy", `calls wait because of overload: ${reply.error.message}`);
-      const retryInMs = Math.max(jittered(2 * reply.retryInMs), backoff(++this.#inARow.failures));
+      const retryInMs = Math.max(pacer.pauseMs, Math.min(backoff(++this.#inARow.failures), BACKOFF_MAX_MS));
       return { cause: "overloaded", retryInMs };
     }
     this.#lateGrant = undefined;
     if (reply.kind === "problem") return this.#problem(reply.body, reply.error);
     return this.#granted(reply.body, askedAt, askedMs, elapsed);
+  }
+
+  /** Notes an answer, also one that comes too late to be used. */
+  #heard(reply: Reply): void {
+    this.#parts.outages.answered(this.call.target);
+    if (reply.kind === "busy") this.#parts.pacer.pause(this.call.target, reply.retryInMs);
   }
 
   #ask(pollMs: number, windowMs: number, signal: AbortSignal): Promise<Reply> {
@@ -146,7 +176,8 @@ export class Attempt {
       deadline_ms: deadlineMs === undefined ? undefined : Math.max(Math.floor(this.#deadlineAt - now()), 1),
       send_within_ms: Math.ceil(windowMs),
     };
-    return abortable(this.#parts.nodes.send({ path: "/v1/admit", body, isAnswer: isGrant, waitMs, signal }), signal);
+    const request = { path: "/v1/admit", body, isAnswer: isGrant, waitMs, signal, onLate: this.#heard.bind(this) };
+    return abortable(this.#parts.nodes.send(request), signal);
   }
 
   #problem(body: Json, error: WeirError): Wait {

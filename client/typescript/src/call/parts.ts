@@ -6,6 +6,7 @@ import type { Settings } from "../options.js";
 import { Outages } from "../outage/index.js";
 import { Nodes } from "../transport/index.js";
 import { Outbox } from "../transport/outbox.js";
+import { Pacer } from "../transport/pacer.js";
 import { Recent } from "../util/index.js";
 import type { Asked } from "./trail.js";
 import { ReplyWindow } from "./window.js";
@@ -14,6 +15,7 @@ export class Parts {
   readonly context: Context;
   readonly nodes: Nodes;
   readonly outbox: Outbox;
+  readonly pacer: Pacer;
   readonly outages: Outages;
   readonly window = new ReplyWindow();
   /** Attempts that were deferred without an answer, and so may have a grant. Each may be continued once. */
@@ -22,7 +24,8 @@ export class Parts {
   constructor(settings: Settings) {
     this.context = new Context(settings);
     this.nodes = new Nodes(this.context);
-    this.outbox = new Outbox(this.nodes);
-    this.outages = new Outages(this.context, this.nodes, this.outbox);
+    this.outbox = new Outbox(this.nodes, settings.tryTimeoutMs);
+    this.pacer = new Pacer(settings.tryTimeoutMs);
+    this.outages = new Outages(this.context, this.nodes, this.outbox, this.pacer);
   }
 }

@@ -1,20 +1,22 @@
 /**
  * The gated `fetch`. `request` turns a request into a call, which queues here, or waits in the `slot` of an engine's
- * task. `body` releases the grant when the response ends. A call that Weir does not admit gets a `refusal`.
+ * task. `wait` says for how long. `body` releases the grant when the response ends. A call that Weir does not admit
+ * gets a `refusal`.
  */
 
 import type { Grant } from "../call/grant.js";
 import type { Call } from "../call/index.js";
 import type { Weir } from "../client.js";
-import { WeirError } from "../errors.js";
+import { RejectedError, WeirError } from "../errors.js";
 import { RESEND_PAUSE_MAX_MS, RESEND_PAUSE_MS, RESENDS_MAX } from "../limits.js";
 import { MISSING } from "../provider/response.js";
 import { causesOf } from "../transport/reply.js";
 import { abortable, jittered, now, sleep } from "../util/time.js";
 import { Body } from "./body.js";
 import { refusal } from "./refusal.js";
-import { callOf, checkOptions, seen, type FetchOptions, type Seen } from "./request.js";
+import { callOf, checkOptions, seen, urlOf, type FetchOptions, type Seen } from "./request.js";
 import { slots } from "./slot.js";
+import { Timeouts } from "./wait.js";
 
 export type { FetchFields, FetchOptions, SeenRequest } from "./request.js";
 
@@ -24,13 +26,21 @@ const NOT_SENT = /^(ECONNREFUSED|ConnectionRefused|ENOTFOUND|EAI_AGAIN|UND_ERR_C
 export function gatedFetch(weir: Weir, given: FetchOptions): typeof fetch {
   const options = checkOptions(given);
   const inner = options.fetch ?? fetch;
+  const timeouts = new Timeouts(weir.parts.context, options.target);
   return async (input, init) => {
-    const request = await seen(input, init);
+    const began = now();
+    const url = urlOf(input);
+    // No provider is behind other schemes. SDKs fetch `data:,` before their first upload.
+    if (url.protocol !== "http:" && url.protocol !== "https:") return inner(input, init);
+    const request = await seen(url, input, init);
     let isEstimated = false;
     try {
       const found = callOf(request, options);
       isEstimated = found.isEstimated;
-      return await exchange(weir, found.call, request, () => inner(input, request.init));
+      const { call } = found;
+      const deadlineAt = (): number => began + timeouts.waitMs(request, call.deadlineMs);
+      const response = exchange(weir, call, request, deadlineAt, () => inner(input, request.init));
+      return await (call.deadlineMs === undefined ? response.finally(() => timeouts.ended(request, began)) : response);
     } catch (error) {
       if (error instanceof WeirError && error !== request.signal?.reason)
         return refusal(options.target, error, isEstimated);
@@ -39,17 +49,26 @@ export function gatedFetch(weir: Weir, given: FetchOptions): typeof fetch {
   };
 }
 
-async function exchange(weir: Weir, call: Call, request: Seen, send: () => Promise<Response>): Promise<Response> {
-  const { signal } = request;
-  const [slot, began] = [slots.current(), now()];
-  const leftMs = (): number | undefined =>
-    call.deadlineMs === undefined ? undefined : Math.max(began + call.deadlineMs - now(), 0);
+async function exchange(
+  weir: Weir,
+  call: Call,
+  request: Seen,
+  deadlineAt: () => number,
+  send: () => Promise<Response>,
+): Promise<Response> {
+  const [{ signal }, slot] = [request, slots.current()];
+  const leftMs = (): number | undefined => (deadlineAt() < Infinity ? Math.max(deadlineAt() - now(), 0) : undefined);
   let throttled: Body | undefined;
   for (let resends = 0; ; resends++) {
     const timed = { ...call, deadlineMs: leftMs() };
     let grant: Grant;
     try {
       grant = await (slot ? slot.admit(weir, timed, signal) : weir.admit(timed, { signal }));
+      // The timeout was found out while the call waited.
+      if (!slot && timed.deadlineMs === undefined && leftMs() === 0) {
+        grant.notSent();
+        throw new RejectedError("deadline", "too little of its timeout is left", { field: "deadlineMs" });
+      }
     } catch (error) {
       if (throttled && error instanceof WeirError) return throttled.response(true);
       throw error;

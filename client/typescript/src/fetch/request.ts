@@ -15,7 +15,9 @@ export interface SeenRequest {
   readonly body: Uint8Array;
 }
 
-export interface FetchFields extends Pick<Call, "tenant" | "priority" | "deadlineMs"> {
+export interface FetchFields extends Pick<Call, "tenant" | "priority"> {
+  /** The longest wait of a request, over all its repeats. Default: half of its timeout, if that is known. */
+  readonly deadlineMs?: number | undefined;
   /** Further labels, or other values for `provider` and `model`. */
   readonly labels?: Call["labels"];
   /** Replaces the whole estimate. */
@@ -55,9 +57,16 @@ export function checkOptions(options: FetchOptions): FetchOptions {
   return { ...options, labels: check.optional("labels", options.labels, checkLabels) };
 }
 
-export async function seen(input: Parameters<typeof fetch>[0], given: RequestInit | undefined): Promise<Seen> {
-  const [request, address] = typeof input === "object" && "url" in input ? [input, input.url] : [undefined, input];
-  const url = new URL(address, (globalThis as { location?: { href: string } }).location?.href);
+type Input = Parameters<typeof fetch>[0];
+
+const isRequest = (input: Input): input is Request => typeof input === "object" && "url" in input;
+
+export function urlOf(input: Input): URL {
+  return new URL(isRequest(input) ? input.url : input, (globalThis as { location?: { href: string } }).location?.href);
+}
+
+export async function seen(url: URL, input: Input, given: RequestInit | undefined): Promise<Seen> {
+  const request = isRequest(input) ? input : undefined;
   const headers = new Headers(given?.headers ?? request?.headers);
   let init = given;
   // The body of a `Request` is always a stream, even if it was made from text.
@@ -90,8 +99,6 @@ export function callOf(request: Seen, options: FetchOptions): { call: Call; isEs
   const lowered = Object.entries(costMax ?? {}).map(
     ([it, most]) => [it, Math.min(own(found.cost, it) ?? 0, most)] as const,
   );
-  // The SDKs of OpenAI and Anthropic may tell their timeout, in seconds.
-  const timeoutMs = Math.min(1000 * Number(request.headers.get("x-stainless-timeout")), DURATION_MAX_MS);
   const call = {
     target: options.target,
     tenant: inner.tenant ?? options.tenant,
@@ -99,9 +106,7 @@ export function callOf(request: Seen, options: FetchOptions): { call: Call; isEs
     labels: { ...found.labels, ...options.labels, ...check.optional("labels", inner.labels, checkLabels) },
     cost: cost ?? { ...found.cost, ...Object.fromEntries(lowered) },
     costMax: cost ? costMax : { ...found.costMax, ...costMax },
-    deadlineMs:
-      check.optional("deadlineMs", inner.deadlineMs ?? options.deadlineMs, check.range(0, DURATION_MAX_MS)) ??
-      (timeoutMs > 0 ? timeoutMs : undefined),
+    deadlineMs: check.optional("deadlineMs", inner.deadlineMs ?? options.deadlineMs, check.range(0, DURATION_MAX_MS)),
   };
   return { call, isEstimated: !cost };
 }

@@ -1,20 +1,22 @@
 /**
- * What happens while no node answers. A `Breaker` for each target tells silence from an outage. In one, `Spent` holds
- * the calls that our own limits held, and the mode decides the others: in the local mode by `LocalShare`, which needs
- * the `Policies`. `Reports` charges afterwards what went out.
+ * What happens while no node answers. A `Breaker` for each target tells silence from an outage, by what its `Prober`
+ * learns of the quorum. In an outage, `Spent` holds the calls that our own limits held, and the mode decides the others:
+ * in the local mode by `LocalShare`, which needs the `Policies`. `Reports` charges afterwards what went out.
  */
 
 import type { Wait } from "../call/attempt.js";
 import { upperBounds, type Named } from "../call/index.js";
 import type { Context } from "../context.js";
 import { DeniedError, RejectedError, UnavailableError } from "../errors.js";
-import { BACKOFF_MAX_MS, HELD_RETRY_MS, PROBE_EVERY_MS, PROBES_TO_END, TARGETS_MAX } from "../limits.js";
+import { BACKOFF_MAX_MS, HELD_RETRY_MS, TARGETS_MAX } from "../limits.js";
 import type { Nodes } from "../transport/index.js";
-import { hasStatus, type Outbox } from "../transport/outbox.js";
+import type { Outbox } from "../transport/outbox.js";
+import type { Pacer } from "../transport/pacer.js";
 import { Recent } from "../util/index.js";
-import { jittered, now, sleep } from "../util/time.js";
+import { jittered, now } from "../util/time.js";
 import { Breaker } from "./breaker.js";
 import { Policies } from "./policies.js";
+import { Prober } from "./prober.js";
 import { Reports } from "./reports.js";
 import { Spent } from "./spent.js";
 
@@ -37,13 +39,18 @@ export class Outages {
   readonly policies: Policies;
   readonly #context: Context;
   readonly #nodes: Nodes;
+  readonly #pacer: Pacer;
   /** Only targets whose last request went unanswered have one. The client does not know which of them share a shard. */
   readonly #breakers = new Recent<Breaker>(TARGETS_MAX);
+  /** When the cluster was last known to be there for each target. */
+  readonly #heardAt = new Recent<number>(TARGETS_MAX);
 
-  constructor(context: Context, nodes: Nodes, outbox: Outbox) {
-    [this.#context, this.#nodes] = [context, nodes];
+  constructor(context: Context, nodes: Nodes, outbox: Outbox, pacer: Pacer) {
+    [this.#context, this.#nodes, this.#pacer] = [context, nodes, pacer];
     this.policies = new Policies(context, outbox);
-    this.reports = new Reports(context, outbox, (target) => this.#breakers.get(target)?.isOut(now()) ?? false);
+    const mustWait = (target: string): boolean =>
+      pacer.pauseMs > 0 || (this.#breakers.get(target)?.isOut(now()) ?? false);
+    this.reports = new Reports(context, outbox, mustWait);
   }
 
   /** True if the mode decides this call, without asking. */
@@ -55,28 +62,44 @@ export class Outages {
 
   /** Notes a request that has had no answer since then. True if there is an outage. */
   missed(call: Named, since: number, error: Error): boolean {
-    const { settings, stats } = this.#context;
-    const known = this.#breakers.get(call.target);
-    const breaker = known && !known.isForgotten(now()) ? known : new Breaker(since, settings);
-    this.#breakers.set(call.target, breaker);
-    const [wasOut, hadBegun] = [breaker.isOut(now()), breaker.hasBegun];
+    const { target } = call;
+    const { settings } = this.#context;
+    const known = this.#breakers.get(target);
+    const breaker =
+      known && !known.isForgotten(now())
+        ? known
+        : new Breaker(Math.max(since, this.#heardAt.get(target) ?? since), settings);
+    this.#breakers.set(target, breaker);
+    breaker.neededAt = now();
     breaker.missed(now(), error, this.#nodes.failing);
-    if (!breaker.isOut(now())) return false;
-    if (!hadBegun && !breaker.refusal(now())) {
-      stats.outages++;
-      const target = JSON.stringify(call.target);
-      this.#context.warn(
-        `outage ${target}`,
-        `no node decides for ${target}, so ${CONSEQUENCES[settings.mode]}: ${error.message}`,
-      );
+    if (now() >= (breaker.prober?.dueAt ?? 0)) {
+      const watcher = {
+        isCurrent: () => this.#breakers.get(target) === breaker,
+        began: () => this.#began(target, breaker),
+        ended: (at: number) => this.answered(target, at),
+      };
+      void new Prober(call, breaker, this.#nodes, settings, watcher).run();
     }
-    if (!wasOut) void this.#probe(call, breaker);
-    return true;
+    return breaker.isOut(now());
   }
 
-  /** Notes any answer of the cluster, which ends an outage. */
-  answered(target: string): void {
-    if (this.#breakers.delete(target)) this.reports.send(target);
+  /** Notes any answer of the cluster, which ends a silence and an outage. */
+  answered(target: string, at = now()): void {
+    const breaker = this.#breakers.get(target);
+    this.#heardAt.set(target, at);
+    this.#breakers.delete(target);
+    if (!breaker?.hasBegun) return;
+    this.#pacer.restart(target);
+    this.reports.resume(target);
+  }
+
+  #began(target: string, breaker: Breaker): void {
+    const { settings, stats } = this.#context;
+    this.#pacer.restart(target);
+    if (breaker.refusal(now())) return;
+    stats.outages++;
+    const [name, why] = [JSON.stringify(target), breaker.error?.message ?? ""];
+    this.#context.warn(`outage ${name}`, `no node decides for ${name}, so ${CONSEQUENCES[settings.mode]}: ${why}`);
   }
 
   /** Notes a decision. The local mode needs the target's policy before the next outage. */
@@ -124,22 +147,5 @@ export class Outages {
   stop(): void {
     this.#breakers.clear();
     this.reports.stop();
-  }
-
-  /** Cancels a call that never was: every worker may do that, it changes nothing, and only a leader can answer it. */
-  async #probe({ target, tenant }: Named, breaker: Breaker): Promise<void> {
-    const prober = (breaker.prober = Symbol());
-    const isWanted = (): boolean =>
-      this.#breakers.get(target) === breaker && breaker.prober === prober && !breaker.isIdle(now());
-    for (let answers = 0; answers < PROBES_TO_END;) {
-      await sleep(jittered(answers > 0 ? PROBE_EVERY_MS / 4 : 1.3 * PROBE_EVERY_MS), undefined, true);
-      if (!isWanted()) return;
-      const body = { target, tenant, id: crypto.randomUUID(), attempt: "probe" };
-      const reply = await this.#nodes.send({ path: "/v1/cancel", body, isAnswer: hasStatus });
-      const isMissed = reply.kind === "silence" || reply.kind === "refusal";
-      if (isMissed) breaker.missed(now(), reply.error, this.#nodes.failing);
-      answers = isMissed ? 0 : answers + 1;
-    }
-    if (isWanted()) this.answered(target);
   }
 }

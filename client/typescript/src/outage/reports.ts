@@ -3,7 +3,14 @@
 import type { Named } from "../call/index.js";
 import type { Context } from "../context.js";
 import { UnavailableError, WeirError } from "../errors.js";
-import { DURATION_MAX_MS, REPORT_BYTES_MAX, REPORT_CALLS_MAX, REPORT_EVERY_MS, UNGATED_MAX } from "../limits.js";
+import {
+  DURATION_MAX_MS,
+  REPORT_BYTES_MAX,
+  REPORT_CALLS_MAX,
+  REPORT_EVERY_MS,
+  REPORT_PAUSE_MS,
+  UNGATED_MAX,
+} from "../limits.js";
 import type { Outbox } from "../transport/outbox.js";
 import { byteLength, listOf, type Json } from "../util/index.js";
 import { after, jittered, now } from "../util/time.js";
@@ -24,14 +31,14 @@ interface Backlog {
 export class Reports {
   readonly #context: Context;
   readonly #outbox: Outbox;
-  readonly #isOut: (target: string) => boolean;
+  readonly #mustWait: (target: string) => boolean;
   /** By target, since one shard may be back before another. */
   readonly #backlogs = new Map<string, Backlog>();
   #count = 0;
   #isStopped = false;
 
-  constructor(context: Context, outbox: Outbox, isOut: (target: string) => boolean) {
-    [this.#context, this.#outbox, this.#isOut] = [context, outbox, isOut];
+  constructor(context: Context, outbox: Outbox, mustWait: (target: string) => boolean) {
+    [this.#context, this.#outbox, this.#mustWait] = [context, outbox, mustWait];
   }
 
   /** Notes that a call goes out now. Returns what takes its use when it ends. */
@@ -47,7 +54,7 @@ export class Reports {
       this.#backlogs.set(target, backlog);
       backlog.calls.add({ fields: { target, tenant, priority, labels, id, attempt, actual }, sentAt });
       this.#count++;
-      this.send(target);
+      this.#later(target, backlog, REPORT_PAUSE_MS);
     };
   }
 
@@ -56,12 +63,13 @@ export class Reports {
     return this.#count > 0;
   }
 
-  /** Reports a target's calls now, or after its outage. */
-  send(target: string): void {
+  /** Reports a target's calls soon, since its outage has ended. */
+  resume(target: string): void {
     const backlog = this.#backlogs.get(target);
     if (!backlog) return;
-    if (this.#isOut(target) || now() < backlog.busyUntil) this.#later(target, backlog);
-    else void this.#outbox.track(this.#drain(target, backlog, 0));
+    backlog.stopTimer?.();
+    backlog.stopTimer = undefined;
+    this.#later(target, backlog, REPORT_PAUSE_MS);
   }
 
   /** Tries to report all calls for this long, outage or not. One that is reported twice is charged once. */
@@ -74,23 +82,27 @@ export class Reports {
     for (const backlog of this.#backlogs.values()) backlog.stopTimer?.();
   }
 
-  #later(target: string, backlog: Backlog): void {
+  #later(target: string, backlog: Backlog, longestMs: number): void {
     if (backlog.stopTimer || this.#isStopped) return;
     const again = (): void => {
       backlog.stopTimer = undefined;
-      this.send(target);
+      if (this.#mustWait(target) || now() < backlog.busyUntil) this.#later(target, backlog, 1.3 * REPORT_EVERY_MS);
+      else void this.#outbox.track(this.#drain(target, backlog));
     };
-    backlog.stopTimer = after(jittered(1.3 * REPORT_EVERY_MS), again, true);
+    // While the cluster is there, a program that simply ends still reports its calls.
+    backlog.stopTimer = after(jittered(longestMs), again, longestMs > REPORT_PAUSE_MS);
   }
 
-  async #drain(target: string, backlog: Backlog, forMs: number): Promise<void> {
+  /** Sends one report, or with `forMs` all of them. */
+  async #drain(target: string, backlog: Backlog, forMs?: number): Promise<void> {
     let isAnswered = true;
     while (isAnswered && backlog.calls.size > 0) {
       backlog.busyUntil = now() + 2 * REPORT_EVERY_MS;
-      isAnswered = await this.#report(backlog, batchOf(backlog.calls), forMs);
+      isAnswered = await this.#report(backlog, batchOf(backlog.calls), forMs ?? 0);
+      if (forMs === undefined) break;
     }
     backlog.busyUntil = 0;
-    if (backlog.calls.size > 0) this.#later(target, backlog);
+    if (backlog.calls.size > 0) this.#later(target, backlog, isAnswered ? REPORT_PAUSE_MS : 1.3 * REPORT_EVERY_MS);
     else if (this.#backlogs.get(target) === backlog) this.#backlogs.delete(target);
   }
 

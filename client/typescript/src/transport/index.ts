@@ -1,6 +1,6 @@
 /**
  * Requests to the cluster. `Nodes` sends one to the node that seems best, `reply` says what came of it, and `Outbox`
- * repeats those that must arrive.
+ * repeats those that must arrive. The `Pacer` holds asks back while the cluster is in trouble. Both wait for `Turns`.
  */
 
 import type { Context } from "../context.js";
@@ -9,13 +9,15 @@ import {
   BACKOFF_LONG_MS,
   BACKOFF_MAX_MS,
   BACKOFF_MIN_MS,
+  LINGER_MS,
+  LINGERING_MAX,
   RETURN_AFTER_MS,
   STALL_MS,
   SUSPECT_MS,
 } from "../limits.js";
 import type { Json } from "../util/index.js";
 import { after, jittered, now, onAbort } from "../util/time.js";
-import { failureOf, replyOf, type Reply } from "./reply.js";
+import { failureOf, isMissed, replyOf, type Reply } from "./reply.js";
 
 export interface NodeRequest {
   /** With its query. */
@@ -27,6 +29,8 @@ export interface NodeRequest {
   /** How long the node may hold the request, beyond the timeout. */
   readonly waitMs?: number;
   readonly signal?: AbortSignal | undefined;
+  /** Gets a reply that comes after the timeout. */
+  readonly onLate?: (reply: Reply) => void;
 }
 
 /** The pause after so many failures in a row. It stays short for as long as an election may take. */
@@ -41,6 +45,8 @@ interface Node {
   failedAt: number;
   /** It is asked only if all others are suspect too, until then. */
   suspectUntil: number;
+  /** Requests that are still open after their timeout. */
+  readonly lingering: Set<AbortController>;
 }
 
 export class Nodes {
@@ -49,7 +55,12 @@ export class Nodes {
 
   constructor(context: Context) {
     this.#context = context;
-    this.#nodes = context.settings.servers.map((url) => ({ url, failedAt: -Infinity, suspectUntil: -Infinity }));
+    this.#nodes = context.settings.servers.map((url) => ({
+      url,
+      failedAt: -Infinity,
+      suspectUntil: -Infinity,
+      lingering: new Set(),
+    }));
   }
 
   get count(): number {
@@ -61,31 +72,52 @@ export class Nodes {
     return this.#nodes.filter((it) => now() - it.failedAt <= SUSPECT_MS).map((it) => it.url);
   }
 
+  /** All addresses, those first that are likeliest to answer. */
+  get ranked(): string[] {
+    const rank = (it: Node): number => Math.max(it.suspectUntil, it.failedAt, 0);
+    return this.#nodes.toSorted((a, b) => rank(a) - rank(b)).map((it) => it.url);
+  }
+
   /** Sends a request once. Throws only the reason of its signal. */
   async send(request: NodeRequest): Promise<Reply> {
     const node = this.#choose();
-    const controller = new AbortController();
-    const stopListening = onAbort(request.signal, () => controller.abort());
-    const stopTimer = timeout((request.waitMs ?? 0) + this.#context.settings.tryTimeoutMs, controller);
-    let reply: Reply;
-    try {
-      reply = await this.#exchange(node.url, request, controller.signal);
-    } catch (error) {
-      request.signal?.throwIfAborted();
-      reply = failureOf(node.url, error);
-      // Another try costs a whole timeout at a node that hangs, and nothing at one that refuses connections.
-      if (controller.signal.aborted) node.suspectUntil = now() + SUSPECT_MS;
-    } finally {
-      stopTimer();
-      stopListening();
-    }
-    if (reply.kind === "silence" || reply.kind === "refusal") {
+    const reply = await this.#try(node, request, (request.waitMs ?? 0) + this.#context.settings.tryTimeoutMs);
+    if (isMissed(reply)) {
       this.#context.stats.unanswered++;
       node.failedAt = now();
     } else {
       node.failedAt = node.suspectUntil = -Infinity;
     }
     return reply;
+  }
+
+  /** Sends a probe to one address. An answer does not make it the next to be asked, as it may yet decide nothing. */
+  probe(url: string, request: NodeRequest, timeoutMs: number): Promise<Reply> {
+    return this.#try(this.#nodes.find((it) => it.url === url) ?? this.#choose(), request, timeoutMs);
+  }
+
+  /** Closes the requests that nobody waits for, so that the process can end. */
+  stop(): void {
+    for (const node of this.#nodes) for (const it of node.lingering) it.abort();
+  }
+
+  async #try(node: Node, request: NodeRequest, timeoutMs: number): Promise<Reply> {
+    const controller = new AbortController();
+    const stopListening = onAbort(request.signal, () => controller.abort());
+    const exchange = this.#exchange(node.url, request, controller.signal).catch((error: unknown) =>
+      failureOf(node.url, error),
+    );
+    let stopTimer = (): void => undefined;
+    const timedOut = new Promise<undefined>((resolve) => (stopTimer = timeout(timeoutMs, () => resolve(undefined))));
+    const reply = await Promise.race([exchange, timedOut]);
+    stopTimer();
+    stopListening();
+    if (controller.signal.aborted && (!reply || isMissed(reply))) request.signal?.throwIfAborted();
+    if (reply) return reply;
+    // Another try costs a whole timeout at a node that hangs, and nothing at one that refuses connections.
+    node.suspectUntil = now() + SUSPECT_MS;
+    void linger(node, controller, exchange).then((late) => late && request.onLate?.(late));
+    return { kind: "silence", error: new Error(`${node.url}: no answer within ${Math.round(timeoutMs)} ms`) };
   }
 
   /** The first that has not failed, or else the one whose failure is oldest. */
@@ -118,13 +150,27 @@ export class Nodes {
   }
 }
 
+/** Over HTTP/1.1, giving up a request closes its connection, and a slow node would then have to accept another. */
+async function linger(node: Node, controller: AbortController, exchange: Promise<Reply>): Promise<Reply | undefined> {
+  if (node.lingering.size >= LINGERING_MAX) {
+    controller.abort();
+    return undefined;
+  }
+  node.lingering.add(controller);
+  const stopTimer = after(LINGER_MS, () => controller.abort(), true);
+  const reply = await exchange;
+  stopTimer();
+  node.lingering.delete(controller);
+  return isMissed(reply) ? undefined : reply;
+}
+
 /** After a stall of this process, the answer may be waiting unread, so the node gets more time. */
-function timeout(ms: number, controller: AbortController): () => void {
+function timeout(ms: number, then: () => void): () => void {
   const arm = (leftMs: number, extensions: number): (() => void) => {
     const due = now() + leftMs;
     return after(leftMs, () => {
       if (now() - due > STALL_MS && extensions > 0) stop = arm(STALL_MS, extensions - 1);
-      else controller.abort(new Error(`no answer within ${Math.round(ms)} ms`));
+      else then();
     });
   };
   let stop = arm(ms, 3);

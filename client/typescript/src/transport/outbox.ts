@@ -1,13 +1,22 @@
 /** Requests that are repeated until a node answers, and the means to wait for them. */
 
 import { UnavailableError, WeirError } from "../errors.js";
-import { DELIVERIES_MAX, RETRY_MAX_MS } from "../limits.js";
+import {
+  BACKOFF_LONG_MS,
+  BACKOFF_MAX_MS,
+  DELIVERIES_MAX,
+  FIRST_TRIES_MAX,
+  REPEATS_MAX,
+  RETRY_MAX_MS,
+} from "../limits.js";
 import type { Json } from "../util/index.js";
 import { jittered, now, sleep, within } from "../util/time.js";
 import { backoff, type NodeRequest, type Nodes } from "./index.js";
+import type { Reply } from "./reply.js";
+import { Turns } from "./turns.js";
 
 export interface Persistence {
-  /** How long it is repeated. Each node is tried in any case. */
+  /** How long it is repeated. Each node is tried in any case, unless one asks for a pause. */
   readonly forMs?: number;
   /** True if the pauses need not keep the process alive. */
   readonly isBackground?: boolean;
@@ -20,31 +29,57 @@ export class Outbox {
   readonly #nodes: Nodes;
   /** With the time at which each began. */
   readonly #pending = new Map<Promise<unknown>, number>();
+  /** By path. Repeats wait apart, so that a shard that does not answer holds up no first try at another. */
+  readonly #lanes = new Map<string, { readonly firstTries: Turns; readonly repeats: Turns }>();
+  readonly #tryTimeoutMs: number;
   #isStopped = false;
 
-  constructor(nodes: Nodes) {
-    this.#nodes = nodes;
+  constructor(nodes: Nodes, tryTimeoutMs: number) {
+    [this.#nodes, this.#tryTimeoutMs] = [nodes, tryTimeoutMs];
   }
 
   /** The answer, or why there is none. Throws only the reason of the request's signal. */
   async deliver(request: NodeRequest, persistence: Persistence = {}): Promise<Json | WeirError> {
     const { forMs = RETRY_MAX_MS, isBackground = false } = persistence;
-    const began = now();
+    const [{ signal }, began] = [request, now()];
+    let reply: Reply = { kind: "busy", retryInMs: BACKOFF_MAX_MS, error: new Error("too many requests are under way") };
     let refusal: WeirError | undefined;
     for (let tries = 1; ; tries++) {
-      const reply = await this.#nodes.send(request);
-      if (reply.kind === "success") return reply.body;
-      if (reply.kind === "problem") return reply.error;
-      if (reply.kind === "refusal") refusal = reply.error;
-      const isFirstRound = tries < this.#nodes.count;
-      const pauseMs = reply.kind === "busy" ? jittered(2 * reply.retryInMs) : isFirstRound ? 0 : backoff(tries);
-      const leftMs = began + forMs - now();
-      if (this.#isStopped || (!isFirstRound && pauseMs >= leftMs)) {
-        if (reply.kind === "busy") return new WeirError("overloaded", reply.error.message, reply);
-        return refusal ?? new UnavailableError(`no node answers: ${reply.error.message}`, now() - began, reply.error);
+      const turns = this.#turnsOf(request, tries);
+      const turn = await turns.take({
+        until: Math.max(began + forMs, now() + this.#tryTimeoutMs),
+        signal,
+        isBackground,
+      });
+      if (!turn) break;
+      try {
+        reply = await this.#nodes.send(request);
+        if (reply.kind === "success") return reply.body;
+        if (reply.kind === "problem") return reply.error;
+        if (reply.kind === "refusal") refusal = reply.error;
+        const isFirstRound = tries < this.#nodes.count && reply.kind !== "busy";
+        const pauseMs = reply.kind === "busy" ? jittered(2 * reply.retryInMs) : isFirstRound ? 0 : backoff(tries);
+        if (this.#isStopped || (!isFirstRound && pauseMs >= began + forMs - now())) break;
+        // It keeps its turn meanwhile, which bounds the rate of all repeats together.
+        if (pauseMs > 0) await sleep(pauseMs, signal, isBackground);
+      } finally {
+        turns.end(turn);
       }
-      if (pauseMs > 0) await sleep(Math.min(pauseMs, leftMs), request.signal, isBackground);
     }
+    signal?.throwIfAborted();
+    if (reply.kind === "busy") return new WeirError("overloaded", reply.error.message, reply);
+    return refusal ?? new UnavailableError(`no node answers: ${reply.error.message}`, now() - began, reply.error);
+  }
+
+  #turnsOf(request: NodeRequest, tries: number): Turns {
+    const [path = ""] = request.path.split("?");
+    const lastsMs = 2 * this.#tryTimeoutMs + BACKOFF_LONG_MS;
+    const lane = this.#lanes.get(path) ?? {
+      firstTries: new Turns(FIRST_TRIES_MAX, lastsMs),
+      repeats: new Turns(REPEATS_MAX, lastsMs),
+    };
+    this.#lanes.set(path, lane);
+    return tries === 1 ? lane.firstTries : lane.repeats;
   }
 
   /** True if no more work should begin. */
@@ -73,5 +108,6 @@ export class Outbox {
   /** From now on nothing is repeated, so that the process can end. */
   stop(): void {
     this.#isStopped = true;
+    for (const { repeats } of this.#lanes.values()) repeats.dismiss();
   }
 }

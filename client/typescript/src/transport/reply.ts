@@ -12,7 +12,12 @@ export type Reply =
   | { readonly kind: "busy"; readonly retryInMs: number; readonly error: Error }
   /** A denial about which another node may know better. */
   | { readonly kind: "refusal"; readonly error: DeniedError }
-  | { readonly kind: "silence"; readonly error: Error };
+  /** `status` is that of a response, if there was one. */
+  | { readonly kind: "silence"; readonly error: Error; readonly status?: number };
+
+/** True if the reply is no answer of the cluster. */
+export const isMissed = (reply: Reply): reply is Extract<Reply, { kind: "silence" | "refusal" }> =>
+  reply.kind === "silence" || reply.kind === "refusal";
 
 export function replyOf(url: string, status: number, text: string, isAnswer: (body: Json) => boolean): Reply {
   const body = parsed(text);
@@ -21,14 +26,14 @@ export function replyOf(url: string, status: number, text: string, isAnswer: (bo
     const message = `${url} answered ${status}, but not as Weir does`;
     return status === 401 || status === 403
       ? { kind: "refusal", error: new DeniedError("forbidden", message) }
-      : { kind: "silence", error: new Error(message) };
+      : { kind: "silence", error: new Error(message), status };
   }
   const [reason, detail] = [body.reason.toLowerCase(), textOf(body.detail) ?? body.reason];
   if (reason === "overloaded") {
     return { kind: "busy", retryInMs: numberOf(body.retry_in_ms) ?? BACKOFF_MAX_MS, error: new Error(detail) };
   }
   if (body.refusal === true) return { kind: "refusal", error: new DeniedError("unauthenticated", detail) };
-  if (status >= 500) return { kind: "silence", error: new Error(`${url}: ${detail}`) };
+  if (status >= 500) return { kind: "silence", error: new Error(`${url}: ${detail}`), status };
   // The body was slow to leave this process, and another try may do.
   if (status === 408) return { kind: "busy", retryInMs: BACKOFF_MAX_MS, error: new Error(detail) };
   const error = new (classOf(status, reason))(reason, detail, {

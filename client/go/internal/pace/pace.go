@@ -1,0 +1,181 @@
+// Package pace keeps a client from adding to a cluster's trouble.
+//
+// The asks of a target that await their answers are bounded by a window. A refusal for overload or a missing answer shrinks
+// it to one, and each answer doubles it. So however many calls wait, a cluster that does not answer gets one ask at a time,
+// with pauses, and few new connections.
+package pace
+
+import (
+	"container/list"
+	"context"
+	"math/rand/v2"
+	"sync"
+	"time"
+)
+
+const (
+	// Asks for one target that await their answers. Each has a connection. Enough for 10,000 a second at 100 ms.
+	widthMax = 1024
+	// The pause after an ask without an answer. It doubles up to a part of an election, and up to half of it is left out.
+	missPauseMin, missPauseMax = 20 * time.Millisecond, 400 * time.Millisecond
+	// Targets whose windows are kept while no call uses them: as many as a shard can have.
+	targetsMax = 10_000
+)
+
+// Pacer has the windows of one client. It is safe for concurrent use.
+type Pacer struct {
+	mu          sync.Mutex
+	windows     map[string]*window
+	pausedUntil time.Time
+}
+
+type window struct {
+	width, taken int
+	round        int // counts how often the window has shrunk
+	missPause    time.Duration
+	notBefore    time.Time
+	waiters      list.List // of chan *Turn, the oldest first
+	hasTimer     bool
+}
+
+// Turn is the right to send one ask.
+type Turn struct {
+	pacer  *Pacer
+	window *window
+	round  int
+}
+
+// Result is what came of an ask.
+type Result int
+
+const (
+	// Unknown means that it was not sent, or was given up.
+	Unknown Result = iota
+	// Answered means that a node has decided or refused it.
+	Answered
+	// Missed means that no answer came.
+	Missed
+)
+
+// New holds nothing back yet.
+func New() *Pacer { return &Pacer{windows: map[string]*window{}} }
+
+func (p *Pacer) of(target string) *window {
+	if p.windows[target] == nil {
+		for name, it := range p.windows {
+			if len(p.windows) < targetsMax {
+				break
+			}
+			if it.taken+it.waiters.Len() == 0 {
+				delete(p.windows, name)
+			}
+		}
+		p.windows[target] = &window{width: widthMax}
+	}
+	return p.windows[target]
+}
+
+// Pause holds back the asks for all targets and nodes, since the nodes forward to one leader. The pause is up to half as long
+// again, so that a fleet does not ask in step.
+func (p *Pacer) Pause(target string, length time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if until := time.Now().Add(length + rand.N(length/2+1)); until.After(p.pausedUntil) {
+		p.pausedUntil = until
+	}
+	w := p.of(target)
+	w.shrink()
+	p.serve(w)
+}
+
+// Paused returns what is left of the pause.
+func (p *Pacer) Paused() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return max(time.Until(p.pausedUntil), 0)
+}
+
+// Restart is for the beginning and the end of an outage: waiting calls get no turn, and the next asks begin with one.
+func (p *Pacer) Restart(target string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	w := p.of(target)
+	w.shrink()
+	w.missPause, w.notBefore = 0, time.Time{}
+	for w.waiters.Len() > 0 {
+		w.waiters.Remove(w.waiters.Front()).(chan *Turn) <- nil
+	}
+}
+
+// Take waits for a turn. It returns nil if the context ends, until passes without being zero, or the window is restarted.
+func (p *Pacer) Take(ctx context.Context, target string, until time.Time) *Turn {
+	turns := make(chan *Turn, 1)
+	p.mu.Lock()
+	w := p.of(target)
+	waiter := w.waiters.PushBack(turns)
+	p.serve(w)
+	p.mu.Unlock()
+	var expired <-chan time.Time
+	if !until.IsZero() && len(turns) == 0 {
+		expired = time.After(time.Until(until))
+	}
+	select {
+	case turn := <-turns:
+		return turn
+	case <-ctx.Done():
+	case <-expired:
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(turns) > 0 {
+		return <-turns
+	}
+	w.waiters.Remove(waiter)
+	return nil
+}
+
+// End must be called once for each turn.
+func (t *Turn) End(result Result) {
+	t.pacer.mu.Lock()
+	defer t.pacer.mu.Unlock()
+	w := t.window
+	// The asks that were under way when the window shrank say nothing new.
+	if t.round != w.round {
+		return
+	}
+	switch w.taken--; result {
+	case Answered:
+		w.width, w.missPause = min(2*w.width, widthMax), 0
+	case Missed:
+		w.shrink()
+		w.missPause = min(max(2*w.missPause, missPauseMin), missPauseMax)
+		w.notBefore = time.Now().Add(w.missPause - rand.N(w.missPause/2))
+	}
+	t.pacer.serve(w)
+}
+
+func (w *window) shrink() { w.width, w.taken, w.round = 1, 0, w.round+1 }
+
+// serve gives turns to those who have waited longest.
+func (p *Pacer) serve(w *window) {
+	if w.waiters.Len() == 0 {
+		return
+	}
+	paused := time.Until(p.pausedUntil)
+	if paused > 0 {
+		w.shrink()
+	}
+	wait := max(paused, time.Until(w.notBefore))
+	if wait > 0 && !w.hasTimer {
+		w.hasTimer = true
+		time.AfterFunc(wait, func() {
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			w.hasTimer = false
+			p.serve(w)
+		})
+	}
+	for ; wait <= 0 && w.taken < w.width && w.waiters.Len() > 0; w.taken++ {
+		w.waiters.Remove(w.waiters.Front()).(chan *Turn) <- &Turn{p, w, w.round}
+	}
+}

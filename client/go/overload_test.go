@@ -1,0 +1,96 @@
+package weir
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// crowd lets so many calls wait for a time, and returns how many of them went out.
+func crowd(t *testing.T, client *Client, calls int, length time.Duration) int64 {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer time.AfterFunc(length, cancel).Stop()
+	var sent atomic.Int64
+	var waiting sync.WaitGroup
+	for range calls {
+		waiting.Add(1)
+		go func() {
+			defer waiting.Done()
+			client.Do(ctx, Call{Target: "t", Cost: one}, func(*Grant) error { sent.Add(1); return nil })
+		}()
+	}
+	waiting.Wait()
+	return sent.Load()
+}
+
+func TestOnlyAMissingQuorumIsAnOutage(t *testing.T) {
+	t.Parallel()
+	noQuorum := func(w http.ResponseWriter) { problem(w, 503, `"reason": "NO_QUORUM"`) }
+	unknown := func(w http.ResponseWriter) { problem(w, 404, `"reason": "PATH_UNKNOWN"`) }
+	says := func(text string) func(http.ResponseWriter) {
+		return func(w http.ResponseWriter) { io.WriteString(w, text) }
+	}
+	for name, it := range map[string]struct {
+		liveness, cancel func(http.ResponseWriter)
+		isOutage         bool
+	}{
+		"recent evidence":              {says(`{"quorum_age_ms": 20}`), noQuorum, false},
+		"old evidence":                 {says(`{"quorum_age_ms": 60000}`), noQuorum, true},
+		"no evidence":                  {says(`{}`), noQuorum, true},
+		"release 1.0 with a leader":    {unknown, says(`{"status": "nothing"}`), false},
+		"release 1.0 without a leader": {unknown, noQuorum, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			node := serve(t, func(w http.ResponseWriter, request *http.Request) {
+				switch request.URL.Path {
+				case "/v1/liveness":
+					it.liveness(w)
+				case "/v1/cancel":
+					it.cancel(w)
+				default:
+					noQuorum(w)
+				}
+			})
+			client := open(t, Options{Servers: []string{node}, UngatedAfter: soon, TryTimeout: tryTimeoutMax})
+			length := map[bool]time.Duration{false: 1500 * time.Millisecond, true: patience}[it.isOutage]
+			same(t, crowd(t, client, 1, length) == 1, it.isOutage)
+		})
+	}
+}
+
+func TestACrowdAsksOneAtATimeWhileTheClusterIsInTrouble(t *testing.T) {
+	t.Parallel()
+	for fields, most := range map[string]int64{`"reason": "NO_QUORUM"`: 15, `"reason": "OVERLOADED", "retry_in_ms": 400`: 4} {
+		var asks atomic.Int64
+		node := serve(t, func(w http.ResponseWriter, request *http.Request) {
+			if request.URL.Path == "/v1/admit" {
+				asks.Add(1)
+			}
+			problem(w, 503, fields)
+		})
+		client := open(t, Options{Servers: []string{node}, UngatedAfter: patience, TryTimeout: tryTimeoutMax})
+		client.TryAdmit(t.Context(), Call{Target: "t", Cost: one}, "")
+		if crowd(t, client, 200, time.Second) != 0 || asks.Load() > most {
+			t.Errorf("%s: %d asks", fields, asks.Load())
+		}
+	}
+}
+
+func TestALateAnswerKeepsItsConnection(t *testing.T) {
+	t.Parallel()
+	r, late := newRig(t, roomy, Options{TryTimeout: time.Millisecond}), make(chan error, 1)
+	r.inject(func(w http.ResponseWriter, request *http.Request, _ http.Handler) {
+		bodyOf(request)
+		time.Sleep(soon)
+		problem(w, 503, `"reason": "OVERLOADED", "retry_in_ms": 60000`)
+		late <- request.Context().Err()
+	})
+	_, deferral, err := r.TryAdmit(t.Context(), r.call(one), "")
+	same(t, []any{err, deferral.Local, <-late}, []any{nil, true, nil})
+	eventually(t, "the late refusal pauses the client", func() bool { return r.pacer.Paused() > patience })
+}

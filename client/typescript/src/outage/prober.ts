@@ -1,0 +1,146 @@
+/** Finds out whether the quorum of a silent target lives, with one probe at a time, for as long as the silence lasts. */
+
+import type { Named } from "../call/index.js";
+import { LOG_PROBE_EVERY, PROBE_EVERY_MS, PROBES_TO_END, RECENT_MS, SILENCE_PARTS, STALL_MS } from "../limits.js";
+import type { Settings } from "../options.js";
+import type { NodeRequest, Nodes } from "../transport/index.js";
+import { hasStatus } from "../transport/outbox.js";
+import { isMissed, type Reply } from "../transport/reply.js";
+import { numberOf } from "../util/index.js";
+import { jittered, now, sleep } from "../util/time.js";
+import type { Breaker } from "./breaker.js";
+
+/** What a prober tells the keeper of its breaker. */
+export interface Watcher {
+  /** False once the silence has ended. */
+  isCurrent(): boolean;
+  began(): void;
+  /** The cluster was there at this time, and the silence is over. */
+  ended(at: number): void;
+}
+
+/** A node has answered a request, or knows when a quorum last worked, or neither. */
+type Finding =
+  | { readonly kind: "answer" }
+  | { readonly kind: "evidence"; readonly at: number }
+  | { readonly kind: "nothing"; readonly error: Error };
+
+export class Prober {
+  /** When it will next have done something, unless the runtime has dropped it. */
+  dueAt = Infinity;
+  readonly #call: Pick<Named, "target" | "tenant">;
+  readonly #breaker: Breaker;
+  readonly #nodes: Nodes;
+  readonly #settings: Settings;
+  readonly #watcher: Watcher;
+  /** The first is probed for as long as it knows of a quorum. */
+  #urls: string[] = [];
+
+  constructor({ target, tenant }: Named, breaker: Breaker, nodes: Nodes, settings: Settings, watcher: Watcher) {
+    this.#call = { target, tenant };
+    [this.#breaker, this.#nodes, this.#settings, this.#watcher] = [breaker, nodes, settings, watcher];
+  }
+
+  async run(): Promise<void> {
+    this.#breaker.prober = this;
+    await this.#watchSilence();
+    await this.#watchOutage();
+    this.dueAt = -Infinity;
+  }
+
+  #isWanted(): boolean {
+    return this.#watcher.isCurrent() && this.#breaker.prober === this && !this.#breaker.isIdle(now());
+  }
+
+  async #watchSilence(): Promise<void> {
+    const [breaker, { ungatedAfterMs, tryTimeoutMs }] = [this.#breaker, this.#settings];
+    const partMs = ungatedAfterMs / SILENCE_PARTS;
+    for (let [probedAt, notBefore] = [breaker.since, 0]; !breaker.hasBegun && this.#isWanted();) {
+      const nextAt = Math.min(probedAt + partMs / 2 + jittered(partMs), breaker.dueAt + jittered(partMs / 5));
+      await this.#pause(Math.max(nextAt, notBefore) - now());
+      if (!this.#isWanted()) return;
+      probedAt = now();
+      // The last probe must not put the outage off by a whole timeout. Its answer counts even if it is late.
+      const timeoutMs = Math.min(Math.max(breaker.dueAt - probedAt, tryTimeoutMs / 2), tryTimeoutMs);
+      const [url, found] = await this.#probe(timeoutMs, false);
+      if (!this.#isWanted()) return;
+      if (found.kind === "answer") {
+        this.#watcher.ended(now());
+      } else if (found.kind === "evidence" && breaker.lived(found.at, now())) {
+        if (breaker.isCalm(now())) this.#watcher.ended(found.at);
+        notBefore = probedAt + RECENT_MS;
+      } else if (!this.#wasStalled(probedAt + timeoutMs) && this.#failed(url, found)) {
+        this.#watcher.began();
+      }
+    }
+  }
+
+  async #watchOutage(): Promise<void> {
+    const { tryTimeoutMs } = this.#settings;
+    for (let [answers, probes] = [0, 1]; answers < PROBES_TO_END; probes++) {
+      if (!this.#isWanted()) return;
+      await this.#pause(jittered(answers > 0 ? PROBE_EVERY_MS / 4 : 1.3 * PROBE_EVERY_MS));
+      if (!this.#isWanted()) return;
+      const [url, found] = await this.#probe(tryTimeoutMs, answers > 0 || probes % LOG_PROBE_EVERY === 0);
+      const lives = found.kind === "answer" || (found.kind === "evidence" && this.#endsOutage(found.at));
+      if (!lives) this.#failed(url, found);
+      answers = lives ? answers + 1 : 0;
+    }
+    if (this.#isWanted()) this.#watcher.ended(now());
+  }
+
+  #endsOutage(evidenceAt: number): boolean {
+    return now() - evidenceAt < Math.max(this.#settings.ungatedAfterMs, RECENT_MS);
+  }
+
+  async #pause(ms: number): Promise<void> {
+    const until = now() + Math.max(ms, 0);
+    this.dueAt = until + 2 * this.#settings.tryTimeoutMs + PROBE_EVERY_MS;
+    await sleep(ms, undefined, true);
+    this.#wasStalled(until);
+  }
+
+  /** True if this process has overslept a time, which is then left out of the silence. */
+  #wasStalled(dueAt: number): boolean {
+    const lateMs = now() - dueAt;
+    if (lateMs > STALL_MS) this.#breaker.stalled(lateMs, now());
+    return lateMs > STALL_MS;
+  }
+
+  /** Moves on to the next node. True if the outage begins. */
+  #failed(url: string, found: Finding): boolean {
+    this.#urls.shift();
+    return this.#breaker.probeFailed(now(), url, found.kind === "nothing" ? found.error : undefined);
+  }
+
+  /** With `usesLog`, a node that has no recent evidence is also asked for a decision. */
+  async #probe(timeoutMs: number, usesLog: boolean): Promise<[string, Finding]> {
+    if (this.#urls.length === 0) this.#urls = this.#nodes.ranked;
+    const [url = ""] = this.#urls;
+    const until = now() + timeoutMs;
+    const reply = await this.#nodes.probe(url, this.#liveness(), timeoutMs);
+    if (reply.kind === "busy") return [url, { kind: "answer" }];
+    if (reply.kind === "success") {
+      const at = evidenceOf(reply);
+      if (!usesLog || this.#endsOutage(at)) return [url, { kind: "evidence", at }];
+    } else if (reply.kind === "silence" && (reply.status ?? 500) >= 500) {
+      return [url, { kind: "nothing", error: reply.error }];
+    }
+    // A node of release 1.0 has no liveness probe. Cancelling a call that never was changes nothing, and takes a leader.
+    const body = { ...this.#call, id: crypto.randomUUID(), attempt: "probe" };
+    const cancel = await this.#nodes.probe(url, { path: "/v1/cancel", body, isAnswer: hasStatus }, until - now());
+    return [url, isMissed(cancel) ? { kind: "nothing", error: cancel.error } : { kind: "answer" }];
+  }
+
+  #liveness(): NodeRequest {
+    const onLate = (reply: Reply): void => {
+      if (reply.kind === "success" && !this.#breaker.hasBegun) this.#breaker.lived(evidenceOf(reply), now());
+    };
+    return { path: `/v1/liveness?target=${encodeURIComponent(this.#call.target)}`, isAnswer: () => true, onLate };
+  }
+}
+
+/** When a quorum last worked, by an answer to a liveness probe that has just arrived. */
+function evidenceOf(reply: Extract<Reply, { kind: "success" }>): number {
+  return now() - (numberOf(reply.body.quorum_age_ms) ?? Infinity);
+}

@@ -1,0 +1,132 @@
+/** Nodes that are slow or overloaded, and a process that stands still. The nodes are imitated. */
+
+import assert from "node:assert/strict";
+import { test, type TestContext } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import type { Options, Weir } from "weir-client";
+import { Breaker } from "../dist/outage/breaker.js";
+import { settingsOf } from "../dist/options.js";
+import { Pacer, type EndTurn } from "../dist/transport/pacer.js";
+import { ONE, Probe, serve, until } from "./support/index.ts";
+
+const CALL = { target: "t", cost: ONE };
+const NO_QUORUM = { status: 503, reason: "NO_QUORUM" };
+const UNKNOWN = { status: 404, reason: "PATH_UNKNOWN" };
+
+/** A client of a node that answers each path as given, and all others with `NO_QUORUM`. */
+function imitated(t: TestContext, answers: Record<string, Record<string, unknown>>, options: Options = {}): Probe {
+  const probe = new Probe(t, { servers: "127.0.0.1:1", ...options });
+  probe.fault = ({ path }) => {
+    const body: Record<string, unknown> = answers[path.slice(4)] ?? NO_QUORUM;
+    return Promise.resolve(Response.json(body, { status: typeof body.status === "number" ? body.status : 200 }));
+  };
+  return probe;
+}
+
+/** How many of so many calls go out within a time. */
+async function crowd(weir: Weir, calls: number, ms: number): Promise<number> {
+  const signal = AbortSignal.timeout(ms);
+  const all = await Promise.allSettled(Array.from({ length: calls }, () => weir.run(CALL, () => 0, { signal })));
+  return all.filter((it) => it.status === "fulfilled").length;
+}
+
+test("only a missing quorum is an outage, also with nodes of release 1.0", async (t) => {
+  const cases = [
+    [{ liveness: { quorum_age_ms: 20 } }, 0],
+    [{ liveness: { quorum_age_ms: 60_000 } }, 1],
+    [{ liveness: {} }, 1],
+    [{ liveness: UNKNOWN, cancel: { status: "nothing" } }, 0],
+    [{ liveness: UNKNOWN }, 1],
+  ] as const;
+  const runs = cases.map(([answers, sent]) =>
+    crowd(imitated(t, answers, { ungatedAfterMs: 200 }).weir, 1, sent ? 30_000 : 1500),
+  );
+  assert.deepEqual(
+    await Promise.all(runs),
+    cases.map(([, sent]) => sent),
+  );
+});
+
+test("what an outage needs", () => {
+  // Each event has a node or a time, and then its own time in seconds. A star says that the outage has begun.
+  const three = "miss 0 0, miss 1 0, miss 2 0, ";
+  const cases = {
+    "missed asks alone begin none": `${three}miss 0 60`,
+    "time and two failed probes": `${three}fail 0 1, fail 1 2.9, fail 2 3 *`,
+    "one failed probe is too few": `${three}fail 0 9, fail 0 9 *`,
+    "three nodes must be silent": "miss 0 0, fail 0 4, fail 1 5, fail 1 6, fail 2 7 *",
+    "recent evidence begins anew": `${three}fail 0 1, lived 1.9 2, fail 0 5, fail 1 5, fail 2 5 *`,
+    "old evidence moves the start": `${three}fail 0 1, lived 1 2.5, fail 0 3.9, fail 0 4 *`,
+    "a stall of the process is cut": `${three}fail 0 1, stall 10 11.5, fail 1 12.9, fail 2 13 *`,
+  };
+  for (const [claim, events] of Object.entries(cases)) {
+    const breaker = new Breaker(0, settingsOf({ servers: "a:1,b:1,c:1,d:1,e:1" }));
+    for (const event of events.split(", ")) {
+      const [kind, value = "", seconds] = event.split(" ");
+      const [ms, at] = [1000 * Number(value), 1000 * Number(seconds)];
+      if (kind === "miss") breaker.missed(at, new Error(), [value]);
+      else if (kind === "fail") breaker.probeFailed(at, value, undefined);
+      else if (kind === "lived") breaker.lived(ms, at);
+      else breaker.stalled(ms, at);
+      assert.equal(breaker.hasBegun, event.endsWith("*"), `${claim}: ${event}`);
+    }
+  }
+});
+
+test("the time for which the process stands still is no part of a silence", async (t) => {
+  const probe = imitated(t, { liveness: {} }, { ungatedAfterMs: 900 });
+  const admitted = probe.weir.run(CALL, () => performance.now());
+  await until(() => probe.weir.stats().unanswered > 0, "the silence");
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1200);
+  const resumedAt = performance.now();
+  assert.ok((await admitted) - resumedAt > 400);
+});
+
+test("a crowd asks one at a time while the cluster is in trouble", async (t) => {
+  for (const [admit, most] of [
+    [NO_QUORUM, 20],
+    [{ status: 503, reason: "OVERLOADED", retry_in_ms: 400 }, 4],
+  ] as const) {
+    const probe = imitated(t, { admit, cancel: { status: "nothing" } });
+    await probe.weir.tryAdmit(CALL);
+    assert.equal(await crowd(probe.weir, 200, 1000), 0);
+    assert.ok(probe.bodies("admit").length <= most, `${admit.reason}: ${probe.bodies("admit").length} asks`);
+  }
+});
+
+test("the window starts at one, and doubles with each answer", async () => {
+  const pacer = new Pacer(60_000);
+  const answerAll = async (): Promise<number> => {
+    const turns: EndTurn[] = [];
+    for (let it; (it = await pacer.turn("t", { until: 0 }));) turns.push(it);
+    for (const end of turns) end({ kind: "success", body: {} });
+    return turns.length;
+  };
+  pacer.restart("t");
+  assert.deepEqual([await answerAll(), await answerAll(), await answerAll(), await answerAll()], [1, 2, 8, 1024]);
+});
+
+test("a late answer keeps its connection", async (t) => {
+  const wereClosed: boolean[] = [];
+  const servers = await serve(t, (request, response) => {
+    void sleep(200).then(() => {
+      wereClosed.push(request.socket.destroyed);
+      response.writeHead(503).end(JSON.stringify({ status: 503, reason: "OVERLOADED", retry_in_ms: 60_000 }));
+    });
+  });
+  const { weir } = new Probe(t, { servers, tryTimeoutMs: 20 });
+  await until(async () => {
+    const answer = await weir.tryAdmit(CALL);
+    return !answer.admitted && answer.retryInMs > 30_000;
+  }, "the late refusal to pause the client");
+  assert.equal(wereClosed[0], false);
+});
+
+test("releases that get no answer are repeated only a few at a time", async (t) => {
+  const probe = imitated(t, { admit: { grant: "g", send_within_ms: 60_000 } });
+  assert.equal(await crowd(probe.weir, 200, 30_000), 200);
+  const began = performance.now();
+  await sleep(500);
+  // Each of the 16 repeats pauses for 20 ms at least.
+  assert.ok(probe.bodies("release").length <= 200 + 16 * (1 + (performance.now() - began) / 20));
+});
