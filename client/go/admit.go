@@ -247,11 +247,21 @@ func (a *attempt) ask(ctx context.Context, wait time.Duration, turn *pace.Turn) 
 			c.silenceEnded(request.Target)
 		}
 	}
+	if turn != nil {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithCancel(ctx)
+		defer cancel()
+		defer context.AfterFunc(turn.Context, cancel)()
+		// An ask with a doubled timeout may be lost, and must not hold up the others for all of it.
+		defer time.AfterFunc(c.options.TryTimeout+pauseMin, turn.Yield).Stop()
+	}
 	reply := c.nodes.Send(ctx, &a.tried, wire.Request{Path: "/v1/admit", Body: request, Answer: &answer, Timeout: wait + timeout, Late: late})
 	if turn != nil {
 		defer turn.End(resultOf(ctx, reply))
 	}
-	a.failure = reply.Err
+	if ctx.Err() == nil {
+		a.failure = reply.Err
+	}
 	if !isNotConnected(reply.Err) && reply.Outcome != wire.Distrusted {
 		a.mayHavePlace()
 	}

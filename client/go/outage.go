@@ -112,6 +112,7 @@ func (c *Client) outageBegan(target string, cause error) {
 	c.options.Logger.Warn("weir: the cluster does not answer, so the mode decides calls from now on",
 		"target", target, "mode", string(c.options.Mode), "error", cause)
 	c.pacer.Restart(target)
+	c.pacer.Interrupt(target)
 }
 
 // missed notes an ask that got no answer, which was owed for the given time. That must be at most its timeout: a request

@@ -63,6 +63,18 @@ func TestOnlyAMissingQuorumIsAnOutage(t *testing.T) {
 	}
 }
 
+func TestAnOutageDoesNotWaitForAnAskThatHangs(t *testing.T) {
+	t.Parallel()
+	node := serve(t, func(w http.ResponseWriter, request *http.Request) {
+		if bodyOf(request)["sequence"] == 2.0 && request.URL.Path == "/v1/admit" {
+			<-request.Context().Done()
+		}
+		problem(w, 503, `"reason": "NO_QUORUM"`)
+	})
+	client := open(t, Options{Servers: []string{node}, UngatedAfter: time.Second, TryTimeout: tryTimeoutMax})
+	same(t, crowd(t, client, 1, tryTimeoutMax/2), int64(1))
+}
+
 func TestACrowdAsksOneAtATimeWhileTheClusterIsInTrouble(t *testing.T) {
 	t.Parallel()
 	for fields, most := range map[string]int64{`"reason": "NO_QUORUM"`: 15, `"reason": "OVERLOADED", "retry_in_ms": 400`: 4} {

@@ -47,6 +47,14 @@ test("only a missing quorum is an outage, also with nodes of release 1.0", async
   );
 });
 
+test("an outage does not wait for an ask that hangs", async (t) => {
+  const probe = imitated(t, { liveness: {} }, { ungatedAfterMs: 200 });
+  const { fault } = probe;
+  probe.fault = (request, pass) =>
+    request.body.sequence === 2 || !fault ? new Promise(() => undefined) : fault(request, pass);
+  assert.equal(await crowd(probe.weir, 1, 5000), 1);
+});
+
 test("what an outage needs", () => {
   // Each event has a node or a time, and then its own time in seconds. A star says that the outage has begun.
   const three = "miss 0 0, miss 1 0, miss 2 0, ";

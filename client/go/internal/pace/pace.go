@@ -36,13 +36,20 @@ type window struct {
 	notBefore    time.Time
 	waiters      list.List // of chan *Turn, the oldest first
 	hasTimer     bool
+	// Interrupt ends the context, and makes a new one.
+	asking    context.Context
+	interrupt context.CancelFunc
 }
 
 // Turn is the right to send one ask.
 type Turn struct {
-	pacer  *Pacer
-	window *window
-	round  int
+	// Context ends if an outage begins, after which the answer is not worth waiting for.
+	Context context.Context
+
+	pacer      *Pacer
+	window     *window
+	round      int
+	hasYielded bool
 }
 
 // Result is what came of an ask.
@@ -70,7 +77,9 @@ func (p *Pacer) of(target string) *window {
 				delete(p.windows, name)
 			}
 		}
-		p.windows[target] = &window{width: widthMax}
+		w := &window{width: widthMax}
+		w.asking, w.interrupt = context.WithCancel(context.Background())
+		p.windows[target] = w
 	}
 	return p.windows[target]
 }
@@ -107,6 +116,15 @@ func (p *Pacer) Restart(target string) {
 	}
 }
 
+// Interrupt ends the contexts of the turns that are under way.
+func (p *Pacer) Interrupt(target string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	w := p.of(target)
+	w.interrupt()
+	w.asking, w.interrupt = context.WithCancel(context.Background())
+}
+
 // Take waits for a turn. It returns nil if the context ends, until passes without being zero, or the window is restarted.
 func (p *Pacer) Take(ctx context.Context, target string, until time.Time) *Turn {
 	turns := make(chan *Turn, 1)
@@ -134,6 +152,21 @@ func (p *Pacer) Take(ctx context.Context, target string, until time.Time) *Turn 
 	return nil
 }
 
+// Yield lets another ask go while this one is still awaited.
+func (t *Turn) Yield() {
+	t.pacer.mu.Lock()
+	defer t.pacer.mu.Unlock()
+	t.yield()
+	t.pacer.serve(t.window)
+}
+
+func (t *Turn) yield() {
+	if !t.hasYielded && t.round == t.window.round {
+		t.window.taken--
+	}
+	t.hasYielded = true
+}
+
 // End must be called once for each turn.
 func (t *Turn) End(result Result) {
 	t.pacer.mu.Lock()
@@ -143,7 +176,7 @@ func (t *Turn) End(result Result) {
 	if t.round != w.round {
 		return
 	}
-	switch w.taken--; result {
+	switch t.yield(); result {
 	case Answered:
 		w.width, w.missPause = min(2*w.width, widthMax), 0
 	case Missed:
@@ -176,6 +209,6 @@ func (p *Pacer) serve(w *window) {
 		})
 	}
 	for ; wait <= 0 && w.taken < w.width && w.waiters.Len() > 0; w.taken++ {
-		w.waiters.Remove(w.waiters.Front()).(chan *Turn) <- &Turn{p, w, w.round}
+		w.waiters.Remove(w.waiters.Front()).(chan *Turn) <- &Turn{Context: w.asking, pacer: p, window: w, round: w.round}
 	}
 }

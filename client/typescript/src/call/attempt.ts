@@ -138,7 +138,11 @@ export class Attempt {
     const { outages, context, pacer } = this.#parts;
     const [askedAt, elapsed] = [now(), stopwatch()];
     const askedMs = Math.min(Math.max(this.#windowMs, this.#parts.window.ms), WINDOW_MAX_MS);
-    const reply = await this.#ask(pollMs, askedMs, signal);
+    const interruption = endTurn && pacer.interruption(this.call.target);
+    const reply = await abortable(this.#ask(pollMs, askedMs, signal), interruption).catch((error: unknown) => {
+      if (error !== interruption?.reason || signal.aborted) throw error;
+    });
+    if (!reply) return this.#byMode();
     if (!isMissed(reply)) this.#heard(reply);
     endTurn?.(reply);
     if (isMissed(reply)) {

@@ -96,6 +96,7 @@ export class Outages {
   #began(target: string, breaker: Breaker): void {
     const { settings, stats } = this.#context;
     this.#pacer.restart(target);
+    this.#pacer.interrupt(target);
     if (breaker.refusal(now())) return;
     stats.outages++;
     const [name, why] = [JSON.stringify(target), breaker.error?.message ?? ""];

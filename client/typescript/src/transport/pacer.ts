@@ -15,6 +15,8 @@ interface Window {
   readonly turns: Turns;
   /** Asks in a row that got no answer. */
   misses: number;
+  /** Aborts when an outage begins. It is made when an ask needs it. */
+  interruption?: AbortController | undefined;
 }
 
 /** Ends an ask's turn with its reply, or with none if it was not sent or was aborted. */
@@ -64,6 +66,17 @@ export class Pacer {
     [window.misses, window.turns.notBefore] = [0, -Infinity];
     window.turns.restart();
     window.turns.dismiss();
+  }
+
+  /** Aborts when an outage begins, after which an ask's answer is not worth waiting for. */
+  interruption(target: string): AbortSignal {
+    return (this.#windowOf(target).interruption ??= new AbortController()).signal;
+  }
+
+  interrupt(target: string): void {
+    const window = this.#windowOf(target);
+    window.interruption?.abort();
+    window.interruption = undefined;
   }
 
   #holdBack(turns: Turns): void {
