@@ -739,6 +739,13 @@ impl ClusterService for Node {
         }))
     }
 
+    async fn liveness(
+        &self,
+        _: Request<weir_proto::v1::LivenessRequest>,
+    ) -> Result<Response<weir_proto::v1::LivenessResponse>, Status> {
+        Err(Status::unimplemented("as from a node of version 1.0"))
+    }
+
     async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
         let cluster_id = self.world().cluster_id.clone();
         Ok(Response::new(StatusResponse {

@@ -30,6 +30,7 @@
 //! | `handler.rs` | one request at a time | it is the public interface |
 //! | `pipeline.rs` | a stream of requests | requests that arrive together share a submission, and callers can be woken |
 //! | `peers.rs` | what branches and forwarding nodes send | the operations are already checked, and are never routed on |
+//! | `probe.rs` | the liveness probe | it ends after step 3, with an answer from memory |
 //!
 //! # Invariants
 //!
@@ -47,6 +48,7 @@ mod handler;
 mod path;
 mod peers;
 mod pipeline;
+mod probe;
 mod responses;
 mod submission;
 mod vet;
@@ -55,3 +57,4 @@ pub use self::handler::{Context, Handler, Routing};
 
 pub(crate) use self::peers::BranchReply;
 pub(crate) use self::pipeline::{AnswerSink, Pipeline};
+pub(crate) use self::probe::quorum_age;

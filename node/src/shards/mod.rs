@@ -11,6 +11,7 @@ pub mod batch;
 mod counted;
 mod demand;
 pub(crate) mod error;
+mod liveness;
 mod profiles;
 mod recording;
 mod throttles;

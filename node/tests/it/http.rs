@@ -5,6 +5,7 @@ mod calls;
 mod console;
 mod history;
 mod input;
+mod liveness;
 mod operators;
 mod outage;
 mod polls;

@@ -34,6 +34,15 @@ pub struct Admitted {
     pub prepaid: Option<bool>,
 }
 
+/// What a node knows of the quorum of a target's shard.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, ToSchema)]
+#[non_exhaustive]
+pub struct Liveness {
+    /// The time since the node's latest evidence of a working quorum, however old. Missing if it has had none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub quorum_age_ms: Option<Millis>,
+}
+
 /// What became of a grant at its release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]

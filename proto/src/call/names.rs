@@ -233,6 +233,7 @@ named! {
     v1::TakeLedgerRequest => {}
     v1::PutTargetRequest => {}
     v1::GetTargetRequest => {}
+    v1::LivenessRequest => {}
 }
 
 impl Named for Release {

@@ -22,12 +22,14 @@
 //! of disk space, and only if its log reaches the group's vote fence. The gate does not keep it from voting.
 //!
 //! An idle group has no timers and sends no heartbeats of its own ([`rest`]), and the periodic [`checks`] of all groups share
-//! a few moments of each second.
+//! a few moments of each second. Each node keeps its latest [`evidence`] that a group's quorum works, by which callers tell a slow
+//! group from a lost one.
 //!
 //! Apart from the vote fence, none of this bears on safety. A wrong guess here costs an election, never an entry.
 
 mod checks;
 pub(crate) mod cores;
+pub(crate) mod evidence;
 mod failover;
 pub(crate) mod leader_balance;
 pub(crate) mod leader_contact;
@@ -38,6 +40,7 @@ pub(crate) mod state_machine;
 pub(crate) mod supervisor;
 mod transfer;
 
+use crate::consensus::evidence::Evidence;
 use crate::consensus::leader_contact::LeaderContact;
 use crate::consensus::leadership_gate::LeadershipGate;
 use crate::consensus::rest::Rest;
@@ -64,6 +67,7 @@ struct Inner {
     raft: RwLock<Raft>,
     config: Arc<Config>,
     rest: Rest,
+    evidence: Evidence,
     connections: Connections,
     gate: LeadershipGate,
     leadership: watch::Receiver<Leadership>,
@@ -86,6 +90,7 @@ impl Consensus {
             raft: RwLock::new(raft),
             config,
             rest: connections.rest(id),
+            evidence: connections.evidence(id),
             connections,
             gate,
             leadership,

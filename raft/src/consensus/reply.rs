@@ -4,6 +4,7 @@ use openraft::OptionalSend;
 use openraft::raft::responder::Responder;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
+use crate::consensus::evidence::Proposed;
 use crate::shard::proposals::Kept;
 use crate::types::TypeConfig;
 
@@ -13,6 +14,7 @@ pub(crate) struct InFlightPermit {
     pub(crate) _entry: OwnedSemaphorePermit,
     pub(crate) _bytes: OwnedSemaphorePermit,
     pub(crate) _proposal: Kept,
+    pub(crate) _proposed: Proposed,
 }
 
 /// Sends a result to the proposer, if it still waits, and releases the entry's in-flight permits.

@@ -249,6 +249,24 @@ impl Group {
         self.consensus().route()
     }
 
+    /// When this node last had evidence that the shard has a quorum which commits what it is given, however slowly; `None`
+    /// if it has had none. It reads only memory, and works without a replica too. While the shard is idle, the evidence of a
+    /// node that does not lead is as old as the leader's last gossip, and a leader of version 1.0 gives it none.
+    pub fn quorum_seen_at(&self) -> Option<tokio::time::Instant> {
+        self.consensus().quorum_seen_at()
+    }
+
+    /// True while this node hears from a leader, or leads and is answered by a quorum. That leader may commit nothing.
+    pub fn has_leader(&self) -> bool {
+        self.consensus().has_leader()
+    }
+
+    /// The latest moment since which this node has heard the gossip of a majority of the shard's voters. They were running
+    /// and within reach then, whether or not they had a leader.
+    pub fn majority_heard_at(&self) -> Option<tokio::time::Instant> {
+        self.consensus().majority_heard_at()
+    }
+
     /// True if this node has a replica of the shard, or is getting one. Otherwise its state is empty, and it knows only the
     /// leader.
     pub fn is_replica(&self) -> bool {
@@ -369,6 +387,7 @@ impl Group {
                 _entry: entry,
                 _bytes: bytes,
                 _proposal: self.inner.replica.proposals().keep(proposal),
+                _proposed: self.consensus().evidence().propose(),
             }),
             (Err(_), _) | (_, Err(_)) => Err(self.limit_error()),
         }

@@ -13,6 +13,7 @@ use crate::membership::catalog::GroupId;
 use crate::membership::fencing::known_peers::LOST;
 use crate::membership::peer_view::Miss;
 use serde::{Serialize, de::DeserializeOwned};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -164,6 +165,21 @@ impl Connection {
         let body = body::encode(request, SMALL_BYTES)?;
         let envelope = self.sender.envelope(self.to, group.number(), 0, body);
         within(timeout, Box::pin(self.exchange(method, envelope))).await
+    }
+
+    /// Like [`Connection::send`], for gossip and the ages of evidence that go with it.
+    pub(crate) async fn greet(
+        &self,
+        message: &impl Serialize,
+        quorum_ages_us: BTreeMap<u32, u64>,
+        timeout: Duration,
+    ) -> Result<Envelope, Status> {
+        let (group, body) = (GroupId::Catalog, body::encode(message, SMALL_BYTES)?);
+        let envelope = Envelope {
+            quorum_ages_us,
+            ..self.sender.envelope(self.to, group.number(), 0, body)
+        };
+        within(timeout, Box::pin(self.exchange(Method::Gossip, envelope))).await
     }
 
     async fn exchange(&self, method: Method, envelope: Envelope) -> Result<Envelope, Status> {

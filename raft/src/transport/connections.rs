@@ -3,6 +3,7 @@
 use super::connection::{Connection, endpoint};
 use super::envelope::{ANY_NODE, PeerIdentity};
 use super::throttle::Throttle;
+use crate::consensus::evidence::Evidence;
 use crate::consensus::rest::Rest;
 use crate::limits::{DISCOVER_EVERY, PEER_SNAPSHOTS_AT_ONCE};
 use crate::membership::catalog::{CatalogCopy, GroupId};
@@ -10,6 +11,7 @@ use crate::membership::peer_view::PeerView;
 use crate::{Connector, NodeId};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tonic::Status;
@@ -33,6 +35,7 @@ struct Inner {
     snapshots: Arc<Semaphore>,
     throttle: Throttle,
     rests: Mutex<BTreeMap<GroupId, Rest>>,
+    evidence: Mutex<BTreeMap<GroupId, Evidence>>,
     began: Instant,
 }
 
@@ -47,6 +50,7 @@ impl Connections {
             connector,
             by_node: Mutex::default(),
             rests: Mutex::default(),
+            evidence: Mutex::default(),
             began: Instant::now(),
             snapshots: Arc::new(Semaphore::new(PEER_SNAPSHOTS_AT_ONCE)),
         };
@@ -72,6 +76,34 @@ impl Connections {
         let rests = self.inner.rests.lock();
         let mut rests = rests.unwrap_or_else(PoisonError::into_inner);
         rests.entry(group).or_default().clone()
+    }
+
+    /// A group's evidence of a quorum. It is created on first use.
+    pub(crate) fn evidence(&self, group: GroupId) -> Evidence {
+        self.all_evidence().entry(group).or_default().clone()
+    }
+
+    /// The age of the evidence of each group that this node leads, as its gossip tells it.
+    pub(crate) fn quorum_ages_us(&self) -> BTreeMap<u32, u64> {
+        let age = |(group, evidence): (&GroupId, &Evidence)| {
+            let age_us = u64::try_from(evidence.age_as_leader()?.as_micros()).ok()?;
+            Some((group.number(), age_us))
+        };
+        self.all_evidence().iter().filter_map(age).collect()
+    }
+
+    /// Takes in the [ages](Connections::quorum_ages_us) that a peer has told.
+    pub(crate) fn hear_quorum_ages(&self, ages_us: &BTreeMap<u32, u64>) {
+        for (group, evidence) in &*self.all_evidence() {
+            if let Some(age_us) = ages_us.get(&group.number()) {
+                evidence.hear(Duration::from_micros(*age_us));
+            }
+        }
+    }
+
+    fn all_evidence(&self) -> MutexGuard<'_, BTreeMap<GroupId, Evidence>> {
+        let all = self.inner.evidence.lock();
+        all.unwrap_or_else(PoisonError::into_inner)
     }
 
     /// When the node started. Its periodic work is timed from there, so that it falls together.

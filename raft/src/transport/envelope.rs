@@ -6,7 +6,7 @@ use crate::membership::fencing::old_copies::OldCopies;
 use crate::storage::log::Extent;
 use crate::{Certified, DirectoryId, NodeId};
 use bytes::Bytes;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::watch;
 use tonic::{Extensions, Status};
@@ -71,6 +71,7 @@ impl PeerIdentity {
             run: self.run,
             log_found: self.log.found,
             log_written: self.log.written(),
+            quorum_ages_us: BTreeMap::new(),
         }
     }
 

@@ -9,7 +9,7 @@ use crate::consensus::Consensus;
 use crate::consensus::rest::pulse;
 use crate::limits::{CONTACT_WITHIN, PEER_MESSAGE_BYTES, PEER_SNAPSHOTS_AT_ONCE};
 use crate::membership::catalog::{CatalogHandle, LogPosition};
-use crate::membership::gossip::Gossip;
+use crate::membership::gossip::{Gossip, GossipResponse};
 use crate::membership::join;
 use crate::storage::disk::Room;
 use crate::types::{TransferRequest, Vote, VoteRequest};
@@ -270,7 +270,12 @@ impl PeerService for PeerHandler {
 
     async fn greet(&self, request: Request<Envelope>) -> Answer {
         let envelope = certified(&request)?;
-        self.answer(envelope, &self.inner.gossip.respond(envelope)?)
+        let response = self.inner.gossip.respond(envelope)?;
+        let mut answer = self.answer(envelope, &response)?;
+        if matches!(response, GossipResponse::Member(_)) {
+            answer.get_mut().quorum_ages_us = self.inner.connections.quorum_ages_us();
+        }
+        Ok(answer)
     }
 
     async fn fetch(&self, request: Request<Envelope>) -> Answer {

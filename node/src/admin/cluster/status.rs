@@ -1,9 +1,10 @@
-//! Routes and the status of nodes. Both need no quorum.
+//! Routes, liveness and the status of nodes. None of them needs a quorum.
 
 use super::reachability;
 use crate::access::{Caller, Method};
 use crate::admin::Admin;
 use crate::build_info::{COMMIT, VERSION};
+use crate::request::quorum_age;
 use futures::future::join_all;
 use weir_proto::error::WireError;
 use weir_proto::v1 as wire;
@@ -37,6 +38,17 @@ impl Admin {
             drawn_id: groups.cluster_id(),
             restored_at_ms: groups.catalog().get().map_or(0, |it| it.restored_at_ms),
         })
+    }
+
+    /// Answers a worker's liveness probe, which shares its gRPC service with the routes.
+    pub(crate) fn liveness(
+        &self,
+        caller: &Caller,
+        request: wire::LivenessRequest,
+    ) -> Result<wire::LivenessResponse, WireError> {
+        let age = quorum_age(&self.shards, caller, request)?;
+        let quorum_age_us = age.map(|it| u64::try_from(it.as_micros()).unwrap_or(u64::MAX));
+        Ok(wire::LivenessResponse { quorum_age_us })
     }
 
     /// The status of every member. One that does not answer in time is listed as unreachable.

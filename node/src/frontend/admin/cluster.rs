@@ -1,4 +1,4 @@
-//! `ClusterService`: routes, status and leadership.
+//! `ClusterService`: routes, liveness, status and leadership.
 
 use super::AdminService;
 use crate::access::Caller;
@@ -16,6 +16,14 @@ impl ClusterService for AdminService {
     ) -> Result<Response<wire::RoutesResponse>, Status> {
         let caller = Caller::of(&request)?;
         Ok(Response::new(self.0.routes(&caller)?))
+    }
+
+    async fn liveness(
+        &self,
+        request: Request<wire::LivenessRequest>,
+    ) -> Result<Response<wire::LivenessResponse>, Status> {
+        let (caller, asked) = (Caller::of(&request)?, request.into_inner());
+        Ok(Response::new(self.0.liveness(&caller, asked)?))
     }
 
     async fn status(

@@ -13,6 +13,7 @@ mod check;
 mod console;
 mod failure;
 mod limited;
+mod liveness;
 mod openapi;
 mod operators;
 mod workers;
@@ -87,6 +88,7 @@ impl Api {
             "/v1/extend" => Box::pin(self.extend(request)).await,
             "/v1/cancel" => Box::pin(self.cancel(request)).await,
             "/v1/report" => Box::pin(self.report(request)).await,
+            liveness::PATH => Box::pin(self.liveness(request)).await,
             openapi::PATH => openapi::serve(&request),
             _ => return Box::pin(self.operate(operators::find(&request)?, request)).await,
         };
@@ -117,7 +119,7 @@ fn paths() -> impl Iterator<Item = &'static str> {
     workers::PATHS
         .into_iter()
         .chain(operators)
-        .chain([check::PATH, openapi::PATH])
+        .chain([liveness::PATH, check::PATH, openapi::PATH])
 }
 
 /// True for the requests that free capacity or keep it, which a node serves although it has too many connections.
@@ -127,6 +129,11 @@ pub(crate) fn settles(request: &Request) -> bool {
         path,
         "/v1/release" | "/v1/extend" | "/v1/cancel" | "/v1/report"
     )
+}
+
+/// True for a liveness probe. A node never refuses one for its load, or the sender would learn nothing of the quorum.
+pub(crate) fn is_probe(request: &Request) -> bool {
+    request.uri().path() == liveness::PATH
 }
 
 /// Refuses a request that has another method.

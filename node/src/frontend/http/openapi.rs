@@ -2,7 +2,7 @@
 //! their table of routes. `docs/reference/openapi.json` is a copy, so that a review shows each change of the API.
 
 use super::operators::routes::{ROUTES, Route, Way};
-use super::{Failure, Request, Response, check, require, with_media_type};
+use super::{Failure, Request, Response, check, liveness, require, with_media_type};
 use crate::access::Method;
 use crate::error::internal;
 use crate::frontend::admin::descriptor_of;
@@ -35,7 +35,7 @@ const TOML: &str = "application/toml";
     components(schemas(
         requests::Admit, requests::Release, requests::Extend, requests::Cancel, requests::Report,
         answers::Admitted, answers::Released, answers::Extended, answers::Cancelled, answers::Reported,
-        Problem,
+        answers::Liveness, Problem,
     ))
 )]
 struct Derived;
@@ -85,6 +85,13 @@ fn for_workers() -> Value {
         let grant = json!({"grant": "$response.body#/grant"});
         admitted["200"]["links"][next] = json!({"operationId": next, "requestBody": grant});
     }
+    paths[liveness::PATH] = json!({"get": {
+        "operationId": "liveness",
+        "summary": "Tells how long ago this node last had evidence that a target's shard has a working quorum.",
+        "tags": ["workers"],
+        "parameters": [{"name": "target", "in": "query", "required": true, "schema": {"type": "string"}}],
+        "responses": responses(JSON, schema_of::<answers::Liveness>()),
+    }});
     paths[check::PATH] = for_proxies();
     paths
 }

@@ -29,6 +29,7 @@ pub(crate) use state::Rest;
 
 use self::state::State;
 use super::Consensus;
+use super::evidence::Sample;
 use crate::NodeId;
 use crate::limits::SUPERVISE_EVERY;
 use crate::types::VoteResponse;
@@ -94,6 +95,12 @@ impl Consensus {
     /// True if this node leads, and a peer has answered a heartbeat or a pulse within the shortest election timeout.
     pub(crate) fn has_contact_with(&self, peer: NodeId) -> bool {
         self.with_rest(|rest| rest.hears(peer))
+    }
+
+    /// Reads what the core and the pulses show of the quorum.
+    pub(super) fn with_sample<R>(&self, f: impl FnOnce(Sample) -> R) -> R {
+        let rest = self.inner.rest.lock();
+        f(rest.sample())
     }
 
     /// True while the core does not tick.

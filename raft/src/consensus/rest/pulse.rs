@@ -111,12 +111,13 @@ impl Pacemaker {
         Duration::from_millis(self.config.heartbeat_ms())
     }
 
-    /// Lets the groups rest or wake. Returns the pulse for each peer that follows an idle one, and when the first rest of a
-    /// follower ends unless it gets another pulse.
+    /// Samples the groups' evidence of a quorum, and lets them rest or wake. Returns the pulse for each peer that follows an
+    /// idle one, and when the first rest of a follower ends unless it gets another pulse.
     fn look(&self) -> (BTreeMap<NodeId, Pulse>, Option<Instant>) {
         let (far, mut pulses) = (self.in_other_regions(), BTreeMap::<_, Pulse>::new());
         let (is_near, mut first_end) = (|peer| !far.contains(&peer), None);
         for group in &self.groups {
+            group.quorum_seen_at();
             let (idle, end) = group.with_rest(|rest| (rest.review(is_near), rest.watch_silence()));
             first_end = first_end.into_iter().chain(end).min();
             let Some((position, peers)) = idle else {

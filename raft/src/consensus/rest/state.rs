@@ -1,6 +1,7 @@
 //! What one group knows of pulses, and what follows from that for its core.
 
 use super::pulse::Position;
+use crate::consensus::evidence::Sample;
 use crate::limits::{QUORUM_PROBE_LEASES, REST_AFTER, SUPERVISE_EVERY};
 use crate::types::{LogId, Raft, ServerMetrics, TypeConfig, Vote, VoteResponse};
 use crate::{NodeId, Timing};
@@ -170,6 +171,27 @@ impl State {
     pub(super) fn pulsed_within(&self, silence: Duration) -> bool {
         let at = self.period.as_ref().and_then(|period| period.pulsed_at);
         at.is_some_and(|at| at.elapsed() < silence)
+    }
+
+    pub(super) fn sample(&self) -> Sample {
+        let Some(core) = &self.core else {
+            return Sample::default();
+        };
+        let acknowledged_at = self.leading().and_then(|period| {
+            let now = Instant::now();
+            if period.peers.is_empty() {
+                return Some(now);
+            }
+            let by_heartbeat = self.core_silence().and_then(|ago| now.checked_sub(ago));
+            by_heartbeat.max(period.pulsed_at)
+        });
+        let data = core.data.borrow_watched();
+        Sample {
+            applied: data.last_applied.map(|id| id.index),
+            leads: self.leading().is_some(),
+            has_backlog: data.last_applied != data.last_log,
+            acknowledged_at,
+        }
     }
 
     pub(super) fn refusal(&self) -> Option<VoteResponse> {

@@ -1,7 +1,8 @@
 //! Gossip: every node exchanges a message with every other twice a second, and at once when it has news.
 //!
-//! Gossip carries what must spread without a quorum: who is up, who leads the groups of which a node has no replica, new
-//! addresses, and that there is a newer catalog, which the receiver then fetches.
+//! Gossip carries what must spread without a quorum: who is up, who leads the groups of which a node has no replica, when
+//! each leader last had [evidence of a working quorum](crate::consensus::evidence), new addresses, and that there is a newer
+//! catalog, which the receiver then fetches.
 //!
 //! An exchange is one call, in which both sides send the same kind of [`message`]. [`Gossip`] runs a task for each
 //! member, and writes what it hears into the [peer view](super::peer_view). Nothing is passed on second hand except
@@ -237,6 +238,7 @@ impl Gossip {
                 .send_replace(Some((NodeId(envelope.from), message.address.clone())));
         }
         let peer = checked?;
+        self.connections.hear_quorum_ages(&envelope.quorum_ages_us);
         self.connections.set(peer, &message.address);
         for (other, address) in message.moved {
             if self.connections.to(other).is_ok() && !self.connections.peer_view().answers(other) {
@@ -252,9 +254,8 @@ impl Gossip {
 
     /// Exchanges a message with one peer, and notes the result; true if it says that this node is invited.
     async fn exchange(&self, connection: &Connection, within: Duration) -> Result<bool, Status> {
-        let answer = connection
-            .send(Method::Gossip, GroupId::Catalog, &self.message(), within)
-            .await;
+        let ages_us = self.connections.quorum_ages_us();
+        let answer = connection.greet(&self.message(), ages_us, within).await;
         connection.note_answer(&answer);
         let reply = match answer {
             // As in `check_answer`, so that a refusal by this node is not mistaken for one by the peer.

@@ -98,6 +98,10 @@ impl Contact {
         self.available_since
     }
 
+    pub(super) fn heard_at(&self) -> Option<Instant> {
+        self.answered_at.max(self.received_at)
+    }
+
     pub(super) fn blocked(&self) -> Option<Direction> {
         self.blocked
     }

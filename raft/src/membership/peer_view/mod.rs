@@ -151,6 +151,11 @@ impl PeerView {
         self.look(peer, |it| it.gossip_arrives(Instant::now())) == Some(true)
     }
 
+    /// When a peer's gossip or its answer last arrived.
+    pub(crate) fn heard_at(&self, peer: NodeId) -> Option<Instant> {
+        self.look(peer, Contact::heard_at).flatten()
+    }
+
     /// True if a peer has missed more than a single exchange of gossip.
     pub(crate) fn is_missing(&self, peer: NodeId) -> bool {
         self.look(peer, |it| it.is_missing(Instant::now())) == Some(true)

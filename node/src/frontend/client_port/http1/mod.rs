@@ -13,7 +13,7 @@ mod tests;
 use self::bodies::{Answer, Watched};
 use self::socket::{End, Io, Socket};
 use super::{Opened, Origin, Response, Secured, no_room};
-use crate::frontend::http::{Failure, Request, settles};
+use crate::frontend::http::{Failure, Request, is_probe, settles};
 use crate::limits::{HTTP_HEAD_BYTES_MAX, HTTP_HEAD_WITHIN, HTTP_HEADERS_MAX, HTTP_LINGER};
 use crate::telemetry::metrics::Metrics;
 use http::header::CONNECTION;
@@ -45,13 +45,13 @@ struct Caller {
 }
 
 impl Serves for Caller {
-    /// Serves a request. A connection without a place gets one answer, and can only settle: the long polls that fill
+    /// Serves a request. A connection without a place gets one answer, and can only probe or settle: the long polls that fill
     /// the node may wait for just that.
     async fn serve(&self, request: Box<Request>) -> Response {
         if self.has_place {
             return self.origin.serve_api(request).await;
         }
-        let mut response = if settles(&request) {
+        let mut response = if settles(&request) || is_probe(&request) {
             Box::pin(self.origin.serve_api(request)).await
         } else {
             self.origin.connection.note_refusal();

@@ -226,6 +226,10 @@ mod tests {
         for service in services.filter(|it| it.name() != "AdmissionService") {
             for method in service.methods().filter(|it| !it.is_server_streaming()) {
                 let name = format!("{}/{}", service.name(), method.name());
+                if name == "ClusterService/Liveness" {
+                    // It is for workers, and has a route among theirs.
+                    continue;
+                }
                 let mut called = ROUTES.iter().flat_map(|it| [it.method, it.brief_method()]);
                 assert!(called.any(|it| it.name() == name), "{name}");
                 found += 1;

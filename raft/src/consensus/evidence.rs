@@ -1,0 +1,204 @@
+//! When a group last had a working quorum, as far as this node knows.
+//!
+//! A quorum *works* if it commits what it is given, however slowly. Three things are evidence of that:
+//!
+//! | on which node | evidence |
+//! |---|---|
+//! | any replica | It has applied a further entry. |
+//! | the leader | A quorum has answered a heartbeat or a pulse, and no entry waits. Heartbeats go on while disks hang, so they prove nothing beside an entry that does not commit. |
+//! | any node | The leader's gossip names the age of its own evidence. Its heartbeats would not do: they also reach the minority with which it is cut off. |
+//!
+//! A node whose disk is full refuses all callers, although its log may still take the leader's own entries. So it has no
+//! evidence of its own.
+//!
+//! The core is sampled at each beat of the [pacemaker](super::rest::pulse) and whenever somebody asks, so that an entry costs
+//! nothing here. None of this bears on safety.
+
+use super::Consensus;
+use crate::NodeId;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// What a core shows at one moment.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Sample {
+    /// The index of the last applied entry.
+    pub(super) applied: Option<u64>,
+    pub(super) leads: bool,
+    /// True if the log has entries that are not applied.
+    pub(super) has_backlog: bool,
+    /// When this leader sent the last message that a quorum has answered.
+    pub(super) acknowledged_at: Option<Instant>,
+}
+
+/// One group's latest evidence. Shared with gossip, which exists before the group's handle does. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Evidence {
+    state: Arc<Mutex<State>>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    at: Option<Instant>,
+    /// The sample before; `None` until there was one, since what a node applies as it starts proves nothing.
+    last: Option<Sample>,
+    /// How many [`Proposed`] there are.
+    proposed: usize,
+}
+
+/// Stands for an entry that was handed to the core and has no result yet. A core that hangs does not show it in its log.
+#[derive(Debug)]
+pub(crate) struct Proposed(Evidence);
+
+impl Drop for Proposed {
+    fn drop(&mut self) {
+        self.0.lock().proposed -= 1;
+    }
+}
+
+impl Evidence {
+    /// Counts an entry as waiting until the guard is dropped.
+    pub(crate) fn propose(&self) -> Proposed {
+        self.lock().proposed += 1;
+        Proposed(self.clone())
+    }
+
+    /// Notes that the group's leader has had evidence `age` ago.
+    pub(crate) fn hear(&self, age: Duration) {
+        let mut state = self.lock();
+        state.at = state.at.max(Instant::now().checked_sub(age));
+    }
+
+    /// The age of the evidence, if this node leads. Only that is told to others, so that hearsay cannot go round in a circle.
+    pub(crate) fn age_as_leader(&self) -> Option<Duration> {
+        let state = self.lock();
+        let at = state.at.filter(|_| state.last.is_some_and(|it| it.leads));
+        at.map(|at| at.elapsed())
+    }
+
+    /// Takes a sample in, and returns the time of the latest evidence.
+    fn note(&self, sample: Sample, is_disk_full: bool) -> Option<Instant> {
+        let mut state = self.lock();
+        let before = state.last.replace(sample);
+        let shown = if is_disk_full {
+            None
+        } else if before.is_some_and(|it| it.applied < sample.applied) {
+            Some(Instant::now())
+        } else {
+            let is_idle = !sample.has_backlog && state.proposed == 0;
+            sample.acknowledged_at.filter(|_| is_idle)
+        };
+        state.at = state.at.max(shown);
+        state.at
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Consensus {
+    pub(crate) fn evidence(&self) -> &Evidence {
+        &self.inner.evidence
+    }
+
+    /// Samples the core. See [`Group::quorum_seen_at`](crate::Group::quorum_seen_at).
+    pub(crate) fn quorum_seen_at(&self) -> Option<Instant> {
+        let is_disk_full = self.gate().space().get().is_full();
+        // Under the lock of the rest, so that the samples of two threads arrive in their order.
+        self.with_sample(|sample| self.evidence().note(sample, is_disk_full))
+    }
+
+    /// See [`Group::has_leader`](crate::Group::has_leader).
+    pub(crate) fn has_leader(&self) -> bool {
+        let sample = self.with_sample(|sample| sample);
+        if sample.leads {
+            return (sample.acknowledged_at).is_some_and(|at| at.elapsed() < self.lease());
+        }
+        self.route().leader.is_some()
+    }
+
+    /// See [`Group::majority_heard_at`](crate::Group::majority_heard_at).
+    pub(crate) fn majority_heard_at(&self) -> Option<Instant> {
+        let connections = self.connections();
+        let heard_at = |voter: NodeId| {
+            if voter == self.node() {
+                return Some(Instant::now());
+            }
+            connections.peer_view().heard_at(voter)
+        };
+        let placed = (connections.catalog())
+            .placement(self.id(), |it| Vec::from_iter(it.voters.iter().copied()));
+        let voters = placed.unwrap_or_else(|| self.membership().voter_ids().map(NodeId).collect());
+        let mut times = Vec::from_iter(voters.into_iter().map(heard_at));
+        times.sort_unstable();
+        times.iter().rev().nth(times.len() / 2).copied().flatten()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::time::advance;
+
+    const BEAT: Duration = Duration::from_millis(100);
+
+    fn follower(applied: u64) -> Sample {
+        Sample {
+            applied: Some(applied),
+            ..Sample::default()
+        }
+    }
+
+    /// A leader whose heartbeat has just been answered.
+    fn leader(applied: u64, has_backlog: bool) -> Sample {
+        Sample {
+            leads: true,
+            has_backlog,
+            acknowledged_at: Some(Instant::now()),
+            ..follower(applied)
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn heartbeats_count_only_while_no_entry_waits() {
+        let (evidence, idle_at) = (Evidence::default(), Instant::now());
+        assert_eq!(evidence.note(leader(7, false), false), Some(idle_at));
+        advance(BEAT).await;
+        assert_eq!(evidence.note(leader(7, true), false), Some(idle_at));
+        let unseen = evidence.propose();
+        assert_eq!(evidence.note(leader(7, false), false), Some(idle_at));
+        assert_eq!(evidence.age_as_leader(), Some(BEAT));
+        // A slow quorum commits one entry while the next ones wait.
+        assert_eq!(evidence.note(leader(8, true), false), Some(idle_at + BEAT));
+        drop(unseen);
+        advance(BEAT).await;
+        assert_eq!(evidence.note(leader(8, false), false), Some(Instant::now()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_node_with_a_full_disk_has_only_the_word_of_another_leader() {
+        let evidence = Evidence::default();
+        for applied in [1, 1, 2] {
+            assert_eq!(evidence.note(leader(applied, false), true), None);
+        }
+        evidence.hear(Duration::ZERO);
+        assert_eq!(evidence.note(follower(3), true), Some(Instant::now()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_follower_keeps_the_latest_evidence_and_passes_none_on() {
+        let evidence = Evidence::default();
+        assert_eq!(evidence.note(follower(5), false), None);
+        advance(BEAT * 9).await;
+        evidence.hear(BEAT);
+        evidence.hear(BEAT * 3);
+        assert_eq!(
+            evidence.note(follower(5), false),
+            Some(Instant::now() - BEAT)
+        );
+        assert_eq!(evidence.note(follower(6), false), Some(Instant::now()));
+        assert_eq!(evidence.age_as_leader(), None);
+    }
+}
