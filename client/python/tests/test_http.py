@@ -13,6 +13,7 @@ import time
 import zlib
 from collections.abc import AsyncIterator, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +23,7 @@ from scripted_provider import ANSWER, EVENTS, TOKENS, Broken, Provider, Reply, e
 from servers import Cluster, eventually, free_port
 
 from weir_client import Invalid, Rejected, TargetUnknown, WrongType, http, outcome_of, sync
+from weir_client._slot import Ask
 from weir_client.http import _body
 
 BODY = json.dumps(ANSWER).encode()
@@ -250,8 +252,68 @@ async def test_the_wait_counts_against_the_timeout(way: Way, provider: Provider)
     way.llm.spend_turn()
     began = time.monotonic()
     with pytest.raises(way.library.ReadTimeout):
-        await way.post(timeout=3)
+        await way.post(timeout=3, max_wait=3)
     assert 2.9 < time.monotonic() - began < 4.5
+
+
+SIGNED = {"authorization": "AWS4-HMAC-SHA256 Credential=none"}
+
+
+@two_ways
+async def test_the_wait_is_half_of_the_timeout_unless_an_option_or_a_signature_bounds_it(
+    way: Way, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    deadlines: list[float | None] = []
+    call = Ask.call
+
+    def noting(ask: Ask, deadline: float | None) -> Any:
+        deadlines.append(deadline)
+        return call(ask, deadline)
+
+    monkeypatch.setattr(Ask, "call", noting)
+    cases: list[tuple[dict[str, Any], float | None]] = [
+        ({"timeout": 600}, 300),
+        ({"timeout": 600, "max_wait": 20}, 20),
+        ({"timeout": 600, "max_wait": timedelta(seconds=500)}, 500),
+        ({"timeout": 600, "max_wait": 900}, 600),
+        ({"timeout": None, "max_wait": 900}, 900),
+        ({"timeout": None}, None),
+        ({"timeout": 600, "headers": SIGNED}, 240),
+        ({"timeout": 60, "headers": SIGNED}, 30),
+        ({"timeout": None, "headers": SIGNED}, 240),
+    ]
+    for options, _ in cases:
+        assert (await way.post(**options)).status_code == 200
+    with http.context(max_wait=40), http.context(tenant="acme"):
+        await way.post(timeout=600, max_wait=20)
+    assert deadlines == pytest.approx([*(deadline for _, deadline in cases), 40], abs=2)
+
+
+@two_ways
+@pytest.mark.parametrize("options", [{"timeout": 5}, {"timeout": 600, "max_wait": 2.5}], ids=["default", "option"])
+async def test_all_tries_of_a_request_share_its_wait(way: Way, provider: Provider, options: dict[str, Any]) -> None:
+    provider.script = [throttle(300), throttle(2300)]
+    response = await way.post(**options)
+    assert (response.status_code, response.headers["x-should-retry"], len(provider.requests)) == (429, "false", 2)
+
+
+@one_way
+async def test_at_twice_the_cap_the_answers_reach_their_callers(way: Way, provider: Provider) -> None:
+    calls, turn = 120, 0.1
+    target = way.llm.weir.target({"requests": 10}, "1s", burst="100ms", reply_window="1s", priorities={"batch": 1})
+    client = way.client(target=target, cost={"requests": 1}, timeout=3)
+    provider.script = [Reply(before=lambda: time.sleep(0.9))] * calls
+
+    async def is_received(number: int) -> bool:
+        await asyncio.sleep(number * turn / 2)
+        try:
+            return bool((await client.post(way.url, json=CHAT)).status_code == 200)
+        except way.library.TimeoutException:
+            return False
+
+    received = sum(await asyncio.gather(*map(is_received, range(calls))))
+    assert 30 <= len(provider.requests) < calls
+    assert received >= 0.95 * len(provider.requests)
 
 
 @two_ways
@@ -429,6 +491,9 @@ WRONG: Any = 1.5
         (lambda: http.client(CLIENT, "llm", provider=WRONG), "provider"),
         (lambda: http.async_client(CLIENT, "llm", cost=WRONG), "cost"),
         (lambda: http.async_client(CLIENT, "llm", library=WRONG), "library"),
+        (lambda: http.client(CLIENT, "llm", max_wait=0), "max_wait"),
+        (lambda: http.async_transport(CLIENT, "llm", max_wait=float("nan")), "max_wait"),
+        (lambda: http.context(max_wait=True), "max_wait"),
         (lambda: http.transport(CLIENT, "llm", WRONG), "transport"),
         (lambda: http.context(**{"tennant": WRONG}), "tennant"),
     ],

@@ -16,6 +16,7 @@ from ._library import Library, library_of
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
+    from datetime import timedelta
 
     from typing_extensions import Unpack
 
@@ -34,6 +35,7 @@ def client(
     labels: Mapping[str, str] | None = None,
     cost: Cost | None = None,
     cost_max: Cost | None = None,
+    max_wait: float | timedelta | None = None,
     provider: str | None = None,
     library: Library | None = None,
     **options: Any,
@@ -43,21 +45,23 @@ def client(
     Args:
         weir: A client of either kind.
         target: The name of a target, usually one with a `provider` in its policy.
-        tenant: As in a `Call`. A `context` replaces this and the next four.
+        tenant: As in a `Call`. A `context` replaces this and the next five.
         priority: Likewise.
         labels: Added to `provider` and `model`, which are read from the request, or in their place.
         cost: Units by dimension, or a function that makes them from the request. Replaces the estimate.
         cost_max: Their upper bounds, in the same forms. Without `cost`, other dimensions keep their estimate.
+        max_wait: Seconds that a request may wait, over all its tries, and at most its timeout. By default half of that
+            timeout, so that the provider has the other half to answer.
         provider: The name of a profile, for a host that does not tell it, such as a gateway's.
         library: `"httpx"` or `"httpx2"`. By default the one that the program's SDKs need.
         options: For the library's client. Connections and redirects have the defaults of OpenAI's and Anthropic's SDKs.
 
     Raises:
-        Invalid: An argument has the wrong type, or the SDKs need different libraries and none is chosen.
+        Invalid: An argument is wrong, or the SDKs need different libraries and none is chosen.
         ModuleNotFoundError: The library is not installed.
     """
     fields = {"tenant": tenant, "priority": priority, "labels": labels, "cost": cost, "cost_max": cost_max}
-    gate = gate_of(library_of(library, options.values()), weir, target, provider, fields)
+    gate = gate_of(library_of(library, options.values()), weir, target, provider, {**fields, "max_wait": max_wait})
     return client_of(gate, options, asynchronous=False)
 
 
@@ -70,13 +74,14 @@ def async_client(
     labels: Mapping[str, str] | None = None,
     cost: Cost | None = None,
     cost_max: Cost | None = None,
+    max_wait: float | timedelta | None = None,
     provider: str | None = None,
     library: Library | None = None,
     **options: Any,
 ) -> Any:
     """As `client`, but an `AsyncClient`, for asyncio."""
     fields = {"tenant": tenant, "priority": priority, "labels": labels, "cost": cost, "cost_max": cost_max}
-    gate = gate_of(library_of(library, options.values()), weir, target, provider, fields)
+    gate = gate_of(library_of(library, options.values()), weir, target, provider, {**fields, "max_wait": max_wait})
     return client_of(gate, options, asynchronous=True)
 
 
@@ -112,12 +117,13 @@ def async_transport(
 
 
 def context(**fields: Unpack[Fields]) -> Block:
-    """A block whose requests have this `tenant`, `priority`, `cost` or `cost_max`, and these further `labels`.
+    """A block whose requests have this `tenant`, `priority`, `cost`, `cost_max` or `max_wait`, and further `labels`.
 
     It holds for the thread or task that enters it, and for the tasks started inside. It wins over outer blocks and
     over the arguments of clients. As a decorator, it holds for each call of a `def` or an `async def`.
 
     Raises:
+        Invalid: `max_wait` is not above 0.
         WrongType: An argument is unknown or has the wrong type, or the decorated function is a generator.
     """
     return Block(Said.of(fields))

@@ -7,10 +7,11 @@ import inspect
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
+from datetime import timedelta
 from typing import Any, NamedTuple, TypedDict, TypeVar, cast
 
-from .._names import Name, name_of
-from ..errors import WrongType
+from .._names import Name, is_bool, name_of
+from ..errors import Invalid, WrongType
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -26,6 +27,7 @@ class Fields(TypedDict, total=False):
     labels: Mapping[str, str] | None
     cost: Cost | None
     cost_max: Cost | None
+    max_wait: float | timedelta | None
 
 
 class Said(NamedTuple):
@@ -36,20 +38,21 @@ class Said(NamedTuple):
     labels: Mapping[str, str] | None = None
     cost: Cost | None = None
     cost_max: Cost | None = None
+    max_wait: float | None = None
 
     @classmethod
     def of(cls, fields: Mapping[str, Any]) -> Said:
         if unknown := sorted(fields.keys() - cls._fields):
             message = f"there is no argument {unknown[0]!r}; calls have {', '.join(cls._fields)}"
             raise WrongType(message, field=unknown[0])
-        tenant, priority, labels, cost, cost_max = map(fields.get, cls._fields)
+        tenant, priority, labels, cost, cost_max, max_wait = map(fields.get, cls._fields)
         _expect("priority", priority, isinstance(priority, str), "a str")
         is_text = isinstance(labels, Mapping) and all(isinstance(it, str) for pair in labels.items() for it in pair)
         _expect("labels", labels, is_text, "a mapping of str to str")
         for name, units in (("cost", cost), ("cost_max", cost_max)):
             _expect(name, units, isinstance(units, Mapping) or callable(units), "a mapping or a function")
         tenant = None if tenant is None else name_of(tenant, "tenant")
-        return cls(tenant, priority, dict(labels) if labels else None, cost, cost_max)
+        return cls(tenant, priority, dict(labels) if labels else None, cost, cost_max, _seconds_of(max_wait))
 
     def over(self, outer: Said) -> Said:
         """With what `outer` says and this does not. An upper bound belongs to the cost that it was given with."""
@@ -59,6 +62,7 @@ class Said(NamedTuple):
             {**outer.labels, **self.labels} if outer.labels and self.labels else self.labels or outer.labels,
             outer.cost if self.cost is None else self.cost,
             outer.cost_max if self.cost is None and self.cost_max is None else self.cost_max,
+            outer.max_wait if self.max_wait is None else self.max_wait,
         )
 
 
@@ -108,6 +112,16 @@ class Block:
     async def _around(self, work: Awaitable[Any]) -> Any:
         with saying(self._inner):
             return await work
+
+
+def _seconds_of(max_wait: Any) -> float | None:
+    seconds = max_wait.total_seconds() if isinstance(max_wait, timedelta) else max_wait
+    _expect("max_wait", seconds, isinstance(seconds, int | float) and not is_bool(seconds), "seconds or a timedelta")
+    if seconds is None:
+        return None
+    if not 0 < seconds <= timedelta.max.total_seconds():
+        raise Invalid(f"max_wait must be a finite number of seconds above 0, not {seconds!r:.80}", field="max_wait")
+    return float(seconds)
 
 
 def _expect(field: str, value: object, is_right: bool, what: str) -> None:

@@ -1,5 +1,6 @@
 """One request and its tries: all that does not wait, and so is the same for threads and for asyncio."""
 
+import math
 import random
 import time
 from collections.abc import Mapping
@@ -13,7 +14,7 @@ from .._slot import Ask, current_slot
 from ..errors import DeadlinePassed, WeirError
 from ._body import Body
 from ._context import Said, said
-from ._limits import PAUSE_MAX_S, PAUSE_S, READ_MIN_S, RETRIES_MAX, WAIT_IGNORED_S
+from ._limits import PAUSE_MAX_S, PAUSE_S, READ_MIN_S, RETRIES_MAX, SIGNED_WAIT_MAX_S, WAIT_IGNORED_S, WAIT_SHARE
 from ._refusal import refusal
 
 # Of the libraries' errors, those that come before any byte of the request has left.
@@ -44,11 +45,16 @@ class Exchange:
         self._throttled: Any = None
         self.slot = current_slot()
         self._retries = 0 if self.slot is None else self.slot.throttles
-        self.ask = self._estimate()
+        own = gate.said if (inner := said.get()) is None else inner.over(gate.said)
+        timeout = math.inf if self._timeout is None else self._timeout
+        self._wait_max = timeout * WAIT_SHARE if own.max_wait is None else min(own.max_wait, timeout)
+        is_signed = request.headers.get("authorization", "").startswith("AWS4-")
+        self._signed_until = self._began + SIGNED_WAIT_MAX_S if is_signed else math.inf
+        self.ask = self._estimate(own)
 
-    def _estimate(self) -> Ask:
-        gate, request, inner = self._gate, self._request, said.get()
-        tenant, priority, own_labels, own_cost, own_max = gate.said if inner is None else inner.over(gate.said)
+    def _estimate(self, own: Said) -> Ask:
+        gate, request = self._gate, self._request
+        tenant, priority, own_labels, own_cost, own_max, _ = own
         url, body = request.url, request.read() if self._is_repeatable else b""
         labels, cost, cost_max = _native.estimate(url.netloc.decode("ascii"), url.raw_path, body, gate.provider)
         if own_labels:
@@ -67,11 +73,10 @@ class Exchange:
                 cost[dimension] = max(min(cost.get(dimension, 0), bound), 0)
         return Ask(gate.target, tenant, priority, labels, cost, {**cost_max, **most})
 
-    def time_left(self) -> float | None:
-        """Of the request's timeout."""
-        if self._timeout is None:
-            return None
-        return max(self._timeout - (time.monotonic() - self._began), READ_MIN_S)
+    def wait_left(self) -> float | None:
+        """How much longer a try may take to go out. `None` if nothing bounds that."""
+        left = min(self._began + self._wait_max, self._signed_until) - time.monotonic()
+        return None if left == math.inf else max(left, READ_MIN_S)
 
     def restart_timeout(self) -> None:
         """The wait so far was the engine's, which has timeouts of its own."""
@@ -83,15 +88,18 @@ class Exchange:
             return _final(self._throttled)
         gate = self._gate
         if isinstance(error, DeadlinePassed) and error.field == "deadline":
-            message = f"Weir did not admit the call to {gate.target} within the request's timeout of {self._timeout} s"
+            seconds = min(self._wait_max, self._signed_until - self._began)
+            message = f"Weir did not admit the call to {gate.target} within the {seconds:g} s that it may wait"
+            if self._timeout is not None:
+                message += f" of the request's timeout of {self._timeout} s"
             raise gate.library.PoolTimeout(message, request=self._request) from error
         return refusal(gate.library, gate.target, error, is_estimated=self._is_estimated)
 
     def sending(self) -> None:
         """The headers of the response get the time that the wait has left."""
         self._sent_at = time.monotonic()
-        if self._sent_at - self._began > WAIT_IGNORED_S and self._timeout is not None:
-            self._request.extensions["timeout"] = {**self._timeouts, "read": self.time_left()}
+        if (waited := self._sent_at - self._began) > WAIT_IGNORED_S and self._timeout is not None:
+            self._request.extensions["timeout"] = {**self._timeouts, "read": max(self._timeout - waited, READ_MIN_S)}
 
     def _sent(self) -> None:
         if self._timeout is not None:
@@ -136,7 +144,7 @@ class Exchange:
         self._retries += 1
         if self._retries <= RETRIES_MAX and self.slot is not None:
             self.slot.throttled(self.ask, pause)
-        if self._retries > RETRIES_MAX or pause >= (self.time_left() or PAUSE_MAX_S):
+        if self._retries > RETRIES_MAX or pause >= (self.wait_left() or PAUSE_MAX_S):
             _final(response)
             return None
         self._throttled = response

@@ -12,6 +12,11 @@ DECODE_BYTES = 1024
 """Compressed bytes that are decoded at a time for nobody but the scanner: gzip makes at most a megabyte of them."""
 EXTEND_EVERY_S = 180.0
 """How often a stream extends its grant, which lasts ten minutes at least: two tries may fail."""
+WAIT_SHARE = 0.5
+"""Of a request's timeout, what its waits may take by default. While demand is above a cap, every call waits as long as
+it may, so without this share each would be sent, paid for and given up before its answer."""
+SIGNED_WAIT_MAX_S = 240.0
+"""The longest wait of a request with a signature for AWS, which lasts five minutes. The rest is for clocks' errors."""
 WAIT_IGNORED_S = 0.05
 """A wait up to this long is not taken from the request's timeout: it is the time of one ask."""
 READ_MIN_S = 0.001

@@ -30,7 +30,7 @@ def refusal(library: Any, target: str, error: WeirError, *, is_estimated: bool) 
 def _remedy(error: WeirError, is_estimated: bool) -> str:
     if isinstance(error, Rejected) and error.reason == "deadline":
         limit = f"The limit {error.limit!r} has" if error.limit else "There is"
-        return f". {limit} no room for it within the request's timeout"
+        return f". {limit} no room for it within the time that the request may wait"
     if isinstance(error, Invalid) and error.field in ("cost", "cost_max") and is_estimated:
         return '. Add provider = "any" to the policy of the target, or give the client a cost in its dimensions'
     return ""

@@ -27,7 +27,9 @@ class Transport:
         self._inner.close()
 
     def handle_request(self, request: Any) -> Any:
-        exchange = Exchange(self._gate, request)
+        return self.carry_out(Exchange(self._gate, request), request)
+
+    def carry_out(self, exchange: Exchange, request: Any) -> Any:
         while True:
             try:
                 grant = self._admit(exchange)
@@ -57,8 +59,8 @@ class Transport:
 
     def _admit(self, exchange: Exchange) -> BaseGrant:
         if exchange.slot is None:
-            return self._client._grant(exchange.ask.call(exchange.time_left()))
-        grant, is_timed = exchange.slot.admit(self._gate.client, exchange.ask, exchange.time_left())
+            return self._client._grant(exchange.ask.call(exchange.wait_left()))
+        grant, is_timed = exchange.slot.admit(self._gate.client, exchange.ask, exchange.wait_left())
         if not grant.is_current():
             # It came from another thread.
             grant._guard = in_thread(grant._guard.renew())
@@ -113,8 +115,8 @@ class AsyncTransport:
 
     async def _admit(self, exchange: Exchange) -> BaseGrant:
         if exchange.slot is None:
-            return await self._client._grant(exchange.ask.call(exchange.time_left()))
-        grant, is_timed = await exchange.slot.admit_async(self._gate.client, exchange.ask, exchange.time_left())
+            return await self._client._grant(exchange.ask.call(exchange.wait_left()))
+        grant, is_timed = await exchange.slot.admit_async(self._gate.client, exchange.ask, exchange.wait_left())
         if not grant.is_current():
             # It came from another task.
             grant._guard = await in_task(grant._guard.renew())
