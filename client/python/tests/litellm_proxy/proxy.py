@@ -21,6 +21,8 @@ OFFLINE = {
     "LITELLM_TELEMETRY_DISABLED": "True",
     "AWS_EC2_METADATA_DISABLED": "true",
     "no_proxy": "127.0.0.1",
+    # A call that ignores its deployment's address must not reach a real provider.
+    **dict.fromkeys(("http_proxy", "https_proxy"), f"http://127.0.0.1:{free_port()}"),
 }
 # Keys and teams otherwise need LiteLLM's database, whose engine it downloads.
 AUTH = """
@@ -54,6 +56,17 @@ BODIES: dict[str, dict[str, Any]] = {
     "images/generations": {"prompt": "Hello"},
     "audio/speech": {"input": "Hello", "voice": "alloy"},
     "rerank": {"query": "Hello", "documents": ["Hello"]},
+    "moderations": {"input": "Hello"},
+    "responses/compact": {"input": "Hello"},
+    "videos": {"prompt": "Hello"},
+    "ocr": {"document": {"type": "document_url", "document_url": "data:application/pdf;base64,AAAA"}},
+    "audio/transcriptions": {},
+    "images/edits": {"prompt": "Hello"},
+}
+# The routes whose body is a form, each with its file.
+FILES = {
+    "audio/transcriptions": {"file": ("a.wav", b"RIFF0000", "audio/wav")},
+    "images/edits": {"image": ("a.png", b"\x89PNG\r\n\x1a\n", "image/png")},
 }
 
 
@@ -66,7 +79,8 @@ class Proxy:
         """The arguments of httpx for a call. `key` has the fields of LiteLLM's record of the caller's key."""
         headers = {"authorization": "Bearer secret-of-the-caller", "x-test-key": json.dumps(key)}
         body = {"model": model, **BODIES[route], **body}
-        return {"method": "POST", "url": f"{self.url}/v1/{route}", "headers": headers, "json": body, "timeout": 60}
+        content = {"data": body, "files": FILES[route]} if route in FILES else {"json": body}
+        return {"method": "POST", "url": f"{self.url}/v1/{route}", "headers": headers, "timeout": 60, **content}
 
     def call(self, model: str, team: str, route: str = "chat/completions", **body: Any) -> httpx.Response:
         return send(self.request(model, {"team_id": team}, route, **body))
@@ -75,8 +89,8 @@ class Proxy:
     def opened(self, request: Mapping[str, Any]) -> Iterator[None]:
         """Sends a request, and hangs up at the end of the block."""
         with closing(HTTPConnection(self.url.removeprefix("http://"))) as connection:
-            headers = {**request["headers"], "content-type": "application/json"}
-            connection.request("POST", request["url"].removeprefix(self.url), json.dumps(request["json"]), headers)
+            built = httpx.Request(**{name: value for name, value in request.items() if name != "timeout"})
+            connection.request("POST", built.url.path, built.read(), dict(built.headers))
             yield
 
 
@@ -112,7 +126,7 @@ def started(command: Sequence[object], port: int, directory: Path, workers: int 
 def proxy_of(directory: Path, config: Mapping[str, Any], workers: int = 1, **env: str) -> Iterator[Proxy]:
     """With the hook and the tests' authentication."""
     settings = {"callbacks": ["weir_client.litellm.hook", "logs.logger"], **config.get("litellm_settings", {})}
-    general = {"custom_auth": "keys.auth", "cancel_on_disconnect": True}
+    general = {"custom_auth": "keys.auth", "cancel_on_disconnect": True, "enable_openai_websocket_passthrough": True}
     (directory / "keys.py").write_text(AUTH)
     (directory / "logs.py").write_text(LOGGER)
     file = directory / "litellm.yaml"

@@ -1,118 +1,20 @@
-"""Routes, retries, refusals and hang-ups, all on one proxy. Each test has teams of its own."""
+"""Routes, retries, refusals and hang-ups, all on one proxy."""
 
 import json
 import time
-import uuid
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
 from typing import Any
 
 import httpx
 import pytest
-from llm import Llm
-from pasted import DevCluster
-from scripted_provider import EVENTS, POLICY, TOKENS, Provider, Reply, error, event, provider_server, throttle
-from servers import Cluster, eventually, free_port
+from scripted_provider import EVENTS, TOKENS, Reply, error, event, throttle
+from servers import eventually
 
-from .proxy import Proxy, deployment, proxy_of, send
+from .proxy import send
+from .rig import OTHER_ROUTES, OTHERS, Rig
 
-# One call at a time for each team, so a grant that leaks holds up the next.
-SLOT = '{ name = "slot", each = "tenant", dimension = "requests", kind = "slots", cap = 1, ttl = "5m" },'
 STREAMS = [(route, model) for route in ("chat/completions", "messages", "responses") for model in ("openai", "claude")]
-
-OTHERS = {
-    "gemini": "gemini/gemini-2.5-flash",
-    "bedrock": "bedrock/anthropic.claude-3-5-sonnet-20240620-v1:0",
-    "azure": "azure/gpt-4o",
-    **{name: f"{name}/any" for name in ("groq", "mistral", "openrouter", "hosted_vllm")},
-}
-OTHER_ROUTES = {
-    "embeddings": "openai/text-embedding-3-small",
-    "completions": "text-completion-openai/gpt-3.5-turbo-instruct",
-    "images/generations": "openai/gpt-image-1",
-    "audio/speech": "openai/tts-1",
-    "rerank": "hosted_vllm/any",
-}
-AWS = {"aws_access_key_id": "none", "aws_secret_access_key": "none", "aws_region_name": "us-east-1"}
-
-
-@dataclass(frozen=True)
-class Rig:
-    proxy: Proxy
-    provider: Provider
-    mock: str
-    llm: Llm
-    rationed: Llm
-    ranked: str
-
-    def models(self) -> list[str]:
-        """Of the requests that have reached the scripted provider."""
-        return [json.loads(body)["model"] for _, body in self.provider.requests]
-
-    def set_mock(self, **settings: int) -> None:
-        httpx.post(f"{self.mock}/mock", json=settings, trust_env=False).raise_for_status()
-
-
-def models(mock: str, script: str, rationed: str, ranked: str) -> list[Any]:
-    once = {"weir_target": rationed}
-    return [
-        deployment("openai", "openai/gpt-4o", f"{mock}/v1"),
-        deployment("claude", "anthropic/claude-sonnet-4-5", mock, {"weir_provider": "anthropic"}),
-        deployment("embed", "openai/text-embedding-3-small", f"{mock}/v1"),
-        deployment("script", "openai/scripted", script),
-        deployment("azure", "azure/scripted", script, api_version="2024-10-21"),
-        deployment("first", "openai/first", script, num_retries=1),
-        deployment("hasty", "openai/hasty", script, timeout=2),
-        deployment("brief", "openai/brief", script, {"weir_wait_max_s": 2}),
-        deployment("down", "openai/down", f"http://127.0.0.1:{free_port()}"),
-        deployment("aside", "aiohttp_openai/aside", script),
-        deployment("ranked", "openai/ranked", script, {"weir_target": ranked}),
-        deployment("lost", "openai/lost", script, {"weir_target": "no/such"}),
-        deployment("misspelt", "openai/misspelt", script, {"weir_traget": "llm"}),
-        deployment("once", "openai/once-a", script, once),
-        deployment("once", "openai/once-b", script, once),
-        deployment("once-claude", "anthropic/claude-sonnet-4-5", mock, once),
-        deployment("once-claude", "anthropic/claude-haiku-4-5", mock, once),
-        deployment("once-then", "openai/once-a", script, once),
-        deployment("mixed", "openai/once-a", script, once, weight=1_000_000),
-        deployment("mixed", "openai/free", script, weight=1),
-        *(
-            deployment(f"once {name}", model, script, once, **(AWS if name == "bedrock" else {}))
-            for name, model in [*OTHERS.items(), *OTHER_ROUTES.items()] * 2
-        ),
-    ]
-
-
-@pytest.fixture(scope="module")
-def running_rig(weir: Cluster, dev: DevCluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Rig]:
-    llm, rationed, mock = Llm(weir, SLOT), Llm.with_turns(weir, 3600), f"http://{dev.provider}"
-    priorities = '[{ name = "interactive", weight = 5 }, { name = "batch", weight = 1 }]'
-    weir.apply(f'[[target]]\nname = "ranked"\npriority = {priorities}\n{POLICY % ""}')
-    with provider_server() as provider:
-        config = {
-            "model_list": models(mock, provider.url, rationed.name, "ranked"),
-            "router_settings": {"fallbacks": [{"first": ["script"]}, {"once-then": ["script"]}]},
-            "litellm_settings": {"cache": True, "cache_params": {"type": "local", "mode": "default_off"}},
-        }
-        env = {"WEIR_SERVER": weir.seeds[0], "WEIR_TARGET": llm.name, "WEIR_PRIORITY": "batch", "WEIR_MODE": "closed"}
-        env |= {"ANTHROPIC_API_BASE": mock, "ANTHROPIC_API_KEY": "none"}
-        with proxy_of(tmp_path_factory.mktemp("litellm"), config, 1, **env) as proxy:
-            yield Rig(proxy, provider, mock, llm, rationed, "ranked")
-
-
-@pytest.fixture
-def rig(running_rig: Rig) -> Iterator[Rig]:
-    running_rig.provider.script.clear()
-    running_rig.provider.requests.clear()
-    running_rig.set_mock(token_ms=0, answer_tokens=20, requests_per_minute=100_000)
-    yield running_rig
-    eventually(lambda: running_rig.llm.view()["grants"] == 0, "no grant has leaked", within=10)
-
-
-@pytest.fixture
-def team() -> str:
-    return uuid.uuid4().hex
 
 
 @pytest.mark.parametrize("stream", [False, True])
@@ -198,11 +100,7 @@ def test_other_providers_are_gated(rig: Rig, team: str, name: str, route: str, s
     response = rig.proxy.call(f"once {name}", team, route, stream=stream)
     assert not rig.provider.requests
     assert "'turns'" in response.text
-    if (name, route, stream) == ("gemini", "responses", True):
-        # LiteLLM begins this stream before it calls the provider.
-        assert '"code":"rate_limit_exceeded"' in response.text
-    else:
-        assert response.status_code == 429
+    assert response.status_code == 429
 
 
 @pytest.mark.parametrize("route", OTHER_ROUTES)
@@ -318,9 +216,3 @@ def test_a_mistake_in_the_configuration_is_named(rig: Rig, team: str, model: str
     assert (response.status_code, named in response.text) == (500, True), response.text
     assert named in rig.proxy.log.read_text()
     assert not rig.provider.requests
-
-
-def test_only_a_call_that_goes_round_httpx_draws_a_warning(rig: Rig, team: str) -> None:
-    assert rig.proxy.call("aside", team).status_code == 200
-    eventually(lambda: "aiohttp_openai is not gated" in rig.proxy.log.read_text(), "a warning", within=20)
-    assert rig.proxy.log.read_text().count("is not gated") == 1

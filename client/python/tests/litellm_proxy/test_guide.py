@@ -49,6 +49,7 @@ def field(**given):
 wrong = [{"WEIR_WAIT_MAX_S": it} for it in ("30s", "nan", "0", "1e9")] + [
     {"WEIR_MODE": "shut"}, {"WEIR_SERVER": "a b"}, {"WEIR_CA": "missing.pem"}, {"client": ["a:1"]}, {"target": 1},
     {"priority": 1}, {"wait_max": -1}, {"wait_max": True}, {"tenant": "acme"}, {"cost": 1}, {"target": ""},
+    {"WEIR_UNSUPPORTED": "allow"}, {"unsupported": True},
 ]
 assert [field(**it) for it in wrong] == [next(iter(it)) for it in wrong], [field(**it) for it in wrong]
 assert field(WEIR_SERVER="a:1, b:2", WEIR_TOKEN="", WEIR_WAIT_MAX_S="1.5") is None

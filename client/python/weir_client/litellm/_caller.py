@@ -4,7 +4,7 @@ import hashlib
 from collections.abc import Mapping
 from contextvars import ContextVar
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, ClassVar
 
 from .._limits import NAME_BYTES_MAX
 from ._deployment import Address, Deployment, Settings, deployment_of
@@ -20,6 +20,8 @@ class Caller:
     """Shared by all tasks and threads that work for the request, because a stream may be opened in another task."""
 
     settings: Settings
+    route: str | None = None
+    """LiteLLM's type of the call that was asked for. `None` if the proxy calls for itself."""
     announced: dict[Address | None, Deployment] = field(default_factory=dict)
     """Where LiteLLM has said that it sends. The router's retries and fallbacks bound it."""
     candidates: set[str] = field(default_factory=set)
@@ -39,6 +41,11 @@ class Caller:
             self.announced[address] = own.deployment
         else:
             self.announced[address] = deployment_of(details)
+
+    def begin_turn(self) -> None:
+        """Each response of a WebSocket is a request of its own, with the whole wait."""
+        self.waited, self.refusal = 0.0, None
+        self.refused.clear()
 
     def deployment_at(self, address: Address | None) -> Deployment | None:
         own = routed.get()
@@ -63,16 +70,36 @@ routed: ContextVar[Routed | None] = ContextVar("weir_routed", default=None)
 current: ContextVar[Caller | None] = ContextVar("weir_caller", default=None)
 
 
+class Own:
+    """The calls that the proxy makes for itself, which begin without a request."""
+
+    settings: ClassVar[Settings]
+    """Those of the hook that was made last."""
+
+
+def current_or_own() -> Caller:
+    """The request that this task works for. If there is none, the task's calls are the proxy's own from now on."""
+    if (caller := current.get()) is None:
+        current.set(caller := Caller(Own.settings))
+    return caller
+
+
+def note_route(arguments: Mapping[str, Any]) -> None:
+    """Notes the deployment in the arguments with which the router begins a try."""
+    chosen = deployment_of({"litellm_params": {"model_info": arguments.get("model_info")}})
+    routed.set(None if chosen.id is None else Routed(arguments.get("litellm_call_id"), chosen))
+
+
 def tenant_of(auth: Any) -> str:
     """The tenant of a `UserAPIKeyAuth`: its team's id, or else `key:` and the key's alias or a digest of the key."""
     if auth.team_id:
-        return _name("", auth.team_id)
+        return name_from("", auth.team_id)
     if auth.key_alias:
-        return _name("key:", auth.key_alias)
+        return name_from("key:", auth.key_alias)
     # LiteLLM has usually hashed it already, but leaves some keys of custom authentication as they are.
     if secret := auth.api_key or auth.token:
         return f"key:{_digest(secret)}"
-    return _name("user:", auth.user_id) if auth.user_id else PROXY_TENANT
+    return name_from("user:", auth.user_id) if auth.user_id else PROXY_TENANT
 
 
 def priority_of(auth: Any) -> str | None:
@@ -83,7 +110,8 @@ def priority_of(auth: Any) -> str | None:
     return None
 
 
-def _name(prefix: str, text: str) -> str:
+def name_from(prefix: str, text: str) -> str:
+    """With a digest in place of a text that makes no valid name."""
     name = prefix + text
     return name if name.isprintable() and len(name.encode()) <= NAME_BYTES_MAX else prefix + _digest(text)
 

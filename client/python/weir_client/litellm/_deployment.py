@@ -23,6 +23,7 @@ class Settings:
     target: str
     wait_max: float
     said: Said
+    passes_unsupported: bool
     provider: str | None = None
 
     def under(self, info: Mapping[str, Any]) -> "Settings":
@@ -67,6 +68,7 @@ def address_of(url: object) -> Address | None:
     """`None` if it is no URL. Some of LiteLLM's providers announce none."""
     try:
         parts = urlsplit(str(url))
-        return (parts.hostname, parts.port or (443 if parts.scheme == "https" else 80)) if parts.hostname else None
+        is_secure = parts.scheme in ("https", "wss")
+        return (parts.hostname, parts.port or (443 if is_secure else 80)) if parts.hostname else None
     except ValueError:
         return None

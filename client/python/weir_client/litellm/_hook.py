@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from datetime import timedelta
-from typing import Any
+from typing import Any, Literal
 
 from fastapi import HTTPException
 from litellm.constants import LITELLM_LOGGING_NO_UPSTREAM_LLM_CALL
@@ -13,17 +13,18 @@ from .._asyncio import Client
 from .._names import Name
 from ..errors import Invalid, WrongType
 from ..http._context import Cost, Said
-from . import _send
-from ._caller import PROXY_TENANT, Caller, Routed, current, priority_of, routed, tenant_of
-from ._deployment import Settings, address_of, deployment_of
+from . import _detours, _rust, _send, _unsupported
+from ._caller import PROXY_TENANT, Caller, Own, current, current_or_own, note_route, priority_of, routed, tenant_of
+from ._deployment import Settings, address_of
 from ._limits import WAIT_DEFAULT_S
-from ._options import client_from_environment, variable, wait_of, warn_once
+from ._options import client_from_environment, passes_unsupported, variable, wait_of, warn_once
 from ._refusal import MARK
 
 # Those that always call a model. Others only fetch or delete something, and are rightly not gated.
 _MODEL_CALLS = frozenset(
     {"acompletion", "atext_completion", "aembedding", "aresponses", "anthropic_messages", "arerank", "aocr"}
-    | {"aimage_generation", "aspeech", "atranscription", "_arealtime", "_aresponses_websocket"}
+    | {"aimage_generation", "aspeech", "atranscription", "aimage_edit", "amoderation", "avideo_generation"}
+    | {"agenerate_content", "agenerate_content_stream", "acreate_interaction", "acompact_responses"}
 )
 
 
@@ -43,8 +44,9 @@ class Hook(CustomLogger):  # type: ignore[misc]
         tenant: Callable[[Any], Name] = tenant_of,
         cost: Cost | None = None,
         cost_max: Cost | None = None,
+        unsupported: Literal["refuse", "pass"] | None = None,
     ) -> None:
-        """Checks the options, and wraps `AsyncClient.send` of httpx and httpx2. Sends nothing.
+        """Checks the options and the installed LiteLLM, and wraps the functions with which that sends. Sends nothing.
 
         Args:
             client: By default one made from `WEIR_SERVER`, `WEIR_MODE`, `WEIR_REGION`, `WEIR_TOKEN`, `WEIR_CA`,
@@ -55,9 +57,11 @@ class Hook(CustomLogger):  # type: ignore[misc]
             tenant: Makes the tenant from LiteLLM's `UserAPIKeyAuth`. The cluster stores it: return no secret.
             cost: As in `weir_client.http.client`, for a target without a `provider`.
             cost_max: Likewise.
+            unsupported: What becomes of calls that the hook cannot gate. They get an error, or pass with a warning in
+                the log. By default `WEIR_UNSUPPORTED`, or else `refuse`.
 
         Raises:
-            Invalid: An option or a variable is wrong.
+            Invalid: An option or a variable is wrong, or this LiteLLM has a route that the hook cannot gate.
         """
         super().__init__()
         if not isinstance(client, Client | None):
@@ -74,10 +78,15 @@ class Hook(CustomLogger):  # type: ignore[misc]
             wait = wait_of(wait_max, "wait_max")
         priority = variable("WEIR_PRIORITY") if priority is None else priority
         said = Said.of({"tenant": PROXY_TENANT, "priority": priority, "cost": cost, "cost_max": cost_max})
+        if unsupported is None:
+            passes = passes_unsupported(variable("WEIR_UNSUPPORTED") or "refuse", "WEIR_UNSUPPORTED")
+        else:
+            passes = passes_unsupported(unsupported, "unsupported")
         self.client = client or client_from_environment()
-        self._settings = Settings(self.client, target or variable("WEIR_TARGET") or "llm", wait, said)
+        self._settings = Settings(self.client, target or variable("WEIR_TARGET") or "llm", wait, said, passes)
         self._tenant = tenant
-        _send.install()
+        _unsupported.check_start([_send.install, _rust.install, _detours.install], passes=passes)
+        Own.settings = self._settings
 
     def __init_subclass__(cls) -> None:
         # LiteLLM skips this callback where it is only inherited, and all calls would have one tenant.
@@ -94,7 +103,7 @@ class Hook(CustomLogger):  # type: ignore[misc]
             )
         auth = user_api_key_dict
         said = Said.of({"tenant": self._tenant(auth), "priority": priority_of(auth)}).over(self._settings.said)
-        current.set(Caller(replace(self._settings, said=said)))
+        current.set(Caller(replace(self._settings, said=said), call_type))
         routed.set(None)
 
     async def async_filter_deployments(self, model: str, healthy_deployments: list[Any], *_: Any, **__: Any) -> Any:
@@ -105,28 +114,29 @@ class Hook(CustomLogger):  # type: ignore[misc]
         caller.candidates = {it["model_info"]["id"] for it in others}
         return others or healthy_deployments
 
-    async def async_pre_call_deployment_hook(self, kwargs: Any, call_type: Any) -> None:
-        """Called for each try, also for those that the proxy makes for itself."""
-        if current.get() is None:
-            current.set(Caller(self._settings))
-        chosen = deployment_of({"litellm_params": {"model_info": kwargs.get("model_info")}})
-        routed.set(None if chosen.id is None else Routed(kwargs.get("litellm_call_id"), chosen))
+    async def async_pre_call_deployment_hook(self, kwargs: Any, call_type: Any) -> Any:
+        """Called for each try, also for those that the proxy makes for itself. Returns its arguments if they change."""
+        caller, kind = current_or_own(), getattr(call_type, "value", None)
+        if (caller.route, kind) == ("_aresponses_websocket", "aresponses"):
+            caller.begin_turn()
+        note_route(kwargs)
+        _unsupported.check_try(kind, kwargs)
+        return _detours.without_aiohttp(kwargs)
 
     def log_pre_api_call(self, model: Any, messages: Any, kwargs: Mapping[str, Any]) -> None:
         """Called when the cache has missed and the request is ready, sometimes in another thread."""
+        address = address_of((kwargs.get("additional_args") or {}).get("api_base"))
+        _detours.last_announced.set(address)
         if (caller := current.get()) is not None and LITELLM_LOGGING_NO_UPSTREAM_LLM_CALL not in kwargs:
-            address = address_of((kwargs.get("additional_args") or {}).get("api_base"))
             caller.announce(address, kwargs)
 
     async def async_log_success_event(self, kwargs: Any, response_obj: Any, start_time: Any, end_time: Any) -> None:
-        """Called after a request was served. Warns if it went round httpx."""
+        """Called after a request was served. Warns if it went out in a way that the hook does not know."""
         caller, kind = current.get(), kwargs.get("call_type")
         is_local = kwargs.get("cache_hit") or (kwargs.get("litellm_params") or {}).get("mock_response")
         if caller is not None and not caller.was_gated and not is_local and kind in _MODEL_CALLS:
             provider = kwargs.get("custom_llm_provider")
-            warn_once(
-                f"{kind} to {provider} is not gated, because LiteLLM does not send it through httpx's AsyncClient"
-            )
+            warn_once(f"{kind} to {provider} is not gated, because LiteLLM sends it in a way that the hook cannot see")
 
     async def async_post_call_failure_hook(
         self, request_data: Any, original_exception: Exception, user_api_key_dict: Any, traceback_str: Any = None

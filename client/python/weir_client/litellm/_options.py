@@ -41,6 +41,13 @@ def client_from_environment() -> Client:
         raise Invalid(f"{name}: {error}", field=name) from None
 
 
+def passes_unsupported(value: object, field: str) -> bool:
+    """Raises `Invalid`."""
+    if value not in ("refuse", "pass"):
+        raise Invalid(f'{field} must be "refuse" or "pass", not {value!r:.80}', field=field)
+    return value == "pass"
+
+
 def wait_of(value: object, field: str) -> float:
     """Seconds, also from text, as variables and YAML give them. Raises `Invalid`."""
     seconds = value.total_seconds() if isinstance(value, timedelta) else value

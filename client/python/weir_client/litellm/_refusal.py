@@ -8,6 +8,8 @@ import math
 from dataclasses import dataclass
 from typing import Any
 
+from litellm.exceptions import APIError, BadRequestError
+
 from ..errors import DeadlinePassed, Overloaded, Rejected, Unavailable, WeirError
 
 MARK = "Weir did not admit the call"
@@ -45,6 +47,14 @@ def refusal_of(error: WeirError, target: str, wait_max: float) -> Refusal:
         headers["retry-after"] = str(math.ceil(error.retry_in or 1))
         why += f". Try again in {headers['retry-after']} s"
     return Refusal(status, f"{MARK} to {target}: {why}", headers)
+
+
+def as_error(status: int, message: str) -> Exception:
+    """For a refusal that does not reach LiteLLM as a response of httpx."""
+    error: Exception = (
+        BadRequestError(message, model="", llm_provider="") if status == 400 else APIError(status, message, "", "")
+    )
+    return error
 
 
 def for_router(library: Any, request: Any, *, has_others: bool) -> Any:
