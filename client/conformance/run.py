@@ -15,10 +15,11 @@ from runner.cluster import PATIENCE_S, WEIR
 from runner.driver import Program
 from runner.play import Play
 from runner.processes import exit_with
-from runner.scenario import Scenario, load
+from runner.scenario import Delegate, Scenario, load
 
 HERE = Path(__file__).resolve().parent
 FAULTY = [sys.executable, str(HERE / "drivers/faulty.py")]
+PLAIN = [sys.executable, str(HERE / "drivers/plain.py")]
 # A step that has to fail need not be waited for as long as one that has to pass.
 FLAW_PATIENCE_S = 2.0
 # Runs mostly wait, but their processes are costly to start. So only this many for each processor start at a time.
@@ -33,6 +34,7 @@ class Run:
     program: Program
     fails_at: int | None = None
     """The number of the step that must catch the driver's flaw."""
+    delegate: Delegate | None = None
 
     def effort(self) -> float:
         """A rough guess of its seconds, so that long runs can begin first."""
@@ -42,7 +44,7 @@ class Run:
 
 async def play(run: Run, directory: Path, starts: asyncio.Semaphore) -> tuple[bool, str]:
     """Whether the run went as it should, and what failed."""
-    world, number = Play(run.scenario, run.program, directory), 0
+    world, number = Play(run.scenario, run.program, directory, run.delegate), 0
     try:
         async with starts:
             await world.set_up()
@@ -99,6 +101,7 @@ async def main() -> bool:
     parser.add_argument(
         "--driver", action="append", default=[], type=Program.parse, metavar="NAME=COMMAND", help="may be repeated"
     )
+    parser.add_argument("--delegates", action="store_true", help="check what nodes do for plain HTTP callers")
     parser.add_argument("--flaws", action="store_true", help="check that each flaw of drivers/faulty.py is caught")
     parser.add_argument("--jobs", type=int, default=min(RUNS_PER_PROCESSOR * processors, 40), help="runs at a time")
     arguments = parser.parse_args()
@@ -110,6 +113,8 @@ async def main() -> bool:
 
     scenarios = [load(it) for it in arguments.files or sorted(HERE.glob("scenarios/*.toml"))]
     runs = [Run(scenario, program) for scenario in scenarios for program in arguments.driver]
+    if arguments.delegates:
+        runs += [Run(it, Program(f"at_{kind}", PLAIN), delegate=kind) for it in scenarios for kind in it.delegates]
     runs += flaw_runs(scenarios) if arguments.flaws else []
     if not runs:
         parser.error("nothing to run; give --driver NAME=COMMAND")

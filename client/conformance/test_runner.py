@@ -51,6 +51,7 @@ def test_every_flaw_has_a_step_that_catches_it() -> None:
         ('steps = [{ do = "admit", name = "a", expect = "sennt" }]', "step 1: expect is 'sennt'"),
         ('steps = [{ do = "admit" }]', "step 1: name is missing"),
         ('steps = [{ do = "finish", name = "a" }]', "no earlier call has the name 'a'"),
+        ('steps = [{ do = "see", asks = [0, 1] }]', "only seen after a step decisions"),
         ('nodes = 2\nsteps = [{ do = "recover" }]', "nodes is 2"),
     ],
 )

@@ -1,17 +1,19 @@
 """A small client of the HTTP API with one planted flaw, which its argument names. It checks the suite itself.
 
 Each flaw has a step that `catches` it. With the argument `none`, the client passes the scenarios that have such a step,
-which shows that they fail for the flaw alone. It is no model for a real client: it has no fleets and no local mode.
+which shows that they fail for the flaw alone. It is no model for a real client: it has no local mode.
 """
 
 import http.client
 import json
+import math
 import os
 import sys
 import threading
 import time
 import uuid
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext, suppress
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -35,11 +37,19 @@ FLAWS = {
     "reports_anew": "reports a call as another attempt than it asked for",
     "forgets_spent": "lets a spent tenant through in an outage",
     "denied_opens": "takes a refused token for an outage",
+    "overload_opens": "takes refusals for overload for an outage",
+    "pauses_one_call": "keeps the pause of a refusal only for the call that got it",
+    "slow_opens": "takes missing decisions for an outage without a liveness probe",
+    "dates_back": "counts a silence from a call's first ask, whatever was answered since",
+    "opens_late": "takes twice as long as it should to notice an outage",
+    "resumes_at_once": "lets all calls ask after the first answer",
+    "no_budget": "lets every waiting call repeat its ask by itself",
     "none": "has no flaw",
 }
 FLAW = sys.argv[1] if len(sys.argv) == 2 else ""
 TIMEOUT_S = 1.0
 POLL_MS = 5_000
+WIDTH_MAX = 1024
 
 options: Json = {}
 spent: set[str] = set()
@@ -48,6 +58,41 @@ output = threading.Lock()
 
 class Refused(Exception):
     """Its argument is the protocol's name of an error."""
+
+
+class Window:
+    """Bounds the asks under way, and knows when the cluster has last answered."""
+
+    def __init__(self) -> None:
+        self.heard_at = -math.inf
+        self._width, self._asking, self._not_before = WIDTH_MAX, 0, 0.0
+        self._changed = threading.Condition()
+
+    @contextmanager
+    def turn(self) -> Iterator[None]:
+        with self._changed:
+            while self._asking >= self._width or time.monotonic() < self._not_before:
+                self._changed.wait(0.05)
+            self._asking += 1
+        try:
+            yield
+        finally:
+            with self._changed:
+                self._asking -= 1
+                self._changed.notify_all()
+
+    def note(self, answer: Json | None) -> None:
+        if answer is None:
+            self._width = WIDTH_MAX if FLAW == "no_budget" else 1
+            return
+        self.heard_at = time.monotonic()
+        if answer.get("reason") != "OVERLOADED":
+            self._width = WIDTH_MAX if FLAW == "resumes_at_once" else min(2 * self._width, WIDTH_MAX)
+        elif FLAW != "pauses_one_call":
+            self._width, self._not_before = 1, self.heard_at + answer["retry_in_ms"] / 1000
+
+
+window = Window()
 
 
 def exchange(address: str, path: str, body: Json | None, timeout: float) -> tuple[int, Json]:
@@ -66,7 +111,8 @@ def post(path: str, body: Json) -> Json | None:
     servers = options["servers"]
     with suppress(OSError, http.client.HTTPException):
         status, answer = exchange(servers[0], f"/v1/{path}", body, TIMEOUT_S + body.get("wait_ms", 0) / 1000)
-        if status < 500 and not (status == 401 and FLAW == "denied_opens"):
+        is_overloaded = path == "admit" and answer.get("reason") == "OVERLOADED" and FLAW != "overload_opens"
+        if is_overloaded or (status < 500 and not (status == 401 and FLAW == "denied_opens")):
             return answer
     if FLAW != "one_node":
         options["servers"] = servers[1:] + servers[:1]
@@ -79,9 +125,21 @@ def deliver(path: str, body: Json) -> None:
         pass
 
 
+def quorum_age_s(target: str) -> float:
+    """What a liveness probe shows. It gets a second try, since a busy machine can miss one."""
+    for _ in range(2):
+        with suppress(OSError, http.client.HTTPException):
+            answer = exchange(options["servers"][0], f"/v1/liveness?target={target}", None, TIMEOUT_S)[1]
+            return float(answer.get("quorum_age_ms", math.inf)) / 1000
+    return math.inf
+
+
 def in_outage(request: Json, silent_since: float) -> bool:
     """Whether the call goes out ungated now."""
-    if time.monotonic() - silent_since < options.get("ungated_after_ms", 3000) / 1000 and FLAW != "opens_at_once":
+    after_s = options.get("ungated_after_ms", 3000) / 1000 * {"opens_at_once": 0, "opens_late": 2}.get(FLAW, 1)
+    if time.monotonic() - (silent_since if FLAW == "dates_back" else max(silent_since, window.heard_at)) < after_s:
+        return False
+    if FLAW not in ("slow_opens", "overload_opens") and quorum_age_s(request["target"]) < after_s:
         return False
     if options.get("mode") == "closed" and FLAW != "always_open":
         raise Refused("unavailable")
@@ -92,14 +150,17 @@ def ask(request: Json, wait: bool) -> Json:
     """A grant that is still current, a deferral unless it should `wait`, or nothing for an ungated call."""
     answered = time.monotonic()
     while True:
-        asked = time.monotonic()
-        answer = post("admit", request)
+        with nullcontext() if "wait_ms" in request else window.turn():
+            asked = time.monotonic()
+            window.note(answer := post("admit", request))
         if answer is None:
             if in_outage(request, answered):
                 return {}
             if FLAW == "new_attempts":
                 request["attempt"] = uuid.uuid4().hex
             request.pop("wait_ms", None)
+            # Lets another call have the turn.
+            time.sleep(0.01)
             continue
         answered = time.monotonic()
         if "grant" in answer:
@@ -107,6 +168,8 @@ def ask(request: Json, wait: bool) -> Json:
             if late_ms <= answer["send_within_ms"] or FLAW == "sends_late":
                 return answer
             request["send_within_ms"] = min(2 * late_ms, 10_000)
+        elif answer["reason"] == "OVERLOADED":
+            time.sleep(answer["retry_in_ms"] / 1000)
         elif answer["reason"] != "DEFERRED":
             raise Refused("denied" if answer["status"] in (401, 403) else answer["reason"].lower())
         else:
@@ -154,6 +217,22 @@ def call(command: Json) -> Json:
     return {"result": "sent" if sends else "not_sent", "ungated": not grant}
 
 
+def fleet(command: Json) -> None:
+    """It neither counts nor interrupts its calls."""
+    until = time.monotonic() + command["for_ms"] / 1000
+
+    def work() -> None:
+        while time.monotonic() < until:
+            try:
+                call(command | {"op": "admit"})
+            except Refused:
+                time.sleep(0.1)
+
+    for _ in range(command["workers"]):
+        threading.Thread(target=work).start()
+    time.sleep(command["for_ms"] / 1000)
+
+
 def carry_out(command: Json) -> None:
     answer: Json = {"result": "ok"}
     try:
@@ -162,6 +241,8 @@ def carry_out(command: Json) -> None:
                 options.update(command)
             case "admit" | "try":
                 answer = call(command)
+            case "fleet":
+                fleet(command)
             case "cancel":
                 if FLAW != "skips_cancel":
                     deliver("cancel", {"ticket": command["ticket"]})

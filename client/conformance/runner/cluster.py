@@ -8,13 +8,16 @@ import subprocess
 import time
 from asyncio.subprocess import Process
 from pathlib import Path
+from typing import Literal
 
 from . import Failure, Json
+from .decisions import Decisions
 from .processes import ENVIRONMENT, free_port, kill, send_signal, spawn
 from .proxy import Proxy
 
 WEIR = os.environ.get("WEIR_BIN", str(Path(__file__).resolve().parents[3] / "target/debug/weir"))
 TARGET = "conformance"
+NO_HISTORY = "[history]\nretention_hours = 0\n"
 
 # How long the runner waits for what should happen. Only a failure takes this long, so it suits a slow machine.
 PATIENCE_S = 40.0
@@ -27,8 +30,9 @@ def quoted(path: Path | str) -> str:
 
 
 class Cluster:
-    """Nodes are numbered from 1. If `proxied`, each advertises its proxy, so that no client can go around it.
+    """Nodes are numbered from 1. Each advertises a proxy in place of its `proxied` port, so nobody goes around it.
 
+    The proxies hand their operations to `decisions`. `replicas` is that of each shard, or 0 for the default.
     With `tls`, the nodes demand certificates. `settings` are further sections of each node's configuration.
     """
 
@@ -37,10 +41,12 @@ class Cluster:
         directory: Path,
         nodes: int,
         *,
-        proxied: bool = False,
+        proxied: Literal["client", "peer"] | None = None,
+        decisions: Decisions | None = None,
+        replicas: int = 0,
         shards: int = 1,
         tls: bool = False,
-        settings: str = "[history]\nretention_hours = 0\n",
+        settings: str = NO_HISTORY,
     ) -> None:
         self.nodes = range(1, nodes + 1)
         self.running: dict[int, Process] = {}
@@ -53,19 +59,22 @@ class Cluster:
         if tls:
             self._issue_certificates()
             self._environment |= {f"WEIR_{name.upper()}": file for name, file in self.credentials().items()}
+        peers = {node: free_port() for node in self.nodes}
         members = "".join(
             f'[[cluster.member]]\nid = {node}\nclient = "{self.address(node)}"\n'
-            f'peer = "127.0.0.1:{free_port()}"\nadmin = "127.0.0.1:{self._admin[node]}"\n'
+            f'peer = "127.0.0.1:{peers[node]}"\nadmin = "127.0.0.1:{self._admin[node]}"\n'
             for node in self.nodes
         )
         for node in self.nodes:
-            listen = free_port() if proxied else self.ports[node]
+            listen = {"client": self.ports[node], "peer": peers[node]}
             if proxied:
-                self.proxies.append(Proxy(self.ports[node], listen))
+                advertised, listen[proxied] = listen[proxied], free_port()
+                self.proxies.append(Proxy(advertised, listen[proxied], decisions))
             files = self.credentials(f"node-{node}") if tls else {}
             (directory / f"node{node}.toml").write_text(
                 f"[node]\nid = {node}\ndata_dir = {quoted(self.data_dir(node))}\n"
-                f'[listen]\nclient = "127.0.0.1:{listen}"\n{settings}[cluster]\nshards = {shards}\n{members}[tls]\n'
+                f'[listen]\nclient = "127.0.0.1:{listen["client"]}"\npeer = "127.0.0.1:{listen["peer"]}"\n'
+                f"{settings}[cluster]\nshards = {shards}\nreplicas = {replicas}\n{members}[tls]\n"
                 + "".join(f"{name} = {quoted(file)}\n" for name, file in files.items())
             )
 

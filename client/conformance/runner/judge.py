@@ -1,20 +1,23 @@
-"""Compares a step `see` with what the provider and the cluster have seen. It never asks a driver."""
+"""Compares a step `see` with what the provider, the proxies and the cluster have seen. It never asks a driver."""
 
 import time
 from collections.abc import AsyncIterator, Iterator
 
 from . import Json
 from .cluster import TARGET, Cluster
+from .decisions import PAUSE_S, Decisions
+from .operations import PRIORITY
 from .provider import Provider, fullest_window
 from .scenario import See
 
 TENANT = "acme"
-PRIORITY = "batch"
+# How long an ask may be under way that was sent before a refusal arrived.
+UNDER_WAY_S = 0.25
 
 
 class Judge:
-    def __init__(self, cluster: Cluster, provider: Provider) -> None:
-        self._cluster, self._provider = cluster, provider
+    def __init__(self, cluster: Cluster, provider: Provider, decisions: Decisions) -> None:
+        self._cluster, self._provider, self._decisions = cluster, provider, decisions
         self._fault_at = time.monotonic()
         self._grants_at_fault = self._connections_at_fault = 0
 
@@ -31,7 +34,7 @@ class Judge:
             async for what, seen, expected in self._at_cluster(see)
             if seen != expected
         ]
-        return found + list(self._at_provider(see))
+        return found + list(self._at_provider(see)) + list(self._at_proxies(see))
 
     async def ahead_of(self, call_id: str) -> int | None:
         """How many requests wait ahead of a call, or None if it has no place."""
@@ -57,6 +60,28 @@ class Judge:
             yield f"the provider saw a call {since[0] * 1000:.0f} ms after the fault, before {see.quiet_ms} ms"
         if see.window and (most := fullest_window(times, see.window["ms"] / 1000)) > see.window["cap"]:
             yield f"the provider saw {most} calls within {see.window['ms']} ms, above the cap of {see.window['cap']}"
+        if see.first_within_ms and not since:
+            yield "the provider saw no call since the fault"
+        if see.first_within_ms and since and since[0] * 1000 > see.first_within_ms:
+            yield f"the provider saw no call until {since[0] * 1000:.0f} ms, after {see.first_within_ms} ms"
+        if see.gap_ms and (gap_ms := (times[-1] - times[-2]) * 1000 if times[1:] else 0) < see.gap_ms:
+            yield f"the provider saw its last call {gap_ms:.0f} ms after the one before, below {see.gap_ms} ms"
+
+    def _at_proxies(self, see: See) -> Iterator[str]:
+        asks = [it for it in self._decisions.asks if it.at >= self._fault_at]
+        if (bounds := see.asks) and not bounds[0] <= len(asks) <= bounds[-1]:
+            yield f"the proxies saw {len(asks)} asks since the fault, but expected {bounds[0]} to {bounds[-1]}"
+        if see.pause_kept:
+            gaps = (it.at - refused.at for refused in asks if refused.met == "overloaded" for it in asks)
+            if gap := next((it for it in gaps if UNDER_WAY_S < it < PAUSE_S), None):
+                yield f"an ask came {gap * 1000:.0f} ms into a pause of {PAUSE_S * 1000:.0f} ms"
+        if see.first_asks_max:
+            # After a few doublings, the bound is above any crowd of a scenario.
+            for count, ask in enumerate(asks[:256], 1):
+                passed = sum(it.passed_at <= ask.at for it in asks[:count])
+                if count - passed > see.first_asks_max << passed:
+                    yield f"{count - passed} asks were under way when only {passed} had reached a node"
+                    break
         opened = self._connections() - self._connections_at_fault
         if see.connections_max is not None and opened > see.connections_max:
             yield f"clients opened {opened} connections since the fault, more than {see.connections_max}"

@@ -7,9 +7,11 @@ from pathlib import Path
 
 from . import Failure, Json
 from . import scenario as steps
-from .cluster import PATIENCE_S, POLL_S, TARGET, Cluster
+from .cluster import NO_HISTORY, PATIENCE_S, POLL_S, TARGET, Cluster
+from .decisions import Decisions
 from .driver import Driver, Pending, Program
-from .judge import PRIORITY, TENANT, Judge
+from .judge import TENANT, Judge
+from .operations import PRIORITY
 from .provider import Provider
 
 # Only scenarios about outages should meet one, however slow the machine is.
@@ -53,14 +55,34 @@ def _require(answer: Json, expected: str) -> None:
         raise Failure(f"expected {expected}, but the driver answered {json.dumps(answer)}")
 
 
+def _http_settings(options: Json) -> str:
+    """A client's options, as the configuration of a node that takes its part."""
+    keys = {"outage": options["mode"], "ungated_after_ms": options["ungated_after_ms"]}
+    return "[http]\n" + "".join(f"{key} = {json.dumps(it)}\n" for key, it in keys.items() if it != "")
+
+
 class Play:
-    def __init__(self, scenario: steps.Scenario, program: Program, directory: Path) -> None:
-        self._scenario, self._program, self._directory = scenario, program, directory
-        proxied = any(isinstance(it, steps.Network) for it in scenario.steps)
-        self._cluster = Cluster(directory, scenario.nodes, proxied=proxied)
+    """With a `delegate`, the driver asks one such node of three, and the proxies stand between the nodes."""
+
+    def __init__(
+        self, scenario: steps.Scenario, program: Program, directory: Path, delegate: steps.Delegate | None
+    ) -> None:
+        self._scenario, self._program, self._directory, self._delegate = scenario, program, directory, delegate
+        self._options = OPTIONS | scenario.options
+        self._decisions = Decisions()
+        kinds = {type(it) for it in scenario.steps}
+        self._cluster = Cluster(
+            directory,
+            3 if delegate else scenario.nodes,
+            proxied=None if not kinds & {steps.Network, steps.Decisions} else "peer" if delegate else "client",
+            decisions=self._decisions if steps.Decisions in kinds else None,
+            replicas=1 if delegate == "no_replica" else 0,
+            settings=NO_HISTORY + (_http_settings(self._options) if delegate else ""),
+        )
         self._provider = Provider()
-        self._judge = Judge(self._cluster, self._provider)
-        self._options = OPTIONS | {"servers": self._cluster.servers} | scenario.options
+        self._judge = Judge(self._cluster, self._provider, self._decisions)
+        self._options = {"servers": self._cluster.servers} | self._options
+        self._asked_node: int | None = None
         self._drivers: dict[str, Driver] = {}
         self._commands: dict[str, tuple[Driver, Pending]] = {}
         self._tickets: dict[str, tuple[Json, str]] = {}
@@ -72,6 +94,8 @@ class Play:
             await proxy.start()
         await self._cluster.start()
         await self._cluster.apply(f'[[target]]\nname = "{TARGET}"\n{self._scenario.policy}\n{METERS}')
+        if self._delegate and (node := await self._follower()):
+            self._asked_node, self._options["servers"] = node, [self._cluster.address(node)]
         if self._scenario.access:
             self._options = {"token": await self._cluster.enable_access()} | self._options
 
@@ -116,6 +140,9 @@ class Play:
                 await self._judge.note_fault()
                 for proxy in self._cluster.proxies:
                     proxy.change(step.state, step.reset)
+            case steps.Decisions():
+                await self._judge.note_fault()
+                self._decisions.change(step.state, step.tenant)
             case steps.Sleep():
                 await asyncio.sleep(step.ms / 1000)
             case steps.See():
@@ -178,11 +205,18 @@ class Play:
                 return None
             await self._pause(f"expected {step.expect}, but the driver still answers {json.dumps(answer)}")
 
+    async def _follower(self) -> int | None:
+        leader = await self._cluster.leader()
+        return next((it for it in self._cluster.nodes if it != leader), None)
+
     async def _strike(self, step: steps.Kill | steps.Freeze) -> None:
         if isinstance(step.node, int):
             nodes = [step.node]
         elif step.node == "all":
             nodes = list(self._cluster.nodes)
+        elif step.node == "quorum":
+            spared = self._asked_node or await self._follower()
+            nodes = [it for it in self._cluster.nodes if it != spared]
         else:
             leader = await self._cluster.leader()
             nodes = [it for it in self._cluster.nodes if (it == leader) == (step.node == "leader")]

@@ -1,10 +1,13 @@
-"""A TCP proxy in front of a node. It knows no protocol, so it treats gRPC and HTTP alike."""
+"""A TCP proxy in front of a node. Its own faults know no protocol, so they treat gRPC and HTTP alike."""
 
 import asyncio
 import time
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Literal
+
+from .decisions import Decisions
+from .operations import PREFACE, Http1, Http2, Write
 
 State = Literal["sound", "delay_answers", "hold_answers", "lose_answers", "lose_all"]
 
@@ -21,17 +24,24 @@ class _Link:
     # A stream with a hole is useless, so a link that has lost bytes never carries an answer again.
     broken: bool = False
     deaf: bool = False
+    protocol: Http1 | Http2 | None = None
 
     def close(self) -> None:
         self.client.close()
         self.node.close()
 
 
-class Proxy:
-    """Forwards connections from `port` to `node_port`, as its state allows."""
+def _writing(writer: asyncio.StreamWriter) -> Write:
+    """An operation that was delayed may find its connection closed."""
+    return lambda data: None if writer.is_closing() else writer.write(data)
 
-    def __init__(self, port: int, node_port: int) -> None:
+
+class Proxy:
+    """Forwards connections from `port` to `node_port`, as its state allows. `decisions` gets their operations."""
+
+    def __init__(self, port: int, node_port: int, decisions: Decisions | None) -> None:
         self.connections = 0
+        self._decisions = decisions
         self._port, self._node_port = port, node_port
         self._state: State = "sound"
         self._flowing = asyncio.Event()
@@ -81,12 +91,20 @@ class Proxy:
             link.close()
             self._links.discard(link)
 
+    def _protocol(self, link: _Link, is_http2: bool) -> Http1 | Http2 | None:
+        """The link's first bytes decide it."""
+        if self._decisions and not link.protocol:
+            kind = Http2 if is_http2 else Http1
+            link.protocol = kind(self._decisions.take, _writing(link.node), _writing(link.client))
+        return link.protocol
+
     async def _pass_requests(self, link: _Link, client: asyncio.StreamReader) -> None:
         while chunk := await client.read(65_536):
             if self._state == "lose_all":
                 link.broken = link.deaf = True
             if not link.deaf:
-                link.node.write(chunk)
+                protocol = self._protocol(link, is_http2=chunk.startswith(PREFACE[:3]))
+                (protocol.requests if protocol else link.node.write)(chunk)
                 await link.node.drain()
 
     async def _read_answers(
@@ -95,7 +113,10 @@ class Proxy:
         with suppress(OSError):
             while chunk := await node.read(65_536):
                 link.broken |= self._state in ("lose_answers", "lose_all")
-                if not link.broken:
+                # Only HTTP/2 lets a server speak first.
+                if protocol := self._protocol(link, is_http2=True):
+                    chunk = protocol.answers(chunk)
+                if chunk and not link.broken:
                     await answers.put((time.monotonic() + DELAY_S * (self._state == "delay_answers"), chunk))
         await answers.put((0, b""))
 

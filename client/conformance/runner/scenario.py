@@ -8,6 +8,7 @@ from types import UnionType
 from typing import Any, Literal, TypeVar, Union, get_args, get_origin
 
 from . import Failure, Json
+from .decisions import State as DecisionsState
 from .proxy import State
 
 Result = Literal[
@@ -15,7 +16,9 @@ Result = Literal[
     "never_fits", "deadline", "queue_full", "id_conflict", "target_unknown", "invalid",
     "denied", "unavailable", "overloaded", "aborted",
 ]  # fmt: skip
-Nodes = int | Literal["leader", "followers", "all"]
+Nodes = int | Literal["leader", "followers", "quorum", "all"]
+"""`quorum` is all nodes but one that does not lead, or the only node."""
+Delegate = Literal["follower", "no_replica"]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -122,6 +125,15 @@ class Network(Step):
 
 
 @dataclass(frozen=True, kw_only=True)
+class Decisions(Step):
+    """Asks are refused as `overloaded` or for `no_quorum`, or all operations are `delayed` or `withheld` for ever."""
+
+    state: DecisionsState
+    tenant: str = ""
+    """Only this tenant's operations meet the fault."""
+
+
+@dataclass(frozen=True, kw_only=True)
 class Sleep(Step):
     """Lets a fault last."""
 
@@ -130,7 +142,7 @@ class Sleep(Step):
 
 @dataclass(frozen=True, kw_only=True)
 class See(Step):
-    """Waits until all that it names is true at once. A fault is a step `kill`, `freeze` or `network`."""
+    """Waits until all that it names is true at once. The faults are `kill`, `freeze`, `network` or `decisions`."""
 
     sent: list[str] | None = None
     """The names of all calls that the provider has seen, in order."""
@@ -138,6 +150,10 @@ class See(Step):
     """The least and the most calls that it has seen since the last fault."""
     quiet_ms: int | None = None
     """It saw no call for this long after the last fault."""
+    first_within_ms: int | None = None
+    """It saw a call within this time after the last fault."""
+    gap_ms: int | None = None
+    """At least this time passed between the last two calls that it saw."""
     window: dict[str, int] | None = None
     """It never saw more than `cap` calls within `ms`."""
     used: dict[str, int] | None = None
@@ -156,13 +172,22 @@ class See(Step):
     """The cluster has made a grant since the last fault."""
     connections_max: int | None = None
     """The most connections that clients have opened since the last fault. They must have opened at least one."""
+    asks: list[int] | None = None
+    """The least and the most asks that the proxies have seen since the last fault. It needs a step `decisions`."""
+    pause_kept: bool = False
+    """None of them came during the pause of a refusal for overload."""
+    first_asks_max: int | None = None
+    """The most of them that were under way at once. The bound doubles with each that has reached a node."""
     for_ms: int = 0
     """All of it then stays true for this long."""
 
 
 STEPS: dict[str, type[Step]] = {
     it.__name__.lower(): it
-    for it in (Open, Admit, Try, Fleet, Cancel, Close, Abort, Await, Finish, Kill, Freeze, Recover, Network, Sleep, See)
+    for it in (
+        *(Open, Admit, Try, Fleet, Cancel, Close, Abort, Await, Finish),
+        *(Kill, Freeze, Recover, Network, Decisions, Sleep, See),
+    )
 }
 
 
@@ -175,6 +200,8 @@ class Scenario:
     """Turns access control on. Clients get a valid token unless their options have another."""
     options: Json = field(default_factory=dict)
     """Fields of `open` for all clients."""
+    delegates: list[Delegate] = field(default_factory=list)
+    """The scenario is also played by a plain HTTP caller, at each of these kinds of node."""
     policy: str = ""
     """Keys of the target, and further limits, as in a policy file."""
 
@@ -226,6 +253,9 @@ def load(file: Path) -> Scenario:
             if not re.fullmatch(r"\w+", step.name, re.ASCII):
                 raise Failure(f"{where}: name must consist of letters, digits and underscores")
             names.add(step.name)
+        elif isinstance(step, See) and (step.asks or step.pause_kept or step.first_asks_max):
+            if not any(isinstance(it, Decisions) for it in steps):
+                raise Failure(f"{where}: asks are only seen after a step decisions")
         elif isinstance(step, Cancel | Abort | Await | Finish) and step.name not in names:
             raise Failure(f"{where}: no earlier call has the name {step.name!r}")
     return _build(Scenario, table | {"name": file.stem, "steps": steps}, str(file))
