@@ -248,6 +248,21 @@ tests:
               summary: "a sheds load"
               runbook: docs/operate/runbook.md#a-node-is-overloaded
 
+  - name: WeirShortOfProcessorTime, but not a follower of such a leader, or after one burst
+    interval: 30s
+    input_series:
+      - {series: 'weir_overload_refusals_total{job="weir",instance="a",kind="ask",cause="processor"}', values: '0+9x60'}
+      - {series: 'weir_overload_refusals_total{job="weir",instance="b",kind="ask",cause="leader"}', values: '0+9x60'}
+      - {series: 'weir_overload_refusals_total{job="weir",instance="c",kind="ask",cause="processor"}', values: '0x57 900x2'}
+    alert_rule_test:
+      - alertname: WeirShortOfProcessorTime
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: weir, instance: a}
+            exp_annotations:
+              summary: "a refuses asks for lack of processor time; give it more"
+              runbook: docs/operate/runbook.md#a-node-is-short-of-processor-time
+
   - name: WeirConnectionsRefused, but not idle ones
     interval: 30s
     input_series:

@@ -35,6 +35,7 @@
 //! | `operation` | Completes an operation from its target's policy: spelling, priority and the provider's response. |
 //! | [`wakes`] | Wakes waiting calls when their turn is near. |
 //! | [`shards`] | Submits operations to the log in batches, and reads the replicated state. |
+//! | `overload` | Measures the lag of the event loops, and decides which requests are shed. |
 //! | [`access`] | Identifies callers, and knows what each may do. |
 //! | `telemetry` | Counts events, writes the log and exports traces. |
 //! | `error` | Makes the API's errors that any part may answer with. |
@@ -70,6 +71,7 @@ mod frontend;
 pub mod limits;
 mod monitor;
 mod operation;
+mod overload;
 mod process;
 mod region;
 pub mod request;

@@ -6,7 +6,7 @@ use crate::access::AccessLayer;
 use crate::admin::Admin;
 use crate::admin::members::departure;
 use crate::delegate::Delegate;
-use crate::frontend::client_port::{ClientPort, Grpc};
+use crate::frontend::client_port::{AcceptRate, ClientPort, Grpc};
 use crate::frontend::envoy::Envoy;
 use crate::frontend::forward::Forwards;
 use crate::frontend::http::{Api, Operators};
@@ -152,14 +152,15 @@ impl Server {
             config: parts.config.http.clone(),
             metrics: metrics.clone(),
         });
-        let routes = client_routes(health_service, &api, &closing, &operators);
+        let accepts = AcceptRate::default();
+        let routes = client_routes(health_service, &api, &closing, &operators, &accepts);
         let counters = metrics.port_metrics("client");
         let client = transport.secure(Port::Client, parts.client);
         let client = Incoming::new(client, parts.connections_max, counters, cut.clone());
         let access = AccessLayer::new(shards.access(), &metrics);
         let grpc = Grpc::new(routes, CLIENT_SERVICES, &access);
         let port = ClientPort::new(grpc, api, &closing);
-        let client = spawn(port.serve(client, parts.host.threads.of_clients()));
+        let client = port.start(client, parts.host.threads.of_clients(), accepts);
         let counters = metrics.port_metrics("peer");
         let peer = transport.secure(Port::Peer, parts.peer);
         let peers_max = peer_connections_max(parts.connections_max);
@@ -373,6 +374,7 @@ fn client_routes(
     api: &Arc<Api>,
     closing: &CancellationToken,
     admin: &Admin,
+    accepts: &AcceptRate,
 ) -> Routes {
     let (shards, metrics, handler) = (&api.shards, &api.metrics, api.handler.clone());
     let groups = shards.groups().clone();
@@ -382,6 +384,7 @@ fn client_routes(
         groups,
         metrics.clone(),
         closing.clone(),
+        accepts.clone(),
     );
     let admission = AdmissionServiceServer::new(Unary(handler))
         .max_decoding_message_size(CLIENT_MESSAGE_BYTES_MAX);

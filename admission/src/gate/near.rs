@@ -1,6 +1,7 @@
 //! Finds tickets whose earliest start is near, to wake their callers.
 
 use super::Target;
+use crate::calls::AdmissionKey;
 use crate::estimate::Charge;
 use crate::limits::{DIMENSIONS_MAX, NEAR_PASSES_MAX, NEAR_SKIPS_MAX, SWEEP_PER_OPERATION_MAX};
 use crate::queue::order::Sums;
@@ -45,6 +46,12 @@ impl Target {
         let late = due.filter_map(|key| self.calls.ticket(key)).filter(is_late);
         late.map(|ticket| ticket.place.serial).collect()
     }
+    /// True if a call has a ticket or a grant.
+    pub(crate) fn is_under_way(&self, key: AdmissionKey) -> bool {
+        let call = self.calls.get(key);
+        call.is_some_and(|it| it.ticket().is_some() || it.grant().is_some())
+    }
+
     /// Serial numbers of up to `most` tickets that would be granted now, in queue order. After them come those
     /// that were just shed, whose callers should learn that too.
     pub(crate) fn near(&self, now: Time, most: usize) -> Vec<u64> {

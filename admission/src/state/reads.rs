@@ -1,7 +1,7 @@
 //! Read-only queries of a state.
 
 use super::State;
-use super::resolve::{Digester, ask_of, check_admit, scoped_of};
+use super::resolve::{Digester, admission_key, ask_of, check_admit, scoped_of};
 use crate::types::time::Time;
 use crate::{
     Admit, CalendarPeriod, DimensionName, Explanation, GrantId, LabelValue, Labels, LedgerPage,
@@ -50,6 +50,13 @@ impl State {
     /// True if a target has a policy, or had one whose use still counts.
     pub fn remembers(&self, target: &TargetName) -> bool {
         self.targets.get(target).is_some()
+    }
+
+    /// True if the call with this id has a place in the queue, or a grant that is not released.
+    pub fn is_under_way(&self, target: &TargetName, tenant: &TenantName, id: &[u8]) -> bool {
+        let key = admission_key(self.secret(), tenant, id);
+        let target = self.targets.get(target);
+        target.is_some_and(|target| target.is_under_way(key))
     }
 
     /// One target at `now`, which may be later than the last stamp; `None` if it has no policy.

@@ -367,7 +367,7 @@ fn owner_key(secret: u128, principal: &str) -> u64 {
     keyed(secret, b'o', [principal.as_bytes()]) as u64
 }
 
-fn admission_key(secret: u128, tenant: &TenantName, id: &[u8]) -> u128 {
+pub(super) fn admission_key(secret: u128, tenant: &TenantName, id: &[u8]) -> u128 {
     keyed(secret, b'a', [tenant.as_str().as_bytes(), id])
 }
 

@@ -129,6 +129,14 @@ groups:
           summary: "{{ $labels.instance }} sheds load"
           runbook: docs/operate/runbook.md#a-node-is-overloaded
 
+      - alert: WeirShortOfProcessorTime
+        expr: sum by (job, instance) (rate(weir_overload_refusals_total{cause="processor"}[2m])) > 0
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} refuses asks for lack of processor time; give it more"
+          runbook: docs/operate/runbook.md#a-node-is-short-of-processor-time
+
       - alert: WeirConnectionsRefused
         expr: sum by (job, instance) (rate(weir_closed_connections_total{reason="full"}[2m])) > 0
         for: 5m

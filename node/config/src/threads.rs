@@ -50,8 +50,9 @@ impl ThreadsConfig {
             self.count
         } else {
             let affordable = files.map_or(usize::MAX, |it| it / FILES_PER_CHOSEN_THREAD);
-            // One core is left to the log's writer, snapshots and the kernel.
-            let chosen = cores.saturating_sub(1).min(affordable);
+            // One core is left to the log's writer, snapshots and the kernel. Clients get a thread even on a single core,
+            // so that heartbeats do not wait in one queue with them.
+            let chosen = cores.saturating_sub(1).max(2).min(affordable);
             chosen.clamp(self.count_min(), THREADS_CHOSEN_MAX.max(self.count_min()))
         };
         let shards = match self.shards {
@@ -108,8 +109,8 @@ mod tests {
     #[test]
     fn threads_follow_the_cores_unless_they_are_set() {
         for ((count, shards), cores, files, expected) in [
-            ((0, 0), 1, None, (1, 0)),
-            ((0, 0), 2, None, (1, 0)),
+            ((0, 0), 1, None, (1, 1)),
+            ((0, 0), 2, None, (1, 1)),
             ((0, 0), 3, None, (1, 1)),
             ((0, 0), 4, None, (1, 2)),
             ((0, 0), 8, None, (2, 5)),

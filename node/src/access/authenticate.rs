@@ -21,6 +21,12 @@ impl Access {
         self.look_twice(&credential, deadline, verify).await
     }
 
+    /// The worker that presents this credential, if this node's copy of the policy knows it.
+    pub(crate) fn known_worker(&self, credential: Credential) -> Option<Caller> {
+        let caller = self.verifier().verify(credential, CLIENT).ok()?;
+        Some(self.with_freshness(caller))
+    }
+
     /// Like [`Access::authenticate`], for the caller of an operators' method.
     pub(crate) async fn authenticate_for(
         &self,

@@ -41,5 +41,7 @@ pub(crate) mod metadata;
 pub(crate) mod passed_on;
 pub(crate) mod peer;
 pub(crate) mod session;
+#[cfg(test)]
+mod tests;
 mod texts;
 pub(crate) mod unary;

@@ -87,14 +87,16 @@ impl BranchService for Links {
     }
 }
 
-/// Runs the task that serves a node's link. It is cut short if the node is removed from the cluster.
+/// Runs the task that serves a node's link, on a thread for clients so that Raft does not wait behind its requests. It is cut short if the node is removed from the cluster.
 pub(super) fn spawn_while_member(
     groups: &Groups,
     node: NodeId,
     task: impl Future<Output = ()> + Send + 'static,
 ) {
     let mut catalog = groups.catalog().watch();
-    tokio::spawn(async move {
+    let threads = groups.host().threads.of_clients();
+    let thread = threads.get(node.0 as usize % threads.len().max(1));
+    thread.cloned().unwrap_or_default().spawn(async move {
         let removed = catalog.wait_for(|it| {
             it.as_ref()
                 .is_some_and(|it| !it.members.contains_key(&node))

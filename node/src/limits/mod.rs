@@ -11,6 +11,7 @@ mod forward;
 mod history;
 mod http;
 mod operators;
+mod overload;
 mod overview;
 mod replay;
 
@@ -20,6 +21,7 @@ pub use self::forward::*;
 pub use self::history::*;
 pub use self::http::*;
 pub use self::operators::*;
+pub use self::overload::*;
 pub use self::overview::*;
 pub use self::replay::*;
 
@@ -89,12 +91,17 @@ pub const CLIENT_MESSAGE_BYTES_MAX: usize = weir_proto::limits::MESSAGE_BYTES_MA
 pub const POLICY_MESSAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Open sessions. A client has one per node. Further ones are refused.
 pub const SESSIONS_MAX: usize = HTTP2_CONNECTIONS_MAX;
-/// Clients that may move to another node at once when this one fails: as many as the others serve beside their election.
-pub const MOVE_AT_ONCE_MAX: usize = 1000;
+/// When a node fails, as many of its clients move to another at once as a node accepts in this time, beside its election.
+pub const MOVE_AT_ONCE_WITHIN: Duration = Duration::from_millis(450);
+/// That many always move at once. Even a slow node accepts them long before they would suspect an outage.
+pub const MOVE_AT_ONCE_MIN: usize = 64;
 /// The next one waits for this long, which is when a new leader answers.
 pub const MOVE_FIRST_AFTER: Duration = Duration::from_secs(1);
-/// Each further one waits this much longer. Their new connections then leave a node time for its calls.
-pub const MOVE_EVERY: Duration = Duration::from_micros(450);
+/// Each further one waits at least this much longer: twice what a node with a whole core takes to accept it, which leaves it
+/// time for its calls.
+pub const MOVE_EVERY_MIN: Duration = Duration::from_micros(450);
+/// The time over which the further ones are spread at most. Clients would cut a longer wait short, and then all come at once.
+pub const MOVE_SPREAD_MAX: Duration = Duration::from_secs(7);
 /// Unanswered asks of one session: far more than a client needs to fill every entry. Further ones are answered with
 /// OVERLOADED.
 pub const SESSION_ASKS_MAX: usize = 1024;
@@ -104,6 +111,9 @@ pub const SESSION_OPERATIONS_MAX: usize = SESSION_ASKS_MAX + 2 * SUBMISSION_OPER
 /// Refusing asks may use at most 1/N of one CPU in total, not counting about as much again for receiving their
 /// frames. Larger shares leave less for decisions, and serve small sessions worse.
 pub const REFUSAL_CPU_DIVISOR: u32 = 100;
+/// Refused asks in one frame from which on its session is read more slowly. Fewer cost less than the frame itself, and a pause
+/// would hold up the releases of a client that heeds its refusals.
+pub const READ_PAUSE_REFUSALS_MIN: usize = 16;
 /// Longest pause in reading a session whose asks were refused. The first refusal, of a frame of the usual size,
 /// pauses it for a few milliseconds.
 pub const READ_PAUSE_MAX: Duration = Duration::from_millis(500);

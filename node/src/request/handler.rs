@@ -7,6 +7,7 @@ use crate::access::{Caller, Credential};
 use crate::error::internal;
 use crate::operation::choices::list_targets;
 use crate::operation::{Answered, Checked};
+use crate::overload::Source;
 use crate::region::branch::Branches;
 use crate::region::link::Forwarder;
 use crate::shards::Shards;
@@ -23,7 +24,7 @@ use weir_admission::{CancelOutcome, ExtendOutcome, RegionName, ReleaseOutcome, R
 use weir_proto::call::{
     Answer, Ask, Cancel, Decision, Extend, NameCache, Receipt, Release, Request, UngatedCall,
 };
-use weir_proto::error::WireError;
+use weir_proto::error::{Reason, WireError};
 
 /// What a node does with a request for a shard that another node leads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -275,6 +276,7 @@ impl Handler {
         if let Some(target) = first.target() {
             spans::about(target, submission.shard);
         }
+        let in_flight = self.let_in(Source::Worker, &submission, arrived)?;
         let answers = match (path.route(first), context.routing) {
             (Destination::Shard, Routing::Redirect) => {
                 return self
@@ -286,7 +288,11 @@ impl Handler {
             }
             // Boxed, so that requests that are not forwarded need not carry this large future.
             (route, Routing::Forward) => {
-                Box::pin(self.forward(context, route, submission, arrived)).await?
+                let answers = Box::pin(self.forward(context, route, submission, arrived)).await;
+                if let Some(in_flight) = in_flight.filter(|_| is_overloaded(&answers)) {
+                    in_flight.refused_by_leader();
+                }
+                answers?
             }
         };
         Ok(answers.into_iter().collect())
@@ -368,6 +374,15 @@ impl FromIterator<Answered> for First {
                 .unwrap_or_else(|| Err(mismatch())),
         )
     }
+}
+
+/// True if a request was refused as overload, as a whole or in its first operation.
+fn is_overloaded(answers: &Result<Vec<Answered>, WireError>) -> bool {
+    let error = match answers {
+        Ok(answers) => answers.first().and_then(|it| it.as_ref().err()),
+        Err(error) => Some(error),
+    };
+    error.is_some_and(|it| it.reason == Reason::Overloaded)
 }
 
 fn mismatch() -> WireError {

@@ -16,7 +16,8 @@
 //!    because a target's shard, which a grant must match, depends on the bytes of its name.
 //! 4. **Route.** The operation goes to this node's branch if the caller is in the region that the branch serves, or if the
 //!    branch gave the grant. Otherwise it goes to its shard. If another node leads that, the frontend's [`Routing`]
-//!    decides: the caller is redirected, or the request is forwarded (`forward.rs`).
+//!    decides: the caller is redirected, or the request is forwarded (`forward.rs`). An overloaded node refuses an ask or
+//!    a report instead (`shed.rs`).
 //! 5. **Submit.** The provider's response in a release is parsed (`responses.rs`). The shard's
 //!    [batcher](crate::shards::batch) then puts the operation into a log entry, and returns it with its outcome once the entry
 //!    is committed and applied.
@@ -50,6 +51,7 @@ mod peers;
 mod pipeline;
 mod probe;
 mod responses;
+mod shed;
 mod submission;
 mod vet;
 
@@ -58,3 +60,4 @@ pub use self::handler::{Context, Handler, Routing};
 pub(crate) use self::peers::BranchReply;
 pub(crate) use self::pipeline::{AnswerSink, Pipeline};
 pub(crate) use self::probe::quorum_age;
+pub(crate) use self::shed::AskNames;

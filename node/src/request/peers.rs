@@ -6,6 +6,7 @@ use super::submission::Submission;
 use crate::access::Credential;
 use crate::error::{internal, malformed};
 use crate::operation::{Answered, Checked};
+use crate::overload::Source;
 use crate::wakes::{Waiters, Waker};
 use std::sync::Arc;
 use tokio::time::Instant;
@@ -46,9 +47,13 @@ impl Handler {
         waiters: &'a Waiters,
     ) -> impl Future<Output = Result<BranchReply, WireError>> + use<'a> {
         let prepared = Path::of_branch(self).checked(checked);
-        let submitted = prepared.and_then(|it| self.submit(it.into(), Instant::now(), None));
+        let submitted = prepared.and_then(|prepared| {
+            let (submission, now) = (Submission::from(prepared), Instant::now());
+            let in_flight = self.let_in(Source::Node, &submission, now)?;
+            Ok((self.submit(submission, now, None)?, in_flight))
+        });
         async move {
-            let (pending, accepted) = submitted?;
+            let ((pending, accepted), _in_flight) = submitted?;
             let decided = accepted.await.map_err(|error| self.failure(error))?;
             match decided.as_slice() {
                 [(_, Outcome::System(SystemOutcome::Renew(outcome)))] => {
@@ -98,6 +103,7 @@ impl Handler {
             }
             submission.push(next.operation, next.metadata);
         }
+        let _in_flight = self.let_in(Source::Node, &submission, arrived)?;
         self.decide(submission, arrived, deadline, waiters).await
     }
 

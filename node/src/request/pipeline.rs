@@ -12,18 +12,21 @@ use crate::access::Caller;
 use crate::limits::{RETRY_HINT_MIN, SESSION_ASKS_MAX, SESSION_OPERATIONS_MAX};
 use crate::operation::choices::list_targets;
 use crate::operation::{Answered, Checked};
+use crate::overload::{AsksInFlight, Pause, Source};
 use crate::shards::batch::{Accepted, frees_capacity};
 use crate::telemetry::spans;
 use crate::wakes::{Waiters, Waker};
-use futures::StreamExt;
 use futures::future::{BoxFuture, Join, Ready, join, ready};
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use tracing::Span;
-use weir_admission::{AdmitOutcome, Admitted, Outcome, RegionName, ShardId, WorkerOutcome};
+use weir_admission::{
+    AdmitOutcome, Admitted, Operation, Outcome, RegionName, ShardId, WorkerOperation, WorkerOutcome,
+};
 use weir_proto::call::{NameCache, Numbered};
 use weir_proto::convert::RequestContext;
 use weir_proto::error::{Reason, WireError};
@@ -62,8 +65,8 @@ pub(crate) struct Pipeline {
 /// Requests that were answered at once, with an error.
 pub(crate) struct Refusals<S> {
     pub(crate) answers: S,
-    /// True if asks were refused because of overload.
-    pub(crate) overloaded: bool,
+    /// How many of them were refused because of overload.
+    pub(crate) overloaded: usize,
 }
 
 /// A submission that is being filled, either with asks or with operations that free capacity.
@@ -81,7 +84,17 @@ struct InFlight {
     pending: Pending,
     sequences: Vec<u64>,
     asks: usize,
+    _counted: Option<AsksInFlight>,
     receive: Span,
+}
+
+/// What overload control has said about the requests of one frame so far.
+#[derive(Default)]
+struct Judged {
+    /// The asks that were let in, and are counted only when they are submitted.
+    asks: usize,
+    /// The verdict on all reports, which count as one.
+    reports: Option<Result<(), Pause>>,
 }
 
 impl Pipeline {
@@ -156,7 +169,7 @@ impl Pipeline {
         let _receive = receive.enter();
         let mut refusals = Refusals {
             answers: S::with_room(0),
-            overloaded: false,
+            overloaded: 0,
         };
         for part in self.split(requests, &mut refusals) {
             let timeout = part.timeout_us.map(Duration::from_micros);
@@ -168,7 +181,10 @@ impl Pipeline {
                     self.operations += sequences.len();
                     self.asks += asks;
                     let first = sequences.first().copied().unwrap_or_default();
+                    let way = (Source::Worker, pending.shard);
+                    let overload = self.handler.shards.overload();
                     let submission = InFlight {
+                        _counted: (asks > 0).then(|| overload.begin(way, asks, arrived)),
                         pending,
                         sequences,
                         asks,
@@ -248,7 +264,7 @@ impl Pipeline {
         let path = Path::of_worker(&self.handler, &self.caller, self.region.as_ref(), true);
         let mut asks = self.asks;
         let mut parts: Vec<Part> = Vec::new();
-        let count = requests.len();
+        let (count, mut judged) = (requests.len(), Judged::default());
         for request in requests {
             let is_ask = request.operation.is_ask();
             asks += usize::from(is_ask);
@@ -269,9 +285,15 @@ impl Pipeline {
                     continue;
                 }
             };
+            if let Err(pause) = self.judge(shard, &operation, &mut judged) {
+                self.refuse(request.sequence, pause.into(), refusals);
+                continue;
+            }
             if path.route(&operation) == Destination::Branch {
+                judged.asks = judged.asks.saturating_sub(usize::from(is_ask));
                 let checked = Checked::new(&self.handler.shards, operation, &metadata, address);
-                self.hand_to_branch(request.sequence, checked, request.timeout_us);
+                let ask_of = is_ask.then_some(shard);
+                self.hand_to_branch(request.sequence, checked, ask_of, request.timeout_us);
                 continue;
             }
             let of_asks = !frees_capacity(&operation);
@@ -300,16 +322,44 @@ impl Pipeline {
         parts
     }
 
-    fn hand_to_branch(&self, sequence: u64, checked: Checked, timeout_us: u64) {
+    /// Has overload control judge an operation of a frame.
+    #[inline]
+    fn judge(
+        &self,
+        shard: ShardId,
+        operation: &Operation,
+        so_far: &mut Judged,
+    ) -> Result<(), Pause> {
+        if let Operation::Worker(WorkerOperation::Admit(ask)) = operation {
+            (self.handler).judge_ask((Source::Worker, shard), ask, so_far.asks)?;
+            so_far.asks += 1;
+        } else if let Operation::Worker(WorkerOperation::Report(_)) = operation {
+            let overload = self.handler.shards.overload();
+            return *(so_far.reports).get_or_insert_with(|| overload.judge_report());
+        }
+        Ok(())
+    }
+
+    /// `ask_of` is the operation's shard if it is an ask.
+    fn hand_to_branch(
+        &self,
+        sequence: u64,
+        checked: Checked,
+        ask_of: Option<ShardId>,
+        timeout_us: u64,
+    ) {
+        let (now, overload) = (Instant::now(), self.handler.shards.overload());
+        let counted = ask_of.map(|shard| overload.begin((Source::Worker, shard), 1, now));
         let timeout = (timeout_us > 0).then(|| Duration::from_micros(timeout_us));
-        let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
+        let deadline = timeout.and_then(|timeout| now.checked_add(timeout));
         let waker = Some(Arc::downgrade(&self.waker));
         let answer = self.handler.branches.serve(checked, deadline, waker);
+        let answer = answer.inspect(move |_| drop(counted)).boxed();
         self.at_branch.push(join(ready(sequence), answer));
     }
 
     fn refuse(&self, sequence: u64, error: WireError, refusals: &mut Refusals<impl AnswerSink>) {
-        refusals.overloaded |= error.reason == Reason::Overloaded;
+        refusals.overloaded += usize::from(error.reason == Reason::Overloaded);
         refusals.answers.put(sequence, self.finish(Err(error)));
     }
 

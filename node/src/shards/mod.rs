@@ -24,6 +24,7 @@ pub(crate) use self::demand::{CallsByRegion, Demand};
 use self::counted::Counted;
 use self::throttles::Throttles;
 use crate::access::Access;
+use crate::overload::Overload;
 use crate::shards::batch::{Accepted, Batcher, Completion, Refused, SubmitError};
 use crate::telemetry::metrics::Metrics;
 use futures::future::BoxFuture;
@@ -46,6 +47,7 @@ pub struct Shards {
     groups: Groups,
     batchers: Arc<BTreeMap<ShardId, Batcher>>,
     demand: Demand,
+    overload: Overload,
     profiles: LoadedProfiles,
     recordings: Recordings,
     throttles: Throttles,
@@ -79,8 +81,10 @@ impl Shards {
                 )
             })
             .collect();
+        let (threads, shards) = (&groups.host().threads, groups.identity().shards);
         Shards {
             access: Access::new(groups.clone()),
+            overload: Overload::start(threads, shards, metrics.overload()),
             groups,
             batchers: Arc::new(batchers),
             demand: Demand::default(),
@@ -98,6 +102,11 @@ impl Shards {
     /// The access control for these shards.
     pub(crate) fn access(&self) -> &Access {
         &self.access
+    }
+
+    /// The overload control of this node.
+    pub(crate) fn overload(&self) -> &Overload {
+        &self.overload
     }
 
     /// The Raft groups of this node.

@@ -22,7 +22,7 @@ use weir_node::metrics::Metrics;
 use weir_proto::v1::CallOutcome;
 
 /// The parts of the page, each with the beginnings of its metrics' names after `weir_`.
-const PARTS: [(&str, &[&str]); 11] = [
+const PARTS: [(&str, &[&str]); 12] = [
     (
         "calls",
         &[
@@ -51,6 +51,7 @@ const PARTS: [(&str, &[&str]); 11] = [
         ],
     ),
     ("providers", &["provider_"]),
+    ("overload", &["asks_in_flight", "event_loop_", "overload_"]),
     ("regions", &["branch_", "lent_", "silent_", "starts_"]),
     ("members", &["feature_", "members", "replicas", "shards_"]),
     ("replication", &["batch_", "log_", "raft_"]),

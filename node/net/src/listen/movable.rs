@@ -19,10 +19,17 @@ pub enum Movable {
     Closed,
 }
 
-/// Like [`tcp`](super::tcp), for connections that other threads may serve.
+/// Like [`tcp`](super::tcp), for connections that other threads may serve. The listener too moves to the thread that first
+/// polls the stream.
 pub fn movable_tcp(listener: TcpListener) -> BoxStream<'static, io::Result<Movable>> {
     let unregister = |it: TcpStream| std::future::ready(it.into_std().map(Movable::Unregistered));
-    super::tcp(listener).and_then(unregister).boxed()
+    let moved = async {
+        let moved = listener.into_std().and_then(TcpListener::from_std);
+        let failed = |error: &io::Error| tracing::error!(%error, "the listener for clients failed");
+        moved.inspect_err(failed).map(super::tcp)
+    };
+    let connections = futures::stream::once(moved).try_flatten();
+    connections.and_then(unregister).boxed()
 }
 
 impl Movable {

@@ -1,11 +1,15 @@
 //! The gRPC services of the client port, with the bounds of a call.
 
 use crate::access::AccessLayer;
-use crate::access::grpc::Checked;
-use crate::frontend::http::Request;
+use crate::access::grpc::{Checked, ENVOY_PATH};
+use crate::frontend::envoy::Envoy;
+use crate::frontend::http::{Api, Request};
+use crate::frontend::unary;
 use crate::limits::{CALL_DURATION_MAX, HEADER_BYTES_MAX};
 use http::header::{CONTENT_TYPE, ORIGIN};
 use http::{HeaderName, HeaderValue, Response, StatusCode};
+use std::ops::ControlFlow;
+use std::sync::Arc;
 use tokio::time::timeout;
 use tonic::body::Body;
 use tonic::service::Routes;
@@ -46,7 +50,7 @@ impl Grpc {
     }
 
     /// Answers a call. It has until its deadline to begin its answer, and at most [`CALL_DURATION_MAX`].
-    pub(super) async fn serve(&self, request: Request) -> Response<Body> {
+    pub(super) async fn serve(&self, api: &Arc<Api>, mut request: Request) -> Response<Body> {
         // The connection's own bound is that of the HTTP API, but a session keeps its headers for as long as it lasts.
         let bytes = |(name, value): (&HeaderName, &HeaderValue)| {
             name.as_str().len() + value.len() + HEADER_OVERHEAD_BYTES
@@ -56,10 +60,24 @@ impl Grpc {
             *response.status_mut() = StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;
             return response;
         }
+        if request.uri().path() == ENVOY_PATH {
+            // That service identifies its caller and keeps its deadline by itself.
+            let Ok(response) = Envoy(api.clone()).oneshot(request).await;
+            return response;
+        }
         let wanted = request.headers().get("grpc-timeout");
         let wanted = wanted.and_then(|it| timeout_in(it.to_str().ok()?));
         let within = wanted.map_or(CALL_DURATION_MAX, |it| it.min(CALL_DURATION_MAX));
-        match timeout(within, self.services.clone().oneshot(request)).await {
+        let served = async {
+            if api.shards.overload().is_shedding() && request.uri().path() == unary::ADMIT_PATH {
+                request = match Box::pin(unary::screen(api, request)).await {
+                    ControlFlow::Continue(request) => request,
+                    ControlFlow::Break(refusal) => return Ok(refusal),
+                };
+            }
+            self.services.clone().oneshot(request).await
+        };
+        match timeout(within, served).await {
             Ok(Ok(response)) => response,
             Err(_) => Status::from_error(Box::new(TimeoutExpired(()))).into_http(),
         }

@@ -69,7 +69,7 @@ impl Service<http::Request<Incoming>> for Both {
             if let Err(why) = present(&origin.connection, &origin.accepted, extensions) {
                 return Ok(why.for_grpc());
             }
-            Ok(origin.port.grpc.serve(request).await)
+            Ok(origin.port.grpc.serve(&origin.port.api, request).await)
         };
         call.boxed()
     }

@@ -4,26 +4,29 @@
 //! a place among the connections of its protocol, and `http1` or `http2` serves it. Only HTTP/2 carries gRPC, and there each
 //! request is sorted by itself, because a proxy sends both kinds over one connection.
 //!
+//! The first thread for clients `accepts` connections, at a limited rate.
 //! A new connection goes to the thread that has the fewest, and stays there with its handshake, its requests and its sessions.
 //!
 //! This drives hyper without tonic's server, which would apply the timeout of a gRPC call to long polls, and keep the state of
 //! HTTP/2 for each of them.
 
+mod accepts;
 mod grpc;
 mod http1;
 mod http2;
 mod opening;
 
+pub(crate) use self::accepts::AcceptRate;
 pub(crate) use self::grpc::Grpc;
 
 use self::opening::Opened;
 use crate::frontend::http::{Api, Failure, Request};
 use crate::limits::RETRY_HINT_MAX;
-use futures::{Stream, StreamExt};
+use futures::Stream;
 use std::io;
 use std::sync::{Arc, OnceLock};
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
+use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 use tonic::body::Body;
 use tonic::transport::server::Connected;
 use weir_net::listen::{Connection, ConnectionHandle, Incoming, Protocol, tell_no_room};
@@ -75,11 +78,23 @@ impl ClientPort {
         ClientPort { grpc, api, closing }
     }
 
-    /// Serves connections on `threads`. Resolves when the port is closing and its last connection has ended.
-    pub(crate) async fn serve(
+    /// Serves connections on `threads`, the first of which accepts them and measures their `rate`. The task ends when the port
+    /// is closing and its last connection has ended.
+    pub(crate) fn start(
+        self,
+        connections: Incoming<impl Stream<Item = io::Result<Io>> + Send + Unpin + 'static, Io>,
+        threads: Vec<Spawner>,
+        rate: AcceptRate,
+    ) -> AbortOnDropHandle<()> {
+        let first = threads.first().cloned().unwrap_or_default();
+        AbortOnDropHandle::new(first.spawn(self.serve(connections, threads, rate)))
+    }
+
+    async fn serve(
         self,
         connections: Incoming<impl Stream<Item = io::Result<Io>> + Unpin, Io>,
         threads: Vec<Spawner>,
+        rate: AcceptRate,
     ) {
         // The last is the last to get a connection.
         let refuser = threads.last().cloned().unwrap_or_default();
@@ -93,18 +108,16 @@ impl ClientPort {
                 connections: TaskTracker::new(),
             }
         }));
-        let accept = async {
-            while let Some(connection) = connections.next().await {
-                let thread = threads.iter().min_by_key(|it| it.connections.len());
-                match (connection, thread) {
-                    (Ok(io), Some(thread)) => thread.serve(io),
-                    (Ok(_), None) => tracing::error!(target: LOG, "no thread serves clients"),
-                    (Err(error), _) => {
-                        tracing::debug!(target: LOG, %error, "a new connection was lost")
-                    }
+        let accept = rate.pace(&mut connections, |connection| {
+            let thread = threads.iter().min_by_key(|it| it.connections.len());
+            match (connection, thread) {
+                (Ok(io), Some(thread)) => thread.serve(io),
+                (Ok(_), None) => tracing::error!(target: LOG, "no thread serves clients"),
+                (Err(error), _) => {
+                    tracing::debug!(target: LOG, %error, "a new connection was lost")
                 }
             }
-        };
+        });
         self.closing.run_until_cancelled(accept).await;
         // While the socket is open, new callers would wait in its queue instead of trying another node.
         drop(connections);

@@ -5,6 +5,7 @@ use super::wire::{Code, DescriptorStatus, Entry, RateLimitResponse};
 use crate::delegate::Permit;
 use crate::frontend::http::Failure;
 use crate::frontend::texts::DEFAULT_DIMENSION;
+use crate::overload::{Pause, PerPause};
 use crate::telemetry::metrics::Metrics;
 use bytes::{BufMut, Bytes};
 use http::header::CONTENT_TYPE;
@@ -84,13 +85,34 @@ pub(super) fn refused(
     }
 }
 
+/// What [`refused`] and [`framed`] make of a call with so many descriptors that is shed, from parts that are encoded once.
+pub(super) fn shed(pause: Pause, metrics: &Metrics, descriptors: usize) -> http::Response<Body> {
+    static PARTS: PerPause<[Vec<u8>; 2]> = PerPause::new();
+    let [common, status] = PARTS.get(pause, |error| {
+        let mut common = refused(error.into(), metrics, &[Vec::new()]);
+        let status = RateLimitResponse {
+            statuses: std::mem::take(&mut common.statuses),
+            ..RateLimitResponse::default()
+        };
+        [common.encode_to_vec(), status.encode_to_vec()]
+    });
+    // Protocol Buffers merges messages that follow each other.
+    frame(common.len() + descriptors * status.len(), |bytes| {
+        bytes.put_slice(common);
+        (0..descriptors).for_each(|_| bytes.put_slice(status));
+    })
+}
+
 /// A successful call of gRPC with this message.
 pub(super) fn framed(message: &RateLimitResponse) -> http::Response<Body> {
-    let length = message.encoded_len();
+    frame(message.encoded_len(), |bytes| message.encode_raw(bytes))
+}
+
+fn frame(length: usize, encode: impl FnOnce(&mut Vec<u8>)) -> http::Response<Body> {
     let mut bytes = Vec::with_capacity(5 + length);
     bytes.put_u8(0);
     bytes.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
-    message.encode_raw(&mut bytes);
+    encode(&mut bytes);
     let trailers = HeaderMap::from_iter([(Status::GRPC_STATUS, HeaderValue::from_static("0"))]);
     let body = Full::new(Bytes::from(bytes)).with_trailers(std::future::ready(Some(Ok(trailers))));
     // Without its length, which gRPC does not have.

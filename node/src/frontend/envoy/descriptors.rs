@@ -83,6 +83,41 @@ pub(super) fn read(message: &RateLimitRequest) -> Result<Question, Failure> {
     }
 }
 
+/// What an overloaded node needs to know of a request before it spends more time on it.
+#[derive(Debug, PartialEq)]
+pub(super) enum Skimmed<'a> {
+    Asked {
+        target: &'a str,
+        tenant: Option<&'a str>,
+        id: Option<&'a str>,
+    },
+    /// The end of a call that was refused and not sent, for which there is nothing to do.
+    EndOfRefused,
+    /// Any other end of a call, or a mistake.
+    Other,
+}
+
+/// Looks at a few keys, and checks nothing.
+pub(super) fn skim(message: &RateLimitRequest) -> Skimmed<'_> {
+    let value = |key: &str| {
+        let descriptors = message.descriptors.iter().filter(|it| !it.is_negative_hits);
+        let mut entries = descriptors.flat_map(|it| &it.entries);
+        let entry = entries.find(|it| it.key == key && !it.value.is_empty());
+        entry.map(|it| it.value.as_str())
+    };
+    match (value("grant"), value("target")) {
+        (Some(REFUSED), _) if matches!(value("attempts"), None | Some("0")) => {
+            Skimmed::EndOfRefused
+        }
+        (None, Some(target)) => Skimmed::Asked {
+            target,
+            tenant: value("tenant"),
+            id: value("id"),
+        },
+        _ => Skimmed::Other,
+    }
+}
+
 /// The dimensions of each descriptor's costs.
 pub(super) fn dimensions(message: &RateLimitRequest) -> Vec<Vec<String>> {
     let of = |descriptor: &RateLimitDescriptor| {

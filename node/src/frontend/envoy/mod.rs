@@ -14,12 +14,12 @@
 mod answer;
 mod descriptors;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 mod wire;
 
-use self::descriptors::{Asked, Ended, Question};
-use self::wire::{RateLimitRequest, RateLimitResponse};
-use super::http::{Api, Failure, Request};
+use self::descriptors::{Asked, Ended, Question, Skimmed};
+use self::wire::RateLimitRequest;
+use super::http::{Api, Failure, Refusal, Request};
 use crate::access::Caller;
 use crate::access::grpc::ENVOY_PATH;
 use crate::delegate::Permit;
@@ -68,10 +68,8 @@ impl tower::Service<Request> for Envoy {
         let span = spans::call("envoy", TraceParent::in_headers(request.headers()));
         let service = self.clone();
         let served = async move {
-            Ok(match service.serve(request, clock).await {
-                Ok(message) => answer::framed(&message),
-                Err(status) => status.into_http(),
-            })
+            let served = service.serve(request, clock).await;
+            Ok(served.unwrap_or_else(Status::into_http))
         };
         Box::pin(served.instrument(span))
     }
@@ -102,25 +100,28 @@ impl Clock {
 impl Envoy {
     /// # Errors
     /// `UNAVAILABLE` while the node stops, so that Envoy asks another. `UNIMPLEMENTED` for another method.
-    async fn serve(&self, request: Request, clock: Clock) -> Result<RateLimitResponse, Status> {
+    async fn serve(&self, request: Request, clock: Clock) -> Result<http::Response<Body>, Status> {
         if request.uri().path() != ENVOY_PATH {
             return Err(Status::unimplemented("the only method is ShouldRateLimit"));
         }
         let mut counted = Vec::new();
         let decided = match self.decide(request, clock, &mut counted).await {
-            Ok(None) => return Ok(answer::noted(&counted)),
+            Ok(None) => return Ok(answer::framed(&answer::noted(&counted))),
             Ok(Some(permit)) => Ok(permit),
-            Err(failure) if failure.problem().reason == Reason::Stopping.as_str() => {
+            Err(Refusal::Failed(failure))
+                if failure.problem().reason == Reason::Stopping.as_str() =>
+            {
                 return Err(Status::unavailable("the node is stopping"));
             }
-            Err(failure) => Err(failure),
+            Err(refusal) => Err(refusal),
         };
         let Api { metrics, .. } = &*self.0;
         self.0.note_proxied(Protocol::Envoy, decided.as_ref().err());
         metrics.proxies().answered_envoy(clock.arrived.elapsed());
         Ok(match decided {
-            Ok(permit) => answer::admitted(permit, &counted),
-            Err(failure) => answer::refused(failure, metrics, &counted),
+            Ok(permit) => answer::framed(&answer::admitted(permit, &counted)),
+            Err(Refusal::Failed(it)) => answer::framed(&answer::refused(it, metrics, &counted)),
+            Err(Refusal::Shed(pause)) => answer::shed(pause, metrics, counted.len()),
         })
     }
 
@@ -131,16 +132,27 @@ impl Envoy {
         request: Request,
         clock: Clock,
         counted: &mut Vec<Vec<String>>,
-    ) -> Result<Option<Permit>, Failure> {
+    ) -> Result<Option<Permit>, Refusal> {
         let opened = async {
             let worker = self.0.worker(&request).await?;
             Ok::<_, Failure>((worker, read(request).await?))
         };
         let opened = timeout_at(clock.answer_by, opened).await;
-        let (worker, message) = opened.map_err(|_| too_slow())??;
+        let (worker, message) = opened.map_err(|_| Failure::from(too_slow()))??;
+        if self.0.shards.overload().is_shedding() {
+            counted.resize(message.descriptors.len(), Vec::new());
+            match descriptors::skim(&message) {
+                Skimmed::Asked { target, tenant, id } => {
+                    let screened = self.0.screen(&worker.caller, target, tenant, id);
+                    screened.map_err(Refusal::Shed)?;
+                }
+                Skimmed::EndOfRefused => return Ok(None),
+                Skimmed::Other => {}
+            }
+        }
         *counted = descriptors::dimensions(&message);
         match descriptors::read(&message)? {
-            Question::Asked(asked) => self.admit(&worker.caller, *asked, clock).await.map(Some),
+            Question::Asked(asked) => Ok(Some(self.admit(&worker.caller, *asked, clock).await?)),
             Question::Ended(ended, warnings) => {
                 for warning in warnings {
                     (self.0.delegate).warn_of_proxy("the end of a call", &warning);

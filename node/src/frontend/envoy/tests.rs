@@ -316,3 +316,42 @@ proptest! {
         }
     }
 }
+
+/// Asks a node with the descriptors of [`request`]. Returns whether the answer and each of its statuses say `OK`, and the body for Envoy's user.
+pub(in crate::frontend) async fn ask_node(
+    node: &tonic::transport::Channel,
+    descriptors: &str,
+) -> (Vec<bool>, String) {
+    use http_body_util::{BodyExt, Full};
+    let message = request(descriptors);
+    let length = u32::try_from(message.encoded_len()).unwrap().to_be_bytes();
+    let body = [&[0], &length[..], &message.encode_to_vec()].concat();
+    let request = http::Request::post(ENVOY_PATH).header("content-type", "application/grpc");
+    let request = request.body(Body::new(Full::new(bytes::Bytes::from(body))));
+    let response = tower::ServiceExt::oneshot(node.clone(), request.unwrap()).await;
+    let bytes = response.unwrap().into_body().collect().await.unwrap();
+    let answer = wire::RateLimitResponse::decode(&bytes.to_bytes()[5..]).unwrap();
+    let codes = answer.statuses.iter().map(|it| it.code);
+    let codes = [answer.overall_code].into_iter().chain(codes);
+    let are_ok = codes.map(|it| it == i32::from(Code::Ok)).collect();
+    (are_ok, String::from_utf8(answer.raw_body).unwrap())
+}
+
+#[test]
+fn skimming_drops_only_the_end_of_a_call_for_which_there_is_nothing_to_do() {
+    for (text, is_dropped) in [
+        ("target=t | grant=refused attempts=0", true),
+        ("grant= | grant=refused", true),
+        ("target=t | grant=refused attempts=1", false),
+        ("target=t | grant=none attempts=1", false),
+        ("target=t | grant=g attempts=0 | grant=refused", false),
+        ("target=t | negative grant=refused", false),
+    ] {
+        let message = request(text);
+        let skimmed = descriptors::skim(&message);
+        assert_eq!(skimmed == Skimmed::EndOfRefused, is_dropped, "{text}");
+        let read = descriptors::read(&message);
+        let is_nothing = matches!(read, Ok(Question::Ended(Ended::Nothing, _)));
+        assert_eq!(is_nothing, is_dropped, "{text}");
+    }
+}

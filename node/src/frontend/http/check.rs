@@ -4,10 +4,13 @@
 //! is read here, and not `Authorization` either. A browser sends those to another origin only after a preflight, which is never
 //! allowed. That is why this route, which requires one of them, can do without the check of `Origin`.
 
-use super::{Api, Failure, Request, Response};
+use super::shed::overloaded;
+use super::{Api, Failure, Refusal, Request, Response};
+use crate::access::Caller;
 use crate::delegate::{Call, DEFAULT_TENANT, Permit};
 use crate::frontend::texts::{DEFAULT_DIMENSION, millis, shortened, units};
 use crate::limits::{PROBLEM_HEADER_BYTES_MAX, SEND_WITHIN_DEFAULT};
+use crate::overload::{Pause, PerPause};
 use crate::telemetry::metrics::{Protocol, ProxyOutcome};
 use crate::telemetry::spans;
 use crate::telemetry::traceparent::TraceParent;
@@ -70,14 +73,33 @@ impl Api {
         let span = spans::call("check", TraceParent::in_headers(request.headers()));
         let decided = self.decide_check(request).instrument(span).await;
         self.note_proxied(Protocol::Check, decided.as_ref().err());
-        match decided {
-            Ok(permit) => passed(&permit),
-            Err(failure) if is_for_nginx => as_forbidden(failure.written(&self.metrics)),
-            Err(failure) => failure.respond(&self.metrics),
+        match (decided, is_for_nginx) {
+            (Ok(permit), _) => passed(&permit),
+            (Err(Refusal::Failed(failure)), true) => as_forbidden(failure.written(&self.metrics)),
+            (Err(Refusal::Failed(failure)), false) => failure.respond(&self.metrics),
+            (Err(Refusal::Shed(pause)), true) => {
+                static ANSWERS: PerPause<Response> = PerPause::new();
+                let encode = |error| as_forbidden(Failure::from(error).written(&self.metrics));
+                ANSWERS.get(pause, encode).clone()
+            }
+            (Err(Refusal::Shed(pause)), false) => overloaded(pause),
         }
     }
 
-    async fn decide_check(&self, mut request: Box<Request>) -> Result<Permit, Failure> {
+    /// Judges a check by the headers that name its call.
+    fn screen_check(&self, caller: &Caller, headers: &HeaderMap) -> Result<(), Pause> {
+        let text = |name: &str| {
+            let value = headers.get(name).filter(|it| !it.is_empty())?;
+            str::from_utf8(value.as_bytes()).ok()
+        };
+        let is_shedding = self.shards.overload().is_shedding();
+        match is_shedding.then(|| text(TARGET)).flatten() {
+            Some(target) => self.screen(caller, target, text(TENANT), text(ID)),
+            None => Ok(()),
+        }
+    }
+
+    async fn decide_check(&self, mut request: Box<Request>) -> Result<Permit, Refusal> {
         self.check_host(&request)?;
         let headers = request.headers_mut();
         match headers.get(CREDENTIAL).filter(|it| !it.is_empty()).cloned() {
@@ -85,13 +107,15 @@ impl Api {
             None => headers.remove(AUTHORIZATION),
         };
         let worker = self.worker(&request).await?;
+        (self.screen_check(&worker.caller, request.headers())).map_err(Refusal::Shed)?;
         let (mut call, id) = call_of(request.headers())?;
         drop(request);
         self.delegate.name_proxied(&mut call, id);
         call.is_never_released = true;
         let target = call.target.clone();
         let tenant = worker.caller.tenant_for(call.tenant.clone());
-        let admission = self.delegate.admit(&worker.caller, call).await?;
+        let admission = self.delegate.admit(&worker.caller, call).await;
+        let admission = admission.map_err(Failure::from)?;
         let permit = admission.permit(&self.delegate, (&target, &tenant))?;
         if permit.admitted.extend_every_us > 0 {
             // A release would free its slots before the call has begun.
@@ -108,8 +132,15 @@ impl Api {
     }
 
     /// Counts the answer to a proxy, and logs a refusal that is not the work of a limit.
-    pub(crate) fn note_proxied(&self, protocol: Protocol, failure: Option<&Failure>) {
-        let problem = failure.map(Failure::problem);
+    pub(crate) fn note_proxied(&self, protocol: Protocol, refusal: Option<&Refusal>) {
+        let problem = match refusal {
+            None => None,
+            Some(Refusal::Failed(failure)) => Some(failure.problem()),
+            // Overload control has its own warning.
+            Some(Refusal::Shed(_)) => {
+                return (self.delegate).count_proxied(protocol, ProxyOutcome::Undecided);
+            }
+        };
         let outcome = match problem.map(|it| it.status) {
             None => ProxyOutcome::Admitted,
             Some(409 | 422 | 429) => ProxyOutcome::Limited,

@@ -3,6 +3,7 @@
 //! Each request first passes the checks against `browsers`, of which a proxy's `check` needs only one, and the files of the
 //! `console` none. Its route then identifies the caller, reads the `body`, and calls
 //! the [`Delegate`] or the operators' methods. Whatever does not succeed becomes a [`Failure`], which is written as a problem.
+//! An overloaded node may `shed` an ask or a report before it parses the body.
 //!
 //! The few routes are matched by hand. A long poll is one future for as long as it waits, and a router's layers would make it
 //! several times as large.
@@ -16,11 +17,13 @@ mod limited;
 mod liveness;
 mod openapi;
 mod operators;
+mod shed;
 mod workers;
 
 pub(crate) use self::body::read as read_body;
 pub(crate) use self::failure::Failure;
 pub(crate) use self::operators::Operators;
+pub(crate) use self::shed::Refusal;
 
 use crate::access::Caller;
 use crate::access::grpc::credential_of;
@@ -104,12 +107,25 @@ impl Api {
         let connection = request.extensions().get::<ConnectionHandle>().cloned();
         async move {
             let caller = Box::pin(self.handler.authenticate(credential, None)).await?;
-            let _busy = connection.map(|connection| {
-                connection.note_call();
-                connection.busy()
-            });
-            Ok(Worker { caller, _busy })
+            Ok(Worker::new(caller, connection.as_ref()))
         }
+    }
+
+    /// Like [`Api::worker`], but neither waits for a newer access policy nor counts a refusal.
+    pub(crate) fn known_worker(&self, request: &Request) -> Option<Worker> {
+        let credential = credential_of(request, self.shards.identity().node);
+        let caller = self.shards.access().known_worker(credential)?;
+        Some(Worker::new(caller, request.extensions().get()))
+    }
+}
+
+impl Worker {
+    fn new(caller: Caller, connection: Option<&ConnectionHandle>) -> Worker {
+        let _busy = connection.map(|connection| {
+            connection.note_call();
+            connection.busy()
+        });
+        Worker { caller, _busy }
     }
 }
 

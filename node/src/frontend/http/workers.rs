@@ -1,10 +1,12 @@
 //! The routes for workers: admit, release, extend, cancel and report.
 
+use super::shed::overloaded;
 use super::{Api, Failure, Request, Response, Worker, body, json, require};
 use crate::delegate::{Call, DEFAULT_TENANT, Naming};
 use crate::limits::{BODY_BYTES_MAX, REPORT_BODY_BYTES_MAX, SEND_WITHIN_DEFAULT};
 use crate::telemetry::spans;
 use crate::telemetry::traceparent::TraceParent;
+use bytes::Bytes;
 use http::Method;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
@@ -34,6 +36,18 @@ impl Api {
         request: Box<Request>,
         bytes_max: usize,
     ) -> Result<(Worker, Span, T), Failure> {
+        let (worker, span, body) = self.receive(rpc, request, bytes_max).await?;
+        Ok((worker, span, weir_json::parse(&body)?))
+    }
+
+    /// Like [`Api::open`], but leaves the body unparsed. Even a request that is shed has to be read, or its connection could
+    /// not be used again.
+    async fn receive(
+        &self,
+        rpc: &'static str,
+        request: Box<Request>,
+        bytes_max: usize,
+    ) -> Result<(Worker, Span, Bytes), Failure> {
         require(&Method::POST, &request)?;
         if request.uri().query().is_some_and(|it| !it.is_empty()) {
             return Err(Failure::malformed(
@@ -43,14 +57,17 @@ impl Api {
         }
         let span = spans::call(rpc, TraceParent::in_headers(request.headers()));
         let worker = self.worker(&request).await?;
-        let message = weir_json::parse(&body::read(*request, bytes_max).await?)?;
-        Ok((worker, span, message))
+        Ok((worker, span, body::read(*request, bytes_max).await?))
     }
 
     pub(super) async fn admit(&self, request: Box<Request>) -> Result<Response, Failure> {
         let arrived = Instant::now();
-        let (worker, span, message) = Box::pin(self.open("admit", request, BODY_BYTES_MAX)).await?;
-        let call = call_of(message);
+        let (worker, span, body) = Box::pin(self.receive("admit", request, BODY_BYTES_MAX)).await?;
+        if let Err(pause) = self.screen_body(&worker.caller, &body) {
+            return Ok(overloaded(pause));
+        }
+        let call = call_of(weir_json::parse(&body)?);
+        drop(body);
         let target = call.target.clone();
         let tenant = worker.caller.tenant_for(call.tenant.clone());
         let admission = self.delegate.admit(&worker.caller, call).instrument(span);
@@ -132,8 +149,12 @@ impl Api {
     }
 
     pub(super) async fn report(&self, request: Box<Request>) -> Result<Response, Failure> {
-        let opened = self.open::<requests::Report>("report", request, REPORT_BODY_BYTES_MAX);
-        let (worker, span, message) = opened.await?;
+        let received = self.receive("report", request, REPORT_BODY_BYTES_MAX);
+        let (worker, span, body) = received.await?;
+        if let Err(pause) = self.handler.screen_report() {
+            return Ok(overloaded(pause));
+        }
+        let message: requests::Report = weir_json::parse(&body)?;
         let calls = message.calls.into_iter().map(|it| {
             let mut call = UngatedCall::default();
             (call.target, call.tenant) = (it.target, tenant_of(it.tenant));

@@ -3,7 +3,7 @@
 //! Each session is one task (`run.rs`). After the client's hello, it decodes incoming frames (`codec.rs`) and submits them
 //! to its [`Pipeline`](crate::request::Pipeline). Answers and wakes collect in the `outbox` while the previous frame is
 //! being written, so frames grow with the load and need no timer. The session stops reading while its pipeline is full, and
-//! for a moment after it was refused for overload (`read_throttle.rs`). It ends when its client leaves, loses its access or
+//! for a moment after many refusals for overload (`read_throttle.rs`). It ends when its client leaves, loses its access or
 //! does not read, and says goodbye when it is idle or the node stops. Its hello tells the client how long to wait before it moves
 //! to another node (`places.rs`).
 
@@ -18,6 +18,7 @@ use self::places::{Place, Places};
 use self::read_throttle::ReadThrottle;
 use self::run::Session;
 use crate::access::{Access, Caller};
+use crate::frontend::client_port::AcceptRate;
 use crate::frontend::metadata::region_of;
 use crate::request::Handler;
 use crate::telemetry::metrics::Metrics;
@@ -54,13 +55,14 @@ struct Context {
 }
 
 impl Sessions {
-    /// Sessions end gracefully once `closing` is cancelled.
+    /// Sessions end gracefully once `closing` is cancelled. Their clients are told to move at the pace of `accepts`.
     pub(crate) fn new(
         handler: Arc<Handler>,
         access: Access,
         groups: Groups,
         metrics: Metrics,
         closing: CancellationToken,
+        accepts: AcceptRate,
     ) -> Sessions {
         Sessions {
             context: Arc::new(Context {
@@ -71,7 +73,7 @@ impl Sessions {
                 read_throttle: ReadThrottle::default(),
                 closing,
             }),
-            places: Arc::default(),
+            places: Arc::new(Places::new(accepts)),
         }
     }
 

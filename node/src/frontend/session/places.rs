@@ -2,16 +2,24 @@
 //!
 //! When a leader fails, all its clients need a connection to the next one, and a connection costs both ends as much as
 //! dozens of calls. Thousands that come at once time out and try again, and their retries keep the overload alive. Only
-//! the node knows how many they are, and by then it is gone. So it tells each client in advance how long to wait.
+//! the node knows how many they are, and by then it is gone. So it tells each client in advance how long to wait,
+//! and assumes that the next leader accepts connections as fast as it has done itself.
 
-use crate::limits::{MOVE_AT_ONCE_MAX, MOVE_EVERY, MOVE_FIRST_AFTER, SESSIONS_MAX};
+use crate::frontend::client_port::AcceptRate;
+use crate::limits::{
+    MOVE_AT_ONCE_MIN, MOVE_AT_ONCE_WITHIN, MOVE_EVERY_MIN, MOVE_FIRST_AFTER, MOVE_SPREAD_MAX,
+    SESSIONS_MAX,
+};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// The places of a node's sessions, numbered from 0.
 #[derive(Default)]
-pub(super) struct Places(Mutex<Numbers>);
+pub(super) struct Places {
+    numbers: Mutex<Numbers>,
+    accepts: AcceptRate,
+}
 
 #[derive(Default)]
 struct Numbers {
@@ -24,9 +32,15 @@ struct Numbers {
 pub(super) struct Place {
     places: Arc<Places>,
     number: usize,
+    move_after: Duration,
 }
 
 impl Places {
+    pub(super) fn new(accepts: AcceptRate) -> Places {
+        let numbers = Mutex::default();
+        Places { numbers, accepts }
+    }
+
     /// The first free place; `None` if the node has [`SESSIONS_MAX`] sessions.
     pub(super) fn take(self: &Arc<Self>) -> Option<Place> {
         let mut numbers = self.numbers();
@@ -35,30 +49,42 @@ impl Places {
             return None;
         }
         numbers.made = numbers.made.max(number + 1);
-        let places = self.clone();
-        Some(Place { places, number })
+        Some(Place {
+            places: self.clone(),
+            number,
+            move_after: self.move_after(number),
+        })
+    }
+
+    /// The wait that leaves half of the next leader's time for its calls. A crowd that would need longer than clients wait goes
+    /// round the same time again, and so still arrives evenly.
+    fn move_after(&self, number: usize) -> Duration {
+        let every_us = MOVE_EVERY_MIN.max(self.accepts.interval() * 2).as_micros();
+        let at_once = (MOVE_AT_ONCE_WITHIN.as_micros() / every_us).max(MOVE_AT_ONCE_MIN as u128);
+        let Some(ahead) = (number as u128).checked_sub(at_once) else {
+            return Duration::ZERO;
+        };
+        let later_us = ahead * every_us % MOVE_SPREAD_MAX.as_micros();
+        MOVE_FIRST_AFTER + Duration::from_micros(u64::try_from(later_us).unwrap_or(0))
     }
 
     fn numbers(&self) -> MutexGuard<'_, Numbers> {
         // No code that can panic runs while it is held.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.numbers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Place {
     /// How long the session's client waits before it connects to another node.
     pub(super) fn move_after(&self) -> Duration {
-        match self.number.checked_sub(MOVE_AT_ONCE_MAX) {
-            None => Duration::ZERO,
-            Some(ahead) => MOVE_FIRST_AFTER + MOVE_EVERY * u32::try_from(ahead).unwrap_or(u32::MAX),
-        }
+        self.move_after
     }
 
     /// True if so many sessions have ended that this one's client would wait for a crowd that is no longer there.
     pub(super) fn is_outdated(&self) -> bool {
         let numbers = self.places.numbers();
         let open = numbers.made - numbers.free.len();
-        self.number >= MOVE_AT_ONCE_MAX.max(2 * open)
+        !self.move_after.is_zero() && self.number >= 2 * open
     }
 }
 
@@ -81,11 +107,28 @@ mod tests {
         let all = fill(&Arc::default());
         assert_eq!(all.len(), SESSIONS_MAX);
         let waits = Vec::from_iter(all.iter().map(Place::move_after));
-        let (first, others) = waits.split_at(MOVE_AT_ONCE_MAX);
+        let (first, others) = waits.split_at(1_000);
         assert!(first.iter().all(Duration::is_zero));
         assert_eq!(others[0], MOVE_FIRST_AFTER);
-        assert!(others.windows(2).all(|it| it[1] - it[0] == MOVE_EVERY));
+        assert!(others.windows(2).all(|it| it[1] - it[0] == MOVE_EVERY_MIN));
         assert!(*others.last().unwrap() <= weir_client::limits::MOVE_AFTER_MAX);
+    }
+
+    #[test]
+    fn a_slow_node_spreads_its_clients_evenly_over_the_longest_wait() {
+        let accepts = AcceptRate::default();
+        (0..200).for_each(|_| accepts.observe(Duration::from_millis(2)));
+        let all = fill(&Arc::new(Places::new(accepts)));
+        let mut each_second = [0; 8];
+        for place in &all {
+            assert!(place.move_after() <= weir_client::limits::MOVE_AFTER_MAX);
+            each_second[place.move_after().as_secs() as usize] += 1;
+        }
+        assert_eq!(each_second[0], 112);
+        let is_even = each_second[1..]
+            .iter()
+            .all(|it| (2_200..2_600).contains(it));
+        assert!(is_even, "{each_second:?}");
     }
 
     #[test]

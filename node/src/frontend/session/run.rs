@@ -6,7 +6,8 @@ use super::read_throttle::Pause;
 use super::{Context, codec};
 use crate::access::Caller;
 use crate::limits::{
-    SESSION_ASKS_MAX, SESSION_HELLO_WITHIN, SESSION_IDLE_MAX, SESSION_READ_TIMEOUT,
+    READ_PAUSE_REFUSALS_MIN, SESSION_ASKS_MAX, SESSION_HELLO_WITHIN, SESSION_IDLE_MAX,
+    SESSION_READ_TIMEOUT,
 };
 use crate::request::Pipeline;
 use crate::telemetry::metrics::OpenSession;
@@ -284,7 +285,7 @@ impl Session {
         self.context.metrics.session_frame(frame.len());
         let receive = spans::frame(self.last, frame.len(), self.parent);
         let refusals = self.pipeline.submit::<Answers>(frame, arrived, &receive);
-        if refusals.overloaded {
+        if refusals.overloaded >= READ_PAUSE_REFUSALS_MIN {
             let now = Instant::now();
             self.pause = Some(self.context.read_throttle.pause(now, now - arrived));
         }

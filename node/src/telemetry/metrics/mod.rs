@@ -12,6 +12,7 @@ mod decisions;
 mod delegate;
 mod dimensions;
 mod estimates;
+mod overload;
 mod prepaid;
 mod proxies;
 mod series;
@@ -23,6 +24,7 @@ pub(crate) use self::branch::BranchMetrics;
 pub(crate) use self::delegate::DelegateMetrics;
 pub use self::estimates::EstimateMetrics;
 pub(crate) use self::estimates::Measured;
+pub(crate) use self::overload::OverloadMetrics;
 pub(crate) use self::prepaid::PrepaidMetrics;
 pub(crate) use self::proxies::{Protocol, ProxyMetrics, ProxyOutcome};
 pub(crate) use self::series::label_value;
@@ -53,6 +55,7 @@ pub struct Metrics {
     estimates: EstimateMetrics,
     prepaid: PrepaidMetrics,
     batch: BatchMetrics,
+    overload: OverloadMetrics,
     branch: BranchMetrics,
     connections: ConnectionMetrics,
     sessions: SessionMetrics,
@@ -77,6 +80,7 @@ impl Metrics {
             decisions,
             estimates: EstimateMetrics::default(),
             batch: BatchMetrics::default(),
+            overload: OverloadMetrics::default(),
             branch: BranchMetrics::default(),
             connections: ConnectionMetrics::default(),
             sessions: SessionMetrics::default(),
@@ -110,6 +114,7 @@ impl Metrics {
         self.estimates.register(&mut registry);
         self.prepaid.register(&mut registry);
         self.batch.register(&mut registry);
+        self.overload.register(&mut registry);
         self.branch.register(&mut registry);
         self.connections.register(&mut registry);
         self.sessions.register(&mut registry);
@@ -150,6 +155,11 @@ impl Metrics {
     /// Metrics of batchers.
     pub fn batch(&self) -> BatchMetrics {
         self.batch.clone()
+    }
+
+    /// Metrics of overload control.
+    pub(crate) fn overload(&self) -> OverloadMetrics {
+        self.overload.clone()
     }
 
     /// Metrics of the branch.

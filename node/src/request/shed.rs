@@ -1,0 +1,102 @@
+//! Has [overload control](crate::overload) judge the requests of workers, and tells it which calls are under way.
+
+use super::Handler;
+use super::submission::Submission;
+use crate::access::Caller;
+use crate::overload::{AsksInFlight, Pause, Source};
+use tokio::time::Instant;
+use weir_admission::{Admit, Operation, ShardId, TargetName, TenantName, WorkerOperation};
+use weir_proto::error::Reason;
+
+/// The names in an ask, as its caller wrote them.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct AskNames<'a> {
+    pub(crate) target: &'a str,
+    pub(crate) tenant: &'a str,
+    pub(crate) id: Option<&'a str>,
+}
+
+impl Handler {
+    /// Judges an ask of which only the names have been read. One that passes is judged again after its checks.
+    ///
+    /// # Errors
+    /// The ask is shed, and counted as refused.
+    pub(crate) fn screen_ask(&self, caller: &Caller, names: AskNames<'_>) -> Result<(), Pause> {
+        let target = TargetName::new(names.target).ok();
+        // Only the whole path finds the stored spelling of other names.
+        let Some(target) = target.filter(|_| names.target.is_ascii() && names.tenant.is_ascii())
+        else {
+            return Ok(());
+        };
+        let shard = self.shards.shard_of(&target);
+        let is_under_way = |id: &str| {
+            let tenant = caller.tenant_for(names.tenant.into());
+            caller.allows(names.target, &tenant)
+                && TenantName::new(&tenant)
+                    .is_ok_and(|it| self.is_under_way(shard, &target, &it, id.as_bytes()))
+        };
+        let overload = self.shards.overload();
+        let judged = overload.judge_ask((Source::Worker, shard), 0, || {
+            names.id.is_some_and(is_under_way)
+        });
+        judged.inspect_err(|_| self.count_shed())
+    }
+
+    /// Judges a report that has not been read.
+    ///
+    /// # Errors
+    /// The report is shed, and counted as refused.
+    pub(crate) fn screen_report(&self) -> Result<(), Pause> {
+        let judged = self.shards.overload().screen_report();
+        judged.inspect_err(|_| self.count_shed())
+    }
+
+    /// Judges the submission of one request. An ask counts as in flight until the result is dropped.
+    pub(super) fn let_in(
+        &self,
+        source: Source,
+        submission: &Submission,
+        now: Instant,
+    ) -> Result<Option<AsksInFlight>, Pause> {
+        let way = (source, submission.shard);
+        match submission.operations.first() {
+            Some(Operation::Worker(WorkerOperation::Admit(ask))) => {
+                self.judge_ask(way, ask, 0)?;
+                Ok(Some(self.shards.overload().begin(way, 1, now)))
+            }
+            Some(Operation::Worker(WorkerOperation::Report(_))) => {
+                self.shards.overload().judge_report().map(|()| None)
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// Judges a checked ask, behind `uncounted` others that were just let in.
+    #[inline]
+    pub(super) fn judge_ask(
+        &self,
+        way: (Source, ShardId),
+        ask: &Admit,
+        uncounted: usize,
+    ) -> Result<(), Pause> {
+        self.shards.overload().judge_ask(way, uncounted, || {
+            self.is_under_way(way.1, &ask.target, &ask.tenant, &ask.admission_id)
+        })
+    }
+
+    /// True if a call has a place or a grant. A node without a replica cannot tell, and leaves that to the leader.
+    fn is_under_way(
+        &self,
+        shard: ShardId,
+        target: &TargetName,
+        tenant: &TenantName,
+        id: &[u8],
+    ) -> bool {
+        let replica = self.shards.replica(shard);
+        replica.is_none_or(|it| it.peek(|state| state.is_under_way(target, tenant, id)))
+    }
+
+    fn count_shed(&self) {
+        self.metrics.refused(Reason::Overloaded.as_str());
+    }
+}
