@@ -37,8 +37,8 @@ pub use options::CallOptions;
 
 /// Why Weir did not let a request go out; `None` for all other errors.
 ///
-/// A request whose timeout ends while it waits has [`weir_client::Error::DeadlinePassed`]. If that is certain in advance, it is
-/// rejected at once with [`weir_client::RejectReason::Deadline`].
+/// A request that has waited for [as long as it may](CallOptions::wait_max) has [`weir_client::Error::DeadlinePassed`]. If
+/// that is certain in advance, it is rejected at once with [`weir_client::RejectReason::Deadline`].
 pub fn weir_error(error: &reqwest_middleware::Error) -> Option<&weir_client::Error> {
     match error {
         reqwest_middleware::Error::Middleware(error) => {

@@ -7,6 +7,11 @@ pub const RETRIES_MAX: u32 = 3;
 /// Longest wait that a provider may ask for before a retry: the period of the usual limits, and a little more. After a
 /// longer one, the caller decides.
 pub const RETRY_IN_MAX: Duration = Duration::from_secs(65);
+/// By default, all waits of a request take at most its timeout divided by this. While demand is above a cap, every call
+/// waits as long as it may, so with the whole timeout each would be sent, paid for and given up before its answer.
+pub const TIMEOUT_PER_WAIT: u32 = 2;
+/// Longest wait of a request with a signature for AWS, which lasts five minutes. The rest is for errors of the clocks.
+pub const SIGNED_WAIT_MAX: Duration = Duration::from_secs(240);
 /// First pause before a retry if the provider names no wait. It doubles with each.
 pub const PAUSE_FIRST: Duration = Duration::from_millis(500);
 /// Most that is read of an error's body before it is handed back, to decide on a retry. Refusals have at most a few KB.

@@ -2,9 +2,9 @@
 
 use crate::CallOptions;
 use crate::body::{Running, Watched};
-use crate::limits::{PAUSE_FIRST, RETRIES_MAX, RETRY_IN_MAX};
+use crate::limits::{PAUSE_FIRST, RETRIES_MAX, RETRY_IN_MAX, SIGNED_WAIT_MAX, TIMEOUT_PER_WAIT};
 use http::Extensions;
-use http::header::CONTENT_ENCODING;
+use http::header::{AUTHORIZATION, CONTENT_ENCODING};
 use reqwest::{Request, Response, ResponseBuilderExt, Url};
 use reqwest_middleware::{Middleware, Next};
 use std::time::Duration;
@@ -82,11 +82,16 @@ struct Times {
 }
 
 impl Times {
-    fn from_now(timeout: Option<Duration>, wait_max: Option<Duration>) -> Times {
+    fn from_now(request: &Request, wait_max: Option<Duration>) -> Times {
+        let timeout = request.timeout().copied();
+        let wait_max = wait_max.or(timeout.map(|it| it / TIMEOUT_PER_WAIT));
+        let authorization = request.headers().get(AUTHORIZATION);
+        let is_signed = authorization.is_some_and(|it| it.as_bytes().starts_with(b"AWS4-"));
+        let bounds = [timeout, wait_max, is_signed.then_some(SIGNED_WAIT_MAX)];
         let after = |time: Option<Duration>| Instant::now().checked_add(time?);
         Times {
             ends_by: after(timeout),
-            sends_by: after(timeout.into_iter().chain(wait_max).min()),
+            sends_by: after(bounds.into_iter().flatten().min()),
         }
     }
 
@@ -118,7 +123,7 @@ impl Middleware for WeirMiddleware {
         let refused = reqwest_middleware::Error::middleware::<Error>;
         let own = extensions.get().unwrap_or(&self.defaults);
         let wait_max = own.wait_max.or(self.defaults.wait_max);
-        let times = Times::from_now(request.timeout().copied(), wait_max);
+        let times = Times::from_now(&request, wait_max);
         let call = self.defaults.call(own, &self.target, &request);
         let call = call.map_err(refused)?;
         let admitted = self.admit(&call, times, &mut request).await;

@@ -45,8 +45,10 @@ impl CallOptions {
         self
     }
 
-    /// The longest time after which a try may still go out. A request's own timeout bounds that too, but the timeout of
-    /// its `reqwest::Client` does not, because middleware cannot see it.
+    /// The longest time after which a try may still go out. By default it is half of the request's own timeout, so that
+    /// the provider has the other half to answer. That timeout bounds any value, and so does
+    /// [`SIGNED_WAIT_MAX`](crate::limits::SIGNED_WAIT_MAX) if the request is signed for AWS. The timeout of a
+    /// `reqwest::Client` plays no part, because it begins only when a try goes out.
     pub fn wait_max(mut self, wait_max: Duration) -> CallOptions {
         self.wait_max = Some(wait_max);
         self

@@ -21,3 +21,4 @@ mod bodies;
 mod prepaid;
 mod retries;
 mod rig;
+mod waits;
