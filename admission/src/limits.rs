@@ -66,6 +66,9 @@ pub const TICKETS_PER_TENANT_MAX: u32 = 10_000;
 /// Admission ids remembered per target. Beyond it the oldest that do not wait are forgotten; their charges
 /// stay.
 pub const IDS_PER_TARGET_MAX: usize = 400_000;
+/// Stale entries of a target's schedule of expiries that cause no compaction, however few grants are live. Each takes 16
+/// bytes, and with fewer a compaction would find little to remove.
+pub(crate) const STALE_EXPIRIES_MIN: u64 = 8;
 /// Idle tenants whose finish tags and learned estimates are remembered per target.
 pub const IDLE_TENANTS_MAX: usize = 100_000;
 /// Earlier attempts per admission whose late messages are recognised.

@@ -31,7 +31,8 @@ pub enum Rules {
     V3,
     /// Scoped limits, fixed windows, slots, strict priorities, bounded queues, prices, and limits that follow the provider.
     V4,
-    /// A followed limit forgets the use that its provider has reset. Not released yet, so further changes can join it.
+    /// A followed limit forgets the use that its provider has reset, and released grants leave less behind. Not released
+    /// yet, so further changes can join it.
     V5,
 }
 
@@ -286,6 +287,15 @@ impl Rules {
     /// longer counts. Before, the calls of the provider's first window counted against the second, which left up to all of
     /// that one unused.
     pub(crate) const fn forgets_reset_use(self) -> bool {
+        self.includes(Rules::V5)
+    }
+}
+
+/// Version 5, for the memory of busy targets.
+impl Rules {
+    /// The schedule of expiries drops the log entries whose grants have all ended. Before, it kept each for ten minutes or
+    /// the longest period, up to 400,000 of them.
+    pub(crate) const fn compacts_expiries(self) -> bool {
         self.includes(Rules::V5)
     }
 }

@@ -75,6 +75,8 @@ struct Target {
     to_forget: Vec<(u64, CallName)>,
     to_expire: Vec<(u64, u64)>,
     ended: Vec<(u64, GrantId)>,
+    /// Items at the front of `to_expire` that the compaction under way has kept.
+    compacted: usize,
     /// Tenants without tickets and grants, in the order in which they became idle.
     idle: Vec<(u64, QueueName)>,
     /// Largest start tag of a priority that was served.

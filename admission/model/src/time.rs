@@ -9,6 +9,8 @@ const MEMORY: u64 = 15 * super::SECOND;
 const LONG_MEMORY: u64 = 600 * super::SECOND;
 /// A sweep checks at most this many records of each kind.
 const CHECKS_PER_SWEEP: usize = 64;
+/// So many log entries without live grants cause no compaction.
+const STALE_EXPIRIES: usize = 8;
 
 impl Target {
     pub(super) fn longest_period(&self) -> u64 {
@@ -106,8 +108,33 @@ impl Target {
             return;
         }
         self.to_expire.remove(0);
+        self.compacted = self.compacted.saturating_sub(1);
         if let Some(expires) = live.iter().map(|(_, grant)| grant.expires).min() {
             self.to_expire.push((expires, index));
+        }
+    }
+
+    /// Once most log entries in `to_expire` have no live grant, checks all of them in turn, two for each new grant.
+    pub(super) fn compact_expiries(&mut self) {
+        let live = self
+            .grants
+            .iter()
+            .filter(|(_, it)| matches!(it, Record::Live(_)));
+        let live: Vec<u64> = live.map(|(id, _)| id.index).collect();
+        for _ in 0..2 {
+            if self.compacted == 0
+                && self.to_expire.len() <= live.len() + live.len().max(STALE_EXPIRIES)
+            {
+                return;
+            }
+            if live.contains(&self.to_expire[self.compacted].1) {
+                self.compacted += 1;
+            } else {
+                self.to_expire.remove(self.compacted);
+            }
+            if self.compacted == self.to_expire.len() {
+                self.compacted = 0;
+            }
         }
     }
 

@@ -33,6 +33,8 @@ pub(crate) enum Copied {
     Bytes(Vec<u8>),
     ByDigest(EncodedRecords<u128>),
     ByGrant(EncodedRecords<GrantId>),
+    /// The parts of a field, in the order of their bytes.
+    Parts(Vec<Copied>),
 }
 
 impl Copied {
@@ -42,6 +44,7 @@ impl Copied {
             Copied::Bytes(bytes) => out.extend_from_slice(&bytes),
             Copied::ByDigest(records) => records.put(out),
             Copied::ByGrant(records) => records.put(out),
+            Copied::Parts(parts) => parts.into_iter().for_each(|part| part.put(out)),
         }
     }
 
@@ -51,6 +54,10 @@ impl Copied {
             Copied::Bytes(bytes) => bytes.len(),
             Copied::ByDigest(records) => records.size(),
             Copied::ByGrant(records) => records.size(),
+            Copied::Parts(parts) => parts
+                .iter()
+                .map(Copied::size)
+                .fold(0, usize::saturating_add),
         }
     }
 }

@@ -11,17 +11,18 @@
 //!
 //! Grants are stored by the log entry that gave them (`table.rs`), and expire by entry too. The two schedules are plain
 //! FIFO queues, which costs no search per grant. In return an entry may be out of date when it reaches the front: it is
-//! then dropped or, if a grant was extended, queued again.
+//! then dropped or, if a grant was extended, queued again. The schedule of expiries (`schedule.rs`) is also compacted.
 
 mod prepaid;
 mod record;
+mod schedule;
 mod table;
 
 use crate::calls::AdmissionKey;
 use crate::collections::paged_queue::PagedQueue;
 use crate::encoding::codec::stored_fields;
 use crate::invariant::{Checked, ensure};
-use crate::limits::{IDS_PER_TARGET_MAX, RELEASED_MEMORY};
+use crate::limits::{IDS_PER_TARGET_MAX, RELEASED_MEMORY, STALE_EXPIRIES_MIN};
 use crate::meters::Start;
 use crate::queue::QueueKey;
 use crate::types::owner::Owner;
@@ -29,6 +30,7 @@ use crate::types::time::Time;
 use crate::types::units::DimensionSet;
 use crate::{GrantId, Micros};
 use record::{Booked, GrantRecord};
+use schedule::Schedule;
 use table::Table;
 
 pub(crate) use prepaid::{ByName, Money, Prepaid, Step};
@@ -40,7 +42,7 @@ pub(crate) struct Grants {
     table: Table,
     /// Log entries that granted calls, by when those expire. If one was extended, the entry is queued again when that
     /// comes.
-    expiring: PagedQueue<(Time, u64)>,
+    expiring: Schedule,
     /// Ended grants by when to forget them.
     ended: PagedQueue<(Time, GrantId)>,
     /// Number of grants neither released nor expired.
@@ -292,7 +294,20 @@ impl Grants {
         Some((self.table.remove(id)?.admission(), id))
     }
 
-    /// Bounds the schedule of expiries, in which ended grants leave entries behind until their time comes.
+    /// Keeps the schedule of expiries in proportion to the live grants. Call it for each new grant.
+    ///
+    /// A compaction begins when most entries are stale. It checks two for each new grant, and so reaches the end.
+    pub(crate) fn compact_schedule(&mut self) {
+        for _ in 0..2 {
+            let stale = (self.expiring.len() as u64).saturating_sub(self.live);
+            if self.expiring.is_compacting() || stale > self.live.max(STALE_EXPIRIES_MIN) {
+                let is_live = |index| self.table.live_of(index).next().is_some();
+                self.expiring.compact_next(is_live);
+            }
+        }
+    }
+
+    /// Bounds the schedule of expiries, in which ended grants leave entries behind, where no compaction does.
     ///
     /// The grant of a very long call stays live and moves to the end, so one that is never released may expire late, by
     /// up to the lifetime of a grant. Checking two entries per new grant keeps the schedule below twice the largest

@@ -36,7 +36,7 @@ impl FeatureLevel {
     pub const CATALOG: FeatureLevel = FeatureLevel(3);
     /// The fourth rules: scoped limits, fixed windows, slots, strict priorities, bounded queues and prices.
     pub const ACCOUNTS: FeatureLevel = FeatureLevel(4);
-    /// The fifth rules: a followed limit forgets the use that its provider has reset.
+    /// The fifth rules: a followed limit forgets the use that its provider has reset, and released grants leave less behind.
     pub const PROVIDER_RESETS: FeatureLevel = FeatureLevel(5);
     /// The highest level that this program knows.
     pub const NEWEST: FeatureLevel = FeatureLevels::KNOWN.newest();

@@ -292,6 +292,7 @@ impl Target {
             self.to_expire.push(entry);
         }
         self.grants.insert(id, Record::Live(grant));
+        self.compact_expiries();
         self.set_state(&ask.call, Has::Grant(id));
         answer
     }

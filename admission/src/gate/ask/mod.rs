@@ -256,6 +256,9 @@ impl Target {
             Admitted::default()
         };
         self.grants.add(id, grant);
+        if self.rules.compacts_expiries() {
+            self.grants.compact_schedule();
+        }
         self.enforce_id_bound(now);
         answer
     }

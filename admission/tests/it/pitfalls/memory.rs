@@ -123,6 +123,30 @@ fn a_long_call_is_settled_after_any_number_of_short_ones() {
 }
 
 #[test]
+fn released_calls_leave_nothing_behind_one_that_is_never_released() {
+    const DAY: u64 = 86_400 * SECOND;
+    let mut world = World::new(one_limit(UNITS_MAX, DAY, EnforcedBy::Us));
+    assert!(world.ask("t", "dead", 1, 1).is_start());
+    let expires = world.now + DAY;
+    let sizes = [0..1_000, 1_000..5_000].map(|numbers| {
+        for number in numbers {
+            world.now += 100 * MILLISECOND;
+            let Answer::Start { grant, .. } = world.ask("t", &number.to_string(), 1, 1) else {
+                panic!("there is room")
+            };
+            assert_eq!(world.release(grant, 1), ReleaseOutcome::Applied);
+        }
+        world.state.encode().len()
+    });
+    // Less than a byte for each call.
+    assert!(sizes[1] < sizes[0] + 4_000, "{sizes:?}");
+    for (now, grants) in [(expires - 1, 1), (expires, 0)] {
+        world.now = now;
+        assert_eq!(world.view().grants, grants);
+    }
+}
+
+#[test]
 fn tenants_that_call_once_are_forgotten() {
     const TENANTS: u64 = 3_000;
     /// The longest time to forget a tenant: its ticket, then its id, then its queue.
