@@ -289,6 +289,10 @@ pub const AUDITS_WAITING: usize = 4 * AUDITS_AT_ONCE;
 /// Bytes that decoding a snapshot of group 0 may claim.
 pub const CATALOG_STATE_BYTES: usize = 4 * (TRAIL_BYTES + CATALOG_BYTES);
 
+/// Time without work after which a thread for blocking work ends, and so gives back its memory: longer than the pause between
+/// two steps of a snapshot, and so much shorter than [`DISK_CHECK_EVERY`] that such checks keep no thread alive.
+pub const BLOCKING_THREAD_IDLE_MAX: Duration = Duration::from_millis(10);
+
 /// How long a node that ends waits for its other threads to pause. Only one that is stuck on its disk takes longer.
 pub const THREADS_PAUSE_WITHIN: Duration = Duration::from_secs(1);
 
@@ -303,6 +307,7 @@ const _: () = assert!(
     CONTACT_WITHIN.as_millis() + GOSSIP_EVERY.as_millis() < GOSSIP_ARRIVES_WITHIN.as_millis()
 );
 const _: () = assert!(GOSSIP_ARRIVES_WITHIN.as_millis() < BLOCKED_AFTER.as_millis());
+const _: () = assert!(2 * BLOCKING_THREAD_IDLE_MAX.as_millis() < DISK_CHECK_EVERY.as_millis());
 const _: () = assert!(LOG_FILES >= 2);
 const _: () = assert!(LOG_READ_BYTES <= LOG_WRITE_BYTES);
 // Permits of the queue's semaphore are counted in u32.

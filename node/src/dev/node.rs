@@ -142,9 +142,7 @@ impl Running {
     ) -> Result<Running, NodeError> {
         let sockets = sockets.detached()?;
         // This is the runtime that a node process has, see `cli::block_on`.
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()?;
+        let runtime = weir_raft::host::runtime_builder().build()?;
         let (signal, signalled) = oneshot::channel();
         let (serves, started) = oneshot::channel();
         let (ended_sender, ended) = oneshot::channel();

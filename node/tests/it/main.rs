@@ -24,6 +24,7 @@ mod frontend;
 mod history;
 mod http;
 mod members;
+mod memory;
 mod names;
 mod observe;
 mod otlp;

@@ -27,7 +27,7 @@ pub use observer::{AppliedEntry, Observer};
 pub use pool::{Spawner, Spawners, ThreadPlan, ThreadPool};
 pub use random::Random;
 pub use runtime::HostRuntime;
-pub use threads::{Scheduler, SchedulerWait, Threads, Work};
+pub use threads::{Scheduler, SchedulerWait, Threads, Work, runtime_builder};
 
 use crate::storage::disk::{Disk, RealDisk};
 use crate::{FeatureLevels, NodeId};

@@ -3,14 +3,14 @@
 //! Each has a single-threaded runtime of its own, and a task stays on the thread that it was started on. So the tasks of a
 //! group, or of a connection, wake each other without a system call, which a runtime that steals work would not ensure.
 
-use super::Threads;
+use super::{Threads, runtime_builder};
 use crate::limits::THREADS_PAUSE_WITHIN;
 use std::cell::OnceCell;
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::time::Duration;
-use tokio::runtime::{Builder, Handle};
+use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, JoinSet};
 use weir_admission::ShardId;
@@ -232,11 +232,7 @@ impl ThreadPool {
         let kind = if serves_clients { "clients" } else { "shards" };
         threads.spawn(&format!("weir-{kind}-{}", number + 1), move || {
             let _abort = AbortOnPanic;
-            let built = Builder::new_current_thread()
-                .enable_all()
-                .thread_name("weir-blocking")
-                .build();
-            let runtime = match built {
+            let runtime = match runtime_builder().build() {
                 Ok(runtime) => runtime,
                 Err(error) => return drop(tell.send(Err(error))),
             };

@@ -1,6 +1,7 @@
 //! Where blocking work runs, and when a simulated node gets to run at all.
 
 use super::Spawners;
+use crate::limits::BLOCKING_THREAD_IDLE_MAX;
 use std::future::poll_fn;
 use std::io;
 use std::pin::{Pin, pin};
@@ -8,6 +9,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::thread::JoinHandle;
 use std::time::Duration;
+use tokio::runtime::Builder;
 use tokio::time::{Sleep, sleep};
 
 /// A host's threads.
@@ -37,6 +39,22 @@ pub enum Work {
     Sync,
     /// A part of taking, reading or installing a snapshot.
     Blocking,
+}
+
+/// The builder of the runtime for a node's main thread, and for each thread of its pool.
+///
+/// Its threads for [blocking work](Threads::offload) end as soon as they are idle, because that frees their memory. They
+/// allocate few and large buffers, such as the parts of a snapshot, and another thread frees them. mimalloc leaves such a
+/// buffer with the thread that allocated it, until that has ended or has fetched memory another hundred times. By default
+/// tokio keeps a thread for ten idle seconds and gives work to all in turn, so the checks of the disk would keep up to forty
+/// alive, each with the buffers of many past snapshots.
+pub fn runtime_builder() -> Builder {
+    let mut builder = Builder::new_current_thread();
+    builder
+        .enable_all()
+        .thread_name("weir-blocking")
+        .thread_keep_alive(BLOCKING_THREAD_IDLE_MAX);
+    builder
 }
 
 impl Threads {

@@ -86,9 +86,7 @@ pub fn serve_on(args: ServerArgs, host: Host, retention: Retention) -> Exit {
 /// Runs a command on a new runtime, and abandons the tasks that it leaves.
 pub fn block_on(command: impl Future<Output = Exit>) -> Exit {
     // This is a node's main thread. It starts the others once it has read its configuration.
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build();
+    let runtime = weir_raft::host::runtime_builder().build();
     match runtime {
         Ok(runtime) => {
             let exit = runtime.block_on(command);
