@@ -130,11 +130,15 @@ test("a late answer keeps its connection", async (t) => {
   assert.equal(wereClosed[0], false);
 });
 
-test("releases that get no answer are repeated only a few at a time", async (t) => {
+test("releases that get no answer are repeated only 16 at a time", async (t) => {
   const probe = imitated(t, { admit: { grant: "g", send_within_ms: 60_000 } });
-  assert.equal(await crowd(probe.weir, 200, 30_000), 200);
-  const began = performance.now();
-  await sleep(500);
-  // Each of the 16 repeats pauses for 20 ms at least.
-  assert.ok(probe.bodies("release").length <= 200 + 16 * (1 + (performance.now() - began) / 20));
+  const { fault } = probe;
+  // Each first try fails, and each repeat hangs until the test ends.
+  const ended = new Promise<Response>((resolve) => t.after(() => resolve(Response.json({ status: "applied" }))));
+  const grants = await Promise.all(Array.from({ length: 40 }, () => probe.weir.admit(CALL)));
+  probe.fault = (request, pass) => (probe.bodies("release").length > 40 || !fault ? ended : fault(request, pass));
+  for (const grant of grants) grant.settle();
+  await until(() => probe.bodies("release").length >= 40 + 16, "the repeats");
+  await sleep(200);
+  assert.equal(probe.bodies("release").length, 40 + 16);
 });
