@@ -6,6 +6,8 @@ use weir_admission::{DimensionName, Verdict};
 
 const CACHE_READ: &str = "cache_read";
 const CACHE_WRITE: &str = "cache_write";
+/// The statuses with which a gateway says that it has stopped waiting for the provider: HTTP's own, and Cloudflare's.
+const GATEWAY_TIMEOUTS: [u32; 2] = [504, 524];
 
 /// What a response says of its call's use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,11 +26,13 @@ impl Ended {
         let has_failed = matches!(verdict, Verdict::Failed | Verdict::Overloaded);
         let has_error_event = (100..400).contains(&status) && verdict != Verdict::Ok;
         let has_broken_off = has_error_event && (has_failed || usage.is_some());
+        // The provider goes on with a call that a gateway has given up, and bills it.
+        let has_timed_out = GATEWAY_TIMEOUTS.contains(&status) && has_failed && usage.is_none();
         Ended {
             usage,
             verdict,
             // Without a status, nobody knows what the provider did.
-            is_partial: is_cut || status == 0 || has_broken_off,
+            is_partial: is_cut || status == 0 || has_broken_off || has_timed_out,
         }
     }
 

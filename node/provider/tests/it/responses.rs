@@ -99,7 +99,7 @@ fn a_policy_counts_all_tokens_once_and_keeps_its_estimate_where_they_are_unknown
     const CACHED: &str = r#"status 200
 usage {"input_tokens":1,"cache_read_input_tokens":20,"cache_creation_input_tokens":300,"output_tokens":4000}"#;
     const NOTHING: &str = " input_tokens=0 output_tokens=0 requests=1 tokens=0";
-    let cases: [(&str, &[&str], &str); 10] = [
+    let cases: [(&str, &[&str], &str); 13] = [
         (
             CACHED,
             &[],
@@ -124,6 +124,13 @@ usage {"input_tokens":1,"cache_read_input_tokens":20,"cache_creation_input_token
         ("status 0", &[], " requests=1"),
         ("status 500\npartial", &[], " requests=1"),
         ("status 500", &[], NOTHING),
+        ("status 504", &[], " requests=1"),
+        ("status 524", &[], " requests=1"),
+        (
+            "status 504\nusage {\"total_tokens\":7}",
+            &[],
+            " requests=1 tokens=7",
+        ),
         ("status 429", &[], NOTHING),
         (
             "status 429",
