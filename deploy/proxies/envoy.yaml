@@ -24,6 +24,8 @@ static_resources:
               typed_config:
                 "@type": type.googleapis.com/envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager
                 stat_prefix: gateway
+                # As long as the route's timeout. The default would cut off a model that thinks for five minutes.
+                stream_idle_timeout: 600s
                 route_config:
                   virtual_hosts:
                     - name: provider
@@ -59,20 +61,35 @@ static_resources:
 
                 http_filters:
                   # Your authentication goes here. It must set x-tenant, which a user could otherwise choose.
+
+                  # Keeps a flood away from the nodes: 1,000 calls a second for each Envoy. It knows no tenants, so set it well
+                  # above your caps, and below what the nodes can decide.
+                  - name: flood
+                    typed_config:
+                      "@type": type.googleapis.com/envoy.extensions.filters.http.local_ratelimit.v3.LocalRateLimit
+                      stat_prefix: flood
+                      token_bucket: { max_tokens: 1000, tokens_per_fill: 1000, fill_interval: 1s }
+                      filter_enabled: { default_value: { numerator: 100 } }
+                      filter_enforced: { default_value: { numerator: 100 } }
+                      status: { code: ServiceUnavailable }
+                      response_headers_to_add: [{ header: { key: retry-after, value: "1" } }]
                   - name: weir
                     typed_config:
                       "@type": type.googleapis.com/envoy.extensions.filters.http.ratelimit.v3.RateLimit
                       domain: weir
                       # Room for wait_ms twice, since a wait begins anew if its node dies.
                       timeout: 5s
+                      # Sends a call for which no node has answered in time. That gives up the cap if the nodes are down, and
+                      # also if they or Envoy are so overloaded that answers are late. With true, such a call gets a 500.
                       failure_mode_deny: false
-                      rate_limit_service:
+                      rate_limit_service: &nodes
                         transport_api_version: V3
                         grpc_service:
                           envoy_grpc: { cluster_name: weir }
                           # With access control:
                           # initial_metadata: [{ key: authorization, value: Bearer TOKEN }]
                           retry_policy:
+                            # A node's refusal for overload is none of these, so it is not repeated at another node.
                             retry_on: connect-failure,reset,unavailable
                             num_retries: 2
                             # Envoy also takes max_interval as the timeout of each try, so it must not be below the one above.
@@ -92,7 +109,15 @@ static_resources:
                             - generic_key: { descriptor_key: cost.tokens, descriptor_value: "1" }
                             - generic_key: { descriptor_key: cost_max.tokens, descriptor_value: "4000" }
                             - generic_key: { descriptor_key: wait_ms, descriptor_value: "2000" }
-                        # Its end. The call is repeated, so that it can be charged if it was sent without a grant.
+                  # Tells the end of a call. A refused call never gets to this filter, and so costs the nodes no second request.
+                  - name: weir-end
+                    typed_config:
+                      "@type": type.googleapis.com/envoy.extensions.filters.http.ratelimit.v3.RateLimit
+                      domain: weir
+                      timeout: 5s
+                      rate_limit_service: *nodes
+                      rate_limits:
+                        # The call is repeated, so that it can be charged if it was sent without a grant.
                         - apply_on_stream_done: true
                           actions: *call
                         - apply_on_stream_done: true
@@ -118,6 +143,8 @@ static_resources:
                     typed_config:
                       "@type": type.googleapis.com/envoy.extensions.filters.http.json_to_metadata.v3.JsonToMetadata
                       response_rules:
+                        # The default leaves out a type with a charset.
+                        allow_content_types_regex: { regex: "(?i)application/json *(;.*)?" }
                         rules:
                           - selectors: [{ key: usage }, { key: total_tokens }]
                             on_present: { metadata_namespace: provider, key: tokens, type: STRING }
@@ -127,6 +154,9 @@ static_resources:
 
   clusters:
     - name: provider
+      # By default, calls beyond 1,024 running ones would wait or fail after they have been admitted.
+      circuit_breakers:
+        thresholds: [{ max_connections: 1000000, max_requests: 1000000, max_pending_requests: 1000000 }]
       load_assignment:
         cluster_name: provider
         endpoints:

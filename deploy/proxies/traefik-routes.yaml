@@ -38,14 +38,35 @@ http:
           Weir-Wait-Ms: "2000"
           # With access control:
           # Weir-Authorization: Bearer TOKEN
+    # Only a node that gives no answer is left for another. Its refusal, also the 503 for overload, goes to the user.
     retry:
-      retry: { attempts: 3 }
+      retry: { attempts: 3, status: ["502", "504"] }
 
   services:
     provider:
       loadBalancer:
         servers: [{ url: "http://127.0.0.1:7500" }]
+    # While no node passes its check, all are asked.
     weir:
+      failover: { service: healthy-nodes, fallback: all-nodes }
+    healthy-nodes:
       loadBalancer:
         passHostHeader: false
-        servers: [{ url: "http://127.0.0.1:7400" }, { url: "http://127.0.0.1:7410" }, { url: "http://127.0.0.1:7420" }]
+        serversTransport: weir
+        servers: &nodes [{ url: "http://127.0.0.1:7400" }, { url: "http://127.0.0.1:7410" }, { url: "http://127.0.0.1:7420" }]
+        # Finds a node that hangs. A node passes this check in an outage too, unlike /readyz.
+        healthCheck:
+          path: /v1/routes
+          interval: 2s
+          timeout: 1500ms
+          # With access control and TLS, the check needs the token too:
+          # headers: { Authorization: Bearer TOKEN }
+    all-nodes:
+      loadBalancer: { passHostHeader: false, serversTransport: weir, servers: *nodes }
+
+  serversTransports:
+    weir:
+      forwardingTimeouts:
+        dialTimeout: 500ms
+        # Longer than Weir-Wait-Ms and the three seconds after which an outage begins.
+        responseHeaderTimeout: 10s

@@ -5,11 +5,13 @@ from typing import Protocol
 
 import pytest
 
-from rig import Cluster, Provider, Proxy, proxy
+from rig import Cluster, Provider, Proxy, StandIns, proxy
 
 
 class Start(Protocol):
-    def __call__(self, name: str, target: str, edits: Mapping[str, str] = ..., on: Cluster = ...) -> Proxy: ...
+    def __call__(
+        self, name: str, target: str, edits: Mapping[str, str] = ..., on: Cluster | StandIns = ...
+    ) -> Proxy: ...
 
 
 @pytest.fixture(scope="session")
@@ -36,7 +38,7 @@ def start(tmp_path: Path, cluster: Cluster, provider: Provider) -> Iterator[Star
     """Starts an example in front of the provider."""
     with ExitStack() as stack:
 
-        def start(name: str, target: str, edits: Mapping[str, str] = {}, on: Cluster = cluster) -> Proxy:
+        def start(name: str, target: str, edits: Mapping[str, str] = {}, on: Cluster | StandIns = cluster) -> Proxy:
             return stack.enter_context(proxy(name, tmp_path, on, provider.server_port, target, edits))
 
         yield start

@@ -123,14 +123,17 @@ class Cluster(Nodes):
 
 
 class Provider(ThreadingHTTPServer):
-    """Remembers the headers of its calls. Each uses 42 tokens, but that of the path /throttled gets a 429."""
+    """Remembers the headers of its calls. Each uses 42 tokens, but that of the path /throttled gets a 429.
 
-    request_queue_size = 256
+    The answer for the path /charset names one in its content type.
+    """
+
+    request_queue_size = 2048
 
     def __init__(self) -> None:
         super().__init__(("127.0.0.1", 0), _Call)
         self.calls: list[dict[str, str]] = []
-        self.on_call: Callable[[], None] = lambda: None
+        self.on_call: Callable[[], object] = lambda: None
         threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
 
     def __exit__(self, *_: object) -> None:
@@ -149,7 +152,7 @@ class _Call(BaseHTTPRequestHandler):
         self.send_response(429 if self.path == "/throttled" else 200)
         if self.path == "/throttled":
             self.send_header("retry-after", "50")
-        self.send_header("content-type", "application/json")
+        self.send_header("content-type", "application/json" + "; charset=UTF-8" * (self.path == "/charset"))
         self.send_header("content-length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)
@@ -160,11 +163,46 @@ class _Call(BaseHTTPRequestHandler):
         pass
 
 
+class OverloadedNode(ThreadingHTTPServer):
+    """Stands for a node that refuses every request for overload, and counts those for /v1/check."""
+
+    def __init__(self) -> None:
+        super().__init__(("127.0.0.1", 0), _Refusal)
+        self.checks = 0
+        threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
+
+    def __exit__(self, *_: object) -> None:
+        self.shutdown()
+        self.server_close()
+
+
+class _Refusal(BaseHTTPRequestHandler):
+    server: OverloadedNode
+
+    def do_GET(self) -> None:
+        self.server.checks += self.path.startswith("/v1/check")
+        self.send_response(503)
+        self.send_header("retry-after", "2")
+        self.send_header("content-length", "0")
+        self.end_headers()
+
+    def log_message(self, *_: object) -> None:
+        pass
+
+
+@dataclass
+class StandIns:
+    """The ports of servers that take the place of nodes 1 to 3."""
+
+    ports: dict[int, int]
+
+
 @dataclass
 class Proxy:
     name: str
     port: int
     admin_port: int
+    pid: int
 
     def call(self, headers: Headers | None = None, path: str = "/", body: bytes | None = None) -> Answer:
         """A call of the tenant acme."""
@@ -179,12 +217,12 @@ class Proxy:
 
 @contextmanager
 def proxy(
-    name: str, directory: Path, cluster: Cluster, provider_port: int, target: str, edits: Mapping[str, str]
+    name: str, directory: Path, cluster: Cluster | StandIns, provider_port: int, target: str, edits: Mapping[str, str]
 ) -> Iterator[Proxy]:
     """Runs an example with these addresses and this target, after replacing each key of `edits` by its value."""
     port, admin_port = free_port(), free_port()
     text = (EXAMPLES / FILES[name]).read_text()
-    if cluster.has_tls:
+    if isinstance(cluster, Cluster) and cluster.has_tls:
         text += (EXAMPLES / f"{name}-tls.yaml").read_text()
         shutil.copytree(cluster.directory / "certs", directory / "certs", dirs_exist_ok=True)
     for old, new in {"demo/chat": target, **edits}.items():
@@ -219,4 +257,4 @@ def proxy(
     log, home = directory / f"{name}.log", str(directory)
     with running(command, log, XDG_CONFIG_HOME=home, XDG_DATA_HOME=home) as process:
         until(is_ready)
-        yield Proxy(name, port, admin_port)
+        yield Proxy(name, port, admin_port, process.pid)

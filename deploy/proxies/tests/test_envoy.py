@@ -1,6 +1,7 @@
 """What only Envoy's example does."""
 
 import signal
+import threading
 import time
 from pathlib import Path
 
@@ -26,6 +27,43 @@ def test_the_end_of_a_call_corrects_its_charge_and_frees_its_slot(start: Start, 
         assert envoy.call().status == 200
         until(lambda calls=calls: cluster.used(target)["tokens"] == 42 * calls)  # type: ignore[misc]
     until(lambda: envoy.stat("cluster.weir.membership_healthy") == 3)
+
+
+def test_the_usage_is_read_although_the_type_has_a_charset(start: Start, cluster: Cluster) -> None:
+    target = cluster.target()
+    assert start("envoy", target).call(path="/charset").status == 200
+    until(lambda: cluster.used(target)["tokens"] == 42)
+
+
+def test_a_call_that_envoy_cuts_off_keeps_its_estimate(start: Start, cluster: Cluster, provider: Provider) -> None:
+    target, is_over = cluster.target('kind = "slots", cap = 1, ttl = "5m"', 'estimate = "reserve"'), threading.Event()
+    envoy = start("envoy", target, {"stream_idle_timeout: 600s": "stream_idle_timeout: 1s"})
+    provider.on_call = is_over.wait
+    assert envoy.call().status == 504
+    is_over.set()
+    # This call needs the slot, so the end of the first has arrived.
+    assert envoy.call().status == 200
+    assert until(lambda: (used := cluster.used(target)["tokens"]) % 4000 == 42 and used) == 4042
+
+
+def test_a_refused_call_costs_the_nodes_one_request_and_a_flood_none(start: Start, cluster: Cluster) -> None:
+    target = cluster.target('kind = "slots", cap = 1, ttl = "5m"')
+    few = {"max_tokens: 1000, tokens_per_fill: 1000, fill_interval: 1s": "max_tokens: 6, fill_interval: 3600s"}
+    envoy = start("envoy", target, few)
+    assert [envoy.call({"x-tenant": "a" * 200}).status for _ in range(5)] == [400] * 5
+    assert envoy.call().status == 200
+    flood = [envoy.call() for _ in range(5)]
+    assert {(it.status, it.headers["retry-after"]) for it in flood} == {(503, "1")}
+    until(lambda: cluster.used(target)["tokens"] == 42)
+    assert envoy.stat("cluster.weir.upstream_rq_total") == 5 + 2
+
+
+def test_a_refused_call_that_is_sent_all_the_same_is_charged(start: Start, cluster: Cluster) -> None:
+    target, deny = cluster.target('cap = 1, per = "1h"'), "failure_mode_deny: false"
+    shadow = deny + "\n                      filter_enforced: { default_value: { numerator: 0 } }"
+    envoy = start("envoy", target, {deny: shadow, **NO_WAIT})
+    assert [envoy.call().status for _ in range(2)] == [200, 200]
+    until(lambda: cluster.used(target) == {"requests": 2, "tokens": 84})
 
 
 def test_a_user_gets_neither_compression_nor_retries(start: Start, cluster: Cluster, provider: Provider) -> None:
@@ -69,7 +107,7 @@ def test_a_peek_charges_only_what_the_call_has_used(start: Start, cluster: Clust
 
 
 def test_hits_addend_is_the_cost(start: Start, cluster: Cluster) -> None:
-    target, before = cluster.target(), "                        # Its end."
+    target, before = cluster.target(), "                  # Tells the end of a call."
     hits = """\
                         - actions: [{ generic_key: { descriptor_key: cost, descriptor_value: requests } }]
                           hits_addend: { format: "%REQ(x-calls)%" }

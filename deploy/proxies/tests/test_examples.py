@@ -1,9 +1,17 @@
 """What holds for all four examples."""
 
+import asyncio
+import resource
+import signal
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, suppress
+
 import pytest
 
 from conftest import Start
-from rig import FILES, Cluster, Headers, Provider, fetch, until
+from rig import FILES, PATIENCE_S, Cluster, Headers, OverloadedNode, Provider, Proxy, StandIns, fetch, until
 
 TWO_EACH = 'each = "tenant", cap = 2, per = "1h"'
 TOKEN_LINES = {
@@ -100,3 +108,75 @@ def test_calls_go_on_when_the_leader_dies(start: Start, own_cluster: Cluster) ->
         assert [proxy.call().status for _ in range(4)] == [200] * 4, proxy.name
     assert proxies[0].stat("cluster.provider.ratelimit.failure_mode_allowed") == 0
     until(lambda: own_cluster.used(target)["requests"] == 16)
+
+
+def test_calls_go_on_when_a_node_hangs(start: Start, own_cluster: Cluster) -> None:
+    target = own_cluster.target()
+    proxies = [start(name, target, {} if name == "envoy" else {" 10s": " 2s"}, own_cluster) for name in FILES]
+    own_cluster.processes[own_cluster.leader() % 3 + 1].send_signal(signal.SIGSTOP)
+
+    def calls(proxy: Proxy) -> list[int]:
+        if proxy.name == "envoy":
+            # Until then, Envoy sends the calls that it has asked this node about without an answer.
+            until(lambda: proxy.stat("cluster.weir.membership_healthy") == 2)
+        first = [proxy.call().status for _ in range(3)]
+
+        def avoids_the_node() -> bool:
+            began = time.monotonic()
+            return all(proxy.call().status == 200 for _ in range(6)) and time.monotonic() - began < 2
+
+        until(avoids_the_node)
+        return first
+
+    with ThreadPoolExecutor() as pool:
+        assert dict(zip(FILES, pool.map(calls, proxies), strict=True)) == dict.fromkeys(FILES, [200] * 3)
+    assert proxies[0].stat("cluster.provider.ratelimit.failure_mode_allowed") == 0
+
+
+@pytest.mark.parametrize("name", ["nginx", "caddy", "traefik"])
+def test_a_refusal_for_overload_is_passed_on_and_not_repeated(name: str, start: Start, provider: Provider) -> None:
+    with ExitStack() as stack:
+        nodes = [stack.enter_context(OverloadedNode()) for _ in range(3)]
+        proxy = start(name, "any", on=StandIns({number: it.server_port for number, it in enumerate(nodes, 1)}))
+        answers = [proxy.call() for _ in range(30)]
+    assert {(it.status, it.headers["retry-after"]) for it in answers} == {(503, "2")}
+    assert sum(node.checks for node in nodes) == 30
+    assert all(node.checks for node in nodes)
+    assert provider.calls == []
+
+
+@pytest.mark.parametrize(("name", "calls"), [("nginx", 300), ("envoy", 1100)])
+def test_more_calls_run_at_once_than_the_proxys_default_allows(
+    name: str, calls: int, start: Start, cluster: Cluster, provider: Provider
+) -> None:
+    _, files_max = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
+    proxy = start(name, cluster.target('cap = 1_000_000, per = "1s", burst = "1s"'))
+    all_run = threading.Barrier(calls, timeout=PATIENCE_S)
+    provider.on_call = all_run.wait
+
+    async def run() -> set[bytes]:
+        connections = []
+        for number in range(calls):
+            connections.append(await asyncio.open_connection("127.0.0.1", proxy.port))
+            connections[-1][1].write(b"GET / HTTP/1.1\r\nhost: api\r\n\r\n")
+            # In steps, so that neither the nodes nor Envoy's own rate limit refuse any.
+            if number % 50 == 49:
+                until(lambda number=number: len(provider.calls) > number)  # type: ignore[misc]
+        statuses = {(await reader.readline())[9:12] for reader, _ in connections}
+        for _, writer in connections:
+            writer.close()
+        return statuses
+
+    assert asyncio.run(run()) == {b"200"}
+
+
+@pytest.mark.parametrize("name", FILES)
+def test_odd_headers_take_no_node_out_of_service(name: str, start: Start, cluster: Cluster) -> None:
+    proxy = start(name, cluster.target())
+    for headers in [*ODD_HEADERS, {"x-large": "a" * 900_000}, {"x-tenant": "a" * 900_000}]:
+        for _ in range(4):
+            # A proxy may close the connection while such a request is still being sent.
+            with suppress(ConnectionError):
+                proxy.call(headers)
+        assert proxy.call().status == 200, list(headers)
