@@ -5,7 +5,7 @@
 The cases run side by side, on loopback, each with a target of its own and more callers than its limit can serve. Fails
 unless each reaches 90 % of its cap within 20 s, and from then on uses 90 % with at most 0.5 % of 429s. A case with a
 fixed window runs once for each `--reset`, and makes its first call that many seconds before the window ends.
-`openai-unreserved` shows what the wrong profile costs. It misses that bar, and runs only if it is named.
+`openai-reserved` shows a provider that counts `max_tokens` against its profile, and runs only if it is named.
 """
 
 import argparse
@@ -73,7 +73,7 @@ CASES = {
     "anthropic-fixed": Case("anthropic", "fixed_window", "requests", ANTHROPIC | {"requests": 400}),
     "anthropic-sliding": Case("anthropic", "sliding_window", "input_tokens", ANTHROPIC | {"input_tokens": 100_000}),
 }
-DEFAULT_CASES = [name for name in CASES if name != "openai-unreserved"]
+DEFAULT_CASES = [name for name in CASES if name != "openai-reserved"]
 NOTHING, INPUT = {"strategy": "fixed", "value": 0}, {"strategy": "characters_div_4"}
 OUTPUT = {"strategy": "random", "range": [50, MAX_TOKENS], "cap_field": "max_tokens"}
 RESERVED = {"input": INPUT, "output": {"strategy": "fixed", "value": MAX_TOKENS}}

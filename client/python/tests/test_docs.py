@@ -28,7 +28,7 @@ RUN_ELSEWHERE = {
 # Pages whose snippets call a target of the page's first policy, instead of the one that `weir dev` has.
 OWN_TARGETS = {"docs/guides/budgets.md": "openai"}
 # What the providers that examples name count against their token limits, as docs/guides/limits.md says.
-PROVIDER_COUNTS = {"openai": "reservation", "azure": "reservation", "anthropic": "use", "bedrock": "use"}
+PROVIDER_COUNTS = {"openai": "use", "azure": "reservation", "anthropic": "use", "bedrock": "use"}
 # Named only with limits of requests.
 WITHOUT_TOKEN_LIMITS = {"gemini", "vllm"}
 MADE_UP_PROVIDERS = {"api", "chat", "demo", "payments", "search"}
@@ -121,9 +121,9 @@ def test_a_policy_counts_as_its_provider_does(tmp_path: Path, file: str, policy:
             assert limit.get("provider_counts", "use") == (PROVIDER_COUNTS[provider] if is_theirs else "use"), limit
 
 
-def test_the_guides_policy_counts_what_openai_counts_on_arrival(weir: Cluster) -> None:
+def test_the_guides_policy_does_not_count_max_tokens(weir: Cluster) -> None:
     weir.apply(dict(POLICIES)["docs/guides/limits.md"])
     client, cost = sync.Client(weir.seeds), {"requests": 1, "tokens": 100}
     with client, client.admit("openai/gpt-5", priority="batch", cost=cost, cost_max={"tokens": 2100}) as grant:
         grant.settle(tokens=140)
-    assert weir.used("openai/gpt-5")["tokens per minute"] == 2100
+    assert weir.used("openai/gpt-5")["tokens per minute"] == 140

@@ -28,7 +28,7 @@ pub(super) fn profile_of(host: &str) -> Option<&'static str> {
 
 /// True if the provider's limits count what a call may use. Without a maximum in the request, they reserve no output.
 pub(super) fn counts_reservations(provider: &str) -> bool {
-    matches!(provider, "openai" | "azure") || provider.ends_with(".azure.com")
+    provider == "azure" || provider.ends_with(".azure.com")
 }
 
 /// What a request asks a model to do.

@@ -15,7 +15,7 @@ use weir_admission::limits::NAME_BYTES_MAX;
 ///   in base64 adds 2000 tokens to the upper bound, whatever its size. Tokens that are given by their numbers are counted. What
 ///   is marked for caching may cost nothing.
 /// - The output is 0 to the request's maximum, or else 4096, for each answer that it asks for. Embeddings have none. At
-///   OpenAI and Azure, only a maximum in the request counts in `tokens`, as it does in their limits, unless the
+///   Azure, only a maximum in the request counts in `tokens`, as it does in its limits, unless the
 ///   answer is a stream without usage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Estimate {

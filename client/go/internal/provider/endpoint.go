@@ -41,7 +41,7 @@ var azureSuffixes = []string{
 // they reserve no output.
 func countsReservations(provider string) bool {
 	host := strings.ToLower(provider)
-	return provider == "openai" || provider == "azure" || host == "models.github.ai" ||
+	return provider == "azure" || host == "models.github.ai" ||
 		slices.ContainsFunc(azureSuffixes, func(it string) bool { return strings.HasSuffix(host, it) })
 }
 

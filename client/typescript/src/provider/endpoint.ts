@@ -22,7 +22,7 @@ const AZURE =
 
 /** True if the provider's limits count what a call may use. Without a maximum in the request, they reserve no output. */
 export function countsReservations(provider: string): boolean {
-  return provider === "openai" || provider === "azure" || AZURE.test(provider);
+  return provider === "azure" || AZURE.test(provider);
 }
 
 /** Whether a model is to write an answer, only to read, or only to count tokens, which other limits govern. */
