@@ -31,8 +31,8 @@ pub enum Rules {
     V3,
     /// Scoped limits, fixed windows, slots, strict priorities, bounded queues, prices, and limits that follow the provider.
     V4,
-    /// A followed limit forgets the use that its provider has reset, and released grants leave less behind. Not released
-    /// yet, so further changes can join it.
+    /// A followed limit forgets the use that its provider has reset, released grants leave less behind, and a reservation
+    /// that could never fit is waived. Not released yet, so further changes can join it.
     V5,
 }
 
@@ -296,6 +296,15 @@ impl Rules {
     /// The schedule of expiries drops the log entries whose grants have all ended. Before, it kept each for ten minutes or
     /// the longest period, up to 400,000 of them.
     pub(crate) const fn compacts_expiries(self) -> bool {
+        self.includes(Rules::V5)
+    }
+}
+
+/// Version 5, for callers that name a model's largest output as their upper bound.
+impl Rules {
+    /// A call to a followed provider is charged an estimate if its upper bound could never fit, unless a limit of the policy
+    /// needs the reservation. Before, it was rejected, although the provider might have served it.
+    pub(crate) const fn waives_reservations(self) -> bool {
         self.includes(Rules::V5)
     }
 }

@@ -140,6 +140,20 @@ impl Accounts {
         }
     }
 
+    /// True if an enforced or followed limit on the `route`, in the dimension at `index`, passes a `test` of what the policy
+    /// says of it: whether it has a cap, and what the provider counts.
+    pub(crate) fn has_limit(
+        &self,
+        policy: &Policy,
+        route: &AccountRoute,
+        index: usize,
+        test: impl Fn(bool, ProviderCounts) -> bool,
+    ) -> bool {
+        self.enforced_on(policy, route)
+            .any(|(tracked, limit)| tracked.index == index && test(true, limit.provider_counts))
+            || self.ask_provider(route, |it| it.has_limit(index, &test)) == Some(true)
+    }
+
     /// The largest cost that every enforced limit in the accounts of `route` can ever admit, in the dimension at
     /// `index` in the arrays of costs. It is at most [`UNITS_MAX`], which is also the result if no limit counts that
     /// dimension.

@@ -18,7 +18,7 @@ use crate::meters::{Dimensions, Start};
 use crate::queue::order::Sums;
 use crate::types::time::Time;
 use crate::types::units::{Share, Units, at};
-use crate::{DimensionName, LimitName, Micros, Policy, ProviderLimit, Rejected};
+use crate::{DimensionName, LimitName, Micros, Policy, ProviderCounts, ProviderLimit, Rejected};
 
 /// What a target knows of the provider's rate limits for one model: their caps and use, the workers' latest responses,
 /// and any pause or slowdown that the provider has caused.
@@ -125,6 +125,20 @@ impl ProviderAccountState {
                 *lower = at(&bounds.upper, limit.index);
             }
         }
+    }
+
+    /// True if a limit in the dimension at `index` passes a `test` of what the policy says of it, whatever responses have
+    /// said: whether it has a cap, and what the provider counts.
+    pub(crate) fn has_limit(
+        &self,
+        index: usize,
+        test: impl Fn(bool, ProviderCounts) -> bool,
+    ) -> bool {
+        let mut limits = self.limits.iter().filter(|limit| limit.index == index);
+        limits.any(|Followed { known, .. }| {
+            let counts = known.provider_counts.unwrap_or(ProviderCounts::Use);
+            test(known.cap.is_some(), counts)
+        })
     }
 
     /// The largest cost that the account can ever admit in the dimension (such as tokens) at this `index` of the

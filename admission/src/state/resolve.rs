@@ -46,7 +46,7 @@ pub(super) fn ask_of<'a>(
     scoped: Option<&'a Scoped>,
 ) -> Result<Ask<'a>, Refusal> {
     let rank = rank_of(target, &admit.priority)?;
-    let bounds = bounds(target, &admit.cost, &admit.cost_max, scoped)?;
+    let bounds = bounds(target, admit, scoped)?;
     let body = body(admit);
     let known = target.calls().get(digests.admission);
     let mut id = digests.ask_id(admit.attempt, admit.ask);
@@ -168,12 +168,8 @@ pub(super) fn settled(target: &Target, actual: &Amounts) -> Known {
 
 /// The bounds of a cost. Where the upper one is reserved, both are that.
 #[inline(always)]
-fn bounds(
-    target: &Target,
-    cost: &Amounts,
-    cost_max: &Amounts,
-    scoped: Option<&Scoped>,
-) -> Result<Bounds, Refusal> {
+fn bounds(target: &Target, admit: &Admit, scoped: Option<&Scoped>) -> Result<Bounds, Refusal> {
+    let (cost, cost_max) = (&admit.cost, &admit.cost_max);
     let mut lower = Units::default();
     for (dimension, units) in cost.iter() {
         if let Some(least) = entry(target, &mut lower, dimension)? {
@@ -218,15 +214,16 @@ fn bounds(
             priced(&upper)
         };
     }
-    let lower = match target.policies().settings().estimate {
+    let mut bounds = Bounds { lower, upper };
+    bounds.lower = match target.policies().settings().estimate {
         Estimate::Reserve => upper,
         Estimate::Learned => target.meters().with_reservations(&lower, &upper),
     };
-    let mut bounds = Bounds { lower, upper };
     if let Some(scoped) = scoped {
         target
             .accounts()
             .reserve(target.policies().settings(), &scoped.route, &mut bounds);
+        target.waive_reservations(&scoped.route, &admit.tenant, &lower, &mut bounds);
     }
     Ok(bounds)
 }

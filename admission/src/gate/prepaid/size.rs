@@ -34,6 +34,7 @@ impl Target {
             || admit.dry_run
             || is_below_strict
             || takes_slots
+            || self.reserves_price_only(bounds)
         {
             return 0;
         }

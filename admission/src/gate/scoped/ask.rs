@@ -385,7 +385,12 @@ impl Target {
             .charge(now, &waiter, call.route, granted, places);
         debits.bill.clone_from(&scoped.bill);
         if let Some(bill) = &mut debits.bill {
-            bill.charge(|dimension| self.dimensions.units_of(&claim.charge.units, dimension));
+            let units = if self.reserves_price_only(&ask.bounds) {
+                &ask.bounds.upper
+            } else {
+                &claim.charge.units
+            };
+            bill.charge(|dimension| self.dimensions.units_of(units, dimension));
         }
         self.grant(now, id, ask, claim, start, Some(Box::new(debits)))
     }

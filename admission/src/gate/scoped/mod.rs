@@ -4,6 +4,7 @@
 //! is charged to all of them in the same operation. A target without these keys takes none of the steps here.
 //!
 //! - `ask.rs` decides an ask. It first makes a plan, which changes nothing and serves dry runs too.
+//! - `reservations.rs` waives a reservation for which a call would be rejected needlessly.
 //! - `bounds.rs` says whether one more call may wait, and sheds another for it.
 //! - `places.rs` moves a ticket along its route: when its caller asks, when the policy changes, and when the sweep finds
 //!   that a blocked call fits or an eligible one no longer does.
@@ -18,6 +19,7 @@ mod bounds;
 mod crossing;
 mod ends;
 mod places;
+mod reservations;
 mod response;
 
 use super::Target;
