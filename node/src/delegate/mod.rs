@@ -46,7 +46,7 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use weir_admission::{Labels, TargetName, TenantName};
+use weir_admission::{DimensionName, Labels, TargetName, TenantName};
 use weir_config::HttpConfig;
 use weir_proto::error::WireError;
 
@@ -125,32 +125,33 @@ impl Delegate {
         }
     }
 
-    /// The cap and the period of a limit for a tenant, if this node's replica has it and its policy makes no exceptions.
+    /// The cap, the dimension and the period of a limit for a tenant, if this node's replica has it and its policy makes no
+    /// exceptions.
     pub(crate) fn terms_of(
         &self,
         (target, tenant): (&str, &str),
         limit: &str,
-    ) -> Option<(u64, Duration)> {
+    ) -> Option<(u64, DimensionName, Duration)> {
         let target = TargetName::new(target).ok()?;
         let group = self.shards.replica(self.shards.shard_of(&target))?;
-        let (cap, per) = group.peek(|state| {
+        let (cap, dimension, per) = group.peek(|state| {
             let policy = state.policy(&target)?;
             if let Some(plain) = policy.limits.iter().find(|it| it.name.as_str() == limit) {
-                return Some((plain.cap, plain.per));
+                return Some((plain.cap, plain.dimension.clone(), plain.per));
             }
             let mut scoped = policy.scoped_limits.iter();
             let it = scoped.find(|it| it.name.as_str() == limit)?;
             if it.each.is_none() {
-                return Some((it.cap, it.per?));
+                return Some((it.cap, it.dimension.clone(), it.per?));
             }
             let is_uniform = it.caps.is_empty() && policy.tiers.is_empty();
             let per = it.per.filter(|_| is_uniform)?;
             let tenant = tenant_under(policy, &TenantName::new(tenant).ok()?);
             let quota = state.quota(&target, &tenant, None, &Labels::default(), state.now())?;
             let own = quota.terms.caps.get(&it.name).copied();
-            Some((own.unwrap_or(it.cap), per))
+            Some((own.unwrap_or(it.cap), it.dimension.clone(), per))
         })?;
-        Some((cap, Duration::from_micros(per)))
+        Some((cap, dimension, Duration::from_micros(per)))
     }
 
     /// Counts an error that arises here. The handler counts its own.

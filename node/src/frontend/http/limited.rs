@@ -6,6 +6,7 @@ use crate::delegate::{Admission, Delegate, Permit};
 use crate::limits::RETRY_HINT_MAX;
 use http::{HeaderName, StatusCode};
 use std::fmt::Write;
+use weir_admission::DimensionName;
 use weir_json::{Millis, OwnLimit};
 use weir_proto::v1::{self, QueueFullCause, RejectReason};
 
@@ -41,11 +42,15 @@ impl Admission {
             let state = format!("{name};r=0;t={seconds}");
             failure = failure.header(HeaderName::from_static("ratelimit"), &state);
         }
-        if let Some((cap, per)) = delegate.terms_of(names, &limit) {
+        if let Some((cap, dimension, per)) = delegate.terms_of(names, &limit) {
             let mut policy = format!("{name};q={}", cap.min(FIELD_INTEGER_MAX));
             // The field has whole seconds only.
             if per.subsec_nanos() == 0 {
                 let _never = write!(policy, ";w={}", per.as_secs());
+            }
+            // Without a unit, the field counts requests.
+            if dimension.as_str() != DimensionName::REQUESTS {
+                let _never = write!(policy, ";qu={}", quoted(dimension.as_str()));
             }
             failure = failure.header(HeaderName::from_static("ratelimit-policy"), &policy);
         }

@@ -139,7 +139,10 @@ async fn a_limit_is_a_429_with_the_standard_headers_and_a_ticket() {
         (retry_in / 1000.0).ceil().to_string()
     );
     assert_eq!(header("retry-after-ms"), retry_in.ceil().to_string());
-    assert_eq!(header("ratelimit-policy"), r#""tph";q=1000;w=3600"#);
+    assert_eq!(
+        header("ratelimit-policy"),
+        r#""tph";q=1000;w=3600;qu="tokens""#
+    );
     assert!(header("ratelimit").starts_with(r#""tph";r=0;t=3"#));
     assert_eq!(header("x-should-retry"), "false");
     let deferred = reply.problem(429, "DEFERRED");
