@@ -51,6 +51,12 @@ impl Groups {
         );
     }
 
+    /// True once a peer has said that this node is no member. Its copy of the catalog does not show that, and the peers that
+    /// refuse it are missing from [`Groups::peers`].
+    pub fn is_dismissed(&self) -> bool {
+        self.inner.context.gossip.is_dismissed()
+    }
+
     /// Tells the others whether this node has duties besides its groups. While it has, and answers, it is not removed
     /// for up to [`LEAVE_WITHIN`](crate::limits::LEAVE_WITHIN) after its last replica has moved away. At first it has none.
     pub fn set_duties(&self, has_duties: bool) {

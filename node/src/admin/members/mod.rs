@@ -22,7 +22,7 @@ use crate::shards::error::steps_to_upgrade;
 use std::collections::BTreeSet;
 use tokio::time::timeout;
 use weir_admission::{TargetName, pool_of};
-use weir_proto::error::WireError;
+use weir_proto::error::{Reason, WireError};
 use weir_proto::v1 as wire;
 use weir_raft::catalog::MemberState;
 use weir_raft::{Groups, NodeId, Raise, RaiseError};
@@ -34,6 +34,9 @@ const LOG: &str = "weir_node::service::members";
 /// impossible now is `CHANGE_REFUSED`. All but an upgrade need a catalog, and a quorum for it.
 impl Admin {
     /// Members and placement as this node knows them, also without a quorum.
+    ///
+    /// # Errors
+    /// `STOPPING` once this node has been removed, since it would take the peers that refuse it for silent.
     pub(crate) async fn list_members(
         &self,
         caller: &Caller,
@@ -41,7 +44,13 @@ impl Admin {
         self.authorize(caller, Method::ListMembers)?;
         // Brings this node's copy up to date. An old one will do: an outage is when operators need the list most.
         drop(timeout(FRESH_MEMBERS_WAIT, self.groups().catalog().read()).await);
-        Ok(view(self.groups()))
+        // The view comes first: a peer's dismissal is noted before that peer is missed.
+        let view = view(self.groups());
+        if self.groups().is_dismissed() {
+            let message = "this node is no longer a member of the cluster; ask another";
+            return Err(WireError::new(Reason::Stopping, message));
+        }
+        Ok(view)
     }
 
     /// Invites a node to join, or takes back a removal that is not complete.

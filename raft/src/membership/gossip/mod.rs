@@ -108,6 +108,11 @@ impl Gossip {
             .ok()?
     }
 
+    /// True once a peer has said that this node must go.
+    pub(crate) fn is_dismissed(&self) -> bool {
+        self.dismissed.borrow().is_some()
+    }
+
     /// Gossips for as long as the node runs.
     pub(crate) async fn run(self) {
         tokio::join!(
