@@ -12,7 +12,7 @@
 //! | `proxied.rs` | Names the calls of proxies, and settles them in the background. |
 //! | `seal.rs` | Writes grants and tickets as signed text. |
 //! | `settle.rs` | Releases, extends, cancels and reports. |
-//! | `outage/` | Notices a silent shard, and lets calls through and reports them. |
+//! | `outage/` | Tells a silent shard from a slow one, bounds retries, and lets calls through and reports them. |
 //!
 //! # No state between requests
 //!
@@ -90,7 +90,7 @@ impl Delegate {
             shards: shards.clone(),
             config: config.clone(),
             seal: Seal::new(shards.clone()),
-            outages: Outages::new(shards.identity().shards),
+            outages: Outages::new(shards, config),
             prepaid: (config.prepaid).then(|| Prepaid::new(shards.groups().host().random.draw())),
             metrics: metrics.delegate(),
             warned: Warned::default(),
@@ -182,6 +182,12 @@ impl Delegate {
     /// A random part of a time.
     fn part_of(&self, time: Duration) -> Duration {
         time.mul_f64(self.shards.groups().host().random.draw())
+    }
+
+    /// The pause after an error: at least `least` and what the error asks for, with jitter.
+    fn pause_after(&self, error: &WireError, least: Duration) -> Duration {
+        let pause = error.retry_after.map_or(least, |told| told.max(least));
+        pause + self.part_of(pause)
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {

@@ -186,7 +186,7 @@ impl Delegate {
                     tracing::debug!(%error, "a release or cancel in the background has failed");
                     return;
                 }
-                sleep(ASK_PAUSE_MAX + delegate.part_of(ASK_PAUSE_MAX)).await;
+                sleep(delegate.pause_after(&error, ASK_PAUSE_MAX)).await;
             }
         });
     }

@@ -33,6 +33,18 @@ pub const LATE_GRANTS_MAX: u32 = 4;
 pub const ASK_PAUSE_MIN: Duration = Duration::from_millis(20);
 /// The longest pause after a failed ask: a small part of an election.
 pub const ASK_PAUSE_MAX: Duration = Duration::from_millis(320);
+/// Retries for one shard that may be under way or have failed: enough for a hiccup, and a small part of a queue.
+pub const RETRIES_MAX: u32 = 100;
+/// Decisions that earn one more retry, so that failures add at most a tenth to a shard's work.
+pub const DECISIONS_PER_RETRY: u32 = 10;
+/// Time that earns one more retry, so that a shard which decides nothing is still asked.
+pub const RETRY_EARNED_EVERY: Duration = Duration::from_millis(100);
+/// How long a request to a live shard waits for its retry, unless it is a long poll. Retries that succeed make room sooner.
+pub const RETRY_WAIT_MAX: Duration = Duration::from_millis(500);
+/// The window of asks after a silence is lifted at this size: ten round trips, and two full entries ...
+pub const RESUME_ASKS_MAX: usize = 1024;
+/// ... or after this time, in which ten round trips around the world fit.
+pub const RESUME_WITHIN: Duration = Duration::from_secs(4);
 /// How long an ask waits for its decision, unless decisions take longer: then four times as long as they do.
 pub const ASK_WITHIN: Duration = Duration::from_secs(1);
 /// How long a caller that knows other nodes is held without a decision. Like [`ASK_WITHIN`], it grows if decisions take
@@ -47,8 +59,10 @@ pub const SETTLE_LATER_FOR: Duration = Duration::from_secs(10);
 /// lost, and their places and grants expire.
 pub const SETTLE_LATER_MAX: usize = LONG_POLLS_MAX;
 
-/// Pause between two probes of a shard that does not answer.
+/// Least time between the starts of two probes of a silent shard.
 pub const PROBE_EVERY: Duration = Duration::from_millis(250);
+/// How often the evidence of a silent shard is read. It adds this much to the wait for an election.
+pub const REVIEW_EVERY: Duration = Duration::from_millis(25);
 /// A probe's timer that is this late shows that the node itself has stood still, so the silence so far proves nothing.
 pub const STALLED_AFTER: Duration = Duration::from_secs(1);
 /// How long after `http.ungated_after_ms` a request gives up if no outage was found: enough for one ask and one probe.

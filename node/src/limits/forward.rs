@@ -25,6 +25,9 @@ pub const FORWARD_TRIES_MAX: u32 = 16;
 /// How long a forwarded request waits for a node's answer, unless its deadline is sooner: the leader's own bounds, and
 /// a way around the world.
 pub const FORWARD_ANSWER_WAIT_MAX: Duration = Duration::from_secs(5);
+/// A leader gets four fifths of a request's time, or nearly all of it below this. Such a caller is near, and needs what it has
+/// for the commit.
+pub const FORWARD_HASTY_BELOW: Duration = Duration::from_millis(100);
 /// Bytes of one forwarded request: more than the largest report.
 pub const FORWARD_MESSAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 

@@ -29,10 +29,11 @@ use self::lag::ThreadLag;
 use self::limit::Limit;
 use self::load::{Counts, ShardLoad, UNLIMITED};
 use crate::limits::{
-    ASKS_IN_FLIGHT_MIN, FORWARDED_ASKS_FACTOR, LAG_SAMPLE_EVERY, OVERLOAD_INTERVAL,
-    OVERLOAD_WARNING_EVERY, UNDER_WAY_FACTOR,
+    ASKS_IN_FLIGHT_MIN, FORWARDED_ASKS_FACTOR, LAG_SAMPLE_EVERY, OVERLOAD_ENDS_AFTER,
+    OVERLOAD_INTERVAL, OVERLOAD_WARNING_EVERY, UNDER_WAY_FACTOR,
 };
 use crate::telemetry::metrics::OverloadMetrics;
+use std::ops::RangeInclusive;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex};
@@ -74,6 +75,8 @@ struct Shared {
     takes_report: AtomicBool,
     /// Zero if the node has never been overloaded.
     overloaded_at_us: AtomicU64,
+    /// When that overload began.
+    overloaded_since_us: AtomicU64,
     observe_at_us: AtomicU64,
     control: Mutex<Control>,
     metrics: OverloadMetrics,
@@ -116,6 +119,7 @@ impl Overload {
             shed_at_limit: AtomicU64::new(0),
             takes_report: AtomicBool::new(true),
             overloaded_at_us: AtomicU64::new(0),
+            overloaded_since_us: AtomicU64::new(0),
             observe_at_us: AtomicU64::new(0),
             control: Mutex::new(Control {
                 limit: Limit::default(),
@@ -141,6 +145,13 @@ impl Overload {
     pub(crate) fn overloaded_at(&self) -> Option<Instant> {
         let at_us = self.0.overloaded_at_us.load(Relaxed);
         (at_us > 0).then(|| self.0.born_at + Duration::from_micros(at_us))
+    }
+
+    /// The time for which the node had been overloaded without a break at [`Overload::overloaded_at`].
+    pub(crate) fn last_overloaded(&self) -> Option<RangeInclusive<Instant>> {
+        let until = self.overloaded_at()?;
+        let since_us = self.0.overloaded_since_us.load(Relaxed);
+        Some(self.0.born_at + Duration::from_micros(since_us)..=until)
     }
 
     /// False if no request would be shed now.
@@ -256,7 +267,7 @@ impl Overload {
         shared.observe_at_us.store(next_us, Relaxed);
         let lag = shared.lag_at(now);
         if (control.limit).observe(now, lag, shared.in_flight.limit_needed()) {
-            shared.overloaded_at_us.store(shared.micros(now), Relaxed);
+            shared.note_overloaded(now);
             shared.is_shedding.store(true, Relaxed);
         }
         if now >= control.interval_ends_at {
@@ -282,7 +293,7 @@ impl Overload {
         if !has_shed {
             return;
         }
-        shared.overloaded_at_us.store(shared.micros(now), Relaxed);
+        shared.note_overloaded(now);
         if (control.warned_at).is_none_or(|at| now - at >= OVERLOAD_WARNING_EVERY) {
             control.warned_at = Some(now);
             tracing::warn!(
@@ -304,6 +315,16 @@ enum Reached {
 impl Shared {
     fn micros(&self, at: Instant) -> u64 {
         u64::try_from((at - self.born_at).as_micros()).unwrap_or(u64::MAX)
+    }
+
+    /// Call it with `control` locked.
+    fn note_overloaded(&self, now: Instant) {
+        let (now_us, last_us) = (self.micros(now), self.overloaded_at_us.load(Relaxed));
+        let pause = Duration::from_micros(now_us.saturating_sub(last_us));
+        if last_us == 0 || pause >= OVERLOAD_ENDS_AFTER {
+            self.overloaded_since_us.store(now_us, Relaxed);
+        }
+        self.overloaded_at_us.store(now_us, Relaxed);
     }
 
     fn lag_at(&self, now: Instant) -> Duration {

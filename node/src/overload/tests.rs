@@ -135,3 +135,19 @@ fn the_pause_grows_until_callers_that_heed_it_are_mostly_let_in() {
     let pauses = [50, 400, 1_500, 1_000_000].map(pause_for);
     assert_eq!(pauses, [1, 4, 16, 32].map(|it| SHED_PAUSE_MIN * it));
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_overload_begins_anew_only_after_a_break() {
+    let overload = start(1).await;
+    fall_behind(3).await;
+    let first = overload.last_overloaded().unwrap();
+    fall_behind(30).await;
+    assert_eq!(
+        overload.last_overloaded(),
+        Some(*first.start()..=Instant::now())
+    );
+    sleep(OVERLOAD_ENDS_AFTER).await;
+    let calm_at = Instant::now();
+    fall_behind(3).await;
+    assert!(*overload.last_overloaded().unwrap().start() > calm_at);
+}

@@ -13,9 +13,10 @@ use crate::limits::{
 use crate::operation::{Answered, Remarks, meaning_of};
 use crate::region::link::{Forwarded, Room};
 use crate::shards::batch::SubmitError;
+use crate::shards::error::wire_error;
 use tokio::time::{Instant, timeout_at};
 use weir_proto::error::{Reason, Retry, WireError};
-use weir_raft::NodeId;
+use weir_raft::{Group, NodeId};
 
 impl Handler {
     /// The answers to a submission from its branch or from its shard's leader, which may be this node.
@@ -35,6 +36,18 @@ impl Handler {
                 return Ok(answers);
             }
         }
+        let shard = submission.shard;
+        let decided = self.find_leader(context, submission, arrived).await;
+        decided.map_err(|error| self.shards.blame_overload(shard, error))
+    }
+
+    /// Offers a submission to one leader after the other, until one answers.
+    async fn find_leader(
+        &self,
+        context: &Context,
+        submission: Submission,
+        arrived: Instant,
+    ) -> Result<Vec<Answered>, WireError> {
         let group = self.shards.groups().group(submission.shard);
         let group = group.ok_or_else(no_leader)?;
         let mut leadership = group.leadership();
@@ -72,7 +85,7 @@ impl Handler {
                 }
                 let until = give_up_at.min(Instant::now() + FORWARD_PAUSE);
                 if let Ok(Err(_ended)) = timeout_at(until, leadership.changed()).await {
-                    return Err(self.failure(SubmitError::Stopped));
+                    return Err(self.failure(submission.shard, SubmitError::Stopped));
                 }
             }
             if Instant::now() >= give_up_at {
@@ -88,9 +101,16 @@ impl Handler {
         submission: &Submission,
         room: &'a mut Option<Room>,
     ) -> Result<&'a Room, WireError> {
-        match room {
-            Some(room) => Ok(room),
-            None => Ok(room.insert(self.forwarder.rooms.reserve(&submission.operations)?)),
+        if let Some(room) = room {
+            return Ok(room);
+        }
+        let reserved = self.forwarder.rooms.reserve(&submission.operations);
+        let group = self.shards.groups().group(submission.shard);
+        match reserved {
+            Ok(reserved) => Ok(room.insert(reserved)),
+            Err(full) if group.is_some_and(Group::has_leader) => Err(full),
+            // Requests pile up behind a leader that hangs, and `OVERLOADED` would hide the outage.
+            Err(_) => Err(no_leader()),
         }
     }
 
@@ -99,7 +119,7 @@ impl Handler {
         let now = Instant::now();
         let answer_by = earlier(context.deadline, now + FORWARD_ANSWER_WAIT_MAX);
         if answer_by <= now {
-            return Err(self.failure(SubmitError::Expired));
+            return Err(wire_error(SubmitError::Expired, &self.shards));
         }
         Ok(answer_by)
     }
@@ -119,7 +139,7 @@ impl Handler {
             &self.own_waiters,
         );
         let decided = timeout_at(answer_by, decided).await;
-        decided.unwrap_or_else(|_| Err(self.failure(SubmitError::Unknown)))
+        decided.unwrap_or_else(|_| Err(self.failure(submission.shard, SubmitError::Unknown)))
     }
 
     /// Has another node decide a submission, if it can be sent there by `send_by`.
@@ -145,7 +165,12 @@ impl Handler {
             send_by,
             answer_by: self.answer_by(context)?,
         };
-        let answers = self.forwarder.send(leader, request, room).await?;
+        let answers = self.forwarder.send(leader, request, room).await;
+        let answers = answers.inspect_err(|error| {
+            if error.reason == Reason::Overloaded {
+                self.shards.note_refusal_by_leader(submission.shard);
+            }
+        })?;
         // An older leader does not tell what a response means.
         let meaning = operations.first().and_then(meaning_of);
         let answers = answers.into_iter().map(|it| Ok(it?.or_meaning(meaning)));

@@ -307,7 +307,9 @@ impl Handler {
         waiters: &Waiters,
     ) -> Result<T, WireError> {
         let (pending, accepted) = self.submit(submission, arrived, deadline)?;
-        let decided = accepted.await.map_err(|error| self.failure(error))?;
+        let decided = accepted
+            .await
+            .map_err(|error| self.failure(pending.shard, error))?;
         let _answer = spans::answer(&Span::current()).entered();
         Ok(self
             .conclude(pending, decided, None, Some(waiters))

@@ -54,7 +54,9 @@ impl Handler {
         });
         async move {
             let ((pending, accepted), _in_flight) = submitted?;
-            let decided = accepted.await.map_err(|error| self.failure(error))?;
+            let decided = accepted
+                .await
+                .map_err(|error| self.failure(pending.shard, error))?;
             match decided.as_slice() {
                 [(_, Outcome::System(SystemOutcome::Renew(outcome)))] => {
                     Ok(BranchReply::Loan(outcome.clone()))
@@ -87,6 +89,9 @@ impl Handler {
         waiters: &Waiters,
     ) -> Result<Vec<Answered>, WireError> {
         let arrived = Instant::now();
+        // The sender's timeout began while the request still waited to be read.
+        let lag = self.shards.overload().lag();
+        let deadline = deadline.map(|at| at.checked_sub(lag).unwrap_or(arrived));
         let caller = self
             .shards
             .access()
@@ -110,7 +115,7 @@ impl Handler {
     /// The index after the last applied entry of a shard that this node leads. Linearizable.
     pub(crate) async fn position(&self, shard: ShardId) -> Result<Option<u64>, WireError> {
         let read = self.shards.read(shard, |_| ()).await;
-        read.map_err(|error| self.failure(error))?;
+        read.map_err(|error| self.failure(shard, error))?;
         let group = self.shards.groups().group(shard);
         Ok(group.map(|group| group.positions().applied_index + 1))
     }

@@ -245,7 +245,7 @@ impl Pipeline {
                 }
             }
             Err(error) => {
-                let error = self.handler.failure(error);
+                let error = self.handler.failure(submission.pending.shard, error);
                 for sequence in submission.sequences {
                     answers.put(sequence, self.finish(Err(error.clone())));
                 }

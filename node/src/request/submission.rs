@@ -194,11 +194,18 @@ impl Handler {
             arrived,
             metadata,
         };
-        Ok((pending, accepted.map_err(|error| self.failure(error))?))
+        Ok((
+            pending,
+            accepted.map_err(|error| self.failure(shard, error))?,
+        ))
     }
 
-    /// The error for operations that have no outcome.
-    pub(super) fn failure(&self, error: SubmitError) -> WireError {
-        wire_error(error, &self.shards)
+    /// The error for operations of a shard that have no outcome. It says `OVERLOADED` only if the shard is live.
+    pub(super) fn failure(&self, shard: ShardId, error: SubmitError) -> WireError {
+        let is_full = matches!(error, SubmitError::Overloaded { .. });
+        if is_full && self.shards.is_stalled(shard) {
+            return wire_error(SubmitError::NoQuorum, &self.shards);
+        }
+        (self.shards).blame_overload(shard, wire_error(error, &self.shards))
     }
 }

@@ -20,7 +20,7 @@ pub(crate) fn wire_error(error: SubmitError, shards: &Shards) -> WireError {
         }
         SubmitError::Expired => WireError::new(
             Reason::DeadlineExceeded,
-            "the deadline passed before the request was processed; nothing happened",
+            "the request could not be decided before its deadline; nothing happened",
         ),
         SubmitError::NotLeader { leader } => not_leader(leader, shards),
         SubmitError::NoQuorum => WireError::new(

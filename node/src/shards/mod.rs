@@ -5,7 +5,8 @@
 //! history, to the metrics and to the `recording` for replays. A submission that gets no outcome becomes an `error` of the API.
 //!
 //! [`Shards`] also carries what a node keeps beside the replicated state: the `demand` of each region, the targets that have
-//! lately drawn a 429 (`throttles`), and the `profiles` by which it parses the responses of providers.
+//! lately drawn a 429 (`throttles`), and the `profiles` by which it parses the responses of providers. `liveness` tells
+//! whether a shard that does not answer is slow or lost.
 
 pub mod batch;
 mod counted;
@@ -22,6 +23,7 @@ pub use self::recording::Recordings;
 pub(crate) use self::demand::{CallsByRegion, Demand};
 
 use self::counted::Counted;
+use self::liveness::Liveness;
 use self::throttles::Throttles;
 use crate::access::Access;
 use crate::overload::Overload;
@@ -50,6 +52,7 @@ pub struct Shards {
     overload: Overload,
     profiles: LoadedProfiles,
     recordings: Recordings,
+    liveness: Liveness,
     throttles: Throttles,
 }
 
@@ -90,6 +93,7 @@ impl Shards {
             demand: Demand::default(),
             profiles,
             recordings,
+            liveness: Liveness::default(),
             throttles: Throttles::default(),
         }
     }

@@ -203,8 +203,8 @@ impl PeerClient {
         }
     }
 
-    /// Waits until the peer answers and accepts this node. openraft tries a failed snapshot again at once, and for each
-    /// try reads all of it while the shard stands still.
+    /// Waits until the peer answers and accepts this node. openraft tries a failed snapshot again after a short backoff,
+    /// and for each try reads all of it while the shard stands still.
     async fn until_it_answers(&self) {
         loop {
             tokio::time::sleep(PEER_RETRY_AFTER).await;

@@ -13,6 +13,7 @@ mod cluster;
 mod contact;
 mod crash;
 mod damage;
+mod evidence;
 mod faulty;
 mod feature_level;
 mod gate;

@@ -1,24 +1,26 @@
 //! One request for one call: asks until the call may be sent, must wait longer than its caller, or cannot be.
 //!
 //! ```text
-//!      +--------- a wake, the deferral's time, or the end of the long poll ---------+
-//!      v                                                                            |
-//! --> ask --+-- deferred, and the caller waits ---------------------------------> sleep
-//!      ^    +-- granted --> sleep until its start --+--> Permit
-//!      |    |                                       +-- too late --+
-//!      |    +-- no decision --+------------------------------------+--> pause
-//!      |                      +--> an outage: the mode decides            |
-//!      +------------------------------------------------------------------+
+//!      +--------------- a wake, the deferral's time, or the end of the long poll ---------------+
+//!      v                                                                                        |
+//! --> turn --+--> ask --+-- deferred, and the caller waits ----------------------------------> sleep
+//!      ^     |          +-- granted --> sleep until its start --+--> Permit
+//!      |     |          |                                       +-- too late --+
+//!      |     |          +-- no decision ---------------------------------------+--> pause
+//!      |     +--> an outage: the mode decides                                         |
+//!      +------------------------------------------------------------------------------+
 //! ```
 //!
-//! `call` has the question and its answers, and `start` the way from a grant to a permit.
+//! `call` has the question and its answers, `turn` what holds an ask back, and `start` the way from a grant to a permit.
 
 mod call;
 mod start;
+mod turn;
 
 pub(crate) use self::call::{Admission, Call, Permit};
 
 use self::call::check_times;
+use self::turn::{Retry, Turn};
 use super::identity::Identity;
 use super::outage::{Watch, is_silence};
 use super::proxied::starts_too_late;
@@ -26,9 +28,7 @@ use super::seal::Ticket;
 use super::{Delegate, micros};
 use crate::access::Caller;
 use crate::error::{internal, malformed};
-use crate::limits::{
-    ASK_PAUSE_MAX, ASK_PAUSE_MIN, FAILOVER_AFTER, OUTAGE_NOTICED_WITHIN, RETRY_HINT_MAX,
-};
+use crate::limits::{ASK_PAUSE_MAX, ASK_PAUSE_MIN, FAILOVER_AFTER, RETRY_HINT_MAX};
 use crate::wakes::Sleeper;
 use std::sync::Arc;
 use std::time::Duration;
@@ -59,6 +59,11 @@ pub(super) struct Admitting<'a> {
     own_delay: Duration,
     late_grants: u32,
     pause: Duration,
+    retry: Retry,
+    /// Since when the request has waited for a decision in vain.
+    undecided_since: Option<Instant>,
+    /// Why the last ask in that time got none.
+    last_failure: Option<Reason>,
     /// When the ask that has no answer yet was sent.
     asked_at: Option<Instant>,
     /// True while the call may have a place or a grant that nobody would come back for.
@@ -91,7 +96,7 @@ impl Delegate {
         let admission = tokio::select! {
             biased;
             admission = admitting.run() => admission,
-            () = sleep_until(answer_by.unwrap_or_else(Instant::now)), if answer_by.is_some() => return Err(no_decision()),
+            () = sleep_until(answer_by.unwrap_or_else(Instant::now)), if answer_by.is_some() => return Err(admitting.undecided()),
         };
         // A caller that has named its call can ask again. After any other error, nobody will.
         admitting.cancels_on_drop &= admission.is_err() && !admitting.identity.is_named();
@@ -152,71 +157,78 @@ impl<'a> Admitting<'a> {
             own_delay: Duration::ZERO,
             late_grants: 0,
             pause: ASK_PAUSE_MIN,
+            retry: Retry::No,
+            undecided_since: None,
+            last_failure: None,
             asked_at: None,
             cancels_on_drop: false,
         })
     }
 
     async fn run(&mut self) -> Result<Admission, WireError> {
-        // Since when this request has had no decision.
-        let mut silent_since = None;
         let mut is_first_ask = true;
         loop {
-            if self.delegate.stopping.is_cancelled() {
-                return Err(WireError::new(Reason::Stopping, "the node is stopping"));
-            }
-            let asked_at = Instant::now();
-            if self.watch.is_out(self.delegate.config.ungated_after()) {
+            let is_clear = self.retry != Retry::Due
+                && self.watch.is_clear()
+                && !self.delegate.stopping.is_cancelled();
+            let turn = if is_clear {
+                Turn::Ask(None)
+            } else {
+                // Boxed, so that a long poll does not carry it while it sleeps.
+                Box::pin(self.await_turn()).await?
+            };
+            let Turn::Ask(room) = turn else {
                 if let Some(admission) = self.decide_by_mode()? {
                     self.cancels_on_drop = false;
                     return Ok(admission);
                 }
-                self.pause(None).await;
+                self.pause().await;
                 continue;
-            }
+            };
+            let (asked_at, held_before) = (Instant::now(), self.cancels_on_drop);
             let is_only_ask = std::mem::take(&mut is_first_ask);
             let waits = self.poll.is_some() && asked_at < self.wait_until;
             let window = self.send_within + self.watch.own_delay().max(self.own_delay);
-            let error = match self.ask(asked_at, waits, window).await {
+            let decided = self.ask(asked_at, waits, window).await;
+            drop(room);
+            let error = match decided {
                 Ok(decision) => match self.follow(decision, asked_at, waits, window).await? {
                     Some(admission) => return Ok(admission),
-                    None => {
-                        silent_since = None;
-                        continue;
-                    }
+                    None => continue,
                 },
                 Err(error) => error,
             };
             if is_silence(&error) {
-                self.suspect(asked_at);
-                let silent_for = silent_since.get_or_insert(asked_at).elapsed();
-                if silent_for >= self.silence_max() {
-                    return Err(no_decision());
+                if !error.reason.may_have_happened() && self.poll.is_none() {
+                    self.cancels_on_drop = held_before;
                 }
-            } else if error.reason != Reason::Overloaded || !waits {
+                self.note_silence(&error, asked_at)?;
+                self.pause().await;
+            } else if error.reason == Reason::Overloaded && waits {
+                // The pause bounds these asks, so they need no budget.
+                (self.retry, self.undecided_since) = (Retry::No, None);
+                let least = self.back_off();
+                sleep(self.delegate.pause_after(&error, least)).await;
+            } else {
                 // A refusal of the only ask has left nothing behind.
                 self.cancels_on_drop &= !is_only_ask;
                 return Err(error);
             }
-            self.pause(error.retry_after.filter(|_| !is_silence(&error)))
-                .await;
         }
     }
 
-    /// How long the request is held without a decision, unless an outage lets the mode decide before that.
-    fn silence_max(&self) -> Duration {
-        let now = Instant::now();
-        // A deadline of zero only says that the call wants no place in the queue.
-        let is_overdue = self
-            .deadline_at
-            .is_some_and(|at| self.arrived < at && at <= now);
-        if self.fails_over || is_overdue {
-            FAILOVER_AFTER
-        } else if now < self.wait_until {
-            Duration::MAX
-        } else {
-            self.delegate.config.ungated_after() + OUTAGE_NOTICED_WITHIN
+    /// Notes an ask that got no decision. An error if the request gives up.
+    fn note_silence(&mut self, error: &WireError, asked_at: Instant) -> Result<(), WireError> {
+        self.suspect(asked_at);
+        (self.retry, self.last_failure) = (Retry::Due, Some(error.reason));
+        let since = *self.undecided_since.get_or_insert(asked_at);
+        // An ask that had all the time that was left would have even less.
+        let is_hopeless = error.reason == Reason::DeadlineExceeded
+            && (self.answer_by).is_some_and(|by| by <= asked_at + self.watch.patience(false));
+        if is_hopeless || Instant::now() >= self.give_up_at(since) {
+            return Err(self.undecided());
         }
+        Ok(())
     }
 
     async fn ask(
@@ -239,9 +251,7 @@ impl<'a> Admitting<'a> {
         }
         self.cancels_on_drop |=
             self.poll.is_some() || self.answer_by.is_some() || !self.identity.is_named();
-        let context = self
-            .delegate
-            .context(self.caller, self.watch.patience(self.fails_over));
+        let context = self.delegate.context(self.caller, self.patience(now));
         self.asked_at = Some(now);
         // Boxed, so that a long poll does not carry it while it sleeps.
         let decided = Box::pin(self.delegate.handler.admit_here(&context, ask.into())).await;
@@ -264,7 +274,11 @@ impl<'a> Admitting<'a> {
         waits: bool,
         window: Duration,
     ) -> Result<Option<Admission>, WireError> {
-        self.pause = ASK_PAUSE_MIN;
+        (self.pause, self.undecided_since, self.last_failure) = (ASK_PAUSE_MIN, None, None);
+        // A grant is a success only if it can be used.
+        if !matches!(decision, Decision::Admitted(_)) {
+            self.end_retry();
+        }
         let admission = match decision {
             Decision::Admitted(_) if self.terms.dry_run => {
                 Some(Admission::Granted(Permit::of_peek(false)))
@@ -293,6 +307,9 @@ impl<'a> Admitting<'a> {
                 (!leaps).then(|| Admission::Rejected(self.explained(rejected)))
             }
         };
+        if admission.is_some() {
+            self.end_retry();
+        }
         Ok(admission)
     }
 
@@ -340,11 +357,17 @@ impl<'a> Admitting<'a> {
         }
     }
 
-    /// Pauses after an ask without a decision, for as long as the error says or with backoff.
-    async fn pause(&mut self, told: Option<Duration>) {
+    /// Pauses after an ask without a decision, with backoff and jitter.
+    async fn pause(&mut self) {
+        let least = self.back_off();
+        sleep(least + self.delegate.part_of(least)).await;
+    }
+
+    /// The least time of the next pause, which doubles with each call.
+    fn back_off(&mut self) -> Duration {
         let half = self.pause / 2;
         self.pause = ASK_PAUSE_MAX.min(self.pause * 2);
-        sleep(told.unwrap_or(half) + self.delegate.part_of(half)).await;
+        half
     }
 
     pub(super) fn ticket(&self) -> Option<String> {

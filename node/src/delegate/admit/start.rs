@@ -1,6 +1,6 @@
 //! From a grant to a permit: sleeps out its start delay, and judges whether it can still be used.
 
-use super::{Admitting, Permit};
+use super::{Admitting, Permit, Retry};
 use crate::delegate::micros;
 use crate::delegate::seal::Grant;
 use crate::limits::{ASK_PAUSE_MAX, LATE_GRANTS_MAX, RETRY_HINT_MAX, SEND_WITHIN_MIN};
@@ -60,7 +60,7 @@ impl Admitting<'_> {
             let message = "the cluster's answers come too late for the call to be sent in time";
             return Err(WireError::new(Reason::Overloaded, message).retry_after(RETRY_HINT_MAX));
         }
-        self.own_delay = late * 2;
+        (self.own_delay, self.retry) = (late * 2, Retry::Due);
         if is_bounded {
             // Asking at once would make the answers later still.
             sleep(self.delegate.part_of(ASK_PAUSE_MAX)).await;

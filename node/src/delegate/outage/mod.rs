@@ -1,24 +1,30 @@
 //! What a node does for its callers while a shard does not answer.
 //!
-//! It does what a client would. An ask without an answer starts a probe of its shard ([`watch`]). If that fails too, and the shard stays silent for
-//! `http.ungated_after_ms`, that is an outage, and the mode decides at once, without asking ([`mode`]). In no mode does a call go
-//! out while a limit of our own is known to be spent for it; the clients' own code keeps track of that. When the shard answers
-//! again, the calls that were let through are charged ([`reports`]).
+//! It does what a client would. An ask without an answer begins a silence, which any answer or evidence of a quorum ends
+//! ([`watch`]). Meanwhile asks are repeated within a [`budget`]. Once the evidence is old, requests wait behind one probe. If that
+//! fails too, and the shard stays silent for `http.ungated_after_ms`, that is an outage, and the mode decides at once, without
+//! asking ([`mode`]). In no mode does a call go out while a limit of our own is known to be spent for it; the clients' own code
+//! keeps track of that. When the shard is back, asks [`resume`] gradually, and the calls that were let through are charged
+//! ([`reports`]).
 
+mod budget;
 mod mode;
 mod reports;
+mod resume;
 mod watch;
 
-pub(super) use self::watch::Watch;
+pub(super) use self::watch::{Condition, Watch};
 
 use super::{Delegate, lock};
 use crate::error::internal;
 use crate::limits::BRANCH_TARGETS_MAX;
+use crate::shards::Shards;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use tokio::time::Instant;
 use weir_admission::{ShardId, TargetName};
 use weir_client::spent::{Shown, Spent, Subject};
+use weir_config::HttpConfig;
 use weir_proto::error::{Reason, WireError};
 use weir_proto::v1::{self, admit_response::Decision};
 
@@ -43,7 +49,8 @@ impl Delegate {
             }
             if targets.len() < BRANCH_TARGETS_MAX || targets.contains_key(target) {
                 let watch = targets.entry(target.clone());
-                return Ok(watch.or_insert_with(|| Watch::new(shard)).clone());
+                let new = || watch_on(shard, &self.shards, &self.config);
+                return Ok(watch.or_insert_with(new).clone());
             }
         }
         let position = usize::try_from(shard.0).ok();
@@ -53,9 +60,10 @@ impl Delegate {
 }
 
 impl Outages {
-    pub(super) fn new(shards: u32) -> Outages {
+    pub(super) fn new(shards: &Shards, config: &HttpConfig) -> Outages {
+        let all = (0..shards.identity().shards).map(ShardId);
         Outages {
-            shards: (0..shards).map(|it| Watch::new(ShardId(it))).collect(),
+            shards: all.map(|it| watch_on(it, shards, config)).collect(),
             targets: Mutex::default(),
             spent: Mutex::default(),
         }
@@ -76,6 +84,12 @@ impl Outages {
             Decision::Rejected(it) => spent.note(call, Shown::of_rejection(it)),
         }
     }
+}
+
+fn watch_on(shard: ShardId, shards: &Shards, config: &HttpConfig) -> Arc<Watch> {
+    let shards = shards.clone();
+    let evidence = Box::new(move || shards.live_at(shard));
+    Watch::new(shard, config.ungated_after(), evidence)
 }
 
 fn subject(terms: &v1::AdmitRequest) -> Subject<'_> {

@@ -4,7 +4,7 @@
 //! the real use, as long as the report has not left. Any other release comes too late to lower the charge, so it only adds what the call
 //! has used beyond it.
 
-use super::Watch;
+use super::{Condition, Watch};
 use crate::access::Caller;
 use crate::delegate::identity::attempt_of;
 use crate::delegate::seal::{Ungated, check_owner};
@@ -15,7 +15,7 @@ use crate::limits::{PROBE_EVERY, SETTLE_WITHIN, UNREPORTED_MAX};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use weir_admission::{CallOutcome, ReleaseOutcome, TargetName};
 use weir_proto::call::{Receipt, Release, UngatedCall};
 use weir_proto::error::WireError;
@@ -132,7 +132,7 @@ impl Delegate {
             self.metrics.unreported.inc();
         }
         if !std::mem::replace(&mut unreported.is_served, true) {
-            if watch.is_out(Duration::ZERO) {
+            if watch.review() == Condition::Out {
                 let shard = watch.shard.0;
                 tracing::warn!(shard, "the shard does not answer; calls go out ungated");
             }
@@ -186,11 +186,14 @@ impl Delegate {
         Ok(receipt)
     }
 
-    /// Reports the calls of a shard, whenever it answers, until none is left.
+    /// Reports the calls of a shard, whenever it is live, until none is left. After each report the shard gets as much time
+    /// for other work as that took.
     async fn report_all(self: Arc<Self>, watch: Arc<Watch>) {
         loop {
-            while watch.is_out(Duration::ZERO) {
-                sleep(PROBE_EVERY / 4).await;
+            let changed = watch.changed();
+            if watch.review() >= Condition::Silent {
+                changed.await;
+                continue;
             }
             let (caller, calls) = {
                 let mut unreported = watch.unreported();
@@ -200,11 +203,12 @@ impl Delegate {
                 next
             };
             let (context, count) = (self.context(&caller, SETTLE_WITHIN), calls.len());
+            let sent_at = Instant::now();
             let lost = match self.handler.report(&context, calls).await {
                 Ok(outcomes) => outcomes.iter().filter(|it| it.is_none()).count(),
                 Err(error) if may_succeed_later(&error) => {
                     watch.unreported().landed(true);
-                    sleep(PROBE_EVERY).await;
+                    sleep(self.pause_after(&error, PROBE_EVERY)).await;
                     continue;
                 }
                 Err(error) => {
@@ -215,6 +219,7 @@ impl Delegate {
             self.metrics.lost_reports.inc_by(lost as u64);
             let done = watch.unreported().landed(false);
             self.metrics.unreported.dec_by(done as i64);
+            sleep(sent_at.elapsed().min(SETTLE_WITHIN)).await;
         }
         tracing::info!(shard = watch.shard.0, "all ungated calls are reported");
     }

@@ -1,23 +1,50 @@
 //! How one shard answers: how fast, and since when not at all.
 
+use super::budget::RetryBudget;
 use super::reports::Unreported;
+use super::resume::Window;
 use super::{is_silence, lock};
 use crate::delegate::admit::Admitting;
-use crate::limits::{ASK_WITHIN, FAILOVER_AFTER, OWN_DELAY_MIN, PROBE_EVERY, STALLED_AFTER};
+use crate::limits::{
+    ASK_WITHIN, EVIDENCE_RECENT_FOR, FAILOVER_AFTER, OWN_DELAY_MIN, PROBE_EVERY, REVIEW_EVERY,
+    STALLED_AFTER,
+};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::sync::futures::Notified;
+use tokio::sync::{Notify, OwnedSemaphorePermit};
+use tokio::time::{Instant, sleep, sleep_until};
 use weir_admission::ShardId;
 use weir_proto::v1;
+
+/// Tells when this node last had evidence that a shard is live.
+type Evidence = Box<dyn Fn() -> Option<Instant> + Send + Sync>;
 
 /// What a node knows of one shard.
 pub(in crate::delegate) struct Watch {
     pub(in crate::delegate) shard: ShardId,
+    evidence: Evidence,
+    ungated_after: Duration,
     state: Mutex<State>,
+    /// Notified when the [`Condition`] changes.
+    changed: Notify,
     unreported: Mutex<Unreported>,
     /// Held during the release of an ungated call. A repetition on another thread would find its report neither running nor
     /// released, and charge it again.
     pub(super) releasing: Mutex<()>,
+}
+
+/// How a shard is doing, from good to bad.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::delegate) enum Condition {
+    /// There has been an answer or evidence since an ask last failed.
+    Live,
+    /// An ask has failed since then, but they are recent. The shard may only be slow.
+    Doubtful,
+    /// They are old too, as during an election. Requests wait for the probe.
+    Silent,
+    /// That has lasted long enough for an outage, and a probe has failed.
+    Out,
 }
 
 #[derive(Default)]
@@ -30,32 +57,32 @@ struct State {
     /// The present time without an answer. It is only set while a probe runs, so it cannot grow old unchecked.
     silence: Option<Silence>,
     is_probed: bool,
+    retries: RetryBudget,
+    /// Set from the end of a silence in which requests have waited.
+    window: Option<Window>,
 }
 
-/// A time without an answer, during which this node was awake to hear one.
+/// A time without an answer or evidence, during which this node was awake to hear them.
 struct Silence {
     since: Instant,
+    /// When the first ask failed. Evidence from before then does not end the silence, but only shortens it.
+    noticed_at: Instant,
+    /// As it was at the last review.
+    condition: Condition,
     /// True once a probe that began within this silence has failed.
     is_confirmed: bool,
     /// When the probe's timer last fired.
     awake_at: Instant,
 }
 
-impl Silence {
-    fn since(since: Instant) -> Silence {
-        Silence {
-            since,
-            is_confirmed: false,
-            awake_at: Instant::now(),
-        }
-    }
-}
-
 impl Watch {
-    pub(super) fn new(shard: ShardId) -> Arc<Watch> {
+    pub(super) fn new(shard: ShardId, ungated_after: Duration, evidence: Evidence) -> Arc<Watch> {
         Arc::new(Watch {
             shard,
+            evidence,
+            ungated_after,
             state: Mutex::default(),
+            changed: Notify::new(),
             unreported: Mutex::default(),
             releasing: Mutex::default(),
         })
@@ -73,7 +100,13 @@ impl Watch {
         let weight = if took > state.delay { 4 } else { 32 };
         state.delay = (state.delay * (weight - 1) + took) / weight;
         state.leader_within = leader_within;
-        (state.answered_at, state.silence) = (Some(Instant::now()), None);
+        state.answered_at = Some(Instant::now());
+        state.retries.earn();
+        if let Some(window) = &mut state.window {
+            window.grow();
+        }
+        state.window.take_if(|it| it.is_over());
+        self.end_silence(&mut state);
     }
 
     /// The part of a reply window to set aside for the way to the leader and back. What is not needed costs no capacity once the
@@ -93,60 +126,139 @@ impl Watch {
         least.max(state.delay * 4).max(state.leader_within)
     }
 
-    /// True if the shard is known to have been silent for this long.
-    pub(in crate::delegate) fn is_out(&self, after: Duration) -> bool {
-        lock(&self.state).silence.as_ref().is_some_and(|it| {
-            it.is_confirmed && it.since.elapsed() >= after && it.awake_at.elapsed() < STALLED_AFTER
-        })
+    /// True if a new ask has nothing to wait for.
+    pub(in crate::delegate) fn is_clear(&self) -> bool {
+        let state = lock(&self.state);
+        state.silence.is_none() && state.window.is_none()
+    }
+
+    /// The shard's condition, by the latest evidence.
+    pub(in crate::delegate) fn review(&self) -> Condition {
+        let evidence = (self.evidence)();
+        let state = &mut *lock(&self.state);
+        let Some(silence) = &mut state.silence else {
+            return Condition::Live;
+        };
+        if evidence > Some(silence.noticed_at) {
+            self.end_silence(state);
+            return Condition::Live;
+        }
+        silence.since = evidence.map_or(silence.since, |at| at.max(silence.since));
+        let heard_at = evidence.max(state.answered_at);
+        let is_out = silence.is_confirmed
+            && silence.since.elapsed() >= self.ungated_after
+            && silence.awake_at.elapsed() < STALLED_AFTER;
+        let condition = if is_out {
+            Condition::Out
+        } else if heard_at.is_some_and(|at| at.elapsed() < EVIDENCE_RECENT_FOR) {
+            Condition::Doubtful
+        } else {
+            Condition::Silent
+        };
+        if std::mem::replace(&mut silence.condition, condition) != condition {
+            state.window.take_if(|_| condition >= Condition::Silent);
+            self.changed.notify_waiters();
+        }
+        condition
+    }
+
+    /// Resolves at the next change of the condition after this call.
+    pub(in crate::delegate) fn changed(&self) -> Notified<'_> {
+        self.changed.notified()
+    }
+
+    /// The way into the window through which asks return after a silence, if there is one. See [`Window::enter`].
+    pub(in crate::delegate) fn resumption(
+        &self,
+    ) -> Option<impl Future<Output = Option<OwnedSemaphorePermit>> + use<>> {
+        let mut state = lock(&self.state);
+        state.window.take_if(|it| it.is_over());
+        state.window.as_ref().map(Window::enter)
+    }
+
+    /// Takes one retry from the shard's budget. False if none is left.
+    pub(in crate::delegate) fn draw_retry(&self) -> bool {
+        lock(&self.state).retries.draw()
+    }
+
+    /// Gives back a retry that has succeeded.
+    pub(in crate::delegate) fn pay_back_retry(&self) {
+        lock(&self.state).retries.pay_back();
+    }
+
+    fn end_silence(&self, state: &mut State) {
+        let Some(silence) = state.silence.take() else {
+            return;
+        };
+        if silence.condition >= Condition::Silent {
+            state.window = Some(Window::new());
+        }
+        self.changed.notify_waiters();
     }
 
     /// Notes that an ask has got no answer. True if the caller is to start the probe.
     fn missed(&self, asked_at: Instant) -> bool {
-        let mut state = lock(&self.state);
+        let (mut state, now) = (lock(&self.state), Instant::now());
         // An ask can only be older if this node has stood still.
         let waited = asked_at.elapsed().min(ASK_WITHIN);
-        let since = state
-            .answered_at
-            .into_iter()
-            .fold(Instant::now() - waited, Instant::max);
-        state.silence.get_or_insert_with(|| Silence::since(since));
+        let since = (state.answered_at.into_iter()).fold(now - waited, Instant::max);
+        state.silence.get_or_insert(Silence {
+            since,
+            noticed_at: now,
+            condition: Condition::Doubtful,
+            is_confirmed: false,
+            awake_at: now,
+        });
         !std::mem::replace(&mut state.is_probed, true)
     }
 
-    /// Notes how a probe has ended that began at `begun`. True if no further one is needed.
-    fn probed(&self, begun: Instant, was_answered: bool) -> bool {
+    /// Notes how a probe has ended that began at `begun`.
+    fn probed(&self, begun: Instant, was_answered: bool) {
         let mut state = lock(&self.state);
         if was_answered {
-            (state.answered_at, state.silence) = (Some(Instant::now()), None);
+            state.answered_at = Some(Instant::now());
+            self.end_silence(&mut state);
         } else if let Some(silence) = &mut state.silence {
             silence.is_confirmed |= silence.since <= begun;
         }
-        state.is_probed = state.silence.is_some();
-        !state.is_probed
     }
 
-    /// Begins the silence anew whenever this node has stood still, as a paused virtual machine does. Never resolves.
+    /// True if the probe has to go on. Otherwise the next ask that fails starts another.
+    fn needs_probe(&self) -> bool {
+        let mut state = lock(&self.state);
+        state.is_probed = state.silence.is_some();
+        state.is_probed
+    }
+
+    /// Follows the evidence, and begins the silence anew whenever this node has stood still, as a paused virtual machine does.
+    /// Never resolves.
     async fn stay_awake(&self) {
         loop {
-            sleep(PROBE_EVERY).await;
+            sleep(REVIEW_EVERY).await;
             if let Some(silence) = &mut lock(&self.state).silence {
                 if silence.awake_at.elapsed() >= STALLED_AFTER {
-                    *silence = Silence::since(Instant::now());
+                    (silence.since, silence.is_confirmed) = (Instant::now(), false);
                 }
                 silence.awake_at = Instant::now();
             }
+            self.review();
         }
     }
 
-    /// Repeats a request until it is answered, or another is. It resolves to whether it was.
+    /// Watches the shard until its silence ends. `request` resolves to whether it was answered.
+    ///
+    /// While there is recent evidence, the shard gets no request. Without any, only a request shows that a branch decides alone,
+    /// or that a leader of version 1.0 is back.
     async fn probe<F: Future<Output = bool>>(&self, request: impl Fn() -> F) {
         let probes = async {
-            loop {
+            while self.needs_probe() {
                 let begun = Instant::now();
-                if self.probed(begun, request().await) {
-                    return;
+                if self.review() < Condition::Silent {
+                    sleep(REVIEW_EVERY).await;
+                    continue;
                 }
-                sleep(PROBE_EVERY).await;
+                self.probed(begun, request().await);
+                sleep_until(begun + PROBE_EVERY).await;
             }
         };
         tokio::select! {
@@ -158,7 +270,7 @@ impl Watch {
 }
 
 impl Admitting<'_> {
-    /// Notes that an ask has got no answer, and probes its shard with dry runs of it until that answers.
+    /// Notes that an ask has got no answer, and watches its shard until that is live again. Any probe is a dry run of the ask.
     pub(in crate::delegate) fn suspect(&self, asked_at: Instant) {
         if !self.watch.missed(asked_at) {
             return;
@@ -182,50 +294,4 @@ impl Admitting<'_> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use tokio::time::advance;
-
-    const AFTER: Duration = Duration::from_secs(3);
-
-    /// A shard that has missed an ask, and whose probes fail after `fail_after`.
-    fn silent(asked_at: Instant, fail_after: Duration) -> Arc<Watch> {
-        let watch = Watch::new(ShardId(0));
-        assert!(watch.missed(asked_at));
-        let probed = watch.clone();
-        let fails = move || async move {
-            sleep(fail_after).await;
-            false
-        };
-        tokio::spawn(async move { probed.probe(fails).await });
-        watch
-    }
-
-    async fn time_until_out(watch: &Watch) -> u128 {
-        let begun = Instant::now();
-        while !watch.is_out(AFTER) {
-            sleep(Duration::from_millis(50)).await;
-        }
-        begun.elapsed().as_millis()
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn an_outage_needs_both_its_time_and_a_failed_probe() {
-        for (fail_after_ms, out_after_ms) in [(10, 3000), (4990, 5000)] {
-            let watch = silent(Instant::now(), Duration::from_millis(fail_after_ms));
-            assert_eq!(time_until_out(&watch).await, out_after_ms);
-            watch.answered(Duration::ZERO, Duration::ZERO);
-            assert!(!watch.is_out(Duration::ZERO));
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn the_time_that_the_node_stood_still_is_no_silence() {
-        let asked_at = Instant::now();
-        advance(AFTER * 2).await;
-        let watch = silent(asked_at, Duration::from_millis(10));
-        assert_eq!(time_until_out(&watch).await, 2000);
-        advance(AFTER * 2).await;
-        assert_eq!(time_until_out(&watch).await, 3000);
-    }
-}
+mod tests;

@@ -173,7 +173,10 @@ impl Envoy {
             delegate.warn_of_proxy("wait_ms", &detail);
             call.wait = clock.wait_max;
         }
-        call.answer_by = Some(clock.answer_by);
+        // Envoy's timeout began while the request still waited to be read.
+        let lag = self.0.shards.overload().lag();
+        call.wait = call.wait.min(clock.wait_max.saturating_sub(lag));
+        call.answer_by = Some(clock.answer_by.checked_sub(lag).unwrap_or(clock.arrived));
         delegate.name_proxied(&mut call, id);
         let target = call.target.clone();
         let tenant = caller.tenant_for(call.tenant.clone());

@@ -7,8 +7,8 @@ use super::message::{read_answer, unreadable, write_credential, write_operations
 use super::{Peers, forget_if_refused};
 use crate::access::Credential;
 use crate::limits::{
-    FORWARD_ASKS_MAX, FORWARD_OPERATIONS_MAX, FORWARD_TOO_OLD_FOR, FORWARD_WAITING_MAX,
-    LEADER_WAIT_MAX, RETRY_HINT_MIN,
+    FORWARD_ASKS_MAX, FORWARD_HASTY_BELOW, FORWARD_OPERATIONS_MAX, FORWARD_TOO_OLD_FOR,
+    FORWARD_WAITING_MAX, LEADER_WAIT_MAX, RETRY_HINT_MIN,
 };
 use crate::operation::{Answered, Remarks};
 use crate::shards::batch::frees_capacity;
@@ -113,8 +113,9 @@ impl Outgoing {
     /// The message, at the moment when the connection takes it. Time spent waiting for that counts against its timeout, or
     /// a link that stalled would have grants made for callers who have long left.
     fn leave(self) -> ForwardRequest {
+        let left = self.answer_by.saturating_duration_since(Instant::now());
         // The leader gives up a little sooner, so that its "nothing happened" can arrive in time.
-        let patience = self.answer_by.saturating_duration_since(Instant::now()) / 5 * 4;
+        let patience = left - left / if left < FORWARD_HASTY_BELOW { 20 } else { 5 };
         let timeout_us = u64::try_from(patience.as_micros()).unwrap_or(u64::MAX);
         ForwardRequest {
             timeout_us,

@@ -2,7 +2,7 @@
 //!
 //! Each shard has one [`Batcher`]. The first operation is proposed at once; while entries are in flight, the next one
 //! fills. The queue is bounded in operations and bytes, with a part reserved for operations that free capacity. What
-//! does not fit is refused at once.
+//! does not fit is refused at once, and so is an ask whose deadline is nearer than recent `commit_times`.
 //!
 //! Callers may be on other threads than the `pump`. They wake it only when it can propose, and get their answers in one
 //! `delivery` for each thread and entry.
@@ -16,6 +16,7 @@
 //! [`QUEUE_WAIT_MAX`]: crate::limits::QUEUE_WAIT_MAX
 //! [`COMMIT_WAIT_MAX`]: crate::limits::COMMIT_WAIT_MAX
 
+mod commit_times;
 mod delivery;
 mod pump;
 mod queue;
@@ -69,7 +70,7 @@ pub enum SubmitError {
         /// When to retry.
         retry_in: Duration,
     },
-    /// The caller's deadline passed before the operations entered the log. Nothing happened.
+    /// The caller's deadline passed before the operations entered the log, or would have before their commit. Nothing happened.
     #[error("deadline passed before the operation was proposed")]
     Expired,
     /// Another node leads, or the leader is unknown. Nothing happened.

@@ -151,10 +151,13 @@ impl<P: Propose> Pump<P> {
         let mut batch: Vec<Operation> = Vec::new();
         let mut waiters = Vec::new();
         let mut carried = Vec::new();
-        let submissions = self.shared.queue().take_entry();
+        let (submissions, commit_time) = {
+            let mut queue = self.shared.queue();
+            (queue.take_entry(), queue.commit_times.needed(now))
+        };
         self.shared.room.notify_waiters();
         for submission in submissions {
-            if submission.is_past(now) {
+            if submission.is_past(now) || submission.is_hopeless(now, commit_time) {
                 submission.refuse(SubmitError::Expired);
             } else if !submission.is_abandoned() {
                 let (operations, waiter, receive) = submission.split();
@@ -168,6 +171,7 @@ impl<P: Propose> Pump<P> {
         if batch.is_empty() {
             return;
         }
+        self.shared.queue().commit_times.proposed(now);
         self.metrics.entry(batch.len());
         let proposer = self.proposer.clone();
         let span = spans::propose(&carried, proposer.shard(), batch.len());

@@ -1,5 +1,6 @@
 //! The bounded queue in front of the log.
 
+use super::commit_times::CommitTimes;
 use super::delivery::Delivery;
 use super::{Answer, Refused, SubmitError};
 use crate::limits::{
@@ -123,6 +124,12 @@ impl Queued {
         self.deadline.is_some_and(|deadline| deadline <= now)
     }
 
+    /// True if the submission's deadline comes before an entry that takes this long could answer it. Operations that free capacity
+    /// are of use without an answer.
+    pub(super) fn is_hopeless(&self, now: Instant, commit_time: Duration) -> bool {
+        !self.frees_capacity && !commit_time.is_zero() && self.is_past(now + commit_time)
+    }
+
     /// True if the submission has waited too long. Operations that free capacity count from the last committed entry,
     /// so they are dropped only if the log makes no progress.
     pub(super) fn is_stuck(&self, now: Instant, progress: Instant) -> bool {
@@ -178,6 +185,7 @@ pub(super) struct Queue {
     congested_since: Option<Instant>,
     /// Moving average of the time from proposing an entry to its commit.
     entry_time: Duration,
+    pub(super) commit_times: CommitTimes,
     /// Operations accepted and refused recently.
     accepted: u64,
     refused: u64,
@@ -188,6 +196,9 @@ impl Queue {
     pub(super) fn push(&mut self, submission: Queued) -> Result<bool, Refused> {
         if self.closed {
             return Err(submission.into_refused(SubmitError::Stopped));
+        }
+        if submission.is_hopeless(submission.since, self.commit_times.needed(submission.since)) {
+            return Err(submission.into_refused(SubmitError::Expired));
         }
         let (operations_max, bytes_max) = if submission.frees_capacity {
             (QUEUE_OPERATIONS_MAX, QUEUE_BYTES_MAX)
@@ -254,6 +265,7 @@ impl Queue {
     /// Records how long the last entry took from proposal to commit.
     pub(super) fn observe(&mut self, entry_time: Duration) {
         self.entry_time = (self.entry_time * 7 + entry_time) / 8;
+        self.commit_times.committed(entry_time);
         // Recent counts decay with each entry.
         self.accepted -= self.accepted.div_ceil(8);
         self.refused -= self.refused.div_ceil(8);

@@ -453,6 +453,52 @@ async fn a_deadline_that_passes_after_proposing_leaves_the_outcome_unknown() {
     assert_eq!(numbers(&patient.await), [1, 2]);
 }
 
+/// Sends 200 asks in a second, each of which waits for 15 ms. Returns how many were answered in time, and how many of the
+/// others entered the log.
+async fn hasty_second(batcher: &Batcher, log: &Log) -> (usize, usize) {
+    let logged = || log.entries().concat().len();
+    let (logged_before, mut answers) = (logged(), Vec::new());
+    for number in 0..200 {
+        let deadline = Instant::now() + Duration::from_millis(15);
+        let answer = batcher.answer(vec![admit(number)], Some(deadline));
+        answers.push(tokio::spawn(timeout_at(deadline, answer)));
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    let answers = futures::future::join_all(answers).await;
+    let in_time = answers
+        .iter()
+        .filter(|it| matches!(it, Ok(Ok(Ok(_)))))
+        .count();
+    (in_time, logged() - logged_before - in_time)
+}
+
+#[tokio::test(start_paused = true)]
+async fn asks_that_a_slow_log_would_answer_too_late_stay_out_of_it_until_it_recovers() {
+    for (after_ms, in_time_min) in [(11, 60), (50, 0)] {
+        let log = Log::with(&[Fate::Commit { after_ms }; 1000]);
+        let batcher = start(&log);
+        hasty_second(&batcher, &log).await;
+        let (in_time, in_vain) = hasty_second(&batcher, &log).await;
+        assert!(in_time >= in_time_min, "{after_ms} ms: {in_time}");
+        assert!(in_vain * 20 < 200 - in_time, "{after_ms} ms: {in_vain}");
+        let deadline = Instant::now() + Duration::from_millis(1);
+        assert!(batcher.submit(vec![extend(1)], Some(deadline)).is_ok());
+
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        log.fates.lock().unwrap().clear();
+        let (in_time, _) = hasty_second(&batcher, &log).await;
+        assert!(in_time >= 145, "{after_ms} ms: {in_time}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_slow_commit_refuses_nothing() {
+    let log = Log::with(&[Fate::Commit { after_ms: 200 }]);
+    let batcher = start(&log);
+    batcher.answer(vec![admit(0)], None).await.unwrap();
+    assert_eq!(hasty_second(&batcher, &log).await, (200, 0));
+}
+
 /// Callers time out after 50 ms and retry, while an entry takes 200 ms: three times the load that the log can take.
 #[tokio::test(start_paused = true)]
 async fn a_retry_storm_is_shed_before_the_log_and_leaves_no_backlog() {
@@ -467,7 +513,7 @@ async fn a_retry_storm_is_shed_before_the_log_and_leaves_no_backlog() {
             let number = round * CALLERS + caller;
             match batcher.submit(vec![admit(number)], Some(deadline)) {
                 Ok(completion) => asked.push((number, completion)),
-                Err(SubmitError::Overloaded { .. }) => refused.push(number),
+                Err(SubmitError::Overloaded { .. } | SubmitError::Expired) => refused.push(number),
                 Err(error) => panic!("{error:?}"),
             }
         }

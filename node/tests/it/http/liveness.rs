@@ -10,6 +10,65 @@ impl Caller {
         let tokens = self.token.iter();
         Reply::to(tokens.fold(request, |it, token| it.bearer_auth(token))).await
     }
+
+    /// The earliest moment that the node's latest evidence can be from.
+    async fn live_at(&self) -> Option<Instant> {
+        let asked_at = Instant::now();
+        let answer = self.probe("target=demo/chat").await.ok();
+        let age_ms = answer.get("quorum_age_ms")?.as_u64().unwrap();
+        Some(asked_at - Duration::from_millis(age_ms))
+    }
+}
+
+#[tokio::test]
+async fn evidence_is_fresh_on_every_node_and_ages_without_a_quorum() {
+    let mut cluster = start_with_policy(3, ONE_SLOT).await;
+    // The shard keeps three replicas.
+    cluster.add(|_| {}).await.unwrap();
+    cluster.settled(PATIENCE).await.unwrap();
+    let has_replica = |node| {
+        cluster
+            .shards(node)
+            .unwrap()
+            .groups()
+            .all()
+            .all(|it| it.is_replica())
+    };
+    let placed = async || (1..=4).map(NodeId).find(|node| !has_replica(*node));
+    let bystander = eventually("a node without a replica", placed).await;
+    let since = Some(Instant::now());
+    for node in (1..=4).map(NodeId) {
+        let caller = Caller::of(&cluster, node);
+        let is_fresh = async || (caller.live_at().await > since).then_some(());
+        eventually("fresh evidence", is_fresh).await;
+    }
+
+    let leader = leader_now(&cluster).await;
+    for node in (1..=4).map(NodeId) {
+        if node != leader && node != bystander {
+            cluster.kill(node).await.unwrap();
+        }
+    }
+    for node in [leader, bystander] {
+        let is_old = async || {
+            let request = LivenessRequest {
+                target: TARGET.into(),
+            };
+            let answer = cluster_service(&cluster, node).liveness(request).await;
+            answer
+                .unwrap()
+                .into_inner()
+                .quorum_age_us
+                .filter(|it| *it > 2_000_000)
+        };
+        eventually("old evidence", is_old).await;
+    }
+
+    cluster.kill(leader).await.unwrap();
+    cluster.kill(bystander).await.unwrap();
+    cluster.restart(leader).await.unwrap();
+    let restarted = Caller::of(&cluster, leader).probe("target=demo/chat").await;
+    assert_eq!(restarted.ok(), json!({}));
 }
 
 #[tokio::test]

@@ -152,3 +152,41 @@ async fn an_id_that_is_used_again_after_its_release_is_charged_again() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn requests_wait_behind_one_probe_and_are_all_served_when_the_shard_is_back() {
+    const CALLERS: usize = 300;
+    let policy = "
+        priority = [{ name = 'high', weight = 1 }]
+        limit = [{ dimension = 'tokens', cap = 100_000, per = '1h', burst = '1h', initial_use = 'empty' }]";
+    let mut cluster = start_with_policy(3, policy).await;
+    let node = Caller::of(&cluster, NodeId(1));
+    lose_quorum(&mut cluster).await;
+    let hasty = with(using(1), json!({"failover": true, "id": "hasty"}));
+    for _ask in 0..3 {
+        node.once("admit", &hasty).await.problem(503, "NO_QUORUM");
+    }
+    let failures = async |cluster: &Cluster| {
+        let mut sum = 0;
+        for reason in ["NO_QUORUM", "OUTCOME_UNKNOWN", "DEADLINE_EXCEEDED"] {
+            let name = format!("weir_refused_calls_total{{reason=\"{reason}\"}}");
+            sum += metric(cluster, NodeId(1), &name).await;
+        }
+        sum
+    };
+    let before = failures(&cluster).await;
+    let polls = Vec::from_iter((0..CALLERS).map(|_| node.poll(json!({"cost": {"tokens": 10}}))));
+    let mistake = with(using(1), json!({"cost": {"tokens": 0}}));
+    node.once("admit", &mistake).await.problem(400, "MALFORMED");
+    // Long enough for each poll to have failed twice, had it asked.
+    for _ask in 0..5 {
+        node.once("admit", &hasty).await.problem(503, "NO_QUORUM");
+    }
+    let failed = failures(&cluster).await - before;
+    assert!(before > 0 && failed < 30, "{before} and {failed}");
+
+    cluster.restart(NodeId(2)).await.unwrap();
+    for poll in polls {
+        assert_eq!(poll.await.unwrap().ok().get("ungated"), None);
+    }
+}
