@@ -8,6 +8,9 @@ use weir_admission::limits::{
 
 /// Calls of one report. A report becomes one batch and leaves room for other operations.
 pub const REPORT_CALLS_MAX: usize = 256;
+/// Puts of one `PutTargets`. They share a read and three commits, two of them for the audit trail. With more, a busy cluster
+/// would not answer within a client's first timeout.
+pub const PUTS_MAX: usize = 128;
 /// Bytes of one request that is no policy or take, and is not sent in a session.
 pub const MESSAGE_BYTES_MAX: usize = 64 * 1024;
 /// Operations of one session frame: half a log entry, so that frames of two clients fit into one.

@@ -5,13 +5,13 @@ use crate::limits::{ADMIN_FIRST_TIMEOUTS, ADMIN_TIMEOUT, LIST_PAGES_MAX};
 use crate::routing::leaders::Address;
 use crate::shared::Destination;
 use crate::transport::failure::Failure;
-use crate::transport::rpc::rpc;
+use crate::transport::rpc::{rpc, too_old};
 use crate::{Client, Error, wire};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
-use weir_admission::{AdminOperation, Operation, Rules, ShardId};
+use weir_admission::{AdminOperation, Operation, Policy, Rules, ShardId};
 use weir_proto::convert;
 use weir_proto::convert::needs::{needs_rules, policy_needs};
 use weir_proto::limits::PAGE_TARGETS_MAX;
@@ -22,6 +22,7 @@ const LOG: &str = "weir_client::admin";
 
 rpc! {
     TargetsServiceClient.put_target(PutTargetRequest) -> PutTargetResponse, commits true;
+    TargetsServiceClient.put_targets(PutTargetsRequest) -> PutTargetsResponse, commits true, on error too_old;
     TargetsServiceClient.get_target(GetTargetRequest) -> GetTargetResponse, commits false;
     TargetsServiceClient.list_targets(ListTargetsRequest) -> ListTargetsResponse, commits false;
     TargetsServiceClient.delete_target(DeleteTargetRequest) -> DeleteTargetResponse, commits true;
@@ -37,6 +38,18 @@ pub struct TargetList {
     pub targets: Vec<wire::Target>,
     /// Shards whose leader did not answer: their targets are not listed.
     pub missing_shards: Vec<u32>,
+}
+
+fn result_of_put(result: wire::PutTargetResult) -> Result<wire::PutTargetResponse, Error> {
+    if let Some(response) = result.response {
+        return Ok(response);
+    }
+    let failure = (result.error).map_or_else(Failure::invalid_answer, Failure::of_session);
+    let mut error = failure.into_error();
+    if let Error::Conflict { version, .. } = &mut error {
+        *version = result.version.unwrap_or(0);
+    }
+    Err(error)
 }
 
 impl Client {
@@ -64,6 +77,37 @@ impl Client {
             expected_version,
         };
         self.ask_leader(target, request).await
+    }
+
+    /// Makes up to 128 [puts](Client::put_target) in one request of at most 2 MiB, and returns their results in the same
+    /// order. Each succeeds or fails by itself.
+    ///
+    /// The request goes to the leader of the first target, so all targets should be in one shard. A put for which that
+    /// node is not the leader is [`Error::Unavailable`].
+    ///
+    /// # Errors
+    /// The request as a whole has failed. A node of version 1.0 does not know it, and refuses it as [`Error::Invalid`], or
+    /// under access control as [`Error::Denied`].
+    pub async fn put_targets(
+        &self,
+        puts: Vec<wire::PutTargetRequest>,
+    ) -> Result<Vec<Result<wire::PutTargetResponse, Error>>, Error> {
+        let Some(first) = puts.first().map(|it| it.target.clone()) else {
+            return Ok(Vec::new());
+        };
+        let policies = puts.iter().filter_map(|it| it.policy.as_ref());
+        let policies = policies.map(convert::policy::read_unchecked);
+        if let Some(newest) = policies.max_by_key(Policy::rules_needed) {
+            self.require_rules(newest.rules_needed(), || policy_needs(&newest))
+                .await?;
+        }
+        let count = puts.len();
+        let request = wire::PutTargetsRequest { puts };
+        let results = self.ask_leader(&first, request).await?.results;
+        if results.len() != count {
+            return Err(Failure::invalid_answer().into_error());
+        }
+        Ok(results.into_iter().map(result_of_put).collect())
     }
 
     /// Reads the policy and current use of a target.

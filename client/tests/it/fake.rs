@@ -615,6 +615,13 @@ impl TargetsService for Node {
         }))
     }
 
+    async fn put_targets(
+        &self,
+        _: Request<PutTargetsRequest>,
+    ) -> Result<Response<PutTargetsResponse>, Status> {
+        Err(Status::unimplemented("as in version 1.0"))
+    }
+
     async fn get_target(
         &self,
         request: Request<GetTargetRequest>,

@@ -47,6 +47,7 @@ methods! {
     TargetsService/ListTargets: OBSERVER;
     TargetsService/ListVersions: OBSERVER;
     TargetsService/PutTarget: POLICY_ADMIN;
+    TargetsService/PutTargets: POLICY_ADMIN;
     TargetsService/DeleteTarget: POLICY_ADMIN;
     TargetsService/ResumeTarget: POLICY_ADMIN;
     ReplayService/Replay: POLICY_ADMIN;

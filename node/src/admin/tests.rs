@@ -25,12 +25,23 @@ const NODE: NodeId = NodeId(1);
 /// A cluster of one node with access control on. The token of each principal is its name.
 struct Node {
     admin: Admin,
-    _cluster: Cluster,
+    cluster: Cluster,
     _history: TempDir,
 }
 
 impl Node {
     async fn start() -> Node {
+        let node = Node::start_open().await;
+        node.add("root", Role::ClusterAdmin, "*").await;
+        node.add("ci", Role::PolicyAdmin, "openai/*").await;
+        node.add("watcher", Role::Observer, "*").await;
+        node.add("worker", Role::Client, "*").await;
+        node.change(Change::Enabled(true)).await;
+        node
+    }
+
+    /// Without access control.
+    async fn start_open() -> Node {
         let options = ClusterOptions {
             nodes: 1,
             shards: 1,
@@ -43,17 +54,11 @@ impl Node {
         let config = HistoryConfig::default();
         let history = History::start(dir.path().into(), config, host, metrics.history());
         let branches = Branches::new(shards, host, &metrics, &history, &CancellationToken::new());
-        let node = Node {
+        Node {
             admin: Admin::new(shards, &history, &branches),
-            _cluster: cluster,
+            cluster,
             _history: dir,
-        };
-        node.add("root", Role::ClusterAdmin, "*").await;
-        node.add("ci", Role::PolicyAdmin, "openai/*").await;
-        node.add("watcher", Role::Observer, "*").await;
-        node.add("worker", Role::Client, "*").await;
-        node.change(Change::Enabled(true)).await;
-        node
+        }
     }
 
     async fn add(&self, name: &str, role: Role, targets: &str) {
@@ -243,4 +248,44 @@ async fn the_parts_of_a_backup_make_a_whole_file() {
     let beyond = refusal(admin.backup_shard(root, ShardId(1)).await);
     let message = "shard must be below 1, is 1".to_owned();
     assert_eq!(beyond, Some((Reason::Malformed, message)));
+}
+
+#[tokio::test]
+async fn each_put_of_a_batch_has_its_own_result_and_records() {
+    let (node, ci) = (Node::start().await, &caller("ci"));
+    let stale = wire::PutTargetRequest {
+        expected_version: Some(4),
+        ..put("openai/b", 1)
+    };
+    let puts = vec![put("openai/a", 1), stale, put("other", 1)];
+    let results = node.admin.put_targets(ci, puts, Rules::NEWEST, None).await;
+    let results = results.unwrap().into_iter();
+    let reasons = Vec::from_iter(results.map(|it| it.err().map(|error| error.reason)));
+    let expected = [None, Some(Reason::VersionConflict), Some(Reason::Forbidden)];
+    assert_eq!(reasons, expected);
+    let mut records = Vec::from_iter(node.trail().await.into_iter().map(|[_, what, ..]| what));
+    records.sort();
+    let expected = [
+        "begin target put openai/a",
+        "begin target put openai/b",
+        "done target put openai/a",
+        "failed target put openai/b",
+    ];
+    assert_eq!(records, expected);
+
+    let too_many = vec![put("openai/a", 2); weir_proto::limits::PUTS_MAX + 1];
+    let refused = node.admin.put_targets(ci, too_many, Rules::NEWEST, None);
+    assert_eq!(refused.await.unwrap_err().reason, Reason::Malformed);
+}
+
+#[tokio::test]
+async fn a_removed_node_does_not_call_the_members_silent() {
+    let (mut node, anyone) = (Node::start_open().await, &caller("anyone"));
+    node.cluster.add(|_| {}).await.unwrap();
+    node.cluster.settled(Duration::from_secs(40)).await.unwrap();
+    node.admin.remove_member(anyone, NODE, false).await.unwrap();
+    let removed = tokio::time::timeout(Duration::from_secs(40), node.admin.groups().removed());
+    removed.await.unwrap();
+    let listed = node.admin.list_members(anyone).await;
+    assert_eq!(listed.unwrap_err().reason, Reason::Stopping);
 }

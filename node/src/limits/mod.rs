@@ -250,7 +250,7 @@ pub const AUDIT_INTENT_WITHIN: Duration = Duration::from_secs(3);
 pub const AUDIT_OUTCOME_WAIT: Duration = Duration::from_millis(300);
 /// Records in a page of the audit trail, so that the whole takes a few calls.
 pub const AUDIT_PAGE_RECORDS_MAX: usize = 1_000;
-/// Changes of targets that a node makes at once: enough that those of `weir ctl apply` rarely wait for the same lock.
+/// Changes of targets that a node makes at once: the batches of four runs of `weir ctl apply`. Further ones wait.
 pub const TARGET_CHANGES_MAX: usize = 512;
 /// Updates of tenants in a row that a node audits singly: what a person does by hand ...
 pub const TENANT_RECORDS_BURST: u32 = 20;

@@ -26,18 +26,30 @@ pub const OPERATOR_MESSAGE_BYTES_MAX: usize = POLICY_MESSAGE_BYTES_MAX + 4096;
 pub const OPERATOR_PROBE_WITHIN: Duration = Duration::from_millis(1500);
 /// Nodes that are asked for their history at once. Each answer may have megabytes.
 pub const HISTORY_NODES_AT_ONCE: usize = 8;
-/// Targets in a policy file that is applied over HTTP. Each takes three commits, and the caller hears nothing until the last.
+/// Targets in a policy file that is applied over HTTP. The caller hears nothing until the last is applied.
 pub const APPLY_TARGETS_MAX: usize = 1000;
 /// Dots and opening brackets in a policy file that is applied over HTTP, each of which can open a table. The parser
 /// takes nearly 2 kB for a table, so a body full of them would take gigabytes. This is enough for 30 limits in each of
 /// the most targets.
 pub const APPLY_OPENINGS_MAX: usize = 100_000;
-/// Targets that are put at once, and share their syncs.
+/// Requests that a node has in flight for one policy file. They may be forwarded, and must leave room for other calls.
 pub const APPLY_AT_ONCE: usize = 16;
+/// Bytes of the policies in one batch of puts, which its leader checks without a pause. A larger policy is put singly.
+pub const APPLY_BATCH_BYTES_MAX: usize = 256 * 1024;
+/// Targets from which on a file is compared with a list of all targets. Fewer are read singly in a round trip or two.
+pub const APPLY_LISTS_FROM: usize = 32;
+/// Targets that are listed at most for each one that is wanted. With more, it is cheaper to read the wanted ones singly.
+pub const APPLY_LISTED_PER_TARGET: usize = 4;
+/// Bytes that are reserved for the answer to a policy file, for each byte of the file. The answer lists every key of a new
+/// target, also those that the file leaves out.
+pub const APPLY_ANSWER_PER_BYTE: usize = 32;
+/// Policy files that a node parses at once, since each may take 200 MB. Further ones wait.
+pub const APPLY_PARSES_AT_ONCE: usize = 2;
 /// Mistakes of a policy file that an answer lists: more than anyone mends in one go.
 pub const APPLY_MISTAKES_MAX: usize = 100;
 
 const _: () = assert!(2 * OPERATOR_FORWARDS_MAX + 2 * SHARDS_MAX as usize <= PEER_STREAMS as usize);
+const _: () = assert!(2 * APPLY_BATCH_BYTES_MAX <= POLICY_MESSAGE_BYTES_MAX);
 const _: () = assert!(PAGE_ANSWER_BYTES <= ANSWER_BYTES_MAX);
 const _: () = assert!(LARGE_RESPONSE_BYTES_MAX / PAGE_ANSWER_BYTES == 32);
 const _: () = assert!(

@@ -86,6 +86,19 @@ async fn many_targets_are_applied_together_and_listed_in_the_order_of_their_file
     // The records of an entry have the same time.
     trail.dedup_by_key(|record| record.at_us);
     assert!(trail.len() < TARGETS, "each record took an entry");
+
+    let entries = async || {
+        let mut status = cluster_service(&cluster, NodeId(1));
+        let status = status.status(weir_proto::v1::StatusRequest { local: true });
+        let groups = status.await.unwrap().into_inner().nodes.remove(0).groups;
+        groups.iter().map(|it| it.last_log_index).sum::<u64>()
+    };
+    let before = entries().await;
+    let again = ctl_json(&cluster, &["apply", "-f", &file]).await;
+    assert_eq!(entries().await, before);
+    let again = again["targets"].as_array().unwrap();
+    let is_unchanged = |it: &&Value| it["version"] == 1 && it["changed"] == false;
+    assert_eq!(again.iter().filter(is_unchanged).count(), TARGETS);
 }
 
 #[tokio::test]

@@ -4,22 +4,17 @@ use super::Coordinator;
 use super::relay::decode;
 use crate::access::{Caller, Method};
 use crate::admin::planner::{
-    self, AfterFailure, Applied, Cluster, Order, Pace, Planned, Warning, warnings,
+    self, AfterFailure, Applied, Batched, Cluster, Listing, Pace, Planned, Warning, warnings,
 };
 use crate::error::malformed;
 use crate::limits::APPLY_AT_ONCE;
 use bytes::Bytes;
 use weir_admission::{ProviderName, Violation};
 use weir_policy::FileTarget;
-use weir_proto::error::{Reason, WireError};
+use weir_proto::error::{Reason, Retry, WireError};
+use weir_proto::limits::PAGE_TARGETS_MAX;
 use weir_proto::v1 as wire;
 use weir_text::plural::counted;
-
-/// The pace of reads and puts. In the order of the file, the puts that a failure prevents are the last ones.
-const PACE: Pace = Pace {
-    at_once: APPLY_AT_ONCE,
-    order: Order::AsGiven,
-};
 
 /// The cluster as one caller may read and change it.
 struct AsCaller<'a> {
@@ -41,16 +36,53 @@ impl Cluster for AsCaller<'_> {
         }
     }
 
+    async fn list(&self, listing: &mut Listing, most: usize) {
+        let (mut left, mut page_token) = (u32::try_from(most).unwrap_or(u32::MAX), String::new());
+        while left > 0 {
+            let page_size = left.min(PAGE_TARGETS_MAX);
+            left -= page_size;
+            let request = wire::ListTargetsRequest {
+                page_size,
+                page_token,
+            };
+            let Ok(page) = self.coordinator.list_targets(self.caller, request).await else {
+                return;
+            };
+            listing.add(page.targets);
+            page_token = page.next_page_token;
+            if page_token.is_empty() {
+                if self.caller.sees_all_targets() {
+                    listing.complete();
+                }
+                return;
+            }
+        }
+    }
+
+    async fn may_put(&self) -> bool {
+        let admin = &self.coordinator.admin;
+        admin.authorize(self.caller, Method::PutTarget).is_ok()
+    }
+
+    async fn put_batch(&self, plans: &[&Planned]) -> Vec<Batched<WireError>> {
+        let puts = plans.iter().map(|it| it.request(it.in_force)).collect();
+        let batch = wire::PutTargetsRequest { puts };
+        let call = (self.coordinator).change(self.caller, Method::PutTargets, &batch);
+        drop(batch);
+        match call.anywhere().await.and_then(decode) {
+            Ok(wire::PutTargetsResponse { results }) => results.into_iter().map(batched).collect(),
+            // The leader knows no batches.
+            Err(error) if error.reason == Reason::RulesTooOld => vec![None; plans.len()],
+            Err(error) => vec![Some(Err(error)); plans.len()],
+        }
+    }
+
     async fn put(
         &self,
         plan: &Planned,
         expected: u64,
     ) -> Result<wire::PutTargetResponse, WireError> {
-        let put = wire::PutTargetRequest {
-            target: plan.target.clone(),
-            policy: Some(plan.policy.clone()),
-            expected_version: Some(expected),
-        };
+        let put = plan.request(expected);
         let call = (self.coordinator).change(self.caller, Method::PutTarget, &put);
         // The call has the encoded request, so this copy of the policy need not wait with it.
         drop(put);
@@ -118,8 +150,12 @@ impl Coordinator {
             coordinator: self,
             caller,
         };
+        let pace = Pace {
+            at_once: APPLY_AT_ONCE,
+            shards: self.shards.identity().shards,
+        };
         let homes = self.warnings_of_homes(caller, &targets).await;
-        let mut plans = planner::plan_all(&cluster, targets, PACE).await?;
+        let mut plans = planner::plan_all(&cluster, targets, pace).await?;
         for (plan, home) in plans.iter_mut().zip(homes) {
             plan.warnings.extend(home.map(Warning::OfEffect));
         }
@@ -136,7 +172,7 @@ impl Coordinator {
             return Ok(plans.into_iter().map(not_put).collect());
         }
         let all = plans.len();
-        let results = planner::put_all(&cluster, plans, None, PACE, AfterFailure::Stop).await;
+        let results = planner::put_all(&cluster, plans, None, pace, AfterFailure::Stop).await;
         let (mut applied, mut failures) = (Vec::new(), Vec::new());
         for Applied { planned, result } in results {
             match result {
@@ -187,6 +223,18 @@ impl Coordinator {
             )
         }))
     }
+}
+
+/// The result of a put in a batch. One that needs another leader is made singly, which finds that.
+fn batched(result: wire::PutTargetResult) -> Batched<WireError> {
+    if let Some(response) = result.response {
+        return Some(Ok(response));
+    }
+    let error = WireError {
+        version: result.version,
+        ..WireError::from_session(result.error?)?
+    };
+    (error.reason.retry() != Retry::AtLeader).then_some(Err(error))
 }
 
 fn conflict(plan: &Planned, expected: u64) -> WireError {

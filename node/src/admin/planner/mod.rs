@@ -1,28 +1,34 @@
 //! Plans and applies changes of policies, for `weir ctl` and for the HTTP API alike.
 //!
-//! 1. [`plan_all`] reads each target of a file from the [`Cluster`] and compares it with the file. The result is a `plan`:
-//!    the keys that change, and the [`warnings`] for the file's author.
+//! 1. [`plan_all`] reads the targets of a file from the [`Cluster`], many from a `listing`, and compares them with the file.
+//!    The result is a `plan` for each: the keys that change, and the [`warnings`] for the file's author.
 //! 2. The caller shows the plans, and may stop there.
-//! 3. [`put_all`] puts them. Each replaces only the version that it was compared with, so that nobody overwrites a change
-//!    that they have not seen.
+//! 3. [`put_all`] `put`s those that change something, in batches. Each replaces only the version that it was compared
+//!    with, so that nobody overwrites a change that they have not seen.
 //!
 //! The planner needs no server. Its caller says how the cluster is reached, at what `pace`, and what happens
 //! [after a failed put](AfterFailure).
 
+mod listing;
 mod pace;
 mod plan;
+mod put;
 #[cfg(test)]
 mod tests;
 pub mod warnings;
 
-pub use self::pace::{Order, Pace};
+pub use self::listing::Listing;
+pub use self::pace::Pace;
 pub use self::plan::{Applied, Planned, Warning};
+pub use self::put::{AfterFailure, put_all};
 
+use self::listing::Listed;
 use std::collections::BTreeSet;
-use std::convert::Infallible;
-use std::sync::atomic::{AtomicBool, Ordering};
 use weir_policy::FileTarget;
 use weir_proto::v1 as wire;
+
+/// What became of a put in a batch. `None` if it is to be made singly, for example because the node was too old for batches.
+pub type Batched<E> = Option<Result<wire::PutTargetResponse, E>>;
 
 /// The requests that the planner makes of a cluster.
 pub trait Cluster: Sync {
@@ -34,6 +40,20 @@ pub trait Cluster: Sync {
         &self,
         target: &str,
     ) -> impl Future<Output = Result<Option<wire::Target>, Self::Error>> + Send;
+
+    /// Adds the cluster's targets to the `listing`, as far as that takes reading about `most` of them. A failure only
+    /// leaves it incomplete.
+    fn list(&self, listing: &mut Listing, most: usize) -> impl Future<Output = ()> + Send;
+
+    /// True if the caller is known to have the role for puts. Otherwise no put is skipped, so that the cluster refuses it.
+    fn may_put(&self) -> impl Future<Output = bool> + Send;
+
+    /// Puts several `plans` for the same shard in one request, each in place of the version that it was compared with.
+    /// Returns what became of them, in their order.
+    fn put_batch(
+        &self,
+        plans: &[&Planned],
+    ) -> impl Future<Output = Vec<Batched<Self::Error>>> + Send;
 
     /// Puts the plan's policy if the target has the `expected` version, where 0 means that it does not exist.
     fn put(
@@ -59,15 +79,6 @@ pub trait Cluster: Sync {
     }
 }
 
-/// What becomes of the remaining plans once a put has failed. Puts that have begun are finished in both cases.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AfterFailure {
-    /// They are put. This suits a caller that reports a result for each target.
-    Continue,
-    /// They are not put. This suits a caller that answers with one error, which should not wait for many more timeouts.
-    Stop,
-}
-
 /// A plan for each of the valid `targets` of a file, in their order. Changes nothing.
 ///
 /// # Errors
@@ -77,11 +88,14 @@ pub async fn plan_all<C: Cluster>(
     targets: Vec<FileTarget>,
     pace: Pace,
 ) -> Result<Vec<Planned>, C::Error> {
-    let plan = |file: FileTarget| async move {
-        let current = cluster.get(&file.name).await?;
-        cluster.compare(current.unwrap_or_default(), file).await
+    let names = targets.iter().map(|it| it.name.clone()).collect();
+    let mut listing = Listing::read(cluster, names).await;
+    let targets = Vec::from_iter(targets.into_iter().map(|it| (listing.take(&it.name), it)));
+    let plan = |(listed, file): (Listed, FileTarget)| async move {
+        let current = listed.or_get(cluster, &file.name).await?;
+        cluster.compare(current, file).await
     };
-    let plans = pace.request_each(targets, |it| &it.name, plan).await?;
+    let plans = pace.request_each(targets, |it| &it.1.name, plan).await?;
     let mut checked = BTreeSet::new();
     for plan in &plans {
         if let Some(provider) = plan.policy.provider.clone()
@@ -91,28 +105,4 @@ pub async fn plan_all<C: Cluster>(
         }
     }
     Ok(plans)
-}
-
-/// Puts the `plans`, and returns their results in the same order. A plan that [`AfterFailure::Stop`] skips has no result.
-///
-/// Each put replaces the `expected` version, or without one the version that its plan was compared with. A plan without
-/// changes is put too, so that it fails if somebody has changed the target since.
-pub async fn put_all<C: Cluster>(
-    cluster: &C,
-    plans: Vec<Planned>,
-    expected: Option<u64>,
-    pace: Pace,
-    after_failure: AfterFailure,
-) -> Vec<Applied<C::Error>> {
-    let has_failed = &AtomicBool::new(false);
-    let put = |plan: Planned| async move {
-        if after_failure == AfterFailure::Stop && has_failed.load(Ordering::Relaxed) {
-            return Ok::<_, Infallible>(None);
-        }
-        let result = cluster.put(&plan, expected.unwrap_or(plan.in_force)).await;
-        has_failed.fetch_or(result.is_err(), Ordering::Relaxed);
-        Ok(Some(plan.with_result(result)))
-    };
-    let Ok(results) = pace.request_each(plans, |it| &it.target, put).await;
-    results.into_iter().flatten().collect()
 }

@@ -75,6 +75,15 @@ impl Planned {
         }
     }
 
+    /// The request that puts the plan's policy in place of the `expected` version.
+    pub fn request(&self, expected: u64) -> wire::PutTargetRequest {
+        wire::PutTargetRequest {
+            target: self.target.clone(),
+            policy: Some(self.policy.clone()),
+            expected_version: Some(expected),
+        }
+    }
+
     /// The plan with what became of it.
     pub fn with_result<E>(self, result: Result<wire::PutTargetResponse, E>) -> Applied<E> {
         Applied {

@@ -4,6 +4,7 @@ use super::submit::{Intent, TargetChange};
 use crate::access::{Caller, Method};
 use crate::admin::Admin;
 use crate::error::malformed;
+use futures::future::join_all;
 use tokio::time::Instant;
 use weir_admission::{
     AdminOperation, AdminOutcome, DeletePolicy, Micros, Outcome, PutPolicy, Rules, TargetName,
@@ -14,7 +15,8 @@ use weir_policy::write_span;
 use weir_proto::convert::needs::newest_keys;
 use weir_proto::convert::policy::write;
 use weir_proto::convert::target::{answer_delete, answer_put, read_put, unexpected};
-use weir_proto::error::WireError;
+use weir_proto::error::{Retry, WireError};
+use weir_proto::limits::PUTS_MAX;
 use weir_proto::v1 as wire;
 
 /// The released name of this module in log filters.
@@ -50,6 +52,32 @@ impl Admin {
             tracing::info!(target: LOG, %target, version = answer.version, %principal, "policy applied");
         }
         Ok(answer)
+    }
+
+    /// Makes several [puts](Admin::put_target) at once, so that they share their reads and log entries. Returns their
+    /// results in the same order.
+    ///
+    /// # Errors
+    /// `MALFORMED` for more than [`PUTS_MAX`]. If every put needs another node, the error of the first, which names that.
+    pub(crate) async fn put_targets(
+        &self,
+        caller: &Caller,
+        puts: Vec<wire::PutTargetRequest>,
+        knows: Rules,
+        deadline: Option<Instant>,
+    ) -> Result<Vec<Result<wire::PutTargetResponse, WireError>>, WireError> {
+        self.authorize(caller, Method::PutTargets)?;
+        if puts.len() > PUTS_MAX {
+            let rule = format!("must be at most {PUTS_MAX}, are {}", puts.len());
+            return Err(malformed("puts", rule));
+        }
+        let put = |it| self.put_target(caller, it, knows, deadline);
+        let results = join_all(puts.into_iter().map(put)).await;
+        let is_misdirected = |result: &Result<_, WireError>| matches!(result, Err(error) if error.reason.retry() == Retry::AtLeader);
+        match results.first() {
+            Some(Err(first)) if results.iter().all(is_misdirected) => Err(first.clone()),
+            Some(_) | None => Ok(results),
+        }
     }
 
     /// Removes a policy: any, or only the `expected_version`.

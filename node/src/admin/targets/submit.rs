@@ -6,9 +6,9 @@ use crate::admin::overview::Change;
 use crate::error::internal;
 use crate::limits::TARGET_CHANGES_MAX;
 use crate::shards::error::{upgrade_error, wire_error};
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
-use std::sync::Arc;
-use tokio::sync::{Mutex, OwnedMutexGuard};
+use std::collections::BTreeMap;
+use std::sync::{Arc, PoisonError, Weak};
+use tokio::sync::{Mutex, OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use weir_admission::{
     AdminOperation, Operation, Outcome, Principal, ShardId, TargetName, TargetView,
@@ -65,19 +65,45 @@ pub(super) struct Intent {
     pub(super) after: Vec<String>,
 }
 
-/// Makes the changes of a target wait for each other, so that the audit trail shows what each replaced. Targets share a
-/// fixed number of locks, by their hash. Cheap to clone.
+/// Makes the changes of a target wait for each other, so that the audit trail shows what each replaced. Those of other
+/// targets wait only while [`TARGET_CHANGES_MAX`] are under way. Cheap to clone.
 #[derive(Clone)]
-pub(in crate::admin) struct TargetLocks(Arc<[Arc<Mutex<()>>; TARGET_CHANGES_MAX]>);
+pub(in crate::admin) struct TargetLocks {
+    room: Arc<Semaphore>,
+    /// A lock lives for as long as a change holds it or waits for it.
+    by_target: Arc<std::sync::Mutex<BTreeMap<TargetName, Weak<Mutex<()>>>>>,
+}
 
 impl TargetLocks {
     pub(in crate::admin) fn new() -> TargetLocks {
-        TargetLocks(Arc::new(std::array::from_fn(|_| Arc::default())))
+        TargetLocks {
+            room: Arc::new(Semaphore::new(TARGET_CHANGES_MAX)),
+            by_target: Arc::default(),
+        }
     }
 
-    async fn lock(&self, target: &TargetName) -> OwnedMutexGuard<()> {
-        let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(target) as usize;
-        self.0[hash % TARGET_CHANGES_MAX].clone().lock_owned().await
+    async fn lock(
+        &self,
+        target: &TargetName,
+    ) -> (OwnedMutexGuard<()>, Option<OwnedSemaphorePermit>) {
+        // The semaphore is never closed.
+        let room = self.room.clone().acquire_owned().await.ok();
+        (self.of(target).lock_owned().await, room)
+    }
+
+    fn of(&self, target: &TargetName) -> Arc<Mutex<()>> {
+        let locks = self.by_target.lock();
+        let mut locks = locks.unwrap_or_else(PoisonError::into_inner);
+        if let Some(lock) = locks.get(target).and_then(Weak::upgrade) {
+            return lock;
+        }
+        // At least half of these have ended, so the sweeps take constant time for each change.
+        if locks.len() >= 2 * TARGET_CHANGES_MAX {
+            locks.retain(|_, lock| lock.strong_count() > 0);
+        }
+        let lock = Arc::default();
+        locks.insert(target.clone(), Arc::downgrade(&lock));
+        lock
     }
 }
 
@@ -193,5 +219,28 @@ fn audit_of(
         what: format!("target {} {target}", intent.verb),
         before: Vec::from_iter(version.into_iter().chain(intent.before)).join("\n"),
         after: intent.after.join("\n"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::FutureExt;
+
+    #[test]
+    fn a_change_waits_only_for_its_own_target_or_for_room() {
+        let locks = TargetLocks::new();
+        let try_lock = |number: usize| {
+            let target = TargetName::new(&format!("t{number}")).unwrap();
+            locks.lock(&target).now_or_never()
+        };
+        let _first = try_lock(0).unwrap();
+        for round in 0..5 {
+            assert!(try_lock(0).is_none());
+            let others = (1..TARGET_CHANGES_MAX).map(|it| round * TARGET_CHANGES_MAX + it);
+            let _held = Vec::from_iter(others.map(|it| try_lock(it).unwrap()));
+            assert!(try_lock(usize::MAX).is_none());
+        }
+        assert!(locks.by_target.lock().unwrap().len() <= 2 * TARGET_CHANGES_MAX);
     }
 }

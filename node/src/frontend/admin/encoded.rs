@@ -67,6 +67,7 @@ pub(crate) async fn call(
         Method::ListTargets => call.to(|request| it.list_targets(request)).await,
         Method::ListVersions => call.to(|request| it.list_versions(request)).await,
         Method::PutTarget => call.to(|request| it.put_target(request)).await,
+        Method::PutTargets => call.to(|request| it.put_targets(request)).await,
         Method::DeleteTarget => call.to(|request| it.delete_target(request)).await,
         Method::ResumeTarget => call.to(|request| it.resume_target(request)).await,
         Method::Replay => call.to(|request| it.replay(request)).await,

@@ -157,7 +157,7 @@ impl ResponseBudget {
 }
 
 fn full() -> WireError {
-    let message = "too many large responses are waiting to be read";
+    let message = "too many large responses are being made or waiting to be read";
     WireError::new(Reason::Overloaded, message).retry_after(RESPONSE_WAIT_MAX)
 }
 

@@ -13,7 +13,7 @@ use weir_proto::v1::targets_service_server::TargetsService;
 
 /// The methods with large responses.
 pub(super) const LARGE: &[&str] = &["ListTargets", "ListVersions"];
-/// The methods whose responses are seldom large. `weir ctl apply` calls one for each target of its file.
+/// The methods whose responses are seldom large. `weir ctl apply` calls one for each target of a small file.
 pub(super) const SELDOM_LARGE: &[&str] = &["GetTarget"];
 
 #[tonic::async_trait]
@@ -27,6 +27,29 @@ impl TargetsService for AdminService {
         let (caller, asked) = (Caller::of(&request)?, request.into_inner());
         let answer = self.0.put_target(&caller, asked, knows, deadline).await?;
         Ok(Response::new(answer))
+    }
+
+    async fn put_targets(
+        &self,
+        request: Request<wire::PutTargetsRequest>,
+    ) -> Result<Response<wire::PutTargetsResponse>, Status> {
+        let deadline = deadline_of(request.metadata());
+        let knows = rules_known_by(agent_of(&request));
+        let (caller, puts) = (Caller::of(&request)?, request.into_inner().puts);
+        let results = self.0.put_targets(&caller, puts, knows, deadline).await?;
+        let results = results.into_iter().map(|result| match result {
+            Ok(response) => wire::PutTargetResult {
+                response: Some(response),
+                ..wire::PutTargetResult::default()
+            },
+            Err(error) => wire::PutTargetResult {
+                response: None,
+                version: error.version,
+                error: Some(error.to_session()),
+            },
+        });
+        let results = results.collect();
+        Ok(Response::new(wire::PutTargetsResponse { results }))
     }
 
     async fn get_target(

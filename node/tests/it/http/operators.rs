@@ -337,6 +337,37 @@ async fn a_policy_file_is_compared_applied_and_exported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_follower_applies_many_targets_and_only_those_of_its_caller() {
+    let (_cluster, _, anyone) = at_follower().await;
+    let [ops, team, _] = principals(&anyone).await;
+    let files = |cap| String::from_iter((0..40).map(|it| file(&format!("demo/{it}"), cap)));
+    let foreign = team.operate("POST policy", files(5) + &file("other", 5));
+    foreign.await.problem(403, "FORBIDDEN");
+    for (caller, cap, version, changed) in
+        [(&team, 5, 1, true), (&ops, 5, 1, false), (&ops, 6, 2, true)]
+    {
+        let applied = caller.operate("POST policy", files(cap)).await.ok();
+        let applied = applied["targets"].as_array().unwrap();
+        let is_right = |it: &&Value| it["version"] == version && it["changed"] == changed;
+        assert_eq!(applied.iter().filter(is_right).count(), 40, "{applied:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_applies_leave_room_for_others() {
+    let (mut cluster, leader, caller) = at_follower().await;
+    // Without a quorum, each takes longer than another would wait for room.
+    for node in [leader, NodeId((leader.0 + 1) % 3 + 1)] {
+        cluster.kill(node).await.unwrap();
+    }
+    let body = file("new", 5);
+    let applies = (0..6).map(|_| caller.try_operate("POST policy", &body));
+    for reply in futures::future::join_all(applies).await {
+        reply.problem(503, "NO_QUORUM");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_large_policy_goes_to_the_leader_and_back() {
     let (_cluster, _, caller) = at_follower().await;
     let mut policy = caller.read("target?target=demo/chat").await["target"]["policy"].take();

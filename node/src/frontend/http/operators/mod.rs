@@ -18,13 +18,15 @@ use crate::admin::coordinator::{Coordinator, decode, encoded};
 use crate::delegate::DEFAULT_TENANT;
 use crate::error::{internal, malformed};
 use crate::frontend::admin::{ResponseBudget, call};
-use crate::limits::ANSWER_BYTES_MAX;
+use crate::limits::{ANSWER_BYTES_MAX, APPLY_PARSES_AT_ONCE};
 use crate::region::link::Peers;
 use bytes::Bytes;
 use http::header::CONTENT_LENGTH;
 use http_body_util::Full;
 use prost::Message;
 use prost_reflect::DynamicMessage;
+use std::sync::Arc;
+use tokio::sync::Semaphore;
 use tonic::body::Body;
 use weir_json::reflect;
 use weir_net::listen::ConnectionHandle;
@@ -37,6 +39,8 @@ pub(crate) struct Operators {
     pages: ResponseBudget,
     /// For answers that may take half of a budget each. Two slow ones must not keep every page waiting.
     large_answers: ResponseBudget,
+    /// One permit for each policy file that is being parsed.
+    parses: Arc<Semaphore>,
 }
 
 /// The route of a request that is not a worker's.
@@ -76,7 +80,7 @@ impl Api {
             Some(ANSWER_BYTES_MAX) => &operators.large_answers,
             Some(_) | None => &operators.pages,
         };
-        let reservation = match route.answer_bytes {
+        let reservation = match route.bytes_to_reserve(file.len()) {
             Some(bytes) => Some(budget.reserve_bytes(bytes).await?),
             None => None,
         };
@@ -105,6 +109,7 @@ impl Operators {
             ),
             pages: ResponseBudget::new(),
             large_answers: ResponseBudget::new(),
+            parses: Arc::new(Semaphore::new(APPLY_PARSES_AT_ONCE)),
         }
     }
 

@@ -48,7 +48,12 @@ impl Operators {
     }
 
     async fn read_file(&self, file: Bytes, targets_max: usize) -> Result<Vec<FileTarget>, Failure> {
-        let targets = self.coordinator.offload(move || read(&file, targets_max));
+        // The semaphore is never closed. The parser keeps its permit even if the caller leaves.
+        let turn = self.parses.clone().acquire_owned().await.ok();
+        let targets = self.coordinator.offload(move || {
+            let _turn = turn;
+            read(&file, targets_max)
+        });
         targets.await.map_err(Failure::verbatim)?
     }
 }

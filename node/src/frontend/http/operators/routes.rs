@@ -3,7 +3,10 @@
 use crate::access::Method;
 use crate::error::internal;
 use crate::frontend::admin::{descriptor_of, schema};
-use crate::limits::{ANSWER_BYTES_MAX, BODY_BYTES_MAX, PAGE_ANSWER_BYTES, POLICY_BODY_BYTES_MAX};
+use crate::limits::{
+    ANSWER_BYTES_MAX, APPLY_ANSWER_PER_BYTE, BODY_BYTES_MAX, PAGE_ANSWER_BYTES,
+    POLICY_BODY_BYTES_MAX,
+};
 use prost_reflect::MessageDescriptor;
 use weir_proto::error::WireError;
 
@@ -70,7 +73,7 @@ pub(in crate::frontend::http) struct Route {
     pub(in crate::frontend::http) way: Way,
     /// The fields that must be given.
     pub(in crate::frontend::http) required: &'static [&'static str],
-    /// Bytes to reserve for its answer, if that can be large.
+    /// The most bytes to reserve for its answer, if that can be large.
     pub(super) answer_bytes: Option<usize>,
 }
 
@@ -141,6 +144,17 @@ impl Route {
     /// True if its body is a policy file.
     pub(in crate::frontend::http) fn has_file_body(&self) -> bool {
         matches!(self.way, Way::Apply | Way::WhatIf)
+    }
+
+    /// Bytes to reserve for its answer to a request with a policy file of this length. Applying a file takes long, so it
+    /// reserves only what its answer is likely to need, and leaves room for others.
+    pub(super) fn bytes_to_reserve(&self, file_bytes: usize) -> Option<usize> {
+        let most = self.answer_bytes?;
+        if self.way != Way::Apply {
+            return Some(most);
+        }
+        let likely = file_bytes.saturating_mul(APPLY_ANSWER_PER_BYTE);
+        Some(likely.max(PAGE_ANSWER_BYTES).min(most))
     }
 
     pub(super) fn body_bytes_max(&self) -> usize {

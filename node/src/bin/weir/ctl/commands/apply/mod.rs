@@ -122,7 +122,7 @@ pub(in crate::ctl) async fn apply(
     let planned = {
         let _progress = Progress::start("the current policies");
         let pace = pace(client, targets.len(), READS_AT_ONCE).await?;
-        planner::plan_all(&Remote(client), targets, pace).await?
+        planner::plan_all(&Remote::new(client), targets, pace).await?
     };
     planned.iter().for_each(warn);
     if args.what_if {
@@ -268,7 +268,7 @@ async fn carry_out(
     }
     let _progress = Progress::start("the cluster to apply the policies");
     let pace = pace(client, planned.len(), PUTS_AT_ONCE).await?;
-    let (cluster, expected) = (Remote(client), args.expect_version);
+    let (cluster, expected) = (Remote::new(client), args.expect_version);
     let results = planner::put_all(&cluster, planned, expected, pace, AfterFailure::Continue);
     let mut applied = Vec::new();
     let mut exit = Exit::Success;
