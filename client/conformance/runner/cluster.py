@@ -142,10 +142,10 @@ class Cluster:
             process = await asyncio.create_subprocess_exec(*command, stdout=pipe, stderr=pipe, env=self._environment)
             output, errors = await process.communicate()
             answer: Json = json.loads(output) if output else {"error": errors.decode()}
-            if "error" not in answer:
+            if "error" not in answer and process.returncode != 3:
                 return answer
             if process.returncode != 3 or time.monotonic() > until:
-                raise Failure(f"weir ctl {arguments[0]} failed: {answer['error']}")
+                raise Failure(f"weir ctl {arguments[0]} failed: {answer.get('error', answer)}")
             await asyncio.sleep(POLL_S)
 
     async def leader(self, shard: int = 0) -> int:
@@ -156,6 +156,15 @@ class Cluster:
                     return node
             await asyncio.sleep(POLL_S)
         raise Failure(f"shard {shard} has no leader")
+
+    async def moved(self) -> None:
+        """Returns when the first shard has its configured replicas. Every founder has one at first."""
+        until = time.monotonic() + PATIENCE_S
+        logs = [self._directory / f"node{node}.log" for node in self.nodes]
+        while not any('"a group has moved","group":"shard 0"' in it.read_text(errors="replace") for it in logs):
+            if time.monotonic() > until:
+                raise Failure("shard 0 did not get its replicas")
+            await asyncio.sleep(POLL_S)
 
     async def apply(self, policy: str) -> None:
         file = self._directory / "policy.toml"

@@ -39,6 +39,8 @@ weight = 1
 name = "batch"
 weight = 1
 """
+# Between nodes, heartbeats pass through the proxies of this process, whose stalls must cause no election.
+PATIENT_RAFT = "[raft]\nelection_min_ms = 1500\nelection_max_ms = 2000\n"
 # Polls begin fast and slow down to this, because each one starts a process.
 POLL_MAX_S = 0.8
 
@@ -77,7 +79,7 @@ class Play:
             proxied=None if not kinds & {steps.Network, steps.Decisions} else "peer" if delegate else "client",
             decisions=self._decisions if steps.Decisions in kinds else None,
             replicas=1 if delegate == "no_replica" else 0,
-            settings=NO_HISTORY + (_http_settings(self._options) if delegate else ""),
+            settings=NO_HISTORY + (PATIENT_RAFT + _http_settings(self._options) if delegate else ""),
         )
         self._provider = Provider()
         self._judge = Judge(self._cluster, self._provider, self._decisions)
@@ -94,6 +96,8 @@ class Play:
             await proxy.start()
         await self._cluster.start()
         await self._cluster.apply(f'[[target]]\nname = "{TARGET}"\n{self._scenario.policy}\n{METERS}')
+        if self._delegate == "no_replica":
+            await self._cluster.moved()
         if self._delegate and (node := await self._follower()):
             self._asked_node, self._options["servers"] = node, [self._cluster.address(node)]
         if self._scenario.access:
