@@ -34,7 +34,7 @@ pub const ASK_PAUSE_MIN: Duration = Duration::from_millis(20);
 /// The longest pause after a failed ask: a small part of an election.
 pub const ASK_PAUSE_MAX: Duration = Duration::from_millis(320);
 /// Retries for one shard that may be under way or have failed: enough for a hiccup, and a small part of a queue.
-pub const RETRIES_MAX: u32 = 100;
+pub const RETRIES_MAX: u32 = 50;
 /// Decisions that earn one more retry, so that failures add at most a tenth to a shard's work.
 pub const DECISIONS_PER_RETRY: u32 = 10;
 /// Time that earns one more retry, so that a shard which decides nothing is still asked.
