@@ -1,24 +1,25 @@
 //! The background task shared by all clones of a client: releases, cancels, probes, reports, routes,
-//! policies and measurements.
+//! policies and pings, and the timer for calls that wait in line and for liveness checks.
 //!
 //! Its subtasks end with it. It sleeps unless a job is queued, a shard is out, a report is pending or routes
 //! are needed or old.
 
 use crate::limits::{
     DRAIN_MAX, HINTS_IN_A_ROW_MAX, JOBS_IN_FLIGHT_MAX, JOBS_QUEUED_MAX, PROBE_MAX, PROBE_MIN,
-    REFRESH_MAX, REFRESH_MIN, RETRY_MAX, TICK,
+    REFRESH_MAX, REFRESH_MIN, RETRY_IN_MAX, RETRY_MAX, TICK,
 };
 use crate::lock::lock;
+use crate::outage::liveness;
 use crate::outage::ungated::Batch;
 use crate::routing::shard_table::{Probe, ProbeResult, ShardKey};
 use crate::shared::{Destination, Shared};
-use crate::transport::failure::{Cause, Failure};
+use crate::transport::failure::{Cause, Failure, Silence};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, MissedTickBehavior, interval_at};
+use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until};
 use weir_admission::TargetName;
 use weir_proto::v1::{
     AdmitRequest, CancelRequest, GetTargetRequest, ReleaseRequest, ReportRequest, ReportStatus,
@@ -46,7 +47,7 @@ pub(crate) enum BackgroundJobKind {
 /// The kind of subtask that ended.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Subtask {
-    Job(ShardKey),
+    Job { shard: ShardKey, delivered: bool },
     Probe,
     Report,
     Policy,
@@ -69,6 +70,11 @@ struct Background {
 struct ShardJobs {
     waiting: VecDeque<BackgroundJob>,
     in_flight: usize,
+    /// How many jobs may be in flight, once the shard's window of asks was narrowed. Like that, it starts at one and grows by one
+    /// with each answer.
+    window: Option<usize>,
+    /// The narrowing at which it started.
+    narrowings: u64,
 }
 
 /// Runs until every owner is dropped, then delivers what is pending, for at most [`DRAIN_MAX`].
@@ -84,6 +90,8 @@ pub(crate) async fn run(shared: Arc<Shared>, mut queue: mpsc::Receiver<Backgroun
     // Aborted when it is dropped.
     let mut reload = JoinSet::new();
     follow_certificates(&shared, &mut reload);
+    let mut timer = JoinSet::new();
+    timer.spawn(keep_time(shared.clone()));
     let mut refresh = interval_at(Instant::now() + REFRESH_MAX, REFRESH_MAX);
     refresh.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -104,6 +112,29 @@ pub(crate) async fn run(shared: Arc<Shared>, mut queue: mpsc::Receiver<Backgroun
         }
     }
     background.drain().await;
+}
+
+/// Does what the shard table has to do at certain times. It sleeps while all shards are well.
+async fn keep_time(shared: Arc<Shared>) {
+    let mut checks = JoinSet::new();
+    loop {
+        let (due, next_at) = shared.shard_table.tick(Instant::now());
+        for check in due {
+            let shared = shared.clone();
+            checks.spawn(async move {
+                let finding = liveness::check(shared.clone(), check.clone()).await;
+                if shared.shard_table.checked(&check, finding, Instant::now()) {
+                    shared.wake_background.notify_one();
+                }
+            });
+        }
+        tokio::select! {
+            biased;
+            Some(_) = checks.join_next() => {}
+            () = shared.shard_table.timer_moved() => {}
+            () = sleep_until(next_at.unwrap_or_else(Instant::now)), if next_at.is_some() => {}
+        }
+    }
 }
 
 fn follow_certificates(shared: &Arc<Shared>, tasks: &mut JoinSet<()>) {
@@ -139,7 +170,7 @@ impl Background {
         for (node, shard) in lock(&self.shared.measurements).take_due() {
             let shared = self.shared.clone();
             self.work.spawn(async move {
-                shared.measure(&node, shard).await;
+                shared.ping(&node, shard).await;
                 Subtask::Measurement
             });
         }
@@ -162,8 +193,8 @@ impl Background {
         lock(&self.shared.shares).next_wanted()
     }
 
-    /// Sends the reports that are due. `probe`: also to shards that are out, instead of waiting for their probes.
-    fn start_reports(&mut self, now: Instant, probe: bool) {
+    /// Sends the reports that are due. `is_draining`: without their pace, and also to shards that are out.
+    fn start_reports(&mut self, now: Instant, is_draining: bool) {
         let due = {
             let mut ungated = lock(&self.shared.ungated);
             self.shared.counters.reports_lost.add(ungated.expire(now));
@@ -175,11 +206,14 @@ impl Background {
             };
             let shard_table = &self.shared.shard_table;
             let is_out = shard_table.is_out(Some(shard));
-            if is_out && !probe || !shard_table.may_report(Some(shard), now) {
+            if is_out && !is_draining || !shard_table.may_report(Some(shard), now) {
                 continue;
             }
             let batch = lock(&self.shared.ungated).next_report(&target, now);
             if let Some(batch) = batch {
+                if !is_draining {
+                    shard_table.pace_reports(Some(shard), batch.calls.len(), now);
+                }
                 self.work.spawn(send_report(self.shared.clone(), batch));
             }
         }
@@ -196,7 +230,12 @@ impl Background {
         let Some(jobs) = self.jobs.get_mut(&shard) else {
             return;
         };
-        while jobs.in_flight < JOBS_IN_FLIGHT_MAX
+        if let Some(narrowings) = self.shared.shard_table.narrowings(shard)
+            && narrowings != jobs.narrowings
+        {
+            (jobs.window, jobs.narrowings) = (Some(1), narrowings);
+        }
+        while jobs.in_flight < jobs.window.unwrap_or(JOBS_IN_FLIGHT_MAX)
             && let Some(job) = jobs.waiting.pop_front()
         {
             jobs.in_flight += 1;
@@ -206,10 +245,12 @@ impl Background {
 
     fn ended(&mut self, ended: Option<Subtask>) {
         match ended {
-            Some(Subtask::Job(shard)) => {
+            Some(Subtask::Job { shard, delivered }) => {
                 self.jobs_taken = self.jobs_taken.saturating_sub(1);
                 if let Some(jobs) = self.jobs.get_mut(&shard) {
                     jobs.in_flight = jobs.in_flight.saturating_sub(1);
+                    let wider = jobs.window.map(|size| size + usize::from(delivered));
+                    jobs.window = wider.filter(|size| *size < JOBS_IN_FLIGHT_MAX);
                 }
                 self.start_jobs(shard);
             }
@@ -288,8 +329,9 @@ async fn run_job(shared: Arc<Shared>, shard: ShardKey, job: BackgroundJob) -> Su
     if let Some(error) = &undelivered {
         tracing::debug!(%error, "a release or cancel was not delivered");
     }
-    shared.job_done(undelivered.is_none());
-    Subtask::Job(shard)
+    let delivered = undelivered.is_none();
+    shared.job_done(delivered);
+    Subtask::Job { shard, delivered }
 }
 
 /// Repeats an unanswered ask as a dry run. Follows hints, because it probes the shard, not a node.
@@ -298,8 +340,13 @@ async fn send_probe(shared: Arc<Shared>, probe: Probe) -> Subtask {
     let of = |failure: &Failure| {
         if failure.cause == Cause::Full {
             ProbeResult::Full
-        } else if failure.is_answer() {
+        } else if failure.is_answer() || matches!(failure.cause, Cause::Crowd(_)) {
             ProbeResult::Answered
+        } else if failure.cause == Cause::Expired
+            || failure.cause == Cause::Silent(Silence::Timeout)
+            || (failure.cause == Cause::Silent(Silence::Shard) && failure.may_have_happened)
+        {
+            ProbeResult::Slow
         } else {
             ProbeResult::Missed
         }
@@ -374,10 +421,13 @@ async fn send_report(shared: Arc<Shared>, batch: Batch) -> Subtask {
     let until = batch.until.map_or(answer_by, |until| until.min(answer_by));
     let request = ReportRequest { calls: batch.calls };
     let destination = Destination::Target(batch.target.clone());
-    let delivered = shared.deliver(&destination, request, until).await;
+    let timeout = shared.options.try_timeout;
+    let delivered = (shared.deliver_on(&destination, &request, timeout, until, false)).await;
+    let named = delivered.as_ref().err().and_then(|it| it.retry_in);
+    let named = named.unwrap_or_default().min(RETRY_IN_MAX);
     let now = Instant::now();
     let mut ungated = lock(&shared.ungated);
-    let reported = match delivered {
+    let reported = match delivered.map_err(Failure::into_error) {
         Ok(answer) => {
             let statuses: Vec<ReportStatus> = answer.statuses().collect();
             ungated.answered(&batch.keys, &statuses)
@@ -385,7 +435,7 @@ async fn send_report(shared: Arc<Shared>, batch: Batch) -> Subtask {
         Err(error) if error.is_retryable() => {
             shared
                 .shard_table
-                .delay_reports(shared.shard_of(&batch.target), now);
+                .delay_reports(shared.shard_of(&batch.target), named, now);
             ungated.unanswered(&batch.keys, error.may_have_happened(), sent_at, now)
         }
         Err(error) => {

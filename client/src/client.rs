@@ -10,7 +10,7 @@ use crate::lock::lock;
 use crate::rng::ClientRng;
 use crate::routing::leaders::Routes;
 use crate::shared::{Destination, Shared};
-use crate::stats::{PrepaidStats, Stats};
+use crate::stats::{OverloadStats, PrepaidStats, Stats};
 use crate::transport::credentials::{Channel, Dialer};
 use crate::{Answer, Call, Deferral, Error, Guard, Mode, Options, OptionsError, Ticket};
 use std::fmt;
@@ -237,6 +237,11 @@ impl Client {
         self.owner.shared.stats()
     }
 
+    /// Counters of how this client and its clones have fared with overloaded nodes.
+    pub fn overload_stats(&self) -> OverloadStats {
+        self.owner.shared.overload_stats()
+    }
+
     /// Counters of the prepaid grants of this client and its clones.
     pub fn prepaid_stats(&self) -> PrepaidStats {
         let counters = &self.owner.shared.counters;
@@ -291,6 +296,11 @@ impl Owner {
     ) -> Result<AttemptDriver, Error> {
         let call = Arc::new(CheckedCall::new(call, &self.shared.rng)?);
         Ok(AttemptDriver::new(self.clone(), call, ticket, deadline_at))
+    }
+
+    /// False if the client's runtime has ended, so that nothing paces calls or checks liveness any more.
+    pub(crate) fn has_background(&self) -> bool {
+        !self.background.is_finished()
     }
 
     /// Queues the release of a grant; `again` if it was sent before.

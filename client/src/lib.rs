@@ -31,7 +31,8 @@
 //! **If the cluster does not answer**, calls are deferred locally for [`Options::ungated_after`]; after that
 //! [`Options::mode`] decides. Calls that go out without a decision are counted ([`Stats`]), and reported once,
 //! when the cluster answers again. A limit that we enforce ourselves stays spent for as long as the cluster last said.
-//! A lack of file descriptors, memory or threads in this process is no outage: calls
+//! A cluster that is overloaded or slow is no outage while a node knows of its quorum: calls wait ([`OverloadStats`]).
+//! A lack of file descriptors, memory or threads in this process is none either: calls
 //! are deferred in every mode, and one that has waited [`limits::SHORTAGE_WAIT`] for that reason fails.
 //!
 //! **The cap holds** only if calls are sent in time. Each grant has a *reply window*, which limits how old it may be
@@ -76,7 +77,7 @@ pub use options::{Connector, Mode, Options, OptionsError, Transport};
 /// Shared with the node, which does a client's work for the callers of its HTTP API. No part of the stable interface.
 #[doc(hidden)]
 pub use outage::spent;
-pub use stats::{PrepaidStats, Stats};
+pub use stats::{OverloadStats, PrepaidStats, Stats};
 pub use transport::credentials::Channel;
 /// The generated wire types, for administrative requests.
 pub use weir_proto::v1 as wire;

@@ -94,9 +94,38 @@ pub const SHARD_BACKOFF_RESET: Duration = Duration::from_secs(30);
 /// Paused callers that each usable answer resumes. If all answers are usable, the number of callers doubles
 /// with every round trip; if half of them are, it stays the same. All at once would be the next overload.
 pub const RESUMED_PER_ANSWER: usize = 2;
+/// How far a client doubles the pause that an overloaded node names, while refusals follow each other. Longer pauses would
+/// leave the node idle after the overload.
+pub(crate) const OVERLOAD_BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// How long after an outage or an overload a client keeps to its window of asks. Until then a burst of calls may be the next
+/// overload.
+pub(crate) const WINDOW_KEPT_FOR: Duration = Duration::from_secs(5);
+/// How long the asks in a full window hold up the calls in line. Longer than a decision takes, unless its caller has stopped
+/// polling it.
+pub(crate) const ASK_SLOT_MAX: Duration = Duration::from_secs(3);
+/// Shortest interval between two asks that a call sends out of turn to keep its place in the queue.
+pub(crate) const PLACE_RENEWAL_MIN: Duration = Duration::from_millis(500);
+/// Asks of one session whose answers are still listened for after their timeouts. One answer shows as much as all of them.
+pub(crate) const STRAGGLERS_MAX: usize = 16;
 /// Longest `retry_in` of any deferral.
 pub const RETRY_IN_MAX: Duration = Duration::from_micros(weir_admission::limits::RETRY_IN_MAX);
 
+/// Nodes that one liveness check probes: all voters of a shard of five.
+pub(crate) const LIVENESS_NODES_MAX: usize = 5;
+/// Answers to liveness probes are awaited for one in so many parts of `ungated_after` more, or of [`OUTAGE_NEAR`] if that is less.
+/// Nodes that hang are then noticed within four seconds by default, also by a caller that has just begun a pause.
+pub(crate) const LIVENESS_GRACE_PART: u32 = 8;
+/// How often a liveness check looks whether its silence has ended, and whether this process is running.
+pub(crate) const LIVENESS_TICK: Duration = Duration::from_millis(100);
+/// How often a stall of this process prolongs one liveness check. After so many turns of its runtime, it has read all answers.
+pub(crate) const LIVENESS_STALLS_MAX: u32 = 32;
+/// Evidence of a quorum ends an outage if it is younger than this, and an ask that was missed within this time shows that calls
+/// still need the shard: longer than a heartbeat takes, and than a caller's try and pause together.
+pub(crate) const RECENT: Duration = Duration::from_secs(1);
+/// How long after a liveness check without evidence an unanswered ask begins an outage. After that it needs another check.
+pub(crate) const CONFIRMED_FOR: Duration = Duration::from_secs(3);
+/// Shortest interval between two warnings that a shard has a quorum and does not answer.
+pub(crate) const SLOW_WARNING_EVERY: Duration = Duration::from_secs(60);
 /// Shortest pause between two probes of a shard that does not answer.
 pub const PROBE_MIN: Duration = Duration::from_millis(250);
 /// Longest pause between two probes.
@@ -144,8 +173,14 @@ pub const PENALTY_TIMEOUT: u32 = 2;
 /// [`SUSPECT_FOR`]: followers name a dead leader until they have elected another.
 pub const PENALTY_TO_AVOID: u32 = 4;
 /// Consecutive unanswered tries, with nothing else received from the node, after which its connection is
-/// replaced: after packet loss, the old one can take a minute to recover.
+/// replaced unless a ping is answered: after packet loss, the old one can take a minute to recover.
 pub const TRIES_PER_CONNECTION_MAX: u32 = 2;
+/// How long a ping may take: a node that needs longer has lost its leadership too.
+pub(crate) const PING_WITHIN_MIN: Duration = Duration::from_secs(1);
+/// After a slow ping the next may take twice as long, up to this. A connection that is dead must not hold calls for longer.
+pub(crate) const PING_WITHIN_MAX: Duration = Duration::from_secs(4);
+/// How long a slow ping is remembered.
+pub(crate) const PING_MEMORY: Duration = Duration::from_secs(10);
 /// Shortest life of a connection on which nothing was ever received, or that replaced another; doubles up to
 /// [`RENEW_MAX`]. A node that is slow to accept connections must not have to accept one for every two tries.
 pub const RENEW_MIN: Duration = CONNECT_MAX;
@@ -166,8 +201,11 @@ pub const UNARY_FOR: Duration = Duration::from_secs(60);
 /// Calls that were waiting in a session when it ended ask again within this time, to spread the load on the
 /// next leader.
 pub const RESUME_SPREAD: Duration = Duration::from_millis(500);
-/// Longest wait that a crowded node can ask for before the client moves to another: no place in the queue expires meanwhile.
-pub const MOVE_AFTER_MAX: Duration = Duration::from_secs(8);
+/// Longest wait that a crowded node can ask for before the client moves to another. Nodes with a small part of a core need that
+/// long for ten thousand clients. Places in the queue may expire meanwhile.
+pub const MOVE_AFTER_MAX: Duration = Duration::from_secs(60);
+/// A node that asks for a wait of this length has a crowd. A shorter wait is over before an election, and counts as silence.
+pub(crate) const CROWD_MOVE_AFTER_MIN: Duration = Duration::from_secs(1);
 /// How long after a wait for a crowded node that node, if it still answers, can cause another.
 pub const MOVE_AGAIN_AFTER: Duration = Duration::from_secs(10);
 /// How long a client takes timeouts for the work of a crowd that moves. Longer would hide a node that is stuck.
@@ -175,6 +213,9 @@ pub const CROWD_SETTLES_WITHIN: Duration = Duration::from_secs(30);
 /// How long a client takes timeouts for the work of a crowd while the node sends nothing at all. This delays the
 /// detection of an outage.
 pub const CROWD_SILENCE_MAX: Duration = Duration::from_secs(4);
+/// A client that moves late bears a longer silence: this many times as long as those ahead of it were given to move, up to
+/// [`CROWD_RENEW_AFTER`]. With a small part of a core, the next leader falls behind by that much.
+pub(crate) const CROWD_SLOWDOWN_MAX: u32 = 2;
 /// How long a client that a crowd holds up keeps a connection on which no try is answered. By then, the pings have ended
 /// one whose peer is gone.
 pub const CROWD_RENEW_AFTER: Duration = KEEP_ALIVE_EVERY.saturating_add(KEEP_ALIVE_WITHIN);
@@ -228,6 +269,11 @@ pub const JOBS_IN_FLIGHT_MAX: usize = 64;
 pub const UNGATED_MAX: usize = 10_000;
 /// Ungated calls per report.
 pub const REPORT_CALLS_MAX: usize = weir_proto::limits::REPORT_CALLS_MAX;
+/// Pause between two full reports to one shard, so that a client's reports take a small part of a leader's time. A smaller report
+/// is followed by a shorter pause.
+pub(crate) const REPORT_EVERY: Duration = Duration::from_millis(50);
+/// A report costs a node as much as this many of its calls, however few it has.
+pub(crate) const REPORT_COST_MIN_CALLS: usize = 32;
 /// Bytes of the calls in one report, which has to fit into one message.
 pub const REPORT_BYTES_MAX: usize = weir_proto::limits::MESSAGE_BYTES_MAX - 1024;
 /// Targets whose policy is kept for the local mode. The oldest is evicted first.
@@ -338,7 +384,9 @@ pub const PREPAID_OTHER_DIMENSIONS_MAX: usize = weir_admission::limits::DIMENSIO
 
 const _: () = assert!(HELD_RETRY_MAX.as_micros() < EXPIRE_MIN as u128);
 const _: () = assert!(2 * HEARTBEAT_TIMEOUT_MIN.as_micros() < HEARTBEAT_EVERY_MIN.as_micros());
-const _: () = assert!(MOVE_AFTER_MAX.as_micros() < EXPIRE_MIN as u128);
+const _: () = assert!(MOVE_AFTER_MAX.as_micros() <= RETRY_IN_MAX.as_micros());
+const _: () = assert!(DECISION_STRETCH_MAX.as_micros() < ASK_SLOT_MAX.as_micros());
+const _: () = assert!(PING_WITHIN_MAX.as_micros() < KEEP_ALIVE_WITHIN.as_micros());
 const _: () = assert!(CLIENT_RETRY_MAX < RELEASED_MEMORY);
 const _: () = assert!(ADMIN_FIRST_TIMEOUTS[2].as_micros() < ADMIN_TIMEOUT.as_micros());
 const _: () = assert!(LOCAL_RETRY_MIN.as_micros() < LOCAL_RETRY_MAX.as_micros());

@@ -120,7 +120,8 @@ impl Options {
     }
 
     /// How long calls are deferred while the cluster does not answer, before the mode decides. At most an hour;
-    /// default 3 s, longer than a leader election. With zero the mode decides at the first missing answer.
+    /// default 3 s, longer than a leader election. Calls go on waiting if a node then shows that the shard still has its quorum.
+    /// With zero the mode decides at the first missing answer, and no node is asked for that.
     pub fn ungated_after(mut self, ungated_after: Duration) -> Options {
         self.ungated_after = ungated_after;
         self

@@ -67,6 +67,20 @@ pub struct PrepaidStats {
     pub waiting: u64,
 }
 
+/// How a client has fared with overloaded nodes since it was created.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct OverloadStats {
+    /// Asks that a node refused because it was overloaded.
+    pub overloaded: u64,
+    /// Level: calls that wait in this process for their turn to ask, because a shard is overloaded, slow or without a leader.
+    pub parked: u64,
+    /// Liveness probes sent, each to one node.
+    pub liveness_probes: u64,
+    /// How often such a probe showed that a shard which did not answer still had its quorum. Calls then wait in every mode.
+    pub found_live: u64,
+}
+
 /// The live counters behind [`Stats`]; levels are computed on request.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
@@ -85,6 +99,8 @@ pub(crate) struct Counters {
     pub(crate) ungated_open: Counter,
     pub(crate) ungated_local: Counter,
     pub(crate) refused: Counter,
+    pub(crate) overloaded: Counter,
+    pub(crate) liveness_probes: Counter,
     pub(crate) reports_done: Counter,
     pub(crate) reports_lost: Counter,
     pub(crate) releases_lost: Counter,

@@ -4,7 +4,7 @@ use crate::guard::Guard;
 use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
 use pyo3::types::{PyString, PyType};
-use weir_client::{Cancellation, Deferral, Origin, PrepaidStats, Settlement, Stats};
+use weir_client::{Cancellation, Deferral, Origin, OverloadStats, PrepaidStats, Settlement, Stats};
 
 /// Keeps a deferred call's place in the queue. As text, or pickled, it serves in any process.
 #[pyclass(frozen, eq, hash, module = "weir_client")]
@@ -97,6 +97,7 @@ pub(crate) fn stats(
     py: Python<'_>,
     stats: Stats,
     prepaid: PrepaidStats,
+    overload: OverloadStats,
 ) -> PyResult<Bound<'_, PyAny>> {
     // Does not compile if a counter is missing.
     macro_rules! copy {
@@ -114,7 +115,11 @@ pub(crate) fn stats(
         .with("prepaid_calls", prepaid.calls)?
         .with("prepaid_grants", prepaid.grants)?
         .with("prepaid_keys", prepaid.keys)?
-        .with("prepaid_waiting", prepaid.waiting)?;
+        .with("prepaid_waiting", prepaid.waiting)?
+        .with("overloaded", overload.overloaded)?
+        .with("parked", overload.parked)?
+        .with("liveness_probes", overload.liveness_probes)?
+        .with("found_live", overload.found_live)?;
     Ok(all.0)
 }
 

@@ -248,7 +248,8 @@ impl Client {
         let owner = self.0.get()?;
         let mut stats = owner.client.stats();
         stats.releases_pending += owner.releases.len() as u64;
-        answer::stats(py, stats, owner.client.prepaid_stats())
+        let (prepaid, overload) = (owner.client.prepaid_stats(), owner.client.overload_stats());
+        answer::stats(py, stats, prepaid, overload)
     }
 
     fn flush(&self) -> PyResult<Operation> {

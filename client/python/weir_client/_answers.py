@@ -88,3 +88,11 @@ class Stats:
     """Level: kinds of call that are frequent enough for prepaid grants, or were within the last seconds."""
     prepaid_waiting: int = 0
     """Level: calls that wait in this process for their next prepaid grant."""
+    overloaded: int = 0
+    """Asks that a node refused because it was overloaded."""
+    parked: int = 0
+    """Level: calls that wait in this process for their turn to ask a shard that is overloaded, slow or without a leader."""
+    liveness_probes: int = 0
+    """Liveness probes sent, each to one node."""
+    found_live: int = 0
+    """How often such a probe showed that a shard which did not answer still had its quorum."""

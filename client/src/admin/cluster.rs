@@ -11,6 +11,7 @@ use weir_proto::v1::cluster_service_client::ClusterServiceClient;
 
 rpc! {
     ClusterServiceClient.routes(RoutesRequest) -> RoutesResponse, commits false;
+    ClusterServiceClient.liveness(LivenessRequest) -> LivenessResponse, commits false, on error crate::transport::rpc::too_old;
     ClusterServiceClient.status(StatusRequest) -> StatusResponse, commits false;
     ClusterServiceClient.transfer(TransferRequest) -> TransferResponse, commits false;
 }

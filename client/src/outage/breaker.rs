@@ -1,15 +1,16 @@
 //! The circuit breaker of one shard. No socket, no clock.
 
-use crate::limits::{PROBE_IDLE, PROBES_TO_CLOSE, SHORTAGE_MEMORY};
+use crate::limits::{CONFIRMED_FOR, PROBE_IDLE, PROBES_TO_CLOSE, RECENT, SHORTAGE_MEMORY};
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// What one client knows about whether a shard answers.
 ///
 /// *Answering* until an ask goes unanswered. Then *silent*: calls still ask, and become local deferrals. After
-/// `ungated_after` without any answer, *out*: the mode decides calls at once, and probes in the background
-/// detect when the shard is back. An outage is measured from the sending of the first unanswered ask; idle time
-/// does not count, nor does time in which this process lacks the resources to ask.
+/// `ungated_after` without any answer, and if a [liveness check](super::liveness) has *confirmed* the silence, *out*: the mode
+/// decides calls at once, and probes in the background detect when the shard is back. A silence is measured from the sending
+/// of the first unanswered ask, or from the last answer or evidence of a quorum if that is later. Idle time does not count, nor
+/// does time in which this process lacks the resources to ask.
 #[derive(Debug)]
 pub(crate) struct Breaker {
     state: State,
@@ -17,6 +18,10 @@ pub(crate) struct Breaker {
     last_call_at: Instant,
     /// Asks that were sent before this do not count as unanswered.
     shortage_until: Option<Instant>,
+    /// The time of the last answer, or of the latest evidence of a quorum.
+    heard_at: Instant,
+    /// When a node has last dropped an ask whose time was over.
+    expired_at: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -24,10 +29,13 @@ enum State {
     Answering,
     Silent {
         since: Instant,
+        /// When an ask was last found unanswered.
         last: Instant,
+        confirmed_at: Option<Instant>,
     },
     Out {
         since: Instant,
+        began_at: Instant,
         probes_answered: u32,
         ungated: u64,
     },
@@ -60,6 +68,8 @@ impl Breaker {
             state: State::Answering,
             last_call_at: now,
             shortage_until: None,
+            heard_at: now,
+            expired_at: None,
         }
     }
 
@@ -72,42 +82,133 @@ impl Breaker {
         }
     }
 
-    /// Records that an ask sent at `asked_at` went unanswered. If that begins an outage, returns since when the
-    /// shard has been silent.
-    pub(crate) fn missed(
-        &mut self,
-        asked_at: Instant,
-        now: Instant,
-        ungated_after: Duration,
-    ) -> Option<Instant> {
+    /// Records that an ask sent at `asked_at` went unanswered.
+    pub(crate) fn missed(&mut self, asked_at: Instant, now: Instant, ungated_after: Duration) {
         if self.shortage_until.is_some_and(|until| asked_at < until) {
+            return;
+        }
+        let (since, confirmed_at) = match self.state {
+            State::Silent {
+                since,
+                last,
+                confirmed_at,
+            } if asked_at < last + PROBE_IDLE => (since.min(asked_at), confirmed_at),
+            State::Answering | State::Silent { .. } => (asked_at, None),
+            State::Out { .. } => return,
+        };
+        let since = since.max(self.heard_at);
+        let holds = |at: &Instant| now < (since + ungated_after).max(*at) + CONFIRMED_FOR;
+        self.state = State::Silent {
+            since,
+            last: now,
+            confirmed_at: confirmed_at.filter(holds),
+        };
+    }
+
+    /// Begins an outage if the silence is long enough and confirmed, and then returns since when it has lasted. With an
+    /// `ungated_after` of zero there is no time for a check.
+    pub(crate) fn open_if_due(&mut self, now: Instant, ungated_after: Duration) -> Option<Instant> {
+        let State::Silent {
+            since,
+            confirmed_at,
+            ..
+        } = self.state
+        else {
+            return None;
+        };
+        if now < since + ungated_after || (confirmed_at.is_none() && !ungated_after.is_zero()) {
             return None;
         }
-        let since = match self.state {
-            State::Answering => asked_at,
-            State::Silent { last, .. }
-                if asked_at.saturating_duration_since(last) >= PROBE_IDLE =>
-            {
-                asked_at
-            }
-            State::Silent { since, .. } => since.min(asked_at),
-            State::Out { .. } => return None,
+        self.state = State::Out {
+            since,
+            began_at: now,
+            probes_answered: 0,
+            ungated: 0,
         };
-        let out = now.saturating_duration_since(since) >= ungated_after;
-        self.state = if out {
-            State::Out {
+        Some(since)
+    }
+
+    /// Since when the shard is silent, if calls need it and no check has confirmed that.
+    pub(crate) fn unconfirmed_since(&self, now: Instant) -> Option<Instant> {
+        match self.state {
+            State::Silent {
                 since,
-                probes_answered: 0,
-                ungated: 0,
+                last,
+                confirmed_at: None,
+            } if now < last + PROBE_IDLE => Some(since),
+            State::Answering | State::Silent { .. } | State::Out { .. } => None,
+        }
+    }
+
+    /// The time after which a check looks for evidence, and for how long from then.
+    pub(crate) fn to_check(&self, ungated_after: Duration) -> Option<(Instant, Duration)> {
+        match self.state {
+            State::Answering => None,
+            State::Silent { since, .. } => Some((since, ungated_after)),
+            State::Out { began_at, .. } => Some((began_at.max(self.heard_at), Duration::ZERO)),
+        }
+    }
+
+    /// True if calls need the shard, and nothing was heard of it after `since`.
+    pub(crate) fn is_unheard(&self, since: Instant, now: Instant) -> bool {
+        self.heard_at <= since && (self.is_out() || self.unconfirmed_since(now).is_some())
+    }
+
+    /// Records that a check has found no evidence after `since`.
+    pub(crate) fn confirm(&mut self, since: Instant, now: Instant) {
+        if let State::Silent { confirmed_at, .. } = &mut self.state
+            && self.heard_at <= since
+        {
+            *confirmed_at = Some(now);
+        }
+    }
+
+    /// Records evidence that the shard had a quorum `at` that time. A silence begins no earlier, and recent evidence ends an
+    /// outage. The silence goes on while calls wait, so that a loss of the quorum is noticed however rarely they ask.
+    pub(crate) fn evidence(
+        &mut self,
+        at: Instant,
+        calls_wait: bool,
+        now: Instant,
+    ) -> Option<EndedOutage> {
+        self.heard_at = self.heard_at.max(at);
+        match self.state {
+            State::Silent { last, .. } if last <= at && !calls_wait => {
+                self.state = State::Answering
             }
-        } else {
-            State::Silent { since, last: now }
-        };
-        out.then_some(since)
+            State::Silent { since, last, .. } if since < at => {
+                self.state = State::Silent {
+                    since: at,
+                    last,
+                    confirmed_at: None,
+                };
+            }
+            State::Out { .. } if now < at + RECENT => return self.answered(now),
+            State::Answering | State::Silent { .. } | State::Out { .. } => {}
+        }
+        None
+    }
+
+    /// Records that a node has dropped an ask whose time was over. Only a new check can tell what that means.
+    pub(crate) fn expired(&mut self, now: Instant) {
+        self.expired_at = Some(now);
+        if let State::Silent { confirmed_at, .. } = &mut self.state {
+            *confirmed_at = None;
+        }
+    }
+
+    pub(crate) fn expired_at(&self) -> Option<Instant> {
+        self.expired_at
+    }
+
+    /// True if an ask was found unanswered a moment ago.
+    pub(crate) fn has_just_missed(&self, now: Instant) -> bool {
+        matches!(self.state, State::Silent { last, .. } if now < last + RECENT)
     }
 
     /// Records an answer to a real request, which ends an outage.
     pub(crate) fn answered(&mut self, now: Instant) -> Option<EndedOutage> {
+        self.heard_at = now;
         match std::mem::replace(&mut self.state, State::Answering) {
             State::Answering | State::Silent { .. } => None,
             State::Out { since, ungated, .. } => Some(EndedOutage {
@@ -202,6 +303,54 @@ mod tests {
         start + Duration::from_millis(ms)
     }
 
+    impl Breaker {
+        /// Misses an ask, with nodes that know no liveness probe.
+        fn unprobed(
+            &mut self,
+            asked_at: Instant,
+            now: Instant,
+            after: Duration,
+        ) -> Option<Instant> {
+            self.missed(asked_at, now, after);
+            self.confirm(now, now);
+            self.open_if_due(now, after)
+        }
+    }
+
+    #[test]
+    fn a_silence_begins_no_earlier_than_the_last_answer() {
+        let start = Instant::now();
+        let mut breaker = Breaker::new(start);
+        breaker.answered(at(start, 2_400));
+        let missed_at = |ms| breaker.unprobed(start, at(start, ms), AFTER);
+        let outages = [2_500, 3_000, 5_399, 5_400].map(missed_at);
+        assert_eq!(outages, [None, None, None, Some(at(start, 2_400))]);
+    }
+
+    #[test]
+    fn only_a_check_of_the_same_silence_that_is_not_too_old_confirms_it() {
+        let start = Instant::now();
+        let mut breaker = Breaker::new(start);
+        let is_out_at = |breaker: &mut Breaker, ms| {
+            breaker.missed(start, at(start, ms), AFTER);
+            breaker.open_if_due(at(start, ms), AFTER).is_some()
+        };
+        assert!(!is_out_at(&mut breaker, 4_000), "no check");
+        breaker.evidence(at(start, 500), false, at(start, 4_000));
+        breaker.confirm(start, at(start, 4_000));
+        assert!(!is_out_at(&mut breaker, 4_100), "evidence since the check");
+        breaker.confirm(at(start, 500), at(start, 4_200));
+        assert!(!is_out_at(&mut breaker, 7_200), "an old check");
+        breaker.confirm(at(start, 500), at(start, 7_300));
+        assert!(is_out_at(&mut breaker, 7_400));
+        assert_eq!(
+            breaker.evidence(at(start, 8_000), false, at(start, 9_000)),
+            None
+        );
+        let ended = breaker.evidence(at(start, 8_100), false, at(start, 9_000));
+        assert!(ended.is_some(), "recent evidence");
+    }
+
     #[tokio::test(start_paused = true)]
     async fn silence_becomes_an_outage_after_the_configured_time() {
         let start = Instant::now();
@@ -209,22 +358,22 @@ mod tests {
         assert_eq!(breaker.verdict(start), Verdict::Ask);
         assert_eq!(
             None,
-            breaker.missed(at(start, 1_000), at(start, 1_250), AFTER)
+            breaker.unprobed(at(start, 1_000), at(start, 1_250), AFTER)
         );
         assert_eq!(breaker.verdict(at(start, 1_300)), Verdict::Ask);
         assert_eq!(
             None,
-            breaker.missed(at(start, 3_700), at(start, 3_999), AFTER)
+            breaker.unprobed(at(start, 3_700), at(start, 3_999), AFTER)
         );
         assert!(
             breaker
-                .missed(at(start, 3_800), at(start, 4_000), AFTER)
+                .unprobed(at(start, 3_800), at(start, 4_000), AFTER)
                 .is_some(),
             "3 s since the first ask"
         );
         assert_eq!(
             None,
-            breaker.missed(at(start, 3_800), at(start, 4_050), AFTER),
+            breaker.unprobed(at(start, 3_800), at(start, 4_050), AFTER),
             "begins only once"
         );
         let since = at(start, 1_000);
@@ -240,7 +389,7 @@ mod tests {
         let mut breaker = Breaker::new(start);
         assert_eq!(breaker.answered(start), None);
         let later = at(start, 3_600_000);
-        assert_eq!(None, breaker.missed(later, at(later, 250), AFTER));
+        assert_eq!(None, breaker.unprobed(later, at(later, 250), AFTER));
         assert_eq!(breaker.verdict(at(later, 300)), Verdict::Ask);
     }
 
@@ -248,12 +397,12 @@ mod tests {
     async fn misses_far_apart_are_separate_silences() {
         let start = Instant::now();
         let mut breaker = Breaker::new(start);
-        assert_eq!(None, breaker.missed(start, at(start, 250), AFTER));
+        assert_eq!(None, breaker.unprobed(start, at(start, 250), AFTER));
         let later = at(start, 3_600_000);
-        assert_eq!(None, breaker.missed(later, at(later, 250), AFTER));
+        assert_eq!(None, breaker.unprobed(later, at(later, 250), AFTER));
         assert!(
             breaker
-                .missed(at(later, 2_900), at(later, 3_100), AFTER)
+                .unprobed(at(later, 2_900), at(later, 3_100), AFTER)
                 .is_some()
         );
     }
@@ -264,8 +413,8 @@ mod tests {
         let mut breaker = Breaker::new(start);
         for second in 0..60 {
             let asked = at(start, second * 1_000);
-            assert_eq!(None, breaker.missed(asked, at(asked, 250), AFTER));
-            assert_eq!(None, breaker.missed(asked, at(asked, 900), AFTER));
+            assert_eq!(None, breaker.unprobed(asked, at(asked, 250), AFTER));
+            assert_eq!(None, breaker.unprobed(asked, at(asked, 900), AFTER));
             assert_eq!(breaker.answered(at(asked, 950)), None);
         }
     }
@@ -277,7 +426,7 @@ mod tests {
         assert_eq!(breaker.verdict(start), Verdict::Ask);
         assert!(
             breaker
-                .missed(start, at(start, 1), Duration::ZERO)
+                .unprobed(start, at(start, 1), Duration::ZERO)
                 .is_some()
         );
         assert_eq!(
@@ -290,7 +439,7 @@ mod tests {
     async fn only_consecutive_answered_probes_end_an_outage() {
         let start = Instant::now();
         let mut breaker = Breaker::new(start);
-        assert!(breaker.missed(start, at(start, 3_000), AFTER).is_some());
+        assert!(breaker.unprobed(start, at(start, 3_000), AFTER).is_some());
         breaker.let_through();
         breaker.let_through();
         assert_eq!(breaker.probe_answered(at(start, 4_000)), None);
@@ -317,7 +466,7 @@ mod tests {
     async fn an_idle_outage_is_forgotten() {
         let start = Instant::now();
         let mut breaker = Breaker::new(start);
-        assert!(breaker.missed(start, at(start, 3_000), AFTER).is_some());
+        assert!(breaker.unprobed(start, at(start, 3_000), AFTER).is_some());
         assert!(matches!(
             breaker.verdict(at(start, 4_000)),
             Verdict::UseMode { .. }

@@ -3,7 +3,7 @@
 //! A node with thousands of clients tells each, in the hello of its session, how long to wait before it connects to another
 //! one. They then reach the next leader one after another, at a rate that it can serve.
 
-use crate::limits::{CROWD_SETTLES_WITHIN, MOVE_AFTER_MAX, MOVE_AGAIN_AFTER};
+use crate::limits::{CROWD_MOVE_AFTER_MIN, CROWD_SETTLES_WITHIN, MOVE_AFTER_MAX, MOVE_AGAIN_AFTER};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -14,6 +14,8 @@ pub(crate) struct Departure {
     state: State,
     /// When the last session ended, unless a new one has opened. The crowd began to move then.
     ended_at: Option<Instant>,
+    /// True if the node has committed a request since it last failed one.
+    is_serving: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -36,11 +38,16 @@ impl Departure {
     /// Records that a session which had opened has ended.
     pub(crate) fn ended(&mut self, now: Instant) {
         self.ended_at = Some(now);
+        if self.is_serving {
+            // A wait that began with an earlier failure has lost its place among those of the other clients.
+            self.state = State::Served;
+        }
     }
 
     /// Records that the node has committed a request. It may lead one shard and have lost another, so that does not end
     /// a wait at once.
     pub(crate) fn served(&mut self, now: impl FnOnce() -> Instant) {
+        self.is_serving = true;
         match self.state {
             State::Due(at) if now() < at + MOVE_AGAIN_AFTER => {}
             State::Due(_) | State::Passing | State::Served => self.state = State::Served,
@@ -49,6 +56,7 @@ impl Departure {
 
     /// Records that the node has failed a request. Returns how long the client still has to wait, if at all.
     pub(crate) fn failed(&mut self, now: Instant) -> Option<Duration> {
+        self.is_serving = false;
         let due = match self.state {
             State::Passing => return None,
             State::Served => self.ended_at.unwrap_or(now) + self.move_after,
@@ -63,15 +71,20 @@ impl Departure {
         self.ended_at.is_some()
     }
 
-    /// True if the client is joining a crowd at this node.
-    pub(crate) fn is_joining_crowd(&self) -> bool {
-        matches!(self.state, State::Passing) && !self.move_after.is_zero()
+    /// True if the node has so many clients that their move takes longer than an election.
+    pub(crate) fn is_crowded(&self) -> bool {
+        self.move_after >= CROWD_MOVE_AFTER_MIN
     }
 
-    /// True if the client has just left this node with a crowd.
-    pub(crate) fn has_left_with_crowd(&self, now: Instant) -> bool {
-        matches!(self.state, State::Due(at) if now < at + CROWD_SETTLES_WITHIN)
-            && !self.move_after.is_zero()
+    /// True if the client is joining a crowd at this node.
+    pub(crate) fn is_joining_crowd(&self) -> bool {
+        matches!(self.state, State::Passing) && self.is_crowded()
+    }
+
+    /// How long the client had to wait, if it has just left this node with a crowd.
+    pub(crate) fn left_with_crowd(&self, now: Instant) -> Option<Duration> {
+        let has_left = matches!(self.state, State::Due(at) if now < at + CROWD_SETTLES_WITHIN);
+        (has_left && self.is_crowded()).then_some(self.move_after)
     }
 }
 
@@ -121,6 +134,17 @@ mod tests {
         let later = now + 3 * SECOND + MOVE_AGAIN_AFTER;
         departure.served(|| later);
         assert_eq!(departure.failed(later), Some(3 * SECOND));
+    }
+
+    #[test]
+    fn a_node_that_dies_after_it_has_recovered_from_a_timeout_gets_the_whole_wait() {
+        let now = Instant::now();
+        let mut departure = served(30 * SECOND, now);
+        departure.failed(now);
+        departure.served(|| now + SECOND);
+        let later = now + 29 * SECOND;
+        departure.ended(later);
+        assert_eq!(departure.failed(later), Some(30 * SECOND));
     }
 
     #[test]

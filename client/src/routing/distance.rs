@@ -1,7 +1,8 @@
 //! Which nodes to measure the round trip to. No socket, no clock.
 //!
 //! A timeout does not tell a distant node from a dead one, and callers should not wait to find out. So after a
-//! timeout the background task sends that node one cheap request, and waits longer for it.
+//! timeout the background task sends that node a *ping*, which is a request for the routes, and waits longer for it. An answer
+//! also shows that the connection works.
 
 use crate::limits::{MEASURE_EVERY, MEASUREMENTS_MAX};
 use crate::routing::leaders::Address;
@@ -29,6 +30,13 @@ impl Measurements {
         self.recent.insert(key.clone(), now);
         self.due.push(key);
         true
+    }
+
+    /// Makes a ping due whenever the last one was, because a connection depends on it.
+    pub(crate) fn insist(&mut self, node: &Address, shard: ShardKey) {
+        if self.due.iter().all(|(other, _)| other != node) {
+            self.due.push((node.clone(), shard));
+        }
     }
 
     pub(crate) fn take_due(&mut self) -> Vec<(Address, ShardKey)> {

@@ -20,8 +20,8 @@ pub(crate) struct Latency {
     /// The last timeout since the last answer, or zero. It is no sample: most timeouts mean that a node is gone, and
     /// say nothing about its successor (P. Karn's rule, RFC 6298, 3 and 5).
     timed_out_ns: u64,
-    /// True if a timeout since the last answer was the work of a crowd. The node is then more likely slow than gone.
-    is_slowed_by_crowd: bool,
+    /// True if a timeout since the last answer is known to mean that the shard is slow, and not that it is gone.
+    is_slow: bool,
     /// The round trip to a node, if it was measured since the last answer; or zero.
     round_trip_ns: u64,
     /// The time that a branch last said an ask needs if it goes to the leader, or zero. Answers from its block say
@@ -40,7 +40,7 @@ pub(crate) struct Forecast {
     pub(crate) window: Duration,
     /// The time that one try needs.
     pub(crate) per_try: Duration,
-    /// The time that a decision needs. Timeouts lengthen it only in a crowd, so that other callers keep their slots no
+    /// The time that a decision needs. Timeouts lengthen it only at a slow shard, so that other callers keep their slots no
     /// longer in an outage.
     pub(crate) per_decision: Duration,
 }
@@ -49,7 +49,7 @@ impl Latency {
     /// Records that an answer came `took` after its ask.
     pub(crate) fn answered(&mut self, took: Duration) -> SampleId {
         self.timed_out_ns = 0;
-        self.is_slowed_by_crowd = false;
+        self.is_slow = false;
         self.round_trip_ns = 0;
         self.push(took)
     }
@@ -102,11 +102,14 @@ impl Latency {
         self.timed_out_ns = nanos(timeout);
     }
 
-    /// Like [`Latency::timed_out`], in a crowd. Until the next answer, decisions grow with their tries: otherwise a node that
-    /// needs longer than one decision would serve nobody, and all would keep asking.
-    pub(crate) fn slowed_by_crowd(&mut self, timeout: Duration) {
-        self.timed_out(timeout);
-        self.is_slowed_by_crowd = true;
+    /// Records that the last timeout was the work of a slow shard. Until the next answer, decisions grow with their tries:
+    /// otherwise a node that needs longer than one decision would serve nobody, and all would keep asking.
+    pub(crate) fn slowed(&mut self) {
+        self.is_slow = self.timed_out_ns > 0;
+    }
+
+    pub(crate) fn is_slow(&self) -> bool {
+        self.is_slow
     }
 
     /// Records what an answer said about the way from a branch to the leader.
@@ -147,12 +150,12 @@ impl Latency {
         let window = usual
             .max(with_margin(self.round_trip_ns))
             .max(after_timeout);
-        let in_crowd = after_timeout * u64::from(self.is_slowed_by_crowd);
+        let when_slow = after_timeout * u64::from(self.is_slow);
         let at_most = |ns: u64, most| Duration::from_nanos(ns.min(nanos(most)));
         Forecast {
             window: at_most(window.max(nanos(REPLY_WINDOW_MIN)), REPLY_WINDOW_MAX),
             per_try: at_most(per_answer.max(after_timeout), TRY_STRETCH_MAX),
-            per_decision: at_most(in_crowd.max(per_answer * 2), DECISION_STRETCH_MAX),
+            per_decision: at_most(when_slow.max(per_answer * 2), DECISION_STRETCH_MAX),
         }
     }
 
@@ -208,9 +211,10 @@ mod tests {
     }
 
     #[test]
-    fn timeouts_in_a_crowd_lengthen_decisions_until_the_next_answer() {
+    fn timeouts_at_a_slow_shard_lengthen_decisions_until_the_next_answer() {
         let mut latency = Latency::default();
-        latency.slowed_by_crowd(MS * 500);
+        latency.timed_out(MS * 500);
+        latency.slowed();
         assert_eq!(in_ms(&latency), [1_000, 1_000, 1_000]);
         latency.timed_out(MS * 2_000);
         assert_eq!(in_ms(&latency), [4_000, 2_000, 2_500]);

@@ -131,6 +131,14 @@ impl Routes {
         }
     }
 
+    /// All nodes of a search, beginning with the one to ask about the shard now.
+    pub(crate) fn search_order(&self, shard: Option<ShardId>) -> Vec<Address> {
+        let (mut nodes, first) = (self.nodes(), self.node_for(shard));
+        let start = nodes.iter().position(|node| **node == first);
+        nodes.rotate_left(start.unwrap_or(0));
+        nodes.into_iter().cloned().collect()
+    }
+
     /// Applies routes from a node. Only newer terms replace guesses: within a term, the search may have moved
     /// on from a leader that died.
     pub(crate) fn learn(&mut self, routes: &RoutesResponse) -> Result<(), RoutesError> {

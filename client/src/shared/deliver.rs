@@ -3,11 +3,10 @@
 use super::Shared;
 use crate::Error;
 use crate::limits::{MOVE_AFTER_MAX, RETRY_MAX};
-use crate::lock::lock;
 use crate::options::Timeout;
 use crate::routing::shard_table::ShardKey;
 use crate::transport::failure::{Cause, Failure};
-use crate::transport::retry::{Next, Purpose, RetryState};
+use crate::transport::retry::{Next, RetryState};
 use crate::transport::rpc::Rpc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -58,7 +57,7 @@ impl Shared {
         until: Instant,
         again: bool,
     ) -> Result<R::Answer, Failure> {
-        let mut retries = RetryState::new(Purpose::Delivery);
+        let mut retries = RetryState::new(R::PURPOSE);
         let mut may_have_happened = again;
         let mut counted_for = None;
         let mut reason = None;
@@ -121,7 +120,7 @@ impl Shared {
     ) -> Result<(), Failure> {
         let timeout = self.options.try_timeout;
         let deliver = |until, again| self.deliver_on(destination, release, timeout, until, again);
-        let renewed = || match *lock(&self.crowd_wait_ends_at) {
+        let renewed = || match self.crowd_wait_ends_at() {
             Some(at) => (at + RETRY_MAX).clamp(until, until + MOVE_AFTER_MAX),
             None => until,
         };

@@ -3,9 +3,11 @@
 //! This is where routing meets transport. [`send`] makes one try at one node, and feeds what it learns back into the routes and
 //! the circuit breaker. [`deliver`] repeats such tries until a request is answered; it serves everything but asks, whose attempts
 //! have a loop of their own. [`region`] puts the region's branch in the leader's place, and [`refusal`] remembers that the
-//! cluster denied this client, so that an outage does not let through what it forbade.
+//! cluster denied this client, so that an outage does not let through what it forbade. [`overload`] has what follows when a node
+//! refuses asks or is slow to answer them.
 
 mod deliver;
+mod overload;
 mod refusal;
 mod region;
 mod send;
@@ -25,7 +27,7 @@ use crate::routing::branches::Branches;
 use crate::routing::distance::Measurements;
 use crate::routing::leaders::{Address, Routes};
 use crate::routing::shard_table::{ShardKey, ShardTable};
-use crate::stats::{Counters, Stats};
+use crate::stats::{Counters, OverloadStats, Stats};
 use crate::transport::connections::Connections;
 use crate::transport::credentials::Dialer;
 use std::collections::BTreeSet;
@@ -97,7 +99,7 @@ impl Shared {
             runtime,
             measurements: Mutex::default(),
             counters: Counters::default(),
-            shard_table: ShardTable::new(options.ungated_after, options.mode, rng.clone(), now),
+            shard_table: ShardTable::new(&options, rng.clone(), now),
             ungated: Mutex::new(Ungated::default()),
             shares: Mutex::new(LocalShares::new(options.local_share_ppm)),
             spent: Mutex::default(),
@@ -180,6 +182,16 @@ impl Shared {
             if tokio::time::timeout_at(until, progress).await.is_err() {
                 return;
             }
+        }
+    }
+
+    /// The counters that concern overload, with the current level.
+    pub(crate) fn overload_stats(&self) -> OverloadStats {
+        OverloadStats {
+            overloaded: self.counters.overloaded.get(),
+            parked: self.shard_table.waiting(),
+            liveness_probes: self.counters.liveness_probes.get(),
+            found_live: self.shard_table.found_live(),
         }
     }
 

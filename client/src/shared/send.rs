@@ -2,8 +2,8 @@
 
 use super::Shared;
 use crate::limits::{
-    FAIR_TRY_MIN, FULL_TRIES_OTHER_NODE, LOCAL_RETRY_MIN, PENALTY_BROKEN, PENALTY_TIMEOUT,
-    TRY_STRETCH_MAX,
+    CROWD_MOVE_AFTER_MIN, FAIR_TRY_MIN, FULL_TRIES_OTHER_NODE, LOCAL_RETRY_MIN, PENALTY_BROKEN,
+    PENALTY_TIMEOUT,
 };
 use crate::lock::lock;
 use crate::options::Timeout;
@@ -17,24 +17,10 @@ use tokio::time::Instant;
 use weir_admission::ShardId;
 use weir_proto::v1::{RoutesRequest, RoutesResponse};
 
-impl Shared {
-    /// Measures the round trip to a node, see [`crate::routing::distance`]. A failure adds nothing to the timeout before it.
-    pub(crate) async fn measure(&self, node: &Address, shard: ShardKey) {
-        let sent_at = Instant::now();
-        let sent = self
-            .connections
-            .send(node, &RoutesRequest {}, sent_at, TRY_STRETCH_MAX);
-        let Ok(routes) = sent.await else { return };
-        self.branch_answered(node);
-        self.shard_table
-            .latency(shard, |it| it.measured(sent_at.elapsed()));
-        if shard.is_none()
-            && let Err(error) = self.learn(&routes.answer)
-        {
-            tracing::debug!(%node, %error, "routes refused");
-        }
-    }
+/// The name of this module in log filters.
+pub(super) const LOG: &str = module_path!();
 
+impl Shared {
     /// Sends one request to one node and waits at most `timeout` for its answer. Updates routes and circuit
     /// breakers by the result.
     pub(crate) async fn send<R: Rpc>(
@@ -75,11 +61,17 @@ impl Shared {
     }
 
     /// Updates routes and circuit breakers after an answer.
-    pub(crate) fn note_answer<R: Rpc>(&self, shard: Option<ShardId>, address: &Address) {
+    fn note_answer<R: Rpc>(&self, shard: Option<ShardId>, address: &Address) {
         self.answered(address, R::COMMITS);
         if R::COMMITS && shard.is_some() {
-            self.shard_table.answered(shard);
+            self.shard_table.answered(shard, Instant::now());
         }
+    }
+
+    /// Like [`Shared::note_answer`], for the decision of an ask that came `now`.
+    pub(crate) fn note_decision(&self, shard: ShardKey, address: &Address, now: Instant) {
+        self.answered(address, true);
+        self.shard_table.decided(shard, now);
     }
 
     /// Updates routes and circuit breakers after a try that has failed, and returns what that means for its caller.
@@ -92,9 +84,14 @@ impl Shared {
         timeout: Duration,
     ) -> Failure {
         let failure = self.judge::<R>(shard, address, failure, sent_at, timeout);
+        let now = Instant::now();
         // A client that is denied never learns the routes, and must not stay in an outage for that.
         if failure.is_answer() && (shard.is_some() || failure.is_denial()) {
-            self.shard_table.answered(shard);
+            self.shard_table.answered(shard, now);
+        } else if matches!(failure.cause, Cause::Crowd(_) | Cause::Overloaded)
+            || (failure.cause == Cause::Full && self.connections.moves_with_crowd(now))
+        {
+            self.shard_table.excused(shard, now);
         }
         failure
     }
@@ -110,7 +107,12 @@ impl Shared {
     ) -> Failure {
         // The connection has its own timer, which may fire first.
         let timed_out = failure.is_from_transport() && sent_at.elapsed() >= timeout;
+        let is_in_crowd =
+            || !R::IS_URGENT && self.connections.is_slowed_by_crowd(address, Instant::now());
         if !timed_out {
+            if failure.cause == Cause::Silent(Silence::Timeout) && is_in_crowd() {
+                return self.slowed_by_crowd(shard, address, timeout).unsent();
+            }
             if let Cause::Unconfirmed(name) = &failure.cause {
                 self.refusals.set(name, &failure.message, Instant::now());
             }
@@ -125,10 +127,13 @@ impl Shared {
         if timeout < whole.min(FAIR_TRY_MIN).mul_f64(0.9) {
             return Failure::cut_short(timeout);
         }
-        if !R::IS_URGENT && self.connections.is_slowed_by_crowd(address, Instant::now()) {
+        if is_in_crowd() {
             return self.slowed_by_crowd(shard, address, timeout);
         }
-        self.connections.unanswered(address, sent_at);
+        if self.connections.unanswered(address, sent_at) {
+            lock(&self.measurements).insist(address, shard);
+            self.wake_background.notify_one();
+        }
         let adapts = matches!(self.options.try_timeout, Timeout::AtLeast(_));
         if adapts && lock(&self.measurements).timed_out(address, shard, Instant::now()) {
             self.wake_background.notify_one();
@@ -149,8 +154,7 @@ impl Shared {
         }
     }
 
-    /// What a failure means for its caller. While the client has to wait before it leaves a crowded node, the routes stay
-    /// as they are and the failure counts as overload: no other node has been tried, so it is no sign of an outage.
+    /// What a failure means for its caller. While the client has to wait before it leaves a node, the routes stay as they are.
     fn failed<R: Rpc>(
         &self,
         shard: Option<ShardId>,
@@ -167,31 +171,49 @@ impl Shared {
         } else {
             None
         };
-        let Some(wait) = wait else {
-            return self.learn_from(shard, address, failure);
-        };
-        self.note_crowd_wait(wait);
-        // A node that took the request, or has not refused it, may be well, and is asked again after the usual pause.
-        let may_be_well = if failure.cause == Cause::Silent(Silence::Timeout) {
-            // If it opens no new session either, further tries would only add to the crowd's work.
-            !self.connections.has_lost_session(address)
-        } else {
-            failure.may_have_happened || failure.cause == Cause::Silent(Silence::Session)
-        };
-        Failure {
-            cause: Cause::Overloaded,
-            retry_in: Some(if may_be_well { LOCAL_RETRY_MIN } else { wait }),
-            ..failure.at(address)
+        match wait {
+            Some(wait) => self.staying(address, failure, wait),
+            None => self.learn_from(shard, address, failure),
         }
     }
 
-    /// A timeout that counts as overload: the next try goes the same way, after a pause that grows, and gets more time.
+    /// A failure at a node with which the client has to stay for `wait` more. In a crowd it is no sign of an outage, because no
+    /// other node has been tried.
+    fn staying(&self, address: &Address, failure: Failure, wait: Duration) -> Failure {
+        self.note_crowd_wait(wait);
+        let is_timeout = failure.cause == Cause::Silent(Silence::Timeout);
+        let retry_in = if is_timeout {
+            // The usual backoff applies. If the node opens no new session either, tries would only add to the crowd's work.
+            self.connections.has_lost_session(address).then_some(wait)
+        } else if failure.may_have_happened || failure.cause == Cause::Silent(Silence::Session) {
+            // A node that took the request, or has not refused it, may be well.
+            Some(LOCAL_RETRY_MIN.min(wait))
+        } else if matches!(
+            failure.cause,
+            Cause::NotLeader(None) | Cause::Silent(Silence::Shard)
+        ) {
+            // The node runs, and may win the election.
+            Some((wait / 2).max(CROWD_MOVE_AFTER_MIN).min(wait))
+        } else {
+            Some(wait)
+        };
+        let mut failure = failure.at(address);
+        failure.retry_in = failure.retry_in.max(retry_in);
+        if self.connections.is_crowded(address) {
+            failure.cause = Cause::Crowd(wait);
+        } else if let Cause::NotLeader(hint) = &mut failure.cause {
+            *hint = None;
+        }
+        failure
+    }
+
+    /// A timeout that a crowd explains: the next try goes the same way, after a pause that grows, and gets more time.
     fn slowed_by_crowd(&self, shard: ShardKey, address: &Address, timeout: Duration) -> Failure {
-        self.shard_table
-            .latency(shard, |it| it.slowed_by_crowd(timeout));
+        self.shard_table.latency(shard, |it| it.timed_out(timeout));
+        self.shard_table.slowed(shard, Instant::now());
         self.note_crowd_wait(Duration::ZERO);
         Failure {
-            cause: Cause::Overloaded,
+            cause: Cause::Crowd(Duration::ZERO),
             ..Failure::timed_out(timeout).at(address)
         }
     }
@@ -270,8 +292,9 @@ impl Shared {
                 lock(&self.routes).unanswered(shard, address, 0, now);
                 false
             }
-            Cause::CutShort => false,
+            Cause::CutShort | Cause::Crowd(_) => false,
             Cause::Overloaded
+            | Cause::Expired
             | Cause::WindowTooShort
             | Cause::Late
             | Cause::Stale
@@ -326,7 +349,7 @@ impl Shared {
         if let Some(branches) = &self.branches {
             lock(branches).learn(routes);
         }
-        self.shard_table.answered(None);
+        self.shard_table.answered(None, Instant::now());
         Ok(())
     }
 }

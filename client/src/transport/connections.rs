@@ -1,13 +1,16 @@
-//! One connection per node, opened on first use, and one session over it. [`send`] has the way of a request over them.
+//! One connection per node, opened on first use, and one session over it. [`send`] has the way of a request over them, and
+//! [`renewal`] says when a connection is replaced.
 
+mod renewal;
 mod send;
 
+use self::renewal::Pings;
 pub(crate) use self::send::{Sending, Timed};
 use crate::Transport;
 use crate::call::wake_registry::WakeRegistry;
 use crate::limits::{
-    CONNECT_MAX, KEEP_ALIVE_EVERY, KEEP_ALIVE_WITHIN, NODES_MAX, RENEW_MAX, RENEW_MIN, REOPEN_MAX,
-    REOPEN_MIN, SEEDS_MAX, TRIES_PER_CONNECTION_MAX, UNARY_FOR,
+    CONNECT_MAX, KEEP_ALIVE_EVERY, KEEP_ALIVE_WITHIN, NODES_MAX, RENEW_MIN, REOPEN_MAX, REOPEN_MIN,
+    SEEDS_MAX, UNARY_FOR,
 };
 use crate::lock::lock;
 use crate::options::endpoint_of;
@@ -55,6 +58,7 @@ struct Connection {
     /// Consecutive unanswered tries, with nothing received from the node since the first of them.
     unanswered: u32,
     silent_since: Instant,
+    pings: Pings,
     /// The session over this connection, once one was needed.
     session: Option<Session>,
     /// Consecutive sessions that failed to open, and the last reason.
@@ -219,48 +223,38 @@ impl Connections {
         (open.nodes.get(address)).is_some_and(|it| lock(&it.departure).has_no_session())
     }
 
+    /// True if a connection to the node was made, or at least tried.
+    pub(crate) fn has_connection(&self, address: &Address) -> bool {
+        lock(&self.open).nodes.contains_key(address)
+    }
+
+    /// True if the node has a crowd of clients, by its last hello.
+    pub(crate) fn is_crowded(&self, address: &Address) -> bool {
+        let open = lock(&self.open);
+        (open.nodes.get(address)).is_some_and(|it| lock(&it.departure).is_crowded())
+    }
+
+    /// True if the client has just left a node with a crowd.
+    pub(crate) fn moves_with_crowd(&self, now: Instant) -> bool {
+        let open = lock(&self.open);
+        (open.nodes.values()).any(|it| lock(&it.departure).left_with_crowd(now).is_some())
+    }
+
     /// True if a timeout at this node is taken for the work of a crowd, and so says nothing against the node or the connection.
     pub(crate) fn is_slowed_by_crowd(&self, address: &Address, now: Instant) -> bool {
         let open = &mut *lock(&self.open);
-        let is_in_crowd = open.nodes.iter().any(|(node, connection)| {
+        let waits = open.nodes.iter().filter_map(|(node, connection)| {
             let departure = lock(&connection.departure);
             if node == address {
-                departure.is_joining_crowd()
+                departure.is_joining_crowd().then_some(Duration::ZERO)
             } else {
-                departure.has_left_with_crowd(now)
+                departure.left_with_crowd(now)
             }
         });
+        let waited = waits.max();
         let session = open.nodes.get(address).and_then(|it| it.session.as_ref());
         let received_at = session.and_then(Session::received_at);
-        is_in_crowd && open.patience.timed_out(received_at, now)
-    }
-
-    /// Records that the node did not answer in time what was asked at `asked_at`. After several such tries its
-    /// connection is replaced: after packet loss, recovery can take much longer than a new connection. Tries that
-    /// were sent over an earlier connection say nothing about this one.
-    pub(crate) fn unanswered(&self, address: &Address, asked_at: Instant) {
-        let mut open = lock(&self.open);
-        let patience = open.patience.with_connections();
-        let Some(connection) = open.nodes.get_mut(address) else {
-            return;
-        };
-        let now = Instant::now();
-        if asked_at < connection.created_at || !connection.should_replace(asked_at, patience, now) {
-            return;
-        }
-        let reconnects = connection.reconnects.saturating_add(1);
-        match self.connect(address) {
-            Ok(channel) => {
-                *connection = Connection {
-                    reconnects,
-                    departure: connection.departure.clone(),
-                    ..Connection::new(channel, now)
-                };
-            }
-            Err(_) => {
-                open.nodes.remove(address);
-            }
-        }
+        waited.is_some_and(|waited| open.patience.timed_out(received_at, waited, now))
     }
 }
 
@@ -272,6 +266,7 @@ impl Connection {
             reconnects: 0,
             unanswered: 0,
             silent_since: now,
+            pings: Pings::default(),
             session: None,
             failures: 0,
             failure: None,
@@ -279,28 +274,6 @@ impl Connection {
             unary_until: None,
             departure: Arc::default(),
         }
-    }
-
-    /// Counts an unanswered try. True if the connection should be replaced, which takes a silence of `patience` at least.
-    fn should_replace(&mut self, asked_at: Instant, patience: Duration, now: Instant) -> bool {
-        let session = self.session.as_ref();
-        let has_answered = session.and_then(Session::received_at) > Some(self.silent_since);
-        if self.unanswered == 0 || has_answered {
-            self.unanswered = 0;
-            self.silent_since = asked_at;
-        }
-        self.unanswered = self.unanswered.saturating_add(1);
-        // A session that is still being opened fails by itself if it cannot be.
-        let is_established = session.is_none_or(Session::was_open);
-        let life_min = if self.reconnects == 0 && is_established {
-            Duration::ZERO
-        } else {
-            let doublings = self.reconnects.saturating_sub(1).min(10);
-            RENEW_MIN.saturating_mul(1 << doublings).min(RENEW_MAX)
-        };
-        self.unanswered >= TRIES_PER_CONNECTION_MAX
-            && now.saturating_duration_since(self.created_at) >= life_min
-            && now.saturating_duration_since(self.silent_since) >= patience
     }
 
     /// Notes that the connection's session has ended, and sets when the next one may be opened.
@@ -321,84 +294,5 @@ impl Connection {
                 self.reopen_at = now + rng.between(pause / 2, pause);
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::limits::CROWD_RENEW_AFTER;
-    use crate::{Connector, Options};
-    use std::sync::atomic::{AtomicUsize, Ordering};
-
-    /// Connections that count how often one is opened.
-    fn counted() -> (Connections, Arc<AtomicUsize>) {
-        let opened = Arc::new(AtomicUsize::new(0));
-        let count = opened.clone();
-        let connector: Connector = Arc::new(move |endpoint: tonic::transport::Endpoint| {
-            count.fetch_add(1, Ordering::Relaxed);
-            endpoint.connect_lazy()
-        });
-        let rng = Arc::new(ClientRng::new(Some(1)));
-        let runtime = Handle::current();
-        let dialer = Dialer::new(&Options::new(["a:1"]).connector(connector)).unwrap();
-        let connections = Connections::new(runtime, dialer, Transport::Unary, rng, Arc::default());
-        (connections, opened)
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn tries_over_a_replaced_connection_do_not_count_against_its_successor() {
-        let (connections, opened) = counted();
-        let opened = || opened.load(Ordering::Relaxed);
-        let address = Address::from("127.0.0.1:1");
-        let asked_at = Instant::now();
-        {
-            let mut open = lock(&connections.open);
-            let connection = connections.connection(&mut open, &address, asked_at);
-            assert!(connection.is_ok());
-        }
-        tokio::time::advance(RENEW_MAX).await;
-        for _ in 0..TRIES_PER_CONNECTION_MAX {
-            assert_eq!(opened(), 1);
-            connections.unanswered(&address, asked_at);
-        }
-        assert_eq!(opened(), 2, "the first one is replaced");
-
-        let replaced_at = Instant::now();
-        tokio::time::advance(RENEW_MAX).await;
-        for _ in 0..2 * TRIES_PER_CONNECTION_MAX {
-            connections.unanswered(&address, asked_at);
-        }
-        assert_eq!(opened(), 2, "longer tries over the first one end");
-        for _ in 0..TRIES_PER_CONNECTION_MAX {
-            assert_eq!(opened(), 2);
-            connections.unanswered(&address, replaced_at);
-        }
-        assert_eq!(opened(), 3, "its own tries count");
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_client_that_a_crowd_holds_up_leaves_silent_connections_to_the_pings() {
-        let (connections, opened) = counted();
-        let (address, start) = (Address::from("127.0.0.1:1"), Instant::now());
-        {
-            let mut open = lock(&connections.open);
-            assert!(connections.connection(&mut open, &address, start).is_ok());
-            open.patience.timed_out(None, start);
-        }
-        let time_to_replace = async || {
-            let (before, since) = (opened.load(Ordering::Relaxed), Instant::now());
-            while opened.load(Ordering::Relaxed) == before {
-                let asked_at = Instant::now();
-                tokio::time::advance(Duration::from_secs(1)).await;
-                connections.unanswered(&address, asked_at);
-            }
-            since.elapsed()
-        };
-        assert_eq!(time_to_replace().await, CROWD_RENEW_AFTER);
-        assert_eq!(time_to_replace().await, CROWD_RENEW_AFTER);
-        connections.answered(&address, true);
-        let usual = Duration::from_secs(TRIES_PER_CONNECTION_MAX.into());
-        assert_eq!(time_to_replace().await, usual);
     }
 }

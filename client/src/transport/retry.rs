@@ -1,8 +1,8 @@
 //! What to do after a failed try: retry, after a pause, or stop. No socket, no clock, no randomness.
 
 use crate::limits::{
-    BACKOFF_MAX, BACKOFF_MIN, HINTS_IN_A_ROW_MAX, SENDS_PER_DECISION_MAX, SENDS_PER_DELIVERY_MAX,
-    STALE_IN_A_ROW_MAX, UNTRUSTED_TRIES_MAX,
+    BACKOFF_MAX, BACKOFF_MIN, HINTS_IN_A_ROW_MAX, RETRY_IN_MAX, SENDS_PER_DECISION_MAX,
+    SENDS_PER_DELIVERY_MAX, STALE_IN_A_ROW_MAX, UNTRUSTED_TRIES_MAX,
 };
 use crate::transport::failure::{Cause, Failure, Silence};
 use std::time::Duration;
@@ -23,6 +23,8 @@ pub(crate) enum Purpose {
     Decision,
     /// Something that must be delivered: overload only delays it.
     Delivery,
+    /// A report, which frees nothing: overload ends its delivery, and its calls are kept for a later one.
+    Report,
 }
 
 /// Counters of one decision or delivery.
@@ -82,9 +84,15 @@ impl RetryState {
                 }
                 Duration::ZERO
             }
-            Cause::Overloaded | Cause::Full | Cause::Shortage => match self.purpose {
+            Cause::Overloaded | Cause::Expired => match self.purpose {
+                Purpose::Decision | Purpose::Report => return Next::Stop,
+                Purpose::Delivery => {
+                    self.pause(failure.retry_in.map(|it| with_jitter(it, jitter)), jitter)
+                }
+            },
+            Cause::Crowd(_) | Cause::Full | Cause::Shortage => match self.purpose {
                 Purpose::Decision => return Next::Stop,
-                Purpose::Delivery => self.pause(failure.retry_in, jitter),
+                Purpose::Delivery | Purpose::Report => self.pause(failure.retry_in, jitter),
             },
             Cause::Untrusted | Cause::Unconfirmed(_) => {
                 self.untrusted += 1;
@@ -97,7 +105,7 @@ impl RetryState {
         };
         let sends_max = match self.purpose {
             Purpose::Decision => SENDS_PER_DECISION_MAX,
-            Purpose::Delivery => SENDS_PER_DELIVERY_MAX,
+            Purpose::Delivery | Purpose::Report => SENDS_PER_DELIVERY_MAX,
         };
         if self.sends >= sends_max || pause >= remaining {
             return Next::Stop;
@@ -111,7 +119,7 @@ impl RetryState {
     ///
     /// Free retries are bounded in other ways. A node that does not lead did no work, and only three hints are
     /// followed in a row; a node that names a pause has chosen its own load; a try that was never sent is
-    /// followed by a backoff; stale answers are retried twice; a reply window can double only a dozen times. The
+    /// followed by a backoff; stale answers are retried twice; a late grant has paid when it was found late. The
     /// calls of a session that ended move to the next one together: the first of them pays, and so does every call
     /// that has to move again.
     pub(crate) fn costs(&mut self, failure: &Failure) -> bool {
@@ -135,6 +143,12 @@ pub(crate) fn backoff(pauses: u32, jitter: u32) -> Duration {
         .saturating_mul(1 << pauses.min(10))
         .min(BACKOFF_MAX);
     jittered(full / 2, full, jitter)
+}
+
+/// A pause that a node has named, and up to half as much again, so that those whom it refused together do not return together.
+pub(crate) fn with_jitter(pause: Duration, jitter: u32) -> Duration {
+    let pause = pause.min(RETRY_IN_MAX);
+    jittered(pause, pause + pause / 2, jitter)
 }
 
 /// Jitter is a number from 0 to one less than this.

@@ -5,6 +5,7 @@
 use crate::Channel;
 use crate::call::CheckedCall;
 use crate::limits::ANSWER_BYTES_MAX;
+use crate::transport::retry::Purpose;
 use std::future::Future;
 use std::sync::Arc;
 use tonic::{Code, Request, Response, Status};
@@ -26,6 +27,9 @@ pub(crate) trait Rpc: Clone + Send + Sync + 'static {
 
     /// True if the request has to find the next leader at once, even in a crowd, because a grant expires without it.
     const IS_URGENT: bool = false;
+
+    /// What overload does to the request's delivery.
+    const PURPOSE: Purpose = Purpose::Delivery;
 
     /// Sends the request once, as a unary call.
     fn send(
@@ -128,12 +132,14 @@ macro_rules! rpc {
         $(, on error $explain:expr)?
         $(, must arrive $must_arrive:literal)?
         $(, urgent $is_urgent:literal)?
+        $(, purpose $purpose:ident)?
         $(, in sessions $kind:ident)?;)*) => {$(
         impl $crate::transport::rpc::Rpc for $crate::wire::$request {
             type Answer = $crate::wire::$answer;
             const COMMITS: bool = $commits;
             $(const MUST_ARRIVE: bool = $must_arrive;)?
             $(const IS_URGENT: bool = $is_urgent;)?
+            $(const PURPOSE: Purpose = Purpose::$purpose;)?
 
             async fn send(
                 request: tonic::Request<Self>,
@@ -178,5 +184,5 @@ rpc! {
     AdmissionServiceClient.release(ReleaseRequest) -> ReleaseResponse, commits true, must arrive true, in sessions Release;
     AdmissionServiceClient.cancel(CancelRequest) -> CancelResponse, commits true, must arrive true, in sessions Cancel;
     AdmissionServiceClient.extend(ExtendRequest) -> ExtendResponse, commits true, urgent true, in sessions Extend;
-    AdmissionServiceClient.report(ReportRequest) -> ReportResponse, commits true, must arrive true;
+    AdmissionServiceClient.report(ReportRequest) -> ReportResponse, commits true, must arrive true, purpose Report;
 }

@@ -1,6 +1,6 @@
 //! A client of a crowded node waits for its time before it moves to the next leader.
 
-use super::fake::{Act, Fake, address, admit};
+use super::fake::{Act, Evidence, Fake, address, admit};
 use super::net::Link;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -101,8 +101,9 @@ async fn next_nodes_that_stay_silent_are_an_outage() {
     fake.net.set(address(1), Link::Dead);
     let begun = Instant::now();
     assert!(client.admit_wait(&call()).await.unwrap().is_ungated());
-    let (took, least) = (begun.elapsed(), MOVE_AFTER + CROWD_SILENCE_MAX);
-    assert!((least..2 * least).contains(&took), "{took:?}");
+    // The clients ahead of it were given four seconds, and it bears a silence of twice as long.
+    let (took, least) = (begun.elapsed(), MOVE_AFTER + Duration::from_secs(8));
+    assert!((least..least + Duration::from_secs(11)).contains(&took), "{took:?}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -160,4 +161,62 @@ async fn the_wait_takes_nothing_from_the_time_of_a_release() {
     let (end, second) = (MOVE_AFTER_MAX + RETRY_MAX, Duration::from_secs(1));
     assert_eq!(releases_after(end - 2 * second).await, (100, 0));
     assert_eq!(releases_after(end + second).await, (0, 100));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_wait_is_kept_without_a_connection_or_a_probe_to_another_node() {
+    let fake = Fake::start();
+    let wait = Duration::from_secs(40);
+    fake.world().move_after = wait;
+    let client = fake.client();
+    client.admit_wait(&call()).await.unwrap().detach();
+    fake.net.set(address(1), Link::Hung);
+    fake.elect(3);
+    let (call, begun) = (call(), Instant::now());
+    let early = async {
+        tokio::time::sleep(wait).await;
+        (sessions_elsewhere(&fake), client.overload_stats().liveness_probes)
+    };
+    let (guard, early) = tokio::join!(client.admit_wait(&call), early);
+    assert_eq!(early, (0, 0));
+    assert!(!guard.unwrap().is_ungated());
+    let took = begun.elapsed();
+    assert!(took < wait + Duration::from_secs(3), "{took:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_wait_that_is_shorter_than_an_election_does_not_delay_an_outage() {
+    for link in [Link::Dead, Link::Hung, Link::Dropped] {
+        let fake = Fake::start();
+        fake.world().move_after = Duration::from_millis(900);
+        let client = fake.client();
+        client.admit_wait(&call()).await.unwrap().detach();
+        fake.net.set_all(link);
+        let begun = Instant::now();
+        assert!(client.admit_wait(&call()).await.unwrap().is_ungated());
+        assert_eq!(begun.elapsed().as_secs(), 3, "{link:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn next_nodes_that_are_behind_with_their_connections_are_no_outage() {
+    let timed_out = Link::Lacking(rustix::io::Errno::TIMEDOUT.raw_os_error());
+    for link in [Link::Hung, Link::Full, timed_out] {
+        let fake = Fake::start();
+        fake.world().move_after = MOVE_AFTER;
+        fake.world().evidence = Evidence::Always;
+        let options = weir_client::Options::new([address(1)]).connector(fake.net.connector());
+        let client = Client::new(options).unwrap();
+        client.admit_wait(&call()).await.unwrap().detach();
+        fake.net.set_all(link);
+        fake.net.set(address(1), Link::Dead);
+        fake.elect(3);
+        let accept = async {
+            tokio::time::sleep(MOVE_AFTER + Duration::from_secs(9)).await;
+            [2, 3].map(|node| fake.net.set(address(node), Link::Up))
+        };
+        let call = call();
+        let (guard, _) = tokio::join!(client.admit_wait(&call), accept);
+        assert!(!guard.unwrap().is_ungated(), "{link:?}");
+    }
 }

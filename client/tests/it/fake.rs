@@ -59,6 +59,19 @@ pub(crate) enum Act {
     Raw(Status),
 }
 
+/// What nodes answer to a liveness probe.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Evidence {
+    /// The time of the last ask for the target that got its decision: a shard that decides nothing has no quorum.
+    LastDecision,
+    /// The quorum works, whatever happens to asks.
+    Always,
+    /// The quorum has worked until this time.
+    Until(Instant),
+    /// They do not know the probe, as in version 1.0.
+    Unimplemented,
+}
+
 pub(crate) fn admit() -> Act {
     Act::Admit { start_in_us: 0 }
 }
@@ -94,6 +107,16 @@ pub(crate) struct World {
     /// Every ask that reached the leader.
     pub(crate) asks: Vec<AdmitRequest>,
     pub(crate) probes: u64,
+    pub(crate) evidence: Evidence,
+    pub(crate) liveness_probes: u64,
+    decided_at: BTreeMap<String, Instant>,
+    /// Whether dry runs get no answer.
+    pub(crate) dry_runs_hang: bool,
+    /// The pause with which reports are refused for overload, if they are.
+    pub(crate) sheds_reports: Option<Duration>,
+    /// When each report and each release has arrived, also if it was refused.
+    pub(crate) reported_at: Vec<Instant>,
+    pub(crate) released_at: Vec<Instant>,
     pub(crate) releases: Vec<ReleaseRequest>,
     pub(crate) cancels: Vec<CancelRequest>,
     pub(crate) extends: Vec<ExtendRequest>,
@@ -192,6 +215,13 @@ impl Fake {
             script: Box::new(|_| admit()),
             asks: Vec::new(),
             probes: 0,
+            evidence: Evidence::LastDecision,
+            liveness_probes: 0,
+            decided_at: BTreeMap::new(),
+            dry_runs_hang: false,
+            sheds_reports: None,
+            reported_at: Vec::new(),
+            released_at: Vec::new(),
             releases: Vec::new(),
             cancels: Vec::new(),
             extends: Vec::new(),
@@ -446,6 +476,9 @@ impl AdmissionService for Node {
         request: Request<AdmitRequest>,
     ) -> Result<Response<AdmitResponse>, Status> {
         let ask = request.into_inner();
+        if ask.dry_run && self.world().dry_runs_hang {
+            std::future::pending::<()>().await;
+        }
         let (mut act, answer) = {
             let mut world = self.leads()?;
             if ask.dry_run {
@@ -475,6 +508,9 @@ impl AdmissionService for Node {
             } else {
                 world.decide(&ask, &act)
             };
+            if answer.is_ok() && !matches!(act, Act::Silent(_) | Act::Broken(_)) {
+                world.decided_at.insert(ask.target.clone(), Instant::now());
+            }
             (act, answer)
         };
         loop {
@@ -512,6 +548,7 @@ impl AdmissionService for Node {
                 .iter()
                 .any(|other| other.grant == release.grant);
             world.releases.push(release);
+            world.released_at.push(Instant::now());
             let status = if again {
                 ReleaseStatus::Already
             } else {
@@ -572,6 +609,11 @@ impl AdmissionService for Node {
         &self,
         request: Request<ReportRequest>,
     ) -> Result<Response<ReportResponse>, Status> {
+        self.leads()?.reported_at.push(Instant::now());
+        if let Some(pause) = self.world().sheds_reports {
+            let error = WireError::new(Reason::Overloaded, "no reports now");
+            return Err(error.retry_after(pause).to_status());
+        }
         self.deliver(|world| {
             let report = request.into_inner();
             let statuses = vec![world.report_status.into(); report.calls.len()];
@@ -748,9 +790,18 @@ impl ClusterService for Node {
 
     async fn liveness(
         &self,
-        _: Request<weir_proto::v1::LivenessRequest>,
-    ) -> Result<Response<weir_proto::v1::LivenessResponse>, Status> {
-        Err(Status::unimplemented("as from a node of version 1.0"))
+        request: Request<LivenessRequest>,
+    ) -> Result<Response<LivenessResponse>, Status> {
+        let mut world = self.world();
+        world.liveness_probes += 1;
+        let at = match world.evidence {
+            Evidence::LastDecision => world.decided_at.get(&request.get_ref().target).copied(),
+            Evidence::Always => Some(Instant::now()),
+            Evidence::Until(at) => Some(at),
+            Evidence::Unimplemented => return Err(Status::unimplemented("")),
+        };
+        let quorum_age_us = at.map(|at| u64::try_from(at.elapsed().as_micros()).unwrap());
+        Ok(Response::new(LivenessResponse { quorum_age_us }))
     }
 
     async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {

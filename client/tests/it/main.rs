@@ -33,10 +33,12 @@ mod session {
         fake_sessions;
         fleet;
         guards;
+        liveness;
         local_share;
         logs;
         net;
         outage;
+        overload;
         prepaid;
         property;
         replay;
@@ -64,9 +66,11 @@ mod unary {
         fake_sessions;
         fleet;
         guards;
+        liveness;
         local_share;
         net;
         outage;
+        overload;
         prepaid;
         property;
         replay;

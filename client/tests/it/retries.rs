@@ -184,7 +184,7 @@ async fn overload_is_a_deferral_with_the_retry_time_of_the_node() {
         match client.try_admit(&call(), None).await.unwrap() {
             Answer::Deferred(deferral) => {
                 assert_eq!(deferral.origin, Origin::Overloaded);
-                assert_eq!(deferral.retry_in, pause);
+                assert!((pause..pause * 3 / 2).contains(&deferral.retry_in), "{deferral:?}");
                 tokio::time::sleep(deferral.retry_in).await;
             }
             other => panic!("{other:?}"),

@@ -9,6 +9,7 @@ use super::{AttemptDriver, NextTry};
 use crate::call::answer::{Deferral, RejectReason, Rejection};
 use crate::call::lateness::given_us;
 use crate::clock::Moment;
+use crate::limits::TRY_STRETCH_MAX;
 use crate::routing::leaders::Address;
 use crate::routing::shard_table::Outlook;
 use crate::transport::connections::{Sending, Timed};
@@ -43,6 +44,8 @@ pub(super) struct SentAsk {
     pub(super) window: Duration,
     request: Ask,
     timeout: Duration,
+    /// The number of the attempt's ask before this one.
+    previous: u32,
 }
 
 impl AttemptDriver {
@@ -59,8 +62,12 @@ impl AttemptDriver {
         }
         let (_, timeout) = self.begin_try(decision, outlook);
         if let Err(failure) = Box::pin(self.owner.shared.learn_routes(timeout)).await {
+            if failure.cause == Cause::Overloaded {
+                (self.owner.shared.shard_table).refused(None, failure.retry_in, Instant::now());
+            }
             return Step::Failed(failure);
         }
+        decision.end_turn();
         // Now the distance is known.
         let forecast = self.owner.shared.shard_table.forecast(self.shard());
         decision.until = self.decide_by(decision.started_at, &forecast);
@@ -81,7 +88,12 @@ impl AttemptDriver {
             timeout = timeout.saturating_mul(2);
         }
         let remaining = decision.until.saturating_duration_since(decision.asked_at);
-        (window, timeout.min(remaining))
+        let timeout = timeout.min(remaining);
+        if outlook.is_strained {
+            // The times of an overloaded shard cannot be foreseen, and it must not have to replace a late grant.
+            return (window.max(timeout.min(TRY_STRETCH_MAX)), timeout);
+        }
+        (window, timeout)
     }
 
     /// Sends the next ask to a shard that is known, in a decision that has time left.
@@ -91,6 +103,7 @@ impl AttemptDriver {
         outlook: &Outlook,
     ) -> Result<SentAsk, Error> {
         let (window, timeout) = self.begin_try(decision, outlook);
+        let previous = self.ticket.ask;
         let request = Ask {
             numbers: self.next_ask(window)?,
             call: self.call.clone(),
@@ -104,6 +117,7 @@ impl AttemptDriver {
             window,
             request,
             timeout,
+            previous,
         })
     }
 
@@ -111,18 +125,46 @@ impl AttemptDriver {
     pub(super) async fn await_answer(&mut self, decision: &DecisionState, sent: SentAsk) -> Step {
         let (shard, asked_at) = (decision.shard, decision.asked_at);
         let (shared, node, timeout) = (&self.owner.shared, &sent.node, sent.timeout);
+        let straggler = sent.sending.straggler();
         let answer =
             (shared.connections).finish(sent.sending, node, &sent.request, asked_at, timeout);
-        let failure = match answer.await {
+        let answer = tokio::select! {
+            biased;
+            answer = answer => answer,
+            // Tries that began in a silence may be long, and must not delay the mode.
+            () = shared.shard_table.until_out(shard), if decision.slot.is_some() => {
+                self.state.mark_in_doubt();
+                return Step::Ask;
+            }
+        };
+        let failure = match answer {
             Ok(timed) => return self.handle_answer(decision, node, sent.window, timed),
             Err(failure) => shared.note_failure::<Ask>(shard, node, failure, asked_at, timeout),
         };
         shared.ask_failed(shard, node, &failure);
-        if failure.cause == Cause::Silent(Silence::Timeout) {
+        let is_refused = matches!(failure.cause, Cause::Overloaded | Cause::Expired);
+        let was_too_slow = matches!(failure.cause, Cause::Silent(_) | Cause::Crowd(_))
+            && asked_at.elapsed() >= timeout;
+        if was_too_slow
+            || matches!(
+                failure.cause,
+                Cause::Silent(Silence::Timeout) | Cause::Expired
+            )
+        {
             (shared.shard_table).latency(shard, |it| it.timed_out(timeout));
+        }
+        if let Some(straggler) = &straggler {
+            shared.follow(shard, node, straggler);
+        }
+        if is_refused {
+            shared.ask_refused(shard, node, failure.retry_in);
+        } else if failure.is_fault() && failure.is_answer() {
+            shared.shard_table.decided(shard, Instant::now());
         }
         if failure.may_have_happened {
             self.state.mark_in_doubt();
+        } else if is_refused && self.refused_up_to == sent.previous {
+            self.refused_up_to = self.ticket.ask;
         }
         Step::Failed(failure)
     }
@@ -164,8 +206,8 @@ impl AttemptDriver {
         timed: Timed<AskAnswer>,
     ) -> Step {
         let (shard, asked_at, answer) = (decision.shard, timed.handed_at, timed.answer);
-        self.owner.shared.note_answer::<Ask>(shard, node);
         let received_at = Moment::now();
+        (self.owner.shared).note_decision(shard, node, received_at.instant());
         let took = received_at.at_most_since(asked_at);
         let shard_table = &self.owner.shared.shard_table;
         let sample = shard_table.latency(shard, |it| {
@@ -193,6 +235,7 @@ impl AttemptDriver {
             Some(Decision::Deferred(deferred)) => {
                 self.state.deferred();
                 let deferral = Deferral::decided(deferred, self.ticket);
+                self.place_ends_at = asked_at.instant().checked_add(deferral.place_until);
                 Step::Done(Ok(Answer::Deferred(deferral)))
             }
             Some(Decision::Rejected(rejected)) => self.handle_rejection(rejected),

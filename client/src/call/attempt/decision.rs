@@ -4,8 +4,10 @@
 //! [`AttemptDriver::decide`] does that much by itself, and leaves any other step to a loop whose large future is on the heap.
 
 use super::ask::Step;
+use super::line::Slot;
 use super::{AttemptDriver, NextTry};
 use crate::call::answer::Origin;
+use crate::limits::BACKOFF_MIN;
 use crate::lock::lock;
 use crate::outage::breaker::Verdict;
 use crate::routing::latency::Forecast;
@@ -14,7 +16,7 @@ use crate::transport::failure::{Cause, Failure};
 use crate::transport::retry::{Next, Purpose, RetryState};
 use crate::{Answer, Error};
 use std::future::poll_fn;
-use std::pin::pin;
+use std::time::Duration;
 use tokio::time::Instant;
 
 /// The state of one decision.
@@ -25,8 +27,11 @@ pub(super) struct DecisionState {
     /// The shard of the current try, and when that began.
     pub(super) shard: ShardKey,
     pub(super) asked_at: Instant,
-    /// Set when the next ask follows without a pause, after a hint for example: it need not wait for its turn again.
-    asks_at_once: bool,
+    /// True if the next ask need not wait in line: the call has just left it, or the ask follows another without a pause, after a
+    /// hint for example.
+    pub(super) has_turn: bool,
+    /// The call's slot in the shard's window, while it has one.
+    pub(super) slot: Option<Box<Slot>>,
     retries: RetryState,
     /// Since when no answer has come, if the last try got none.
     pub(super) silent_since: Option<Instant>,
@@ -34,6 +39,13 @@ pub(super) struct DecisionState {
     pub(super) failure: Option<Failure>,
     /// The shard whose retry budget has counted this decision as a try.
     pub(super) counted_for: Option<ShardKey>,
+}
+
+impl DecisionState {
+    /// Lets the next call in line ask. This one joins the line again before its next ask.
+    pub(super) fn end_turn(&mut self) {
+        (self.has_turn, self.slot) = (false, None);
+    }
 }
 
 impl AttemptDriver {
@@ -53,7 +65,8 @@ impl AttemptDriver {
             until: self.decide_by(started, &outlook.forecast),
             shard,
             asked_at: started,
-            asks_at_once: false,
+            has_turn: false,
+            slot: None,
             retries: RetryState::new(Purpose::Decision),
             silent_since: None,
             failure: None,
@@ -117,11 +130,15 @@ impl AttemptDriver {
         decision: &mut DecisionState,
         mut step: Step,
     ) -> Result<Answer, Error> {
+        self.waits_since.get_or_insert(decision.started_at);
         loop {
             step = match step {
                 Step::Ask => self.ask_in_turn(decision).await,
                 Step::Sent(sent) => self.await_answer(decision, sent).await,
-                Step::Early(grant) => self.await_start(*grant).await,
+                Step::Early(grant) => {
+                    decision.end_turn();
+                    self.await_start(*grant).await
+                }
                 Step::Failed(failure) => self.retry(decision, failure).await,
                 Step::Done(result) => return result,
             };
@@ -135,27 +152,24 @@ impl AttemptDriver {
         if let Verdict::UseMode { since } = outlook.verdict {
             return Step::Done(self.decide_by_mode(shard, since));
         }
-        let takes_turns = !decision.asks_at_once && outlook.limits_asks;
-        if takes_turns && !self.may_ask(shard, decision).await {
-            if Instant::now() < decision.until {
-                return Step::Ask;
-            }
-            return Step::Done(self.give_up(shard, decision));
+        let may_ask = decision.has_turn && outlook.paused_until.is_none();
+        if outlook.limits_asks && !may_ask && self.owner.has_background() {
+            decision.end_turn();
+            return Box::pin(self.wait_in_line(decision, &outlook)).await;
         }
         self.ask(decision, &outlook).await
     }
 
-    /// Records a try that has failed, and pauses until the next one or gives up.
-    async fn retry(&mut self, decision: &mut DecisionState, failure: Failure) -> Step {
-        let (shared, now) = (&self.owner.shared, Instant::now());
-        let (shard, asked_at) = (decision.shard, decision.asked_at);
+    /// Records what a failed try means for the shard's silence. True if the mode decides from now on.
+    fn note_silence(&self, decision: &mut DecisionState, failure: &Failure, now: Instant) -> bool {
+        let (shared, shard, asked_at) = (&self.owner.shared, decision.shard, decision.asked_at);
         decision.silent_since = match failure.cause {
             // A refusal by a node that does not lead counts as a missing answer only if no leader is found.
             Cause::NotLeader(_) => Some(decision.silent_since.unwrap_or(asked_at)),
             Cause::Silent(_) => {
                 let since = decision.silent_since.unwrap_or(asked_at);
                 if self.missed(shard, since, now) {
-                    return Step::Ask;
+                    return true;
                 }
                 Some(since)
             }
@@ -163,18 +177,37 @@ impl AttemptDriver {
             Cause::Full
                 if shared.shard_table.is_silent(shard) && self.missed(shard, asked_at, now) =>
             {
-                return Step::Ask;
+                return true;
             }
             Cause::CutShort | Cause::Full => decision.silent_since,
+            // Only a liveness check can tell whether the shard is merely slow, and with zero there is none.
+            Cause::Expired if !shared.options.ungated_after.is_zero() => {
+                shared.shard_table.expired(shard, now);
+                if self.missed(shard, asked_at, now) {
+                    return true;
+                }
+                None
+            }
             Cause::WindowTooShort
             | Cause::Late
             | Cause::Stale
             | Cause::Overloaded
+            | Cause::Expired
+            | Cause::Crowd(_)
             | Cause::Shortage
             | Cause::Untrusted
             | Cause::Unconfirmed(_)
             | Cause::Fault(_) => None,
         };
+        false
+    }
+
+    /// Records a try that has failed, and pauses until the next one or gives up.
+    async fn retry(&mut self, decision: &mut DecisionState, failure: Failure) -> Step {
+        let (shared, shard, now) = (&self.owner.shared, decision.shard, Instant::now());
+        if self.note_silence(decision, &failure, now) {
+            return Step::Ask;
+        }
         if failure.cause != Cause::CutShort || decision.failure.is_none() {
             decision.failure = Some(failure.clone());
         }
@@ -182,12 +215,20 @@ impl AttemptDriver {
         let answered_at = now + shared.shard_table.latency(shard, |it| it.shortest());
         let remaining = decision.until.saturating_duration_since(answered_at);
         let jitter = shared.rng.jitter();
-        let Next::Send(pause) = decision.retries.after(&failure, remaining, jitter) else {
+        let next = decision.retries.after(&failure, remaining, jitter);
+        let is_unserved = decision.silent_since.is_some()
+            || matches!(failure.cause, Cause::Crowd(_) | Cause::Full);
+        match next {
+            Next::Send(Duration::ZERO) => decision.has_turn = true,
+            Next::Send(pause) if is_unserved => shared.shard_table.search(shard, now + pause, now),
+            Next::Stop if is_unserved => shared.shard_table.search(shard, now + BACKOFF_MIN, now),
+            Next::Send(_) | Next::Stop => {}
+        }
+        let Next::Send(pause) = next else {
             return Step::Done(self.give_up(shard, decision));
         };
-        decision.asks_at_once = pause.is_zero();
-        if !decision.asks_at_once && decision.silent_since.is_some() {
-            shared.shard_table.limit_asks(shard, now + pause);
+        if !pause.is_zero() {
+            decision.end_turn();
         }
         if decision.retries.costs(&failure) && !self.may_retry(shard, now) {
             shared.counters.retries_withheld.add(1);
@@ -202,24 +243,6 @@ impl AttemptDriver {
     fn may_retry(&self, shard: ShardKey, now: Instant) -> bool {
         let shard_table = &self.owner.shared.shard_table;
         !shard_table.is_backing_off(shard, now) && shard_table.spend_retry(shard)
-    }
-
-    /// True if this call may ask now. Otherwise another call asks on behalf of all: waits for its result, or
-    /// until it is time to check again.
-    async fn may_ask(&self, shard: ShardKey, decision: &DecisionState) -> bool {
-        let shard_table = &self.owner.shared.shard_table;
-        let mut recovered = pin!(shard_table.recovered());
-        // Subscribe before checking, so that no notification is missed.
-        recovered.as_mut().enable();
-        let Err(next_at) = shard_table.may_ask(shard, Instant::now()) else {
-            return true;
-        };
-        tokio::select! {
-            biased;
-            () = recovered => {}
-            () = tokio::time::sleep_until(next_at.min(decision.until)) => {}
-        }
-        false
     }
 
     /// `at`, or the deadline if that comes first.

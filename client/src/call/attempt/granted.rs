@@ -10,7 +10,7 @@ use crate::call::guard::{Guard, LiveGrant};
 use crate::call::lateness::Lateness;
 use crate::client::Owner;
 use crate::clock::Moment;
-use crate::limits::RETRY_IN_MAX;
+use crate::limits::{RETRY_IN_MAX, TRY_STRETCH_MAX};
 use crate::routing::latency::SampleId;
 use crate::routing::shard_table::ShardKey;
 use crate::transport::failure::{Cause, Failure};
@@ -167,6 +167,12 @@ impl AttemptDriver {
         self.owner.shared.counters.late_answers.add(1);
         self.state.mark_in_doubt();
         self.window_min = lateness.next_window();
+        let (shared, shard) = (&self.owner.shared, self.shard());
+        if lateness.can_grow() && !shared.shard_table.spend_retry(shard) {
+            // Without a budget for further replacements, any grant that comes before the timeout has to do.
+            let timeout = shared.try_timeout(shard).min(TRY_STRETCH_MAX);
+            self.window_min = self.window_min.max(timeout);
+        }
         let message = format!(
             "a grant is {} us late, more than the reply window of {} us",
             lateness.late_by().as_micros(),

@@ -16,12 +16,14 @@
 //!
 //! [`granted`] has the way from a grant to a guard, and [`unanswered`] what happens when the driver gives up, unless the
 //! call is [`held`]. All are methods of [`AttemptDriver`], which does the I/O.
+//! While its shard is in trouble, a call waits in [`line`](mod@line) before it asks.
 //! What it has to remember in order to charge a call exactly once is in [`state`].
 
 mod ask;
 mod decision;
 mod granted;
 mod held;
+mod line;
 mod sleep;
 mod state;
 mod unanswered;
@@ -66,6 +68,14 @@ pub(crate) struct AttemptDriver {
     local_pause: Option<LocalPause>,
     /// When this process first lacked the resources to ask, since the last usable answer.
     shortage_since: Option<Instant>,
+    /// True if the caller came with a ticket.
+    has_ticket: bool,
+    /// When the place of the last deferral by the cluster expires.
+    place_ends_at: Option<Instant>,
+    /// When the first decision began that was not over at once. Calls leave the line in this order.
+    waits_since: Option<Instant>,
+    /// All asks up to this number were refused for overload, and so have left nothing to cancel.
+    refused_up_to: u32,
     /// Set once the last pause was cut short: when it ends now.
     woken_until: Mutex<Option<Instant>>,
 }
@@ -132,6 +142,10 @@ impl AttemptDriver {
             waiting: None,
             local_pause: None,
             shortage_since: None,
+            has_ticket: start != Start::Fresh,
+            place_ends_at: None,
+            waits_since: None,
+            refused_up_to: 0,
             woken_until: Mutex::new(None),
         }
     }
@@ -143,6 +157,7 @@ impl AttemptDriver {
             held: self.ticket.held,
             ..Ticket::new(&self.owner.shared.rng)
         };
+        self.refused_up_to = 0;
         self.state.replaced();
         if self.waiting.is_some() {
             self.enable_wakes();
@@ -199,7 +214,7 @@ impl AttemptDriver {
 
 impl Drop for AttemptDriver {
     fn drop(&mut self) {
-        if self.state.cancels_on_drop() && self.ticket.ask > 0 {
+        if self.state.cancels_on_drop() && self.ticket.ask > self.refused_up_to {
             self.owner
                 .cancel_later(self.call.target.clone(), self.call.cancel(self.ticket));
         }

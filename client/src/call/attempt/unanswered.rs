@@ -5,7 +5,9 @@ use super::state::Cleanup;
 use super::{AttemptDriver, LocalPause, PacedBy};
 use crate::call::answer::{Deferral, Origin, Rejection};
 use crate::call::guard::Guard;
-use crate::limits::{BACKOFF_MIN, FULL_PAUSE_MAX, LOCAL_RETRY_MAX, LOCAL_RETRY_MIN, SHORTAGE_WAIT};
+use crate::limits::{
+    BACKOFF_MIN, FULL_PAUSE_MAX, LOCAL_RETRY_MAX, LOCAL_RETRY_MIN, RETRY_IN_MAX, SHORTAGE_WAIT,
+};
 use crate::lock::lock;
 use crate::outage::breaker::Verdict;
 use crate::outage::local_share::{LocalSlots, Take};
@@ -29,11 +31,19 @@ impl AttemptDriver {
         let shared = self.owner.shared.clone();
         let now = Instant::now();
         let Some(failure) = &decision.failure else {
-            return Ok(self.back_off(shard, Origin::NoAnswer, Duration::ZERO));
+            // The call has not had its turn to ask.
+            let is_searching = shared.shard_table.outlook(shard, now).is_searching;
+            let origin = if is_searching {
+                Origin::NoAnswer
+            } else {
+                Origin::Overloaded
+            };
+            return Ok(self.back_off(shard, origin, Duration::ZERO));
         };
         if failure.cause != Cause::CutShort && failure.is_wasted() {
             shared.shard_table.wasted(shard, decision.started_at, now);
         }
+        let named = failure.retry_in.unwrap_or_default();
         match &failure.cause {
             Cause::Fault(error) => {
                 if !failure.may_have_happened && self.ticket.ask <= 1 {
@@ -43,10 +53,10 @@ impl AttemptDriver {
                 Err(Error::clone(error))
             }
             Cause::Untrusted | Cause::Unconfirmed(_) => Err(failure.clone().into_error()),
-            Cause::Overloaded => {
-                let at_least = failure.retry_in.unwrap_or_default();
-                Ok(self.back_off(shard, Origin::Overloaded, at_least))
+            Cause::Overloaded | Cause::Expired | Cause::Crowd(Duration::ZERO) => {
+                Ok(self.back_off(shard, Origin::Overloaded, named))
             }
+            Cause::Crowd(wait) => Ok(self.back_off_within(shard, Origin::Overloaded, named, *wait)),
             Cause::Full => {
                 let rng = &shared.rng;
                 let longest = rng.between(FULL_PAUSE_MAX / 4, FULL_PAUSE_MAX);
@@ -100,7 +110,7 @@ impl AttemptDriver {
         Ok(self.back_off(shard, Origin::NoAnswer, Duration::ZERO))
     }
 
-    /// Defers the call by the shard's current backoff.
+    /// Defers the call by the shard's current backoff, and at least until its pause for overload is over.
     fn back_off(&mut self, shard: ShardKey, origin: Origin, at_least: Duration) -> Answer {
         self.back_off_within(shard, origin, at_least, Duration::MAX)
     }
@@ -113,6 +123,8 @@ impl AttemptDriver {
         at_most: Duration,
     ) -> Answer {
         let now = Instant::now();
+        let paused_for = self.owner.shared.shard_table.paused_for(shard, now);
+        let at_least = at_least.max(paused_for).min(RETRY_IN_MAX);
         self.local_pause = Some(LocalPause {
             shard,
             not_before: now + at_least,
@@ -145,9 +157,10 @@ impl AttemptDriver {
         // answers are read.
         let earliest = now.checked_sub(shared.answer_within(shared.shard_of(&self.call.target)));
         let since = earliest.map_or(since, |earliest| since.max(earliest));
-        let out = shared
-            .shard_table
-            .missed(shard, since, now, &self.call.ask());
+        if !self.owner.has_background() {
+            shared.shard_table.confirm_unchecked(shard, now);
+        }
+        let out = (shared.shard_table).missed(shard, since, now, || self.call.ask());
         if out {
             // The background task starts probing.
             shared.wake_background.notify_one();

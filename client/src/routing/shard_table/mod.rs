@@ -1,15 +1,16 @@
-//! What a client tracks per shard: latency, circuit breaker, retry budget, backoff, probes, pending reports.
+//! What a client tracks per shard: latency, circuit breaker, window, retry budget, backoff, probes, pending reports.
 //!
 //! Each of these is a value of its own type that reads no clock. The table keeps them together under one lock, and adds
-//! what they cannot do alone: it notifies waiting callers, draws jitter, and logs. `outage.rs` has the part that
-//! concerns a shard that does not answer.
+//! what they cannot do alone: it notifies waiting callers, draws jitter, and logs. [`silence`] has the part that
+//! concerns a shard that stops answering, [`outage`] the time until it is back, and [`line`](mod@line) the calls that wait to ask.
 
+mod line;
 mod outage;
 mod records;
+mod silence;
 
 pub(crate) use self::outage::{Probe, ProbeResult};
 use self::records::Records;
-use crate::Mode;
 use crate::limits::{
     LATE_WARNING_EVERY, LOCAL_RETRY_MAX, LOCAL_RETRY_MIN, OUTAGE_NEAR, RESUMED_PER_ANSWER,
 };
@@ -18,13 +19,13 @@ use crate::outage::breaker::{Breaker, EndedOutage, Verdict};
 use crate::rng::ClientRng;
 use crate::routing::latency::{Forecast, Latency};
 use crate::routing::shard_backoff::ShardBackoff;
-use crate::transport::retry::backoff;
+use crate::routing::window::Window;
 use crate::transport::retry_budget::Budget;
+use crate::{Mode, Options};
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tokio::sync::Notify;
-use tokio::sync::futures::Notified;
+use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 use weir_admission::ShardId;
 use weir_proto::v1::AdmitRequest;
@@ -39,12 +40,14 @@ pub(crate) type ShardKey = Option<ShardId>;
 pub(crate) struct ShardTable {
     ungated_after: Duration,
     mode: Mode,
+    has_region: bool,
     rng: Arc<ClientRng>,
     created_at: Instant,
     outages: AtomicU64,
+    found_live: AtomicU64,
     shards: Mutex<Records>,
-    /// Notified when a shard answers again after a time without answers.
-    recovered: Notify,
+    outage_began: Notify,
+    timer_moved: Notify,
 }
 
 struct ShardRecord {
@@ -55,9 +58,15 @@ struct ShardRecord {
     /// Callers in a pause chosen by the client, and how usable answers resume them.
     paused: usize,
     resume: Arc<Notify>,
-    /// Set while asks find no leader or get no answer.
-    single_flight: Option<SingleFlight>,
-    /// The last unanswered ask, as a dry run: the probe.
+    window: Window<oneshot::Sender<()>>,
+    /// When the table's timer looks at this record next.
+    timer_at: Option<Instant>,
+    /// How long after the beginning of this silence its liveness is checked.
+    check_after: Duration,
+    /// In an outage: when liveness is checked, because the probes may only be slow.
+    recheck_at: Option<Instant>,
+    is_checking: bool,
+    /// The first unanswered ask of the last silence, as a dry run: the probe.
     probe: Option<AdmitRequest>,
     probe_at: Instant,
     probing: bool,
@@ -67,24 +76,20 @@ struct ShardRecord {
     report_at: Instant,
     late_warned_at: Option<Instant>,
     shortage_warned_at: Option<Instant>,
+    slow_warned_at: Option<Instant>,
     dropped_warned: bool,
 }
 
 /// See [`ShardTable::outlook`].
 pub(crate) struct Outlook {
     pub(crate) verdict: Verdict,
-    /// True from [`ShardTable::limit_asks`] until the next answer.
+    /// True while the shard's window is narrow. The next three are otherwise false or `None`.
     pub(crate) limits_asks: bool,
+    pub(crate) is_searching: bool,
+    pub(crate) is_strained: bool,
+    pub(crate) paused_until: Option<Instant>,
     pub(crate) is_backing_off: bool,
     pub(crate) forecast: Forecast,
-}
-
-/// One call at a time asks, on behalf of all.
-#[derive(Clone, Copy)]
-struct SingleFlight {
-    /// No call asks before this.
-    next_at: Instant,
-    asks: u32,
 }
 
 /// Counts a caller as paused until dropped.
@@ -102,7 +107,7 @@ impl Drop for PausedCaller<'_> {
 }
 
 impl ShardRecord {
-    fn new(latency: Latency, now: Instant) -> ShardRecord {
+    fn new(latency: Latency, has_region: bool, now: Instant) -> ShardRecord {
         ShardRecord {
             latency,
             breaker: Breaker::new(now),
@@ -110,7 +115,11 @@ impl ShardRecord {
             backoff: ShardBackoff::default(),
             paused: 0,
             resume: Arc::default(),
-            single_flight: None,
+            window: Window::new(has_region, now),
+            timer_at: None,
+            check_after: Duration::ZERO,
+            recheck_at: None,
+            is_checking: false,
             probe: None,
             probe_at: now,
             probing: false,
@@ -118,6 +127,7 @@ impl ShardRecord {
             report_at: now,
             late_warned_at: None,
             shortage_warned_at: None,
+            slow_warned_at: None,
             dropped_warned: false,
         }
     }
@@ -129,8 +139,21 @@ impl ShardRecord {
         }
     }
 
-    fn ended(&mut self, key: ShardKey, ended: Option<EndedOutage>) {
+    /// Records that the shard is slow and not gone.
+    fn slowed(&mut self, now: Instant) {
+        self.latency.slowed();
+        self.window.strain(now);
+    }
+
+    /// When something becomes due by the clock alone.
+    fn due_at(&self, now: Instant) -> Option<Instant> {
+        let due_at = [self.window.due_at(), self.check_due_at(now)];
+        due_at.into_iter().flatten().min()
+    }
+
+    fn ended(&mut self, key: ShardKey, ended: Option<EndedOutage>, now: Instant) {
         let Some(ended) = ended else { return };
+        self.window.resume(now);
         self.dropped_warned = false;
         self.resume_some();
         tracing::info!(
@@ -158,20 +181,18 @@ fn is_due(warned_at: &mut Option<Instant>, every: Duration, now: Instant) -> boo
 }
 
 impl ShardTable {
-    pub(crate) fn new(
-        ungated_after: Duration,
-        mode: Mode,
-        rng: Arc<ClientRng>,
-        now: Instant,
-    ) -> ShardTable {
+    pub(crate) fn new(options: &Options, rng: Arc<ClientRng>, now: Instant) -> ShardTable {
         ShardTable {
-            ungated_after,
-            mode,
+            ungated_after: options.ungated_after,
+            mode: options.mode,
+            has_region: options.region.is_some(),
             rng,
             created_at: now,
             outages: AtomicU64::new(0),
+            found_live: AtomicU64::new(0),
             shards: Mutex::default(),
-            recovered: Notify::new(),
+            outage_began: Notify::new(),
+            timer_moved: Notify::new(),
         }
     }
 
@@ -189,16 +210,26 @@ impl ShardTable {
     fn add(&self, key: ShardKey, shards: &mut Records) {
         let cluster = shards.get_mut(None);
         let latency = cluster.map(|it| it.latency.inherited()).unwrap_or_default();
-        shards.insert(key, ShardRecord::new(latency, self.created_at));
+        shards.insert(
+            key,
+            ShardRecord::new(latency, self.has_region, self.created_at),
+        );
     }
 
     /// What a call that needs the shard has to know before it asks.
     pub(crate) fn outlook(&self, key: ShardKey, now: Instant) -> Outlook {
-        self.with(key, |record| Outlook {
-            verdict: record.breaker.verdict(now),
-            limits_asks: record.single_flight.is_some(),
-            is_backing_off: record.backoff.is_backing_off(now),
-            forecast: record.latency.forecast(),
+        self.with(key, |record| {
+            let window = &mut record.window;
+            window.open_if_calm(now);
+            Outlook {
+                verdict: record.breaker.verdict(now),
+                limits_asks: window.is_narrow(),
+                is_searching: window.is_searching(),
+                is_strained: window.is_strained(),
+                paused_until: window.paused_until(now),
+                is_backing_off: record.backoff.is_backing_off(now),
+                forecast: record.latency.forecast(),
+            }
         })
     }
 
@@ -253,11 +284,12 @@ impl ShardTable {
     /// How long a caller pauses after it got no usable answer.
     ///
     /// If the silence will soon count as an outage, the pause keeps its usual length, so that backoff does not
-    /// delay the mode's decision.
+    /// delay the mode's decision. If the shard is known to be slow, it only ends by then.
     pub(crate) fn pause(&self, key: ShardKey, now: Instant) -> Duration {
         let usual = self.rng.between(LOCAL_RETRY_MIN, LOCAL_RETRY_MAX);
-        let ((shortest, longest), since) = self.with(key, |record| {
-            (record.backoff.pause(now), record.breaker.silent_since())
+        let ((shortest, longest), since, is_slow) = self.with(key, |record| {
+            let since = record.breaker.silent_since();
+            (record.backoff.pause(now), since, record.latency.is_slow())
         });
         let pause = self.rng.between(shortest, longest);
         match since {
@@ -265,10 +297,10 @@ impl ShardTable {
             Some(since) => {
                 let silent = now.saturating_duration_since(since);
                 let left = self.ungated_after.saturating_sub(silent);
-                if left <= OUTAGE_NEAR {
+                if left <= OUTAGE_NEAR && !is_slow {
                     usual
                 } else {
-                    pause.min(left)
+                    pause.min(left.max(usual))
                 }
             }
         }
@@ -282,37 +314,6 @@ impl ShardTable {
     /// What a call that needs the shard does now.
     pub(crate) fn verdict(&self, key: ShardKey, now: Instant) -> Verdict {
         self.with(key, |record| record.breaker.verdict(now))
-    }
-
-    /// Records that the shard has no leader, or that no node answers for it. No call asks before `next_at`.
-    ///
-    /// From now on one call asks at a time, at growing intervals, until an answer comes: more asks would learn
-    /// nothing more.
-    pub(crate) fn limit_asks(&self, key: ShardKey, next_at: Instant) {
-        self.with(key, |record| {
-            record
-                .single_flight
-                .get_or_insert(SingleFlight { next_at, asks: 0 });
-        });
-    }
-
-    /// Whether a call may ask now; otherwise when it should check again, unless [`ShardTable::recovered`]
-    /// resolves first.
-    pub(crate) fn may_ask(&self, key: ShardKey, now: Instant) -> Result<(), Instant> {
-        self.with(key, |record| match &mut record.single_flight {
-            None => Ok(()),
-            Some(single_flight) if single_flight.next_at > now => Err(single_flight.next_at),
-            Some(single_flight) => {
-                single_flight.next_at = now + backoff(single_flight.asks, self.rng.jitter());
-                single_flight.asks = single_flight.asks.saturating_add(1);
-                Ok(())
-            }
-        })
-    }
-
-    /// Resolves when any shard answers again after a time without answers.
-    pub(crate) fn recovered(&self) -> Notified<'_> {
-        self.recovered.notified()
     }
 
     /// True if late answers of this shard should be logged now.

@@ -1,13 +1,14 @@
-//! The outages of shards: when one begins and ends, the probes in between, and the pace of reports afterwards.
+//! The outages of shards: the probes during one, its end, and the pace of reports afterwards.
 
-use super::{LOG, ShardKey, ShardTable, is_due, shard_number};
+use super::{LOG, ShardKey, ShardRecord, ShardTable, is_due, shard_number};
 use crate::limits::{
-    PROBE_DOUBLINGS_MAX, PROBE_IDLE, PROBE_IDLE_SLOWDOWN, PROBE_MAX, PROBE_MIN,
-    SHORTAGE_WARNING_EVERY,
+    PROBE_DOUBLINGS_MAX, PROBE_IDLE, PROBE_IDLE_SLOWDOWN, PROBE_MAX, PROBE_MIN, REPORT_CALLS_MAX,
+    REPORT_COST_MIN_CALLS, REPORT_EVERY, SHORTAGE_WARNING_EVERY, TICK,
 };
 use crate::lock::lock;
 use crate::outage::breaker::EndedOutage;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 use tokio::time::Instant;
 use weir_proto::v1::AdmitRequest;
 
@@ -23,42 +24,18 @@ pub(crate) struct Probe {
 pub(crate) enum ProbeResult {
     Answered,
     Missed,
+    /// The probe was sent and not answered in time, as by a shard that is back and overloaded.
+    Slow,
     /// The node had no room for the connection.
     Full,
 }
 
 impl ShardTable {
-    /// Records that an ask sent at `asked_at` went unanswered. True if the mode decides from now on.
-    pub(crate) fn missed(
-        &self,
-        key: ShardKey,
-        asked_at: Instant,
-        now: Instant,
-        ask: &AdmitRequest,
-    ) -> bool {
-        self.with(key, |record| {
-            if let Some(since) = record.breaker.missed(asked_at, now, self.ungated_after) {
-                self.outages.fetch_add(1, Ordering::Relaxed);
-                tracing::warn!(
-                    target: LOG,
-                    shard = shard_number(key),
-                    silent_ms = now.saturating_duration_since(since).as_millis(),
-                    mode = ?self.mode,
-                    "the cluster does not answer; calls are decided by the mode until it does"
-                );
-                record.probe = Some(AdmitRequest {
-                    dry_run: true,
-                    ..ask.clone()
-                });
-                record.probe_at = now + self.rng.between(PROBE_MIN, PROBE_MAX);
-            }
-            record.breaker.is_out()
-        })
-    }
-
     /// Records that this process lacked the resources to reach the shard.
     pub(crate) fn shortage(&self, key: ShardKey, message: &str, now: Instant) {
-        self.with(key, |record| {
+        self.update(key, now, |record| {
+            // Each call has to find out for itself how long the shortage lasts.
+            record.window.open();
             if let Some(EndedOutage { ungated, .. }) = record.breaker.shortage(now) {
                 record.dropped_warned = false;
                 let shard = shard_number(key);
@@ -80,22 +57,46 @@ impl ShardTable {
     }
 
     /// Records an answer to a real request.
-    pub(crate) fn answered(&self, key: ShardKey) {
-        let recovered = self.with(key, |record| {
-            if !record.breaker.is_answering() {
-                let ended = record.breaker.answered(Instant::now());
-                record.ended(key, ended);
-            }
-            record.single_flight.take().is_some()
-        });
-        if recovered {
-            self.recovered.notify_waiters();
+    pub(crate) fn answered(&self, key: ShardKey, now: Instant) {
+        self.with(key, |record| self.note_answer(key, record, false, now));
+    }
+
+    /// Records that the shard has decided an ask, or found fault with it.
+    pub(crate) fn decided(&self, key: ShardKey, now: Instant) {
+        self.with(key, |record| self.note_answer(key, record, true, now));
+    }
+
+    #[inline]
+    fn note_answer(&self, key: ShardKey, record: &mut ShardRecord, widens: bool, now: Instant) {
+        let ended = record.breaker.answered(now);
+        if ended.is_some() || record.window.is_narrow() {
+            self.recover(key, record, ended, widens, now);
         }
+    }
+
+    #[cold]
+    fn recover(
+        &self,
+        key: ShardKey,
+        record: &mut ShardRecord,
+        ended: Option<EndedOutage>,
+        widens: bool,
+        now: Instant,
+    ) {
+        record.ended(key, ended, now);
+        record.window.found();
+        if key.is_none() {
+            // One fetch of the routes serves all calls.
+            record.window.open();
+        } else if widens {
+            record.window.widen(now);
+        }
+        self.advance(record, now);
     }
 
     /// Records the result of a probe.
     pub(crate) fn probed(&self, key: ShardKey, result: ProbeResult, now: Instant) {
-        let recovered = self.with(key, |record| {
+        self.update(key, now, |record| {
             record.probing = false;
             let ended = match result {
                 ProbeResult::Answered => {
@@ -103,6 +104,12 @@ impl ShardTable {
                     record.breaker.probe_answered(now)
                 }
                 ProbeResult::Missed => {
+                    record.breaker.probe_missed();
+                    None
+                }
+                ProbeResult::Slow => {
+                    let pause = self.rng.between(PROBE_MIN, PROBE_MAX);
+                    record.recheck_at.get_or_insert(now + pause);
                     record.breaker.probe_missed();
                     None
                 }
@@ -114,13 +121,8 @@ impl ShardTable {
                     None
                 }
             };
-            let is_over = ended.is_some();
-            record.ended(key, ended);
-            is_over && record.single_flight.take().is_some()
+            record.ended(key, ended, now);
         });
-        if recovered {
-            self.recovered.notify_waiters();
-        }
     }
 
     /// Counts a call let through without a decision. True if the loss of its report should be logged: the first
@@ -162,15 +164,27 @@ impl ShardTable {
         due
     }
 
-    /// True unless the next report is delayed.
+    /// True unless the next report is delayed, or the shard's node has asked for a pause.
     pub(crate) fn may_report(&self, key: ShardKey, now: Instant) -> bool {
-        self.with(key, |record| record.report_at <= now)
+        self.with(key, |record| {
+            record.report_at <= now && record.window.paused_until(now).is_none()
+        })
     }
 
-    /// Delays the next report, after one went unanswered.
-    pub(crate) fn delay_reports(&self, key: ShardKey, now: Instant) {
+    /// Delays the next report in proportion to one that is sent now.
+    pub(crate) fn pace_reports(&self, key: ShardKey, calls: usize, now: Instant) {
+        let part = calls.max(REPORT_COST_MIN_CALLS) as f64 / REPORT_CALLS_MAX as f64;
+        // Reports are started only once in a tick, so the time since the last one counts.
+        let earliest = now.checked_sub(TICK).unwrap_or(now);
         self.with(key, |record| {
-            record.report_at = now + self.rng.between(PROBE_MIN, PROBE_MAX)
+            record.report_at = record.report_at.max(earliest) + REPORT_EVERY.mul_f64(part);
+        });
+    }
+
+    /// Delays the next report after one was not taken, by more than the pause that the node has `named`.
+    pub(crate) fn delay_reports(&self, key: ShardKey, named: Duration, now: Instant) {
+        self.with(key, |record| {
+            record.report_at = now + named + self.rng.between(PROBE_MIN, PROBE_MAX);
         });
     }
 
@@ -200,32 +214,28 @@ const _: () = assert!(PROBE_IDLE.as_millis() > PROBE_MAX.as_millis());
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Mode;
+    use crate::Options;
     use crate::limits::PROBES_TO_CLOSE;
     use crate::rng::ClientRng;
-    use std::pin::pin;
     use std::sync::Arc;
-    use std::time::Duration;
+    use tokio::sync::oneshot::error::TryRecvError;
 
-    /// Callers that wait for another call's answer are also released by probes.
     #[test]
-    fn probes_that_end_an_outage_release_waiting_callers() {
+    fn an_outage_releases_the_calls_in_line_and_after_its_probes_one_call_asks() {
         let now = Instant::now();
-        let second = Duration::from_secs(1);
-        let shards = ShardTable::new(second, Mode::Open, Arc::new(ClientRng::new(Some(1))), now);
-        shards.verdict(None, now);
-        let later = now + second * 2;
-        assert!(shards.missed(None, now, later, &AdmitRequest::default()));
-        shards.limit_asks(None, later + second);
-        assert!(shards.may_ask(None, later).is_err());
-        let mut recovered = pin!(shards.recovered());
-        for _ in 1..PROBES_TO_CLOSE {
-            shards.probed(None, ProbeResult::Answered, later);
-            assert!(!recovered.as_mut().enable(), "not yet");
+        let options = Options::new(["a:1"]).ungated_after(Duration::ZERO);
+        let shards = ShardTable::new(&options, Arc::new(ClientRng::new(Some(1))), now);
+        let join = || shards.join_line(None, true, now).1;
+        shards.search(None, now + Duration::from_secs(3_600), now);
+        let mut waiting = join();
+        assert_eq!(waiting.try_recv(), Err(TryRecvError::Empty));
+        assert!(shards.missed(None, now, now, AdmitRequest::default));
+        assert_eq!(waiting.try_recv(), Err(TryRecvError::Closed));
+        for _ in 0..PROBES_TO_CLOSE {
+            assert!(shards.is_out(None));
+            shards.probed(None, ProbeResult::Answered, now);
         }
-        shards.probed(None, ProbeResult::Answered, later);
-        assert!(!shards.is_out(None));
-        assert!(recovered.as_mut().enable(), "waiting callers are released");
-        assert_eq!(shards.may_ask(None, later), Ok(()));
+        let turns = [join(), join()].map(|mut turn| turn.try_recv());
+        assert_eq!(turns, [Ok(()), Err(TryRecvError::Empty)]);
     }
 }

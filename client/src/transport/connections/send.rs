@@ -8,7 +8,7 @@ use crate::routing::leaders::Address;
 use crate::transport::credentials::Channel;
 use crate::transport::failure::Failure;
 use crate::transport::rpc::{Ask, Rpc};
-use crate::transport::session::{Call, CallFailure, TimedAnswer};
+use crate::transport::session::{Call, CallFailure, Straggler, TimedAnswer};
 use crate::transport::shortage;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -27,6 +27,14 @@ pub(crate) enum Sending {
 }
 
 impl Sending {
+    /// A handle for an answer that comes after the timeout. A unary call has none, since it is cancelled then.
+    pub(crate) fn straggler(&self) -> Option<Straggler> {
+        match self {
+            Sending::InSession(call, _) => Some(call.straggler()),
+            Sending::Unary(_) | Sending::Failed(_) => None,
+        }
+    }
+
     /// The answer to an ask, if a session brings it promptly. After `None`, [`Connections::finish`] has the rest.
     #[inline]
     pub(crate) fn poll_decision(&self, context: &Context<'_>) -> Poll<Option<Timed<AskAnswer>>> {

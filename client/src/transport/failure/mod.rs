@@ -38,6 +38,11 @@ pub(crate) enum Cause {
     Shortage,
     /// The node is overloaded.
     Overloaded,
+    /// The node has dropped the request, because its time was over before its turn. That does not say whether the shard is slow
+    /// or cannot commit.
+    Expired,
+    /// The try has failed in a way that a crowd of clients explains. The client may go to another node after this time.
+    Crowd(Duration),
     /// A grant came after the reply window that was asked for. The next ask undoes it, keeps the place in the queue, and
     /// asks for a longer window.
     WindowTooShort,
@@ -188,6 +193,8 @@ impl Failure {
             | Cause::Silent(_)
             | Cause::CutShort
             | Cause::Full
+            | Cause::Expired
+            | Cause::Crowd(_)
             | Cause::Shortage => false,
         }
     }
@@ -195,7 +202,12 @@ impl Failure {
     /// True if the try may have cost the node work for nothing, so that more of them would keep a slow node slow.
     pub(crate) fn is_wasted(&self) -> bool {
         let may_have_cost = match self.cause {
-            Cause::Silent(Silence::Timeout) | Cause::Full | Cause::Overloaded | Cause::Late => true,
+            Cause::Silent(Silence::Timeout)
+            | Cause::Full
+            | Cause::Overloaded
+            | Cause::Expired
+            | Cause::Crowd(_)
+            | Cause::Late => true,
             Cause::Silent(Silence::Node | Silence::Shard) | Cause::CutShort => {
                 self.may_have_happened
             }
@@ -220,7 +232,11 @@ impl Failure {
         } else if self.is_denial() {
             let message = self.message.into_owned();
             Error::Denied { message }
-        } else if matches!(self.cause, Cause::Overloaded | Cause::Full) && !self.may_have_happened {
+        } else if matches!(
+            self.cause,
+            Cause::Overloaded | Cause::Expired | Cause::Crowd(_) | Cause::Full
+        ) && !self.may_have_happened
+        {
             Error::Overloaded
         } else {
             Error::Unavailable {

@@ -10,6 +10,7 @@ use crate::Error;
 use crate::routing::leaders::Hint;
 use crate::transport::shortage;
 use std::error::Error as _;
+use std::io;
 use tonic::{Code, ConnectError, Status};
 use weir_proto::error::{Reason, WireError};
 use weir_proto::v1::SessionError;
@@ -51,8 +52,11 @@ impl Failure {
             }
             Reason::NoQuorum | Reason::OutcomeUnknown => silent(error, Silence::Shard),
             Reason::WrongCluster => silent(error, Silence::Node),
-            // The node dropped a request that had been queued for too long: it is overloaded.
-            Reason::Overloaded | Reason::DeadlineExceeded => Failure::overloaded(error.retry_after),
+            Reason::Overloaded => Failure::overloaded(error.retry_after),
+            Reason::DeadlineExceeded => Failure {
+                retry_in: error.retry_after,
+                ..Failure::new(Cause::Expired, error.message)
+            },
             Reason::Malformed
             | Reason::PriorityUnknown
             | Reason::DimensionUnknown
@@ -98,6 +102,10 @@ impl Failure {
             (None, code, "") => code.to_owned(),
             (None, code, message) => format!("{code}: {message}"),
         };
+        if unconnected.is_some() && has_timed_out(status) {
+            // A node that is behind with accepting connections lets further ones time out.
+            return Failure::new(Cause::Silent(Silence::Timeout), message());
+        }
         match status.code() {
             Code::Unauthenticated | Code::PermissionDenied => {
                 Failure::fault(Error::Denied { message: message() })
@@ -148,6 +156,12 @@ fn ended_connection(status: &Status) -> bool {
     status.source().is_some()
 }
 
+fn has_timed_out(status: &Status) -> bool {
+    let causes = std::iter::successors(status.source(), |error| (*error).source());
+    let mut errors = causes.filter_map(|it| it.downcast_ref::<io::Error>());
+    errors.any(|it| it.kind() == io::ErrorKind::TimedOut)
+}
+
 /// Why no connection was made, so that nothing was sent. `None` if there was one.
 fn connect_error(status: &Status) -> Option<String> {
     let mut causes = std::iter::successors(status.source(), |error| (*error).source());
@@ -187,11 +201,15 @@ mod tests {
         for reason in Reason::ALL.iter().copied() {
             let error = WireError::new(reason, "x");
             match reason {
-                Reason::NotLeader | Reason::Stopping | Reason::NoQuorum | Reason::WrongCluster => {
+                Reason::NotLeader
+                | Reason::Stopping
+                | Reason::NoQuorum
+                | Reason::WrongCluster
+                | Reason::DeadlineExceeded => {
                     check(error, true, false, false);
                 }
                 Reason::OutcomeUnknown => check(error, true, false, true),
-                Reason::Overloaded | Reason::DeadlineExceeded => check(error, true, true, false),
+                Reason::Overloaded => check(error, true, true, false),
                 Reason::Malformed
                 | Reason::TargetUnknown
                 | Reason::PriorityUnknown

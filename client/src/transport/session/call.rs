@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::runtime::Handle;
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 use weir_proto::frame::Answer;
 
@@ -27,6 +28,19 @@ pub(crate) struct Call {
     /// True if the call has set the session's alarm. One from another runtime does not: the session's runtime may be
     /// blocked or gone, and its timer with it.
     has_set_alarm: bool,
+}
+
+/// An ask that may stay in flight after its call has ended.
+pub(crate) struct Straggler {
+    shared: Arc<Shared>,
+    sequence: u64,
+}
+
+impl Straggler {
+    /// Tells whether the ask is decided or fails after all. `None` if it is not in flight, or enough others are listened for.
+    pub(crate) fn answer(&self) -> Option<oneshot::Receiver<Result<(), Failure>>> {
+        lock(&self.shared.queue).listen_for(self.sequence)
+    }
 }
 
 impl Caller {
@@ -59,6 +73,14 @@ impl Caller {
 }
 
 impl Call {
+    /// A handle for the answer that may come after this call has timed out.
+    pub(crate) fn straggler(&self) -> Straggler {
+        Straggler {
+            shared: self.shared.clone(),
+            sequence: self.id.sequence,
+        }
+    }
+
     /// Waits for the reply until `timeout` after `since`, which is when the operation's time is over.
     pub(crate) async fn reply(self, since: Instant, timeout: Duration) -> Reply {
         if let Some(reply) = poll_fn(|context| self.poll_watched(context, |_| true)).await {

@@ -3,11 +3,12 @@
 
 use super::slots::{CallId, Slots};
 use crate::clock::Moment;
-use crate::limits::SESSION_QUEUE_MAX;
+use crate::limits::{SESSION_QUEUE_MAX, STRAGGLERS_MAX};
 use crate::transport::failure::{Cause, Failure, Silence};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::task::Waker;
 use std::time::Duration;
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 use weir_proto::frame::{Answer, ClientFrame, Encoded, Operation};
 use weir_proto::limits::{FRAME_BYTES_MAX, FRAME_OPERATIONS_MAX};
@@ -57,6 +58,8 @@ pub(super) struct OperationQueue {
     queue: VecDeque<Queued>,
     /// The operations that await answers, in order of their sequence numbers, which is mostly that of their answers.
     in_flight: VecDeque<InFlight>,
+    /// Those among them whose calls have timed out, and who listens for their answers.
+    stragglers: BTreeMap<u64, oneshot::Sender<Result<(), Failure>>>,
     next_sequence: u64,
     /// The node's limits; `None` until its hello has arrived. Nothing is sent before that.
     limits: Option<Limits>,
@@ -111,6 +114,7 @@ impl OperationQueue {
         OperationQueue {
             queue: VecDeque::new(),
             in_flight: VecDeque::new(),
+            stragglers: BTreeMap::new(),
             next_sequence: 1,
             limits: None,
             received_at: None,
@@ -274,9 +278,37 @@ impl OperationQueue {
         room < worth.min(self.queue.len())
     }
 
+    /// See [`super::Straggler::answer`].
+    pub(super) fn listen_for(
+        &mut self,
+        sequence: u64,
+    ) -> Option<oneshot::Receiver<Result<(), Failure>>> {
+        if self.stragglers.len() >= STRAGGLERS_MAX || self.position(sequence).is_none() {
+            return None;
+        }
+        let (sender, receiver) = oneshot::channel();
+        self.stragglers.insert(sequence, sender);
+        Some(receiver)
+    }
+
+    #[cold]
+    fn tell_stragglers(&mut self, answers: &[(u64, Answer)]) {
+        for (sequence, answer) in answers {
+            if let Some(listener) = self.stragglers.remove(sequence) {
+                let _gone = listener.send(match answer {
+                    Answer::Ask(_) => Ok(()),
+                    Answer::Other(other) => without_error(other.clone()).map(drop),
+                });
+            }
+        }
+    }
+
     /// Passes answers to their callers.
     pub(super) fn answered(&mut self, answers: Vec<(u64, Answer)>, now: Instant) {
         self.received_at = Some(now);
+        if !self.stragglers.is_empty() {
+            self.tell_stragglers(&answers);
+        }
         for (sequence, answer) in answers {
             let in_flight = match self.position(sequence) {
                 Some(0) => self.in_flight.pop_front(),
@@ -319,6 +351,7 @@ impl OperationQueue {
                 CallFailure::Failed(Failure::sent(cause, message.to_owned()))
             }
         };
+        self.stragglers.clear();
         let in_flight = std::mem::take(&mut self.in_flight).into_iter();
         let queued = std::mem::take(&mut self.queue).into_iter();
         let replies = in_flight

@@ -1,0 +1,179 @@
+//! The silences of shards: what begins and ends one, and the liveness check that decides whether it is an outage.
+
+use super::{LOG, ShardKey, ShardRecord, ShardTable, is_due, shard_number};
+use crate::limits::{OUTAGE_NEAR, PROBE_MAX, PROBE_MIN, SLOW_WARNING_EVERY};
+use crate::outage::liveness::{Check, Finding};
+use std::pin::pin;
+use std::sync::atomic::Ordering;
+use tokio::time::Instant;
+use weir_proto::v1::AdmitRequest;
+
+impl ShardRecord {
+    /// True if calls in this process wait for the shard to answer again.
+    fn has_calls(&self) -> bool {
+        self.paused > 0 || self.window.has_calls()
+    }
+
+    /// When the next liveness check begins, if one is needed.
+    pub(super) fn check_due_at(&self, now: Instant) -> Option<Instant> {
+        if self.is_checking {
+            None
+        } else if self.breaker.is_out() {
+            self.recheck_at
+        } else {
+            Some(self.breaker.unconfirmed_since(now)? + self.check_after)
+        }
+    }
+}
+
+impl ShardTable {
+    /// Records that an ask sent at `asked_at` went unanswered. True if the mode decides from now on.
+    pub(crate) fn missed(
+        &self,
+        key: ShardKey,
+        asked_at: Instant,
+        now: Instant,
+        ask: impl FnOnce() -> AdmitRequest,
+    ) -> bool {
+        self.update(key, now, |record| {
+            if record.breaker.is_answering() {
+                // Most elections are over by then.
+                let scale = self.ungated_after.min(OUTAGE_NEAR);
+                record.check_after = self.rng.between(scale / 2, scale * 2 / 3);
+                record.probe = Some(AdmitRequest {
+                    dry_run: true,
+                    ..ask()
+                });
+            }
+            record.breaker.missed(asked_at, now, self.ungated_after);
+            self.begin_outage_if_due(key, record, now);
+            record.breaker.is_out()
+        })
+    }
+
+    fn begin_outage_if_due(&self, key: ShardKey, record: &mut ShardRecord, now: Instant) {
+        let Some(since) = record.breaker.open_if_due(now, self.ungated_after) else {
+            return;
+        };
+        self.outages.fetch_add(1, Ordering::Relaxed);
+        tracing::warn!(
+            target: LOG,
+            shard = shard_number(key),
+            silent_ms = now.saturating_duration_since(since).as_millis(),
+            mode = ?self.mode,
+            "the cluster does not answer; calls are decided by the mode until it does"
+        );
+        record.probe_at = now + self.rng.between(PROBE_MIN, PROBE_MAX);
+        record.recheck_at = None;
+        record.window.search(now);
+        record.window.dismiss();
+        record.resume.notify_waiters();
+        self.outage_began.notify_waiters();
+    }
+
+    /// Resolves when the shard is out.
+    pub(crate) async fn until_out(&self, key: ShardKey) {
+        loop {
+            let mut began = pin!(self.outage_began.notified());
+            // Subscribe before checking, so that no notification is missed.
+            began.as_mut().enable();
+            if self.is_out(key) {
+                return;
+            }
+            began.await;
+        }
+    }
+
+    /// Records that a node has dropped an ask whose time was over.
+    pub(crate) fn expired(&self, key: ShardKey, now: Instant) {
+        self.update(key, now, |record| {
+            record.breaker.expired(now);
+            record.slowed(now);
+        });
+    }
+
+    /// Records an answer that came after its timeout, or a failure that a crowd explains. That ends a silence or an outage, but not
+    /// the search for a leader.
+    pub(crate) fn excused(&self, key: ShardKey, now: Instant) {
+        self.update(key, now, |record| {
+            let ended = record.breaker.answered(now);
+            record.ended(key, ended, now);
+        });
+    }
+
+    /// The liveness check that is due, marked as under way.
+    pub(super) fn due_check(
+        &self,
+        key: ShardKey,
+        record: &mut ShardRecord,
+        now: Instant,
+    ) -> Option<Check> {
+        record.check_due_at(now).filter(|at| *at <= now)?;
+        let (since, after) = record.breaker.to_check(self.ungated_after)?;
+        (record.is_checking, record.recheck_at) = (true, None);
+        let target = record.probe.as_ref().map(|it| it.target.clone());
+        Some(Check {
+            shard: key,
+            target: target.unwrap_or_default(),
+            since,
+            after,
+        })
+    }
+
+    /// True while the result of a check can still matter.
+    pub(crate) fn needs(&self, check: &Check, now: Instant) -> bool {
+        self.with(check.shard, |it| it.breaker.is_unheard(check.since, now))
+    }
+
+    /// Records the result of a liveness check. True if the shard is out now.
+    pub(crate) fn checked(&self, check: &Check, finding: Finding, now: Instant) -> bool {
+        let key = check.shard;
+        self.update(key, now, |record| {
+            record.is_checking = false;
+            let expired_at = record.breaker.expired_at().filter(|at| *at > check.since);
+            match (finding, expired_at) {
+                // Nodes without the probe say `DEADLINE_EXCEEDED` only while they lead.
+                (Finding::Evidence(at), _) | (Finding::Unsupported, Some(at)) => {
+                    self.found_evidence(key, record, at, now);
+                }
+                (Finding::Nothing | Finding::Unsupported, _) => {
+                    record.breaker.confirm(check.since, now);
+                    // Otherwise the next call asks first, since the shard may be back by then.
+                    if record.has_calls() || record.breaker.has_just_missed(now) {
+                        self.begin_outage_if_due(key, record, now);
+                    }
+                }
+                (Finding::Obsolete, _) => {}
+            }
+            record.breaker.is_out()
+        })
+    }
+
+    fn found_evidence(&self, key: ShardKey, record: &mut ShardRecord, at: Instant, now: Instant) {
+        let ended = record.breaker.evidence(at, record.has_calls(), now);
+        record.ended(key, ended, now);
+        if record.breaker.is_out() {
+            return;
+        }
+        record.slowed(now);
+        self.found_live.fetch_add(1, Ordering::Relaxed);
+        if is_due(&mut record.slow_warned_at, SLOW_WARNING_EVERY, now) {
+            tracing::warn!(
+                target: LOG,
+                shard = shard_number(key),
+                "asks go unanswered although the cluster has a quorum, so calls wait; \
+                 its leader is overloaded or cannot be reached from here"
+            );
+        }
+    }
+
+    /// Takes the shard's silence for confirmed, in a client that can make no check.
+    pub(crate) fn confirm_unchecked(&self, key: ShardKey, now: Instant) {
+        self.with(key, |record| record.breaker.confirm(now, now));
+    }
+
+    /// Liveness checks that have found evidence of a quorum so far.
+    pub(crate) fn found_live(&self) -> u64 {
+        self.found_live.load(Ordering::Relaxed)
+    }
+}
