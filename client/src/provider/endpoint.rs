@@ -16,19 +16,36 @@ const HOSTS: [(&str, &str); 9] = [
     ("api.github.com", "github"),
 ];
 
+/// These cover the hosts of the profile `azure`.
+const AZURE_HOSTS: [&str; 5] = [
+    "*.azure.com",
+    "*.openai.azure.us",
+    "*.openai.azure.cn",
+    "*.api.cognitive.microsoft.com",
+    "models.github.ai",
+];
+
 /// The profile of a well-known host.
 pub(super) fn profile_of(host: &str) -> Option<&'static str> {
     let host = host.to_ascii_lowercase();
-    let matches = |pattern: &str| match pattern.strip_prefix('*') {
+    HOSTS.iter().find(|it| fits(&host, it.0)).map(|it| it.1)
+}
+
+fn is_host_of_azure(host: &str) -> bool {
+    let host = host.to_ascii_lowercase();
+    AZURE_HOSTS.iter().any(|it| fits(&host, it))
+}
+
+fn fits(host: &str, pattern: &str) -> bool {
+    match pattern.strip_prefix('*') {
         Some(end) => host.ends_with(end),
         None => host == pattern,
-    };
-    HOSTS.iter().find(|it| matches(it.0)).map(|it| it.1)
+    }
 }
 
 /// True if the provider's limits count what a call may use. Without a maximum in the request, they reserve no output.
 pub(super) fn counts_reservations(provider: &str) -> bool {
-    provider == "azure" || provider.ends_with(".azure.com")
+    provider == "azure" || is_host_of_azure(provider)
 }
 
 /// What a request asks a model to do.
@@ -46,7 +63,12 @@ pub(super) enum Work {
 
 /// The work that the end of a path names.
 pub(super) fn work_of(path: &str) -> Work {
-    let last = path.trim_end_matches('/').rsplit(['/', ':']).next();
+    let path = path.trim_end_matches('/');
+    // Vertex AI counts for Anthropic's models as if that were a model.
+    if path.ends_with("/count-tokens:rawPredict") {
+        return Work::Counts;
+    }
+    let last = path.rsplit(['/', ':']).next();
     match last.unwrap_or_default() {
         "completions" | "responses" => Work::Generates,
         "embeddings" | "embed" | "embedContent" | "batchEmbedContents" | "moderations"

@@ -49,6 +49,38 @@ fn requests_have_their_labels_and_costs() {
     }
 }
 
+/// The hosts that a profile of the node lists, with `x` in place of a `*`.
+fn hosts_of(profile: &str) -> Vec<String> {
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../node/provider/profiles");
+    let text = std::fs::read_to_string(format!("{folder}/{profile}.toml")).unwrap();
+    let (_, list) = text.split_once("\nhosts = ").unwrap();
+    let end = if list.starts_with('[') { ']' } else { '\n' };
+    let quoted = list.split(end).next().unwrap().split('"');
+    Vec::from_iter(quoted.skip(1).step_by(2).map(|it| it.replace('*', "x")))
+}
+
+/// The clients in all languages pass the cases, so this holds each of them to the profiles.
+#[test]
+fn the_cases_agree_with_the_hosts_of_the_profiles() {
+    let cases = include_str!("../provider/requests.jsonl").lines();
+    let cases = Vec::from_iter(cases.map(|it| serde_json::from_str::<Value>(it).unwrap()));
+    for host in hosts_of("azure") {
+        let reserves_none = |it: &Value| it["host"] == host && it["output"] == json!([4096, 0]);
+        assert!(cases.iter().any(reserves_none), "{host} needs a case");
+    }
+    for case in &cases {
+        let [host, provider] = ["host", "provider"].map(|it| case[it].as_str().unwrap());
+        let is_listed = |listed: &String| match listed.strip_prefix("x.") {
+            Some(domain) => host.ends_with(&format!(".{domain}")),
+            None => host.eq_ignore_ascii_case(listed),
+        };
+        assert!(
+            provider == host || hosts_of(provider).iter().any(is_listed),
+            "{case}"
+        );
+    }
+}
+
 #[test]
 fn attachments_are_not_text_but_prompts_always_are() {
     let base64 = "iVBORw0KGgo+/A".repeat(400_000);
