@@ -28,6 +28,9 @@ pub const RETRY_MAX: Duration = Duration::from_micros(CLIENT_RETRY_MAX);
 /// is less: a shorter try says more about the deadline than about the cluster. The node itself must have had
 /// the request for this long, or for half of the try if that is less.
 pub const FAIR_TRY_MIN: Duration = Duration::from_millis(50);
+/// A timeout that is noticed this much too late shows that this process is short of processor time, and is not held against the
+/// node. Timers on a machine that is merely busy are late by far less.
+pub(crate) const STARVED_AFTER: Duration = Duration::from_millis(250);
 /// Sends per decision. Only reached if nodes keep failing at once.
 pub const SENDS_PER_DECISION_MAX: u32 = 64;
 /// Sends per delivery within [`RETRY_MAX`], followed hints included.

@@ -3,7 +3,7 @@
 use super::Shared;
 use crate::limits::{
     CROWD_MOVE_AFTER_MIN, FAIR_TRY_MIN, FULL_TRIES_OTHER_NODE, LOCAL_RETRY_MIN, PENALTY_BROKEN,
-    PENALTY_TIMEOUT,
+    PENALTY_TIMEOUT, STARVED_AFTER,
 };
 use crate::lock::lock;
 use crate::options::Timeout;
@@ -127,7 +127,9 @@ impl Shared {
         if timeout < whole.min(FAIR_TRY_MIN).mul_f64(0.9) {
             return Failure::cut_short(timeout);
         }
-        if is_in_crowd() {
+        // A process that notices its timeout so late has not read its answers either, and more connections would add to its load.
+        let is_starved = !R::IS_URGENT && sent_at.elapsed() >= timeout + STARVED_AFTER;
+        if is_starved || is_in_crowd() {
             return self.slowed_by_crowd(shard, address, timeout);
         }
         if self.connections.unanswered(address, sent_at) {
@@ -207,7 +209,7 @@ impl Shared {
         failure
     }
 
-    /// A timeout that a crowd explains: the next try goes the same way, after a pause that grows, and gets more time.
+    /// A timeout that a crowd explains, at the node or in this process: the next try goes the same way, after a pause that grows, and gets more time.
     fn slowed_by_crowd(&self, shard: ShardKey, address: &Address, timeout: Duration) -> Failure {
         self.shard_table.latency(shard, |it| it.timed_out(timeout));
         self.shard_table.slowed(shard, Instant::now());

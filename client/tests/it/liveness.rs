@@ -161,6 +161,19 @@ async fn a_process_that_stops_while_its_probes_are_answered_begins_no_outage() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_process_whose_timers_are_always_late_begins_no_outage() {
+    let (fake, client) = connected(Evidence::Unimplemented, 1).await;
+    fake.script(|_| silent());
+    let call = waiting(&client);
+    for _ in 0..100 {
+        sleep(Duration::from_millis(1)).await;
+        advance(3 * SECOND).await;
+    }
+    fake.script(|_| admit());
+    assert!(!call.await.unwrap());
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_outage_ends_when_the_quorum_is_back_even_if_it_is_too_slow_for_dry_runs() {
     let (fake, client) = connected(Evidence::LastDecision, 1).await;
     fake.script(|_| silent());
