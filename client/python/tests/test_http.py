@@ -171,7 +171,7 @@ async def test_a_cancelled_task_leaves_nothing_behind(way: Way, provider: Provid
     if when == "line":
         llm.spend_turn()
     provider.script = [Reply(before=provider.silence) if when == "headers" else Reply(body=body(), headers=EVENTS)]
-    task = asyncio.create_task(way.post(cost={"requests": 1, "tokens": 700}))
+    task = asyncio.create_task(way.post(cost={"requests": 1, "tokens": 700}, max_wait=30))
     await asyncio.to_thread(eventually, lambda: provider.requests or llm.waiting(), "the call is under way")
     task.cancel()
     with pytest.raises(asyncio.CancelledError):

@@ -35,7 +35,7 @@ def test_the_service_streams_for_each_tenant_and_notices_a_disconnect(
         yield word
         provider.silence()
 
-    llm, port = Llm.with_turns(weir, 300, ", queue_max = 1"), free_port()
+    llm, port = Llm.with_turns(weir, 200, ", queue_max = 1"), free_port()
     source = (EXAMPLES / "fastapi_stream.py").read_text().replace("127.0.0.1:7400", weir.seeds[0])
     source = source.replace(f"http://{PROVIDER}", provider.url).replace('"llm"', repr(llm.name))
     (tmp_path / "service.py").write_text(source)

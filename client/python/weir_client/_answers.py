@@ -91,7 +91,7 @@ class Stats:
     overloaded: int = 0
     """Asks that a node refused because it was overloaded."""
     parked: int = 0
-    """Level: calls that wait in this process for their turn to ask a shard that is overloaded, slow or without a leader."""
+    """Level: calls that wait in this process to ask a shard that is overloaded, slow or without a leader."""
     liveness_probes: int = 0
     """Liveness probes sent, each to one node."""
     found_live: int = 0
