@@ -28,7 +28,11 @@ NOT_READY = (OSError, LookupError)
 # Below the ports that the system gives to outgoing connections, so that a restarted server finds its own still free.
 # `.ci/run` moves the range for a suite that runs beside another one with these ports.
 _FIRST_PORT = int(os.environ.get("TESTS_FIRST_PORT", "12000"))
-_ports = iter(random.SystemRandom().sample(range(_FIRST_PORT, _FIRST_PORT + 10_000), 10_000))
+# Each process of pytest-xdist has a part of the range. A gap follows it, since `weir dev` takes later ports too.
+_PART = 10_000 // int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
+_OWN_FIRST = _FIRST_PORT + _PART * int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
+_OWN_PORTS = range(_OWN_FIRST, _OWN_FIRST + _PART - 30)
+_ports = iter(random.SystemRandom().sample(_OWN_PORTS, len(_OWN_PORTS)))
 
 
 def free_port() -> int:

@@ -36,7 +36,9 @@ def test_a_tenant_or_id_is_the_same_as_its_text(weir: Cluster, call: Call, name:
         assert client.cancel(replace(call, tenant=text, id=text), deferral.ticket) == "place_dropped"
 
 
-@pytest.mark.parametrize("seven", [numpy.int64(7), numpy.uint8(7), numpy.array(7), Seven()], ids=repr)
+@pytest.mark.parametrize(
+    "seven", [numpy.int64(7), numpy.uint8(7), numpy.array(7), Seven()], ids=lambda it: type(it).__name__
+)
 def test_integers_of_any_kind(weir: Cluster, call: Call, seven: Any) -> None:
     client = Client(weir.seeds, ungated_after=seven, try_timeout=seven, answer_within=seven)
     grant = client.try_admit(
