@@ -377,11 +377,9 @@ fn client_routes(
     accepts: &AcceptRate,
 ) -> Routes {
     let (shards, metrics, handler) = (&api.shards, &api.metrics, api.handler.clone());
-    let groups = shards.groups().clone();
     let sessions = Sessions::new(
         handler.clone(),
-        shards.access().clone(),
-        groups,
+        shards,
         metrics.clone(),
         closing.clone(),
         accepts.clone(),

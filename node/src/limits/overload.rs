@@ -30,5 +30,8 @@ pub const SHED_PAUSE_MIN: Duration = Duration::from_millis(50);
 pub const SHED_PAUSES: usize = 6;
 /// The least time between two warnings that a node sheds.
 pub const OVERLOAD_WARNING_EVERY: Duration = Duration::from_secs(10);
+/// Tasks of callers that may be ahead of Raft on an overloaded node with one thread: a few milliseconds, even on a small share
+/// of a core.
+pub const CALLERS_PER_TURN: usize = 8;
 /// Connections that a node accepts before it serves everything else that is ready. Each costs as much as dozens of calls.
 pub const ACCEPTS_PER_TURN: u32 = 32;

@@ -48,6 +48,8 @@ pub(super) async fn sample(shared: Weak<Shared>, thread: usize, mut scheduler: S
         let Some(overload) = shared.upgrade().map(Overload) else {
             return;
         };
+        // The lag that counts is that of callers.
+        overload.in_turns(async {}).await;
         let Some(lag) = overload.0.lags.get(thread) else {
             return;
         };

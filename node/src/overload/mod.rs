@@ -7,7 +7,8 @@
 //!
 //! The request path has each ask [judged](Overload::judge_ask), and [counts](Overload::begin) it until it is answered. While the
 //! node [is shedding](Overload::is_shedding), frontends have it judged earlier too, and answer with a refusal that they have
-//! encoded before (`pause`).
+//! encoded before (`pause`). On a node with only one thread, the tasks of callers then also take `turns`, so that Raft does
+//! not wait behind them.
 //!
 //! | request | is shed |
 //! |---|---|
@@ -22,6 +23,7 @@ mod load;
 mod pause;
 #[cfg(test)]
 mod tests;
+mod turns;
 
 pub(crate) use self::pause::{Pause, PerPause};
 
@@ -29,8 +31,8 @@ use self::lag::ThreadLag;
 use self::limit::Limit;
 use self::load::{Counts, ShardLoad, UNLIMITED};
 use crate::limits::{
-    ASKS_IN_FLIGHT_MIN, FORWARDED_ASKS_FACTOR, LAG_SAMPLE_EVERY, OVERLOAD_ENDS_AFTER,
-    OVERLOAD_INTERVAL, OVERLOAD_WARNING_EVERY, UNDER_WAY_FACTOR,
+    ASKS_IN_FLIGHT_MIN, CALLERS_PER_TURN, FORWARDED_ASKS_FACTOR, LAG_SAMPLE_EVERY,
+    OVERLOAD_ENDS_AFTER, OVERLOAD_INTERVAL, OVERLOAD_WARNING_EVERY, UNDER_WAY_FACTOR,
 };
 use crate::telemetry::metrics::OverloadMetrics;
 use std::ops::RangeInclusive;
@@ -38,6 +40,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use weir_admission::ShardId;
 use weir_raft::host::{Spawner, Threads};
@@ -79,6 +82,8 @@ struct Shared {
     overloaded_since_us: AtomicU64,
     observe_at_us: AtomicU64,
     control: Mutex<Control>,
+    /// `None` if callers have threads of their own.
+    turns: Option<Arc<Semaphore>>,
     metrics: OverloadMetrics,
 }
 
@@ -126,6 +131,7 @@ impl Overload {
                 interval_ends_at: now,
                 warned_at: None,
             }),
+            turns: (watched.len() == 1).then(|| Arc::new(Semaphore::new(CALLERS_PER_TURN))),
             metrics,
         });
         for (number, thread) in watched.iter().enumerate() {

@@ -151,3 +151,19 @@ async fn an_overload_begins_anew_only_after_a_break() {
     fall_behind(3).await;
     assert!(*overload.last_overloaded().unwrap().start() > calm_at);
 }
+
+#[tokio::test(start_paused = true)]
+async fn raft_waits_for_only_a_few_of_the_callers_that_share_its_thread() {
+    let overload = start(1).await;
+    fall_behind(3).await;
+    let served = Arc::new(AtomicUsize::new(0));
+    let callers = Vec::from_iter((0..1_000).map(|_| {
+        let served = served.clone();
+        tokio::spawn(overload.in_turns(async move { served.fetch_add(1, Relaxed) }))
+    }));
+    let heartbeat = tokio::spawn(async move { served.load(Relaxed) });
+    assert!(heartbeat.await.unwrap() <= CALLERS_PER_TURN);
+    for (number, caller) in callers.into_iter().enumerate() {
+        assert_eq!(caller.await.unwrap(), number);
+    }
+}

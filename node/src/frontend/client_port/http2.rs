@@ -5,12 +5,14 @@ use crate::limits::{
     BROKEN_CALLS_MAX, HTTP_HEAD_BYTES_MAX, HTTP2_WINDOW_BYTES, KEEPALIVE_INTERVAL,
     KEEPALIVE_TIMEOUT, PENDING_RESETS_MAX, STREAMS_PER_CONNECTION_MAX,
 };
+use crate::overload::Overload;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use hyper::body::Incoming;
+use hyper::rt::Executor;
 use hyper::server::conn::http2::Builder;
 use hyper::service::Service;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioIo, TokioTimer};
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
@@ -23,8 +25,9 @@ const LOG: &str = "weir_node::net::client_port::http2";
 /// Resolves when the connection has ended. hyper drops the future of a request whose stream is reset.
 pub(super) async fn serve(origin: Origin, io: Opened<Box<Secured>>) {
     let closing = origin.port.closing.clone();
+    let streams = Streams(origin.port.api.shards.overload().clone());
     let service = Both(Arc::new(origin));
-    let connection = Builder::new(TokioExecutor::new())
+    let connection = Builder::new(streams)
         .timer(TokioTimer::new())
         .max_concurrent_streams(STREAMS_PER_CONNECTION_MAX)
         .initial_stream_window_size(HTTP2_WINDOW_BYTES)
@@ -46,6 +49,20 @@ pub(super) async fn serve(origin: Origin, io: Opened<Box<Secured>>) {
     };
     if let Err(error) = ended {
         tracing::debug!(target: LOG, %error, "a connection failed");
+    }
+}
+
+/// Starts the task of each stream.
+#[derive(Clone)]
+struct Streams(Overload);
+
+impl<F> Executor<F> for Streams
+where
+    F: Future + Send + 'static,
+    F::Output: Send + 'static,
+{
+    fn execute(&self, stream: F) {
+        tokio::spawn(self.0.in_turns(stream));
     }
 }
 

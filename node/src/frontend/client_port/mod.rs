@@ -60,6 +60,7 @@ struct ClientThread {
 impl ClientThread {
     fn serve(&self, io: Secured) {
         let connection = serve_connection(self.port.clone(), Box::new(io));
+        let connection = self.port.api.shards.overload().in_turns(connection);
         self.spawner
             .spawn(self.connections.track_future(connection));
     }
@@ -87,7 +88,9 @@ impl ClientPort {
         rate: AcceptRate,
     ) -> AbortOnDropHandle<()> {
         let first = threads.first().cloned().unwrap_or_default();
-        AbortOnDropHandle::new(first.spawn(self.serve(connections, threads, rate)))
+        let overload = self.api.shards.overload().clone();
+        let served = overload.in_turns(self.serve(connections, threads, rate));
+        AbortOnDropHandle::new(first.spawn(served))
     }
 
     async fn serve(

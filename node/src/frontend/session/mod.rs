@@ -20,7 +20,9 @@ use self::run::Session;
 use crate::access::{Access, Caller};
 use crate::frontend::client_port::AcceptRate;
 use crate::frontend::metadata::region_of;
+use crate::overload::Overload;
 use crate::request::Handler;
+use crate::shards::Shards;
 use crate::telemetry::metrics::Metrics;
 use crate::telemetry::traceparent::TraceParent;
 use std::sync::Arc;
@@ -41,6 +43,7 @@ const LOG: &str = "weir_node::service::session";
 pub(crate) struct Sessions {
     context: Arc<Context>,
     places: Arc<Places>,
+    overload: Overload,
 }
 
 /// State shared by all sessions of a node.
@@ -58,8 +61,7 @@ impl Sessions {
     /// Sessions end gracefully once `closing` is cancelled. Their clients are told to move at the pace of `accepts`.
     pub(crate) fn new(
         handler: Arc<Handler>,
-        access: Access,
-        groups: Groups,
+        shards: &Shards,
         metrics: Metrics,
         closing: CancellationToken,
         accepts: AcceptRate,
@@ -67,13 +69,14 @@ impl Sessions {
         Sessions {
             context: Arc::new(Context {
                 handler,
-                access,
-                groups,
+                access: shards.access().clone(),
+                groups: shards.groups().clone(),
                 metrics,
                 read_throttle: ReadThrottle::default(),
                 closing,
             }),
             places: Arc::new(Places::new(accepts)),
+            overload: shards.overload().clone(),
         }
     }
 
@@ -120,7 +123,7 @@ impl SessionService for Sessions {
             parent,
             connection.clone(),
         );
-        tokio::spawn(async move {
+        tokio::spawn(self.overload.in_turns(async move {
             session.run(request.into_inner(), &place).await;
             // The last frames count towards the limits of sessions until they are read.
             if !outbox.drained().await {
@@ -131,7 +134,7 @@ impl SessionService for Sessions {
                 connection.inspect(ConnectionHandle::cut);
             }
             drop((permit, place));
-        });
+        }));
         Ok(Response::new(outgoing))
     }
 }
