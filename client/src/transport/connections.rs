@@ -27,7 +27,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
-use weir_proto::convert::session::PROTOCOL_VERSION;
+use weir_proto::convert::session::{LONG_MOVE_FEATURE, PROTOCOL_VERSION};
 use weir_proto::v1::ClientHello;
 
 /// The connections of one client.
@@ -93,7 +93,7 @@ impl Connections {
             // Zero is reserved.
             instance: rng.next_id().max(1),
             name: concat!("weir-client ", env!("CARGO_PKG_VERSION")).to_owned(),
-            features: Vec::new(),
+            features: vec![LONG_MOVE_FEATURE.into()],
         };
         Connections {
             runtime,

@@ -102,8 +102,10 @@ pub const MOVE_FIRST_AFTER: Duration = Duration::from_secs(1);
 /// Each further one waits at least this much longer: twice what a node with a whole core takes to accept it, which leaves it
 /// time for its calls.
 pub const MOVE_EVERY_MIN: Duration = Duration::from_micros(450);
-/// The time over which the further ones are spread at most. Clients would cut a longer wait short, and then all come at once.
-pub const MOVE_SPREAD_MAX: Duration = Duration::from_secs(7);
+/// The time over which the further ones are spread at most: what a small share of a core needs for ten thousand.
+pub const MOVE_SPREAD_MAX: Duration = Duration::from_secs(59);
+/// The same for clients without the feature `long-move`. They would cut a longer wait short, and then all come at once.
+pub const MOVE_SPREAD_SHORT_MAX: Duration = Duration::from_secs(7);
 /// Unanswered asks of one session: far more than a client needs to fill every entry. Further ones are answered with
 /// OVERLOADED.
 pub const SESSION_ASKS_MAX: usize = 1024;

@@ -8,7 +8,7 @@
 use crate::frontend::client_port::AcceptRate;
 use crate::limits::{
     MOVE_AT_ONCE_MIN, MOVE_AT_ONCE_WITHIN, MOVE_EVERY_MIN, MOVE_FIRST_AFTER, MOVE_SPREAD_MAX,
-    SESSIONS_MAX,
+    MOVE_SPREAD_SHORT_MAX, SESSIONS_MAX,
 };
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -32,7 +32,8 @@ struct Numbers {
 pub(super) struct Place {
     places: Arc<Places>,
     number: usize,
-    move_after: Duration,
+    /// How long after the first client that has to wait this one is due; `None` if it moves at once.
+    later: Option<Duration>,
 }
 
 impl Places {
@@ -52,20 +53,16 @@ impl Places {
         Some(Place {
             places: self.clone(),
             number,
-            move_after: self.move_after(number),
+            later: self.later(number),
         })
     }
 
-    /// The wait that leaves half of the next leader's time for its calls. A crowd that would need longer than clients wait goes
-    /// round the same time again, and so still arrives evenly.
-    fn move_after(&self, number: usize) -> Duration {
+    /// Spaces the places so that half of the next leader's time is left for its calls.
+    fn later(&self, number: usize) -> Option<Duration> {
         let every_us = MOVE_EVERY_MIN.max(self.accepts.interval() * 2).as_micros();
         let at_once = (MOVE_AT_ONCE_WITHIN.as_micros() / every_us).max(MOVE_AT_ONCE_MIN as u128);
-        let Some(ahead) = (number as u128).checked_sub(at_once) else {
-            return Duration::ZERO;
-        };
-        let later_us = ahead * every_us % MOVE_SPREAD_MAX.as_micros();
-        MOVE_FIRST_AFTER + Duration::from_micros(u64::try_from(later_us).unwrap_or(0))
+        let ahead = (number as u128).checked_sub(at_once)?;
+        Some(micros(ahead * every_us))
     }
 
     fn numbers(&self) -> MutexGuard<'_, Numbers> {
@@ -75,17 +72,29 @@ impl Places {
 }
 
 impl Place {
-    /// How long the session's client waits before it connects to another node.
-    pub(super) fn move_after(&self) -> Duration {
-        self.move_after
+    /// How long the session's client waits before it connects to another node. A crowd that would need longer than its
+    /// clients wait goes round the same time again, and so still arrives evenly.
+    pub(super) fn move_after(&self, can_wait_long: bool) -> Duration {
+        let spread = if can_wait_long {
+            MOVE_SPREAD_MAX
+        } else {
+            MOVE_SPREAD_SHORT_MAX
+        };
+        self.later.map_or(Duration::ZERO, |later| {
+            MOVE_FIRST_AFTER + micros(later.as_micros() % spread.as_micros())
+        })
     }
 
     /// True if so many sessions have ended that this one's client would wait for a crowd that is no longer there.
     pub(super) fn is_outdated(&self) -> bool {
         let numbers = self.places.numbers();
         let open = numbers.made - numbers.free.len();
-        !self.move_after.is_zero() && self.number >= 2 * open
+        self.later.is_some() && self.number >= 2 * open
     }
+}
+
+fn micros(micros: u128) -> Duration {
+    Duration::from_micros(u64::try_from(micros).unwrap_or(u64::MAX))
 }
 
 impl Drop for Place {
@@ -106,7 +115,7 @@ mod tests {
     fn the_first_clients_move_at_once_and_the_others_one_by_one() {
         let all = fill(&Arc::default());
         assert_eq!(all.len(), SESSIONS_MAX);
-        let waits = Vec::from_iter(all.iter().map(Place::move_after));
+        let waits = Vec::from_iter(all.iter().map(|it| it.move_after(true)));
         let (first, others) = waits.split_at(1_000);
         assert!(first.iter().all(Duration::is_zero));
         assert_eq!(others[0], MOVE_FIRST_AFTER);
@@ -121,9 +130,10 @@ mod tests {
         let all = fill(&Arc::new(Places::new(accepts)));
         let mut each_second = [0; 8];
         for place in &all {
-            assert!(place.move_after() <= weir_client::limits::MOVE_AFTER_MAX);
-            each_second[place.move_after().as_secs() as usize] += 1;
+            each_second[place.move_after(false).as_secs() as usize] += 1;
         }
+        assert_eq!(all[10_000].move_after(true).as_secs(), 40);
+        assert!(all.iter().all(|it| it.move_after(true).as_secs() < 60));
         assert_eq!(each_second[0], 112);
         let is_even = each_second[1..]
             .iter()

@@ -21,7 +21,7 @@ use tokio::time::{Instant, interval_at, sleep_until, timeout};
 use tonic::{Code, Status, Streaming};
 use weir_admission::{RegionName, Violation};
 use weir_net::listen::{BusyGuard, ConnectionHandle};
-use weir_proto::convert::session::{PROTOCOL_VERSION, check_frame, read_hello};
+use weir_proto::convert::session::{LONG_MOVE_FEATURE, PROTOCOL_VERSION, check_frame, read_hello};
 use weir_proto::error::{Reason, WireError};
 use weir_proto::frame::{Answers, Encoded, Request};
 use weir_proto::limits::{FRAME_BYTES_MAX, FRAME_OPERATIONS_MAX};
@@ -159,6 +159,7 @@ impl Session {
             "session opened"
         );
         let identity = self.context.groups.identity();
+        let move_after = place.move_after(hello.features.iter().any(|it| it == LONG_MOVE_FEATURE));
         self.outbox.hello(wire::ServerHello {
             cluster_id: identity.cluster_id.clone(),
             node_id: identity.node.0,
@@ -167,7 +168,7 @@ impl Session {
             principal: self.pipeline.caller().name().as_str().to_owned(),
             limits: Some(limits()),
             feature_level: self.context.groups.feature_level().0,
-            move_after_us: u64::try_from(place.move_after().as_micros()).unwrap_or(u64::MAX),
+            move_after_us: u64::try_from(move_after.as_micros()).unwrap_or(u64::MAX),
         });
         Ok(())
     }

@@ -16,6 +16,8 @@ use weir_admission::{Operation, first_control};
 
 /// The protocol version that this code implements.
 pub const PROTOCOL_VERSION: u32 = 1;
+/// The feature of a client that waits for up to a minute before it moves to another node. Others wait for at most 8 s.
+pub const LONG_MOVE_FEATURE: &str = "long-move";
 
 /// A client's hello.
 #[derive(Clone, Debug, PartialEq, Eq)]
