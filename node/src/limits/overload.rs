@@ -12,16 +12,21 @@ pub const OVERLOAD_INTERVAL: Duration = Duration::from_millis(100);
 pub const LAG_SAMPLE_EVERY: Duration = Duration::from_millis(10);
 /// The time between two samples of the lag on any other node, which its heartbeats wake as often.
 pub const LAG_SAMPLE_IDLE_EVERY: Duration = Duration::from_millis(100);
-/// The lowest limit on the asks in flight. With fewer, most of a node's time would go to its log entries instead of the
-/// asks in them.
-pub const ASKS_IN_FLIGHT_MIN: usize = 64;
+/// The lowest limit on the asks in flight, unless the lag is severe. With fewer, most of a node's time would go to its log
+/// entries instead of the asks in them.
+pub const ASKS_IN_FLIGHT_LOW: usize = 64;
+/// A lag that the pauses of a CPU limit do not explain, and with which most grants would come too late.
+pub const LAG_SEVERE: Duration = Duration::from_millis(200);
+/// The lowest limit at a severe lag.
+pub const ASKS_IN_FLIGHT_MIN: usize = 8;
 /// The asks of other nodes have a limit of their own, which is this many times as high: each costs less, and a node has
 /// already worked on it.
 pub const FORWARDED_ASKS_FACTOR: usize = 2;
-/// Calls that have a place in the queue or a grant to replace are shed only at this many times a limit.
+/// Calls that have a place in the queue or a grant to replace are shed only at this many times a limit, or this many times
+/// [`ASKS_IN_FLIGHT_LOW`] if that is more.
 pub const UNDER_WAY_FACTOR: usize = 2;
 /// Asks that a node keeps in flight to a leader that refuses them: enough to notice that it has room again.
-pub const LEADER_LIMIT_MIN: usize = 16;
+pub const LEADER_LIMIT_MIN: usize = 4;
 /// Intervals in a row without lag or refusals after which a limit is lifted: longer than most pauses of its callers.
 pub const CALM_INTERVALS: u32 = 10;
 /// The shortest pause that a shed caller is told: about the time in which the asks in flight are answered.

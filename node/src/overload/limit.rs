@@ -1,6 +1,9 @@
 //! Chooses the limit on a node's asks in flight from the lag of its event loops. No clock, no task.
 
-use crate::limits::{ASKS_IN_FLIGHT_MIN, CALM_INTERVALS, LAG_TARGET, OVERLOAD_INTERVAL};
+use crate::limits::{
+    ASKS_IN_FLIGHT_LOW, ASKS_IN_FLIGHT_MIN, CALM_INTERVALS, LAG_SEVERE, LAG_TARGET,
+    OVERLOAD_INTERVAL,
+};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -54,10 +57,16 @@ impl Limit {
         let lag = interval.lag_sum / interval.observations.max(1);
         let is_calm = lag <= LAG_TARGET && !has_shed;
         self.calm_intervals = if is_calm { self.calm_intervals + 1 } else { 0 };
-        self.asks = if lag > LAG_TARGET {
+        self.asks = if self.calm_intervals >= CALM_INTERVALS {
+            None
+        } else if lag > LAG_SEVERE && asks <= ASKS_IN_FLIGHT_LOW {
+            Some((asks - asks / 4).max(ASKS_IN_FLIGHT_MIN))
+        } else if asks < ASKS_IN_FLIGHT_LOW {
+            Some((asks + asks / 4).min(ASKS_IN_FLIGHT_LOW))
+        } else if lag > LAG_TARGET {
             Some(lowered(asks.min(interval.in_flight_max)))
         } else if is_calm {
-            Some(asks).filter(|_| self.calm_intervals < CALM_INTERVALS)
+            Some(asks)
         } else if lag <= LAG_TARGET / 10 {
             // The asks wait for something else than the processor, such as a disk or a distant quorum.
             Some(asks.saturating_mul(2))
@@ -68,5 +77,5 @@ impl Limit {
 }
 
 fn lowered(asks: usize) -> usize {
-    (asks - asks / 4).max(ASKS_IN_FLIGHT_MIN)
+    (asks - asks / 4).max(ASKS_IN_FLIGHT_LOW)
 }

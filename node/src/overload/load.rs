@@ -75,7 +75,7 @@ impl ShardLoad {
         let limit = match self.intervals_since_refusal.fetch_add(1, Relaxed) {
             0 => return true,
             CALM_INTERVALS.. => UNLIMITED,
-            _ => limit + limit / 8,
+            _ => limit + limit.div_ceil(8),
         };
         self.leader_limit.store(limit, Relaxed);
         limit != UNLIMITED

@@ -31,7 +31,7 @@ use self::lag::ThreadLag;
 use self::limit::Limit;
 use self::load::{Counts, ShardLoad, UNLIMITED};
 use crate::limits::{
-    ASKS_IN_FLIGHT_MIN, CALLERS_PER_TURN, FORWARDED_ASKS_FACTOR, LAG_SAMPLE_EVERY,
+    ASKS_IN_FLIGHT_LOW, CALLERS_PER_TURN, FORWARDED_ASKS_FACTOR, LAG_SAMPLE_EVERY,
     OVERLOAD_ENDS_AFTER, OVERLOAD_INTERVAL, OVERLOAD_WARNING_EVERY, UNDER_WAY_FACTOR,
 };
 use crate::telemetry::metrics::OverloadMetrics;
@@ -171,7 +171,7 @@ impl Overload {
     }
 
     fn is_busy(&self) -> bool {
-        self.is_shedding() || self.0.in_flight.total() >= ASKS_IN_FLIGHT_MIN
+        self.is_shedding() || self.0.in_flight.total() >= ASKS_IN_FLIGHT_LOW
     }
 
     /// Decides whether there is room for an ask, besides `uncounted` others that were just let in. `is_under_way` tells whether its
@@ -189,15 +189,15 @@ impl Overload {
         if !self.is_shedding() {
             return Ok(());
         }
-        let full = |factor| self.0.reached(source, shard, uncounted, factor);
-        let Some(reached) = full(1) else {
+        let reached = |room: fn(usize) -> usize| self.0.reached(source, shard, uncounted, room);
+        let Some(first) = reached(|limit| limit) else {
             return Ok(());
         };
-        if full(UNDER_WAY_FACTOR).is_none() && is_under_way() {
+        if reached(room_under_way).is_none() && is_under_way() {
             return Ok(());
         }
         self.0.shed.fetch_add(1, Relaxed);
-        match reached {
+        match first {
             Reached::OwnLimit => {
                 self.0.shed_at_limit.fetch_add(1, Relaxed);
                 self.0.metrics.asks_shed.inc();
@@ -249,7 +249,7 @@ impl Overload {
             self.0.admitted.fetch_add(asks as u64, Relaxed);
         }
         // In a sudden overload the next sample is far back in the queue, and cannot be waited for.
-        if before + asks >= ASKS_IN_FLIGHT_MIN {
+        if before + asks >= ASKS_IN_FLIGHT_LOW {
             self.observe(now);
         }
         AsksInFlight {
@@ -311,6 +311,11 @@ impl Overload {
     }
 }
 
+/// What a limit becomes for calls that have a place or a grant.
+fn room_under_way(limit: usize) -> usize {
+    (limit.max(ASKS_IN_FLIGHT_LOW)).saturating_mul(UNDER_WAY_FACTOR)
+}
+
 /// The limit that leaves no room for an ask.
 #[derive(Clone, Copy, Debug)]
 enum Reached {
@@ -343,26 +348,26 @@ impl Shared {
         self.shards.get(shard.0 as usize)
     }
 
-    /// The limit that the asks in flight and `more` have reached, if all limits are multiplied by `factor`.
+    /// The limit that the asks in flight and `more` have reached, if each limit has this much `room`.
     fn reached(
         &self,
         source: Source,
         shard: ShardId,
         more: usize,
-        factor: usize,
+        room: fn(usize) -> usize,
     ) -> Option<Reached> {
         let load = self.shard(shard)?;
         let of_shard = load.in_flight.of(source).load(Relaxed) + more;
         let of_node = self.in_flight.of(source).load(Relaxed) + more;
-        let limit = self.limit.load(Relaxed).saturating_mul(match source {
-            Source::Worker => factor,
-            Source::Node => factor * FORWARDED_ASKS_FACTOR,
+        let limit = room(self.limit.load(Relaxed)).saturating_mul(match source {
+            Source::Worker => 1,
+            Source::Node => FORWARDED_ASKS_FACTOR,
         });
         // Asks that wait for a shard without a leader may use up the whole limit, so each shard is sure of its share.
         if of_node >= limit && of_shard >= limit.div_ceil(self.shards.len()) {
             return Some(Reached::OwnLimit);
         }
-        let leader_limit = load.leader_limit().saturating_mul(factor);
+        let leader_limit = room(load.leader_limit());
         (source == Source::Worker && of_shard >= leader_limit).then_some(Reached::LeaderLimit)
     }
 }

@@ -118,6 +118,11 @@ fn the_limit_follows_the_speed_of_the_node() {
             assert!(near.contains(&lag), "{asks} of {per_ask:?}");
         }
     }
+    let very_slow = limits_under_flood(&mut limit, &mut now, Duration::from_millis(10));
+    assert!(
+        very_slow.iter().all(|it| (15..=25).contains(it)),
+        "{very_slow:?}"
+    );
     limits_under_flood(&mut limit, &mut now, Duration::ZERO);
     assert_eq!(limit.asks(), None);
 }
