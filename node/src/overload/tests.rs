@@ -17,7 +17,10 @@ async fn start(shards: u32) -> Overload {
 /// Lets this much time pass in which nothing runs, and then whatever has become due.
 async fn stand_still(time: Duration) {
     advance(time).await;
-    yield_now().await;
+    // A sample takes one pass of the loop for its timer, and one for its turn.
+    for _ in 0..4 {
+        yield_now().await;
+    }
 }
 
 async fn fall_behind(intervals: u32) {
@@ -169,6 +172,8 @@ async fn raft_waits_for_only_a_few_of_the_callers_that_share_its_thread() {
     let heartbeat = tokio::spawn(async move { served.load(Relaxed) });
     assert!(heartbeat.await.unwrap() <= CALLERS_PER_TURN);
     for (number, caller) in callers.into_iter().enumerate() {
-        assert_eq!(caller.await.unwrap(), number);
+        // The runtime chooses the order within a turn.
+        let turn = caller.await.unwrap() / CALLERS_PER_TURN;
+        assert_eq!(turn, number / CALLERS_PER_TURN);
     }
 }

@@ -5,9 +5,10 @@
 //! wait in the same order for a semaphore.
 
 use super::Overload;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 use tokio::sync::OwnedSemaphorePermit;
+use tokio::task::yield_now;
 use tokio_util::sync::PollSemaphore;
 
 /// A task that serves callers, and waits for a turn before each of its steps if the node is overloaded.
@@ -45,18 +46,19 @@ impl<F: Future> Future for InTurns<F> {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
         let this = self.get_mut();
-        match (&this.state, &mut this.turns) {
-            (State::Asleep, Some(turns)) if this.overload.is_limited() => {
-                this.state = State::Waiting;
-                if let Some(_turn) = ready!(turns.poll_acquire(context)) {
-                    // A turn lasts for one pass through the queue. Otherwise each task would find one free.
-                    this.state = State::Queued { _turn };
-                    context.waker().wake_by_ref();
-                    return Poll::Pending;
-                }
+        let needs_turn = match this.state {
+            State::Asleep => this.overload.is_limited(),
+            State::Waiting => true,
+            State::Queued { .. } => false,
+        };
+        if needs_turn && let Some(turns) = &mut this.turns {
+            this.state = State::Waiting;
+            if let Some(_turn) = ready!(turns.poll_acquire(context)) {
+                this.state = State::Queued { _turn };
+                // The runtime wakes a task that yields only after it has looked at its sockets and timers. So Raft's
+                // messages are read between any two turns, and not only once in dozens of steps.
+                ready!(pin!(yield_now()).poll(context));
             }
-            (State::Waiting, Some(turns)) => drop(ready!(turns.poll_acquire(context))),
-            _ => {}
         }
         this.state = State::Asleep;
         this.task.as_mut().poll(context)
