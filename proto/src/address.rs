@@ -75,6 +75,18 @@ impl Address {
         matches!(self.host, Host::Ip(ip, _) if ip.is_unspecified())
     }
 
+    /// Why no other machine can dial this address, with the remedy. One can still listen on a wildcard.
+    pub fn why_undialable(&self) -> Option<&'static str> {
+        if self.is_wildcard() {
+            return Some("wildcards belong under [listen]");
+        }
+        let lacks_zone = matches!(
+            &self.host,
+            Host::Ip(IpAddr::V6(ip), zone) if ip.is_unicast_link_local() && zone.is_empty()
+        );
+        lacks_zone.then_some("a link-local address without a zone leads nowhere, so name another")
+    }
+
     /// True for a loopback address, and for `localhost`.
     pub fn is_loopback(&self) -> bool {
         match &self.host {

@@ -3,6 +3,7 @@
 //! Earlier releases checked less. What they accepted must not keep a node from starting on its data, so there it only causes
 //! a warning.
 
+use super::founding::Purpose;
 use super::{Member, rule};
 use std::collections::BTreeMap;
 use weir_proto::address::{Address, AddressError, bracketed, is_same};
@@ -36,15 +37,19 @@ impl<'a> Addresses<'a> {
         &mut self,
         mut listed: BTreeMap<NodeId, Member>,
         advertises: Member,
+        purpose: Purpose,
     ) -> Result<BTreeMap<NodeId, Member>, Broken> {
         let entry = listed.remove(&self.node).unwrap_or_default();
         for (id, member) in &mut listed {
             for (kind, address) in member.iter_mut() {
                 let key = format!("cluster.member[id={id}].{kind}");
-                self.check_listed(&key, address, self.has_run())?;
+                // That node refuses such an address itself, unless it advertises another or has run with this one.
+                if let Some(rule) = self.check_listed(&key, address, self.has_run())? {
+                    (self.warn)(format!("{key}: {rule}"));
+                }
             }
         }
-        listed.insert(self.node, self.own(advertises, &entry)?);
+        listed.insert(self.node, self.own(advertises, &entry, purpose)?);
         Ok(listed)
     }
 
@@ -72,7 +77,7 @@ impl<'a> Addresses<'a> {
         Ok(set)
     }
 
-    fn own(&mut self, mut own: Member, entry: &Member) -> Result<Member, Broken> {
+    fn own(&mut self, mut own: Member, entry: &Member, purpose: Purpose) -> Result<Member, Broken> {
         let mut keys = Vec::new();
         for ((kind, address), (_, listed)) in own.iter_mut().into_iter().zip(entry.iter()) {
             let mut key = format!("node.{kind}");
@@ -82,7 +87,12 @@ impl<'a> Addresses<'a> {
                 key = format!("cluster.member[id={}].{kind}", self.node);
                 listed.clone_into(address);
                 let is_old = self.was_advertised(address);
-                self.check_listed(&key, address, is_old)?;
+                match (self.check_listed(&key, address, is_old)?, purpose) {
+                    (None, _) => {}
+                    (Some(rule), Purpose::Serve) => self.refuse_unless(is_old, &key, rule)?,
+                    // The cluster of the backup may have run with this file.
+                    (Some(rule), Purpose::Restore) => (self.warn)(format!("{key}: {rule}")),
+                }
             } else {
                 let is_old = self.was_advertised(address);
                 self.check_one_host(&key, address, is_old)?;
@@ -104,21 +114,15 @@ impl<'a> Addresses<'a> {
         Ok(own)
     }
 
-    /// Checks an entry of `cluster.member`. A wildcard works there while everything runs on one machine, and nothing in the
-    /// cluster dials an admin address.
+    /// Like [`Addresses::check`], for an entry of `cluster.member`. Nothing in the cluster dials an admin address.
     fn check_listed(
         &mut self,
         key: &str,
         address: &mut String,
         is_old: bool,
-    ) -> Result<(), Broken> {
-        if self.check(key, address, is_old)? && !key.ends_with("admin") {
-            (self.warn)(format!(
-                "{key}: others are told to dial {address:?}, which leads them to their own machine; name this one, and put \
-                 the wildcard under [listen]"
-            ));
-        }
-        Ok(())
+    ) -> Result<Option<String>, Broken> {
+        let rule = self.check(key, address, is_old)?;
+        Ok(rule.filter(|_| !key.ends_with("admin")))
     }
 
     fn check_one_host(
@@ -127,19 +131,22 @@ impl<'a> Addresses<'a> {
         address: &mut String,
         is_old: bool,
     ) -> Result<(), Broken> {
-        if !self.check(key, address, is_old)? {
-            return Ok(());
-        }
-        let rule =
-            format!("must name one host and port, is {address:?}; wildcards belong under [listen]");
-        self.refuse_unless(is_old, key, rule)
+        let rule = self.check(key, address, is_old)?;
+        rule.map_or(Ok(()), |rule| self.refuse_unless(is_old, key, rule))
     }
 
-    /// Checks an address that is to be dialled, and tells whether it is a wildcard. If it `is_old`, missing brackets are
-    /// added.
-    fn check(&mut self, key: &str, address: &mut String, is_old: bool) -> Result<bool, Broken> {
+    /// Checks the form of an address that is to be dialled, and returns the rule that it breaks if no other machine can do
+    /// that. If it `is_old`, missing brackets are added.
+    fn check(
+        &mut self,
+        key: &str,
+        address: &mut String,
+        is_old: bool,
+    ) -> Result<Option<String>, Broken> {
         match Address::parse(address) {
-            Ok(parsed) => Ok(parsed.is_wildcard()),
+            Ok(parsed) => Ok(parsed.why_undialable().map(|why| {
+                format!("must name one host and port that others can dial, is {address:?}; {why}")
+            })),
             Err(AddressError::AnyPort) => Err((
                 key.to_owned(),
                 format!("must name the port, is {address:?}"),
@@ -148,7 +155,7 @@ impl<'a> Addresses<'a> {
                 let was_accepted = matches!(error, AddressError::Brackets | AddressError::Host);
                 self.refuse_unless(is_old && was_accepted, key, malformed(address, error))?;
                 *address = bracketed(address).into_owned();
-                Ok(false)
+                Ok(None)
             }
         }
     }
@@ -198,8 +205,11 @@ mod tests {
             admin: "a:3".to_owned(),
         };
         let mut warnings = 0;
-        let members = Addresses::new(NodeId(1), contents, &mut |_| warnings += 1)
-            .members(BTreeMap::new(), own);
+        let members = Addresses::new(NodeId(1), contents, &mut |_| warnings += 1).members(
+            BTreeMap::new(),
+            own,
+            Purpose::Serve,
+        );
         let client = members.map_err(|(key, _)| key)?[&NodeId(1)].client.clone();
         Ok((client, warnings))
     }
@@ -239,6 +249,59 @@ mod tests {
                 expected,
                 "{client} {contents:?}"
             );
+        }
+    }
+
+    /// The warnings of node 1 if the entry of this node has the address, or the key that it refuses.
+    fn list(
+        (node, kind, address): (u64, &str, &str),
+        contents: &Contents,
+        purpose: Purpose,
+    ) -> Result<usize, String> {
+        let member = |id: u64| {
+            let mut member = Member::default();
+            for (port, (name, text)) in member.iter_mut().into_iter().enumerate() {
+                let is_given = (id, name) == (node, kind);
+                *text = if is_given {
+                    address.to_owned()
+                } else {
+                    format!("n{id}:{}", port + 10)
+                };
+            }
+            (NodeId(id), member)
+        };
+        let mut warnings = 0;
+        Addresses::new(NodeId(1), contents, &mut |_| warnings += 1)
+            .members([1, 2].map(member).into(), Member::default(), purpose)
+            .map_err(|(key, _)| key)?;
+        Ok(warnings)
+    }
+
+    #[test]
+    fn an_own_entry_that_nobody_can_dial_is_refused_unless_the_cluster_may_have_run_with_it() {
+        use Purpose::{Restore, Serve};
+        for address in [
+            "0.0.0.0:1",
+            "0:1",
+            "[::]:1",
+            "[::ffff:0.0.0.0]:1",
+            "[fe80::1]:1",
+        ] {
+            for kind in ["client", "peer"] {
+                let refused = Err(format!("cluster.member[id=1].{kind}"));
+                for (node, contents, purpose, expected) in [
+                    (1, Contents::Empty, Serve, refused.clone()),
+                    (1, stored("a:1"), Serve, refused),
+                    (1, stored(address), Serve, Ok(1)),
+                    (1, Contents::NoCatalog, Serve, Ok(1)),
+                    (1, Contents::Empty, Restore, Ok(1)),
+                    (2, Contents::Empty, Serve, Ok(1)),
+                ] {
+                    let found = list((node, kind, address), &contents, purpose);
+                    assert_eq!(found, expected, "{node} {kind} {address} {contents:?}");
+                }
+            }
+            assert_eq!(list((1, "admin", address), &Contents::Empty, Serve), Ok(0));
         }
     }
 }

@@ -91,7 +91,7 @@ impl Settings {
             Purpose::Restore => Contents::Empty,
         };
         let founds = self.cluster.join.is_empty() && purpose.may_found(&contents);
-        let members = self.take_members(founds, &contents, &mut warn)?;
+        let members = self.take_members(purpose, founds, &contents, &mut warn)?;
         let mut addresses = Addresses::new(node, &contents, &mut warn);
         addresses.check_seeds(&mut self.cluster.join)?;
         let own = members.get(&node).cloned().unwrap_or_default();
@@ -137,6 +137,7 @@ impl Settings {
     /// The listed members, with this node at the addresses that it advertises. One that is not listed stands alone.
     fn take_members(
         &mut self,
+        purpose: Purpose,
         founds: bool,
         contents: &Contents,
         warn: &mut dyn FnMut(String),
@@ -178,7 +179,7 @@ impl Settings {
         if founds && members.len() > 1 && matches!(contents, Contents::Empty) {
             founding::warn_of_other_peer(&advertises.peer, &listed_peer.unwrap_or_default(), warn);
         }
-        Addresses::new(node, contents, warn).members(members, advertises)
+        Addresses::new(node, contents, warn).members(members, advertises, purpose)
     }
 }
 

@@ -56,10 +56,10 @@ impl Profile {
             .filter(|(kind, text)| *kind == "peer" || !text.is_empty());
         for (kind, text) in named {
             let why = match Address::parse(text) {
-                Ok(address) if address.is_wildcard() => {
-                    "wildcards belong under [listen]".to_owned()
-                }
-                Ok(_) => continue,
+                Ok(address) => match address.why_undialable() {
+                    Some(why) => why.to_owned(),
+                    None => continue,
+                },
                 Err(error) => error.to_string(),
             };
             return Err(format!(
