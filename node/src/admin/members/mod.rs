@@ -141,7 +141,7 @@ impl Admin {
         };
         let outcome = groups.raise_level(raise).await.map_err(raise_error)?;
         if outcome.was_raised {
-            tracing::info!(target: LOG, %principal, level = outcome.level.0, "feature level raised");
+            tracing::info!(target: LOG, %principal, feature_level = outcome.level.0, "feature level raised");
         } else if let Some(lost) = still_members(groups, lost) {
             return Err(refused(format!(
                 "the cluster has feature level {} already, so no upgrade removes node {lost}; run \

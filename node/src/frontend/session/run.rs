@@ -115,7 +115,7 @@ impl Session {
                 last_sequence: self.last,
             }),
             End::Refused(status) => {
-                tracing::debug!(target: LOG, code = ?status.code(), message = status.message(), "session refused");
+                tracing::debug!(target: LOG, code = ?status.code(), why = status.message(), "session refused");
                 self.outbox.end(Err(status));
             }
             End::CutOff => {

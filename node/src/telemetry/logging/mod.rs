@@ -2,11 +2,13 @@
 //!
 //! The process has one subscriber with two outputs, each behind a filter of its own. Log lines go to stderr, as text or JSON, if
 //! the operator's filter lets them and they are not `repeats`. The spans of requests go to the exporter, whatever that filter
-//! says. A reload replaces the log's filter while the node runs.
+//! says. A reload replaces the log's filter while the node runs. JSON lines have `unique_keys`.
 
 mod repeats;
+mod unique_keys;
 
 use self::repeats::Repeats;
+use self::unique_keys::UniqueKeys;
 use crate::telemetry::otlp::Exporter;
 use crate::telemetry::spans;
 use opentelemetry_sdk::trace::SdkTracer;
@@ -101,7 +103,9 @@ where
     let colors = terminal && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     if json {
         let layer = layer.json().flatten_event(true);
-        layer.map_event_format(|it| repeats.limit(it)).boxed()
+        layer
+            .map_event_format(|it| repeats.limit(UniqueKeys(it)))
+            .boxed()
     } else {
         let layer = layer.with_ansi(colors);
         layer.map_event_format(|it| repeats.limit(it)).boxed()
