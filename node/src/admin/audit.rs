@@ -97,7 +97,8 @@ pub(super) async fn begin(groups: &Groups, intent: Audit) -> Result<(), WireErro
         ..intent
     };
     let Ok(Ok(())) = timeout(AUDIT_INTENT_WITHIN, write(groups, begin)).await else {
-        let message = "the nodes that keep the audit trail have no quorum; nothing happened";
+        let message = "the nodes that keep the audit trail have no quorum; nothing happened. Start those that \
+                       `weir ctl status` shows as down";
         return Err(WireError::new(Reason::NoQuorum, message));
     };
     Ok(())

@@ -88,7 +88,12 @@ impl Admin {
 
     fn backup_permit(&self) -> Result<OwnedSemaphorePermit, WireError> {
         let permit = self.backup_permits.clone().try_acquire_owned();
-        permit.map_err(|_| WireError::new(Reason::Overloaded, "other backups are being taken"))
+        permit.map_err(|_| {
+            WireError::new(
+                Reason::Overloaded,
+                "other backups are being taken; try again when one has ended",
+            )
+        })
     }
 }
 

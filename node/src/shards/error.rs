@@ -73,7 +73,15 @@ pub(crate) fn steps_to_upgrade(older: &[NodeId], silent: &[NodeId]) -> String {
         .filter(|(_, nodes)| !nodes.is_empty())
         .map(|(step, nodes)| format!("{step} {}", named("node", nodes)))
         .collect();
-    steps.join(" and ")
+    let steps = steps.join(" and ");
+    if silent.is_empty() {
+        return steps;
+    }
+    let lost = Vec::from_iter(silent.iter().map(|node| format!("--lost {node}")));
+    format!(
+        "{steps}; to go on without what is lost for good, run `weir ctl upgrade {}`",
+        lost.join(" ")
+    )
 }
 
 /// The leader's address, if the leader is known and not this node.

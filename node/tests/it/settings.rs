@@ -273,13 +273,39 @@ async fn a_refused_join_names_the_next_step() {
 #[tokio::test]
 async fn a_cluster_lets_in_no_node_that_cannot_be_dialled() {
     let mut cluster = start(1).await;
-    for address in ["::1:7400", "0.0.0.0:7400", "10.0.1:7400"] {
+    for address in [
+        "::1:7400",
+        "0.0.0.0:7400",
+        "[::]:7400",
+        "[fe80::1]:7400",
+        "10.0.1:7400",
+    ] {
         // As an older program would apply.
         let joined =
             cluster.add(|it| it.members.get_mut(&it.node).unwrap().client = address.into());
         let refusal = joined.await.unwrap_err().to_string();
         assert!(refusal.contains("--client-address"), "{refusal}");
     }
+}
+
+#[tokio::test]
+async fn an_upgrade_that_a_dead_node_holds_up_names_the_command_that_goes_on_without_it() {
+    let options = weir_node::dev::ClusterOptions {
+        nodes: 3,
+        ..crate::support::options()
+    };
+    let held = |it: &mut weir_node::config::Config| {
+        it.membership.feature_level_max = Some(weir_raft::FeatureLevel(3));
+    };
+    let mut cluster = weir_node::dev::Cluster::start_with(options, held)
+        .await
+        .unwrap();
+    cluster.kill(NodeId(3)).await.unwrap();
+    let is_refused = async || {
+        let (code, _, stderr) = ctl(&cluster, &["upgrade", "--yes"]).await;
+        code == 1 && stderr.contains("`weir ctl upgrade --lost 3`")
+    };
+    assert!(until(PATIENCE, is_refused).await, "it never names --lost");
 }
 
 #[tokio::test]

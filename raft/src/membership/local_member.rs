@@ -79,7 +79,8 @@ impl LocalMember {
             {
                 tracing::error!(
                     target: LOG,
-                    "{error}; unless that node has moved too, this one cannot be reached there"
+                    "{error}; unless that node has moved too, this one cannot be reached there, and needs its own \
+                     --client-address and --peer-address"
                 );
             }
             let mut corrected = catalog.as_deref().cloned();

@@ -63,7 +63,9 @@ impl Policy {
         }
         // A rescue may have gone beyond the limit.
         if stored::encode(&next).len() > ACCESS_BYTES_MAX.max(stored::encode(self).len()) {
-            let message = format!("all principals together may take {ACCESS_BYTES_MAX} bytes");
+            let message = format!(
+                "all principals together may take {ACCESS_BYTES_MAX} bytes; first remove principals or tokens that are not used"
+            );
             return Err(WireError::new(Reason::Full, message));
         }
         let audit = view::audit(who.as_str(), verb, principal.as_ref(), self, &next);

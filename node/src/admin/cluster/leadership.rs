@@ -121,21 +121,26 @@ fn transfer_error(error: TransferError, shards: &Shards) -> WireError {
         TransferError::NotLeader { leader } => not_leader(leader, shards),
         TransferError::NotVoter(node) => malformed(
             "to",
-            format!("must be a voter of the shard, node {node} is not"),
+            format!(
+                "must be a voter of the shard, node {node} is not; `weir ctl placement` shows the voters"
+            ),
         ),
         TransferError::NotReady(node) => WireError::new(
             Reason::NoQuorum,
             format!(
-                "node {node} does not answer or its log is too far behind, or it cannot connect to its peers; nothing happened"
+                "node {node} does not answer or its log is too far behind, or it cannot connect to its peers; nothing \
+                 happened. Choose another node, or try again when `weir ctl status` shows it in step"
             ),
         ),
         TransferError::Declined(node) => malformed(
             "to",
-            format!("must be a node that may lead, node {node} is drained or stopping"),
+            format!(
+                "must be a node that may lead, node {node} is drained or stopping; choose another, or run `weir ctl undrain {node}`"
+            ),
         ),
         TransferError::Timeout(node) => WireError::new(
             Reason::OutcomeUnknown,
-            format!("node {node} did not take over in time; check the status"),
+            format!("node {node} did not take over in time; `weir ctl status` shows who leads"),
         ),
         TransferError::Stopped => WireError::new(Reason::Stopping, "the node is stopping"),
     }

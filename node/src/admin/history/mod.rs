@@ -128,7 +128,7 @@ fn read_error(error: ReadError, too_many: fn() -> WireError) -> WireError {
         ReadError::TooManyPoints => too_many(),
         ReadError::Busy => WireError::new(
             Reason::Overloaded,
-            "too many reads of the usage history are waiting",
+            "too many reads of the usage history are waiting; try again in a moment",
         )
         .retry_after(RETRY_HINT_MAX),
         ReadError::Stopped => WireError::new(Reason::Stopping, "the node is stopping"),

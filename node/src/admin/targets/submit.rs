@@ -180,7 +180,7 @@ impl Admin {
             && !has_catalog
             && groups.catalog().is_behind()
         {
-            let message = "this node has not caught up with the feature level; nothing happened";
+            let message = "this node has not caught up with the feature level; nothing happened. Try again, or ask another node";
             return Err(WireError::new(Reason::NoQuorum, message));
         }
         let below_level = || {

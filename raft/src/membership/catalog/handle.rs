@@ -22,10 +22,15 @@ pub enum CatalogError {
     #[error("this needs feature level 3: upgrade every node, then run `weir ctl upgrade`")]
     Absent,
     /// No leader of group 0 answered within [`CATALOG_WITHIN`]. Nothing happened.
-    #[error("the nodes that keep the catalog have no quorum; nothing was changed")]
+    #[error(
+        "the nodes that keep the catalog have no quorum; nothing was changed. Start those that `weir ctl status` shows as \
+         down; a majority that is lost for good takes `weir recover`"
+    )]
     NoQuorum,
     /// The change was sent, but not confirmed within [`CATALOG_WITHIN`].
-    #[error("the change was not confirmed in time, and may still take effect")]
+    #[error(
+        "the change was not confirmed in time, and may still take effect; see `weir ctl audit` before you repeat it"
+    )]
     Unknown,
     /// The changed catalog breaks this rule. Nothing happened.
     #[error("{0}")]
