@@ -82,7 +82,17 @@ fn faults(seed: u64) -> turmoil::Result {
     let plan = Plan::stormy(seed);
     let played = in_simulation(&plan).and_then(|run| {
         let figures = run.starts.figures(&plan, plan.end - 2 * plan.per..plan.end);
-        row(&format!("{seed}, {:?}", plan.load), figures)
+        row(&format!("{seed}, {:?}", plan.load), figures)?;
+        let prepaid = run.prepayers.figures(Duration::ZERO);
+        if prepaid.worst_window > 1.0 {
+            return Err(
+                format!("the prepayers' provider saw more than its cap: {prepaid:?}").into(),
+            );
+        }
+        if plan.prepays && prepaid.by_library.contains(&0) {
+            return Err(format!("a region has prepaid nothing: {prepaid:?}").into());
+        }
+        Ok(())
     });
     played.inspect_err(|_| eprintln!("{plan:?}"))
 }

@@ -115,6 +115,8 @@ pub struct Plan {
     pub alone_for: Duration,
     /// The policy's `home`.
     pub home: Option<Region>,
+    /// True if a simulation has a second target, whose callers prepay.
+    pub prepays: bool,
     /// When each fault is in force, in order and one at a time.
     pub faults: Vec<(Range<Duration>, Fault)>,
     /// When the run ends.
@@ -132,13 +134,14 @@ impl Plan {
             per: Duration::from_secs(15),
             alone_for: Duration::ZERO,
             home: Some(Region::Us),
+            prepays: false,
             faults: Vec::new(),
             end: Duration::from_secs(80),
         }
     }
 
     /// Every kind of fault once, in any order, then time to recover. Eight seeds in a row have each load with and
-    /// without `alone_for`.
+    /// without `alone_for`, and every third seed has callers that prepay.
     pub fn stormy(seed: u64) -> Plan {
         let mut rng = StdRng::seed_from_u64(seed);
         let load = match seed / 2 % 4 {
@@ -167,6 +170,7 @@ impl Plan {
         Plan {
             seed,
             alone_for,
+            prepays: seed % 3 == 2,
             faults: faults.into(),
             // The loan of a dead branch can count for a minute and a period.
             end: now + Duration::from_secs(65) + 3 * calm.per,

@@ -3,7 +3,9 @@
 use super::figures::Starts;
 use super::fleet::Fleet;
 use super::plan::{Fault, Layout, Plan, Region, TARGET};
+use super::prepayers::{Arrivals, Prepayers, change_policies};
 use crate::sim::{Cluster, ClusterOptions, NodeId};
+use futures::future::try_join;
 use std::time::Duration;
 use turmoil::Sim;
 use weir_admission::ShardId;
@@ -20,10 +22,12 @@ const TICK: Duration = Duration::from_millis(2);
 const OPERATOR_PAUSE: Duration = Duration::from_secs(2);
 
 /// What a simulation showed.
-#[derive(Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Simulated {
     /// The calls.
     pub starts: Starts,
+    /// The calls of the second target, if the plan has one.
+    pub prepayers: Arrivals,
     /// The regions in which the shard was led, in order.
     pub leaders: Vec<Region>,
 }
@@ -81,32 +85,29 @@ impl World {
         };
         let cluster = Cluster::with_options(&mut sim, options);
         for node in cluster.nodes() {
-            cluster.configure(node, |config| place(config, founders));
+            cluster.configure(node, |config| {
+                place(config, founders);
+                config.http.prepaid = plan.prepays;
+            });
             let sign = if plan.seed >> node.0 & 1 == 0 { 1 } else { -1 };
             cluster
                 .hardware(node)
                 .change(|clock| clock.drift_ppm = sign * DRIFT_PPM);
         }
-        let starts = Starts::default();
+        let seen = Simulated::default();
         for region in Region::ALL {
-            let (plan, starts, cluster) = (plan.clone(), starts.clone(), cluster.clone());
+            let (plan, seen, cluster) = (plan.clone(), seen.clone(), cluster.clone());
             sim.host(region.name(), move || {
-                work(
-                    plan.clone(),
-                    region,
-                    starts.clone(),
-                    cluster.client_options(),
-                )
+                work(plan.clone(), region, seen.clone(), cluster.clone())
             });
         }
-        let world = World {
-            sim,
-            cluster,
-            seen: Simulated {
-                starts,
-                leaders: Vec::new(),
-            },
-        };
+        if plan.prepays {
+            let (plan, cluster) = (plan.clone(), cluster.clone());
+            sim.host("policies", move || {
+                change_policies(plan.clone(), cluster.client_options())
+            });
+        }
+        let world = World { sim, cluster, seen };
         for region in Region::ALL {
             world.across(region, |near, far, other| {
                 world.sim.set_link_latency(near, far, region.one_way(other))
@@ -234,19 +235,24 @@ fn place(config: &mut Config, founders: u64) {
     }
 }
 
-async fn work(
-    plan: Plan,
-    region: Region,
-    starts: Starts,
-    options: weir_client::Options,
-) -> turmoil::Result {
+/// Runs the callers of a region, who add their calls to `seen`.
+async fn work(plan: Plan, region: Region, seen: Simulated, cluster: Cluster) -> turmoil::Result {
     let now = || turmoil::sim_elapsed().unwrap_or_default();
-    Ok(Fleet {
+    let fleet = Fleet {
         plan: &plan,
         region,
-        starts: &starts,
+        starts: &seen.starts,
         now: &now,
+    };
+    let fleet = fleet.run(cluster.client_options());
+    if !plan.prepays {
+        return Ok(fleet.await?);
     }
-    .run(options)
-    .await?)
+    // The last node of a region is an edge node, if it has one.
+    let nodes = cluster.nodes().zip(cluster.endpoints());
+    let near = nodes.filter(|(node, _)| Region::of_node(node.0) == region);
+    let (_, node) = near.last().ok_or("a region has no node")?;
+    let prepayers = Prepayers::new(&plan, region, node, seen.prepayers.clone());
+    try_join(fleet, prepayers.run(cluster.client_options())).await?;
+    Ok(())
 }

@@ -70,3 +70,25 @@ fn the_leader_follows_the_policy_or_else_the_demand() {
         assert!(leaders.ends_with(&expected));
     }
 }
+
+#[test]
+fn the_cap_holds_for_prepaid_calls_while_the_policy_and_the_leader_change() {
+    // Bursts begin every 17 s from 20 s on. The second has the changes of policy, and the next two a fault each.
+    let plan = Plan {
+        prepays: true,
+        home: None,
+        faults: vec![
+            (seconds(56..60), Fault::Leader(Eu)),
+            (seconds(73..78), Fault::Held(Au)),
+        ],
+        end: Duration::from_secs(93),
+        ..Plan::calm(Layout::Spread, Load::Below)
+    };
+    let run = in_simulation(&plan).unwrap();
+    assert!(run.leaders.contains(&Eu), "{:?}", run.leaders);
+    let last = run.prepayers.figures(Duration::from_secs(88));
+    println!("{:?}\n{last:?}", run.prepayers.figures(Duration::ZERO));
+    assert!((0.8..=1.0).contains(&last.worst_window));
+    assert!(last.by_library.iter().all(|calls| *calls >= 100));
+    assert!(last.by_node.iter().all(|calls| *calls > 0));
+}

@@ -1,0 +1,210 @@
+//! The callers of a second target, which are so busy that their calls are prepaid while its policy lends no blocks.
+//!
+//! Each region has workers with the library, and callers of its node's HTTP API. Together they ask for more than the cap. Each
+//! grant costs the simulation two log entries, so they call in bursts, which are long enough to fill a window.
+
+use super::plan::{FIRST, Plan, REQUESTS, Region, SPREAD, WORK_BEGINS};
+use crate::sim::connect;
+use crate::workload::record::micros;
+use futures::future::{join, join_all};
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+use serde_json::{Value, json};
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout};
+use turmoil::net::TcpStream;
+use weir_client::{Call, Client, Mode, Options, Outcome, wire};
+use weir_kit::http::Connection;
+use weir_kit::stats::worst_window;
+
+/// In the pool of the first target, and so in its shard.
+const TARGET: &str = "provider/search";
+const CAP: u64 = 2_000;
+const PERIOD: Duration = Duration::from_secs(2);
+/// Time from the start of one burst to the next.
+const BURST_EVERY: Duration = Duration::from_secs(17);
+/// The length of a burst. The library's workers join after its first part, in which the nodes find free capacity.
+const BURST: Duration = Duration::from_secs(4);
+const HTTP_ALONE: Duration = Duration::from_millis(800);
+/// The callers of each kind in a region.
+const CALLERS: usize = 16;
+/// The mean pause of a caller.
+const PAUSE: Duration = Duration::from_millis(20);
+/// The time that an HTTP caller needs from its node's answer until it sends.
+const SEND_WITHIN: Duration = Duration::from_millis(20);
+/// In one of so many bursts, the policy lends blocks for a while.
+const LENDS_EVERY: u32 = 3;
+
+/// The calls that have arrived at the provider. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct Arrivals(Rc<RefCell<Vec<Arrival>>>);
+
+#[derive(Clone, Copy, Debug)]
+struct Arrival {
+    region: Region,
+    is_over_http: bool,
+    is_prepaid: bool,
+    at: Duration,
+}
+
+/// What the provider of the prepayers saw.
+#[derive(Clone, Copy, Debug)]
+pub struct PrepaidFigures {
+    /// Most arrivals within one period, as a part of the cap.
+    pub worst_window: f64,
+    /// The calls that the library prepaid in each of [`Region::ALL`].
+    pub by_library: [usize; 3],
+    /// The calls that the node prepaid there.
+    pub by_node: [usize; 3],
+    /// The calls that were not prepaid.
+    pub single: usize,
+}
+
+impl Arrivals {
+    /// The figures of the calls from this time on, and the worst window of all.
+    pub fn figures(&self, from: Duration) -> PrepaidFigures {
+        let all = self.0.borrow();
+        let calls = || all.iter().filter(|it| it.at >= from);
+        let prepaid = |is_over_http| {
+            let of_kind = || calls().filter(|it| it.is_prepaid && it.is_over_http == is_over_http);
+            Region::ALL.map(|region| of_kind().filter(|it| it.region == region).count())
+        };
+        let worst = worst_window(all.iter().map(|it| (micros(it.at), 1)), micros(PERIOD));
+        PrepaidFigures {
+            worst_window: worst.units as f64 / CAP as f64,
+            by_library: prepaid(false),
+            by_node: prepaid(true),
+            single: calls().filter(|it| !it.is_prepaid).count(),
+        }
+    }
+}
+
+/// A policy that lends blocks, or the same with a bound on its queue, which ends the lending.
+fn policy(plan: &Plan, lends: bool) -> wire::Policy {
+    let mut policy = plan.policy();
+    for limit in &mut policy.limits {
+        (limit.cap, limit.per_us) = (CAP, micros(PERIOD));
+    }
+    policy.priorities.truncate(1);
+    policy.queue_max = (!lends).then_some(10_000);
+    policy
+}
+
+fn now() -> Duration {
+    turmoil::sim_elapsed().unwrap_or_default()
+}
+
+async fn sleep_until(at: Duration) {
+    sleep(at.saturating_sub(now())).await;
+}
+
+/// The bursts that have yet to begin, by number and time.
+fn bursts() -> impl Iterator<Item = (u32, Duration)> {
+    let all = (0..).map(|burst| (burst, WORK_BEGINS + BURST_EVERY * burst));
+    all.skip_while(|(_, begins)| *begins < now())
+}
+
+/// Creates the target, and for ever makes it begin and cease to lend while calls run.
+pub(super) async fn change_policies(plan: Plan, options: Options) -> turmoil::Result {
+    let client = Client::new(options)?;
+    let put = async |lends| {
+        while (client.put_target(TARGET, policy(&plan, lends), None).await).is_err() {
+            sleep(PERIOD).await;
+        }
+    };
+    put(false).await;
+    for (_, begins) in bursts().filter(|(burst, _)| burst % LENDS_EVERY == 1) {
+        for (after, lends) in [(BURST / 4, true), (BURST * 3 / 4, false)] {
+            sleep_until(begins + after).await;
+            put(lends).await;
+        }
+    }
+    Ok(())
+}
+
+/// The callers of one region.
+pub(super) struct Prepayers {
+    region: Region,
+    /// The client address of a node in the region.
+    node: String,
+    arrivals: Arrivals,
+    rng: RefCell<StdRng>,
+}
+
+impl Prepayers {
+    pub(super) fn new(plan: &Plan, region: Region, node: String, arrivals: Arrivals) -> Prepayers {
+        let rng = StdRng::seed_from_u64(!plan.seed.rotate_left(2) ^ region as u64);
+        Prepayers {
+            region,
+            node,
+            arrivals,
+            rng: RefCell::new(rng),
+        }
+    }
+
+    /// Calls until it is dropped. The calls that wait at the end of a burst are abandoned.
+    pub(super) async fn run(self, options: Options) -> anyhow::Result<()> {
+        let options = options.mode(Mode::Closed).prepaid(true);
+        let client = Client::new(options.region(self.region.name()))?;
+        for (_, begins) in bursts() {
+            sleep_until(begins).await;
+            let over_http = join_all((0..CALLERS).map(|_| self.call_over_http()));
+            let by_library = join_all((0..CALLERS).map(|_| self.call_by_library(&client)));
+            let _is_over = timeout(BURST, join(over_http, by_library)).await;
+        }
+        Ok(())
+    }
+
+    async fn call_by_library(&self, client: &Client) {
+        sleep(HTTP_ALONE).await;
+        let call = Call::new(TARGET, self.region.name(), FIRST.0).cost(REQUESTS, 1);
+        loop {
+            if let Ok(guard) = client.admit_wait(&call).await {
+                self.send(false, guard.is_prepaid());
+                tokio::task::spawn_local(guard.settle(Outcome::Ok, [(REQUESTS, 1)]));
+            }
+            sleep(self.draw(2 * PAUSE)).await;
+        }
+    }
+
+    /// Calls until the node fails. It never releases, which leaves each call charged at its cost.
+    async fn call_over_http(&self) -> Option<()> {
+        let mut connection: Connection<TcpStream> =
+            Connection::over(connect(&self.node).await.ok()?, &self.node);
+        let call = json!({
+            "target": TARGET,
+            "tenant": self.region.name(),
+            "cost": {REQUESTS: 1},
+            "send_within_ms": micros(SEND_WITHIN) / 1_000,
+            "wait_ms": 1_000,
+        });
+        let call = call.to_string();
+        loop {
+            let asked_at = Instant::now();
+            let answer = connection.post("/v1/admit", &call).await.ok()?;
+            let body: Value = serde_json::from_str(answer.body).ok()?;
+            let waited = Duration::from_secs_f64(body["waited_ms"].as_f64().unwrap_or(0.0) / 1e3);
+            let is_in_time = asked_at.elapsed() <= waited + SEND_WITHIN;
+            if body["grant"].is_string() && body["ungated"] != true && is_in_time {
+                self.send(true, body["prepaid"] == true);
+            }
+            sleep(self.draw(2 * PAUSE)).await;
+        }
+    }
+
+    fn send(&self, is_over_http: bool, is_prepaid: bool) {
+        let arrival = Arrival {
+            region: self.region,
+            is_over_http,
+            is_prepaid,
+            at: now() + self.draw(SPREAD),
+        };
+        self.arrivals.0.borrow_mut().push(arrival);
+    }
+
+    fn draw(&self, below: Duration) -> Duration {
+        self.rng.borrow_mut().random_range(Duration::ZERO..below)
+    }
+}
