@@ -3,6 +3,8 @@
 //! While no limit binds, one ask covers a validity, and is sent shortly before the cached grants end. Once the cluster defers or cuts
 //! an ask, grants are small, and capacity goes to whoever is queued when it comes. A tenant with two asks queued would
 //! get two grants for each round trip, whatever its weight. So the key then keeps its whole demand in the queue.
+//!
+//! After a refusal for overload, a key has one ask at a time until one is decided.
 
 use super::demand::Demand;
 use super::{Costs, Key};
@@ -44,6 +46,8 @@ pub(super) struct Pending {
     sent_at: Micros,
     /// The ask's estimated start, once it was deferred.
     pub(super) expected_at: Option<Micros>,
+    /// True if the ask was under way during a pause for overload, so that its time is no round trip.
+    was_held_up: bool,
 }
 
 #[derive(Default)]
@@ -61,6 +65,8 @@ pub(super) struct Asks {
     /// While contended: the size to which the last grant was cut, and how many asks the queue has taken.
     cut_to: Option<u32>,
     places: Option<usize>,
+    /// True from a refusal for overload until the next decision.
+    is_backing_off: bool,
 }
 
 impl Asks {
@@ -113,6 +119,9 @@ impl Asks {
     }
 
     pub(super) fn has_room(&self) -> bool {
+        if self.is_backing_off {
+            return self.pending.is_empty();
+        }
         self.pending.len() < self.places.unwrap_or(PREPAID_ASKS_MAX)
     }
 
@@ -126,6 +135,7 @@ impl Asks {
             costs: *costs,
             sent_at: now,
             expected_at: None,
+            was_held_up: false,
         };
         self.pending.insert(AskId(self.sent), pending);
         Ask {
@@ -137,13 +147,28 @@ impl Asks {
     pub(super) fn deferred(&mut self, id: AskId, expected_at: Micros) {
         if let Some(ask) = self.pending.get_mut(&id) {
             ask.expected_at = Some(expected_at);
+            self.is_backing_off = false;
         }
+    }
+
+    /// A node is overloaded: no further ask before `until`, and then only one.
+    pub(super) fn back_off(&mut self, until: Micros) {
+        self.is_backing_off = true;
+        self.delay(until);
+        for ask in self.pending.values_mut() {
+            ask.was_held_up = true;
+        }
+    }
+
+    /// Forgets an ask that has had no effect.
+    pub(super) fn withdraw(&mut self, id: AskId) {
+        self.pending.remove(&id);
     }
 
     /// Notes that an ask was granted this many `calls`, and returns the ask; `None` if it was cancelled.
     pub(super) fn granted(&mut self, id: AskId, calls: u32, now: Micros) -> Option<Pending> {
         let ask = self.pending.remove(&id)?;
-        (self.is_proven, self.pause) = (true, 0);
+        (self.is_proven, self.is_backing_off, self.pause) = (true, false, 0);
         if calls < ask.calls {
             self.cut_to = Some(calls);
         } else if self.cut_to.is_some_and(|it| it < calls) {
@@ -152,7 +177,7 @@ impl Asks {
         if calls < ask.calls || ask.expected_at.is_some() {
             self.contended_until = now + PREPAID_CONTENDED_US;
         }
-        if ask.expected_at.is_none() {
+        if ask.expected_at.is_none() && !ask.was_held_up {
             let took = now.saturating_sub(ask.sent_at);
             self.round_trip = match self.round_trip {
                 0 => took,

@@ -212,6 +212,20 @@ impl<W> GrantCache<W> {
         self.has_news = true;
     }
 
+    /// A node has refused an ask for overload. No further ask is made within `pause_us`, and then only one until one is decided.
+    /// The key stays prepaid, since single asks would cost the node more. Repeat the refused ask after the pause, or
+    /// [withdraw](GrantCache::withdraw) it.
+    pub fn back_off(&mut self, pause_us: Micros, now: Micros) {
+        self.asks.back_off(now.saturating_add(pause_us));
+        self.has_news = true;
+    }
+
+    /// An ask has had no effect, and will not be repeated. It says nothing about whether the key is prepaid.
+    pub fn withdraw(&mut self, ask: AskId) {
+        self.asks.withdraw(ask);
+        self.has_news = true;
+    }
+
     /// An ask has brought a prepaid grant. Read `now` before the grant's lateness.
     ///
     /// # Errors

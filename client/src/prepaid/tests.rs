@@ -354,6 +354,47 @@ fn a_lone_caller_keeps_its_demand_queued_between_waves() {
 }
 
 #[test]
+fn after_a_refusal_for_overload_a_key_pauses_and_then_has_one_ask_until_it_is_granted() {
+    const PAUSE: u64 = 300_000;
+    for is_withdrawn in [false, true] {
+        let mut world = World::new();
+        let arrive_for = |world: &mut World, time: u64| {
+            for _ in 0..time / 1_000 {
+                (0..20).for_each(|_| world.arrive(100, true));
+                world.pass(1_000);
+            }
+        };
+        for _ in 0..300 {
+            (0..20).for_each(|_| world.arrive(100, true));
+            world.serve_promptly(u32::MAX);
+        }
+        while world.asks.is_empty() {
+            arrive_for(&mut world, 1_000);
+        }
+        world.cache.back_off(PAUSE, world.now);
+        let refused = Vec::from_iter(world.asks.keys().copied());
+        if is_withdrawn {
+            refused.iter().for_each(|it| world.cache.withdraw(*it));
+            world.asks.clear();
+        }
+        arrive_for(&mut world, PAUSE - 1_000);
+        assert!(world.asks.keys().all(|it| refused.contains(it)));
+        arrive_for(&mut world, PAUSE);
+        assert!(world.cache.waiting() > 10_000, "its calls ask singly");
+        assert_eq!(world.asks.len(), 1);
+
+        let before = world.grants.len();
+        for _ in 0..1_000 {
+            (0..20).for_each(|_| world.arrive(100, true));
+            world.serve_promptly(u32::MAX);
+        }
+        assert_eq!(world.cache.waiting(), 0);
+        let grants = world.grants.len() - before;
+        assert!(grants <= 20, "{grants} grants in ten validities");
+    }
+}
+
+#[test]
 fn a_call_that_would_take_much_of_a_grant_asks_singly() {
     let mut world = World::new();
     for _ in 0..300 {

@@ -19,7 +19,8 @@ pub const LINK_REQUESTS_MAX: usize = super::QUEUE_OPERATIONS_MAX / 2;
 pub const BRANCH_RETRIES_MAX: usize = LINK_REQUESTS_MAX;
 /// How long releases and cancels wait for the leader to come back: by then most grants have expired.
 pub const BRANCH_RETRY_AGE_MAX: Duration = Duration::from_micros(UNRELEASED_MEMORY_MIN);
-/// Unreleased grants from the leader that a branch remembers per target. Older ones do not add to what it may use alone.
+/// Unreleased grants from the leader that a branch remembers per target, of ordinary and of prepaid ones each. Older ones do
+/// not add to what it may use alone, or to its count of starts.
 pub const RELAYED_GRANTS_MAX: usize = 16 * 1024;
 /// The longest that a worker waits at a branch for another node: a new connection and a commit around the world.
 pub const LEADER_WAIT_MAX: Duration = Duration::from_secs(2);

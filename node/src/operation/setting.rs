@@ -60,6 +60,20 @@ impl Setting {
         })
     }
 
+    /// The setting of the calls on a prepaid grant, from what the leader has sent with it. This needs no replica.
+    pub(crate) fn of_prepaid(rules: &UsageRules) -> Setting {
+        let dimensions = rules.dimensions.iter();
+        Setting {
+            provider: ProviderName::new(&rules.profile)
+                .ok()
+                .filter(|_| rules.follows_provider),
+            label: None,
+            dimensions: dimensions.flat_map(|it| DimensionName::new(it)).collect(),
+            // The version of the rules that prepays knows them.
+            knows_partial: true,
+        }
+    }
+
     /// True if the target's policy has a provider.
     pub(crate) fn has_provider(&self) -> bool {
         self.provider.is_some()

@@ -7,7 +7,8 @@
 //!   name, or its demand suggests. Placement then keeps the leadership there.
 //! - [`branch`] serves the workers that are still elsewhere. The leader lends a node of their region a block of the limit,
 //!   on which that node admits calls at once. It gets the leader's grant for each of them afterwards, which frees the block
-//!   for the next. Calls that do not fit into the block are relayed to the leader.
+//!   for the next. Calls that do not fit into the block are relayed to the leader, and so are the asks for prepaid
+//!   grants if the target lends no blocks.
 //! - [`link`] has the connections for this, on the peer port. A node that forwards a request to the leader uses them too.
 //!
 //! # Why the cap still holds

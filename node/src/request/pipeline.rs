@@ -208,11 +208,7 @@ impl Pipeline {
         let (first, decided) = tokio::select! {
             biased;
             Some(decided) = self.decisions.next() => decided,
-            Some((sequence, answer)) = self.at_branch.next() => {
-                let mut answers = S::with_room(1);
-                answers.put(sequence, self.finish(answer));
-                return Some(answers);
-            }
+            Some(first) = self.at_branch.next() => return Some(self.branch_answers(first)),
             else => return None,
         };
         let mut submission = self.in_flight.remove(&first)?;
@@ -252,6 +248,18 @@ impl Pipeline {
             }
         }
         Some(answers)
+    }
+
+    /// The `first` answer of the branch, and the others that are ready. Together, prepaid grants can share their tables.
+    fn branch_answers<S: AnswerSink>(&mut self, first: (u64, Answered)) -> S {
+        let (mut answers, mut profiles) = (S::with_room(1), Vec::new());
+        let ready = std::iter::from_fn(|| self.at_branch.next().now_or_never().flatten());
+        let all = std::iter::once(first).chain(ready);
+        for (sequence, mut answer) in Vec::from_iter(all.take(FRAME_OPERATIONS_MAX)) {
+            drop_repeated_tables(&mut answer, &mut profiles);
+            answers.put(sequence, self.finish(answer));
+        }
+        answers
     }
 
     /// Checks requests and sorts the valid ones into parts, in the order in which those are to be submitted. Those for

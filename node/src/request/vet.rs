@@ -65,6 +65,16 @@ impl Handler {
     pub(crate) fn vet_release(
         &self,
         caller: &Caller,
+        release: Release,
+    ) -> Result<(weir_admission::Release, Option<Meaning>), WireError> {
+        self.vet_release_in(None, caller, release)
+    }
+
+    /// Like [`Handler::vet_release`]. The response is read in `setting`, or else by this node's replica.
+    pub(crate) fn vet_release_in(
+        &self,
+        setting: Option<&Setting>,
+        caller: &Caller,
         mut release: Release,
     ) -> Result<(weir_admission::Release, Option<Meaning>), WireError> {
         let target = TargetName::new(&release.target).map_err(|_| internal("no target"))?;
@@ -75,7 +85,14 @@ impl Handler {
         let (mut operation, unparsed) = release.check(&mut self.names(), context)?;
         let release = release_of(&mut operation).ok_or_else(|| internal("no release"))?;
         if let Some(unparsed) = unparsed {
-            Setting::of_replica(&self.shards, release).parse(&self.shards, release, &unparsed);
+            match setting {
+                Some(setting) => setting.parse(&self.shards, release, &unparsed),
+                None => Setting::of_replica(&self.shards, release).parse(
+                    &self.shards,
+                    release,
+                    &unparsed,
+                ),
+            }
         }
         Ok((
             release.clone(),

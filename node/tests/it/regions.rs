@@ -5,6 +5,7 @@ mod commands;
 mod faults;
 mod http;
 mod leaving;
+mod prepaid;
 mod responses;
 
 use crate::support::*;
@@ -15,6 +16,7 @@ use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 use weir_client::{Call, Client, Guard, Options, Outcome, Transport};
+use weir_node::config::Config;
 use weir_node::dev::{Cluster, ClusterOptions, Network};
 use weir_proto::error::Reason;
 use weir_proto::peer::v1 as peer;
@@ -115,29 +117,35 @@ fn requests_per(cap: u64, period: Duration) -> wire::Policy {
 impl Fleet {
     /// Its branch has a block, which under [`policy`] holds five calls, and nothing is used.
     async fn start(nodes: usize, policy: wire::Policy) -> Fleet {
+        let fleet = Fleet::start_with(nodes, policy, |_| {}).await;
+        fleet.await_block().await;
+        fleet.await_use([0, 0]).await;
+        fleet
+    }
+
+    /// Its branch has had no request yet.
+    async fn start_with(nodes: usize, policy: wire::Policy, configure: fn(&mut Config)) -> Fleet {
         let network = Network::new([("eu", Duration::from_millis(80))]);
         let options = ClusterOptions {
             nodes,
             shards: 1,
             ..options()
         };
-        let cluster = Cluster::start_in_regions(options, network.clone(), "us", ["eu"])
-            .await
-            .unwrap();
+        let cluster =
+            Cluster::start_in_regions_with(options, network.clone(), "us", ["eu"], configure)
+                .await
+                .unwrap();
         cluster.settled(PATIENCE).await.unwrap();
         let operator = Client::new(Options::new(cluster.client_addresses())).unwrap();
         operator.put_target(TARGET, policy, None).await.unwrap();
         let (edge, _) = cluster.nodes().last().unwrap();
         let branch = admission(&cluster, edge);
-        let fleet = Fleet {
+        Fleet {
             cluster,
             network,
             edge,
             branch,
-        };
-        fleet.await_block().await;
-        fleet.await_use([0, 0]).await;
-        fleet
+        }
     }
 
     /// Waits until a call starts on the block, and takes all such calls back.

@@ -167,8 +167,8 @@ impl Unserved {
                     self.key
                         .with(|cache, now| cache.refused(ask, Refusal::Ordinary, now));
                     self.key.warn_once(
-                        "the policy has `prepaid = false`, they need a slot, are below a strict priority or go through a branch, \
-                         or the feature level is below 4",
+                        "the policy has `prepaid = false`, they need a slot, are below a strict priority or can start on their \
+                         branch's block, or the feature level is below 4",
                     );
                 }
                 Some(guard)

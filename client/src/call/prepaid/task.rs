@@ -3,6 +3,7 @@
 use super::hot_key::Waiter;
 use super::{HotKey, Prepaid};
 use crate::call::CheckedCall;
+use crate::call::answer::Origin;
 use crate::call::attempt::AttemptDriver;
 use crate::lock::lock;
 use crate::prepaid::{Action, Ask, AskId, GrantCache, Refusal, Unknown};
@@ -127,10 +128,12 @@ async fn send(key: Arc<HotKey>, Ask { id, request }: Ask) -> AskId {
     id
 }
 
-/// Tells the cache of a deferral by the cluster.
+/// Tells the cache of a deferral by the cluster, or of a pause for overload.
 pub(super) fn note(key: &HotKey, ask: AskId, deferral: &Deferral) {
-    if !deferral.is_local() {
-        let earliest_in = u64::try_from(deferral.earliest_in.as_micros()).unwrap_or(u64::MAX);
-        key.with(|cache, now| cache.deferred(ask, earliest_in, now));
+    let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
+    if deferral.origin == Origin::Overloaded {
+        key.with(|cache, now| cache.back_off(micros(deferral.retry_in), now));
+    } else if !deferral.is_local() {
+        key.with(|cache, now| cache.deferred(ask, micros(deferral.earliest_in), now));
     }
 }

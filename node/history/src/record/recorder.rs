@@ -104,16 +104,16 @@ impl Recorder {
         history.count(group.shard(), committed, &terms);
     }
 
-    /// Counts a call that this node admitted as a branch.
-    pub fn started(&self, ask: &Admit, source: Source) {
+    /// Counts `calls` like that of `ask`, which have started through this node as a branch.
+    pub fn started(&self, ask: &Admit, source: Source, calls: u32) {
         let Some(history) = &self.0 else { return };
         let key = Key::of(&ask.target, &ask.tenant, &ask.priority);
         let mut recorded = history.recorded();
         let starts = &mut recorded.minutes.at(history.now_s()).row(key).starts;
         match source {
-            Source::Block => starts.block += 1,
-            Source::Leader => starts.home += 1,
-            Source::Alone => starts.alone += 1,
+            Source::Block => starts.block += u64::from(calls),
+            Source::Leader => starts.home += u64::from(calls),
+            Source::Alone => starts.alone += u64::from(calls),
         }
     }
 }

@@ -8,6 +8,7 @@ use crate::delegate::outage::{Watch, is_silence};
 use crate::delegate::settle::may_succeed_later;
 use crate::delegate::{Delegate, lock, micros};
 use crate::limits::{ASK_PAUSE_MIN, PREPAID_CALL_FOR, PREPAID_STEP_PAUSE_MAX, SETTLE_WITHIN};
+use crate::operation::Setting;
 use crate::request::Context;
 use std::convert::Infallible;
 use std::ops::{Deref, DerefMut};
@@ -20,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 use weir_client::prepaid::{Action, Ask, Costs, GrantCache, Granted, Key, Refusal, Unknown};
 use weir_proto::call::{Cancel, Release};
 use weir_proto::convert::admit;
-use weir_proto::error::WireError;
+use weir_proto::error::{Reason, WireError};
 use weir_proto::v1::{self, admit_response::Decision};
 
 /// The name of this module in log filters, as it was released.
@@ -43,6 +44,10 @@ pub(super) struct State {
     pub(super) cache: GrantCache<Infallible>,
     /// The newest, in whose name asks and steps are sent. So a token that is replaced loses no step.
     pub(super) caller: Caller,
+    /// How responses are read, by the newest grant. The node may have no replica that could tell.
+    pub(super) setting: Option<Arc<Setting>>,
+    /// The time that the key's last decision took. The shard's average may be that of other targets' answers from blocks.
+    round_trip: Duration,
     /// Cancelled once the step with the newest 429 has been delivered.
     refusal_told: CancellationToken,
 }
@@ -72,6 +77,13 @@ impl Drop for Locked<'_> {
     }
 }
 
+/// Why an ask has brought no prepaid grant.
+enum NoGrant {
+    Refused(Refusal),
+    /// A node is overloaded, and has named this pause.
+    Overloaded(Duration),
+}
+
 /// What the tasks of a key work with.
 #[derive(Clone)]
 pub(super) struct Worker {
@@ -99,6 +111,8 @@ impl HotKey {
             state: Mutex::new(State {
                 cache,
                 caller,
+                setting: None,
+                round_trip: Duration::ZERO,
                 refusal_told,
             }),
             news: Notify::new(),
@@ -171,7 +185,6 @@ impl Worker {
             admission_id: identity.id,
             // With so short a deadline, the ask never gets a place in the queue.
             deadline_us: 1,
-            answer_within_us: micros(self.least_window() + self.hot_key.watch.own_delay()),
             ..request
         };
         let mut may_have_grant = false;
@@ -182,8 +195,15 @@ impl Worker {
                 granted.late_us = micros(began_at.elapsed());
                 state.cache.granted(id, granted, now).is_ok()
             }
-            Err(refusal) => {
+            Err(NoGrant::Refused(refusal)) => {
                 (self.hot_key.lock().cache).refused(id, refusal, self.prepaid.now());
+                false
+            }
+            Err(NoGrant::Overloaded(told)) => {
+                let pause = micros(told + self.delegate.part_of(told));
+                let cache = &mut self.hot_key.lock().cache;
+                cache.back_off(pause, self.prepaid.now());
+                cache.withdraw(id);
                 false
             }
         };
@@ -206,7 +226,7 @@ impl Worker {
         request: &v1::AdmitRequest,
         is_first: bool,
         may_have_grant: &mut bool,
-    ) -> Result<(Granted, Instant), Refusal> {
+    ) -> Result<(Granted, Instant), NoGrant> {
         if is_first {
             self.try_one(request).await?;
         }
@@ -219,14 +239,18 @@ impl Worker {
         if let Ok(Some(admitted @ Decision::Admitted(_))) = &decided {
             self.delegate.outages.learn(request, admitted, asked_at);
         }
-        let admitted = self.usable(decided)?;
+        let admitted = self.usable(admitted_in(decided)?)?;
+        if let Some(rules) = &admitted.usage_rules {
+            let setting = Arc::new(Setting::of_prepaid(rules));
+            self.hot_key.lock().setting = Some(setting);
+        }
         let start_in = Duration::from_micros(admitted.start_in_us);
         if !start_in.is_zero() {
             sleep(start_in).await;
         }
         let would_hold = Some(admitted.would_hold).filter(|it| !it.is_empty());
         let granted = Granted {
-            grant: admitted.grant.ok_or(Refusal::Failed)?,
+            grant: admitted.grant.ok_or(NoGrant::Refused(Refusal::Failed))?,
             calls: admitted.calls,
             charged: admitted.charged,
             reply_window_us: admitted.reply_window_us,
@@ -239,37 +263,39 @@ impl Worker {
 
     /// Finds out by a dry run whether one such call could start now, and without a slot. Otherwise an ask would be in vain,
     /// or take a slot from the calls themselves.
-    async fn try_one(&self, request: &v1::AdmitRequest) -> Result<(), Refusal> {
+    async fn try_one(&self, request: &v1::AdmitRequest) -> Result<(), NoGrant> {
         let dry_run = v1::AdmitRequest {
             dry_run: true,
             calls: 0,
             ..request.clone()
         };
-        match self.decide(dry_run).await {
-            Ok(Some(Decision::Admitted(it))) if it.extend_every_us == 0 => Ok(()),
-            Ok(Some(Decision::Admitted(_))) => Err(Refusal::Ordinary),
-            _ => Err(Refusal::Failed),
+        match admitted_in(self.decide(dry_run).await)?.extend_every_us {
+            0 => Ok(()),
+            1.. => Err(NoGrant::Refused(Refusal::Ordinary)),
         }
     }
 
-    async fn decide(&self, request: v1::AdmitRequest) -> Result<Option<Decision>, WireError> {
+    async fn decide(&self, mut request: v1::AdmitRequest) -> Result<Option<Decision>, WireError> {
         let (watch, asked_at) = (&self.hot_key.watch, Instant::now());
+        let round_trip = self.hot_key.lock().round_trip;
+        let delay = watch.own_delay().max(round_trip * 3 / 2);
+        request.answer_within_us = micros(self.least_window() + delay);
         let context = self.context(watch.patience(false));
         let decided = self.delegate.handler.admit(&context, request.into());
         let response = admit::write(Box::pin(decided).await?);
         let leader_within = Duration::from_micros(response.home_within_us);
         watch.answered(asked_at.elapsed(), leader_within);
+        self.hot_key.lock().round_trip = asked_at.elapsed();
         Ok(response.decision)
     }
 
-    /// The prepaid grant in an answer, if calls can start on it. The policy may allow no window that is long enough for them.
-    fn usable(&self, it: Result<Option<Decision>, WireError>) -> Result<v1::Admitted, Refusal> {
-        let Ok(Some(Decision::Admitted(admitted))) = it else {
-            return Err(Refusal::Failed);
-        };
+    /// The grant, if it is prepaid and calls can start on it. The policy may allow no window that is long enough for them.
+    fn usable(&self, admitted: v1::Admitted) -> Result<v1::Admitted, NoGrant> {
         let is_usable =
             admitted.calls > 0 && admitted.reply_window_us > micros(self.least_window());
-        is_usable.then_some(admitted).ok_or(Refusal::Ordinary)
+        is_usable
+            .then_some(admitted)
+            .ok_or(NoGrant::Refused(Refusal::Ordinary))
     }
 
     async fn cancel(&self, request: v1::AdmitRequest) {
@@ -331,8 +357,24 @@ impl Worker {
             if !may_succeed_later(&error) || Instant::now() >= until {
                 return lost(&error.message);
             }
-            sleep(pause / 2 + self.delegate.part_of(pause / 2)).await;
+            let least = overload_pause(&error).unwrap_or_default().max(pause / 2);
+            sleep(least + self.delegate.part_of(least)).await;
             pause = PREPAID_STEP_PAUSE_MAX.min(pause * 2);
         }
+    }
+}
+
+/// The pause that an error names, if it is that of an overloaded node.
+fn overload_pause(error: &WireError) -> Option<Duration> {
+    (error.reason == Reason::Overloaded).then(|| error.retry_after.unwrap_or(ASK_PAUSE_MIN))
+}
+
+/// The grant in the answer to an ask.
+fn admitted_in(decided: Result<Option<Decision>, WireError>) -> Result<v1::Admitted, NoGrant> {
+    let failed = NoGrant::Refused(Refusal::Failed);
+    match decided {
+        Ok(Some(Decision::Admitted(admitted))) => Ok(admitted),
+        Ok(_) => Err(failed),
+        Err(error) => Err(overload_pause(&error).map_or(failed, NoGrant::Overloaded)),
     }
 }

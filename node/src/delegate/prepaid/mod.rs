@@ -15,6 +15,11 @@
 //! No ask for a prepaid grant takes a place in the queue, and no call waits for one. A call that finds no cached grant asks singly. So
 //! while a limit binds, calls have their places, their deadlines and the reasons of their refusals as without this module.
 //!
+//! # Regions
+//!
+//! If the cluster spans regions, asks and steps go through this node's branch, like all its requests. The branch relays an ask
+//! if the target lends no blocks, and otherwise answers with an ordinary grant, after which the key's calls ask singly.
+//!
 //! # The cap is safe whatever is lost
 //!
 //! The rules count a whole grant until this node reports less. A release that is lost, a step that is lost and a node that dies
@@ -144,10 +149,13 @@ impl Admitting<'_> {
         if !keys.count(unknown, prepaid.now()) || delegate.stopping.is_cancelled() {
             return None;
         }
-        if let Some(why) = self.obstacle() {
+        let mut dimensions = terms.cost.keys().chain(terms.cost_max.keys());
+        if !dimensions.all(|it| it.is_ascii()) {
             drop(keys);
             prepaid.warned.call_once(|| {
                 let target_name = &terms.target;
+                let why =
+                    "the name of a dimension is not ASCII, and may be charged in another spelling";
                 tracing::warn!(target_name, why, "http.prepaid has no effect on some calls");
             });
             return None;
@@ -162,21 +170,6 @@ impl Admitting<'_> {
         let hot_key = HotKey::start(self, prepaid, (unknown, key.clone()), &costs);
         keys.insert(unknown, key, hot_key.clone());
         Some((hot_key, costs))
-    }
-
-    /// Why this node cannot prepay calls like this one, whatever their policy.
-    fn obstacle(&self) -> Option<&'static str> {
-        let (delegate, terms) = (self.delegate, &self.terms);
-        let mut dimensions = terms.cost.keys().chain(terms.cost_max.keys());
-        if delegate.handler.branches().region().is_some() {
-            Some("this node is a branch, which gives only ordinary grants")
-        } else if delegate.shards.replica(self.watch.shard).is_none() {
-            Some("this node has no replica of the target's shard, by which to read responses")
-        } else if !dimensions.all(|it| it.is_ascii()) {
-            Some("the name of a dimension is not ASCII, and may be charged in another spelling")
-        } else {
-            None
-        }
     }
 
     fn sealed(&self, prepaid: &Prepaid, number: u64, grant: Option<v1::Grant>) -> String {

@@ -129,19 +129,17 @@ impl Delegate {
         release: Release,
         by: Option<&Caller>,
     ) -> Result<Receipt, WireError> {
-        let caller = match by {
-            Some(caller) => caller.clone(),
-            None => {
-                let hot_key = (lock(&prepaid.running).get(number)).map(|it| it.hot_key.clone());
-                match hot_key {
-                    Ok(hot_key) => hot_key.lock().caller.clone(),
-                    Err(outcome) => return Ok(outcome.into()),
-                }
-            }
+        let hot_key = (lock(&prepaid.running).get(number)).map(|it| it.hot_key.clone());
+        let caller = match (by, &hot_key) {
+            (Some(caller), _) => caller.clone(),
+            (None, Ok(hot_key)) => hot_key.lock().caller.clone(),
+            (None, Err(outcome)) => return Ok((*outcome).into()),
         };
+        let setting = hot_key.ok().and_then(|it| it.lock().setting.clone());
         let mut response = release.response.as_deref().map(response_of);
         let named = Some(release.throttled_dimension.clone()).filter(|it| !it.is_empty());
-        let (release, meaning) = self.handler.vet_release(&caller, release)?;
+        let (release, meaning) =
+            (self.handler).vet_release_in(setting.as_deref(), &caller, release)?;
         if let Some((response, parsed)) = response.as_mut().zip(release.response.as_deref()) {
             // Only the parser sees that a stream has broken off, after which its usage is too low.
             response.partial |= parsed.is_partial;

@@ -50,7 +50,13 @@ impl BranchMetrics {
         );
     }
 
-    pub(crate) fn started(&self, target: &TargetName, priority: &PriorityName, source: Source) {
+    pub(crate) fn started(
+        &self,
+        target: &TargetName,
+        priority: &PriorityName,
+        source: Source,
+        calls: u32,
+    ) {
         self.series.lock().with(target, priority, |counters, own| {
             let create = || {
                 self.starts.get_or_create_owned(&Labels {
@@ -63,7 +69,10 @@ impl BranchMetrics {
                     },
                 })
             };
-            counters.entry(source).or_insert_with(create).inc();
+            counters
+                .entry(source)
+                .or_insert_with(create)
+                .inc_by(calls.into());
         });
     }
 }

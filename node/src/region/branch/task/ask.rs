@@ -61,12 +61,13 @@ impl BranchTask {
         match self.rules.ask(now, ask) {
             Decider::Home => None,
             Decider::Block { debt, admitted } => {
-                let Some(numbers) = spare_numbers(ask.ask) else {
+                // An estimate of nothing fits even an empty block, but only the leader prepays.
+                let Some(numbers) = spare_numbers(ask.ask).filter(|_| ask.calls == 0) else {
                     self.rules.cancel_debt(debt);
                     return None;
                 };
                 let owed = Owed::new(debt, ask, &admitted, numbers);
-                self.count(ask, Source::Block);
+                self.count(ask, Source::Block, 1);
                 Some(self.start(now, ask, admitted, Cover::Block(Box::new(owed)), room))
             }
             Decider::Alone(AdmitOutcome::Admitted(admitted)) => {
@@ -77,7 +78,7 @@ impl BranchTask {
                     ))));
                 }
                 let cover = admitted.grant.map_or(Cover::Nothing, Cover::Alone);
-                self.count(ask, Source::Alone);
+                self.count(ask, Source::Alone, 1);
                 Some(self.start(now, ask, admitted, cover, room))
             }
             Decider::Alone(outcome) => Some(outcome),
@@ -108,11 +109,11 @@ impl BranchTask {
         AdmitOutcome::Admitted(admitted)
     }
 
-    pub(super) fn count(&self, ask: &Admit, source: Source) {
+    pub(super) fn count(&self, ask: &Admit, source: Source, calls: u32) {
         self.branches
             .metrics
-            .started(&ask.target, &ask.priority, source);
-        self.branches.history.started(ask, source);
+            .started(&ask.target, &ask.priority, source, calls);
+        self.branches.history.started(ask, source, calls);
     }
 }
 

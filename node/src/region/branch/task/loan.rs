@@ -45,7 +45,9 @@ impl BranchTask {
     pub(super) fn keep_loan(&mut self) {
         // The position is also the cheapest sign that the leader is back.
         let wants_position = self.loan.opening.is_some() || self.upstream.is_cut_off();
-        if wants_position && !std::mem::replace(&mut self.loan.awaits_position, true) {
+        let is_paused = self.upstream.are_reports_paused();
+        if wants_position && !is_paused && !std::mem::replace(&mut self.loan.awaits_position, true)
+        {
             self.upstream.ask_position();
         }
         if self.loan.opening.is_some() {
@@ -55,6 +57,9 @@ impl BranchTask {
         if let Some(renew) = self.rules.renew(now) {
             self.upstream
                 .send(&Operation::from(renew).into(), Purpose::ExtendLoan);
+        }
+        if is_paused {
+            return;
         }
         for (id, report) in self.rules.reports(now) {
             self.upstream

@@ -5,6 +5,9 @@
 //! that was admitted here also gets the answer to its release from here, and the leader is told afterwards. Each tick
 //! extends the loan when that is due and repeats what could not be sent.
 //!
+//! `OVERLOADED` is an answer of the leader, and so no reason to go on alone. A worker gets it as it is, and the branch repeats
+//! a request of its own only after the pause in it.
+//!
 //! | file | job |
 //! |---|---|
 //! | [`ask`] | who answers a worker's ask |
@@ -13,12 +16,14 @@
 //! | [`report`] | telling the leader of those that cannot wait for it |
 //! | [`settle`] | their releases, cancels and extensions |
 //! | [`relay`] | requests that the leader answers, and their wakes |
+//! | [`prepaid`] | which asks for prepaid grants are among those |
 //! | [`loan`] | extending the loan, and reporting the calls that started alone |
 //! | [`upstream`] | what is in flight, and whether the leader answers |
 
 mod ask;
 mod calls;
 mod loan;
+mod prepaid;
 mod relay;
 mod repay;
 mod report;
@@ -27,6 +32,7 @@ mod upstream;
 
 use self::calls::Calls;
 use self::loan::Loan;
+use self::prepaid::Uncounted;
 use self::relay::Relayed;
 use self::report::Unreported;
 use self::upstream::{Event, Purpose, Reply, RetriedRequest, Upstream};
@@ -71,6 +77,7 @@ pub(super) struct BranchTask {
     upstream: Upstream,
     calls: Calls,
     relayed: Relayed,
+    uncounted: Uncounted,
     unreported: Unreported,
     requested_at: Instant,
 }
@@ -93,6 +100,7 @@ impl BranchTask {
             upstream: Upstream::new(branches.clone(), target.clone()),
             calls: Calls::new(node, branches.host.random.draw()),
             relayed: Relayed::default(),
+            uncounted: Uncounted::default(),
             unreported: Unreported::default(),
             requested_at: Instant::now(),
             target,
@@ -131,8 +139,7 @@ impl BranchTask {
             crate::operation::priority::resolve_by(policy, &mut request.checked.operation);
         }
         if let Operation::Worker(WorkerOperation::Admit(ask)) = &mut request.checked.operation {
-            // The validity of a prepaid grant would be over before it got here, and a block is for single calls.
-            ask.calls = 0;
+            self.restrict_to_block(ask);
         }
         self.parse_for_own_call(&mut request.checked);
         let checked = &request.checked;
@@ -180,10 +187,18 @@ impl BranchTask {
     }
 
     fn returned(&mut self, purpose: Purpose, reply: Reply) {
+        let pause = reply
+            .overload_pause(|| self.branches.host.random.draw())
+            .unwrap_or_default();
+        if let Purpose::Position | Purpose::Report(_) | Purpose::HandIn(_) = purpose {
+            self.upstream.pause_reports(pause);
+        }
         match purpose {
             Purpose::WorkerRequest(request) => self.relay_answer(request, reply.answered()),
-            Purpose::Repay(id) => self.repayment_answered(id, reply.answered()),
-            Purpose::Retry(retry) if reply.may_succeed_later() => self.upstream.postpone(retry),
+            Purpose::Repay(id) => self.repayment_answered(id, reply.answered(), pause),
+            Purpose::Retry(retry) if reply.may_succeed_later() => {
+                self.upstream.postpone(retry, pause)
+            }
             Purpose::Retry(_) | Purpose::Unheeded => {}
             Purpose::Position => self.position_answered(&reply),
             Purpose::ExtendLoan => self.extension_answered(reply),

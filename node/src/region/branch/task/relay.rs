@@ -120,8 +120,13 @@ impl BranchTask {
         let now = self.now();
         self.rules.answered(now, ask, outcome);
         match outcome {
+            AdmitOutcome::Admitted(Admitted {
+                grant: Some(grant),
+                calls: calls @ 1..,
+                ..
+            }) => self.uncounted.add(*grant, ask, *calls),
             AdmitOutcome::Admitted(admitted) => {
-                self.count(ask, Source::Leader);
+                self.count(ask, Source::Leader, 1);
                 if let Some(grant) = admitted.grant
                     && self.rules.policy().is_none_or(|it| it.alone_for > 0)
                 {
@@ -154,6 +159,7 @@ impl BranchTask {
         if let CallOutcome::Throttled { .. } = release.outcome {
             self.rules.suspend();
         }
+        self.count_prepaid(release);
         if let Some((answered, admitted)) = self.relayed.grants.remove(&release.grant) {
             complete(&mut self.rules, answered, &admitted, release);
         }

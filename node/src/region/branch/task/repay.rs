@@ -77,7 +77,8 @@ impl BranchTask {
         }
     }
 
-    pub(super) fn repayment_answered(&mut self, id: GrantId, answered: Answered) {
+    /// Goes on with the answer to a call's ask. If that has failed, the next one waits at least for `pause`.
+    pub(super) fn repayment_answered(&mut self, id: GrantId, answered: Answered, pause: Duration) {
         let Some(owed) = self.calls.owed(id) else {
             return;
         };
@@ -85,7 +86,7 @@ impl BranchTask {
         let outcome = match answered {
             Ok(Answer::Admit(decision)) => Some(decision.outcome),
             Err(error) if error.reason.retry() != Retry::Never => {
-                return self.calls.schedule(id, REPAY_RETRY);
+                return self.calls.schedule(id, REPAY_RETRY.max(pause));
             }
             Ok(_) | Err(_) => None,
         };

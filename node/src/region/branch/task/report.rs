@@ -175,6 +175,9 @@ impl BranchTask {
 
     /// Sends the oldest reports that are not under way.
     pub(super) fn send_unreported(&mut self) {
+        if self.upstream.are_reports_paused() {
+            return;
+        }
         let now_us = self.now().as_micros();
         let priorities = self.rules.policy().map_or(&[][..], |it| &it.priorities);
         let Unreported { calls, under_way } = &mut self.unreported;

@@ -5,7 +5,7 @@
 use super::WorkerRequest;
 use crate::limits::{
     BRANCH_RETRIES_MAX, BRANCH_RETRY_AGE_MAX, CUT_OFF_AFTER, LINK_REQUESTS_MAX, RELINK_AFTER,
-    ROUND_TRIP_FIRST,
+    RETRY_HINT_MIN, ROUND_TRIP_FIRST,
 };
 use crate::operation::{Answered, Checked};
 use crate::region::branch::Branches;
@@ -79,6 +79,20 @@ impl Reply {
     pub(super) fn may_succeed_later(&self) -> bool {
         matches!(self, Reply::Failed(error) if error.reason.retry() != Retry::Never)
     }
+
+    /// How long the request waits before it is sent again, if the leader is overloaded: from one to two times the pause that
+    /// it names, as `jitter` goes from 0 to 1, so that refused requests do not return together.
+    pub(super) fn overload_pause(&self, jitter: impl FnOnce() -> f64) -> Option<Duration> {
+        let Reply::Failed(error) = self else {
+            return None;
+        };
+        let told = error.retry_after.unwrap_or(RETRY_HINT_MIN);
+        self.is_overloaded().then(|| told + told.mul_f64(jitter()))
+    }
+
+    fn is_overloaded(&self) -> bool {
+        matches!(self, Reply::Failed(error) if error.reason == Reason::Overloaded)
+    }
 }
 
 /// True if an error says that nobody decides.
@@ -112,7 +126,10 @@ pub(super) struct Upstream {
     /// When the workers' requests in flight have to be answered.
     deadlines: BTreeSet<(Instant, u64)>,
     events: VecDeque<Event>,
-    postponed: VecDeque<RetriedRequest>,
+    /// The requests to send again, each with the earliest time for that.
+    postponed: VecDeque<(Instant, RetriedRequest)>,
+    /// Until when reports and requests for the position wait, because the leader has refused one for overload.
+    reports_paused_until: Instant,
     /// The longest of the recent ones.
     round_trip: Duration,
     /// When the first request since the leader's last answer was made.
@@ -134,6 +151,7 @@ impl Upstream {
             deadlines: BTreeSet::new(),
             events: VecDeque::new(),
             postponed: VecDeque::new(),
+            reports_paused_until: Instant::now(),
             round_trip: ROUND_TRIP_FIRST,
             silent_since: None,
             is_cut_off: false,
@@ -183,11 +201,20 @@ impl Upstream {
         );
     }
 
-    /// Keeps a retry for the next tick at which the leader answers. Without room, its call keeps its charge.
-    pub(super) fn postpone(&mut self, retry: RetriedRequest) {
+    /// Keeps a retry for the first tick after `pause` at which the leader answers. Without room, its call keeps its charge.
+    pub(super) fn postpone(&mut self, retry: RetriedRequest, pause: Duration) {
         if self.postponed.len() < BRANCH_RETRIES_MAX {
-            self.postponed.push_back(retry);
+            self.postponed.push_back((Instant::now() + pause, retry));
         }
+    }
+
+    /// Holds back reports and requests for the position, which each tick would otherwise send again.
+    pub(super) fn pause_reports(&mut self, pause: Duration) {
+        self.reports_paused_until = self.reports_paused_until.max(Instant::now() + pause);
+    }
+
+    pub(super) fn are_reports_paused(&self) -> bool {
+        Instant::now() < self.reports_paused_until
     }
 
     fn start(&mut self, request: Result<Request, WireError>, purpose: Purpose) {
@@ -280,7 +307,10 @@ impl Upstream {
         if let Purpose::WorkerRequest(request) = &purpose {
             self.deadlines.remove(&(request.answer_by, sequence));
         }
-        self.round_trip = sent_at.elapsed().max(self.round_trip / 8 * 7);
+        // A refusal needs no commit, and a burst of them would shorten the reply windows just when grants are slow.
+        if !reply.is_overloaded() {
+            self.round_trip = sent_at.elapsed().max(self.round_trip / 8 * 7);
+        }
         self.silent_since = None;
         if std::mem::take(&mut self.is_cut_off) {
             self.branches.metrics.cut_off.dec();
@@ -331,12 +361,14 @@ impl Upstream {
         {
             self.unlink();
         }
-        let is_old = |retry: &mut RetriedRequest| retry.since.elapsed() >= BRANCH_RETRY_AGE_MAX;
+        let now = Instant::now();
+        let is_old =
+            |(_, it): &mut (Instant, RetriedRequest)| now >= it.since + BRANCH_RETRY_AGE_MAX;
         while self.postponed.pop_front_if(is_old).is_some() {}
         // Half of the link stays free for workers.
         while !self.is_cut_off
             && self.in_flight.len() < LINK_REQUESTS_MAX / 2
-            && let Some(retry) = self.postponed.pop_front()
+            && let Some((_, retry)) = self.postponed.pop_front_if(|(at, _)| *at <= now)
         {
             self.run(retry);
         }
@@ -346,5 +378,24 @@ impl Upstream {
 impl Drop for Upstream {
     fn drop(&mut self) {
         self.branches.metrics.cut_off.dec_by(self.is_cut_off.into());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn overload_is_an_answer_whose_pause_is_kept() {
+        let told = Duration::from_millis(400);
+        let error = |reason| WireError::new(reason, "").retry_after(told);
+        assert!(!is_silence(&error(Reason::Overloaded)));
+        let refused = Reply::Failed(error(Reason::Overloaded));
+        assert!(refused.may_succeed_later());
+        assert_eq!(refused.overload_pause(|| 0.0), Some(told));
+        assert_eq!(refused.overload_pause(|| 1.0), Some(2 * told));
+        for other in [Reply::Failed(error(Reason::NoQuorum)), Reply::Done] {
+            assert_eq!(other.overload_pause(|| 0.5), None);
+        }
     }
 }
