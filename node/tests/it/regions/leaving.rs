@@ -11,7 +11,7 @@ fn lasting(policy: wire::Policy) -> wire::Policy {
 }
 
 impl Fleet {
-    fn operator(&self) -> Client {
+    pub(super) fn operator(&self) -> Client {
         Client::new(Options::new(self.cluster.client_addresses())).unwrap()
     }
 

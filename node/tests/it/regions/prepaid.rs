@@ -20,10 +20,6 @@ fn policy_of(keys: &str, limits: &[&str]) -> wire::Policy {
 }
 
 impl Fleet {
-    fn operator(&self) -> Client {
-        Client::new(Options::new(self.cluster.client_addresses())).unwrap()
-    }
-
     /// The calls that the branch prepays for an ask, which is then taken back.
     async fn prepays(&self) -> Option<u32> {
         let ask = wire::AdmitRequest {
@@ -59,7 +55,7 @@ async fn a_branch_follows_the_policy_between_blocks_and_prepaid_grants() {
         ("", &[ROOMY, QUOTA], 100),
         ("", &[ROOMY], 0),
         ("blocks = 'off'", &[ROOMY], 100),
-        ("alone_for = '30s'", &[BUCKET], 0),
+        ("", &[ROOMY], 0),
         ("", &[BUCKET], 100),
     ] {
         let (operator, policy) = (fleet.operator(), policy_of(keys, limits));
@@ -129,17 +125,22 @@ async fn a_branch_counts_the_calls_that_have_started_on_a_prepaid_grant() {
     assert_eq!(fleet.quotas_in_the_end().await, [40]);
 }
 
-/// Admits calls until the last of a wave is prepaid.
+/// Admits calls until some were prepaid. The callers do not wait for each other, so the key stays busy during a round trip.
 async fn until_prepaid(node: &Caller) -> Vec<Value> {
     let message = call(json!({"cost": {"requests": 1, "input_tokens": 100}, "wait_ms": 30_000}));
-    let mut all = Vec::new();
-    eventually("prepaid calls", async || {
-        let wave = join_all((0..WAVE).map(|_| node.post("admit", &message))).await;
-        all.extend(wave.into_iter().map(|it| it.ok()));
-        (all.last()?["prepaid"] == true).then_some(())
-    })
-    .await;
-    all
+    let has_prepaid = std::cell::Cell::new(false);
+    let keep_calling = async |_| {
+        let mut own = Vec::new();
+        while !has_prepaid.get() {
+            let admitted = node.post("admit", &message).await.ok();
+            has_prepaid.set(has_prepaid.get() || admitted["prepaid"] == true);
+            own.push(admitted);
+        }
+        own
+    };
+    let callers = join_all((0..2 * WAVE).map(&keep_calling));
+    let all = timeout(PATIENCE, callers).await;
+    all.expect("a call is prepaid").concat()
 }
 
 #[tokio::test]

@@ -28,12 +28,12 @@ impl Uncounted {
 }
 
 impl BranchTask {
-    /// Makes an ask for several calls one for a single call, if the branch serves such calls itself.
+    /// Makes an ask for several calls one for a single call, if such calls can start on the block.
     ///
     /// Until the policy is known, there is no block either. A policy that the branch has yet to learn does no harm, because the
     /// leader decides a relayed ask by its own.
     pub(super) fn restrict_to_block(&self, ask: &mut Admit) {
-        if ask.calls > 0 && self.rules.policy().is_some_and(|it| serves_singly(it, ask)) {
+        if ask.calls > 0 && self.rules.policy().is_some_and(|it| has_block(it, ask)) {
             ask.calls = 0;
         }
     }
@@ -54,14 +54,13 @@ impl BranchTask {
     }
 }
 
-/// True if a branch wants to see each call of this kind: it can start on a block, or adds to the rate at which the branch may
-/// go on alone.
-fn serves_singly(policy: &Policy, ask: &Admit) -> bool {
+/// True if the policy lets calls like that of this ask start on a block. A dimension with a bucket limit has none.
+fn has_block(policy: &Policy, ask: &Admit) -> bool {
     let is_charged = |dimension| {
         let amounts = [ask.cost.get(dimension), ask.cost_max.get(dimension)];
         amounts.into_iter().flatten().any(|units| units > 0)
     };
     let mut limits = policy.limits.iter();
     let needs_bucket = limits.any(|it| it.kind == Kind::Bucket && is_charged(&it.dimension));
-    policy.lends_blocks() && (!needs_bucket || policy.alone_for > 0)
+    policy.lends_blocks() && !needs_bucket
 }
