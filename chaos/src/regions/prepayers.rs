@@ -1,7 +1,8 @@
 //! The callers of a second target, which are so busy that their calls are prepaid while its policy lends no blocks.
 //!
-//! Each region has workers with the library, and callers of its node's HTTP API. Together they ask for more than the cap. Each
-//! grant costs the simulation two log entries, so they call in bursts, which are long enough to fill a window.
+//! Each region has workers with the library, who together ask for more than the cap. A node prepays only what is free, so the
+//! callers of the HTTP API stay below the cap, begin earlier, and are in one region at a time. Each grant costs the simulation
+//! two log entries, so all call in bursts, which are long enough to fill a window.
 
 use super::plan::{FIRST, Plan, REQUESTS, Region, SPREAD, WORK_BEGINS};
 use crate::sim::connect;
@@ -27,11 +28,13 @@ const PERIOD: Duration = Duration::from_secs(2);
 const BURST_EVERY: Duration = Duration::from_secs(17);
 /// The length of a burst. The library's workers join after its first part, in which the nodes find free capacity.
 const BURST: Duration = Duration::from_secs(4);
-const HTTP_ALONE: Duration = Duration::from_millis(800);
-/// The callers of each kind in a region.
-const CALLERS: usize = 16;
-/// The mean pause of a caller.
+const HTTP_ALONE: Duration = Duration::from_millis(1_500);
+/// The library's workers in a region, and the mean pause of each.
+const WORKERS: usize = 16;
 const PAUSE: Duration = Duration::from_millis(20);
+/// The HTTP callers, and the least time between two calls of each: enough calls for a prepaid grant under so short a period.
+const HTTP_CALLERS: usize = 80;
+const HTTP_EVERY: Duration = Duration::from_millis(160);
 /// The time that an HTTP caller needs from its node's answer until it sends.
 const SEND_WITHIN: Duration = Duration::from_millis(20);
 /// In one of so many bursts, the policy lends blocks for a while.
@@ -116,7 +119,7 @@ pub(super) async fn change_policies(plan: Plan, options: Options) -> turmoil::Re
     };
     put(false).await;
     for (_, begins) in bursts().filter(|(burst, _)| burst % LENDS_EVERY == 1) {
-        for (after, lends) in [(BURST / 4, true), (BURST * 3 / 4, false)] {
+        for (after, lends) in [(BURST / 2, true), (BURST * 7 / 8, false)] {
             sleep_until(begins + after).await;
             put(lends).await;
         }
@@ -148,10 +151,11 @@ impl Prepayers {
     pub(super) async fn run(self, options: Options) -> anyhow::Result<()> {
         let options = options.mode(Mode::Closed).prepaid(true);
         let client = Client::new(options.region(self.region.name()))?;
-        for (_, begins) in bursts() {
+        for (burst, begins) in bursts() {
             sleep_until(begins).await;
-            let over_http = join_all((0..CALLERS).map(|_| self.call_over_http()));
-            let by_library = join_all((0..CALLERS).map(|_| self.call_by_library(&client)));
+            let callers = HTTP_CALLERS * usize::from(burst % 3 == self.region as u32);
+            let over_http = join_all((0..callers).map(|_| self.call_over_http()));
+            let by_library = join_all((0..WORKERS).map(|_| self.call_by_library(&client)));
             let _is_over = timeout(BURST, join(over_http, by_library)).await;
         }
         Ok(())
@@ -181,6 +185,7 @@ impl Prepayers {
             "wait_ms": 1_000,
         });
         let call = call.to_string();
+        sleep(self.draw(HTTP_EVERY)).await;
         loop {
             let asked_at = Instant::now();
             let answer = connection.post("/v1/admit", &call).await.ok()?;
@@ -190,7 +195,7 @@ impl Prepayers {
             if body["grant"].is_string() && body["ungated"] != true && is_in_time {
                 self.send(true, body["prepaid"] == true);
             }
-            sleep(self.draw(2 * PAUSE)).await;
+            sleep(HTTP_EVERY.saturating_sub(asked_at.elapsed())).await;
         }
     }
 

@@ -86,9 +86,9 @@ fn the_cap_holds_for_prepaid_calls_while_the_policy_and_the_leader_change() {
     };
     let run = in_simulation(&plan).unwrap();
     assert!(run.leaders.contains(&Eu), "{:?}", run.leaders);
-    let last = run.prepayers.figures(Duration::from_secs(88));
-    println!("{:?}\n{last:?}", run.prepayers.figures(Duration::ZERO));
-    assert!((0.8..=1.0).contains(&last.worst_window));
+    let [all, last] = [0, 88].map(|from| run.prepayers.figures(Duration::from_secs(from)));
+    println!("{all:?}\n{last:?}");
+    assert!((0.8..=1.0).contains(&all.worst_window));
     assert!(last.by_library.iter().all(|calls| *calls >= 100));
-    assert!(last.by_node.iter().all(|calls| *calls > 0));
+    assert!(all.by_node.iter().all(|calls| *calls > 0));
 }

@@ -42,7 +42,10 @@ impl Fleet {
         eventually("the end of all grants", has_ended).await;
         let query = QuotaQuery::new(TARGET, "acme");
         let quota = self.operator().quota(query).await.unwrap();
-        let own = quota.limits.iter().filter(|it| it.name != "all");
+        let own = quota
+            .limits
+            .iter()
+            .filter(|it| ["quota", "read"].contains(&&*it.name));
         Vec::from_iter(own.map(|it| it.used))
     }
 }
@@ -148,13 +151,17 @@ async fn nodes_of_both_regions_prepay_for_http_callers_who_release_in_the_other(
     let input = QUOTA
         .replace("quota", "read")
         .replace("requests", "input_tokens");
-    let policy = policy_of("provider = 'anthropic'", &[QUOTA, &input]);
+    let followed = ["requests", "input_tokens"].map(|it| {
+        format!("{{ dimension = '{it}', per = '1m', start_cap = 100_000_000_000, min_cap = 100_000_000_000 }}")
+    });
+    let limits = [QUOTA, &input, &followed[0], &followed[1]];
+    let policy = policy_of("provider = 'anthropic'", &limits);
     let fleet = Fleet::start_with(1, policy, |config| {
         (config.http.prepaid, config.http.ungated_after_ms) = (true, 3_600_000);
     })
     .await;
     let [home, edge] = [NodeId(1), fleet.edge].map(|it| Caller::of(&fleet.cluster, it));
-    // The edge has no replica, and so only the grant can tell it the provider's profile.
+    // The edge has no replica, and must still count each response as the leader counts that of a single call.
     let usage = json!({"input_tokens": 7, "cache_read_input_tokens": 50, "output_tokens": 1});
     let end = json!({"status": 200, "usage": usage});
     let named = call(json!({"id": "single", "cost": {"requests": 1, "input_tokens": 100}}));
