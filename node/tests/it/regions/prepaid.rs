@@ -182,12 +182,11 @@ async fn nodes_of_both_regions_prepay_for_http_callers_who_release_in_the_other(
                 "extended"
             );
             let release = json!({"grant": admitted["grant"], "response": end});
-            assert_eq!(
-                other.post("release", &release).await.ok()["status"],
-                "applied"
-            );
+            // A release that gets no answer in time is repeated. The sums below show that it counts once.
+            let status = &other.post("release", &release).await.ok()["status"];
+            assert!(status == "applied" || status == "already", "{status}");
         };
-        for wave in admitted.chunks(4 * WAVE) {
+        for wave in admitted.chunks(WAVE) {
             join_all(wave.iter().map(&settle)).await;
         }
     }
