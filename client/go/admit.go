@@ -284,7 +284,8 @@ func resultOf(ctx context.Context, reply wire.Reply) pace.Result {
 	switch {
 	case reply.Outcome == wire.Answered, reply.Outcome == wire.Declined, reply.Outcome == wire.Busy:
 		return pace.Answered
-	case ctx.Err() != nil:
+	case ctx.Err() != nil, reply.Outcome == wire.Distrusted, reply.Outcome == wire.Short:
+		// Neither outcome says that the cluster is in trouble, and no outage would end the line of calls that wait to fail.
 		return pace.Unknown
 	}
 	return pace.Missed

@@ -106,3 +106,17 @@ func TestALateAnswerKeepsItsConnection(t *testing.T) {
 	same(t, []any{err, deferral.Local, <-late}, []any{nil, true, nil})
 	eventually(t, "the late refusal pauses the client", func() bool { return r.pacer.Paused() > patience })
 }
+
+func TestDistrustedCallsAreDeniedWithoutPauses(t *testing.T) {
+	t.Parallel()
+	node := serve(t, func(w http.ResponseWriter, _ *http.Request) {
+		problem(w, 503, `"reason": "NO_QUORUM", "refusal": true`)
+	})
+	client := open(t, Options{Servers: []string{node}, UngatedAfter: patience, TryTimeout: tryTimeoutMax})
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	defer cancel()
+	for range 100 {
+		_, err := client.Admit(ctx, Call{Target: "t", Cost: one})
+		fails(t, err, ErrDenied)
+	}
+}

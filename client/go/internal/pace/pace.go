@@ -56,7 +56,7 @@ type Turn struct {
 type Result int
 
 const (
-	// Unknown means that it was not sent, or was given up.
+	// Unknown means that it was not sent, was given up, or failed for its credentials.
 	Unknown Result = iota
 	// Answered means that a node has decided or refused it.
 	Answered
