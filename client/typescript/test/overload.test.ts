@@ -3,11 +3,11 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { Options, Weir } from "weir-client";
+import { DeniedError, type Options, type Weir } from "weir-client";
 import { Breaker } from "../dist/outage/breaker.js";
 import { settingsOf } from "../dist/options.js";
 import { Pacer, type EndTurn } from "../dist/transport/pacer.js";
-import { ONE, Probe, serve, until } from "./support/index.ts";
+import { ONE, PACKAGE, Probe, run, serve, until } from "./support/index.ts";
 
 const CALL = { target: "t", cost: ONE };
 const NO_QUORUM = { status: 503, reason: "NO_QUORUM" };
@@ -141,4 +141,52 @@ test("releases that get no answer are repeated only 16 at a time", async (t) => 
   await until(() => probe.bodies("release").length >= 40 + 16, "the repeats");
   await sleep(200);
   assert.equal(probe.bodies("release").length, 40 + 16);
+});
+
+test("a program ends by itself in an outage with nodes that hang", async (t) => {
+  const options = { servers: await serve(t, () => undefined), ungatedAfterMs: 200, tryTimeoutMs: 100 };
+  const program = `
+    import { Weir } from "weir-client";
+    const weir = new Weir(${JSON.stringify(options)});
+    await weir.run(${JSON.stringify(CALL)}, () => 0);
+    process.stdout.write(String(weir.stats().ungated));`;
+  // Probes go on for 30 s after the last call.
+  const { stdout } = await run(process.execPath, ["--input-type=module", "--eval", program], {
+    cwd: PACKAGE,
+    timeout: 25_000,
+  });
+  assert.equal(stdout, "1");
+});
+
+test("an ungated call that ends after the client is closed is reported", async (t) => {
+  const { weir } = imitated(t, { liveness: {}, report: { statuses: ["charged"] } }, { ungatedAfterMs: 200 });
+  const grant = await weir.admit(CALL);
+  await weir.close(100);
+  grant.settle();
+  await until(() => weir.stats().reported === 1, "the report");
+});
+
+test("an outage that nobody has watched lets no later call through", async (t) => {
+  const [answers, real] = [{ liveness: {} }, performance.now.bind(performance)];
+  let skippedMs = 0;
+  t.mock.method(performance, "now", () => real() + skippedMs);
+  const probe = imitated(t, answers, { ungatedAfterMs: 200 });
+  (await probe.weir.admit(CALL)).notSent();
+  const probes = probe.bodies("liveness").length;
+  skippedMs = 20_000;
+  await until(() => probe.bodies("liveness").length > probes, "a probe");
+  skippedMs = 31_000;
+  // Longer than any pause between two probes.
+  await sleep(700);
+  answers.liveness = { quorum_age_ms: 20 };
+  assert.equal(await crowd(probe.weir, 1, 500), 0);
+});
+
+test("a crowd that meets a wrong certificate is denied at once", async (t) => {
+  const probe = imitated(t, {});
+  probe.cut("CERT_HAS_EXPIRED");
+  const signal = AbortSignal.timeout(10_000);
+  const admit = () => probe.weir.admit(CALL, { signal }).catch((error: unknown) => error instanceof DeniedError);
+  await admit();
+  assert.deepEqual(await Promise.all(Array.from({ length: 100 }, admit)), Array(100).fill(true));
 });

@@ -144,9 +144,10 @@ export class Attempt {
     });
     if (!reply) return this.#byMode();
     if (!isMissed(reply)) this.#heard(reply);
-    endTurn?.(reply);
+    const isUntrusted = reply.kind === "refusal" && reply.error.reason === "untrusted";
+    // Calls that meet a wrong certificate fail after one round, and must not line up for that.
+    endTurn?.(isUntrusted ? undefined : reply);
     if (isMissed(reply)) {
-      const isUntrusted = reply.kind === "refusal" && reply.error.reason === "untrusted";
       if (isUntrusted && ++this.#inARow.untrusted >= this.#parts.nodes.count) throw reply.error;
       // Nothing was wrong while a long poll lasted, nor does a stall of this process count.
       const silentMs = pollMs > 0 ? 0 : Math.min(now() - askedAt, context.settings.tryTimeoutMs);

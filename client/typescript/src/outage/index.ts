@@ -77,6 +77,7 @@ export class Outages {
         isCurrent: () => this.#breakers.get(target) === breaker,
         began: () => this.#began(target, breaker),
         ended: (at: number) => this.answered(target, at),
+        abandoned: () => void this.#breakers.delete(target),
       };
       void new Prober(call, breaker, this.#nodes, settings, watcher).run();
     }

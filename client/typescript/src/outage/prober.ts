@@ -17,6 +17,8 @@ export interface Watcher {
   began(): void;
   /** The cluster was there at this time, and the silence is over. */
   ended(at: number): void;
+  /** No call needs the target and nobody watches it any more, so the next miss begins a new silence. */
+  abandoned(): void;
 }
 
 /** A node has answered a request, or knows when a quorum last worked, or neither. */
@@ -46,6 +48,7 @@ export class Prober {
     await this.#watchSilence();
     await this.#watchOutage();
     this.dueAt = -Infinity;
+    if (this.#watcher.isCurrent() && this.#breaker.prober === this) this.#watcher.abandoned();
   }
 
   #isWanted(): boolean {
@@ -117,8 +120,8 @@ export class Prober {
   async #probe(timeoutMs: number, usesLog: boolean): Promise<[string, Finding]> {
     if (this.#urls.length === 0) this.#urls = this.#nodes.ranked;
     const [url = ""] = this.#urls;
-    const until = now() + timeoutMs;
-    const reply = await this.#nodes.probe(url, this.#liveness(), timeoutMs);
+    const [until, closesAtTimeout] = [now() + timeoutMs, this.#breaker.hasBegun];
+    const reply = await this.#nodes.probe(url, { ...this.#liveness(), closesAtTimeout }, timeoutMs);
     if (reply.kind === "busy") return [url, { kind: "answer" }];
     if (reply.kind === "success") {
       const at = evidenceOf(reply);
@@ -128,7 +131,8 @@ export class Prober {
     }
     // A node of release 1.0 has no liveness probe. Cancelling a call that never was changes nothing, and takes a leader.
     const body = { ...this.#call, id: crypto.randomUUID(), attempt: "probe" };
-    const cancel = await this.#nodes.probe(url, { path: "/v1/cancel", body, isAnswer: hasStatus }, until - now());
+    const request = { path: "/v1/cancel", body, isAnswer: hasStatus, closesAtTimeout };
+    const cancel = await this.#nodes.probe(url, request, until - now());
     return [url, isMissed(cancel) ? { kind: "nothing", error: cancel.error } : { kind: "answer" }];
   }
 

@@ -54,7 +54,9 @@ export class Reports {
       this.#backlogs.set(target, backlog);
       backlog.calls.add({ fields: { target, tenant, priority, labels, id, attempt, actual }, sentAt });
       this.#count++;
-      this.#later(target, backlog, REPORT_PAUSE_MS);
+      if (!this.#isStopped) this.#later(target, backlog, REPORT_PAUSE_MS);
+      // A closed client starts no timer, but still reports a call that was running.
+      else if (now() >= backlog.busyUntil) void this.#outbox.track(this.#drain(target, backlog, 0));
     };
   }
 

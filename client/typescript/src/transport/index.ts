@@ -31,6 +31,8 @@ export interface NodeRequest {
   readonly signal?: AbortSignal | undefined;
   /** Gets a reply that comes after the timeout. */
   readonly onLate?: (reply: Reply) => void;
+  /** True if it is closed at its timeout. A series of requests that stay open would keep the process alive. */
+  readonly closesAtTimeout?: boolean;
 }
 
 /** The pause after so many failures in a row. It stays short for as long as an election may take. */
@@ -52,6 +54,7 @@ interface Node {
 export class Nodes {
   readonly #context: Context;
   readonly #nodes: Node[];
+  #isStopped = false;
 
   constructor(context: Context) {
     this.#context = context;
@@ -98,6 +101,7 @@ export class Nodes {
 
   /** Closes the requests that nobody waits for, so that the process can end. */
   stop(): void {
+    this.#isStopped = true;
     for (const node of this.#nodes) for (const it of node.lingering) it.abort();
   }
 
@@ -116,7 +120,8 @@ export class Nodes {
     if (reply) return reply;
     // Another try costs a whole timeout at a node that hangs, and nothing at one that refuses connections.
     node.suspectUntil = now() + SUSPECT_MS;
-    void linger(node, controller, exchange).then((late) => late && request.onLate?.(late));
+    if (request.closesAtTimeout || this.#isStopped) controller.abort();
+    else void linger(node, controller, exchange).then((late) => late && request.onLate?.(late));
     return { kind: "silence", error: new Error(`${node.url}: no answer within ${Math.round(timeoutMs)} ms`) };
   }
 

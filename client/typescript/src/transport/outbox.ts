@@ -53,7 +53,7 @@ export class Outbox {
       });
       if (!turn) break;
       try {
-        reply = await this.#nodes.send(request);
+        reply = await this.#nodes.send({ ...request, closesAtTimeout: isBackground && tries > 1 });
         if (reply.kind === "success") return reply.body;
         if (reply.kind === "problem") return reply.error;
         if (reply.kind === "refusal") refusal = reply.error;
