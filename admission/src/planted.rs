@@ -56,6 +56,8 @@ pub enum Bug {
     RunningCallsRefunded,
     /// The client starts calls on a prepaid grant after its window.
     PrepaidOutlivesWindow,
+    /// A node takes on all asks, however far behind it is.
+    NothingShed,
 }
 
 #[cfg(not(feature = "planted-bugs"))]
@@ -75,7 +77,7 @@ thread_local! {
 #[cfg(feature = "planted-bugs")]
 impl Bug {
     /// Every bug.
-    pub const ALL: [Bug; 25] = [
+    pub const ALL: [Bug; 26] = [
         Bug::SyncSkipped,
         Bug::VoteNotSynced,
         Bug::WallTimeUsed,
@@ -101,6 +103,7 @@ impl Bug {
         Bug::StepCountedTwice,
         Bug::RunningCallsRefunded,
         Bug::PrepaidOutlivesWindow,
+        Bug::NothingShed,
     ];
 
     /// Plants this bug, and no other, in all that runs on this thread from now on. A simulation has one thread.

@@ -21,7 +21,7 @@
 //!
 //! Some faults exist only under a kernel: signals, a limit on open files, a full file system, more load than a node can
 //! take. For these, the tests in `tests/it` start a `weir_kit::Cluster`, put a [`load`] on it, and give the recorded
-//! calls to the same judge. [`trap`] kills a node at a chosen point of a write.
+//! calls to the same judge. [`trap`] kills a node at a chosen point of a write, and [`throttle`] gives it a CPU quota.
 //!
 //! # Measurements
 //!
@@ -36,6 +36,7 @@ pub mod load;
 pub mod outage;
 pub mod regions;
 pub mod sim;
+pub mod throttle;
 pub mod trap;
 pub mod workload;
 pub mod world;

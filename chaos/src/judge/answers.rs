@@ -104,7 +104,9 @@ fn groups<'a>(run: &Run<'a>) -> BTreeMap<(u32, String), Group<'a>> {
             .flat_map(|(index, entry)| entry.decided(index))
         {
             let of_others = operation.target().is_some_and(|it| {
-                run.targets.of_library().contains(&it.as_str()) || it.as_str() == run.targets.http
+                run.targets.of_library().contains(&it.as_str())
+                    || it.as_str() == run.targets.http
+                    || it.as_str() == run.targets.crowded
             });
             if (!of_others || matches!(operation, Operation::Admin(AdminOperation::PutPolicy(_))))
                 && let Some(reply) = reply_to(operation, outcome.clone(), *shard)

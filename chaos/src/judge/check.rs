@@ -69,6 +69,8 @@ checks! {
     SentInTime, "sent-in-time", Safety;
     /// The library and the HTTP API let calls go without a grant only in an outage, and only as their modes allow.
     OutageMode, "outage-mode", Safety;
+    /// No call goes out ungated before a fault has taken a node or a link away, however slow the nodes are.
+    GatedWithQuorum, "gated-with-quorum", Safety;
     /// Asks that must pass do, and those that must fail do. Others are held or rejected only as the policy allows.
     Expected, "expected", Safety;
     /// Each answer is that of an operation in the log.
@@ -101,6 +103,8 @@ checks! {
     AllServed, "all-served", Liveness;
     /// After the faults the library asks again, and reports what it sent without a grant.
     GatedAgain, "gated-again", Liveness;
+    /// Throttled nodes refuse a part of a crowd's asks for overload, and go on granting others.
+    CrowdShed, "crowd-shed", Liveness;
     /// After the faults each tenant gets its share of the cap.
     Shares, "shares", Liveness;
     /// The slot of a dead worker is free one TTL after its last heartbeat, or soon after a gap in the log.

@@ -21,7 +21,8 @@
 //! 7. `sends` checks that each call left under a grant and in time, or as the outage mode of its client allows.
 //! 8. `responses` checks that the log has the verdicts and the use that the providers meant.
 //! 9. `prepaid` checks caps, windows and the ledger for the calls that the cluster knows only as sums.
-//! 10. `liveness` checks that, after the faults, calls are admitted again and tenants get their shares.
+//! 10. `overload` checks that slowness lets no call through, and that nodes shed what they cannot decide.
+//! 11. `liveness` checks that, after the faults, calls are admitted again and tenants get their shares.
 //!
 //! Each promise is a [`Check`], and a broken one a [`Finding`]. A judge that finds nothing may be blind, so
 //! `tests/it/judge_simulated.rs` falsifies the record of a good run in one way after another, and expects the finding.
@@ -32,6 +33,7 @@ mod check;
 mod http;
 mod liveness;
 pub mod logs;
+mod overload;
 mod prepaid;
 mod promises;
 mod register;
@@ -76,6 +78,7 @@ pub fn simulated(setting: &Setting, record: &Record, logs: &Logs) -> Vec<Finding
     sends::check(&run, &registers, &mut found);
     responses::check(&run, &registers, &mut found);
     prepaid::check(&run, &mut found);
+    overload::check(&run, &mut found);
     liveness::check(&run, &registers, &mut found);
     found.into_vec()
 }

@@ -14,6 +14,7 @@
 //!
 //! - [`overload`] asks at a fixed rate whatever the answers are. A caller that waits for each answer slows down with the
 //!   node, and so could never overload it.
+//! - [`plain_http`] does so over HTTP/1.1, and sends whatever call a node lets through.
 //! - A [`client_fleet`] is thousands of clients with connections of their own, which all turn to a new leader at once.
 //! - [`idle_connections`] connect and never call, to use up a node's file descriptors.
 //! - [`long_polls`] are thousands of calls that wait on one node, over HTTP/1.1.
@@ -29,3 +30,4 @@ pub mod frames;
 pub mod idle_connections;
 pub mod long_polls;
 pub mod overload;
+pub mod plain_http;

@@ -14,6 +14,10 @@ pub(crate) const EPOCH_S: u64 = 1_800_000_000;
 const STARVED_STEPS: f64 = 0.2;
 /// The longest that a part of a snapshot takes on a healthy machine, so that entries arrive between two parts.
 const BLOCKING_MAX: Duration = Duration::from_millis(10);
+/// The bytes that a throttled machine reads or writes in the time of one step. Parsing and encoding are most of its work.
+const BYTES_PER_STEP: u32 = 64;
+/// The resolution of tokio's timers. A step does not wait for a shorter backlog, since its wait would be rounded up.
+const BACKLOG_MIN: Duration = Duration::from_millis(1);
 
 /// What is wrong with a machine; by default nothing.
 #[derive(Clone, Copy, Debug, Default)]
@@ -22,6 +26,9 @@ pub struct Conditions {
     pub paused_until: Duration,
     /// The longest that a step of these waits for a processor.
     pub step_delay_max: Duration,
+    /// The time that each of their steps takes of the machine's one processor, as under a CPU quota. Steps wait for it in
+    /// order of arrival, so the machine is slow in proportion to its load. Zero if work takes no time.
+    pub step_cost: Duration,
     /// The longest that a sync of the log takes.
     pub sync_delay_max: Duration,
     /// How much too fast the monotonic clock runs, in parts per million; negative for too slow. Timeouts do not drift.
@@ -37,6 +44,8 @@ pub struct Effects {
     pub paused_steps: u64,
     /// Steps that waited for a processor.
     pub starved_steps: u64,
+    /// Steps that waited for earlier ones, because steps have a cost.
+    pub throttled_steps: u64,
     /// Syncs that took time.
     pub slow_syncs: u64,
     /// Readings of a drifting clock.
@@ -54,6 +63,8 @@ struct State {
     reading: Duration,
     /// ... and the simulated time at which it was taken.
     read_at: Duration,
+    /// The simulated time at which the processor will have done all steps that it was given.
+    busy_until: Duration,
     /// Writes to sockets and attempts to connect, by the other end.
     sent: BTreeMap<IpAddr, u64>,
     /// While the peer port is closed, the connections to it that were ended.
@@ -69,6 +80,7 @@ impl Hardware {
             // Machines share no origin.
             reading: Duration::from_millis(rng.random::<u32>().into()),
             read_at: Duration::ZERO,
+            busy_until: Duration::ZERO,
             rng,
             sent: BTreeMap::new(),
             turned_away: None,
@@ -92,6 +104,20 @@ impl Hardware {
 
     pub(super) fn note_sent(&self, peer: IpAddr) {
         *self.lock().sent.entry(peer).or_default() += 1;
+    }
+
+    /// True if steps have a cost, and the machine is not paused.
+    pub(super) fn is_throttled(&self) -> bool {
+        let conditions = self.lock().conditions;
+        !conditions.step_cost.is_zero() && conditions.paused_until <= simulated_time()
+    }
+
+    /// Keeps the processor busy with bytes that the present step has read or written.
+    pub(super) fn charge_for(&self, bytes: usize) {
+        let state = &mut *self.lock();
+        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
+        let cost = state.conditions.step_cost * bytes / BYTES_PER_STEP;
+        state.busy_until = state.busy_until.max(simulated_time()) + cost;
     }
 
     /// Has a firewall end all connections to the peer port, or let them pass again. Those that the node opens are spared.
@@ -146,11 +172,20 @@ impl Scheduler for Hardware {
             conditions,
             effects,
             rng,
+            busy_until,
             ..
         } = &mut *self.lock();
         if !conditions.paused_until.is_zero() && simulated_time() < conditions.paused_until {
             effects.paused_steps += 1;
             return conditions.paused_until - simulated_time();
+        }
+        if work == Work::Step && !conditions.step_cost.is_zero() {
+            let backlog = busy_until.saturating_sub(simulated_time());
+            *busy_until = simulated_time() + backlog + conditions.step_cost;
+            if backlog >= BACKLOG_MIN {
+                effects.throttled_steps += 1;
+                return backlog;
+            }
         }
         let longest = match work {
             Work::Step

@@ -8,8 +8,8 @@
 //!
 //! - Its [`SimDisk`] knows which writes were synced. A kill keeps them all, as the page cache would. A power cut loses,
 //!   tears or keeps each unsynced write, and a [`DiskFault`] makes reads, writes or syncs fail.
-//! - Its [`Hardware`] has the clocks and the speed. A test changes the [`Conditions`] to pause or starve the node, slow its
-//!   disk or skew a clock, and [`Effects`] counts what the node really met of that.
+//! - Its [`Hardware`] has the clocks and the speed. A test changes the [`Conditions`] to pause, starve or throttle the node, slow
+//!   its disk or skew a clock, and [`Effects`] counts what the node really met of that.
 //! - Its sockets are turmoil's. Nodes and clients reach them through [`connector`], and the test cuts or delays links
 //!   with turmoil's own methods.
 //!

@@ -17,6 +17,9 @@ use turmoil::net::{TcpListener, TcpStream};
 use weir_raft::Connector;
 use weir_raft::host::{SchedulerWait, Threads, Work};
 
+/// The bytes that a throttled machine takes from turmoil at a time.
+const SEGMENT_BYTES: usize = 4096;
+
 /// Connects from any host of a turmoil simulation: for [`weir_client::Options::connector`].
 pub fn connector() -> weir_client::Connector {
     let connector = connector_on(Arc::new(Hardware::new(0)));
@@ -79,6 +82,8 @@ pub(super) struct Socket {
     hardware: Arc<Hardware>,
     /// True if this machine has accepted it at its peer port.
     is_to_peer_port: bool,
+    /// What has arrived at a throttled machine, and waits for its processor.
+    unread: Vec<u8>,
     reading: SchedulerWait,
     writing: SchedulerWait,
 }
@@ -91,9 +96,36 @@ impl Socket {
             peer,
             hardware,
             is_to_peer_port: false,
+            unread: Vec::new(),
             reading: threads.scheduler_wait(),
             writing: threads.scheduler_wait(),
         }
+    }
+
+    /// Reads on a throttled machine. As with a real socket, only bytes that have arrived cause a step, and that step gets all
+    /// that have arrived by its turn.
+    fn poll_read_throttled(
+        &mut self,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        self.pass_firewall()?;
+        let mut segment = [0; SEGMENT_BYTES];
+        loop {
+            let mut arrived = ReadBuf::new(&mut segment);
+            let polled = Pin::new(&mut self.stream).poll_read(cx, &mut arrived);
+            match (arrived.filled(), self.unread.is_empty()) {
+                ([], true) => return polled,
+                // turmoil repeats an end or an error at the next read.
+                ([], false) => break,
+                (bytes, _) => self.unread.extend_from_slice(bytes),
+            }
+        }
+        ready!(self.reading.poll(Work::Step, cx));
+        let bytes = self.unread.len().min(buffer.remaining());
+        buffer.put_slice(self.unread.drain(..bytes).as_slice());
+        self.hardware.charge_for(bytes);
+        Poll::Ready(Ok(()))
     }
 
     fn pass_firewall(&self) -> io::Result<()> {
@@ -122,6 +154,9 @@ impl AsyncRead for Socket {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if self.hardware.is_throttled() || !self.unread.is_empty() {
+            return self.poll_read_throttled(cx, buffer);
+        }
         ready!(self.reading.poll(Work::Step, cx));
         self.pass_firewall()?;
         Pin::new(&mut self.stream).poll_read(cx, buffer)
@@ -134,7 +169,12 @@ impl AsyncWrite for Socket {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        ready!(self.writing.poll(Work::Step, cx));
+        if self.hardware.is_throttled() {
+            // A write is part of the step that has made its bytes.
+            self.hardware.charge_for(bytes.len());
+        } else {
+            ready!(self.writing.poll(Work::Step, cx));
+        }
         self.pass_firewall()?;
         self.hardware.note_sent(self.peer);
         Pin::new(&mut self.stream).poll_write(cx, bytes)

@@ -11,6 +11,7 @@
 //! | reporters | use it in some runs, for a target that follows providers whose limits change, and pass on their responses |
 //! | prepayers | use it in some runs, for bursts of calls so dense that it prepays them |
 //! | HTTP callers | use the HTTP API of any node in some runs, misbehave like raw callers, and record each request and answer |
+//! | a crowd | makes more calls than throttled nodes can decide in some runs, with the library and over HTTP, in the open mode |
 //! | probes | ask each shard for admissions that must pass, and flood one during overloads |
 //! | the operator | puts and changes policies, and reads targets from every node |
 //! | the accountant | sets the terms of tenants, and reads and takes the ledger |
@@ -30,6 +31,7 @@
 
 mod accountant;
 mod changing_provider;
+pub(crate) mod crowd;
 pub(crate) mod http;
 mod library;
 mod nodes;
@@ -90,6 +92,10 @@ pub struct Setting {
     pub prepays: bool,
     /// True for one more target, whose callers use the HTTP API.
     pub calls_over_http: bool,
+    /// When a crowd calls one more target, if it does.
+    pub crowd: Option<Range<Duration>>,
+    /// Until then, no fault has taken a node or a link away. Only the judge reads it, so it can be set after the run.
+    pub quorum_lives_until: Duration,
     /// True if the cluster begins under the third rules, and is upgraded while the faults last.
     pub begins_at_level_3: bool,
 }
@@ -154,6 +160,9 @@ async fn host(scene: Rc<Scene>, mode: Mode, is_first: bool) -> turmoil::Result {
     }
     if scene.setting.calls_over_http {
         http::start(&scene);
+    }
+    if let Some(during) = scene.setting.crowd.clone() {
+        spawn_local(crowd::run(scene.clone(), during));
     }
     library::run(&scene, mode).await
 }

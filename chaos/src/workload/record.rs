@@ -27,6 +27,8 @@ pub struct Record {
     pub prepaid: Vec<Prepaid>,
     /// Releases and cancels that the clients of these calls gave up.
     pub prepaid_releases_lost: u64,
+    /// The calls that a crowd has sent. They are not in the history.
+    pub crowd: Vec<CrowdCall>,
     pub(super) counts: BTreeMap<&'static str, u64>,
 }
 
@@ -41,6 +43,17 @@ pub struct Prepaid {
     pub at_us: u64,
     /// The tokens that it has used.
     pub tokens: u64,
+}
+
+/// A call that a crowd has sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CrowdCall {
+    /// When it was sent.
+    pub sent_us: u64,
+    /// When it arrived, by the provider's clock.
+    pub at_us: u64,
+    /// True if it had no grant.
+    pub is_ungated: bool,
 }
 
 /// A provider's response to a call.

@@ -3,8 +3,8 @@
 use super::changing_provider::ChangingProvider;
 use super::provider::Provider;
 use super::record::{
-    Exchange, Expect, HttpExchange, HttpReply, Moment, Prepaid, Record, Reply, Request, Responded,
-    micros, now_us,
+    CrowdCall, Exchange, Expect, HttpExchange, HttpReply, Moment, Prepaid, Record, Reply, Request,
+    Responded, micros, now_us,
 };
 use super::targets::{REQUESTS, Targets, Tenant};
 use super::{SCOPED_DRAIN, Setting};
@@ -241,6 +241,21 @@ impl Scene {
 
     pub(super) fn prepaid(&self, call: Prepaid) {
         self.record.borrow_mut().prepaid.push(call);
+    }
+
+    /// Sends a call of the crowd to the provider.
+    pub(super) fn send_for_crowd(&self, is_ungated: bool) {
+        let call = CrowdCall {
+            sent_us: now_us(),
+            at_us: self.arrival_us(),
+            is_ungated,
+        };
+        self.record.borrow_mut().crowd.push(call);
+        self.count(if is_ungated {
+            "crowd-call-ungated"
+        } else {
+            "crowd-call-granted"
+        });
     }
 
     /// Sends a call to the provider.

@@ -1,7 +1,7 @@
 //! The targets of the workload and their policies.
 
-use super::Setting;
 use super::provider::Provider;
+use super::{Setting, crowd};
 use std::time::Duration;
 use weir_admission::{TargetName, shard_of};
 use weir_proto::v1::{self, LimitKind};
@@ -59,11 +59,14 @@ pub(crate) struct Targets {
     pub(crate) prepaid: String,
     /// For HTTP callers, if the run has any: two sliding limits.
     pub(crate) http: String,
+    /// For the crowd, if the run has one: a sliding limit.
+    pub(crate) crowded: String,
     /// For probes, one on each shard: a budget that is never used up.
     pub(crate) roomy: Vec<String>,
     has_followed: bool,
     has_prepaid: bool,
     has_http: bool,
+    has_crowd: bool,
     shards: u32,
     spread_us: u64,
 }
@@ -89,6 +92,8 @@ impl Targets {
             has_prepaid: setting.prepays,
             http: name("http", 0),
             has_http: setting.calls_over_http,
+            crowded: name("crowded", 0),
+            has_crowd: setting.crowd.is_some(),
             roomy: (0..shards).map(|shard| name("roomy", shard)).collect(),
             shards,
             spread_us: Provider::spread_us(setting.tick),
@@ -146,6 +151,9 @@ impl Targets {
                 limit(TOKENS, LimitKind::Sliding, 500, 2),
             ];
             policies.push((self.http.as_str(), self.policy(limits)));
+        }
+        if self.has_crowd {
+            policies.push((&self.crowded, only(LimitKind::Sliding, crowd::CAP, 1)));
         }
         policies
     }

@@ -56,6 +56,8 @@ pub struct Plan {
     pub prepays: bool,
     /// True if a target has callers that use the HTTP API.
     pub calls_over_http: bool,
+    /// When a crowd of callers comes, if one does.
+    pub crowd: Option<Range<Duration>>,
     /// True if the last faults strike in quiet spells, or right after them.
     pub falls_quiet: bool,
     /// True if an upgrade, if there is one, begins at feature level 4. Otherwise it begins at level 3.
@@ -70,7 +72,7 @@ impl Plan {
         let mut rng = StdRng::seed_from_u64(seed);
         let kinds = rng.random_range(KINDS);
         let mut drawn = Fault::value_variants().to_vec();
-        drawn.retain(|fault| *fault != Fault::Upgrade);
+        drawn.retain(|fault| !matches!(fault, Fault::Upgrade | Fault::Throttle));
         let mut plan = Plan {
             seed,
             nodes: if rng.random_bool(0.7) { 3 } else { 5 },
@@ -90,6 +92,7 @@ impl Plan {
             follows_providers: seed % PROVIDERS_EVERY == 1,
             prepays: seed % PREPAID_EVERY == 2,
             calls_over_http: seed % HTTP_EVERY == 4,
+            crowd: None,
             falls_quiet: seed % QUIET_EVERY == 4,
             upgrades_from_level_4: seed % (2 * UPGRADE_EVERY) == UPGRADE_EVERY + 3,
             scenario: None,
@@ -171,6 +174,9 @@ impl fmt::Display for Plan {
         }
         if self.calls_over_http {
             writeln!(f, "a target has callers that use the HTTP API")?;
+        }
+        if let Some(during) = &self.crowd {
+            writeln!(f, "a crowd calls during {during:?}")?;
         }
         if self.falls_quiet {
             writeln!(f, "the last faults meet shards that rest")?;

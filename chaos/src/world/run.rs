@@ -62,7 +62,7 @@ pub fn run(plan: &Plan, set_clocks: fn(Duration)) -> Run {
         observer: Some(Rc::new(move |node| observed.observer(node))),
     };
     let cluster = Cluster::with_options(&mut sim, options);
-    let setting = setting(plan, &cluster, &mut rng);
+    let mut setting = setting(plan, &cluster, &mut rng);
     let workload = Workload::in_turmoil(&mut sim, &setting);
     let stage = Stage::new(sim, cluster, &workload.hosts(), plan, rng);
     let wanted = plan.faults.iter().map(|fault| (fault.to_string(), 0));
@@ -74,6 +74,7 @@ pub fn run(plan: &Plan, set_clocks: fn(Duration)) -> Run {
         upgrade::found_with_old_program(&stage, plan);
     }
     play(&stage, plan, set_clocks);
+    setting.quorum_lives_until = stage.endangered_at.get().unwrap_or(END);
 
     let (record, timeline, mut report) = (
         workload.finish(),
@@ -130,6 +131,8 @@ fn setting(plan: &Plan, cluster: &Cluster, rng: &mut StdRng) -> Setting {
         follows_providers: plan.follows_providers,
         prepays: plan.prepays,
         calls_over_http: plan.calls_over_http,
+        crowd: plan.crowd.clone(),
+        quorum_lives_until: END,
         begins_at_level_3: plan.upgrades() && !plan.upgrades_from_level_4,
     }
 }

@@ -1,6 +1,7 @@
 //! What faults act on and with: the simulation, its cluster, time, dice and the timeline.
 
 use super::links::{Impairment, Link, Links};
+use super::plan::FAULTS;
 use super::{Fault, Plan, Report, Violation};
 use crate::Cluster;
 use crate::judge::{Check, Finding};
@@ -38,6 +39,8 @@ pub(super) struct Stage {
     begun: Cell<u64>,
     ended: Cell<u64>,
     is_lull: Cell<bool>,
+    /// When the first fault began that may take a quorum away, or keep callers from it.
+    pub(super) endangered_at: Cell<Option<Duration>>,
     rng: RefCell<StdRng>,
 }
 
@@ -83,6 +86,9 @@ impl Stage {
             begun: Cell::default(),
             ended: Cell::default(),
             is_lull: Cell::default(),
+            endangered_at: Cell::new(
+                (plan.changes_members() || plan.upgrades()).then_some(FAULTS.start),
+            ),
             rng: RefCell::new(rng),
         }
     }
@@ -158,6 +164,11 @@ impl Stage {
     pub(super) fn begin_fault(&self) -> Undo<'_> {
         self.begun.update(|count| count + 1);
         Undo::new(|| self.ended.update(|count| count + 1))
+    }
+
+    /// Notes that an outage may be real from now on.
+    pub(super) fn endanger_quorum(&self) {
+        self.endangered_at.update(|at| at.or(Some(self.now())));
     }
 
     pub(super) fn is_any_fault_in_force(&self) -> bool {
@@ -240,6 +251,7 @@ impl Stage {
     }
 
     pub(super) fn impair(&self, links: &[Link], how: Impairment) -> Undo<'_> {
+        self.endanger_quorum();
         let links = links.to_vec();
         for link in &links {
             self.links
@@ -255,6 +267,7 @@ impl Stage {
 
     /// [`Cluster::kill`]. Unless it is kept down, the node's supervisor starts it again.
     pub(super) fn kill(&self, node: NodeId) {
+        self.endanger_quorum();
         self.cluster.kill(&mut self.sim.borrow_mut(), node);
     }
 
@@ -279,6 +292,7 @@ impl Stage {
 
     /// Restarts a node on an empty disk, and in the end on its own.
     pub(super) fn mount_empty_disk(&self, node: NodeId) -> Undo<'_> {
+        self.endanger_quorum();
         self.cluster
             .mount_empty_disk(&mut self.sim.borrow_mut(), node);
         Undo::new(move || {

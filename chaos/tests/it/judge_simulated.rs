@@ -13,7 +13,9 @@ use weir_chaos::Cluster;
 use weir_chaos::judge::logs::{Accounts, Entry, Log, Shards};
 use weir_chaos::judge::{Check, Finding, Logs, simulated};
 use weir_chaos::sim::ClusterOptions;
-use weir_chaos::workload::record::{Exchange, Expect, HttpExchange, HttpReply, Reply, Request};
+use weir_chaos::workload::record::{
+    CrowdCall, Exchange, Expect, HttpExchange, HttpReply, Reply, Request,
+};
 use weir_chaos::workload::{Record, Setting, Workload};
 use weir_client::Mode;
 use weir_client::provider::Verdict;
@@ -66,6 +68,8 @@ fn simulate(calls_over_http: bool) -> Run {
         follows_providers: !calls_over_http,
         prepays: !calls_over_http,
         calls_over_http,
+        crowd: None,
+        quorum_lives_until: 10 * SECOND,
         begins_at_level_3: false,
     };
     let workload = Workload::in_turmoil(&mut sim, &setting);
@@ -356,6 +360,19 @@ fn sends_that_nothing_allowed() {
     finds(Check::OutageMode, |run| {
         run.calls(Some(Mode::Open))
             .for_each(|it| it.mode = Some(Mode::Local))
+    });
+}
+
+#[test]
+fn calls_that_go_out_ungated_beside_a_quorum() {
+    let never_cut_off = |run: &mut Run| run.setting.quorum_lives_until = run.setting.end;
+    finds(Check::GatedWithQuorum, never_cut_off);
+    finds(Check::GatedWithQuorum, |run| {
+        run.record.crowd.push(CrowdCall {
+            sent_us: 9_000_000,
+            at_us: 9_000_000,
+            is_ungated: true,
+        })
     });
 }
 

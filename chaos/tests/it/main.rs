@@ -30,4 +30,5 @@ mod rolling_upgrade;
 mod runner;
 mod slow_reader;
 mod stop;
+mod throttled;
 mod transfer;

@@ -63,11 +63,23 @@ fn a_failure_names_the_command_that_repeats_it_exactly() {
 }
 
 #[test]
+fn throttled_nodes_shed_a_crowd_and_let_no_call_through() {
+    let (code, summary) = json("replay 0 --scenario crowd-at-throttled-nodes");
+    assert_eq!(code, 0, "{summary}");
+    let count = |event: &str| summary["events"][event].as_u64().unwrap_or(0);
+    // A tenth of the HTTP calls. Nodes that do not shed still refuse a few, when their retries are spent.
+    assert!(count("crowd-http-shed") >= 400, "{summary}");
+    assert!(count("crowd-library-shed") > 0, "{summary}");
+    assert!(count("crowd-call-granted") > 0, "{summary}");
+}
+
+#[test]
 fn a_fault_that_never_took_hold_fails_the_run() {
     use clap::ValueEnum;
-    // They do not all fit into one minute.
+    // Those that seeds have do not all fit into one minute.
     let all = weir_chaos::world::Fault::value_variants()
         .iter()
+        .filter(|it| **it != weir_chaos::world::Fault::Throttle)
         .map(ToString::to_string);
     let (code, summary) = json(&format!(
         "replay 1 --faults {}",

@@ -6,6 +6,7 @@ use crate::limits::{
 };
 use std::time::Duration;
 use tokio::time::Instant;
+use weir_admission::planted::Bug;
 
 /// The limit, and the observations that it follows from.
 #[derive(Debug, Default)]
@@ -39,7 +40,7 @@ impl Limit {
         self.interval.observations += 1;
         self.interval.lag_sum += lag;
         self.interval.in_flight_max = self.interval.in_flight_max.max(in_flight);
-        if lag <= LAG_TARGET {
+        if lag <= LAG_TARGET || Bug::NothingShed.is_planted() {
             self.behind_since = None;
             return false;
         }

@@ -6,7 +6,7 @@ use crate::seeds::Seeds;
 use crate::summary::Summary;
 use std::collections::BTreeSet;
 use weir_admission::planted::Bug;
-use weir_chaos::world::{Fault, Report, Verdict, Violation};
+use weir_chaos::world::{Fault, Report, SCENARIOS, Verdict, Violation};
 
 /// The faults under which a bug is looked for. Drawn faults would do, with more seeds.
 fn faults_for(bug: Bug) -> &'static [Fault] {
@@ -21,6 +21,8 @@ fn faults_for(bug: Bug) -> &'static [Fault] {
         Bug::SnapshotWithoutIds | Bug::SnapshotWithoutPlaces | Bug::UnorderedIteration => {
             &[Fault::LongOutage]
         }
+        // It needs a crowd, and so has a scenario.
+        Bug::NothingShed => &[],
         Bug::ResetOnEveryCalendar => &[Fault::Transfer],
         Bug::AccountIgnored | Bug::HeartbeatIgnored | Bug::EstimateNotBooked => &[Fault::Kill],
         Bug::ClockReanchored
@@ -96,6 +98,8 @@ pub(crate) fn hunt(pool: &Pool, seeds: &Seeds) -> anyhow::Result<Summary> {
 fn search(bug: Bug, seeds: &Seeds) -> anyhow::Result<Search> {
     let case = Case {
         faults: faults_for(bug).to_vec(),
+        scenario: (SCENARIOS.iter())
+            .find(|it| bug == Bug::NothingShed && it.plan(0).crowd.is_some()),
         bug: Some(bug),
         ..Case::of(0)
     };

@@ -44,10 +44,8 @@ impl<'a> Register<'a> {
             },
             // Their callers know whether to expect these.
             Rejected::NeverFits { .. } | Rejected::Stale | Rejected::IdConflict => true,
-            Rejected::QueueFull { .. }
-            | Rejected::AccountsFull
-            | Rejected::ModelsFull
-            | Rejected::Deadline { .. } => false,
+            Rejected::Deadline { .. } => ask.deadline.is_some(),
+            Rejected::QueueFull { .. } | Rejected::AccountsFull | Rejected::ModelsFull => false,
         };
         require(
             is_allowed,

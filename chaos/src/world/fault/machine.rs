@@ -4,12 +4,15 @@ use super::Aim;
 use crate::sim::{Conditions, Effects, Exit};
 use crate::world::plan::FAULTS;
 use crate::world::stage::{Stage, Undo};
+use futures::future::join_all;
 use std::time::Duration;
 use weir_node::limits::STOP_WITHIN;
 use weir_raft::NodeId;
 
 /// The drift that Weir promises to bear, in parts per million.
 const GUARDED_DRIFT_PPM: i32 = 200;
+/// The time of one step on a throttled node. The usual callers then leave it time to spare, and a crowd does not.
+const STEP_COST: Duration = Duration::from_micros(200);
 
 pub(super) async fn kill(stage: &Stage, node: NodeId, down_for: Duration) -> bool {
     let ran = stage.cluster.is_running(node);
@@ -54,6 +57,19 @@ pub(super) async fn starve(stage: &Stage, aim: Aim) -> bool {
         |it| it.starved_steps,
     )
     .await
+}
+
+pub(super) async fn throttle(stage: &Stage, aim: Aim) -> bool {
+    let each = stage.cluster.nodes().map(|node| {
+        under(
+            stage,
+            Aim { node, ..aim },
+            |it| &mut it.step_cost,
+            STEP_COST,
+            |it| it.throttled_steps,
+        )
+    });
+    join_all(each).await.contains(&true)
 }
 
 /// A correct node takes no stamp from the wall clock, so this takes hold if the node stamps an entry meanwhile.

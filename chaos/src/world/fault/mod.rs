@@ -95,6 +95,8 @@ pub enum Fault {
     AllWallsJump,
     /// The nodes know only feature level 3 or 4, and get the new program one at a time. Then the level is raised.
     Upgrade,
+    /// All nodes get a CPU quota: each step takes time, and waits for those before it. No seed draws this.
+    Throttle,
 }
 
 /// Where a fault strikes.
@@ -116,6 +118,9 @@ impl Fault {
             "{self} at node {node} begins (shard {}, {lasts:?})",
             shard.0
         ));
+        if !self.spares_quorum() {
+            stage.endanger_quorum();
+        }
         let _in_force = stage.begin_fault();
         let took_hold = self.inject(stage, aim).await;
         let effect = if took_hold {
@@ -143,6 +148,7 @@ impl Fault {
             Fault::Restart => machine::restart(stage, aim).await,
             Fault::Pause => machine::pause(stage, aim).await,
             Fault::Starve => machine::starve(stage, aim).await,
+            Fault::Throttle => machine::throttle(stage, aim).await,
             Fault::WallJump => machine::jump(stage, aim).await,
             Fault::Drift => machine::drift_within_guard(stage, aim).await,
             Fault::Crash => storage::crash(stage, aim).await,
@@ -176,6 +182,11 @@ impl Fault {
     /// True if an operator brings it about, who stops when the faults end.
     pub(super) fn is_of_operator(self) -> bool {
         matches!(self, Fault::Membership | Fault::Upgrade)
+    }
+
+    /// True if all nodes keep running and reach each other and their callers, so that it is no excuse for an outage.
+    fn spares_quorum(self) -> bool {
+        matches!(self, Fault::Throttle | Fault::Drift | Fault::WallJump)
     }
 
     /// True if a node may lose a snapshot to it and yet keep running.

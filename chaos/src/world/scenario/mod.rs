@@ -3,6 +3,7 @@
 //! A seed means another run after almost any change of the code; a scenario keeps its meaning.
 
 mod features;
+mod overload;
 mod peers;
 mod rest;
 
@@ -149,6 +150,13 @@ pub static SCENARIOS: &[Scenario] = &[
         breaks: &[],
         prepare: features::with_upgrade,
         script: |stage| Box::pin(features::leader_misses_the_switch(stage)),
+    },
+    Scenario {
+        name: "crowd-at-throttled-nodes",
+        about: "nodes under a CPU quota get more calls than they can decide; they shed, and no call goes out ungated",
+        breaks: &[],
+        prepare: overload::with_crowd,
+        script: |stage| Box::pin(overload::throttle_around_crowd(stage)),
     },
 ];
 
