@@ -240,8 +240,8 @@ mod tests {
         for service in services.filter(|it| it.name() != "AdmissionService") {
             for method in service.methods().filter(|it| !it.is_server_streaming()) {
                 let name = format!("{}/{}", service.name(), method.name());
-                if name == "ClusterService/Liveness" {
-                    // It is for workers, and has a route among theirs.
+                // The probe has a route among the workers', and batches of puts are sent as a policy file.
+                if ["ClusterService/Liveness", "TargetsService/PutTargets"].contains(&&*name) {
                     continue;
                 }
                 let mut called = ROUTES.iter().flat_map(|it| [it.method, it.brief_method()]);
