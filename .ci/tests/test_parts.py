@@ -11,7 +11,7 @@ import pytest
 CI = Path(__file__).resolve().parents[1]
 # These programs and scripts are replaced by one that only notes its call.
 PROGRAMS = ("cargo", "chrt", "git", "shellcheck", "ruff", "pytest")
-SUITES = "compat simulate python litellm typescript go conformance proxies openapi console docs deploy".split()  # noqa: SIM905
+SUITES = "compat simulate python typescript go conformance proxies openapi console docs deploy".split()  # noqa: SIM905
 STAND_IN = """#!/bin/sh
 call="${0##*/} $*"
 echo "$call" >>"$CALLS"
