@@ -140,6 +140,15 @@ ELSEWHERE = {
     ),
     "Branches with a loan": ("admission/tests/it/branch.rs", "loans_are_bounded"),
     "Connections": ("node/net/src/listen/incoming/tests.rs", "used_connections_stay_and_new_ones_are_refused"),
+    "New connections": (
+        "node/src/frontend/client_port/accepts.rs",
+        "a_crowd_is_accepted_in_turns_whose_time_is_measured",
+    ),
+    "Asks in flight": ("node/src/overload/tests.rs", "the_limit_follows_the_speed_of_the_node"),
+    "Asks that it repeats for HTTP callers and proxies": (
+        "node/src/delegate/outage/budget.rs",
+        "failed_retries_are_bounded_by_time_and_by_decisions",
+    ),
     "Unanswered asks of a session": (
         "node/tests/it/session.rs",
         "asks_beyond_the_limit_are_refused_at_once_but_cancels_are_not",
