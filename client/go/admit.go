@@ -274,7 +274,7 @@ func (a *attempt) ask(ctx context.Context, wait time.Duration, turn *pace.Turn) 
 	case wire.Silent:
 		if ctx.Err() == nil {
 			// A long poll owes no answer while it waits.
-			c.missed(a.call.Attempt, reply, min(time.Since(sentAt)-wait, timeout))
+			c.missed(a.call.Attempt, min(time.Since(sentAt)-wait, timeout))
 		}
 	}
 	return reply, nil

@@ -117,9 +117,9 @@ func (c *Client) outageBegan(target string, cause error) {
 
 // missed notes an ask that got no answer, which was owed for the given time. That must be at most its timeout: a request
 // that seems to have waited longer was stopped with its process.
-func (c *Client) missed(call wire.Attempt, reply wire.Reply, owed time.Duration) {
+func (c *Client) missed(call wire.Attempt, owed time.Duration) {
 	now := time.Now()
-	if c.breakers.Missed(call.Target, reply.Node, now.Add(-max(owed, 0)), now) {
+	if c.breakers.Missed(call.Target, now.Add(-max(owed, 0)), now) {
 		c.helpers.start(func() { c.probe(call) })
 	}
 }

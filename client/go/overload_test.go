@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -59,6 +60,50 @@ func TestOnlyAMissingQuorumIsAnOutage(t *testing.T) {
 			client := open(t, Options{Servers: []string{node}, UngatedAfter: soon, TryTimeout: tryTimeoutMax})
 			length := map[bool]time.Duration{false: 1500 * time.Millisecond, true: patience}[it.isOutage]
 			same(t, crowd(t, client, 1, length) == 1, it.isOutage)
+		})
+	}
+}
+
+func TestTwoFrozenNodesOfFiveAreNoOutage(t *testing.T) {
+	t.Parallel()
+	// No ask is decided. The nodes that are up have no evidence in an election, which ends within the silence.
+	for name, frozen := range map[string][]int{"probed first": {0, 1}, "probed after one that is up": {1, 2}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			var (
+				mu       sync.Mutex
+				probed   []int
+				evidence atomic.Int64
+				five     []string
+			)
+			for node := range 5 {
+				five = append(five, serve(t, func(w http.ResponseWriter, request *http.Request) {
+					if request.URL.Path != "/v1/liveness" {
+						problem(w, 503, `"reason": "NO_QUORUM"`)
+						return
+					}
+					mu.Lock()
+					isElected := len(probed) > 0
+					if !slices.Contains(probed, node) {
+						probed = append(probed, node)
+					}
+					isFrozen := slices.Contains(frozen, slices.Index(probed, node))
+					mu.Unlock()
+					switch {
+					case isFrozen:
+						<-request.Context().Done()
+					case isElected:
+						io.WriteString(w, `{"quorum_age_ms": 20}`)
+						evidence.Add(1)
+					default:
+						io.WriteString(w, `{}`)
+					}
+				}))
+			}
+			client := open(t, Options{Servers: five})
+			go client.Admit(t.Context(), Call{Target: "t", Cost: one})
+			eventually(t, "evidence or an outage", func() bool { return evidence.Load()+client.Stats().Outages > 0 })
+			same(t, client.Stats().Outages, int64(0))
 		})
 	}
 }

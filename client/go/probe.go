@@ -12,11 +12,12 @@ import (
 	"weir.invalid/weir/internal/wire"
 )
 
+var errNoEvidence = errors.New("the nodes know of no quorum")
+
 type prober struct {
 	*Client
 	call wire.Attempt
 
-	tried    wire.Tried
 	node     int // is probed for as long as it knows of a quorum
 	probes   int
 	probedAt time.Time
@@ -26,7 +27,7 @@ type prober struct {
 // probe runs until the target answers, or no call needs it.
 func (c *Client) probe(call wire.Attempt) {
 	p := prober{Client: c, call: call}
-	p.call.ID, p.node = rand.Text(), c.nodes.Next(&p.tried)
+	p.call.ID = rand.Text()
 	for {
 		state, goesOn := c.breakers.KeepsProbing(call.Target, time.Now())
 		if !goesOn {
@@ -55,10 +56,14 @@ func (p *prober) pause(state outage.State) time.Duration {
 		return between(probeMin, probeMax)
 	}
 	part, last := p.options.UngatedAfter/outage.SilenceParts, p.probedAt
+	gap := between(part, part+part/2)
 	if last.Before(state.SilentSince) {
 		last = state.SilentSince
+	} else if !p.hasLived {
+		// Three nodes that hang have to be probed in time.
+		gap -= part / 2
 	}
-	pause := min(time.Until(last)+between(part, part+part/2), p.untilOut(state)+between(part/10, part/5))
+	pause := min(time.Until(last)+gap, p.untilOut(state)+between(part/10, part/5))
 	if p.hasLived {
 		return max(pause, time.Until(p.probedAt)+probeMin)
 	}
@@ -85,6 +90,9 @@ func (p *prober) once(state outage.State) {
 		timeout = min(max(p.untilOut(state), timeout/2), timeout)
 	}
 	p.probes, p.probedAt = p.probes+1, time.Now()
+	if !p.hasLived {
+		p.node = p.breakers.NextProbed(target, p.nodes.Preferred(), p.probedAt)
+	}
 	due := p.probedAt.Add(timeout)
 	reply, isEvidence := p.ask(state, due)
 	p.hasLived = reply.Outcome != wire.Silent
@@ -99,10 +107,9 @@ func (p *prober) once(state outage.State) {
 	case reply.Outcome != wire.Silent:
 		p.silenceEnded(target)
 	case !p.overslept(due):
-		if p.breakers.ProbeFailed(target, p.node, time.Now()) {
+		if p.breakers.ProbeFailed(target, p.node, errors.Is(reply.Err, errNoEvidence), time.Now()) {
 			p.outageBegan(target, reply.Err)
 		}
-		p.node = p.nodes.Next(&p.tried)
 	}
 }
 
@@ -123,7 +130,7 @@ func (p *prober) ask(state outage.State, due time.Time) (_ wire.Reply, isEvidenc
 		return reply, true
 	case reply.Outcome == wire.Answered:
 		if !state.IsReturning && (!state.IsOut() || p.probes%logProbeEvery != 0) {
-			return wire.Reply{Err: errors.New("the nodes know of no quorum")}, false
+			return wire.Reply{Err: errNoEvidence}, false
 		}
 	case reply.Outcome == wire.Busy, reply.Status == 0, reply.Status >= 500:
 		return reply, false

@@ -74,7 +74,7 @@ export const SEQUENCE_MAX = 100_000;
 /** How often a grant without slots is extended. It lasts ten minutes at least, so two tries may fail. */
 export const EXTEND_EVERY_MS = 180_000;
 
-/** Nodes that must have failed before an outage, unless there are fewer. Two of five may be down while the cluster works. */
+/** Nodes whose probes must fail before an outage, unless there are fewer. Two of five may be down while the cluster works. */
 export const SILENT_NODES_MIN = 3;
 /** Parts of `ungatedAfterMs`, after each of which a silence is probed. Most silences end before the first. */
 export const SILENCE_PARTS = 3;

@@ -11,6 +11,7 @@ import { ONE, PACKAGE, Probe, run, serve, until } from "./support/index.ts";
 
 const CALL = { target: "t", cost: ONE };
 const NO_QUORUM = { status: 503, reason: "NO_QUORUM" };
+const FIVE = [1, 2, 3, 4, 5].map((port) => `127.0.0.1:${port}`);
 const UNKNOWN = { status: 404, reason: "PATH_UNKNOWN" };
 
 /** A client of a node that answers each path as given, and all others with `NO_QUORUM`. */
@@ -47,6 +48,30 @@ test("only a missing quorum is an outage, also with nodes of release 1.0", async
   );
 });
 
+test("two frozen nodes of five are no outage, whichever are probed first", async (t) => {
+  // No ask is decided. The nodes that are up have no evidence in an election, which ends within the silence.
+  const runs = [
+    [1, 2],
+    [2, 3],
+  ].map(async (frozen) => {
+    const probed: string[] = [];
+    let evidence = 0;
+    const imitation: typeof fetch = (url) => {
+      const { port, pathname } = new URL(url);
+      if (pathname !== "/v1/liveness") return Promise.resolve(Response.json(NO_QUORUM, NO_QUORUM));
+      const isElected = probed.push(port) > 1;
+      if (frozen.includes([...new Set(probed)].indexOf(port) + 1)) return new Promise(() => undefined);
+      evidence += Number(isElected);
+      return Promise.resolve(Response.json(isElected ? { quorum_age_ms: 20 } : {}));
+    };
+    const { weir } = new Probe(t, { servers: FIVE, ungatedAfterMs: 900, tryTimeoutMs: 300, fetch: imitation });
+    void weir.admit(CALL).catch(() => undefined);
+    await until(() => evidence + weir.stats().outages > 0, "evidence or an outage");
+    return weir.stats().outages;
+  });
+  assert.deepEqual(await Promise.all(runs), [0, 0]);
+});
+
 test("an outage does not wait for an ask that hangs", async (t) => {
   const probe = imitated(t, { liveness: {} }, { ungatedAfterMs: 200 });
   const { fault } = probe;
@@ -57,23 +82,26 @@ test("an outage does not wait for an ask that hangs", async (t) => {
 
 test("what an outage needs", () => {
   // Each event has a node or a time, and then its own time in seconds. A star says that the outage has begun.
-  const three = "miss 0 0, miss 1 0, miss 2 0, ";
+  // A probe that is "old" was answered without recent evidence.
   const cases = {
-    "missed asks alone begin none": `${three}miss 0 60`,
-    "time and two failed probes": `${three}fail 0 1, fail 1 2.9, fail 2 3 *`,
-    "one failed probe is too few": `${three}fail 0 9, fail 0 9 *`,
+    "missed asks alone begin none": "miss 0 0, miss 1 0, miss 2 0, miss 0 60",
+    "time and three failed probes": "fail 0 1, fail 1 2.9, fail 2 3 *",
+    "one failed probe is too few for one node": "fail 0 9, fail 0 9 *",
     "three nodes must be silent": "miss 0 0, fail 0 4, fail 1 5, fail 1 6, fail 2 7 *",
-    "recent evidence begins anew": `${three}fail 0 1, lived 1.9 2, fail 0 5, fail 1 5, fail 2 5 *`,
-    "old evidence moves the start": `${three}fail 0 1, lived 1 2.5, fail 0 3.9, fail 0 4 *`,
-    "a stall of the process is cut": `${three}fail 0 1, stall 10 11.5, fail 1 12.9, fail 2 13 *`,
+    "a missed ask makes no node silent": "miss 2 0, fail 0 4, fail 1 5, fail 2 6 *",
+    "a node that is up counts at the end": "old 2 1, fail 0 2, fail 1 3, old 2 3.1 *",
+    "recent evidence begins anew": "fail 2 1, lived 1.9 2, fail 0 5, fail 1 5, fail 2 5 *",
+    "old evidence moves the start": "fail 1 1, fail 2 2, lived 1 2.5, fail 0 3.9, fail 0 4 *",
+    "a stall of the process is cut": "fail 0 1, fail 2 1, stall 10 11.5, fail 1 12.9, fail 2 13 *",
   };
   for (const [claim, events] of Object.entries(cases)) {
-    const breaker = new Breaker(0, settingsOf({ servers: "a:1,b:1,c:1,d:1,e:1" }));
+    const breaker = new Breaker(0, settingsOf({ servers: claim.endsWith("one node") ? "a:1" : FIVE }));
     for (const event of events.split(", ")) {
       const [kind, value = "", seconds] = event.split(" ");
       const [ms, at] = [1000 * Number(value), 1000 * Number(seconds)];
-      if (kind === "miss") breaker.missed(at, new Error(), [value]);
-      else if (kind === "fail") breaker.probeFailed(at, value, undefined);
+      if (kind === "miss") breaker.missed(at, new Error());
+      else if (kind === "fail") breaker.probeFailed(at, value, new Error());
+      else if (kind === "old") breaker.probeFailed(at, value, undefined);
       else if (kind === "lived") breaker.lived(ms, at);
       else breaker.stalled(ms, at);
       assert.equal(breaker.hasBegun, event.endsWith("*"), `${claim}: ${event}`);

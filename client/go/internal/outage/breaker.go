@@ -1,7 +1,6 @@
 package outage
 
 import (
-	"math/bits"
 	"sync"
 	"time"
 )
@@ -24,15 +23,21 @@ type breaker struct {
 	missedAt          time.Time
 	silentSince       time.Time // zero while it answers
 	outSince          time.Time // zero unless it is out
-	silentNodes       uint64
-	probesFailed      int
-	probesAnswered    int
-	isProbed          bool
+	// By node, its last failed probe. A missed ask says nothing about its node, which may be waiting for another.
+	failures       map[int]failure
+	probesFailed   int
+	probesAnswered int
+	isProbed       bool
+}
+
+type failure struct {
+	at   time.Time
+	isUp bool // the node answered, but had no recent evidence of a quorum
 }
 
 // NewBreakers takes the silence that is an outage, and the number of nodes.
 func NewBreakers(after time.Duration, nodes int) *Breakers {
-	return &Breakers{after: after, nodes: min(nodes, silentNodesMin), targets: newRecent[string, *breaker](targetsMax)}
+	return &Breakers{after: after, nodes: nodes, targets: newRecent[string, *breaker](targetsMax)}
 }
 
 func (b *Breakers) of(target string) *breaker {
@@ -65,31 +70,66 @@ func (b *Breakers) Call(target string, now time.Time) State {
 	return it.state()
 }
 
-// Missed notes that a node has owed the answer to an ask since the given time. That alone begins no outage, since the nodes
+// Missed notes that an answer has been owed since the given time. That alone begins no outage, since the nodes
 // may only be slow. It reports whether the caller has to start the target's prober.
-func (b *Breakers) Missed(target string, node int, since, now time.Time) (needsProber bool) {
+func (b *Breakers) Missed(target string, since, now time.Time) (needsProber bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	it := b.of(target)
 	if it.silentSince.IsZero() {
 		it.silentSince = later(since, it.heardAt)
 	}
-	it.missedAt, it.silentNodes = now, it.silentNodes|1<<node
+	it.missedAt = now
 	needsProber, it.isProbed = !it.isProbed, true
 	return needsProber
 }
 
-// ProbeFailed notes a probe that got no answer, or no recent evidence of a quorum. It reports whether that began an outage.
-func (b *Breakers) ProbeFailed(target string, node int, now time.Time) (began bool) {
+// counts reports whether a failure speaks for an outage. A node that was up may have seen an election end since, so its word
+// counts only if it covers the whole silence.
+func (b *Breakers) counts(it *breaker, failed failure) bool {
+	return !failed.isUp || failed.at.Sub(it.silentSince) >= b.after
+}
+
+// NextProbed returns the node to probe after a failure. They take turns from the preferred one on, but once the outage is
+// due, those that are up are asked again.
+func (b *Breakers) NextProbed(target string, preferred int, now time.Time) int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	it, next := b.of(target), preferred
+	isDue := it.outSince.IsZero() && now.Sub(it.silentSince) >= b.after
+	for step := range b.nodes {
+		node := (preferred + step) % b.nodes
+		if isDue && !b.counts(it, it.failures[node]) {
+			return node
+		}
+		if it.failures[node].at.Before(it.failures[next].at) {
+			next = node
+		}
+	}
+	return next
+}
+
+// ProbeFailed notes a probe that got no answer, or from a node that is up no recent evidence of a quorum. It reports whether
+// that began an outage.
+func (b *Breakers) ProbeFailed(target string, node int, isUp bool, now time.Time) (began bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	it := b.of(target)
 	if it.silentSince.IsZero() {
 		return false
 	}
-	it.probesAnswered, it.probesFailed, it.silentNodes = 0, it.probesFailed+1, it.silentNodes|1<<node
+	if it.failures == nil {
+		it.failures = map[int]failure{}
+	}
+	it.probesAnswered, it.probesFailed, it.failures[node] = 0, it.probesFailed+1, failure{now, isUp}
+	silentNodes := 0
+	for _, failed := range it.failures {
+		if b.counts(it, failed) {
+			silentNodes++
+		}
+	}
 	began = it.outSince.IsZero() && now.Sub(it.silentSince) >= b.after &&
-		it.probesFailed >= probesToBegin && bits.OnesCount64(it.silentNodes) >= b.nodes
+		it.probesFailed >= probesToBegin && silentNodes >= min(b.nodes, silentNodesMin)
 	if began {
 		it.outSince = now
 	}
@@ -111,7 +151,7 @@ func (b *Breakers) Lived(target string, at, now time.Time) (isRecent bool) {
 	if now.Sub(at) >= max(b.after/SilenceParts, recentMin) {
 		return false
 	}
-	it.silentNodes, it.probesFailed = 0, 0
+	it.failures, it.probesFailed = nil, 0
 	if now.Sub(it.missedAt) >= calmAfter {
 		it.silentSince = time.Time{}
 	}

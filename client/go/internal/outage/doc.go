@@ -14,7 +14,7 @@ import (
 const (
 	// Targets whose silence is tracked: as many as a shard can have.
 	targetsMax = 10_000
-	// Nodes that must have been silent before an outage begins, so that one or two dead addresses never cause one.
+	// Nodes whose probes must have failed before an outage begins, so that one or two dead addresses never cause one.
 	silentNodesMin = 3
 	// SilenceParts divides the silence that is an outage. A probe follows each part, and most silences end before the first.
 	SilenceParts = 3

@@ -31,28 +31,34 @@ func callOf(tenant, id, model string, tokens int64) *wire.Call {
 
 func TestWhatAnOutageNeeds(t *testing.T) {
 	// Each event has a node or a time, and then its own time. A star says that there is an outage after it.
+	// A probe that is "old" was answered without recent evidence.
 	const threeSilent = "miss 0 0, miss 1 0, miss 2 0, "
 	for claim, events := range map[string]string{
-		"missed asks alone begin none":  threeSilent + "miss 0 60",
-		"time and two failed probes":    threeSilent + "fail 0 1, fail 1 2.9, fail 2 3 *",
-		"one failed probe is too few":   threeSilent + "fail 0 9, fail 0 9 *",
-		"three nodes must be silent":    "miss 0 0, fail 0 4, fail 1 5, fail 1 6, fail 2 7 *",
-		"recent evidence begins anew":   threeSilent + "fail 0 1, lived 1.9 2, fail 0 5, fail 1 5, fail 2 5 *",
-		"old evidence moves the start":  threeSilent + "fail 0 1, lived 1 2.5, fail 0 3.9, fail 0 4 *",
-		"not before the last answer":    "answer 0 2, " + threeSilent + "fail 0 3, fail 1 4.9, fail 2 5 *",
-		"a stall of the process is cut": threeSilent + "fail 0 1, stall 10 11.5, fail 1 12.9, fail 2 13 *",
-		"two answers in a row end it":   threeSilent + "fail 0 3, fail 1 3 *, answer 0 4 *, fail 0 5 *, answer 0 6 *, answer 0 7",
+		"missed asks alone begin none":             threeSilent + "miss 0 60",
+		"time and three failed probes":             threeSilent + "fail 0 1, fail 1 2.9, fail 2 3 *",
+		"one failed probe is too few for one node": "miss 0 0, fail 0 9, fail 0 9 *",
+		"a missed ask makes no node silent":        threeSilent + "fail 0 4, fail 1 5, fail 2 6 *",
+		"a node that is up counts at the end":      threeSilent + "old 2 1, fail 0 2, fail 1 3, old 2 3.1 *",
+		"three nodes must be silent":               "miss 0 0, fail 0 4, fail 1 5, fail 1 6, fail 2 7 *",
+		"recent evidence begins anew":              threeSilent + "fail 2 1, lived 1.9 2, fail 0 5, fail 1 5, fail 2 5 *",
+		"old evidence moves the start":             threeSilent + "fail 1 1, fail 2 2, lived 1 2.5, fail 0 3.9, fail 0 4 *",
+		"not before the last answer":               "answer 0 2, " + threeSilent + "fail 0 3, fail 2 3, fail 1 4.9, fail 2 5 *",
+		"a stall of the process is cut":            threeSilent + "fail 0 1, fail 2 1, stall 10 11.5, fail 1 12.9, fail 2 13 *",
+		"two answers in a row end it":              threeSilent + "fail 0 3, fail 1 3, fail 2 3 *, answer 0 4 *, fail 0 5 *, answer 0 6 *, answer 0 7",
 	} {
 		b := NewBreakers(3*time.Second, 5)
+		if strings.HasSuffix(claim, "one node") {
+			b = NewBreakers(3*time.Second, 1)
+		}
 		for event := range strings.SplitSeq(events, ", ") {
 			var kind string
 			var value, now float64
 			fmt.Sscan(event, &kind, &value, &now)
 			switch kind {
 			case "miss":
-				b.Missed("t", int(value), at(now), at(now))
-			case "fail":
-				b.ProbeFailed("t", int(value), at(now))
+				b.Missed("t", at(now), at(now))
+			case "fail", "old":
+				b.ProbeFailed("t", int(value), kind == "old", at(now))
 			case "lived":
 				b.Lived("t", at(value), at(now))
 			case "stall":
@@ -70,9 +76,9 @@ func TestWhatAnOutageNeeds(t *testing.T) {
 func TestATargetThatNobodyNeedsIsForgotten(t *testing.T) {
 	b := NewBreakers(time.Second, 1)
 	b.Call("t", at(0))
-	b.Missed("t", 0, at(0), at(0))
-	b.ProbeFailed("t", 0, at(2))
-	b.ProbeFailed("t", 0, at(2))
+	b.Missed("t", at(0), at(0))
+	b.ProbeFailed("t", 0, false, at(2))
+	b.ProbeFailed("t", 0, false, at(2))
 	for _, now := range []float64{20, 40} {
 		if _, goesOn := b.KeepsProbing("t", at(now)); goesOn != (now < 30) || goesOn != (b.Out() == 1) {
 			t.Fatalf("wrong after %v s", now)

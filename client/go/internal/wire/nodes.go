@@ -97,6 +97,9 @@ func (n *Nodes) Len() int { return len(n.urls) }
 // Prefer chooses the node for the next requests.
 func (n *Nodes) Prefer(node int) { n.preferred.Store(int32(node)) }
 
+// Preferred returns the node for the next requests.
+func (n *Nodes) Preferred() int { return int(n.preferred.Load()) }
+
 // Close closes the connections that no caller waits for.
 func (n *Nodes) Close() {
 	n.close()
@@ -111,7 +114,7 @@ func (n *Nodes) Next(tried *Tried) int {
 	if *tried == ^Tried(0)>>(NodesMax-len(n.urls)) {
 		*tried = 0
 	}
-	node := int(n.preferred.Load())
+	node := n.Preferred()
 	for *tried&(1<<node) != 0 {
 		node = (node + 1) % len(n.urls)
 	}

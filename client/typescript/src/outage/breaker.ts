@@ -13,6 +13,12 @@ import {
 } from "../limits.js";
 import type { Settings } from "../options.js";
 
+interface Failure {
+  readonly at: number;
+  /** True if the node answered, but had no recent evidence of a quorum. */
+  readonly isUp: boolean;
+}
+
 export class Breaker {
   /** When the silence began. Evidence of a quorum moves that forward, and so does a stall of this process. */
   since: number;
@@ -25,7 +31,8 @@ export class Breaker {
   /** The loop that sends the probes, and the time after which another takes over. An edge runtime may drop it. */
   prober: { dueAt: number } | undefined;
   readonly #settings: Settings;
-  readonly #silentNodes = new Set<string>();
+  /** The last failed probe of each node. A missed ask says nothing about its node, which may be waiting for another. */
+  readonly #failures = new Map<string, Failure>();
   #failedProbes = 0;
   #missedAt: number;
   #refused: { readonly at: number; readonly error: DeniedError } | undefined;
@@ -41,8 +48,7 @@ export class Breaker {
   }
 
   /** Notes a request without an answer. That alone begins no outage, since the nodes may only be slow. */
-  missed(at: number, error: Error, nodes: readonly string[]): void {
-    for (const node of nodes) this.#silentNodes.add(node);
+  missed(at: number, error: Error): void {
     [this.#missedAt, this.error] = [at, error];
     if (error instanceof DeniedError) this.#refused = { at, error };
   }
@@ -51,7 +57,7 @@ export class Breaker {
   lived(evidenceAt: number, at: number): boolean {
     this.since = Math.max(this.since, evidenceAt);
     if (at - evidenceAt >= Math.max(this.#settings.ungatedAfterMs / SILENCE_PARTS, RECENT_MS)) return false;
-    this.#silentNodes.clear();
+    this.#failures.clear();
     this.#failedProbes = 0;
     return true;
   }
@@ -61,11 +67,28 @@ export class Breaker {
     if (!this.hasBegun) this.since = Math.min(this.since + forMs, at);
   }
 
-  /** Notes a probe that has failed, or has shown no recent evidence of a quorum. True if that begins the outage. */
+  /** The node to probe after a failure. They take turns, but once the outage is due, those that are up are asked again. */
+  nextProbed(ranked: readonly string[], at: number): string {
+    const isDue = !this.hasBegun && at >= this.dueAt;
+    const rank = (node: string): number => {
+      const failure = this.#failures.get(node);
+      return !failure ? -1 : isDue && !this.#counts(failure) ? -2 : failure.at;
+    };
+    return ranked.reduce((best, it) => (rank(it) < rank(best) ? it : best));
+  }
+
+  /** A node that was up may have seen an election end since, so its word counts only if it covers the whole silence. */
+  #counts(failure: Failure): boolean {
+    return !failure.isUp || failure.at >= this.dueAt;
+  }
+
+  /** Notes a probe that has failed, or without an error has shown no recent evidence. True if that begins the outage. */
   probeFailed(at: number, node: string, error: Error | undefined): boolean {
-    this.missed(at, error ?? this.error ?? new Error(`${node} knows of no quorum`), [node]);
+    this.missed(at, error ?? this.error ?? new Error(`${node} knows of no quorum`));
+    this.#failures.set(node, { at, isUp: !error });
     // One node that hangs can use up all of the time, while the others would answer.
-    const areEnough = this.#silentNodes.size >= Math.min(SILENT_NODES_MIN, this.#settings.servers.length);
+    const silentNodes = [...this.#failures.values()].filter((it) => this.#counts(it)).length;
+    const areEnough = silentNodes >= Math.min(SILENT_NODES_MIN, this.#settings.servers.length);
     if (++this.#failedProbes < PROBES_TO_BEGIN || !areEnough || at < this.dueAt || this.hasBegun) return false;
     return (this.hasBegun = true);
   }

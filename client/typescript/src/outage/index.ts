@@ -71,7 +71,7 @@ export class Outages {
         : new Breaker(Math.max(since, this.#heardAt.get(target) ?? since), settings);
     this.#breakers.set(target, breaker);
     breaker.neededAt = now();
-    breaker.missed(now(), error, this.#nodes.failing);
+    breaker.missed(now(), error);
     if (now() >= (breaker.prober?.dueAt ?? 0)) {
       const watcher = {
         isCurrent: () => this.#breakers.get(target) === breaker,

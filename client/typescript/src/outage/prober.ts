@@ -35,8 +35,8 @@ export class Prober {
   readonly #nodes: Nodes;
   readonly #settings: Settings;
   readonly #watcher: Watcher;
-  /** The first is probed for as long as it knows of a quorum. */
-  #urls: string[] = [];
+  /** It is probed for as long as it knows of a quorum. */
+  #url: string | undefined;
 
   constructor({ target, tenant }: Named, breaker: Breaker, nodes: Nodes, settings: Settings, watcher: Watcher) {
     this.#call = { target, tenant };
@@ -58,8 +58,10 @@ export class Prober {
   async #watchSilence(): Promise<void> {
     const [breaker, { ungatedAfterMs, tryTimeoutMs }] = [this.#breaker, this.#settings];
     const partMs = ungatedAfterMs / SILENCE_PARTS;
-    for (let [probedAt, notBefore] = [breaker.since, 0]; !breaker.hasBegun && this.#isWanted();) {
-      const nextAt = Math.min(probedAt + partMs / 2 + jittered(partMs), breaker.dueAt + jittered(partMs / 5));
+    for (let [probedAt, notBefore, hasFailed] = [breaker.since, 0, false]; !breaker.hasBegun && this.#isWanted();) {
+      // After a failure the pause is shorter, so that three nodes that hang are probed in time.
+      const pauseMs = jittered(partMs) + (hasFailed ? 0 : partMs / 2);
+      const nextAt = Math.min(probedAt + pauseMs, breaker.dueAt + jittered(partMs / 5));
       await this.#pause(Math.max(nextAt, notBefore) - now());
       if (!this.#isWanted()) return;
       probedAt = now();
@@ -75,6 +77,7 @@ export class Prober {
       } else if (!this.#wasStalled(probedAt + timeoutMs) && this.#failed(url, found)) {
         this.#watcher.began();
       }
+      hasFailed = this.#url === undefined;
     }
   }
 
@@ -112,14 +115,13 @@ export class Prober {
 
   /** Moves on to the next node. True if the outage begins. */
   #failed(url: string, found: Finding): boolean {
-    this.#urls.shift();
+    this.#url = undefined;
     return this.#breaker.probeFailed(now(), url, found.kind === "nothing" ? found.error : undefined);
   }
 
   /** With `usesLog`, a node that has no recent evidence is also asked for a decision. */
   async #probe(timeoutMs: number, usesLog: boolean): Promise<[string, Finding]> {
-    if (this.#urls.length === 0) this.#urls = this.#nodes.ranked;
-    const [url = ""] = this.#urls;
+    const url = (this.#url ??= this.#breaker.nextProbed(this.#nodes.ranked, now()));
     const [until, closesAtTimeout] = [now() + timeoutMs, this.#breaker.hasBegun];
     const reply = await this.#nodes.probe(url, { ...this.#liveness(), closesAtTimeout }, timeoutMs);
     if (reply.kind === "busy") return [url, { kind: "answer" }];

@@ -70,11 +70,6 @@ export class Nodes {
     return this.#nodes.length;
   }
 
-  /** Those that have lately failed, and not answered since. */
-  get failing(): string[] {
-    return this.#nodes.filter((it) => now() - it.failedAt <= SUSPECT_MS).map((it) => it.url);
-  }
-
   /** All addresses, those first that are likeliest to answer. */
   get ranked(): string[] {
     const rank = (it: Node): number => Math.max(it.suspectUntil, it.failedAt, 0);
