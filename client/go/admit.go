@@ -244,7 +244,7 @@ func (a *attempt) ask(ctx context.Context, wait time.Duration, turn *pace.Turn) 
 		if reply.Outcome == wire.Busy {
 			c.refusedForOverload(request.Call.Attempt, reply)
 		} else if reply.Outcome == wire.Answered || reply.Outcome == wire.Declined {
-			c.silenceEnded(request.Target)
+			c.heard(request.Target, false)
 		}
 	}
 	if turn != nil {
@@ -307,7 +307,7 @@ func (a *attempt) hasDecision() {
 func (a *attempt) declined(reply wire.Reply) decision {
 	problem := reply.Problem
 	if problem.Status != 429 && problem.Status != 422 {
-		a.client.silenceEnded(a.call.Target)
+		a.client.heard(a.call.Target, false)
 		// Nothing has happened, so whatever earlier asks left is still there.
 		a.isSettled = a.asks == 1 || problem.Status == 404 || problem.Status == 409
 		return decision{err: errorOf(reply)}

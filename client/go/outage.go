@@ -97,11 +97,12 @@ func (a *attempt) goUngated(free func()) decision {
 // answered notes that the cluster is there for a call.
 func (c *Client) answered(call wire.Attempt) {
 	c.refusals.Note(call.Target, call.Tenant, nil, time.Now())
-	c.silenceEnded(call.Target)
+	c.heard(call.Target, false)
 }
 
-func (c *Client) silenceEnded(target string) {
-	if c.breakers.Answered(target, time.Now()) {
+// heard notes an answer to an ask or a probe.
+func (c *Client) heard(target string, isProbe bool) {
+	if c.breakers.Answered(target, isProbe, time.Now()) {
 		c.pacer.Restart(target)
 		c.options.Logger.Info("weir: the cluster answers again", "target", target)
 	}

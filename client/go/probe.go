@@ -103,9 +103,9 @@ func (p *prober) once(state outage.State) {
 		p.breakers.Stalled(target, p.options.UngatedAfter, time.Now())
 	case reply.Outcome == wire.Distrusted:
 		p.refusals.Note(target, p.call.Tenant, reply.Err, time.Now())
-		p.silenceEnded(target)
+		p.heard(target, true)
 	case reply.Outcome != wire.Silent:
-		p.silenceEnded(target)
+		p.heard(target, true)
 	case !p.overslept(due):
 		if p.breakers.ProbeFailed(target, p.node, errors.Is(reply.Err, errNoEvidence), time.Now()) {
 			p.outageBegan(target, reply.Err)

@@ -8,8 +8,8 @@ import (
 // Breakers know for each target whether the cluster decides its calls. Each has its own, since shards fail one by one.
 //
 // A target is answering until an ask gets no answer. It is then silent: calls still ask, and a prober finds out whether its
-// quorum lives. If there has been no sign of that for long enough, it is out: the mode decides calls at once, until the
-// prober is answered.
+// quorum lives. If there has been no sign of that for long enough, it is out: the mode decides calls at once, until an
+// ask or the prober is answered.
 type Breakers struct {
 	after time.Duration
 	nodes int
@@ -167,13 +167,14 @@ func (b *Breakers) Stalled(target string, length time.Duration, now time.Time) {
 	}
 }
 
-// Answered notes anything but silence, and reports whether that ended an outage.
-func (b *Breakers) Answered(target string, now time.Time) (ended bool) {
+// Answered notes anything but silence, and reports whether that ended an outage. One answer to an ask does, but one to a
+// probe does not.
+func (b *Breakers) Answered(target string, isProbe bool, now time.Time) (ended bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	it := b.of(target)
 	wasOut := !it.outSince.IsZero()
-	if it.probesAnswered++; wasOut && it.probesAnswered < probesToEnd {
+	if it.probesAnswered++; isProbe && wasOut && it.probesAnswered < probesToEnd {
 		return false
 	}
 	*it = breaker{heardAt: now, calledAt: it.calledAt, isProbed: it.isProbed}

@@ -44,7 +44,8 @@ func TestWhatAnOutageNeeds(t *testing.T) {
 		"old evidence moves the start":             threeSilent + "fail 1 1, fail 2 2, lived 1 2.5, fail 0 3.9, fail 0 4 *",
 		"not before the last answer":               "answer 0 2, " + threeSilent + "fail 0 3, fail 2 3, fail 1 4.9, fail 2 5 *",
 		"a stall of the process is cut":            threeSilent + "fail 0 1, fail 2 1, stall 10 11.5, fail 1 12.9, fail 2 13 *",
-		"two answers in a row end it":              threeSilent + "fail 0 3, fail 1 3, fail 2 3 *, answer 0 4 *, fail 0 5 *, answer 0 6 *, answer 0 7",
+		"an answer to an ask ends it":              threeSilent + "fail 0 3, fail 1 3, fail 2 3 *, answer 0 4",
+		"two answered probes in a row end it":      threeSilent + "fail 0 3, fail 1 3, fail 2 3 *, probe 0 4 *, fail 0 5 *, probe 0 6 *, probe 0 7",
 	} {
 		b := NewBreakers(3*time.Second, 5)
 		if strings.HasSuffix(claim, "one node") {
@@ -64,7 +65,7 @@ func TestWhatAnOutageNeeds(t *testing.T) {
 			case "stall":
 				b.Stalled("t", at(value).Sub(at(0)), at(now))
 			default:
-				b.Answered("t", at(now))
+				b.Answered("t", kind == "probe", at(now))
 			}
 			if b.Call("t", at(now)).IsOut() != strings.HasSuffix(event, "*") || b.Call("other", at(now)).IsOut() {
 				t.Errorf("%s: wrong after %q", claim, event)
