@@ -225,7 +225,7 @@ func (a *attempt) takeTurn(ctx context.Context, until time.Time) *pace.Turn {
 }
 
 // ask sends one request, and ends its turn if it has one. The grant is set if the reply is a success.
-func (a *attempt) ask(ctx context.Context, wait time.Duration, turn *pace.Turn) (wire.Reply, *Grant) {
+func (a *attempt) ask(caller context.Context, wait time.Duration, turn *pace.Turn) (wire.Reply, *Grant) {
 	c := a.client
 	a.sendWithin = min(max(a.sendWithin, time.Duration(c.sendWithin.Load()), sendWithinMin), wire.SendWithinMax)
 	a.nextSequence()
@@ -247,15 +247,17 @@ func (a *attempt) ask(ctx context.Context, wait time.Duration, turn *pace.Turn) 
 			c.heard(request.Target, false)
 		}
 	}
+	// An outage ends this context, and with it the wait for the answer. That is then heard as a late one.
+	ctx, cancel := context.WithCancel(caller)
+	defer cancel()
 	if turn != nil {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithCancel(ctx)
-		defer cancel()
 		defer context.AfterFunc(turn.Context, cancel)()
 		// An ask with a doubled timeout may be lost, and must not hold up the others for all of it.
 		defer time.AfterFunc(c.options.TryTimeout+pauseMin, turn.Yield).Stop()
 	}
-	reply := c.nodes.Send(ctx, &a.tried, wire.Request{Path: "/v1/admit", Body: request, Answer: &answer, Timeout: wait + timeout, Late: late})
+	reply := c.nodes.Send(caller, &a.tried, wire.Request{
+		Path: "/v1/admit", Body: request, Answer: &answer, Timeout: wait + timeout, Interruption: ctx.Done(), Late: late,
+	})
 	if turn != nil {
 		defer turn.End(resultOf(ctx, reply))
 	}
@@ -267,6 +269,8 @@ func (a *attempt) ask(ctx context.Context, wait time.Duration, turn *pace.Turn) 
 	}
 	switch reply.Outcome {
 	case wire.Answered:
+		// The grant may be dropped for a caller who has left, but it shows all the same that the cluster is there.
+		c.heard(a.call.Target, false)
 		c.spent.Admitted(&a.call, answer.Charged, sentAt)
 		return reply, c.grantOf(&a.call, &answer, sent)
 	case wire.Busy:

@@ -120,6 +120,26 @@ func TestAnOutageDoesNotWaitForAnAskThatHangs(t *testing.T) {
 	same(t, crowd(t, client, 1, tryTimeoutMax/2), int64(1))
 }
 
+func TestTheAnswerToAnAskThatAnOutageHasOvertakenEndsIt(t *testing.T) {
+	t.Parallel()
+	overtaken := make(chan struct{})
+	node := serve(t, func(w http.ResponseWriter, request *http.Request) {
+		if bodyOf(request)["sequence"] != 2.0 || request.URL.Path != "/v1/admit" {
+			problem(w, 503, `"reason": "NO_QUORUM"`)
+			return
+		}
+		select {
+		case <-overtaken:
+			problem(w, 429, `"reason": "DEFERRED"`)
+		case <-request.Context().Done():
+		}
+	})
+	client := open(t, Options{Servers: []string{node}, UngatedAfter: time.Second, TryTimeout: tryTimeoutMax})
+	same(t, []int64{crowd(t, client, 1, tryTimeoutMax/2), client.Stats().TargetsOut}, []int64{1, 1})
+	close(overtaken)
+	eventually(t, "the outage ends", func() bool { return client.Stats().TargetsOut == 0 })
+}
+
 func TestACrowdAsksOneAtATimeWhileTheClusterIsInTrouble(t *testing.T) {
 	t.Parallel()
 	for fields, most := range map[string]int64{`"reason": "NO_QUORUM"`: 15, `"reason": "OVERLOADED", "retry_in_ms": 400`: 4} {

@@ -12,6 +12,7 @@ import { ONE, PACKAGE, Probe, run, serve, until } from "./support/index.ts";
 const CALL = { target: "t", cost: ONE };
 const NO_QUORUM = { status: 503, reason: "NO_QUORUM" };
 const FIVE = [1, 2, 3, 4, 5].map((port) => `127.0.0.1:${port}`);
+const GRANT = { grant: "g", send_within_ms: 60_000 };
 const UNKNOWN = { status: 404, reason: "PATH_UNKNOWN" };
 
 /** A client of a node that answers each path as given, and all others with `NO_QUORUM`. */
@@ -78,6 +79,22 @@ test("an outage does not wait for an ask that hangs", async (t) => {
   probe.fault = (request, pass) =>
     request.body.sequence === 2 || !fault ? new Promise(() => undefined) : fault(request, pass);
   assert.equal(await crowd(probe.weir, 1, 5000), 1);
+});
+
+test("the answer to an ask that an outage has overtaken ends the outage", async (t) => {
+  const probe = imitated(t, { liveness: {} }, { ungatedAfterMs: 200 });
+  const { fault } = probe;
+  let answer = (): void => undefined;
+  const late = new Promise<Response>((resolve) => (answer = () => resolve(Response.json(GRANT))));
+  probe.fault = (request, pass) => {
+    if (request.path !== "/v1/admit" && fault) return fault(request, pass);
+    const asks = probe.bodies("admit").length;
+    return asks === 2 ? late : Promise.resolve(asks > 2 ? Response.json(GRANT) : Response.json(NO_QUORUM, NO_QUORUM));
+  };
+  const isUngated = () => probe.weir.run(CALL, (grant) => grant.ungated);
+  assert.ok(await isUngated());
+  answer();
+  await until(async () => !(await isUngated()), "the end of the outage");
 });
 
 test("what an outage needs", () => {
@@ -159,7 +176,7 @@ test("a late answer keeps its connection", async (t) => {
 });
 
 test("releases that get no answer are repeated only 16 at a time", async (t) => {
-  const probe = imitated(t, { admit: { grant: "g", send_within_ms: 60_000 } });
+  const probe = imitated(t, { admit: GRANT });
   const { fault } = probe;
   // Each first try fails, and each repeat hangs until the test ends.
   const ended = new Promise<Response>((resolve) => t.after(() => resolve(Response.json({ status: "applied" }))));

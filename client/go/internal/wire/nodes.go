@@ -130,6 +130,8 @@ type Request struct {
 	// Answer points to what a success is decoded into.
 	Answer  Answer
 	Timeout time.Duration
+	// Interruption, if set, brings the timeout forward to when it is closed.
+	Interruption <-chan struct{}
 	// Late, if set, gets a reply that comes after the timeout, with an Answer of its own.
 	Late func(Reply, Answer)
 }
@@ -182,9 +184,12 @@ func (n *Nodes) await(ctx context.Context, node int, request Request) Reply {
 		reflect.ValueOf(request.Answer).Elem().Set(answer.Elem())
 		return reply
 	case <-ctx.Done():
+	case <-request.Interruption:
+	case <-timer.C:
+	}
+	if ctx.Err() != nil {
 		hangUp()
 		return Reply{Err: errors.New("the request was given up")}
-	case <-timer.C:
 	}
 	go func() {
 		if reply := n.linger(node, replies, hangUp); reply.Outcome != Silent && request.Late != nil {

@@ -139,10 +139,7 @@ export class Attempt {
     const [askedAt, elapsed] = [now(), stopwatch()];
     const askedMs = Math.min(Math.max(this.#windowMs, this.#parts.window.ms), WINDOW_MAX_MS);
     const interruption = endTurn && pacer.interruption(this.call.target);
-    const reply = await abortable(this.#ask(pollMs, askedMs, signal), interruption).catch((error: unknown) => {
-      if (error !== interruption?.reason || signal.aborted) throw error;
-    });
-    if (!reply) return this.#byMode();
+    const reply = await this.#ask(pollMs, askedMs, signal, interruption);
     if (!isMissed(reply)) this.#heard(reply);
     const isUntrusted = reply.kind === "refusal" && reply.error.reason === "untrusted";
     // Calls that meet a wrong certificate fail after one round, and must not line up for that.
@@ -170,7 +167,7 @@ export class Attempt {
     if (reply.kind === "busy") this.#parts.pacer.pause(this.call.target, reply.retryInMs);
   }
 
-  #ask(pollMs: number, windowMs: number, signal: AbortSignal): Promise<Reply> {
+  #ask(pollMs: number, windowMs: number, signal: AbortSignal, interruption: AbortSignal | undefined): Promise<Reply> {
     const { target, tenant, priority, cost, costMax, labels, id, deadlineMs } = this.call;
     const waitMs = Math.max(Math.ceil(pollMs), 0);
     const body = {
@@ -181,7 +178,8 @@ export class Attempt {
       deadline_ms: deadlineMs === undefined ? undefined : Math.max(Math.floor(this.#deadlineAt - now()), 1),
       send_within_ms: Math.ceil(windowMs),
     };
-    const request = { path: "/v1/admit", body, isAnswer: isGrant, waitMs, signal, onLate: this.#heard.bind(this) };
+    const onLate = this.#heard.bind(this);
+    const request = { path: "/v1/admit", body, isAnswer: isGrant, waitMs, signal, interruption, onLate };
     return abortable(this.#parts.nodes.send(request), signal);
   }
 

@@ -29,6 +29,8 @@ export interface NodeRequest {
   /** How long the node may hold the request, beyond the timeout. */
   readonly waitMs?: number;
   readonly signal?: AbortSignal | undefined;
+  /** Brings the timeout forward to when it aborts. */
+  readonly interruption?: AbortSignal | undefined;
   /** Gets a reply that comes after the timeout. */
   readonly onLate?: (reply: Reply) => void;
   /** True if it is closed at its timeout. A series of requests that stay open would keep the process alive. */
@@ -106,18 +108,21 @@ export class Nodes {
     const exchange = this.#exchange(node.url, request, controller.signal).catch((error: unknown) =>
       failureOf(node.url, error),
     );
-    let stopTimer = (): void => undefined;
-    const timedOut = new Promise<undefined>((resolve) => (stopTimer = timeout(timeoutMs, () => resolve(undefined))));
+    const stops = [stopListening];
+    const timedOut = new Promise<undefined>((resolve) => {
+      const end = (): void => resolve(undefined);
+      stops.push(timeout(timeoutMs, end), onAbort(request.interruption, end));
+    });
     const reply = await Promise.race([exchange, timedOut]);
-    stopTimer();
-    stopListening();
+    for (const stop of stops) stop();
     if (controller.signal.aborted && (!reply || isMissed(reply))) request.signal?.throwIfAborted();
     if (reply) return reply;
     // Another try costs a whole timeout at a node that hangs, and nothing at one that refuses connections.
     node.suspectUntil = now() + SUSPECT_MS;
     if (request.closesAtTimeout || this.#isStopped) controller.abort();
     else void linger(node, controller, exchange).then((late) => late && request.onLate?.(late));
-    return { kind: "silence", error: new Error(`${node.url}: no answer within ${Math.round(timeoutMs)} ms`) };
+    const when = request.interruption?.aborted ? "so far" : `within ${Math.round(timeoutMs)} ms`;
+    return { kind: "silence", error: new Error(`${node.url}: no answer ${when}`) };
   }
 
   /** The first that has not failed, or else the one whose failure is oldest. */
