@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"weir.invalid/weir/internal/wire"
 )
 
 // crowd lets so many calls wait for a time, and returns how many of them went out.
@@ -184,4 +186,26 @@ func TestDistrustedCallsAreDeniedWithoutPauses(t *testing.T) {
 		_, err := client.Admit(ctx, Call{Target: "t", Cost: one})
 		fails(t, err, ErrDenied)
 	}
+}
+
+func TestNoRequestOutlastsShutdown(t *testing.T) {
+	t.Parallel()
+	var began, ended atomic.Int64
+	node := serve(t, func(_ http.ResponseWriter, request *http.Request) {
+		bodyOf(request)
+		began.Add(1)
+		<-request.Context().Done()
+		ended.Add(1)
+	})
+	client := open(t, Options{Servers: []string{node}, TryTimeout: tryTimeoutMax})
+	for range firstTriesMax + 10 {
+		client.cancelLater(wire.Cancel{})
+	}
+	eventually(t, "the first tries", func() bool { return began.Load() == firstTriesMax })
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	fails(t, client.Shutdown(ctx), ErrUnavailable)
+	same(t, client.Stats().ReleasesLost, int64(firstTriesMax+10))
+	eventually(t, "all are closed", func() bool { return ended.Load() == firstTriesMax })
+	same(t, began.Load(), int64(firstTriesMax))
 }

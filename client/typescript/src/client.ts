@@ -131,7 +131,10 @@ export class Weir implements AsyncDisposable {
     return (await outbox.flush(timeoutMs)) && !outages.reports.hasEnded() && dropped() === before;
   }
 
-  /** Ends all waits with a `ClosedError`, refuses new calls, and flushes. Calls that run can still be released. */
+  /**
+   * Ends all waits with a `ClosedError`, refuses new calls, and flushes. What is not delivered in time is given up.
+   * Calls that run can still be released.
+   */
   async close(timeoutMs: number = FLUSH_MS): Promise<boolean> {
     check.range(0, TIMER_MAX_MS)("timeoutMs", timeoutMs);
     this.#isClosed = true;

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
+import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 import { DeniedError, type Options, type Weir } from "weir-client";
 import { Breaker } from "../dist/outage/breaker.js";
 import { settingsOf } from "../dist/options.js";
@@ -201,6 +201,39 @@ test("a program ends by itself in an outage with nodes that hang", async (t) => 
     timeout: 25_000,
   });
   assert.equal(stdout, "1");
+});
+
+test("no request outlasts the closing of the client", async (t) => {
+  const open: AbortSignal[] = [];
+  const imitation: typeof fetch = (url, init) => {
+    const { pathname } = new URL(url);
+    if (pathname === "/v1/admit") {
+      const isSilent = (init?.body as string).includes("silent");
+      return Promise.resolve(isSilent ? Response.json(NO_QUORUM, NO_QUORUM) : Response.json(GRANT));
+    }
+    if (pathname === "/v1/cancel") return Promise.resolve(Response.json({ status: "nothing" }));
+    if (init?.signal) open.push(init.signal);
+    return new Promise((_, reject) => init?.signal?.addEventListener("abort", () => reject(new Error("aborted"))));
+  };
+  // With releases, some of which wait for their first turn, and without. A read of the policy and a probe hang in both.
+  for (const releases of [300, 0]) {
+    open.length = 0;
+    const options = { mode: "local", localShare: 1, ungatedAfterMs: 600, fetch: imitation } as const;
+    const { weir } = new Probe(t, { servers: "127.0.0.1:1", ...options });
+    const grants = await Promise.all(Array.from({ length: releases + 1 }, () => weir.admit(CALL)));
+    for (const grant of grants.slice(1)) grant.settle();
+    void weir.admit({ ...CALL, target: "silent" }).catch(() => undefined);
+    const sent = Math.min(releases, 256) + 2;
+    await until(() => open.length === sent, "the requests");
+    assert.equal(await weir.close(100), releases === 0);
+    await setImmediate();
+    assert.deepEqual(
+      [open.length, open.filter((it) => !it.aborted).length, weir.stats().releasesDropped],
+      [sent, 0, releases],
+    );
+    // Until here it must not be collected, which would release it.
+    assert.ok(grants[0]);
+  }
 });
 
 test("an ungated call that ends after the client is closed is reported", async (t) => {

@@ -145,9 +145,10 @@ export class Outages {
     return { charged: upperBounds(call), end };
   }
 
-  /** Ends all probes and repeats. */
+  /** Ends all probes, repeats and reads. */
   stop(): void {
     this.#breakers.clear();
     this.reports.stop();
+    this.policies.stop();
   }
 }

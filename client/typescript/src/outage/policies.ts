@@ -12,6 +12,8 @@ import type { Policy, Target } from "./target.js";
 interface Known {
   readAgainAt: number;
   reading?: Promise<void>;
+  /** Ends that read. */
+  controller?: AbortController;
   policy?: Policy;
   share?: LocalShare;
 }
@@ -44,10 +46,18 @@ export class Policies {
     await known.reading;
   }
 
+  /** Gives up the reads that are under way. */
+  stop(): void {
+    for (const known of this.#known.values()) known.controller?.abort();
+  }
+
   async #fetch(target: string, known: Known): Promise<void> {
     const path = `/v1/target?target=${encodeURIComponent(target)}`;
     const isAnswer = (body: Json): boolean => isObject(objectOf(body.target).policy);
-    const answer = await this.#outbox.deliver({ path, isAnswer }, { forMs: 0 });
+    // A read that is still under way shares it, so that `stop` ends both.
+    const { signal } = (known.controller ??= new AbortController());
+    const answer = await this.#outbox.deliver({ path, isAnswer, signal }, { forMs: 0 }).catch(() => undefined);
+    if (!answer) return;
     if (answer instanceof WeirError) {
       this.#context.warn("policy", `the policy of ${JSON.stringify(target)} could not be read: ${answer.message}`);
       return;

@@ -56,6 +56,8 @@ interface Node {
 export class Nodes {
   readonly #context: Context;
   readonly #nodes: Node[];
+  /** Ends the probes that are under way. It is made when one needs it. */
+  #probing: AbortController | undefined;
   #isStopped = false;
 
   constructor(context: Context) {
@@ -93,12 +95,14 @@ export class Nodes {
 
   /** Sends a probe to one address. An answer does not make it the next to be asked, as it may yet decide nothing. */
   probe(url: string, request: NodeRequest, timeoutMs: number): Promise<Reply> {
-    return this.#try(this.#nodes.find((it) => it.url === url) ?? this.#choose(), request, timeoutMs);
+    const node = this.#nodes.find((it) => it.url === url) ?? this.#choose();
+    return this.#try(node, { ...request, interruption: (this.#probing ??= new AbortController()).signal }, timeoutMs);
   }
 
   /** Closes the requests that nobody waits for, so that the process can end. */
   stop(): void {
     this.#isStopped = true;
+    this.#probing?.abort();
     for (const node of this.#nodes) for (const it of node.lingering) it.abort();
   }
 

@@ -10,7 +10,7 @@ import {
   RETRY_MAX_MS,
 } from "../limits.js";
 import type { Json } from "../util/index.js";
-import { jittered, now, sleep, within } from "../util/time.js";
+import { jittered, now, onAbort, sleep, within } from "../util/time.js";
 import { backoff, type NodeRequest, type Nodes } from "./index.js";
 import type { Reply } from "./reply.js";
 import { Turns } from "./turns.js";
@@ -29,6 +29,8 @@ export class Outbox {
   readonly #nodes: Nodes;
   /** With the time at which each began. */
   readonly #pending = new Map<Promise<unknown>, number>();
+  /** What ends each delivery that is under way, also with the time at which it began. */
+  readonly #deliveries = new Map<AbortController, number>();
   /** By path. Repeats wait apart, so that a shard that does not answer holds up no first try at another. */
   readonly #lanes = new Map<string, { readonly firstTries: Turns; readonly repeats: Turns }>();
   readonly #tryTimeoutMs: number;
@@ -40,6 +42,23 @@ export class Outbox {
 
   /** The answer, or why there is none. Throws only the reason of the request's signal. */
   async deliver(request: NodeRequest, persistence: Persistence = {}): Promise<Json | WeirError> {
+    const [controller, began] = [new AbortController(), now()];
+    const stopListening = onAbort(request.signal, () => controller.abort());
+    forgetDropped(this.#deliveries);
+    this.#deliveries.set(controller, began);
+    try {
+      return await this.#repeat({ ...request, signal: controller.signal }, persistence);
+    } catch (error) {
+      request.signal?.throwIfAborted();
+      if (!controller.signal.aborted) throw error;
+      return new UnavailableError("the client was closed before a node answered", now() - began, undefined);
+    } finally {
+      this.#deliveries.delete(controller);
+      stopListening();
+    }
+  }
+
+  async #repeat(request: NodeRequest, persistence: Persistence): Promise<Json | WeirError> {
     const { forMs = RETRY_MAX_MS, isBackground = false } = persistence;
     const [{ signal }, began] = [request, now()];
     let reply: Reply = { kind: "busy", retryInMs: BACKOFF_MAX_MS, error: new Error("too many requests are under way") };
@@ -53,6 +72,7 @@ export class Outbox {
       });
       if (!turn) break;
       try {
+        signal?.throwIfAborted();
         reply = await this.#nodes.send({ ...request, closesAtTimeout: isBackground && tries > 1 });
         if (reply.kind === "success") return reply.body;
         if (reply.kind === "problem") return reply.error;
@@ -84,11 +104,7 @@ export class Outbox {
 
   /** True if no more work should begin. */
   isFull(): boolean {
-    // An edge runtime drops what a request left unfinished. That must not fill the outbox for ever.
-    for (const [work, began] of this.#pending) {
-      if (now() - began < 6 * RETRY_MAX_MS) break;
-      this.#pending.delete(work);
-    }
+    forgetDropped(this.#pending);
     return this.#pending.size >= DELIVERIES_MAX;
   }
 
@@ -105,9 +121,17 @@ export class Outbox {
     return (await within(timeoutMs, Promise.allSettled(this.#pending.keys()))) !== undefined;
   }
 
-  /** From now on nothing is repeated, so that the process can end. */
+  /** Gives up all that is under way, so that the process can end. A later request is tried once. */
   stop(): void {
     this.#isStopped = true;
-    for (const { repeats } of this.#lanes.values()) repeats.dismiss();
+    for (const delivery of this.#deliveries.keys()) delivery.abort();
+  }
+}
+
+/** An edge runtime drops what a request left unfinished. That must not fill the outbox for ever. */
+function forgetDropped(beginnings: Map<unknown, number>): void {
+  for (const [work, began] of beginnings) {
+    if (now() - began < 6 * RETRY_MAX_MS) break;
+    beginnings.delete(work);
   }
 }
