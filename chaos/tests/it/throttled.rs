@@ -31,6 +31,13 @@ async fn twice_the_capacity_causes_no_outage() {
     burst(2, 7).await;
 }
 
+#[tokio::test]
+#[ignore = "takes a minute; .ci/nightly runs it"]
+async fn five_times_the_capacity_is_shed_and_causes_no_outage() {
+    let ends = burst(5, 40).await;
+    assert!(count(&ends, &[End::Shed]) > 0, "the nodes were overloaded");
+}
+
 /// Offers so many times the capacity, checks what must hold at any load, and returns the calls of the burst.
 async fn burst(times: u32, seconds: u32) -> Ends {
     let _exclusive = exclusive().await;

@@ -99,9 +99,9 @@ pub const MOVE_AT_ONCE_WITHIN: Duration = Duration::from_millis(450);
 pub const MOVE_AT_ONCE_MIN: usize = 64;
 /// The next one waits for this long, which is when a new leader answers.
 pub const MOVE_FIRST_AFTER: Duration = Duration::from_secs(1);
-/// Each further one waits at least this much longer: twice what a node with a whole core takes to accept it, which leaves it
-/// time for its calls.
-pub const MOVE_EVERY_MIN: Duration = Duration::from_micros(450);
+/// Each further one waits at least this much longer: ten thousand have then moved within nine seconds, and a node with a whole
+/// core has most of its time for their calls.
+pub const MOVE_EVERY_MIN: Duration = Duration::from_micros(750);
 /// The time over which the further ones are spread at most: what a small share of a core needs for ten thousand.
 pub const MOVE_SPREAD_MAX: Duration = Duration::from_secs(59);
 /// The same for clients without the feature `long-move`. They would cut a longer wait short, and then all come at once.

@@ -1,6 +1,6 @@
 //! Measures how late a thread's event loop runs a task.
 
-use super::{Overload, Shared};
+use super::{Overload, Shared, Stage, Turns};
 use crate::limits::{LAG_SAMPLE_EVERY, LAG_SAMPLE_IDLE_EVERY, LAG_TARGET};
 use std::future::poll_fn;
 use std::sync::Weak;
@@ -40,16 +40,21 @@ impl ThreadLag {
 }
 
 /// Samples the lag of the thread that runs it, for as long as the node exists.
-pub(super) async fn sample(shared: Weak<Shared>, thread: usize, mut scheduler: SchedulerWait) {
+pub(super) async fn sample(
+    shared: Weak<Shared>,
+    thread: usize,
+    turns: &Turns,
+    mut scheduler: SchedulerWait,
+) {
     let mut due = Instant::now();
     loop {
         sleep_until(due).await;
         poll_fn(|context| scheduler.poll(Work::Step, context)).await;
+        // The lag that counts is that of callers.
+        turns.wait(Stage::Unread).await;
         let Some(overload) = shared.upgrade().map(Overload) else {
             return;
         };
-        // The lag that counts is that of callers.
-        overload.in_turns(async {}).await;
         let Some(lag) = overload.0.lags.get(thread) else {
             return;
         };

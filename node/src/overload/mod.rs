@@ -7,8 +7,8 @@
 //!
 //! The request path has each ask [judged](Overload::judge_ask), and [counts](Overload::begin) it until it is answered. While the
 //! node [is shedding](Overload::is_shedding), frontends have it judged earlier too, and answer with a refusal that they have
-//! encoded before (`pause`). On a node with only one thread, the tasks of callers then also take `turns`, so that Raft does
-//! not wait behind them.
+//! encoded before (`pause`). Each client of a crowd gets its own time to return (`returns`). Requests then also begin in `turns`,
+//! so that neither Raft nor an answer waits behind all of them.
 //!
 //! | request | is shed |
 //! |---|---|
@@ -21,26 +21,28 @@ mod lag;
 mod limit;
 mod load;
 mod pause;
+mod returns;
 #[cfg(test)]
 mod tests;
 mod turns;
 
-pub(crate) use self::pause::{Pause, PerPause};
+pub(crate) use self::pause::{Pause, PerPause, paused_until};
+pub(crate) use self::turns::{ReadGate, Stage, Turns};
 
 use self::lag::ThreadLag;
 use self::limit::Limit;
 use self::load::{Counts, ShardLoad, UNLIMITED};
+use self::returns::Returns;
 use crate::limits::{
-    ASKS_IN_FLIGHT_LOW, CALLERS_PER_TURN, FORWARDED_ASKS_FACTOR, LAG_SAMPLE_EVERY,
+    ASKS_IN_FLIGHT_LOW, ASKS_IN_FLIGHT_MIN, FORWARDED_ASKS_FACTOR, LAG_SAMPLE_EVERY,
     OVERLOAD_ENDS_AFTER, OVERLOAD_INTERVAL, OVERLOAD_WARNING_EVERY, UNDER_WAY_FACTOR,
 };
 use crate::telemetry::metrics::OverloadMetrics;
 use std::ops::RangeInclusive;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use weir_admission::ShardId;
 use weir_raft::host::{Spawner, Threads};
@@ -62,7 +64,9 @@ pub(crate) struct Overload(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     born_at: Instant,
+    /// These two have an item for the main thread, and then one for each thread that serves only clients.
     lags: Vec<ThreadLag>,
+    turns: Vec<Turns>,
     in_flight: Counts,
     shards: Vec<ShardLoad>,
     /// True while the node or one of its shards has a limit.
@@ -81,16 +85,16 @@ struct Shared {
     /// When that overload began.
     overloaded_since_us: AtomicU64,
     observe_at_us: AtomicU64,
+    reply_window_min_us: AtomicU64,
     control: Mutex<Control>,
-    /// `None` if callers have threads of their own.
-    turns: Option<Arc<Semaphore>>,
     metrics: OverloadMetrics,
 }
 
 #[derive(Debug)]
 struct Control {
     limit: Limit,
-    interval_ends_at: Instant,
+    returns: Returns,
+    interval_began_at: Instant,
     warned_at: Option<Instant>,
 }
 
@@ -126,17 +130,25 @@ impl Overload {
             overloaded_at_us: AtomicU64::new(0),
             overloaded_since_us: AtomicU64::new(0),
             observe_at_us: AtomicU64::new(0),
+            reply_window_min_us: AtomicU64::new(0),
             control: Mutex::new(Control {
                 limit: Limit::default(),
-                interval_ends_at: now,
+                returns: Returns::default(),
+                interval_began_at: now,
                 warned_at: None,
             }),
-            turns: (watched.len() == 1).then(|| Arc::new(Semaphore::new(CALLERS_PER_TURN))),
+            turns: Vec::from_iter(watched.iter().map(|_| Turns::default())),
             metrics,
         });
-        for (number, thread) in watched.iter().enumerate() {
-            let shared = Arc::downgrade(&shared);
-            thread.spawn(lag::sample(shared, number, threads.scheduler_wait()));
+        for (number, (thread, turns)) in watched.iter().zip(shared.turns.clone()).enumerate() {
+            let (shared, scheduler) = (Arc::downgrade(&shared), threads.scheduler_wait());
+            thread.spawn(async move {
+                tokio::select! {
+                    biased;
+                    () = lag::sample(shared, number, &turns, scheduler) => {}
+                    never = turns.serve() => match never {},
+                }
+            });
         }
         Overload(shared)
     }
@@ -144,6 +156,24 @@ impl Overload {
     /// How late the slowest event loop has lately run a task, and so about how long a request has waited to be read.
     pub(crate) fn lag(&self) -> Duration {
         self.0.lag_at(Instant::now())
+    }
+
+    /// The line of the thread that calls this, which must serve clients.
+    pub(crate) fn turns(&self) -> &Turns {
+        let all = &self.0.turns;
+        &all[(1 + Spawner::client_thread_number()).min(all.len() - 1)]
+    }
+
+    /// The shortest reply window, in microseconds, within which this node can expect to answer. Zero while it keeps up.
+    #[inline]
+    pub(crate) fn reply_window_min_us(&self) -> u64 {
+        self.0.reply_window_min_us.load(Relaxed)
+    }
+
+    /// When a client whose new call is refused `now` is to return. Each call of this takes another time.
+    pub(crate) fn return_at(&self, now: Instant) -> Instant {
+        let control = self.0.control.lock();
+        (control.unwrap_or_else(PoisonError::into_inner).returns).take(now)
     }
 
     /// When this node last shed because of its own limit, or had been behind for a whole interval. A single pause of the process
@@ -249,7 +279,7 @@ impl Overload {
             self.0.admitted.fetch_add(asks as u64, Relaxed);
         }
         // In a sudden overload the next sample is far back in the queue, and cannot be waited for.
-        if before + asks >= ASKS_IN_FLIGHT_LOW {
+        if before + asks >= ASKS_IN_FLIGHT_MIN {
             self.observe(now);
         }
         AsksInFlight {
@@ -276,12 +306,16 @@ impl Overload {
             shared.note_overloaded(now);
             shared.is_shedding.store(true, Relaxed);
         }
-        if now >= control.interval_ends_at {
-            control.interval_ends_at = now + OVERLOAD_INTERVAL;
+        if now >= control.interval_began_at + OVERLOAD_INTERVAL {
             self.end_interval(&mut control, now, lag);
         }
         let limit = control.limit.asks();
         shared.limit.store(limit.unwrap_or(UNLIMITED), Relaxed);
+        for turns in &shared.turns {
+            turns.switch(limit.is_some());
+        }
+        let window_us = u64::try_from(control.limit.reply_window_min().as_micros());
+        (shared.reply_window_min_us).store(window_us.unwrap_or(u64::MAX), Relaxed);
         (shared.metrics).observed(lag, shared.in_flight.total(), limit);
     }
 
@@ -292,10 +326,16 @@ impl Overload {
         let limit = control.limit.asks();
         let limited_shards = shared.shards.iter().filter(|it| it.end_interval()).count();
         (shared.is_shedding).store(limit.is_some() || limited_shards > 0, Relaxed);
-        let (admitted, shed) = (&shared.admitted, &shared.shed);
-        let pause = (self.pause()).after(admitted.swap(0, Relaxed), shed.swap(0, Relaxed));
-        shared.pause.store(pause.0, Relaxed);
+        let length = now - std::mem::replace(&mut control.interval_began_at, now);
+        let (admitted, shed) = (
+            shared.admitted.swap(0, Relaxed),
+            shared.shed.swap(0, Relaxed),
+        );
+        shared
+            .pause
+            .store(self.pause().after(admitted, shed).0, Relaxed);
         shared.takes_report.store(true, Relaxed);
+        control.returns.observe(admitted, shed, length);
         if !has_shed {
             return;
         }

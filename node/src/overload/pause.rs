@@ -3,6 +3,7 @@
 use crate::limits::{SHED_PAUSE_MIN, SHED_PAUSES};
 use std::sync::OnceLock;
 use std::time::Duration;
+use tokio::time::Instant;
 use weir_proto::error::{Reason, WireError};
 
 /// How long a caller is to wait after a refusal. There are only a few pauses, so that each refusal is encoded only once.
@@ -32,6 +33,12 @@ impl From<Pause> for WireError {
         let message = "the cluster is overloaded; nothing happened";
         WireError::new(Reason::Overloaded, message).retry_after(pause.duration())
     }
+}
+
+/// Lengthens the pause of a refusal, so that it lasts at least until `at`.
+pub(crate) fn paused_until(refusal: WireError, at: Instant, now: Instant) -> WireError {
+    let pause = refusal.retry_after.unwrap_or_default().max(at - now);
+    refusal.retry_after(pause)
 }
 
 /// One protocol's refusal for each pause.

@@ -1,7 +1,11 @@
 //! The clock is paused. A thread is made to lag by moving the clock on while its tasks cannot run.
 
 use super::*;
-use crate::limits::{CALM_INTERVALS, LAG_TARGET, LEADER_LIMIT_MIN, SHED_PAUSE_MIN};
+use crate::limits::{
+    CALLERS_PER_TURN, CALM_INTERVALS, LAG_TARGET, LEADER_LIMIT_MIN, RETURN_WITHIN, SHED_PAUSE_MIN,
+};
+use futures::FutureExt;
+use std::future::poll_fn;
 use tokio::task::yield_now;
 use tokio::time::{advance, sleep};
 
@@ -23,9 +27,10 @@ async fn stand_still(time: Duration) {
     }
 }
 
+/// Makes the thread lag, but not severely.
 async fn fall_behind(intervals: u32) {
-    for _ in 0..intervals {
-        stand_still(2 * OVERLOAD_INTERVAL).await;
+    for _ in 0..=intervals {
+        stand_still(OVERLOAD_INTERVAL * 6 / 5).await;
     }
 }
 
@@ -123,7 +128,9 @@ fn the_limit_follows_the_speed_of_the_node() {
     }
     let very_slow = limits_under_flood(&mut limit, &mut now, Duration::from_millis(10));
     assert!(
-        very_slow.iter().all(|it| (15..=25).contains(it)),
+        very_slow
+            .windows(2)
+            .all(|it| it.contains(&ASKS_IN_FLIGHT_MIN)),
         "{very_slow:?}"
     );
     limits_under_flood(&mut limit, &mut now, Duration::ZERO);
@@ -166,14 +173,82 @@ async fn raft_waits_for_only_a_few_of_the_callers_that_share_its_thread() {
     fall_behind(3).await;
     let served = Arc::new(AtomicUsize::new(0));
     let callers = Vec::from_iter((0..1_000).map(|_| {
-        let served = served.clone();
-        tokio::spawn(overload.in_turns(async move { served.fetch_add(1, Relaxed) }))
+        let (served, turns) = (served.clone(), overload.turns().clone());
+        tokio::spawn(async move {
+            turns.wait(Stage::Unread).await;
+            served.fetch_add(1, Relaxed)
+        })
     }));
     let heartbeat = tokio::spawn(async move { served.load(Relaxed) });
-    assert!(heartbeat.await.unwrap() <= CALLERS_PER_TURN);
+    // A runtime looks at its timers and sockets after 61 tasks, which ends a turn.
+    assert!(heartbeat.await.unwrap() <= CALLERS_PER_TURN * (1 + 1_000 / 61));
     for (number, caller) in callers.into_iter().enumerate() {
         // The runtime chooses the order within a turn.
         let turn = caller.await.unwrap() / CALLERS_PER_TURN;
         assert_eq!(turn, number / CALLERS_PER_TURN);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_that_was_read_is_answered_before_the_crowd_behind_it_is_read() {
+    const CROWD: usize = 500;
+    let overload = start(1).await;
+    let read = Arc::new(AtomicUsize::new(0));
+    let (mut senders, mut connections) = (Vec::new(), Vec::new());
+    for _ in 0..CROWD {
+        let (sender, mut socket) = tokio::sync::oneshot::channel::<()>();
+        let (read, turns) = (read.clone(), overload.turns().clone());
+        senders.push(sender);
+        connections.push(tokio::spawn(async move {
+            let gate = turns.gate();
+            poll_fn(|context| gate.poll(context, |it| socket.poll_unpin(it)))
+                .await
+                .unwrap();
+            let before = read.fetch_add(1, Relaxed);
+            turns.wait(Stage::Read).await;
+            tokio::spawn(async {}).await.unwrap();
+            read.load(Relaxed) - before
+        }));
+    }
+    sleep(LAG_SAMPLE_EVERY).await;
+    fall_behind(3).await;
+    senders.into_iter().for_each(|it| it.send(()).unwrap());
+    for connection in connections {
+        let read_meanwhile = connection.await.unwrap();
+        assert!(read_meanwhile <= 3 * CALLERS_PER_TURN, "{read_meanwhile}");
+    }
+}
+
+#[test]
+fn only_a_lag_that_lasts_lengthens_reply_windows() {
+    let (mut limit, mut now) = (Limit::default(), Instant::now());
+    let windows = [0, 900, 0, 0, 0, 0, 4, 4, 4, 40, 40, 40].map(|lag_ms| {
+        now += OVERLOAD_INTERVAL;
+        limit.observe(now, Duration::from_millis(lag_ms), 1);
+        limit.end_interval(false);
+        limit.reply_window_min().as_millis()
+    });
+    assert_eq!(windows, [0, 0, 0, 0, 0, 0, 0, 0, 64, 64, 64, 2_000]);
+}
+
+/// The times at which a crowd is told to return by a node that has let in and shed so many asks in each interval of five seconds.
+fn returns_of(crowd: usize, admitted: u64, shed: u64) -> Vec<Duration> {
+    let (mut returns, now) = (Returns::default(), Instant::now());
+    (0..50).for_each(|_| returns.observe(admitted, shed, OVERLOAD_INTERVAL));
+    Vec::from_iter((0..crowd).map(|_| returns.take(now) - now))
+}
+
+#[test]
+fn a_crowd_returns_one_by_one_and_more_slowly_than_the_node_decides() {
+    for (admitted, shed, per_second) in [(39, 3, 200), (30, 30, 40), (0, 1, 25)] {
+        let times = returns_of(300, admitted, shed);
+        assert_eq!(times[0], Duration::ZERO);
+        let second = Duration::from_millis(2)..Duration::from_millis(1_002);
+        assert_eq!(
+            times.iter().filter(|it| second.contains(it)).count(),
+            per_second
+        );
+    }
+    assert_eq!(returns_of(10_000, 30, 30).pop(), Some(RETURN_WITHIN));
+    assert_eq!(returns_of(10_000, 30, 0).pop(), Some(Duration::ZERO));
 }

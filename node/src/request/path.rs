@@ -10,6 +10,7 @@ use crate::operation::{Checked, Remarks, priority};
 use crate::region::branch::Branches;
 use std::net::IpAddr;
 use std::sync::{Arc, MutexGuard, PoisonError};
+use weir_admission::limits::WINDOW_KNOB_MAX;
 use weir_admission::{Operation, Principal, RegionName, WorkerOperation};
 use weir_proto::call::{Form, NameCache, Named, Request, Requested, UngatedCall};
 use weir_proto::convert::session::unknown_operation;
@@ -177,6 +178,13 @@ impl<'a> Path<'a> {
         // Another node may have left the priority open, and a caller may spell out the name that stands for that.
         priority::resolve(shards, &mut operation)?;
         normalize_call(shards, &mut operation)?;
+        // A caller learns only from a late grant that this node is slow, and replacing that would make the node slower.
+        if let Operation::Worker(WorkerOperation::Admit(ask)) = &mut operation
+            && ask.answer_within > 0
+        {
+            let least = shards.overload().reply_window_min_us();
+            ask.answer_within = ask.answer_within.max(least.min(WINDOW_KNOB_MAX));
+        }
         let target = operation.target().ok_or_else(|| internal("no target"))?;
         Ok(Prepared {
             shard: shards.shard_of(target),

@@ -12,7 +12,7 @@ use crate::access::Caller;
 use crate::limits::{RETRY_HINT_MIN, SESSION_ASKS_MAX, SESSION_OPERATIONS_MAX};
 use crate::operation::choices::list_targets;
 use crate::operation::{Answered, Checked};
-use crate::overload::{AsksInFlight, Pause, Source};
+use crate::overload::{AsksInFlight, Pause, Source, paused_until};
 use crate::shards::batch::{Accepted, frees_capacity};
 use crate::telemetry::spans;
 use crate::wakes::{Waiters, Waker};
@@ -60,6 +60,8 @@ pub(crate) struct Pipeline {
     /// Operations in flight, and how many of them are asks.
     operations: usize,
     asks: usize,
+    /// When the caller was last told to return with its new calls.
+    returns_at: Option<Instant>,
 }
 
 /// Requests that were answered at once, with an error.
@@ -116,6 +118,7 @@ impl Pipeline {
             decisions: FuturesUnordered::new(),
             operations: 0,
             asks: 0,
+            returns_at: None,
         }
     }
 
@@ -265,12 +268,12 @@ impl Pipeline {
     /// Checks requests and sorts the valid ones into parts, in the order in which those are to be submitted. Those for
     /// the branch are handed over at once.
     fn split(
-        &self,
+        &mut self,
         requests: Vec<Numbered>,
         refusals: &mut Refusals<impl AnswerSink>,
     ) -> Vec<Part> {
         let path = Path::of_worker(&self.handler, &self.caller, self.region.as_ref(), true);
-        let mut asks = self.asks;
+        let (mut asks, mut returns_at) = (self.asks, self.returns_at);
         let mut parts: Vec<Part> = Vec::new();
         let (count, mut judged) = (requests.len(), Judged::default());
         for request in requests {
@@ -294,7 +297,8 @@ impl Pipeline {
                 }
             };
             if let Err(pause) = self.judge(shard, &operation, &mut judged) {
-                self.refuse(request.sequence, pause.into(), refusals);
+                let error = self.shed(pause, shard, &operation, &mut returns_at);
+                self.refuse(request.sequence, error, refusals);
                 continue;
             }
             if path.route(&operation) == Destination::Branch {
@@ -325,6 +329,7 @@ impl Pipeline {
             let longest = part.timeout_us.filter(|_| request.timeout_us > 0);
             part.timeout_us = longest.map(|longest| longest.max(request.timeout_us));
         }
+        self.returns_at = returns_at;
         // The sort is stable, so the order of shards is kept.
         parts.sort_by_key(|part| part.of_asks);
         parts
@@ -346,6 +351,27 @@ impl Pipeline {
             return *(so_far.reports).get_or_insert_with(|| overload.judge_report());
         }
         Ok(())
+    }
+
+    /// The refusal of an operation that is shed. New calls wait until the caller's time to return, which is taken only once.
+    #[cold]
+    fn shed(
+        &self,
+        pause: Pause,
+        shard: ShardId,
+        operation: &Operation,
+        returns_at: &mut Option<Instant>,
+    ) -> WireError {
+        let Operation::Worker(WorkerOperation::Admit(ask)) = operation else {
+            return pause.into();
+        };
+        if (self.handler).is_under_way(shard, &ask.target, &ask.tenant, &ask.admission_id) {
+            return pause.into();
+        }
+        let (now, overload) = (Instant::now(), self.handler.shards.overload());
+        returns_at.take_if(|at| *at <= now);
+        let at = *returns_at.get_or_insert_with(|| overload.return_at(now));
+        paused_until(pause.into(), at, now)
     }
 
     /// `ask_of` is the operation's shard if it is an ask.

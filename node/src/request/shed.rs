@@ -85,7 +85,7 @@ impl Handler {
     }
 
     /// True if a call has a place or a grant. A node without a replica cannot tell, and leaves that to the leader.
-    fn is_under_way(
+    pub(super) fn is_under_way(
         &self,
         shard: ShardId,
         target: &TargetName,

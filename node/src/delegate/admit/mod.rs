@@ -28,7 +28,9 @@ use super::seal::Ticket;
 use super::{Delegate, micros};
 use crate::access::Caller;
 use crate::error::{internal, malformed};
-use crate::limits::{ASK_PAUSE_MAX, ASK_PAUSE_MIN, FAILOVER_AFTER, RETRY_HINT_MAX};
+use crate::limits::{
+    ASK_PAUSE_MAX, ASK_PAUSE_MIN, FAILOVER_AFTER, RETRY_HINT_MAX, SEND_WITHIN_MAX,
+};
 use crate::wakes::Sleeper;
 use std::sync::Arc;
 use std::time::Duration;
@@ -129,6 +131,13 @@ impl<'a> Admitting<'a> {
                 _room: room,
             })
         });
+        // A client counts the time that its request and the answer wait at this node against the time to send.
+        let waited = Duration::from_micros(delegate.shards.overload().reply_window_min_us() / 2);
+        let send_within_min = if call.fails_over {
+            waited.min(SEND_WITHIN_MAX)
+        } else {
+            Duration::ZERO
+        };
         let now = Instant::now();
         Ok(Admitting {
             poll: poll.transpose()?,
@@ -151,7 +160,7 @@ impl<'a> Admitting<'a> {
             arrived: now,
             wait_until: now + call.wait,
             deadline_at: call.deadline.map(|it| now + it),
-            send_within: call.send_within,
+            send_within: call.send_within.max(send_within_min),
             fails_over: call.fails_over,
             answer_by: call.answer_by,
             own_delay: Duration::ZERO,

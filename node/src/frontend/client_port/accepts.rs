@@ -4,6 +4,7 @@
 //! kernel's queue, where it costs nothing, and the callers that are already connected go on being served.
 
 use crate::limits::ACCEPTS_PER_TURN;
+use crate::overload::{Stage, Turns};
 use futures::{FutureExt, Stream, StreamExt};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -34,6 +35,7 @@ impl AcceptRate {
     pub(super) async fn pace<T>(
         &self,
         connections: &mut (impl Stream<Item = T> + Unpin),
+        turns: &Turns,
         mut serve: impl FnMut(T),
     ) {
         while let Some(first) = connections.next().await {
@@ -49,6 +51,7 @@ impl AcceptRate {
             }
             if accepted == ACCEPTS_PER_TURN {
                 tokio::task::yield_now().await;
+                turns.wait(Stage::Unread).await;
                 self.observe(began.elapsed() / accepted);
             }
         }
@@ -65,7 +68,8 @@ mod tests {
         let (rate, accepted) = (AcceptRate::default(), Cell::new(0));
         let mut crowd = futures::stream::iter(0..100 * ACCEPTS_PER_TURN);
         let count = |_| accepted.set(accepted.get() + 1);
-        let mut paced = std::pin::pin!(rate.pace(&mut crowd, count));
+        let turns = Turns::default();
+        let mut paced = std::pin::pin!(rate.pace(&mut crowd, &turns, count));
         let each = Duration::from_millis(2);
         for turn in 1..=100 {
             assert!(futures::poll!(&mut paced).is_pending());

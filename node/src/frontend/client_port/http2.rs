@@ -5,7 +5,7 @@ use crate::limits::{
     BROKEN_CALLS_MAX, HTTP_HEAD_BYTES_MAX, HTTP2_WINDOW_BYTES, KEEPALIVE_INTERVAL,
     KEEPALIVE_TIMEOUT, PENDING_RESETS_MAX, STREAMS_PER_CONNECTION_MAX,
 };
-use crate::overload::Overload;
+use crate::overload::{Stage, Turns};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use hyper::body::Incoming;
@@ -25,7 +25,7 @@ const LOG: &str = "weir_node::net::client_port::http2";
 /// Resolves when the connection has ended. hyper drops the future of a request whose stream is reset.
 pub(super) async fn serve(origin: Origin, io: Opened<Box<Secured>>) {
     let closing = origin.port.closing.clone();
-    let streams = Streams(origin.port.api.shards.overload().clone());
+    let streams = Streams(origin.port.api.shards.overload().turns().clone());
     let service = Both(Arc::new(origin));
     let connection = Builder::new(streams)
         .timer(TokioTimer::new())
@@ -54,7 +54,7 @@ pub(super) async fn serve(origin: Origin, io: Opened<Box<Secured>>) {
 
 /// Starts the task of each stream.
 #[derive(Clone)]
-struct Streams(Overload);
+struct Streams(Turns);
 
 impl<F> Executor<F> for Streams
 where
@@ -62,7 +62,11 @@ where
     F::Output: Send + 'static,
 {
     fn execute(&self, stream: F) {
-        tokio::spawn(self.0.in_turns(stream));
+        let turns = self.0.clone();
+        tokio::spawn(async move {
+            turns.wait(Stage::Read).await;
+            stream.await
+        });
     }
 }
 

@@ -60,7 +60,6 @@ struct ClientThread {
 impl ClientThread {
     fn serve(&self, io: Secured) {
         let connection = serve_connection(self.port.clone(), Box::new(io));
-        let connection = self.port.api.shards.overload().in_turns(connection);
         self.spawner
             .spawn(self.connections.track_future(connection));
     }
@@ -88,9 +87,7 @@ impl ClientPort {
         rate: AcceptRate,
     ) -> AbortOnDropHandle<()> {
         let first = threads.first().cloned().unwrap_or_default();
-        let overload = self.api.shards.overload().clone();
-        let served = overload.in_turns(self.serve(connections, threads, rate));
-        AbortOnDropHandle::new(first.spawn(served))
+        AbortOnDropHandle::new(first.spawn(self.serve(connections, threads, rate)))
     }
 
     async fn serve(
@@ -111,16 +108,20 @@ impl ClientPort {
                 connections: TaskTracker::new(),
             }
         }));
-        let accept = rate.pace(&mut connections, |connection| {
-            let thread = threads.iter().min_by_key(|it| it.connections.len());
-            match (connection, thread) {
-                (Ok(io), Some(thread)) => thread.serve(io),
-                (Ok(_), None) => tracing::error!(target: LOG, "no thread serves clients"),
-                (Err(error), _) => {
-                    tracing::debug!(target: LOG, %error, "a new connection was lost")
+        let accept = rate.pace(
+            &mut connections,
+            self.api.shards.overload().turns(),
+            |connection| {
+                let thread = threads.iter().min_by_key(|it| it.connections.len());
+                match (connection, thread) {
+                    (Ok(io), Some(thread)) => thread.serve(io),
+                    (Ok(_), None) => tracing::error!(target: LOG, "no thread serves clients"),
+                    (Err(error), _) => {
+                        tracing::debug!(target: LOG, %error, "a new connection was lost")
+                    }
                 }
-            }
-        });
+            },
+        );
         self.closing.run_until_cancelled(accept).await;
         // While the socket is open, new callers would wait in its queue instead of trying another node.
         drop(connections);
@@ -141,7 +142,8 @@ pub fn no_room() -> crate::frontend::http::Response {
 /// All but HTTP/1 is boxed, because each long poll has one of these futures.
 async fn serve_connection(port: Arc<ClientPort>, io: Box<Secured>) {
     let (connection, accepted) = io.connect_info();
-    let opened = port.closing.run_until_cancelled(Opened::read(io));
+    let gate = port.api.shards.overload().turns().gate();
+    let opened = port.closing.run_until_cancelled(Opened::read(io, gate));
     let Some(Ok(io)) = Box::pin(opened).await else {
         return;
     };

@@ -1,8 +1,10 @@
 //! Tells the protocol of a connection by its first bytes.
 
+use crate::overload::ReadGate;
 use bytes::{Buf, BytesMut};
+use std::future::poll_fn;
 use std::io;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use weir_net::listen::Protocol;
@@ -15,24 +17,27 @@ const STEP_BYTES: usize = 1024;
 /// A connection whose protocol is known. What was read ahead, to find that out or later, is still to be read from it.
 pub(super) struct Opened<IO> {
     io: IO,
+    gate: ReadGate,
     protocol: Protocol,
     ahead: BytesMut,
 }
 
 impl<IO: AsyncRead + Unpin> Opened<IO> {
     /// Reads until the bytes are HTTP/2's preface, or cannot become it. Fails if the connection ends before.
-    pub(super) async fn read(mut io: IO) -> io::Result<Opened<IO>> {
+    pub(super) async fn read(mut io: IO, gate: ReadGate) -> io::Result<Opened<IO>> {
         let mut ahead = BytesMut::with_capacity(FIRST_BYTES);
         let protocol = loop {
             if let Some(protocol) = Protocol::of(&ahead) {
                 break protocol;
             }
-            if io.read_buf(&mut ahead).await? == 0 {
+            let mut read = pin!(io.read_buf(&mut ahead));
+            if poll_fn(|context| gate.poll(context, |it| read.as_mut().poll(it))).await? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
         };
         Ok(Opened {
             io,
+            gate,
             protocol,
             ahead,
         })
@@ -42,12 +47,20 @@ impl<IO: AsyncRead + Unpin> Opened<IO> {
         self.protocol
     }
 
+    fn poll_socket(
+        &mut self,
+        context: &Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        (self.gate).poll(context, |it| Pin::new(&mut self.io).poll_read(it, buffer))
+    }
+
     /// Ready if the connection ends or fails within the next `bytes_max` bytes, which it keeps for later reads.
-    pub(super) fn poll_end(&mut self, context: &mut Context<'_>, bytes_max: usize) -> Poll<()> {
+    pub(super) fn poll_end(&mut self, context: &Context<'_>, bytes_max: usize) -> Poll<()> {
         let mut step = [0; STEP_BYTES];
         while self.ahead.len() < bytes_max {
             let mut step = ReadBuf::new(&mut step);
-            let read = ready!(Pin::new(&mut self.io).poll_read(context, &mut step));
+            let read = ready!(self.poll_socket(context, &mut step));
             if read.is_err() || step.filled().is_empty() {
                 return Poll::Ready(());
             }
@@ -64,7 +77,7 @@ impl<IO: AsyncRead + Unpin> AsyncRead for Opened<IO> {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         if self.ahead.is_empty() {
-            return Pin::new(&mut self.io).poll_read(context, buffer);
+            return self.poll_socket(context, buffer);
         }
         let bytes = self.ahead.len().min(buffer.remaining());
         self.ahead
@@ -110,6 +123,7 @@ impl<IO: AsyncWrite + Unpin> AsyncWrite for Opened<IO> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::overload::Turns;
 
     #[tokio::test]
     async fn no_split_of_the_first_bytes_changes_the_protocol_or_loses_one() {
@@ -125,15 +139,20 @@ mod tests {
         ] {
             for at in 0..sent.len() {
                 let (first, rest) = sent.split_at(at);
-                let mut opened = Opened::read(AsyncReadExt::chain(first, rest))
-                    .await
-                    .unwrap();
+                let mut opened =
+                    Opened::read(AsyncReadExt::chain(first, rest), Turns::default().gate())
+                        .await
+                        .unwrap();
                 assert_eq!(opened.protocol(), protocol);
                 let mut received = vec![opened.read_u8().await.unwrap()];
                 opened.read_to_end(&mut received).await.unwrap();
                 assert_eq!(received, sent);
             }
         }
-        assert!(Opened::read(&b"PRI * HTTP"[..]).await.is_err());
+        assert!(
+            Opened::read(&b"PRI * HTTP"[..], Turns::default().gate())
+                .await
+                .is_err()
+        );
     }
 }

@@ -79,6 +79,12 @@ fn for_workers() -> Value {
         "/v1/cancel": post::<requests::Cancel, answers::Cancelled>("cancel", "Gives up a place in the queue."),
         "/v1/report": post::<requests::Report, answers::Reported>("report", "Charges calls that were sent while no node answered."),
     });
+    paths["/v1/admit"]["post"]["parameters"] = json!([{
+        "name": "Weir-Asks",
+        "in": "header",
+        "description": "How many asks the client has under way, if it holds all its new calls for the pause of a refusal for overload.",
+        "schema": {"type": "integer", "minimum": 0, "maximum": u32::MAX},
+    }]);
     let admitted = &mut paths["/v1/admit"]["post"]["responses"];
     admitted["429"] = response_named("Limited");
     for next in ["release", "extend"] {

@@ -1,12 +1,19 @@
 //! Refuses asks for overload before they are parsed, with answers that were written before.
 
-use super::{Api, Failure, Response};
+use super::{Api, Failure, Request, Response};
 use crate::access::Caller;
 use crate::delegate::DEFAULT_TENANT;
-use crate::overload::{Pause, PerPause};
+use crate::limits::RETURNS_PER_CLIENT_MAX;
+use crate::overload::{Pause, PerPause, paused_until};
 use crate::request::AskNames;
+use http::HeaderName;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
+use tokio::time::Instant;
+use weir_proto::error::{Reason, WireError};
+
+/// A header and no field, because older nodes refuse fields that they do not know.
+const ASKS: HeaderName = HeaderName::from_static("weir-asks");
 
 /// Why a proxy's call is not to be sent.
 pub(crate) enum Refusal {
@@ -44,6 +51,15 @@ impl Api {
         }
     }
 
+    /// Adds a time to return to a refusal for overload.
+    pub(super) fn with_return(&self, error: WireError) -> WireError {
+        if error.reason != Reason::Overloaded {
+            return error;
+        }
+        let now = Instant::now();
+        paused_until(error, self.shards.overload().return_at(now), now)
+    }
+
     /// Judges an ask for the delegate by its names.
     ///
     /// # Errors
@@ -62,6 +78,16 @@ impl Api {
         let tenant = tenant.unwrap_or(DEFAULT_TENANT);
         (self.handler).screen_ask(caller, AskNames { target, tenant, id })
     }
+}
+
+/// True if the sender of an ask holds its new calls when it is refused, and has so few under way that each may take a time to return.
+pub(super) fn takes_return(request: &Request) -> Result<bool, Failure> {
+    let Some(asks) = request.headers().get(ASKS) else {
+        return Ok(false);
+    };
+    let asks = asks.to_str().ok().and_then(|it| it.parse::<u32>().ok());
+    let rule = "must be the number of asks that the client has under way, or be left out";
+    Ok(asks.ok_or_else(|| Failure::malformed("Weir-Asks", rule))? <= RETURNS_PER_CLIENT_MAX)
 }
 
 /// The answer to a request that is shed.

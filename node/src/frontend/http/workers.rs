@@ -1,6 +1,6 @@
 //! The routes for workers: admit, release, extend, cancel and report.
 
-use super::shed::overloaded;
+use super::shed::{overloaded, takes_return};
 use super::{Api, Failure, Request, Response, Worker, body, json, require};
 use crate::delegate::{Call, DEFAULT_TENANT, Naming};
 use crate::limits::{BODY_BYTES_MAX, REPORT_BODY_BYTES_MAX, SEND_WITHIN_DEFAULT};
@@ -62,8 +62,12 @@ impl Api {
 
     pub(super) async fn admit(&self, request: Box<Request>) -> Result<Response, Failure> {
         let arrived = Instant::now();
+        let takes_return = takes_return(&request)?;
         let (worker, span, body) = Box::pin(self.receive("admit", request, BODY_BYTES_MAX)).await?;
         if let Err(pause) = self.screen_body(&worker.caller, &body) {
+            if takes_return {
+                return Ok(Failure::from(self.with_return(pause.into())).into_response());
+            }
             return Ok(overloaded(pause));
         }
         let call = call_of(weir_json::parse(&body)?);
@@ -71,8 +75,16 @@ impl Api {
         let target = call.target.clone();
         let tenant = worker.caller.tenant_for(call.tenant.clone());
         let admission = self.delegate.admit(&worker.caller, call).instrument(span);
+        let with_return = |error| {
+            if takes_return {
+                self.with_return(error)
+            } else {
+                error
+            }
+        };
         let permit = admission
-            .await?
+            .await
+            .map_err(with_return)?
             .permit(&self.delegate, (&target, &tenant))?;
         let admitted = permit.admitted;
         Ok(json(&answers::Admitted {

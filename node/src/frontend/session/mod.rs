@@ -20,7 +20,6 @@ use self::run::Session;
 use crate::access::{Access, Caller};
 use crate::frontend::client_port::AcceptRate;
 use crate::frontend::metadata::region_of;
-use crate::overload::Overload;
 use crate::request::Handler;
 use crate::shards::Shards;
 use crate::telemetry::metrics::Metrics;
@@ -43,7 +42,6 @@ const LOG: &str = "weir_node::service::session";
 pub(crate) struct Sessions {
     context: Arc<Context>,
     places: Arc<Places>,
-    overload: Overload,
 }
 
 /// State shared by all sessions of a node.
@@ -76,7 +74,6 @@ impl Sessions {
                 closing,
             }),
             places: Arc::new(Places::new(accepts)),
-            overload: shards.overload().clone(),
         }
     }
 
@@ -123,7 +120,7 @@ impl SessionService for Sessions {
             parent,
             connection.clone(),
         );
-        tokio::spawn(self.overload.in_turns(async move {
+        tokio::spawn(async move {
             session.run(request.into_inner(), &place).await;
             // The last frames count towards the limits of sessions until they are read.
             if !outbox.drained().await {
@@ -134,7 +131,7 @@ impl SessionService for Sessions {
                 connection.inspect(ConnectionHandle::cut);
             }
             drop((permit, place));
-        }));
+        });
         Ok(Response::new(outgoing))
     }
 }

@@ -116,7 +116,7 @@ mod tests {
         let all = fill(&Arc::default());
         assert_eq!(all.len(), SESSIONS_MAX);
         let waits = Vec::from_iter(all.iter().map(|it| it.move_after(true)));
-        let (first, others) = waits.split_at(1_000);
+        let (first, others) = waits.split_at(600);
         assert!(first.iter().all(Duration::is_zero));
         assert_eq!(others[0], MOVE_FIRST_AFTER);
         assert!(others.windows(2).all(|it| it[1] - it[0] == MOVE_EVERY_MIN));
@@ -154,8 +154,8 @@ mod tests {
     fn a_late_place_is_outdated_once_the_crowd_has_gone() {
         let mut all = fill(&Arc::default());
         assert!(!all.iter().any(Place::is_outdated));
-        all.retain(|it| it.number % 1_000 == 999);
+        all.retain(|it| it.number % 600 == 599);
         let kept = all.iter().filter(|it| !it.is_outdated());
-        assert_eq!(Vec::from_iter(kept.map(|it| it.number)), [999]);
+        assert_eq!(Vec::from_iter(kept.map(|it| it.number)), [599]);
     }
 }

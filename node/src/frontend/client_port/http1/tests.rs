@@ -48,7 +48,11 @@ impl Scene {
         let closing = CancellationToken::new();
         let (begun, token) = (Instant::now(), closing.clone());
         let served = tokio::spawn(async move {
-            let socket = Socket::new(Opened::read(ours).await.unwrap());
+            let socket = Socket::new(
+                Opened::read(ours, crate::overload::Turns::default().gate())
+                    .await
+                    .unwrap(),
+            );
             converse(socket, &Stub, &token, &Metrics::default()).await;
             begun.elapsed()
         });
