@@ -250,13 +250,15 @@ func (a *attempt) ask(caller context.Context, wait time.Duration, turn *pace.Tur
 	// An outage ends this context, and with it the wait for the answer. That is then heard as a late one.
 	ctx, cancel := context.WithCancel(caller)
 	defer cancel()
+	asks := 0
 	if turn != nil {
+		asks = turn.Asks
 		defer context.AfterFunc(turn.Context, cancel)()
 		// An ask with a doubled timeout may be lost, and must not hold up the others for all of it.
 		defer time.AfterFunc(c.options.TryTimeout+pauseMin, turn.Yield).Stop()
 	}
 	reply := c.nodes.Send(caller, &a.tried, wire.Request{
-		Path: "/v1/admit", Body: request, Answer: &answer, Timeout: wait + timeout, Interruption: ctx.Done(), Late: late,
+		Path: "/v1/admit", Body: request, Answer: &answer, Timeout: wait + timeout, Interruption: ctx.Done(), Late: late, Asks: asks,
 	})
 	if turn != nil {
 		defer turn.End(resultOf(ctx, reply))

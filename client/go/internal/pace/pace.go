@@ -27,6 +27,7 @@ type Pacer struct {
 	mu          sync.Mutex
 	windows     map[string]*window
 	pausedUntil time.Time
+	asks        int // turns that have not ended, for all targets
 }
 
 type window struct {
@@ -45,6 +46,8 @@ type window struct {
 type Turn struct {
 	// Context ends if an outage begins, after which the answer is not worth waiting for.
 	Context context.Context
+	// Asks is the number of turns that were under way when this one began, with itself.
+	Asks int
 
 	pacer      *Pacer
 	window     *window
@@ -172,6 +175,7 @@ func (t *Turn) End(result Result) {
 	t.pacer.mu.Lock()
 	defer t.pacer.mu.Unlock()
 	w := t.window
+	t.pacer.asks--
 	// The asks that were under way when the window shrank say nothing new.
 	if t.round != w.round {
 		return
@@ -209,6 +213,7 @@ func (p *Pacer) serve(w *window) {
 		})
 	}
 	for ; wait <= 0 && w.taken < w.width && w.waiters.Len() > 0; w.taken++ {
-		w.waiters.Remove(w.waiters.Front()).(chan *Turn) <- &Turn{Context: w.asking, pacer: p, window: w, round: w.round}
+		p.asks++
+		w.waiters.Remove(w.waiters.Front()).(chan *Turn) <- &Turn{Context: w.asking, Asks: p.asks, pacer: p, window: w, round: w.round}
 	}
 }

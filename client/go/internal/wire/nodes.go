@@ -12,6 +12,7 @@ import (
 	"net"
 	"net/http"
 	"reflect"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -130,6 +131,8 @@ type Request struct {
 	// Answer points to what a success is decoded into.
 	Answer  Answer
 	Timeout time.Duration
+	// Asks, if set, is how many asks the client has under way. An overloaded node gives a client with few a time to return.
+	Asks int
 	// Interruption, if set, brings the timeout forward to when it is closed.
 	Interruption <-chan struct{}
 	// Late, if set, gets a reply that comes after the timeout, with an Answer of its own.
@@ -170,6 +173,9 @@ func (n *Nodes) await(ctx context.Context, node int, request Request) Reply {
 			return Reply{Err: errors.New("the request was not sent")}
 		}
 		return Reply{Outcome: Declined, Problem: &Problem{Status: 400, Reason: "MALFORMED", Detail: err.Error()}, Err: err}
+	}
+	if request.Asks > 0 {
+		outgoing.Header.Set("Weir-Asks", strconv.Itoa(request.Asks))
 	}
 	answer, replies := reflect.New(reflect.TypeOf(request.Answer).Elem()), make(chan Reply, 1)
 	go func() {

@@ -180,7 +180,8 @@ export class Attempt {
     };
     const onLate = this.#heard.bind(this);
     const request = { path: "/v1/admit", body, isAnswer: isGrant, waitMs, signal, interruption, onLate };
-    return abortable(this.#parts.nodes.send(request), signal);
+    const asks = waitMs === 0 ? this.#parts.pacer.asks : undefined;
+    return abortable(this.#parts.nodes.send({ ...request, asks }), signal);
   }
 
   #problem(body: Json, error: WeirError): Wait {

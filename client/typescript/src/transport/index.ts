@@ -28,6 +28,8 @@ export interface NodeRequest {
   readonly isAnswer: (body: Json) => boolean;
   /** How long the node may hold the request, beyond the timeout. */
   readonly waitMs?: number;
+  /** How many asks the client has under way, with this one. An overloaded node gives a client with few a time to return. */
+  readonly asks?: number | undefined;
   readonly signal?: AbortSignal | undefined;
   /** Brings the timeout forward to when it aborts. */
   readonly interruption?: AbortSignal | undefined;
@@ -149,6 +151,7 @@ export class Nodes {
       method: request.body ? "POST" : "GET",
       headers: {
         ...(request.body && { "content-type": "application/json" }),
+        ...(request.asks !== undefined && { "weir-asks": String(request.asks) }),
         ...(token !== undefined && { authorization: `Bearer ${token}` }),
       },
       body: request.body && JSON.stringify(request.body),

@@ -26,6 +26,7 @@ export class Pacer {
   readonly #windows = new Recent<Window>(TARGETS_MAX);
   readonly #turnMs: number;
   #pausedUntil = -Infinity;
+  #asks = 0;
 
   constructor(tryTimeoutMs: number) {
     this.#turnMs = 2 * tryTimeoutMs;
@@ -34,6 +35,11 @@ export class Pacer {
   /** What is left of the pause that a node has asked for. It holds for all nodes, since they forward to one leader. */
   get pauseMs(): number {
     return Math.max(this.#pausedUntil - now(), 0);
+  }
+
+  /** How many asks have their turn, for all targets. */
+  get asks(): number {
+    return this.#asks;
   }
 
   /** Begins the pause of a refusal for overload. It is up to half as long again, so that a fleet does not ask in step. */
@@ -52,7 +58,11 @@ export class Pacer {
       if (!turn) return undefined;
       // An ask for another target may have been refused meanwhile.
       if (this.pauseMs > 0) continue;
+      let isCounted = true;
+      this.#asks++;
       return (reply) => {
+        if (isCounted) this.#asks--;
+        isCounted = false;
         // The asks that were under way when the window shrank say nothing new.
         if (reply && window.turns.has(turn)) adapt(window, reply);
         window.turns.end(turn);
