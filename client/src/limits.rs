@@ -28,6 +28,9 @@ pub const RETRY_MAX: Duration = Duration::from_micros(CLIENT_RETRY_MAX);
 /// is less: a shorter try says more about the deadline than about the cluster. The node itself must have had
 /// the request for this long, or for half of the try if that is less.
 pub const FAIR_TRY_MIN: Duration = Duration::from_millis(50);
+/// The default timeout of a try at a node that has been answering: the time that nodes take by default to replace a leader which has
+/// fallen silent. Until then no other node could serve the request, and sending it again would only burden one that is slow.
+pub(crate) const PATIENCE: Duration = Duration::from_millis(1_200);
 /// A timeout that is noticed this much too late shows that this process is short of processor time, and is not held against the
 /// node. Timers on a machine that is merely busy are late by far less.
 pub(crate) const STARVED_AFTER: Duration = Duration::from_millis(250);
@@ -118,6 +121,11 @@ pub(crate) const LIVENESS_NODES_MAX: usize = 5;
 /// Answers to liveness probes are awaited for one in so many parts of `ungated_after` more, or of [`OUTAGE_NEAR`] if that is less.
 /// Nodes that hang are then noticed within four seconds by default, also by a caller that has just begun a pause.
 pub(crate) const LIVENESS_GRACE_PART: u32 = 8;
+/// After a slow answer to a liveness probe, the same silence is checked and judged later by this many times what that took. Checks
+/// at the usual pace would keep the nodes slow, and give up before their answers come.
+pub(crate) const LIVENESS_SLACK_FACTOR: u32 = 8;
+/// The longest such delay.
+pub(crate) const LIVENESS_SLACK_MAX: Duration = Duration::from_secs(10);
 /// How often a liveness check looks whether its silence has ended, and whether this process is running.
 pub(crate) const LIVENESS_TICK: Duration = Duration::from_millis(100);
 /// How often a stall of this process prolongs one liveness check. After so many turns of its runtime, it has read all answers.
@@ -212,16 +220,18 @@ pub(crate) const CROWD_MOVE_AFTER_MIN: Duration = Duration::from_secs(1);
 /// How long after a wait for a crowded node that node, if it still answers, can cause another.
 pub const MOVE_AGAIN_AFTER: Duration = Duration::from_secs(10);
 /// How long a client takes timeouts for the work of a crowd that moves. Longer would hide a node that is stuck.
-pub const CROWD_SETTLES_WITHIN: Duration = Duration::from_secs(30);
+pub const CROWD_SETTLES_WITHIN: Duration = Duration::from_secs(60);
 /// How long a client takes timeouts for the work of a crowd while the node sends nothing at all. This delays the
 /// detection of an outage.
 pub const CROWD_SILENCE_MAX: Duration = Duration::from_secs(4);
 /// A client that moves late bears a longer silence: this many times as long as those ahead of it were given to move, up to
 /// [`CROWD_RENEW_AFTER`]. With a small part of a core, the next leader falls behind by that much.
-pub(crate) const CROWD_SLOWDOWN_MAX: u32 = 2;
+pub(crate) const CROWD_SLOWDOWN_MAX: u32 = 10;
 /// How long a client that a crowd holds up keeps a connection on which no try is answered. By then, the pings have ended
 /// one whose peer is gone.
-pub const CROWD_RENEW_AFTER: Duration = KEEP_ALIVE_EVERY.saturating_add(KEEP_ALIVE_WITHIN);
+pub const CROWD_RENEW_AFTER: Duration = CROWD_KEEP_ALIVE_EVERY.saturating_add(KEEP_ALIVE_WITHIN);
+/// [`KEEP_ALIVE_EVERY`] for connections that are made in a crowd. The usual pings of ten thousand clients take a tenth of a core.
+pub(crate) const CROWD_KEEP_ALIVE_EVERY: Duration = Duration::from_secs(30);
 /// Timeout for opening a connection.
 pub const CONNECT_MAX: Duration = Duration::from_secs(1);
 /// Tries of one request at nodes that are not trusted, before it is denied. Two of five nodes may have a bad

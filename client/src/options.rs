@@ -1,6 +1,6 @@
 //! Options of a client.
 
-use crate::limits::{SEEDS_MAX, TRY_TIMEOUT_MAX, TRY_TIMEOUT_MIN, UNGATED_AFTER_MAX};
+use crate::limits::{PATIENCE, SEEDS_MAX, TRY_TIMEOUT_MAX, TRY_TIMEOUT_MIN, UNGATED_AFTER_MAX};
 use crate::transport::credentials::Credentials;
 use std::fmt;
 use std::sync::Arc;
@@ -127,16 +127,26 @@ impl Options {
         self
     }
 
-    /// Timeout of one send, 1 ms to 10 s. By default 250 ms, and up to 2 s where answers take longer; a time that
-    /// is set does not adapt. Doubled while the client backs off from a shard, when a decision sends only once.
+    /// How long a node may leave a request unanswered before the client turns to another. Zero if the user has set the timeout
+    /// of a try, and always short enough to leave time for a search before the mode decides.
+    pub(crate) fn patience(&self) -> Duration {
+        match self.try_timeout {
+            Timeout::AtLeast(_) => PATIENCE.min(self.ungated_after * 2 / 5),
+            Timeout::Exactly(_) => Duration::ZERO,
+        }
+    }
+
+    /// Timeout of one send, 1 ms to 10 s. By default 1.2 s at a node that has been answering, 250 ms in a search for one,
+    /// and up to 2 s where answers take longer; a time that is set does not adapt.
+    /// Doubled while the client backs off from a shard, when a decision sends only once.
     pub fn try_timeout(mut self, try_timeout: Duration) -> Options {
         self.try_timeout = Timeout::Exactly(try_timeout);
         self
     }
 
     /// How long one decision may take while answers are missing, 1 ms to 10 s. After that the caller gets a deferral
-    /// (or what the mode decides) and can free its slot. By default two tries: 500 ms, and up to 2.5 s where answers
-    /// take longer; a time that is set does not adapt. The call's deadline shortens it.
+    /// (or what the mode decides) and can free its slot. By default 500 ms, or 1.2 s for a call that waits in this process,
+    /// and up to 2.5 s where answers take longer; a time that is set does not adapt. The call's deadline shortens it.
     pub fn answer_within(mut self, answer_within: Duration) -> Options {
         self.answer_within = Timeout::Exactly(answer_within);
         self

@@ -62,8 +62,10 @@ class BaseClient:
             mode: What happens to calls once the cluster has not answered for `ungated_after`.
             ungated_after: Until then calls are deferred. At most an hour; default 3 s, longer than an election.
             local_share: Each process's share of every cap in the mode `local`, 0.000001 to 1; default 0.01.
-            try_timeout: Timeout of one send, 1 ms to 10 s; default 250 ms, or more where answers take longer.
-            answer_within: How long one decision may take while answers are missing, 1 ms to 10 s; default two tries.
+            try_timeout: Timeout of one send, 1 ms to 10 s; by default 1.2 s at a node that has been answering,
+                250 ms in a search for one, and more where answers take longer.
+            answer_within: How long one decision may take while answers are missing, 1 ms to 10 s; default 500 ms,
+                and more where answers take longer.
             transport: How operations are sent.
             classify: Tells how a call ended from the exception that leaves its grant's `with` block.
             ca: Turns TLS on: the PEM file of the trusted authorities. All three files are reloaded when they change.

@@ -27,6 +27,8 @@ pub(crate) struct Check {
     /// The shard has been silent since then, and that is an outage `after` this long.
     pub(crate) since: Instant,
     pub(crate) after: Duration,
+    /// The part of that which allows for slow answers to probes.
+    pub(crate) slack: Duration,
 }
 
 /// What a probe or a whole check has shown.
@@ -107,17 +109,23 @@ impl Run {
         // Timeouts do not lengthen this, as they do a try: a node answers a probe at once, or not at all.
         let round_trip = shared.shard_table.latency(check.shard, |it| it.shortest());
         let least = (scale / 3).max(round_trip * 2).min(OUTAGE_NEAR / 3);
-        let least = least.max(shared.options.try_timeout.shortest());
+        let least = least.max(shared.options.try_timeout.shortest()) + check.slack / 2;
+        // In an outage nothing waits for the check, and probes that were given up would keep a slow node too busy for the next.
+        let patient = if shared.shard_table.is_out(check.shard) {
+            KEEP_ALIVE_WITHIN
+        } else {
+            least
+        };
         let unprobed = VecDeque::from(shared.nodes_to_probe(check.shard));
         let nodes = u32::try_from(unprobed.len()).unwrap_or(u32::MAX).max(1);
         Run {
             due_at,
             grace,
-            until: (due_at + grace).max(now + least),
+            until: (due_at + grace).max(now + patient),
             not_before: now,
             unprobed,
             next_at: now,
-            stagger: least / nodes,
+            stagger: patient / nodes,
             again: VecDeque::new(),
             probes: JoinSet::new(),
             stalls: 0,
@@ -156,6 +164,7 @@ impl Run {
             // The time of the same evidence seems to move by as much as answers differ in their delay, so a small step is not
             // worth another check.
             if at > self.check.since + self.grace {
+                (self.shared.shard_table).probe_took(self.check.shard, probed.sent_at.elapsed());
                 return Some(probed.finding);
             }
             self.not_before = self.not_before.max(at + self.check.after);

@@ -108,6 +108,11 @@ impl Latency {
         self.is_slow = self.timed_out_ns > 0;
     }
 
+    /// True if an ask has timed out since the last answer.
+    pub(crate) fn has_timed_out(&self) -> bool {
+        self.timed_out_ns > 0
+    }
+
     pub(crate) fn is_slow(&self) -> bool {
         self.is_slow
     }

@@ -71,7 +71,7 @@ mod tests {
             times.find(|now| !patience.timed_out(received_at(*now), waited_s * SECOND, *now))
         };
         assert_eq!(ends_after(|_| None, 1), Some(start + CROWD_SILENCE_MAX));
-        assert_eq!(ends_after(|_| None, 6), Some(start + 10 * SECOND));
+        assert_eq!(ends_after(|_| None, 3), Some(start + 20 * SECOND));
         assert_eq!(ends_after(|_| None, 60), Some(start + CROWD_RENEW_AFTER));
         assert_eq!(ends_after(Some, 1), Some(start + CROWD_SETTLES_WITHIN));
     }

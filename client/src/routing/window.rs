@@ -13,11 +13,38 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
 
+/// Whether a call may have a place in the cluster's queue, which it would lose by waiting in this process for long.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Standing {
+    Placed,
+    New,
+}
+
+/// The ends of the last pauses for overload. A node refuses new calls first, so their refusal does not hold back the others.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Pauses {
+    of_placed: Option<Instant>,
+    of_new: Option<Instant>,
+}
+
+impl Pauses {
+    /// The end of the pause of such calls, if one lasts.
+    pub(crate) fn end_for(self, standing: Standing, now: Instant) -> Option<Instant> {
+        self.of(standing).filter(|until| now < *until)
+    }
+
+    fn of(self, standing: Standing) -> Option<Instant> {
+        match standing {
+            Standing::Placed => self.of_placed,
+            Standing::New => self.of_new,
+        }
+    }
+}
+
 /// A call's position in line. The lowest goes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Rank {
-    /// False for a call that may have a place in the cluster's queue, which it would lose by waiting here for long.
-    is_new: bool,
+    standing: Standing,
     since: Instant,
     number: u64,
 }
@@ -29,9 +56,9 @@ pub(crate) struct Window<W> {
     size: Option<usize>,
     /// Set while asks find no leader or get no answer.
     search: Option<Search>,
-    /// The end of the last pause for overload, and how many there were since the last decision.
-    paused_until: Option<Instant>,
-    pauses: u32,
+    pauses: Pauses,
+    /// How many pauses there were since the last decision.
+    pauses_in_a_row: u32,
     /// True if the shard was overloaded or slow since the window was last open.
     is_strained: bool,
     /// True if a branch may decide some asks while others go unanswered, so that those must not hold them up.
@@ -58,8 +85,8 @@ impl<W> Window<W> {
         Window {
             size: None,
             search: None,
-            paused_until: None,
-            pauses: 0,
+            pauses: Pauses::default(),
+            pauses_in_a_row: 0,
             is_strained: false,
             has_branches,
             kept_until: None,
@@ -84,9 +111,8 @@ impl<W> Window<W> {
         self.is_strained
     }
 
-    /// The end of the pause for overload, if one lasts.
-    pub(crate) fn paused_until(&self, now: Instant) -> Option<Instant> {
-        self.paused_until.filter(|until| now < *until)
+    pub(crate) fn pauses(&self) -> Pauses {
+        self.pauses
     }
 
     /// How often the window was narrowed; `None` while it is open.
@@ -125,34 +151,38 @@ impl<W> Window<W> {
         }
     }
 
-    /// Records a refusal for overload, with the pause that it names. Returns the end of the pause, if that has moved.
+    /// Records that a call was refused for overload, with the pause that was named. Returns the end of the pause, if that has moved.
     ///
     /// The pause doubles with each that follows without a decision: a node cannot know how many clients wait for it.
     pub(crate) fn refused(
         &mut self,
+        standing: Standing,
         named: Option<Duration>,
         jitter: u32,
         now: Instant,
     ) -> Option<Instant> {
         let named = named.unwrap_or_default().min(RETRY_IN_MAX);
-        if self.paused_until(now).is_some() {
+        if self.pauses.end_for(standing, now).is_some() {
             // Asks that were under way together are refused together.
-            return self.pause(now + named);
+            return self.pause(standing, now + named);
         }
         let doubled = named
             .max(BACKOFF_MIN)
-            .saturating_mul(1 << self.pauses.min(10));
-        self.pauses = self.pauses.saturating_add(1);
+            .saturating_mul(1 << self.pauses_in_a_row.min(10));
+        self.pauses_in_a_row = self.pauses_in_a_row.saturating_add(1);
         let pause = doubled.min(OVERLOAD_BACKOFF_MAX).max(named);
-        self.pause(now + with_jitter(pause, jitter))
+        self.pause(standing, now + with_jitter(pause, jitter))
     }
 
-    /// Lets no call ask before `until`. Returns that time, unless a longer pause lasts already.
-    pub(crate) fn pause(&mut self, until: Instant) -> Option<Instant> {
-        if self.paused_until >= Some(until) {
+    /// Lets no new call ask before `until`, and no other of this `standing`. Returns that time, unless a longer pause lasts already.
+    pub(crate) fn pause(&mut self, standing: Standing, until: Instant) -> Option<Instant> {
+        if self.pauses.of(standing) >= Some(until) {
             return None;
         }
-        self.paused_until = Some(until);
+        self.pauses.of_new = self.pauses.of_new.max(Some(until));
+        if standing == Standing::Placed {
+            self.pauses.of_placed = Some(until);
+        }
         self.narrow();
         self.strain(until);
         Some(until)
@@ -176,9 +206,9 @@ impl<W> Window<W> {
 
     /// Records a decision. One that comes during a pause is from before it, and says nothing about the time after.
     pub(crate) fn widen(&mut self, now: Instant) {
-        if self.paused_until(now).is_none() {
+        if self.pauses.end_for(Standing::New, now).is_none() {
             self.size = self.size.map(|size| size.saturating_add(1));
-            self.pauses = 0;
+            self.pauses_in_a_row = 0;
         }
     }
 
@@ -195,16 +225,16 @@ impl<W> Window<W> {
 
     /// Lets all calls ask.
     pub(crate) fn open(&mut self) {
-        (self.size, self.search, self.paused_until) = (None, None, None);
-        (self.is_strained, self.pauses) = (false, 0);
+        (self.size, self.search, self.pauses) = (None, None, Pauses::default());
+        (self.is_strained, self.pauses_in_a_row) = (false, 0);
         self.slots.clear();
     }
 
     /// Puts a call in line that has waited `since` then. It has to [leave](Window::leave) in the end, also if it was admitted.
-    pub(crate) fn join(&mut self, is_new: bool, since: Instant, waiter: W) -> Rank {
+    pub(crate) fn join(&mut self, standing: Standing, since: Instant, waiter: W) -> Rank {
         self.joined += 1;
         let rank = Rank {
-            is_new,
+            standing,
             since,
             number: self.joined,
         };
@@ -243,18 +273,19 @@ impl<W> Window<W> {
 
     /// When the first call in line may ask if nothing happens until then. `None` if there is none, or nothing holds it up.
     pub(crate) fn due_at(&self) -> Option<Instant> {
-        let size = self.size.filter(|_| !self.line.is_empty())?;
+        let (size, (first, _)) = (self.size?, self.line.first_key_value()?);
         // An ask to a node that hangs must not delay the search for its successor.
         let overlaps = self.is_searching() && (self.has_branches || !self.is_strained);
         let is_full = self.slots.len() >= size && !overlaps;
         let room_at = is_full.then(|| self.moved_at + ASK_SLOT_MAX);
         let next_at = self.search.map(|it| it.next_at);
-        room_at.max(next_at).max(self.paused_until)
+        room_at.max(next_at).max(self.pauses.of(first.standing))
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::Standing::{New, Placed};
     use super::*;
 
     const MS: Duration = Duration::from_millis(1);
@@ -262,7 +293,7 @@ mod tests {
     /// A window for whose line a hundred calls have come, with their ranks.
     fn with_calls(now: Instant) -> (Window<usize>, Vec<Rank>) {
         let mut window = Window::new(false, now);
-        let ranks = (0..100).map(|call| window.join(true, now, call)).collect();
+        let ranks = (0..100).map(|call| window.join(New, now, call)).collect();
         (window, ranks)
     }
 
@@ -295,8 +326,8 @@ mod tests {
         let mut now = Instant::now();
         let mut window = Window::<usize>::new(false, now);
         let mut pause_ms = |window: &mut Window<usize>, named_ms| {
-            let until = window.refused(Some(MS * named_ms), 0, now).unwrap();
-            assert_eq!(window.refused(Some(MS * named_ms), 0, now), None);
+            let until = window.refused(New, Some(MS * named_ms), 0, now).unwrap();
+            assert_eq!(window.refused(New, Some(MS * named_ms), 0, now), None);
             window.widen(now);
             assert_eq!(window.size, Some(1));
             let pause = until - std::mem::replace(&mut now, until);
@@ -312,10 +343,26 @@ mod tests {
     fn calls_with_a_place_go_first_and_then_those_that_came_first() {
         let now = Instant::now();
         let mut window = Window::new(false, now);
-        for (call, is_new, came_ms) in [(3, true, 2), (1, false, 9), (2, true, 1), (0, false, 5)] {
-            window.join(is_new, now + MS * came_ms, call);
+        for (call, standing, came_ms) in [(3, New, 2), (1, Placed, 9), (2, New, 1), (0, Placed, 5)]
+        {
+            window.join(standing, now + MS * came_ms, call);
         }
         assert_eq!(admitted(&mut window, now), [0, 1, 2, 3]);
+    }
+
+    #[test]
+    fn a_refusal_holds_back_calls_with_a_place_only_if_one_of_them_was_refused() {
+        for (refused, at_once) in [(New, vec![0]), (Placed, vec![])] {
+            let now = Instant::now();
+            let mut window = Window::new(false, now);
+            let until = window.refused(refused, Some(MS * 5_000), 0, now).unwrap();
+            window.join(New, now, 1);
+            let placed = window.join(Placed, now, 0);
+            assert_eq!(admitted(&mut window, now), at_once);
+            window.leave(placed);
+            assert!(admitted(&mut window, until - MS).is_empty());
+            assert_eq!(admitted(&mut window, until), [1]);
+        }
     }
 
     #[test]

@@ -61,9 +61,11 @@ impl Shared {
         let mut may_have_happened = again;
         let mut counted_for = None;
         let mut reason = None;
-        let mut patience = 1_u32;
+        let mut factor = 1_u32;
+        let is_patient = R::MUST_ARRIVE && !R::IS_URGENT;
+        let least = is_patient.then(|| self.options.patience());
         if again && !self.shard_table.spend_retry(self.shard_at(destination)) {
-            patience = patience.saturating_mul(2);
+            factor = factor.saturating_mul(2);
         }
         loop {
             let shard = self.shard_at(destination);
@@ -71,8 +73,8 @@ impl Shared {
                 self.shard_table.count_try(shard);
             }
             let remaining = until.saturating_duration_since(Instant::now());
-            let timeout = self.stretched(try_timeout, shard).saturating_mul(patience);
-            let timeout = timeout.min(remaining);
+            let timeout = self.stretched(try_timeout, shard).saturating_mul(factor);
+            let timeout = timeout.max(least.unwrap_or_default()).min(remaining);
             let mut failure = match self.send_to(destination, message, timeout).await {
                 Ok(answer) => return Ok(answer),
                 Err(failure) => failure,
@@ -87,7 +89,7 @@ impl Shared {
             if next != Next::Stop && retries.costs(&failure) && !self.shard_table.spend_retry(shard)
             {
                 if R::MUST_ARRIVE {
-                    patience = patience.saturating_mul(2);
+                    factor = factor.saturating_mul(2);
                 } else {
                     self.counters.retries_withheld.add(1);
                     failure.message += "; not sent again, the retry budget is used up";

@@ -5,6 +5,7 @@ use crate::limits::{KEEP_ALIVE_WITHIN, LIVENESS_NODES_MAX, TRY_STRETCH_MAX};
 use crate::lock::lock;
 use crate::routing::leaders::Address;
 use crate::routing::shard_table::ShardKey;
+use crate::routing::window::Standing;
 use crate::transport::failure::{Cause, Failure};
 use crate::transport::rpc::Ask;
 use crate::transport::session::Straggler;
@@ -17,22 +18,35 @@ use weir_proto::v1::RoutesRequest;
 
 impl Shared {
     /// Records that a node has refused an ask for overload. A pause that it names holds for all shards that are asked there.
-    pub(crate) fn ask_refused(&self, shard: ShardKey, node: &Address, named: Option<Duration>) {
+    pub(crate) fn ask_refused(
+        &self,
+        shard: ShardKey,
+        node: &Address,
+        standing: Standing,
+        named: Option<Duration>,
+    ) {
         let now = Instant::now();
         self.counters.overloaded.add(1);
-        let (Some(until), Some(_)) = (self.shard_table.refused(shard, named, now), named) else {
+        let (Some(until), Some(_)) = (self.shard_table.refused(shard, standing, named, now), named)
+        else {
             return;
         };
         for other in (0..self.shards().unwrap_or(0)).map(|it| Some(ShardId(it))) {
             if self.node_serving::<Ask>(other) == *node {
-                self.shard_table.pause_asks(other, until, now);
+                self.shard_table.pause_asks(other, standing, until, now);
             }
         }
     }
 
     /// Goes on listening for the answer to an ask that has timed out. It is of no use to its call, but shows that the node is
-    /// slow and not gone, or that this process was.
-    pub(crate) fn follow(self: &Arc<Self>, shard: ShardKey, node: &Address, straggler: &Straggler) {
+    /// slow and not gone, or that this process was. A refusal counts as if it had come in time.
+    pub(crate) fn follow(
+        self: &Arc<Self>,
+        shard: ShardKey,
+        node: &Address,
+        standing: Standing,
+        straggler: &Straggler,
+    ) {
         let Some(answer) = straggler.answer() else {
             return;
         };
@@ -42,7 +56,11 @@ impl Shared {
                 let (failure, now) = (answer.err(), Instant::now());
                 if failure.as_ref().is_none_or(Failure::is_answer) {
                     lock(&shared.routes).answered(&node);
+                    shared.connections.answered(&node, false);
                     shared.shard_table.excused(shard, now);
+                }
+                if let Some(refusal) = failure.as_ref().filter(|it| it.cause == Cause::Overloaded) {
+                    shared.ask_refused(shard, &node, standing, refusal.retry_in);
                 }
                 if !failure.is_some_and(|it| matches!(it.cause, Cause::NotLeader(_))) {
                     shared.shard_table.slowed(shard, now);
@@ -78,10 +96,13 @@ impl Shared {
         }
     }
 
-    /// The nodes for a liveness check, in order. Those come first to which no connection has to be opened.
+    /// The nodes for a liveness check, in order. Those come first to which no connection has to be opened, and those last whose
+    /// answer is awaited anyway.
     pub(crate) fn nodes_to_probe(&self, shard: ShardKey) -> Vec<Address> {
         let mut nodes = lock(&self.routes).search_order(shard);
-        nodes.sort_by_cached_key(|node| !self.connections.has_connection(node));
+        let connections = &self.connections;
+        nodes
+            .sort_by_cached_key(|it| (connections.is_overdue(it), !connections.has_connection(it)));
         nodes.truncate(LIVENESS_NODES_MAX);
         nodes
     }

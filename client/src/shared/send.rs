@@ -132,12 +132,22 @@ impl Shared {
         if is_starved || is_in_crowd() {
             return self.slowed_by_crowd(shard, address, timeout);
         }
+        if !R::IS_URGENT
+            && (self.connections).bears_silence(address, sent_at, self.options.patience())
+        {
+            return Failure::timed_out(timeout).at(address);
+        }
         if self.connections.unanswered(address, sent_at) {
             lock(&self.measurements).insist(address, shard);
             self.wake_background.notify_one();
         }
         let adapts = matches!(self.options.try_timeout, Timeout::AtLeast(_));
-        if adapts && lock(&self.measurements).timed_out(address, shard, Instant::now()) {
+        // In a session, a late answer tells as much as a ping.
+        let is_measured = self.connections.has_session(address);
+        if adapts
+            && !is_measured
+            && lock(&self.measurements).timed_out(address, shard, Instant::now())
+        {
             self.wake_background.notify_one();
         }
         self.failed::<R>(shard, address, Failure::timed_out(timeout))
@@ -237,6 +247,8 @@ impl Shared {
         let routes_stale = match &mut failure.cause {
             Cause::NotLeader(hint) => {
                 self.node_answered(address);
+                let is_named_again =
+                    (hint.as_ref()).is_some_and(|it| self.connections.is_overdue(&it.address));
                 if hint.as_ref().is_some_and(|hint| hint.address == *address) {
                     self.connections.misdirected(address);
                 }
@@ -250,7 +262,8 @@ impl Shared {
                 if shard.is_none() {
                     self.pass_over(address);
                 }
-                true
+                // A node that the client has only just given up on is no news.
+                !is_named_again
             }
             Cause::Silent(Silence::Shard) => {
                 self.node_answered(address);
@@ -271,7 +284,8 @@ impl Shared {
             }
             Cause::Silent(Silence::Timeout) => {
                 lock(&self.routes).unanswered(shard, address, PENALTY_TIMEOUT, now);
-                true
+                // The node may only be slow. If it is gone, the next one names its successor.
+                !self.connections.has_session(address)
             }
             Cause::Full => {
                 // The full node may be the only one that can answer, so most clients return to it; but it may no longer

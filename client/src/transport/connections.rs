@@ -9,8 +9,8 @@ pub(crate) use self::send::{Sending, Timed};
 use crate::Transport;
 use crate::call::wake_registry::WakeRegistry;
 use crate::limits::{
-    CONNECT_MAX, KEEP_ALIVE_EVERY, KEEP_ALIVE_WITHIN, NODES_MAX, RENEW_MIN, REOPEN_MAX, REOPEN_MIN,
-    SEEDS_MAX, UNARY_FOR,
+    CONNECT_MAX, CROWD_KEEP_ALIVE_EVERY, KEEP_ALIVE_EVERY, KEEP_ALIVE_WITHIN, LOCAL_RETRY_MAX,
+    NODES_MAX, RENEW_MIN, REOPEN_MAX, REOPEN_MIN, SEEDS_MAX, UNARY_FOR,
 };
 use crate::lock::lock;
 use crate::options::endpoint_of;
@@ -46,6 +46,8 @@ struct Open {
     nodes: BTreeMap<Address, Connection>,
     next_session: u64,
     patience: Patience,
+    /// True if a node had a crowd when the client was last failed by one.
+    has_met_crowd: bool,
 }
 
 struct Connection {
@@ -58,6 +60,8 @@ struct Connection {
     /// Consecutive unanswered tries, with nothing received from the node since the first of them.
     unanswered: u32,
     silent_since: Instant,
+    /// When the first request was sent that has timed out since the node's last answer.
+    missed_since: Option<Instant>,
     pings: Pings,
     /// The session over this connection, once one was needed.
     session: Option<Session>,
@@ -106,6 +110,7 @@ impl Connections {
                 nodes: BTreeMap::new(),
                 next_session: 1,
                 patience: Patience::default(),
+                has_met_crowd: false,
             }),
         }
     }
@@ -124,13 +129,16 @@ impl Connections {
         }
         let connection = match open.nodes.entry(address.clone()) {
             Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(new) => new.insert(Connection::new(self.connect(address)?, asked_at)),
+            Entry::Vacant(new) => {
+                let channel = self.connect(address, open.has_met_crowd)?;
+                new.insert(Connection::new(channel, asked_at))
+            }
         };
         Ok((connection, &mut open.next_session))
     }
 
     /// A connection that is opened on first use.
-    fn connect(&self, address: &Address) -> Result<Channel, Failure> {
+    fn connect(&self, address: &Address, is_in_crowd: bool) -> Result<Channel, Failure> {
         let endpoint = endpoint_of(address)
             .map_err(|error| Failure::unsendable(format!("{address:?} is no address: {error}")))?;
         // By this name nodes know that it takes an unconfirmed refusal for no outage.
@@ -139,7 +147,11 @@ impl Connections {
             .user_agent("weir-client/4")
             .map_err(|error| Failure::unsendable(error.to_string()))?
             .connect_timeout(CONNECT_MAX)
-            .http2_keep_alive_interval(KEEP_ALIVE_EVERY)
+            .http2_keep_alive_interval(if is_in_crowd {
+                CROWD_KEEP_ALIVE_EVERY
+            } else {
+                KEEP_ALIVE_EVERY
+            })
             .keep_alive_timeout(KEEP_ALIVE_WITHIN);
         let _inside = self.runtime.enter();
         self.dialer.channel(endpoint).map_err(Failure::fault)
@@ -192,6 +204,7 @@ impl Connections {
     pub(crate) fn answered(&self, address: &Address, has_committed: bool) {
         let open = &mut *lock(&self.open);
         if let Some(connection) = open.nodes.get_mut(address) {
+            connection.missed_since = None;
             connection.unanswered = 0;
             connection.reconnects = 0;
             if has_committed {
@@ -208,13 +221,40 @@ impl Connections {
         address: &Address,
         next: Option<&Address>,
     ) -> Option<Duration> {
-        let open = lock(&self.open);
-        let wait = lock(&open.nodes.get(address)?.departure).failed(Instant::now())?;
+        let (open, now) = (&mut *lock(&self.open), Instant::now());
+        let wait = lock(&open.nodes.get(address)?.departure).failed(now);
+        open.has_met_crowd = (open.nodes.values()).any(|it| lock(&it.departure).is_crowded());
+        let wait = wait?;
         let is_next = |other: &Address| next.map_or(other != address, |next| other == next);
-        let mut sessions = (open.nodes.iter())
-            .filter(|(other, _)| is_next(other))
-            .filter_map(|(_, connection)| connection.session.as_ref());
-        (!sessions.any(|it| it.was_open() && it.end().is_none())).then_some(wait)
+        let mut nodes = open.nodes.iter();
+        (!nodes.any(|(other, it)| is_next(other) && it.has_session())).then_some(wait)
+    }
+
+    /// Records that a request has timed out. True if the client stays with the node all the same, because their session is open and
+    /// most of its `patience` is left: a caller's next try comes only after a pause.
+    pub(crate) fn bears_silence(
+        &self,
+        address: &Address,
+        sent_at: Instant,
+        patience: Duration,
+    ) -> bool {
+        let mut open = lock(&self.open);
+        let Some(connection) = open.nodes.get_mut(address) else {
+            return false;
+        };
+        let since = *connection.missed_since.get_or_insert(sent_at);
+        connection.has_session() && since.elapsed() + LOCAL_RETRY_MAX / 2 < patience
+    }
+
+    /// True if the client has an open session with the node.
+    pub(crate) fn has_session(&self, address: &Address) -> bool {
+        (lock(&self.open).nodes.get(address)).is_some_and(Connection::has_session)
+    }
+
+    /// True if a request has timed out since the node's last answer, although their session is open.
+    pub(crate) fn is_overdue(&self, address: &Address) -> bool {
+        let open = lock(&self.open);
+        (open.nodes.get(address)).is_some_and(|it| it.missed_since.is_some() && it.has_session())
     }
 
     /// True if the node's last session has ended, and it has opened no other.
@@ -266,6 +306,7 @@ impl Connection {
             reconnects: 0,
             unanswered: 0,
             silent_since: now,
+            missed_since: None,
             pings: Pings::default(),
             session: None,
             failures: 0,
@@ -274,6 +315,10 @@ impl Connection {
             unary_until: None,
             departure: Arc::default(),
         }
+    }
+
+    fn has_session(&self) -> bool {
+        (self.session.as_ref()).is_some_and(|it| it.was_open() && it.end().is_none())
     }
 
     /// Notes that the connection's session has ended, and sets when the next one may be opened.

@@ -101,8 +101,8 @@ async fn next_nodes_that_stay_silent_are_an_outage() {
     fake.net.set(address(1), Link::Dead);
     let begun = Instant::now();
     assert!(client.admit_wait(&call()).await.unwrap().is_ungated());
-    // The clients ahead of it were given four seconds, and it bears a silence of twice as long.
-    let (took, least) = (begun.elapsed(), MOVE_AFTER + Duration::from_secs(8));
+    // The clients ahead of it were given four seconds, and it bears a silence of ten times as long.
+    let (took, least) = (begun.elapsed(), MOVE_AFTER + Duration::from_secs(40));
     assert!((least..least + Duration::from_secs(11)).contains(&took), "{took:?}");
 }
 

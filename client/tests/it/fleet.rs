@@ -140,9 +140,11 @@ async fn useless_answers_cause_backoff_until_a_usable_one() {
         }
         assert!(later.len() >= 6 && later.len() <= 28, "{first:?}");
         // The first rounds have normal pauses, so that a short stall delays no caller.
+        // A node that has been answering gets 1.2 s for its first ask.
         let usual = LOCAL_RETRY_MAX + try_max;
+        let first_gap = LOCAL_RETRY_MAX + Duration::from_millis(1_201);
         let repeats = 2 * SHARD_BACKOFF_AFTER as usize;
-        assert!(first.len() > repeats && intervals(&first)[..2].iter().all(|gap| *gap <= usual), "{first:?}");
+        assert!(first.len() > repeats && intervals(&first)[0] <= first_gap && intervals(&first)[1] <= usual, "{first:?}");
 
         let mut usable = Some(Act::Defer { retry_in_us: 50_000 });
         let asked_at = record_asks(&fake, move || usable.take().unwrap_or_else(act));
@@ -151,7 +153,7 @@ async fn useless_answers_cause_backoff_until_a_usable_one() {
         }
         let again = intervals(&asked_at.lock().unwrap());
         assert!(again[0] < Duration::from_millis(60), "the node's deferral counts: {again:?}");
-        assert!(again[1..].iter().all(|gap| *gap <= usual), "{again:?}");
+        assert!(again[1] <= first_gap && again[2..].iter().all(|gap| *gap <= usual), "{again:?}");
         fake.script(|_| admit());
         waits.await.unwrap();
     }

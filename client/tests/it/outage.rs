@@ -472,7 +472,7 @@ async fn a_cluster_that_answers_now_and_then_is_not_an_outage() {
             Act::Silent(Box::new(admit()))
         }
     });
-    let client = fake.client();
+    let client = Client::new(fake.options().try_timeout(Duration::from_millis(250))).unwrap();
     for _ in 0..50 {
         assert!(!client.admit_wait(&call()).await.unwrap().is_ungated());
     }

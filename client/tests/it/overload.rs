@@ -134,8 +134,9 @@ async fn a_call_in_line_keeps_its_deadline_and_one_that_was_only_refused_is_not_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_with_a_place_in_the_queue_asks_before_the_new_calls_in_line() {
+async fn a_call_with_a_place_in_the_queue_does_not_wait_for_the_pause_of_new_calls() {
     let (fake, client) = connected().await;
+    let begun = Instant::now();
     fake.acts([Act::Defer { retry_in_us: 1_000_000 }, refused(2 * SECOND)]);
     let placed = call().id("placed");
     let others = async {
@@ -144,7 +145,9 @@ async fn a_call_with_a_place_in_the_queue_asks_before_the_new_calls_in_line() {
         assert!(matches!(answer, Answer::Deferred(_)));
         start_calls(&client, 100).0.join_all().await;
     };
-    let (guard, ()) = tokio::join!(client.admit_wait(&placed), others);
+    let waited = async { (client.admit_wait(&placed).await, begun.elapsed()) };
+    let ((guard, took), ()) = tokio::join!(waited, others);
+    assert!(took < 2 * SECOND, "{took:?}");
     assert!(!guard.unwrap().is_ungated());
     let world = fake.world();
     assert_eq!((&*world.asks[2].admission_id, world.asks[2].ask), ("placed", 2));
@@ -168,6 +171,17 @@ async fn late_grants_are_replaced_only_once_when_the_budget_is_used_up() {
     }
     let replaced_twice = asks.values().filter(|asks| **asks > 2).count();
     assert!(replaced_twice <= RETRY_RESERVE as usize + CALLS / 10, "{replaced_twice}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_is_suddenly_slow_is_asked_only_once_for_a_call_that_waits() {
+    let (fake, client) = connected().await;
+    fake.world().reply_window_us = 2_000_000;
+    fake.script(|_| Act::Late(SECOND, Box::new(admit())));
+    let before = client.stats();
+    assert!(!client.admit_wait(&call()).await.unwrap().is_ungated());
+    let after = client.stats();
+    assert_eq!((after.asks - before.asks, after.retries - before.retries), (1, 0));
 }
 
 /// A client in an outage that has so many calls to report.

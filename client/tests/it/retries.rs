@@ -479,7 +479,13 @@ async fn work_that_runs_again_leaves_the_charge_of_the_first_run() {
         if loses_an_answer {
             fake.acts([Act::Silent(Box::new(admit()))]);
         }
-        let again = client.try_admit(&call, Some(ticket)).await.unwrap();
+        let mut again = client.try_admit(&call, Some(ticket)).await.unwrap();
+        if loses_an_answer {
+            let Answer::Deferred(deferral) = again else {
+                panic!("{again:?}")
+            };
+            again = client.try_admit(&call, Some(deferral.ticket)).await.unwrap();
+        }
         assert!(matches!(again, Answer::Admitted(_)), "{again:?}");
         // A grant is held until a higher number of its own attempt undoes it.
         assert_eq!(fake.world().held.len(), 2, "{stored} {loses_an_answer}");

@@ -12,6 +12,7 @@ use crate::clock::Moment;
 use crate::limits::TRY_STRETCH_MAX;
 use crate::routing::leaders::Address;
 use crate::routing::shard_table::Outlook;
+use crate::routing::window::Standing;
 use crate::transport::connections::{Sending, Timed};
 use crate::transport::failure::{Cause, Failure, Silence};
 use crate::transport::rpc::Ask;
@@ -63,14 +64,19 @@ impl AttemptDriver {
         let (_, timeout) = self.begin_try(decision, outlook);
         if let Err(failure) = Box::pin(self.owner.shared.learn_routes(timeout)).await {
             if failure.cause == Cause::Overloaded {
-                (self.owner.shared.shard_table).refused(None, failure.retry_in, Instant::now());
+                (self.owner.shared.shard_table).refused(
+                    None,
+                    Standing::New,
+                    failure.retry_in,
+                    Instant::now(),
+                );
             }
             return Step::Failed(failure);
         }
         decision.end_turn();
         // Now the distance is known.
-        let forecast = self.owner.shared.shard_table.forecast(self.shard());
-        decision.until = self.decide_by(decision.started_at, &forecast);
+        let outlook = (self.owner.shared.shard_table).outlook(self.shard(), Instant::now());
+        decision.until = self.decide_by(decision.started_at, &outlook);
         Step::Ask
     }
 
@@ -81,7 +87,7 @@ impl AttemptDriver {
             shared.shard_table.count_try(shard);
         }
         let window = outlook.forecast.window.max(self.window_min);
-        let needed = outlook.forecast.per_try.max(window);
+        let needed = outlook.forecast.per_try.max(window).max(outlook.patience);
         let mut timeout = shared.options.try_timeout.given(needed);
         if outlook.is_backing_off {
             // This decision has only one try: give a slow node time to answer.
@@ -154,10 +160,10 @@ impl AttemptDriver {
             (shared.shard_table).latency(shard, |it| it.timed_out(timeout));
         }
         if let Some(straggler) = &straggler {
-            shared.follow(shard, node, straggler);
+            shared.follow(shard, node, self.standing(), straggler);
         }
         if is_refused {
-            shared.ask_refused(shard, node, failure.retry_in);
+            shared.ask_refused(shard, node, self.standing(), failure.retry_in);
         } else if failure.is_fault() && failure.is_answer() {
             shared.shard_table.decided(shard, Instant::now());
         }

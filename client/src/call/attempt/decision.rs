@@ -5,13 +5,12 @@
 
 use super::ask::Step;
 use super::line::Slot;
-use super::{AttemptDriver, NextTry};
+use super::{AttemptDriver, NextTry, PacedBy};
 use crate::call::answer::Origin;
 use crate::limits::BACKOFF_MIN;
 use crate::lock::lock;
 use crate::outage::breaker::Verdict;
-use crate::routing::latency::Forecast;
-use crate::routing::shard_table::ShardKey;
+use crate::routing::shard_table::{Outlook, ShardKey};
 use crate::transport::failure::{Cause, Failure};
 use crate::transport::retry::{Next, Purpose, RetryState};
 use crate::{Answer, Error};
@@ -62,7 +61,7 @@ impl AttemptDriver {
         let outlook = self.owner.shared.shard_table.outlook(shard, started);
         let mut decision = DecisionState {
             started_at: started,
-            until: self.decide_by(started, &outlook.forecast),
+            until: self.decide_by(started, &outlook),
             shard,
             asked_at: started,
             has_turn: false,
@@ -152,7 +151,7 @@ impl AttemptDriver {
         if let Verdict::UseMode { since } = outlook.verdict {
             return Step::Done(self.decide_by_mode(shard, since));
         }
-        let may_ask = decision.has_turn && outlook.paused_until.is_none();
+        let may_ask = decision.has_turn && outlook.pauses.end_for(self.standing(), now).is_none();
         if outlook.limits_asks && !may_ask && self.owner.has_background() {
             decision.end_turn();
             return Box::pin(self.wait_in_line(decision, &outlook)).await;
@@ -250,10 +249,13 @@ impl AttemptDriver {
         self.deadline_at.map_or(at, |deadline| deadline.min(at))
     }
 
-    /// When the time of a decision is used up.
-    pub(super) fn decide_by(&self, started_at: Instant, forecast: &Forecast) -> Instant {
-        let answer_within = self.owner.shared.options.answer_within;
-        self.or_deadline(started_at + answer_within.given(forecast.per_decision))
+    /// When the time of a decision is used up. A caller that waits in this process anyway has no slot to free, and can be patient.
+    pub(super) fn decide_by(&self, started_at: Instant, outlook: &Outlook) -> Instant {
+        let needed = match self.paced_by {
+            PacedBy::Driver => outlook.forecast.per_decision.max(outlook.patience),
+            PacedBy::Caller => outlook.forecast.per_decision,
+        };
+        self.or_deadline(started_at + self.owner.shared.options.answer_within.given(needed))
     }
 
     pub(super) fn shard(&self) -> ShardKey {

@@ -6,7 +6,7 @@ use super::{AttemptDriver, PacedBy};
 use crate::Error;
 use crate::limits::PLACE_RENEWAL_MIN;
 use crate::routing::shard_table::{Outlook, ShardKey};
-use crate::routing::window::Rank;
+use crate::routing::window::{Rank, Standing};
 use crate::shared::Shared;
 use std::sync::Arc;
 use tokio::time::{Instant, timeout_at};
@@ -43,12 +43,11 @@ impl AttemptDriver {
             let answer_takes = shared.shard_table.latency(shard, |it| it.shortest());
             Some(decision.until.checked_sub(answer_takes).unwrap_or(now))
         };
-        if !stays && outlook.paused_until.max(Some(now)) >= leave_at {
+        if !stays && outlook.pauses.end_for(self.standing(), now).max(Some(now)) >= leave_at {
             return Step::Done(self.give_up(shard, decision));
         }
-        let is_new = !self.has_ticket && self.place_ends_at.is_none();
         let since = self.waits_since.unwrap_or(now);
-        let (rank, turn) = shared.shard_table.join_line(shard, is_new, since);
+        let (rank, turn) = shared.shard_table.join_line(shard, self.standing(), since);
         let slot = Box::new(Slot {
             shared: shared.clone(),
             shard,
@@ -72,9 +71,17 @@ impl AttemptDriver {
         }
         if stays {
             decision.started_at = now;
-            decision.until = self.decide_by(now, &outlook.forecast);
+            decision.until = self.decide_by(now, &outlook);
         }
         Step::Ask
+    }
+
+    pub(super) fn standing(&self) -> Standing {
+        if self.has_ticket || self.place_ends_at.is_some() {
+            Standing::Placed
+        } else {
+            Standing::New
+        }
     }
 
     /// When the call asks out of turn, so that its place in the cluster's queue does not expire: after half of the time left.

@@ -123,7 +123,11 @@ impl AttemptDriver {
         at_most: Duration,
     ) -> Answer {
         let now = Instant::now();
-        let paused_for = self.owner.shared.shard_table.paused_for(shard, now);
+        let paused_for = self
+            .owner
+            .shared
+            .shard_table
+            .paused_for(shard, self.standing(), now);
         let at_least = at_least.max(paused_for).min(RETRY_IN_MAX);
         self.local_pause = Some(LocalPause {
             shard,
@@ -155,7 +159,8 @@ impl AttemptDriver {
         let shared = &self.owner.shared;
         // A decision that seems to wait longer was stopped with its process, and its timeouts are over before the
         // answers are read.
-        let earliest = now.checked_sub(shared.answer_within(shared.shard_of(&self.call.target)));
+        let answer_within = shared.answer_within(shared.shard_of(&self.call.target));
+        let earliest = now.checked_sub(answer_within.max(shared.options.patience()));
         let since = earliest.map_or(since, |earliest| since.max(earliest));
         if !self.owner.has_background() {
             shared.shard_table.confirm_unchecked(shard, now);

@@ -3,7 +3,7 @@
 use super::{ShardKey, ShardRecord, ShardTable};
 use crate::lock::lock;
 use crate::outage::liveness::Check;
-use crate::routing::window::Rank;
+use crate::routing::window::{Rank, Standing};
 use std::time::Duration;
 use tokio::sync::futures::Notified;
 use tokio::sync::oneshot;
@@ -60,12 +60,12 @@ impl ShardTable {
     pub(crate) fn join_line(
         &self,
         key: ShardKey,
-        is_new: bool,
+        standing: Standing,
         since: Instant,
     ) -> (Rank, oneshot::Receiver<()>) {
         let (waiter, turn) = oneshot::channel();
         let rank = self.update(key, Instant::now(), |record| {
-            let rank = record.window.join(is_new, since, waiter);
+            let rank = record.window.join(standing, since, waiter);
             if record.breaker.is_out() {
                 record.window.dismiss();
             }
@@ -93,21 +93,30 @@ impl ShardTable {
     pub(crate) fn refused(
         &self,
         key: ShardKey,
+        standing: Standing,
         named: Option<Duration>,
         now: Instant,
     ) -> Option<Instant> {
         let jitter = self.rng.jitter();
-        self.update(key, now, |record| record.window.refused(named, jitter, now))
+        self.update(key, now, |record| {
+            record.window.refused(standing, named, jitter, now)
+        })
     }
 
-    /// Lets no call ask before `until`.
-    pub(crate) fn pause_asks(&self, key: ShardKey, until: Instant, now: Instant) {
-        self.update(key, now, |record| record.window.pause(until));
+    /// Lets no new call ask before `until`, and no other of this `standing`.
+    pub(crate) fn pause_asks(
+        &self,
+        key: ShardKey,
+        standing: Standing,
+        until: Instant,
+        now: Instant,
+    ) {
+        self.update(key, now, |record| record.window.pause(standing, until));
     }
 
-    /// The rest of the shard's pause for overload, or zero.
-    pub(crate) fn paused_for(&self, key: ShardKey, now: Instant) -> Duration {
-        let until = self.with(key, |record| record.window.paused_until(now));
+    /// The rest of the shard's pause for overload for such a call, or zero.
+    pub(crate) fn paused_for(&self, key: ShardKey, standing: Standing, now: Instant) -> Duration {
+        let until = self.with(key, |record| record.window.pauses().end_for(standing, now));
         until.map_or(Duration::ZERO, |until| until - now)
     }
 

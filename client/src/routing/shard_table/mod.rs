@@ -19,7 +19,7 @@ use crate::outage::breaker::{Breaker, EndedOutage, Verdict};
 use crate::rng::ClientRng;
 use crate::routing::latency::{Forecast, Latency};
 use crate::routing::shard_backoff::ShardBackoff;
-use crate::routing::window::Window;
+use crate::routing::window::{Pauses, Window};
 use crate::transport::retry_budget::Budget;
 use crate::{Mode, Options};
 use std::sync::atomic::AtomicU64;
@@ -39,6 +39,7 @@ pub(crate) type ShardKey = Option<ShardId>;
 /// The records of all shards that a client has used, and of the cluster as a whole.
 pub(crate) struct ShardTable {
     ungated_after: Duration,
+    patience: Duration,
     mode: Mode,
     has_region: bool,
     rng: Arc<ClientRng>,
@@ -63,6 +64,8 @@ struct ShardRecord {
     timer_at: Option<Instant>,
     /// How long after the beginning of this silence its liveness is checked.
     check_after: Duration,
+    /// How much later it is checked and judged, because the last probe in it was answered slowly.
+    slack: Duration,
     /// In an outage: when liveness is checked, because the probes may only be slow.
     recheck_at: Option<Instant>,
     is_checking: bool,
@@ -83,13 +86,15 @@ struct ShardRecord {
 /// See [`ShardTable::outlook`].
 pub(crate) struct Outlook {
     pub(crate) verdict: Verdict,
-    /// True while the shard's window is narrow. The next three are otherwise false or `None`.
+    /// True while the shard's window is narrow. The next three otherwise hold no call back.
     pub(crate) limits_asks: bool,
     pub(crate) is_searching: bool,
     pub(crate) is_strained: bool,
-    pub(crate) paused_until: Option<Instant>,
+    pub(crate) pauses: Pauses,
     pub(crate) is_backing_off: bool,
     pub(crate) forecast: Forecast,
+    /// The client's [patience](Options::patience) while the shard has been answering, and otherwise zero.
+    pub(crate) patience: Duration,
 }
 
 /// Counts a caller as paused until dropped.
@@ -118,6 +123,7 @@ impl ShardRecord {
             window: Window::new(has_region, now),
             timer_at: None,
             check_after: Duration::ZERO,
+            slack: Duration::ZERO,
             recheck_at: None,
             is_checking: false,
             probe: None,
@@ -184,6 +190,7 @@ impl ShardTable {
     pub(crate) fn new(options: &Options, rng: Arc<ClientRng>, now: Instant) -> ShardTable {
         ShardTable {
             ungated_after: options.ungated_after,
+            patience: options.patience(),
             mode: options.mode,
             has_region: options.region.is_some(),
             rng,
@@ -221,14 +228,21 @@ impl ShardTable {
         self.with(key, |record| {
             let window = &mut record.window;
             window.open_if_calm(now);
+            let is_well =
+                key.is_some() && !window.is_searching() && !record.latency.has_timed_out();
             Outlook {
                 verdict: record.breaker.verdict(now),
                 limits_asks: window.is_narrow(),
                 is_searching: window.is_searching(),
                 is_strained: window.is_strained(),
-                paused_until: window.paused_until(now),
+                pauses: window.pauses(),
                 is_backing_off: record.backoff.is_backing_off(now),
                 forecast: record.latency.forecast(),
+                patience: if is_well {
+                    self.patience
+                } else {
+                    Duration::ZERO
+                },
             }
         })
     }

@@ -7,6 +7,7 @@ use crate::limits::{
 };
 use crate::lock::lock;
 use crate::outage::breaker::EndedOutage;
+use crate::routing::window::Standing;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -167,7 +168,7 @@ impl ShardTable {
     /// True unless the next report is delayed, or the shard's node has asked for a pause.
     pub(crate) fn may_report(&self, key: ShardKey, now: Instant) -> bool {
         self.with(key, |record| {
-            record.report_at <= now && record.window.paused_until(now).is_none()
+            record.report_at <= now && record.window.pauses().end_for(Standing::New, now).is_none()
         })
     }
 
@@ -217,6 +218,7 @@ mod tests {
     use crate::Options;
     use crate::limits::PROBES_TO_CLOSE;
     use crate::rng::ClientRng;
+    use crate::routing::window::Standing;
     use std::sync::Arc;
     use tokio::sync::oneshot::error::TryRecvError;
 
@@ -225,7 +227,7 @@ mod tests {
         let now = Instant::now();
         let options = Options::new(["a:1"]).ungated_after(Duration::ZERO);
         let shards = ShardTable::new(&options, Arc::new(ClientRng::new(Some(1))), now);
-        let join = || shards.join_line(None, true, now).1;
+        let join = || shards.join_line(None, Standing::New, now).1;
         shards.search(None, now + Duration::from_secs(3_600), now);
         let mut waiting = join();
         assert_eq!(waiting.try_recv(), Err(TryRecvError::Empty));

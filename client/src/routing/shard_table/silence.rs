@@ -1,10 +1,14 @@
 //! The silences of shards: what begins and ends one, and the liveness check that decides whether it is an outage.
 
 use super::{LOG, ShardKey, ShardRecord, ShardTable, is_due, shard_number};
-use crate::limits::{OUTAGE_NEAR, PROBE_MAX, PROBE_MIN, SLOW_WARNING_EVERY};
+use crate::limits::{
+    LIVENESS_SLACK_FACTOR, LIVENESS_SLACK_MAX, OUTAGE_NEAR, PROBE_MAX, PROBE_MIN,
+    ROUND_TRIPS_PER_FIRST_ANSWER, SLOW_WARNING_EVERY,
+};
 use crate::outage::liveness::{Check, Finding};
 use std::pin::pin;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 use tokio::time::Instant;
 use weir_proto::v1::AdmitRequest;
 
@@ -21,7 +25,7 @@ impl ShardRecord {
         } else if self.breaker.is_out() {
             self.recheck_at
         } else {
-            Some(self.breaker.unconfirmed_since(now)? + self.check_after)
+            Some(self.breaker.unconfirmed_since(now)? + self.check_after + self.slack / 2)
         }
     }
 }
@@ -40,6 +44,7 @@ impl ShardTable {
                 // Most elections are over by then.
                 let scale = self.ungated_after.min(OUTAGE_NEAR);
                 record.check_after = self.rng.between(scale / 2, scale * 2 / 3);
+                record.slack = Duration::ZERO;
                 record.probe = Some(AdmitRequest {
                     dry_run: true,
                     ..ask()
@@ -116,8 +121,22 @@ impl ShardTable {
             shard: key,
             target: target.unwrap_or_default(),
             since,
-            after,
+            after: if record.breaker.is_out() {
+                after
+            } else {
+                after + record.slack
+            },
+            slack: record.slack,
         })
+    }
+
+    /// Records that a liveness probe has brought evidence after this time.
+    pub(crate) fn probe_took(&self, key: ShardKey, took: Duration) {
+        self.with(key, |record| {
+            let excess =
+                took.saturating_sub(record.latency.shortest() * ROUND_TRIPS_PER_FIRST_ANSWER);
+            record.slack = (excess * LIVENESS_SLACK_FACTOR).min(LIVENESS_SLACK_MAX);
+        });
     }
 
     /// True while the result of a check can still matter.

@@ -68,11 +68,12 @@ impl Connections {
     pub(crate) fn replace_if_dead(&self, address: &Address) {
         let mut open = lock(&self.open);
         let (patience, now) = (open.patience.with_connections(), Instant::now());
+        let is_in_crowd = open.has_met_crowd;
         let connection = open.nodes.get_mut(address);
         let Some(connection) = connection.filter(|it| it.is_dead(patience, now)) else {
             return;
         };
-        match self.connect(address) {
+        match self.connect(address, is_in_crowd) {
             Ok(channel) => {
                 *connection = Connection {
                     reconnects: connection.reconnects.saturating_add(1),
