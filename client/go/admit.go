@@ -107,6 +107,7 @@ type attempt struct {
 	asks         int
 	sequence     int  // the number of the last ask
 	isUnanswered bool // an ask may have got a grant that was never heard of
+	isPlaced     bool // the cluster has deferred the call
 	isSettled    bool // the cluster's last word leaves nothing to cancel
 	doublings    int  // of the timeout
 	lates        int  // grants that came too late
@@ -178,7 +179,7 @@ func (a *attempt) decide(ctx context.Context, wait time.Duration, until time.Tim
 		}
 		var turn *pace.Turn
 		// A long poll follows an answer, and needs no turn. It would keep it for seconds.
-		if wait == 0 {
+		if wait == 0 && !a.skipsPause() {
 			if turn = a.takeTurn(ctx, until); turn == nil {
 				if ctx.Err() != nil || c.breakers.Call(a.call.Target, time.Now()).IsOut() {
 					continue
@@ -198,6 +199,8 @@ func (a *attempt) decide(ctx context.Context, wait time.Duration, until time.Tim
 			if next, isDecided := a.admitted(grant); isDecided {
 				return next
 			}
+		case reply.Outcome == wire.Busy && a.skipsPause():
+			return deferLocally(between(placedPauseMax/2, placedPauseMax))
 		case reply.Outcome == wire.Busy:
 			return deferLocally(c.pacer.Paused() + between(pauseMin, pauseMax))
 		case reply.Outcome == wire.Short:
@@ -210,6 +213,9 @@ func (a *attempt) decide(ctx context.Context, wait time.Duration, until time.Tim
 		}
 	}
 }
+
+// skipsPause reports whether the call would risk its place by waiting for the end of the client's pause.
+func (a *attempt) skipsPause() bool { return a.isPlaced && a.client.pacer.Paused() > placedPauseMax }
 
 // takeTurn waits until the call may ask. It returns nil if the caller does not wait so long, or an outage begins or ends.
 func (a *attempt) takeTurn(ctx context.Context, until time.Time) *pace.Turn {
@@ -324,6 +330,7 @@ func (a *attempt) declined(reply wire.Reply) decision {
 		a.isSettled = true
 		return decision{err: errorOf(reply)}
 	}
+	a.isPlaced = true
 	if !heldUntil.IsZero() {
 		a.place.HeldUntil = heldUntil.UnixMilli()
 	}

@@ -21,6 +21,8 @@ const (
 	pauseDoublingsMax = 4
 	// The longest pause for overload that is kept. Nodes ask for seconds, so a longer one is a fault.
 	overloadPauseMax = time.Minute
+	// A call with a place in the queue waits for no longer pause, or it would lose the place. Nodes name those for new calls.
+	placedPauseMax = 2400 * time.Millisecond
 	// The time asked for between a node's answer and the send, unless answers have lately taken longer.
 	sendWithinMin = 50 * time.Millisecond
 	// Late grants that are replaced without a pause.

@@ -209,3 +209,24 @@ func TestNoRequestOutlastsShutdown(t *testing.T) {
 	eventually(t, "all are closed", func() bool { return ended.Load() == firstTriesMax })
 	same(t, began.Load(), int64(firstTriesMax))
 }
+
+func TestACallWithAPlaceDoesNotSitOutALongPause(t *testing.T) {
+	t.Parallel()
+	var asks atomic.Int64
+	var counted atomic.Value
+	node := serve(t, func(w http.ResponseWriter, request *http.Request) {
+		switch asks.Add(1) {
+		case 1:
+			counted.Store(request.Header.Get("Weir-Asks"))
+			problem(w, 429, `"reason": "DEFERRED"`)
+		case 2:
+			problem(w, 503, `"reason": "OVERLOADED", "retry_in_ms": 60000`)
+		default:
+			io.WriteString(w, `{"grant": "g", "send_within_ms": 60000, "status": "applied"}`)
+		}
+	})
+	client := open(t, Options{Servers: []string{node}, TryTimeout: tryTimeoutMax})
+	same(t, crowd(t, client, 1, 30*time.Second), int64(1))
+	same(t, counted.Load().(string), "1")
+	same(t, crowd(t, client, 1, placedPauseMax), int64(0))
+}

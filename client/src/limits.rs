@@ -103,6 +103,9 @@ pub const RESUMED_PER_ANSWER: usize = 2;
 /// How far a client doubles the pause that an overloaded node names, while refusals follow each other. Longer pauses would
 /// leave the node idle after the overload.
 pub(crate) const OVERLOAD_BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// How long a pause for overload holds back calls that may have a place in the queue, which they would otherwise lose. Nodes name
+/// longer pauses only for new calls.
+pub(crate) const PLACED_PAUSE_MAX: Duration = Duration::from_millis(2_400);
 /// How long after an outage or an overload a client keeps to its window of asks. Until then a burst of calls may be the next
 /// overload.
 pub(crate) const WINDOW_KEPT_FOR: Duration = Duration::from_secs(5);

@@ -5,7 +5,8 @@
 //! outage is due, because an election may have ended meanwhile. A probe that is not answered stays under way until then.
 
 use crate::limits::{
-    KEEP_ALIVE_WITHIN, LIVENESS_GRACE_PART, LIVENESS_STALLS_MAX, LIVENESS_TICK, OUTAGE_NEAR, TICK,
+    KEEP_ALIVE_WITHIN, LIVENESS_GRACE_PART, LIVENESS_STALLS_MAX, LIVENESS_TICK, OUTAGE_NEAR,
+    RECENT, TICK,
 };
 use crate::routing::leaders::Address;
 use crate::routing::shard_table::ShardKey;
@@ -68,6 +69,7 @@ struct Run {
     /// The nodes that are probed again, each with its time, the earliest first.
     again: VecDeque<(Instant, Address)>,
     probes: JoinSet<Probed>,
+    is_out: bool,
     stalls: u32,
     finding: Finding,
 }
@@ -111,11 +113,8 @@ impl Run {
         let least = (scale / 3).max(round_trip * 2).min(OUTAGE_NEAR / 3);
         let least = least.max(shared.options.try_timeout.shortest()) + check.slack / 2;
         // In an outage nothing waits for the check, and probes that were given up would keep a slow node too busy for the next.
-        let patient = if shared.shard_table.is_out(check.shard) {
-            KEEP_ALIVE_WITHIN
-        } else {
-            least
-        };
+        let is_out = shared.shard_table.is_out(check.shard);
+        let patient = if is_out { KEEP_ALIVE_WITHIN } else { least };
         let unprobed = VecDeque::from(shared.nodes_to_probe(check.shard));
         let nodes = u32::try_from(unprobed.len()).unwrap_or(u32::MAX).max(1);
         Run {
@@ -125,9 +124,10 @@ impl Run {
             not_before: now,
             unprobed,
             next_at: now,
-            stagger: patient / nodes,
+            stagger: least / nodes,
             again: VecDeque::new(),
             probes: JoinSet::new(),
+            is_out,
             stalls: 0,
             finding: Finding::Nothing,
             shared,
@@ -164,7 +164,8 @@ impl Run {
             // The time of the same evidence seems to move by as much as answers differ in their delay, so a small step is not
             // worth another check.
             if at > self.check.since + self.grace {
-                (self.shared.shard_table).probe_took(self.check.shard, probed.sent_at.elapsed());
+                let now = Instant::now();
+                (self.shared.shard_table).probe_took(self.check.shard, now - probed.sent_at, now);
                 return Some(probed.finding);
             }
             self.not_before = self.not_before.max(at + self.check.after);
@@ -175,6 +176,10 @@ impl Run {
             Finding::Evidence(_) | Finding::Nothing if probed.sent_at < self.due_at => {
                 let at = self.due_at.min(Instant::now() + OUTAGE_NEAR);
                 self.again.push_back((at, probed.node));
+            }
+            // A node that hangs must not keep the others from showing that the quorum is back.
+            Finding::Evidence(_) | Finding::Nothing if self.is_out && !self.probes.is_empty() => {
+                self.again.push_back((Instant::now() + RECENT, probed.node));
             }
             Finding::Evidence(_) | Finding::Nothing => {}
         }

@@ -6,7 +6,8 @@
 //! timers and send nothing, so the load on the cluster does not depend on how many they are.
 
 use crate::limits::{
-    ASK_SLOT_MAX, BACKOFF_MIN, OVERLOAD_BACKOFF_MAX, RETRY_IN_MAX, WINDOW_KEPT_FOR,
+    ASK_SLOT_MAX, BACKOFF_MIN, OVERLOAD_BACKOFF_MAX, PLACED_PAUSE_MAX, RETRY_IN_MAX,
+    WINDOW_KEPT_FOR,
 };
 use crate::transport::retry::{backoff, with_jitter};
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +22,7 @@ pub(crate) enum Standing {
 }
 
 /// The ends of the last pauses for overload. A node refuses new calls first, so their refusal does not hold back the others.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Pauses {
     of_placed: Option<Instant>,
     of_new: Option<Instant>,
@@ -164,24 +165,30 @@ impl<W> Window<W> {
         let named = named.unwrap_or_default().min(RETRY_IN_MAX);
         if self.pauses.end_for(standing, now).is_some() {
             // Asks that were under way together are refused together.
-            return self.pause(standing, now + named);
+            return self.pause(standing, now + named, now);
         }
         let doubled = named
             .max(BACKOFF_MIN)
             .saturating_mul(1 << self.pauses_in_a_row.min(10));
         self.pauses_in_a_row = self.pauses_in_a_row.saturating_add(1);
         let pause = doubled.min(OVERLOAD_BACKOFF_MAX).max(named);
-        self.pause(standing, now + with_jitter(pause, jitter))
+        self.pause(standing, now + with_jitter(pause, jitter), now)
     }
 
-    /// Lets no new call ask before `until`, and no other of this `standing`. Returns that time, unless a longer pause lasts already.
-    pub(crate) fn pause(&mut self, standing: Standing, until: Instant) -> Option<Instant> {
-        if self.pauses.of(standing) >= Some(until) {
+    /// Lets no new call ask before `until`, and holds back others of this `standing` too. Returns that time, unless a longer pause lasts already.
+    pub(crate) fn pause(
+        &mut self,
+        standing: Standing,
+        until: Instant,
+        now: Instant,
+    ) -> Option<Instant> {
+        let of_placed = (standing == Standing::Placed).then(|| until.min(now + PLACED_PAUSE_MAX));
+        let longer = Pauses {
+            of_placed: self.pauses.of_placed.max(of_placed),
+            of_new: self.pauses.of_new.max(Some(until)),
+        };
+        if std::mem::replace(&mut self.pauses, longer) == longer {
             return None;
-        }
-        self.pauses.of_new = self.pauses.of_new.max(Some(until));
-        if standing == Standing::Placed {
-            self.pauses.of_placed = Some(until);
         }
         self.narrow();
         self.strain(until);
@@ -359,6 +366,8 @@ mod tests {
             window.join(New, now, 1);
             let placed = window.join(Placed, now, 0);
             assert_eq!(admitted(&mut window, now), at_once);
+            let later = admitted(&mut window, now + PLACED_PAUSE_MAX);
+            assert_eq!([at_once, later].concat(), [0]);
             window.leave(placed);
             assert!(admitted(&mut window, until - MS).is_empty());
             assert_eq!(admitted(&mut window, until), [1]);

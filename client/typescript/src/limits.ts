@@ -26,6 +26,8 @@ export const TRY_TIMEOUT_MS = 1000;
 export const UNGATED_AFTER_MS = 3000;
 /** A timeout that fires this late shows that this process stood still, and says nothing about the node. */
 export const STALL_MS = 200;
+/** How far late answers lengthen the timeout of a request: a little more than a node with a slow disk waits for its log. */
+export const SLOW_TRY_MAX_MS = 2750;
 /** One long poll. A node that hangs is noticed after it, before the call's place expires. */
 export const POLL_MS = 5000;
 /** How long `tryAdmit` looks for a node that decides, before it defers the call itself. */
@@ -42,6 +44,8 @@ export const BACKOFF_MAX_MS = 400;
 export const BACKOFF_LONG_MS = 5000;
 /** Longest pause for overload that is kept. Nodes ask for seconds, so a longer one is a fault. */
 export const PAUSE_MAX_MS = 60_000;
+/** A call with a place in the queue waits for no longer pause, or it would lose the place. */
+export const PLACED_PAUSE_MAX_MS = 2400;
 /** Asks for one target that await their answers, without long polls. Each has a connection. Enough for 10,000 a second at 100 ms. */
 export const ASKS_MAX = 1024;
 /** Other requests of one kind that are sent at a time. Enough for 10,000 calls a second at 25 ms each. */

@@ -268,3 +268,20 @@ test("a crowd that meets a wrong certificate is denied at once", async (t) => {
   await admit();
   assert.deepEqual(await Promise.all(Array.from({ length: 100 }, admit)), Array(100).fill(true));
 });
+
+test("a call with a place does not sit out a long pause, and a new one does", async (t) => {
+  const problems = [
+    { status: 429, reason: "DEFERRED" },
+    { status: 503, reason: "OVERLOADED", retry_in_ms: 60_000 },
+  ];
+  const counted: (string | null)[] = [];
+  const imitation: typeof fetch = (_, init) => {
+    counted.push(new Headers(init?.headers).get("weir-asks"));
+    const problem = problems.shift();
+    return Promise.resolve(Response.json(problem ?? { ...GRANT, status: "applied" }, problem));
+  };
+  const { weir } = new Probe(t, { servers: "127.0.0.1:1", fetch: imitation });
+  assert.equal(await crowd(weir, 1, 30_000), 1);
+  assert.deepEqual(counted.slice(0, 2), ["1", null]);
+  assert.equal(await crowd(weir, 1, 2400), 0);
+});

@@ -33,6 +33,8 @@ const (
 	lingerFor = 3 * time.Second
 	// Such requests to one node. Further ones are closed, so that a node which hangs does not use up the file descriptors.
 	lingeringMax = 32
+	// How far late answers lengthen the timeout of a request: a little more than a node with a slow disk waits for its log.
+	slowTryMax = 2750 * time.Millisecond
 	// The largest answer is a policy, of at most a few megabytes.
 	answerBytesMax = 16 << 20
 )
@@ -71,6 +73,7 @@ type Nodes struct {
 	transport *http.Transport
 	preferred atomic.Int32
 	lingering [NodesMax]atomic.Int32
+	slow      atomic.Int64 // the least timeout, because answers have come late; each answer in time may shorten it
 	// Close ends open, and with it the requests that linger.
 	open  context.Context
 	close context.CancelFunc
@@ -142,7 +145,19 @@ type Request struct {
 // Send sends a request to the [Nodes.Next] node, and prefers another if that one does not serve it.
 func (n *Nodes) Send(ctx context.Context, tried *Tried, request Request) Reply {
 	node := n.Next(tried)
+	sentAt, late, slow := time.Now(), request.Late, n.slow.Load()
+	needed := func() int64 { return int64(min(2*time.Since(sentAt), slowTryMax)) }
+	request.Timeout = max(request.Timeout, time.Duration(slow))
+	request.Late = func(reply Reply, answer Answer) {
+		n.slow.Store(needed())
+		if late != nil {
+			late(reply, answer)
+		}
+	}
 	reply := n.SendTo(ctx, node, request)
+	if reply.Outcome == Answered || reply.Outcome == Declined {
+		n.slow.CompareAndSwap(slow, min(slow, needed()))
+	}
 	if (reply.Outcome == Silent || reply.Outcome == Distrusted || reply.Outcome == Busy) && ctx.Err() == nil {
 		// Of many requests that fail together, only the first moves on.
 		n.preferred.CompareAndSwap(int32(node), int32((node+1)%len(n.urls)))

@@ -77,7 +77,7 @@ impl AttemptDriver {
     }
 
     pub(super) fn standing(&self) -> Standing {
-        if self.has_ticket || self.place_ends_at.is_some() {
+        if self.has_ticket || self.place_ends_at > Some(Instant::now()) {
             Standing::Placed
         } else {
             Standing::New

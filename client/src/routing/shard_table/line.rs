@@ -103,7 +103,7 @@ impl ShardTable {
         })
     }
 
-    /// Lets no new call ask before `until`, and no other of this `standing`.
+    /// Lets no new call ask before `until`, and holds back others of this `standing` too.
     pub(crate) fn pause_asks(
         &self,
         key: ShardKey,
@@ -111,7 +111,7 @@ impl ShardTable {
         until: Instant,
         now: Instant,
     ) {
-        self.update(key, now, |record| record.window.pause(standing, until));
+        self.update(key, now, |record| record.window.pause(standing, until, now));
     }
 
     /// The rest of the shard's pause for overload for such a call, or zero.

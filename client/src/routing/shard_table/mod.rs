@@ -64,8 +64,8 @@ struct ShardRecord {
     timer_at: Option<Instant>,
     /// How long after the beginning of this silence its liveness is checked.
     check_after: Duration,
-    /// How much later it is checked and judged, because the last probe in it was answered slowly.
-    slack: Duration,
+    /// When a probe was last answered, and the delay of checks that follows from how long it took.
+    slack: Option<(Instant, Duration)>,
     /// In an outage: when liveness is checked, because the probes may only be slow.
     recheck_at: Option<Instant>,
     is_checking: bool,
@@ -123,7 +123,7 @@ impl ShardRecord {
             window: Window::new(has_region, now),
             timer_at: None,
             check_after: Duration::ZERO,
-            slack: Duration::ZERO,
+            slack: None,
             recheck_at: None,
             is_checking: false,
             probe: None,

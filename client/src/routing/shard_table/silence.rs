@@ -18,6 +18,14 @@ impl ShardRecord {
         self.paused > 0 || self.window.has_calls()
     }
 
+    /// How much later a silence is judged that began at `since`. Only a slow probe within it counts.
+    fn slack_after(&self, since: Instant) -> Duration {
+        let slack = self
+            .slack
+            .filter(|(at, _)| since <= *at && !self.breaker.is_out());
+        slack.map_or(Duration::ZERO, |(_, slack)| slack)
+    }
+
     /// When the next liveness check begins, if one is needed.
     pub(super) fn check_due_at(&self, now: Instant) -> Option<Instant> {
         if self.is_checking {
@@ -25,7 +33,8 @@ impl ShardRecord {
         } else if self.breaker.is_out() {
             self.recheck_at
         } else {
-            Some(self.breaker.unconfirmed_since(now)? + self.check_after + self.slack / 2)
+            let since = self.breaker.unconfirmed_since(now)?;
+            Some(since + self.check_after + self.slack_after(since) / 2)
         }
     }
 }
@@ -44,7 +53,6 @@ impl ShardTable {
                 // Most elections are over by then.
                 let scale = self.ungated_after.min(OUTAGE_NEAR);
                 record.check_after = self.rng.between(scale / 2, scale * 2 / 3);
-                record.slack = Duration::ZERO;
                 record.probe = Some(AdmitRequest {
                     dry_run: true,
                     ..ask()
@@ -117,25 +125,25 @@ impl ShardTable {
         let (since, after) = record.breaker.to_check(self.ungated_after)?;
         (record.is_checking, record.recheck_at) = (true, None);
         let target = record.probe.as_ref().map(|it| it.target.clone());
+        let slack = record.slack_after(since);
         Some(Check {
             shard: key,
             target: target.unwrap_or_default(),
             since,
-            after: if record.breaker.is_out() {
-                after
-            } else {
-                after + record.slack
-            },
-            slack: record.slack,
+            after: after + slack,
+            slack,
         })
     }
 
-    /// Records that a liveness probe has brought evidence after this time.
-    pub(crate) fn probe_took(&self, key: ShardKey, took: Duration) {
+    /// Records that a liveness probe has brought evidence `now`, after this time.
+    pub(crate) fn probe_took(&self, key: ShardKey, took: Duration, now: Instant) {
         self.with(key, |record| {
             let excess =
                 took.saturating_sub(record.latency.shortest() * ROUND_TRIPS_PER_FIRST_ANSWER);
-            record.slack = (excess * LIVENESS_SLACK_FACTOR).min(LIVENESS_SLACK_MAX);
+            record.slack = Some((
+                now,
+                (excess * LIVENESS_SLACK_FACTOR).min(LIVENESS_SLACK_MAX),
+            ));
         });
     }
 

@@ -1,7 +1,14 @@
 /** One intention to send a call. However often it asks, and at whichever nodes, it is charged once. */
 
 import { invalid, RejectedError, UnavailableError, type WeirError } from "../errors.js";
-import { BACKOFF_MAX_MS, DECISION_MS, LATE_IN_A_ROW_MAX, POLL_MS, WINDOW_MAX_MS } from "../limits.js";
+import {
+  BACKOFF_MAX_MS,
+  DECISION_MS,
+  LATE_IN_A_ROW_MAX,
+  PLACED_PAUSE_MAX_MS,
+  POLL_MS,
+  WINDOW_MAX_MS,
+} from "../limits.js";
 import type { Ungated } from "../outage/index.js";
 import { backoff } from "../transport/index.js";
 import { hasStatus } from "../transport/outbox.js";
@@ -41,6 +48,8 @@ export class Attempt {
   #heldUntil: number;
   #lateGrant: string | undefined;
   #windowMs = 0;
+  /** True once the cluster has deferred the call. */
+  #isPlaced = false;
   /** Counts since the cluster last deferred the call. */
   #inARow = { failures: 0, untrusted: 0, lates: 0, stales: 0 };
 
@@ -114,6 +123,7 @@ export class Attempt {
     if (outages.isOut(this.call)) return this.#byMode();
     // A long poll follows an answer, and needs no turn. It would keep it for seconds.
     if (pollMs > 0) return this.#decide(pollMs, signal);
+    if (this.#skipsPause()) return this.#decide(0, signal);
     // A deadline of zero only says that the call wants no place in the queue.
     const deadlineAt = this.call.deadlineMs === 0 ? began + DECISION_MS : this.#deadlineAt;
     const until = Math.min(began + Math.max(waitMs, DECISION_MS), deadlineAt);
@@ -128,6 +138,11 @@ export class Attempt {
     } finally {
       endTurn?.();
     }
+  }
+
+  /** True if the call would risk its place by waiting for the end of the client's pause. */
+  #skipsPause(): boolean {
+    return this.#isPlaced && this.#parts.pacer.pauseMs > PLACED_PAUSE_MAX_MS;
   }
 
   #byMode(): Ungated | Wait {
@@ -153,7 +168,8 @@ export class Attempt {
     }
     if (reply.kind === "busy") {
       context.warn("busy", `calls wait because of overload: ${reply.error.message}`);
-      const retryInMs = Math.max(pacer.pauseMs, Math.min(backoff(++this.#inARow.failures), BACKOFF_MAX_MS));
+      const pauseMs = this.#skipsPause() ? jittered(PLACED_PAUSE_MAX_MS) : pacer.pauseMs;
+      const retryInMs = Math.max(pauseMs, Math.min(backoff(++this.#inARow.failures), BACKOFF_MAX_MS));
       return { cause: "overloaded", retryInMs };
     }
     this.#lateGrant = undefined;
@@ -180,7 +196,7 @@ export class Attempt {
     };
     const onLate = this.#heard.bind(this);
     const request = { path: "/v1/admit", body, isAnswer: isGrant, waitMs, signal, interruption, onLate };
-    const asks = waitMs === 0 ? this.#parts.pacer.asks : undefined;
+    const asks = waitMs === 0 ? this.#parts.pacer.asks || undefined : undefined;
     return abortable(this.#parts.nodes.send({ ...request, asks }), signal);
   }
 
@@ -199,6 +215,7 @@ export class Attempt {
       throw error;
     }
     context.stats.deferred++;
+    this.#isPlaced = true;
     this.#inARow = { failures: 0, untrusted: 0, lates: 0, stales: 0 };
     const [earliestInMs, place] = [numberOf(body.earliest_in_ms), numberOf(body.place)];
     return { cause: "limit", retryInMs: error.retryInMs ?? 0, earliestInMs, place, limit: error.limit };

@@ -12,6 +12,7 @@ import {
   LINGER_MS,
   LINGERING_MAX,
   RETURN_AFTER_MS,
+  SLOW_TRY_MAX_MS,
   STALL_MS,
   SUSPECT_MS,
 } from "../limits.js";
@@ -61,6 +62,8 @@ export class Nodes {
   /** Ends the probes that are under way. It is made when one needs it. */
   #probing: AbortController | undefined;
   #isStopped = false;
+  /** The time that a request gets because answers have come late. Each answer in time may shorten it. */
+  #slowMs = 0;
 
   constructor(context: Context) {
     this.#context = context;
@@ -85,7 +88,15 @@ export class Nodes {
   /** Sends a request once. Throws only the reason of its signal. */
   async send(request: NodeRequest): Promise<Reply> {
     const node = this.#choose();
-    const reply = await this.#try(node, request, (request.waitMs ?? 0) + this.#context.settings.tryTimeoutMs);
+    const [sentAt, waitMs] = [now(), request.waitMs ?? 0];
+    const neededMs = (): number => Math.min(2 * (now() - sentAt), SLOW_TRY_MAX_MS);
+    const onLate = (late: Reply): void => {
+      if (waitMs === 0) this.#slowMs = Math.max(this.#slowMs, neededMs());
+      request.onLate?.(late);
+    };
+    const timeoutMs = waitMs + Math.max(this.#context.settings.tryTimeoutMs, this.#slowMs);
+    const reply = await this.#try(node, { ...request, onLate }, timeoutMs);
+    if (!isMissed(reply) && reply.kind !== "busy") this.#slowMs = Math.min(this.#slowMs, neededMs());
     if (isMissed(reply)) {
       this.#context.stats.unanswered++;
       node.failedAt = now();

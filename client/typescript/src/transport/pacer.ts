@@ -9,7 +9,7 @@ import { Recent } from "../util/index.js";
 import { now } from "../util/time.js";
 import { backoff } from "./index.js";
 import { isMissed, type Reply } from "./reply.js";
-import { Turns, type Waiting } from "./turns.js";
+import { Turns, type Turn, type Waiting } from "./turns.js";
 
 interface Window {
   readonly turns: Turns;
@@ -26,7 +26,8 @@ export class Pacer {
   readonly #windows = new Recent<Window>(TARGETS_MAX);
   readonly #turnMs: number;
   #pausedUntil = -Infinity;
-  #asks = 0;
+  /** The turns under way, for all targets, the oldest first. */
+  readonly #asks = new Set<Turn>();
 
   constructor(tryTimeoutMs: number) {
     this.#turnMs = 2 * tryTimeoutMs;
@@ -39,7 +40,11 @@ export class Pacer {
 
   /** How many asks have their turn, for all targets. */
   get asks(): number {
-    return this.#asks;
+    for (const turn of this.#asks) {
+      if (turn.expiresAt > now()) break;
+      this.#asks.delete(turn);
+    }
+    return this.#asks.size;
   }
 
   /** Begins the pause of a refusal for overload. It is up to half as long again, so that a fleet does not ask in step. */
@@ -58,11 +63,9 @@ export class Pacer {
       if (!turn) return undefined;
       // An ask for another target may have been refused meanwhile.
       if (this.pauseMs > 0) continue;
-      let isCounted = true;
-      this.#asks++;
+      this.#asks.add(turn);
       return (reply) => {
-        if (isCounted) this.#asks--;
-        isCounted = false;
+        this.#asks.delete(turn);
         // The asks that were under way when the window shrank say nothing new.
         if (reply && window.turns.has(turn)) adapt(window, reply);
         window.turns.end(turn);
