@@ -121,6 +121,14 @@ def test_a_pass_through_route_is_gated(rig: Rig, team: str) -> None:
     assert (response.status_code, response.headers["x-weir-reason"]) == (429, "never_fits"), response.text
 
 
+def test_a_form_that_names_a_model_is_gated_on_a_pass_through_route(rig: Rig, team: str) -> None:
+    before = rig.llm.admitted()
+    request = rig.proxy.request("whisper-1", {"team_id": team}, "audio/transcriptions")
+    request["url"] = f"{rig.proxy.url}/anthropic/v1/audio/transcriptions"
+    assert send(request).status_code == 200
+    assert rig.llm.admitted() == before + 1
+
+
 def test_the_request_of_a_logger_is_not_gated(rig: Rig, team: str) -> None:
     before = rig.llm.admitted()
     key = {"team_id": team, "metadata": {"log_to": rig.provider.url}}

@@ -5,14 +5,17 @@ tracing libraries do. All other requests of the process pass untouched.
 """
 
 import importlib
+import re
 from contextlib import suppress
 from functools import cache, partial, wraps
 from typing import Any
 
 from .. import _native
-from ._caller import Caller, current
-from ._deployment import Deployment, address_of
+from ._caller import Caller, current, name_from
+from ._deployment import address_of
 from ._try import Try
+
+_MODEL_FIELD = re.compile(rb'; ?name="?model"?\r\n(?:[^\r\n]{1,256}\r\n){0,4}\r\n([^\r\n]+)')
 
 
 @cache
@@ -31,9 +34,9 @@ def _wrap(library: Any) -> None:
     @wraps(inner)
     async def send(client: Any, request: Any, *, stream: bool = False, **options: Any) -> Any:
         caller = current.get()
-        if caller is None or (deployment := _deployment_for(library, caller, request)) is None:
+        if caller is None or (attempt := _try_of(library, caller, request)) is None:
             return await inner(client, request, stream=stream, **options)
-        response = await Try(library, caller, deployment).run(request, partial(inner, client, stream=True, **options))
+        response = await attempt.run(request, partial(inner, client, stream=True, **options))
         if not stream:
             try:
                 await response.aread()
@@ -51,9 +54,9 @@ def _wrap_blocking(library: Any) -> None:
     @wraps(inner)
     def send(client: Any, request: Any, *, stream: bool = False, **options: Any) -> Any:
         caller = current.get()
-        if caller is None or (deployment := _deployment_for(library, caller, request)) is None:
+        if caller is None or (attempt := _try_of(library, caller, request)) is None:
             return inner(client, request, stream=stream, **options)
-        response = Try(library, caller, deployment).run_blocking(
+        response = attempt.run_blocking(
             request, partial(inner, client, stream=True, **options)
         )
         if not stream:
@@ -67,16 +70,33 @@ def _wrap_blocking(library: Any) -> None:
     library.Client.send = send
 
 
-def _deployment_for(library: Any, caller: Caller, request: Any) -> Deployment | None:
+def _try_of(library: Any, caller: Caller, request: Any) -> Try | None:
     """`None` for the requests of guardrails, loggers and caches, which run in the caller's context too."""
     if request.method != "POST" or not caller.announced:
         return None
     deployment = caller.deployment_at(address_of(request.url))
     if deployment is not None and deployment.id is not None:
-        return deployment
+        return Try(library, caller, deployment)
     # Without an address or a deployment, only the request itself can show that it calls a model.
     deployment = deployment or caller.deployment_at(None)
-    if deployment is None or not isinstance(request.stream, library.ByteStream):
+    if deployment is None:
+        return None
+    if (model := _model_in_form(library, request)) is not None:
+        return Try(library, caller, deployment, labels={"model": name_from("", model)})
+    if not isinstance(request.stream, library.ByteStream):
         return None
     labels, _, _ = _native.estimate(request.url.netloc.decode("ascii"), request.url.raw_path, request.read(), None)
-    return deployment if "model" in labels else None
+    return Try(library, caller, deployment) if "model" in labels else None
+
+
+def _model_in_form(library: Any, request: Any) -> str | None:
+    """Requests with audio or images are forms. httpx has their fields, unless LiteLLM passes on their bytes."""
+    if not request.headers.get("content-type", "").lower().startswith("multipart/form-data"):
+        return None
+    if isinstance(request.stream, library.ByteStream):
+        found = _MODEL_FIELD.search(request.read())
+        value = found and found[1]
+    else:
+        fields = getattr(request.stream, "fields", ())
+        value = next((getattr(it, "value", None) for it in fields if it.name == "model"), None)
+    return (value.decode(errors="replace") if isinstance(value, bytes) else value) or None
