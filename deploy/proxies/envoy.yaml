@@ -169,7 +169,10 @@ static_resources:
       typed_extension_protocol_options:
         envoy.extensions.upstreams.http.v3.HttpProtocolOptions:
           "@type": type.googleapis.com/envoy.extensions.upstreams.http.v3.HttpProtocolOptions
-          explicit_http_config: { http2_protocol_options: {} }
+          explicit_http_config:
+            http2_protocol_options:
+              # Ends the connection to a node that hangs, in time for its calls to be asked for and to wait at another.
+              connection_keepalive: { interval: 0.5s, timeout: 2s }
       # A request beyond these bounds would fail open, and by default they allow 1,024 waiting calls and 3 retries.
       circuit_breakers:
         thresholds: [{ max_requests: 1000000, max_pending_requests: 1000000, max_retries: 1000000 }]

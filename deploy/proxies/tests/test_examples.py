@@ -116,9 +116,6 @@ def test_calls_go_on_when_a_node_hangs(start: Start, own_cluster: Cluster) -> No
     own_cluster.processes[own_cluster.leader() % 3 + 1].send_signal(signal.SIGSTOP)
 
     def calls(proxy: Proxy) -> list[int]:
-        if proxy.name == "envoy":
-            # Until then, Envoy sends the calls that it has asked this node about without an answer.
-            until(lambda: proxy.stat("cluster.weir.membership_healthy") == 2)
         first = [proxy.call().status for _ in range(3)]
 
         def avoids_the_node() -> bool:
