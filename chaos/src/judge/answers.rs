@@ -31,6 +31,9 @@ pub(super) struct Placed {
 struct Group<'a> {
     exchanges: Vec<&'a Exchange>,
     logged: Vec<(Position, Reply)>,
+    /// The reply windows of asks, in microseconds. Asks count as equal without them, because a slow node lengthens them.
+    windows_sent: BTreeSet<u64>,
+    windows_logged: BTreeSet<u64>,
 }
 
 pub(super) fn check(run: &Run<'_>, registers: &Registers<'_>, found: &mut Findings) -> Vec<Placed> {
@@ -91,11 +94,10 @@ fn groups<'a>(run: &Run<'a>) -> BTreeMap<(u32, String), Group<'a>> {
     for exchange in &run.record.exchanges {
         if let Some(operation) = operation_of(&exchange.request, run.setting.shards) {
             let shard = run.targets.shard_of(exchange.request.target());
-            groups
-                .entry((shard, text_of(run, operation)))
-                .or_default()
-                .exchanges
-                .push(exchange);
+            let (text, window) = text_of(run, operation);
+            let group = groups.entry((shard, text)).or_default();
+            group.exchanges.push(exchange);
+            group.windows_sent.extend(window);
         }
     }
     for (shard, log) in run.shards {
@@ -111,32 +113,44 @@ fn groups<'a>(run: &Run<'a>) -> BTreeMap<(u32, String), Group<'a>> {
             if (!of_others || matches!(operation, Operation::Admin(AdminOperation::PutPolicy(_))))
                 && let Some(reply) = reply_to(operation, outcome.clone(), *shard)
             {
-                groups
-                    .entry((*shard, text_of(run, operation.clone())))
-                    .or_default()
-                    .logged
-                    .push((position, reply));
+                let (text, window) = text_of(run, operation.clone());
+                let group = groups.entry((*shard, text)).or_default();
+                group.logged.push((position, reply));
+                group.windows_logged.extend(window);
             }
         }
     }
     groups
 }
 
-/// Before an upgrade, a leader leaves out of an entry what the old rules ignore.
-fn text_of(run: &Run<'_>, operation: Operation) -> String {
+/// The text of an operation, and apart from that the reply window that an ask names. Before an upgrade, a leader leaves out of an
+/// entry what the old rules ignore.
+fn text_of(run: &Run<'_>, mut operation: Operation) -> (String, Option<u64>) {
     let is_scoped =
         (operation.target()).is_some_and(|it| run.targets.scoped().contains(&it.as_str()));
     if run.setting.begins_at_level_3 && !is_scoped {
         let mut restricted = operation.clone();
         if restricted.restrict_to(Rules::V3).is_ok() {
-            return format!("{restricted:?}");
+            operation = restricted;
         }
     }
-    format!("{operation:?}")
+    let mut window = None;
+    if let Operation::Worker(WorkerOperation::Admit(ask)) = &mut operation
+        && ask.answer_within > 0
+    {
+        window = Some(std::mem::replace(&mut ask.answer_within, u64::MAX));
+    }
+    (format!("{operation:?}"), window)
 }
 
 impl Group<'_> {
     fn mismatch(&self) -> Option<(Check, String)> {
+        if let (Some(sent), Some(logged)) = (self.windows_sent.first(), self.windows_logged.first())
+            && logged < sent
+        {
+            let what = format!("a reply window of {sent} us was sent, but the log has {logged} us");
+            return Some((Check::NoPhantom, what));
+        }
         let mut unclaimed: Vec<_> = self.logged.iter().map(|(_, reply)| reply).collect();
         for exchange in &self.exchanges {
             let Some((_, answer)) = exchange.answer() else {

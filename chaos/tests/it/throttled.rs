@@ -1,10 +1,12 @@
 //! Nodes under a CPU quota get more calls than they can decide. No node dies and no link is cut, so there is no outage.
 
 use crate::rig::{exclusive, program};
+use futures::future::join_all;
 use rustix::process::{Resource, getrlimit, setrlimit};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
+use weir_chaos::load::client_fleet::ClientFleet;
 use weir_chaos::load::overload::policy;
 use weir_chaos::load::plain_http::{Callers, End, Ends};
 use weir_chaos::throttle::Throttle;
@@ -38,13 +40,63 @@ async fn five_times_the_capacity_is_shed_and_causes_no_outage() {
     assert!(count(&ends, &[End::Shed]) > 0, "the nodes were overloaded");
 }
 
-/// Offers so many times the capacity, checks what must hold at any load, and returns the calls of the burst.
-async fn burst(times: u32, seconds: u32) -> Ends {
+/// Each client has a session of its own, and has only ever seen fast answers.
+#[tokio::test]
+#[ignore = "takes half a minute; .ci/nightly runs it"]
+async fn a_crowd_of_clients_is_served_without_multiplying_its_asks() {
+    const CLIENTS: usize = 500;
+    const CALLS_EACH: usize = 4;
     let _exclusive = exclusive().await;
+    let cluster = start().await;
+    let target = "load/roomy";
+    callers_under(&cluster, target, 1 << 40).await;
+    let fleet = ClientFleet::new(&cluster.addresses(), CLIENTS).unwrap();
+    let (spread, within) = (Duration::from_secs(2), Duration::from_secs(60));
+    assert_eq!(
+        fleet
+            .call(target, "first", spread * 2, within)
+            .await
+            .unserved,
+        0
+    );
+    let (term_before, [asks_before, ..]) = (term(&cluster).await, fleet.counted());
+
+    let throttle = Throttle::start(&cluster, SHARE / 2.0).unwrap();
+    let (names, began) = (
+        Vec::from_iter((0..CALLS_EACH).map(|it| format!("burst{it}"))),
+        Instant::now(),
+    );
+    let rounds = join_all(
+        names
+            .iter()
+            .map(|name| fleet.call(target, name, spread, within)),
+    )
+    .await;
+    drop(throttle);
+
+    let asks = fleet.counted()[0] - asks_before;
+    println!(
+        "{asks} asks and {} connections in {:?}",
+        fleet.connect_attempts_since(began).len(),
+        began.elapsed()
+    );
+    assert_eq!(rounds.iter().map(|it| it.unserved).sum::<usize>(), 0);
+    assert_eq!(term(&cluster).await, term_before, "elections");
+    assert!(asks <= 3 * (CLIENTS * CALLS_EACH) as u64, "{asks} asks");
+}
+
+async fn start() -> Cluster {
     allow_all_files();
     let mut cluster = Cluster::new(program(), 1).unwrap();
     cluster.set_variable("WEIR__THREADS__COUNT", "1");
     cluster.start().await.unwrap();
+    cluster
+}
+
+/// Offers so many times the capacity, checks what must hold at any load, and returns the calls of the burst.
+async fn burst(times: u32, seconds: u32) -> Ends {
+    let _exclusive = exclusive().await;
+    let cluster = start().await;
     let capacity = capacity(&cluster).await;
     let cap = u64::from(capacity) * PERIOD_S / 2;
     let callers = callers_under(&cluster, "load/capped", cap).await;

@@ -47,6 +47,8 @@ pub const RESUME_ASKS_MAX: usize = 1024;
 pub const RESUME_WITHIN: Duration = Duration::from_secs(4);
 /// How long an ask waits for its decision, unless decisions take longer: then four times as long as they do.
 pub const ASK_WITHIN: Duration = Duration::from_secs(1);
+/// How far that time doubles while a shard commits and its asks time out. It stays below the silence that is an outage by default.
+pub const SLOW_ASK_WITHIN_MAX: Duration = Duration::from_millis(2_500);
 /// How long a caller that knows other nodes is held without a decision. Like [`ASK_WITHIN`], it grows if decisions take
 /// longer.
 pub const FAILOVER_AFTER: Duration = Duration::from_millis(500);

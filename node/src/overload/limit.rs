@@ -88,6 +88,11 @@ impl Limit {
         self.calm_intervals = if is_calm { self.calm_intervals + 1 } else { 0 };
         self.asks = if self.calm_intervals >= CALM_INTERVALS {
             None
+        } else if lag > LAG_SEVERE {
+            // Small steps would be undone by the intervals in between, in which hardly any ask is let in.
+            let fitting =
+                asks.min(interval.in_flight_max) as f64 * LAG_TARGET.div_duration_f64(lag);
+            Some((fitting as usize).max(ASKS_IN_FLIGHT_LOW))
         } else if lag > LAG_TARGET {
             Some(lowered(asks.min(interval.in_flight_max)))
         } else if is_calm {

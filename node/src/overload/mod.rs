@@ -164,7 +164,7 @@ impl Overload {
         &all[(1 + Spawner::client_thread_number()).min(all.len() - 1)]
     }
 
-    /// The shortest reply window, in microseconds, within which this node can expect to answer. Zero while it keeps up.
+    /// The shortest reply window, in microseconds, within which this node can expect to answer. Zero while it has no lag.
     #[inline]
     pub(crate) fn reply_window_min_us(&self) -> u64 {
         self.0.reply_window_min_us.load(Relaxed)

@@ -29,7 +29,8 @@ async fn stand_still(time: Duration) {
 
 /// Makes the thread lag, but not severely.
 async fn fall_behind(intervals: u32) {
-    for _ in 0..=intervals {
+    stand_still(2 * OVERLOAD_INTERVAL).await;
+    for _ in 0..intervals {
         stand_still(OVERLOAD_INTERVAL * 6 / 5).await;
     }
 }
@@ -245,7 +246,7 @@ fn a_crowd_returns_one_by_one_and_more_slowly_than_the_node_decides() {
         assert_eq!(times[0], Duration::ZERO);
         let second = Duration::from_millis(2)..Duration::from_millis(1_002);
         assert_eq!(
-            times.iter().filter(|it| second.contains(it)).count(),
+            times.iter().filter(|it| second.contains(*it)).count(),
             per_second
         );
     }

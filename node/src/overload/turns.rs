@@ -54,6 +54,17 @@ pub(crate) struct ReadGate {
     waker: Waker,
 }
 
+/// Empties the line when nobody gives out turns any more. Its waiters refer to it, so it would otherwise never be freed.
+struct Serving<'a>(&'a Turns);
+
+impl Drop for Serving<'_> {
+    fn drop(&mut self) {
+        self.0.switch(false);
+        let waiting = std::mem::take(&mut *self.0.waiting());
+        waiting.iter().flatten().for_each(|it| it.begin_turn());
+    }
+}
+
 impl Turns {
     pub(super) fn switch(&self, is_on: bool) {
         self.0.is_on.store(is_on, Relaxed);
@@ -97,12 +108,12 @@ impl Turns {
 
     /// Gives out the turns. It has to run on the thread whose line this is.
     pub(super) async fn serve(&self) -> Infallible {
+        let _serving = Serving(self);
         loop {
             let next = || self.waiting().iter_mut().find_map(VecDeque::pop_front);
             let mut served = 0;
             for waiter in std::iter::from_fn(next).take(CALLERS_PER_TURN) {
-                waiter.is_in_line.store(false, Release);
-                waiter.task.wake();
+                waiter.begin_turn();
                 served += 1;
             }
             if served == 0 {
@@ -117,6 +128,11 @@ impl Turns {
 }
 
 impl Waiter {
+    fn begin_turn(&self) {
+        self.is_in_line.store(false, Release);
+        self.task.wake();
+    }
+
     fn poll_turn(&self, context: &Context<'_>) -> Poll<()> {
         self.task.register(context.waker());
         if self.is_in_line.load(Acquire) {
@@ -142,6 +158,11 @@ impl Wake for Waiter {
 }
 
 impl ReadGate {
+    /// True if the socket may have something to read. The task that has last polled is woken when its turn comes.
+    pub(crate) fn awaits_turn(&self) -> bool {
+        self.waiter.is_in_line.load(Acquire)
+    }
+
     /// Polls a read, unless the socket has become readable and its turn has not come.
     pub(crate) fn poll<T>(
         &self,

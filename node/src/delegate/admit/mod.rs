@@ -229,6 +229,12 @@ impl<'a> Admitting<'a> {
     /// Notes an ask that got no decision. An error if the request gives up.
     fn note_silence(&mut self, error: &WireError, asked_at: Instant) -> Result<(), WireError> {
         self.suspect(asked_at);
+        if matches!(
+            error.reason,
+            Reason::DeadlineExceeded | Reason::OutcomeUnknown
+        ) {
+            self.watch.timed_out();
+        }
         (self.retry, self.last_failure) = (Retry::Due, Some(error.reason));
         let since = *self.undecided_since.get_or_insert(asked_at);
         // An ask that had all the time that was left would have even less.

@@ -7,7 +7,7 @@ use super::{is_silence, lock};
 use crate::delegate::admit::Admitting;
 use crate::limits::{
     ASK_WITHIN, EVIDENCE_RECENT_FOR, FAILOVER_AFTER, OWN_DELAY_MIN, PROBE_EVERY, REVIEW_EVERY,
-    STALLED_AFTER,
+    SLOW_ASK_WITHIN_MAX, STALLED_AFTER,
 };
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -53,6 +53,8 @@ struct State {
     delay: Duration,
     /// The time that the leader needs, as the branch has last named it.
     leader_within: Duration,
+    /// The time that an ask gets because the shard has outlived the timeouts of others. Those leave no trace in `delay`.
+    slow_within: Duration,
     answered_at: Option<Instant>,
     /// The present time without an answer. It is only set while a probe runs, so it cannot grow old unchecked.
     silence: Option<Silence>,
@@ -67,6 +69,8 @@ struct Silence {
     since: Instant,
     /// When the first ask failed. Evidence from before then does not end the silence, but only shortens it.
     noticed_at: Instant,
+    /// True if an ask has failed for lack of time, and not of a leader.
+    has_timed_out: bool,
     /// As it was at the last review.
     condition: Condition,
     /// True once a probe that began within this silence has failed.
@@ -107,6 +111,7 @@ impl Watch {
         }
         state.window.take_if(|it| it.is_over());
         self.end_silence(&mut state);
+        state.slow_within = state.slow_within.min(took * 2);
     }
 
     /// The part of a reply window to set aside for the way to the leader and back. What is not needed costs no capacity once the
@@ -123,7 +128,7 @@ impl Watch {
         } else {
             ASK_WITHIN
         };
-        least.max(state.delay * 4).max(state.leader_within)
+        (least.max(state.delay * 4)).max(state.leader_within.max(state.slow_within))
     }
 
     /// True if a new ask has nothing to wait for.
@@ -190,6 +195,9 @@ impl Watch {
         let Some(silence) = state.silence.take() else {
             return;
         };
+        if silence.has_timed_out {
+            state.slow_within = (state.slow_within * 2).clamp(ASK_WITHIN, SLOW_ASK_WITHIN_MAX);
+        }
         if silence.condition >= Condition::Silent {
             state.window = Some(Window::new());
         }
@@ -205,11 +213,19 @@ impl Watch {
         state.silence.get_or_insert(Silence {
             since,
             noticed_at: now,
+            has_timed_out: false,
             condition: Condition::Doubtful,
             is_confirmed: false,
             awake_at: now,
         });
         !std::mem::replace(&mut state.is_probed, true)
+    }
+
+    /// Notes that the ask which was last missed has run out of time.
+    pub(in crate::delegate) fn timed_out(&self) {
+        if let Some(silence) = &mut lock(&self.state).silence {
+            silence.has_timed_out = true;
+        }
     }
 
     /// Notes how a probe has ended that began at `begun`.

@@ -47,6 +47,11 @@ impl<IO: AsyncRead + Unpin> Opened<IO> {
         self.protocol
     }
 
+    /// True if the caller may have sent something that the node has had no time to read.
+    pub(super) fn awaits_turn(&self) -> bool {
+        self.gate.awaits_turn()
+    }
+
     fn poll_socket(
         &mut self,
         context: &Context<'_>,

@@ -135,3 +135,16 @@ async fn a_body_is_read_whatever_its_media_type_but_within_bounds() {
         );
     }
 }
+
+#[tokio::test]
+async fn the_count_of_a_clients_asks_has_to_be_a_number() {
+    let cluster = start_with_policy(1, ONE_SLOT).await;
+    let node = Caller::of(&cluster, leader(&cluster));
+    let ask = |asks| {
+        let request = node.request("admit").header("Weir-Asks", asks);
+        Reply::to(request.body(call(json!({})).to_string()))
+    };
+    let problem = ask("few").await.problem(400, "MALFORMED");
+    assert_eq!(problem["errors"][0]["field"], "Weir-Asks", "{problem}");
+    ask("3").await.ok();
+}

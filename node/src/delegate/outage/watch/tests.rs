@@ -126,3 +126,21 @@ async fn a_window_that_does_not_grow_ends_in_time() {
     assert_eq!(began.elapsed(), RESUME_WITHIN);
     assert!(watch.resumption().is_none());
 }
+
+#[tokio::test(start_paused = true)]
+async fn asks_get_more_time_while_the_shard_outlives_their_timeouts() {
+    let watch = Watch::new(ShardId(0), AFTER, Box::new(|| Some(Instant::now())));
+    let mut patience_ms = Vec::new();
+    for has_timed_out in [false, true, true, true] {
+        watch.missed(Instant::now());
+        if has_timed_out {
+            watch.timed_out();
+        }
+        advance(SOON).await;
+        assert_eq!(watch.review(), Condition::Live);
+        patience_ms.push(watch.patience(true).as_millis());
+    }
+    assert_eq!(patience_ms, [500, 1_000, 2_000, 2_500]);
+    watch.answered(SOON, Duration::ZERO);
+    assert_eq!(watch.patience(true), FAILOVER_AFTER);
+}

@@ -116,6 +116,9 @@ impl<IO: Io> Socket<IO> {
     pub(super) fn poll_end(&self, context: &mut Context<'_>, timer: Pin<&mut Sleep>) -> Poll<End> {
         let mut state = self.state();
         let (deadline, end) = match state.phase {
+            Phase::Idle { .. } | Phase::Head { .. } if state.io.awaits_turn() => {
+                return Poll::Pending;
+            }
             Phase::Idle { since } => (since + HTTP_IDLE_MAX, End::Closed),
             Phase::Head { since } => (since + HTTP_HEAD_WITHIN, End::SlowHead),
             Phase::Answering {
