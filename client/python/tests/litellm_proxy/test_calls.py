@@ -124,7 +124,7 @@ def test_a_pass_through_route_is_gated(rig: Rig, team: str) -> None:
 def test_a_form_that_names_a_model_is_gated_on_a_pass_through_route(rig: Rig, team: str) -> None:
     before = rig.llm.admitted()
     request = rig.proxy.request("whisper-1", {"team_id": team}, "audio/transcriptions")
-    request["url"] = f"{rig.proxy.url}/anthropic/v1/audio/transcriptions"
+    request["url"] = f"{rig.proxy.url}/openai_passthrough/v1/audio/transcriptions"
     assert send(request).status_code == 200
     assert rig.llm.admitted() == before + 1
 

@@ -6,7 +6,7 @@ import pytest
 from scripted_provider import Provider
 from servers import free_port
 
-from .proxy import deployment, proxy_of
+from .proxy import deployment, proxy_of, send
 
 
 @pytest.mark.parametrize(("mode", "status", "sent"), [("open", 200, 1), ("closed", 503, 0)])
@@ -15,3 +15,12 @@ def test_the_mode_decides(provider: Provider, tmp_path: Path, mode: str, status:
     with proxy_of(tmp_path, config, 1, WEIR_SERVER=f"127.0.0.1:{free_port()}", WEIR_MODE=mode) as proxy:
         response = proxy.call("chat", "acme")
     assert (response.status_code, len(provider.requests)) == (status, sent), response.text
+
+
+def test_a_pass_through_request_is_gated_if_it_is_the_first(provider: Provider, tmp_path: Path) -> None:
+    env = {"WEIR_SERVER": f"127.0.0.1:{free_port()}", "WEIR_MODE": "closed"}
+    env |= {"ANTHROPIC_API_BASE": provider.url, "ANTHROPIC_API_KEY": "none"}
+    with proxy_of(tmp_path, {"model_list": []}, 1, **env) as proxy:
+        request = proxy.request("claude-sonnet-4-5", {"team_id": "acme"}, "messages")
+        response = send({**request, "url": f"{proxy.url}/anthropic/v1/messages"})
+    assert (response.status_code, len(provider.requests)) == (503, 0), response.text

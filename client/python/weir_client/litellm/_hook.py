@@ -6,6 +6,7 @@ from datetime import timedelta
 from typing import Any, Literal
 
 from fastapi import HTTPException
+from litellm import logging_callback_manager
 from litellm.constants import LITELLM_LOGGING_NO_UPSTREAM_LLM_CALL
 from litellm.integrations.custom_logger import CustomLogger
 
@@ -101,6 +102,8 @@ class Hook(CustomLogger):  # type: ignore[misc]
                 "a caller that hangs up keeps its place in the queue, and its call is made. "
                 "Set cancel_on_disconnect in general_settings: to true, or to false if that is meant"
             )
+        # LiteLLM does this only with its first ordinary call, and would announce no pass-through request until then.
+        logging_callback_manager.add_litellm_input_callback(self)
         auth = user_api_key_dict
         said = Said.of({"tenant": self._tenant(auth), "priority": priority_of(auth)}).over(self._settings.said)
         current.set(Caller(replace(self._settings, said=said), call_type))
