@@ -222,6 +222,10 @@ pub const LOG_REPEATS_PERIOD: Duration = Duration::from_secs(60);
 pub const LOG_LINES_COUNTED_MAX: usize = 4096;
 /// Bytes of a line's fields that tell it from others: a message and three names.
 pub const LOG_LINE_COMPARED_BYTES: usize = 512;
+/// How long a thread waits until its log line is written: less than the shortest election timeout by default.
+pub const LOG_WRITE_WITHIN: Duration = Duration::from_millis(200);
+/// Bytes of log lines that are kept while stderr blocks: thousands of lines, which is more than a failover causes.
+pub const LOG_BUFFER_BYTES_MAX: usize = 1024 * 1024;
 
 /// Bytes of all principals together: several thousand. The rest of the catalog's room is kept for a rescue.
 pub const ACCESS_BYTES_MAX: usize = weir_raft::limits::ACCESS_BYTES - 1024;

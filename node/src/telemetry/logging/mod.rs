@@ -3,10 +3,13 @@
 //! The process has one subscriber with two outputs, each behind a filter of its own. Log lines go to stderr, as text or JSON, if
 //! the operator's filter lets them and they are not `repeats`. The spans of requests go to the exporter, whatever that filter
 //! says. A reload replaces the log's filter while the node runs. JSON lines have `unique_keys`.
+//! The `outlet` keeps a stderr that blocks from stopping the node.
 
+mod outlet;
 mod repeats;
 mod unique_keys;
 
+use self::outlet::Outlet;
 use self::repeats::Repeats;
 use self::unique_keys::UniqueKeys;
 use crate::telemetry::otlp::Exporter;
@@ -18,6 +21,7 @@ use tracing::Subscriber;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::fmt::format::FmtSpan;
+use tracing_subscriber::fmt::writer::BoxMakeWriter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt;
@@ -85,6 +89,16 @@ pub fn filter_from_env(default: &str) -> String {
     filter
 }
 
+/// The writer for log lines. A process that can start no further thread writes them itself.
+fn stderr() -> BoxMakeWriter {
+    let tell_loss =
+        |lines| tracing::warn!(lines, "log lines were lost, because nothing read stderr");
+    match Outlet::start(std::io::stderr(), tell_loss) {
+        Ok(outlet) => BoxMakeWriter::new(outlet),
+        Err(_) => BoxMakeWriter::new(std::io::stderr),
+    }
+}
+
 /// Formats log lines and writes them to stderr.
 fn lines<S>(log: &LogConfig, repeats: &Repeats) -> Box<dyn Layer<S> + Send + Sync>
 where
@@ -99,7 +113,7 @@ where
     let layer = fmt::layer()
         // Applies only to spans that the filter admits: those of requests, if enabled.
         .with_span_events(FmtSpan::CLOSE)
-        .with_writer(std::io::stderr);
+        .with_writer(stderr());
     let colors = terminal && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     if json {
         let layer = layer.json().flatten_event(true);
