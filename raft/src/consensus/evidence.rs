@@ -1,12 +1,13 @@
 //! When a group last had a working quorum, as far as this node knows.
 //!
-//! A quorum *works* if it commits what it is given, however slowly. Three things are evidence of that:
+//! A quorum *works* if it commits what it is given, however slowly. Four things are evidence of that:
 //!
 //! | on which node | evidence |
 //! |---|---|
 //! | any replica | It has applied a further entry. |
 //! | the leader | A quorum has answered a heartbeat or a pulse, and no entry waits. Heartbeats go on while disks hang, so they prove nothing beside an entry that does not commit. |
 //! | any node | The leader's gossip names the age of its own evidence. Its heartbeats would not do: they also reach the minority with which it is cut off. |
+//! | any node that does not lead | Another node's gossip names the age of such evidence. So a node that has lost only its link to the leader knows that the quorum works. |
 //!
 //! A node whose disk is full refuses all callers, although its log may still take the leader's own entries. So it has no
 //! evidence of its own.
@@ -26,6 +27,8 @@ pub(super) struct Sample {
     /// The index of the last applied entry.
     pub(super) applied: Option<u64>,
     pub(super) leads: bool,
+    /// The leader of the core's term, if it knows one.
+    pub(super) leader: Option<NodeId>,
     /// True if the log has entries that are not applied.
     pub(super) has_backlog: bool,
     /// When this leader sent the last message that a quorum has answered.
@@ -40,7 +43,10 @@ pub(crate) struct Evidence {
 
 #[derive(Debug, Default)]
 struct State {
+    /// This node's own evidence, or that of the leader which it follows.
     at: Option<Instant>,
+    /// That of any other node. It is not passed on, so that hearsay cannot go round in a circle.
+    hearsay_at: Option<Instant>,
     /// The sample before; `None` until there was one, since what a node applies as it starts proves nothing.
     last: Option<Sample>,
     /// How many [`Proposed`] there are.
@@ -64,17 +70,20 @@ impl Evidence {
         Proposed(self.clone())
     }
 
-    /// Notes that the group's leader has had evidence `age` ago.
-    pub(crate) fn hear(&self, age: Duration) {
-        let mut state = self.lock();
-        state.at = state.at.max(Instant::now().checked_sub(age));
+    /// Notes that another node has had evidence `age` ago.
+    pub(crate) fn hear(&self, from: NodeId, age: Duration) {
+        let (mut state, at) = (self.lock(), Instant::now().checked_sub(age));
+        let last = state.last.unwrap_or_default();
+        if last.leader == Some(from) {
+            state.at = state.at.max(at);
+        } else if !last.leads {
+            state.hearsay_at = state.hearsay_at.max(at);
+        }
     }
 
-    /// The age of the evidence, if this node leads. Only that is told to others, so that hearsay cannot go round in a circle.
-    pub(crate) fn age_as_leader(&self) -> Option<Duration> {
-        let state = self.lock();
-        let at = state.at.filter(|_| state.last.is_some_and(|it| it.leads));
-        at.map(|at| at.elapsed())
+    /// The age of the evidence that this node tells others.
+    pub(crate) fn age_to_tell(&self) -> Option<Duration> {
+        self.lock().at.map(|at| at.elapsed())
     }
 
     /// Takes a sample in, and returns the time of the latest evidence.
@@ -90,7 +99,7 @@ impl Evidence {
             sample.acknowledged_at.filter(|_| is_idle)
         };
         state.at = state.at.max(shown);
-        state.at
+        state.at.max(state.hearsay_at)
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -143,10 +152,13 @@ mod tests {
     use tokio::time::advance;
 
     const BEAT: Duration = Duration::from_millis(100);
+    const LEADER: NodeId = NodeId(1);
+    const OTHER: NodeId = NodeId(2);
 
     fn follower(applied: u64) -> Sample {
         Sample {
             applied: Some(applied),
+            leader: Some(LEADER),
             ..Sample::default()
         }
     }
@@ -169,7 +181,7 @@ mod tests {
         assert_eq!(evidence.note(leader(7, true), false), Some(idle_at));
         let unseen = evidence.propose();
         assert_eq!(evidence.note(leader(7, false), false), Some(idle_at));
-        assert_eq!(evidence.age_as_leader(), Some(BEAT));
+        assert_eq!(evidence.age_to_tell(), Some(BEAT));
         // A slow quorum commits one entry while the next ones wait.
         assert_eq!(evidence.note(leader(8, true), false), Some(idle_at + BEAT));
         drop(unseen);
@@ -183,22 +195,30 @@ mod tests {
         for applied in [1, 1, 2] {
             assert_eq!(evidence.note(leader(applied, false), true), None);
         }
-        evidence.hear(Duration::ZERO);
+        evidence.hear(OTHER, Duration::ZERO);
+        assert_eq!(evidence.note(follower(3), true), None);
+        evidence.hear(LEADER, Duration::ZERO);
         assert_eq!(evidence.note(follower(3), true), Some(Instant::now()));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_follower_keeps_the_latest_evidence_and_passes_none_on() {
+    async fn a_follower_keeps_the_latest_evidence_and_passes_on_no_hearsay() {
         let evidence = Evidence::default();
         assert_eq!(evidence.note(follower(5), false), None);
         advance(BEAT * 9).await;
-        evidence.hear(BEAT);
-        evidence.hear(BEAT * 3);
+        evidence.hear(LEADER, BEAT);
+        evidence.hear(LEADER, BEAT * 3);
         assert_eq!(
             evidence.note(follower(5), false),
             Some(Instant::now() - BEAT)
         );
         assert_eq!(evidence.note(follower(6), false), Some(Instant::now()));
-        assert_eq!(evidence.age_as_leader(), None);
+        advance(BEAT * 9).await;
+        evidence.hear(OTHER, BEAT);
+        assert_eq!(
+            evidence.note(follower(6), false),
+            Some(Instant::now() - BEAT)
+        );
+        assert_eq!(evidence.age_to_tell(), Some(BEAT * 9));
     }
 }

@@ -83,20 +83,20 @@ impl Connections {
         self.all_evidence().entry(group).or_default().clone()
     }
 
-    /// The age of the evidence of each group that this node leads, as its gossip tells it.
+    /// The age of the evidence of each group, as this node's gossip tells it.
     pub(crate) fn quorum_ages_us(&self) -> BTreeMap<u32, u64> {
         let age = |(group, evidence): (&GroupId, &Evidence)| {
-            let age_us = u64::try_from(evidence.age_as_leader()?.as_micros()).ok()?;
+            let age_us = u64::try_from(evidence.age_to_tell()?.as_micros()).ok()?;
             Some((group.number(), age_us))
         };
         self.all_evidence().iter().filter_map(age).collect()
     }
 
     /// Takes in the [ages](Connections::quorum_ages_us) that a peer has told.
-    pub(crate) fn hear_quorum_ages(&self, ages_us: &BTreeMap<u32, u64>) {
+    pub(crate) fn hear_quorum_ages(&self, from: NodeId, ages_us: &BTreeMap<u32, u64>) {
         for (group, evidence) in &*self.all_evidence() {
             if let Some(age_us) = ages_us.get(&group.number()) {
-                evidence.hear(Duration::from_micros(*age_us));
+                evidence.hear(from, Duration::from_micros(*age_us));
             }
         }
     }

@@ -185,8 +185,10 @@ impl State {
             let by_heartbeat = self.core_silence().and_then(|ago| now.checked_sub(ago));
             by_heartbeat.max(period.pulsed_at)
         });
+        let leader = core.server.borrow_watched().current_leader.map(NodeId);
         let data = core.data.borrow_watched();
         Sample {
+            leader,
             applied: data.last_applied.map(|id| id.index),
             leads: self.leading().is_some(),
             has_backlog: data.last_applied != data.last_log,

@@ -1,7 +1,7 @@
 //! Gossip: every node exchanges a message with every other twice a second, and at once when it has news.
 //!
 //! Gossip carries what must spread without a quorum: who is up, who leads the groups of which a node has no replica, when
-//! each leader last had [evidence of a working quorum](crate::consensus::evidence), new addresses, and that there is a newer
+//! each node last had [evidence of a working quorum](crate::consensus::evidence), new addresses, and that there is a newer
 //! catalog, which the receiver then fetches.
 //!
 //! An exchange is one call, in which both sides send the same kind of [`message`]. [`Gossip`] runs a task for each
@@ -243,7 +243,8 @@ impl Gossip {
                 .send_replace(Some((NodeId(envelope.from), message.address.clone())));
         }
         let peer = checked?;
-        self.connections.hear_quorum_ages(&envelope.quorum_ages_us);
+        self.connections
+            .hear_quorum_ages(peer, &envelope.quorum_ages_us);
         self.connections.set(peer, &message.address);
         for (other, address) in message.moved {
             if self.connections.to(other).is_ok() && !self.connections.peer_view().answers(other) {
