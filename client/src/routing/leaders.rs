@@ -281,6 +281,11 @@ impl Routes {
         self.suspects.remove(from);
     }
 
+    /// Records that `by` has decided an ask, and so leads the shard.
+    pub(crate) fn decided(&mut self, shard: ShardId, by: &Address) {
+        self.set_guess(shard, by.clone());
+    }
+
     /// True if hints to this node are ignored for now.
     fn is_avoided(&self, address: &Address, now: Instant) -> bool {
         let suspicion = self.suspects.get(address);

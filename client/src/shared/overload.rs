@@ -59,6 +59,10 @@ impl Shared {
                     shared.connections.answered(&node, false);
                     shared.shard_table.excused(shard, now);
                 }
+                if let (None, Some(shard), None) = (&failure, shard, &shared.branches) {
+                    // The search has moved on, and would need new connections only to be sent back.
+                    lock(&shared.routes).decided(shard, &node);
+                }
                 if let Some(refusal) = failure.as_ref().filter(|it| it.cause == Cause::Overloaded) {
                     shared.ask_refused(shard, &node, standing, refusal.retry_in);
                 }
