@@ -130,6 +130,10 @@ func (p *prober) ask(state outage.State, due time.Time) (_ wire.Reply, isEvidenc
 		return reply, true
 	case reply.Outcome == wire.Answered:
 		if !state.IsReturning && (!state.IsOut() || p.probes%logProbeEvery != 0) {
+			// Behind a load balancer, only a new connection can lead to another node.
+			if p.nodes.Len() == 1 && !state.IsOut() {
+				p.nodes.Reconnect()
+			}
 			return wire.Reply{Err: errNoEvidence}, false
 		}
 	case reply.Outcome == wire.Busy, reply.Status == 0, reply.Status >= 500:

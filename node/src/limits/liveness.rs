@@ -20,3 +20,6 @@ pub const COMMIT_TIMES_IGNORED: usize = 2;
 pub const COMMIT_TIMES_STALE_AFTER: Duration = Duration::from_millis(250);
 
 const _: () = assert!(COMMIT_TIMES_IGNORED < COMMIT_TIMES_KEPT);
+/// A node whose evidence of a quorum is this old may be cut off. It is longer than most elections, and leaves a client time for
+/// another probe before its outage.
+pub const EVIDENCE_OLD_AFTER: Duration = Duration::from_millis(1_400);

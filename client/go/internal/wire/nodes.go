@@ -110,6 +110,9 @@ func (n *Nodes) Close() {
 	n.transport.CloseIdleConnections()
 }
 
+// Reconnect makes the next requests open new connections.
+func (n *Nodes) Reconnect() { n.transport.CloseIdleConnections() }
+
 // Tried is the set of nodes that a caller has asked.
 type Tried uint64
 

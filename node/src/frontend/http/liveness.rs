@@ -3,8 +3,10 @@
 use super::{Api, Failure, Request, Response, json, require};
 use crate::error::internal;
 use crate::frontend::admin::schema;
+use crate::limits::EVIDENCE_OLD_AFTER;
 use crate::request::quorum_age;
-use http::Method;
+use http::header::CONNECTION;
+use http::{HeaderValue, Method, Version};
 use std::time::Duration;
 use weir_json::{Millis, answers, reflect};
 use weir_proto::v1::LivenessRequest;
@@ -21,7 +23,12 @@ impl Api {
         let age = age.inspect_err(|error| self.handler.count_refusal(error))?;
         let mut answer = answers::Liveness::default();
         answer.quorum_age_ms = age.map(|it| Millis(whole_millis(it)));
-        Ok(json(&answer))
+        let mut response = json(&answer);
+        // Behind a load balancer, only a new connection can take the caller from a node that is cut off to another.
+        if request.version() < Version::HTTP_2 && age.is_none_or(|it| it >= EVIDENCE_OLD_AFTER) {
+            (response.headers_mut()).insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        Ok(response)
     }
 }
 
