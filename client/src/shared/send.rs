@@ -7,7 +7,7 @@ use crate::limits::{
 };
 use crate::lock::lock;
 use crate::options::Timeout;
-use crate::routing::leaders::{Address, RoutesError};
+use crate::routing::leaders::{Address, Hint, RoutesError};
 use crate::routing::shard_table::ShardKey;
 use crate::transport::failure::{Cause, Failure, Silence};
 use crate::transport::rpc::Rpc;
@@ -245,26 +245,7 @@ impl Shared {
     ) -> Failure {
         let now = Instant::now();
         let routes_stale = match &mut failure.cause {
-            Cause::NotLeader(hint) => {
-                self.node_answered(address);
-                let is_named_again =
-                    (hint.as_ref()).is_some_and(|it| self.connections.is_overdue(&it.address));
-                if hint.as_ref().is_some_and(|hint| hint.address == *address) {
-                    self.connections.misdirected(address);
-                }
-                if let Some(shard) = shard
-                    && !lock(&self.routes).not_leader(shard, address, hint.as_ref(), now)
-                {
-                    // There is no node to ask at once. Followers name a dead leader for a while, and it would
-                    // not help if a whole fleet searched without a pause.
-                    *hint = None;
-                }
-                if shard.is_none() {
-                    self.pass_over(address);
-                }
-                // A node that the client has only just given up on is no news.
-                !is_named_again
-            }
+            Cause::NotLeader(hint) => self.follow_hint(shard, address, hint, now),
             Cause::Silent(Silence::Shard) => {
                 self.node_answered(address);
                 match shard {
@@ -324,6 +305,34 @@ impl Shared {
         }
         self.branch_failed(address, &failure);
         failure.at(address)
+    }
+
+    /// Records that a node does not lead, and removes its hint unless that is to be followed at once. True if the routes may be stale.
+    fn follow_hint(
+        &self,
+        shard: Option<ShardId>,
+        address: &Address,
+        hint: &mut Option<Hint>,
+        now: Instant,
+    ) -> bool {
+        self.node_answered(address);
+        let is_named_again =
+            (hint.as_ref()).is_some_and(|it| self.connections.is_overdue(&it.address));
+        if hint.as_ref().is_some_and(|hint| hint.address == *address) {
+            self.connections.misdirected(address);
+        }
+        if let Some(shard) = shard
+            && !lock(&self.routes).not_leader(shard, address, hint.as_ref(), now)
+        {
+            // There is no node to ask at once. Followers name a dead leader for a while, and it would
+            // not help if a whole fleet searched without a pause.
+            *hint = None;
+        }
+        if shard.is_none() {
+            self.pass_over(address);
+        }
+        // A node that the client has only just given up on is no news.
+        !is_named_again
     }
 
     fn want_routes(&self) {

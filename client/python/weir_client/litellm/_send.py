@@ -56,9 +56,7 @@ def _wrap_blocking(library: Any) -> None:
         caller = current.get()
         if caller is None or (attempt := _try_of(library, caller, request)) is None:
             return inner(client, request, stream=stream, **options)
-        response = attempt.run_blocking(
-            request, partial(inner, client, stream=True, **options)
-        )
+        response = attempt.run_blocking(request, partial(inner, client, stream=True, **options))
         if not stream:
             try:
                 response.read()
