@@ -230,3 +230,17 @@ func TestACallWithAPlaceDoesNotSitOutALongPause(t *testing.T) {
 	same(t, counted.Load().(string), "1")
 	same(t, crowd(t, client, 1, placedPauseMax), int64(0))
 }
+
+func TestALateAnswerGivesLaterCallsMoreTime(t *testing.T) {
+	t.Parallel()
+	const takes = 600 * time.Millisecond
+	node := serve(t, func(w http.ResponseWriter, request *http.Request) {
+		if request.URL.Path == "/v1/admit" {
+			time.Sleep(takes)
+		}
+		io.WriteString(w, `{"grant": "g", "send_within_ms": 60000, "status": "applied", "quorum_age_ms": 1}`)
+	})
+	// Even the doubled timeouts of one call are too short.
+	client := open(t, Options{Servers: []string{node}, TryTimeout: takes / 5, UngatedAfter: time.Hour})
+	same(t, crowd(t, client, 1, patience), int64(1))
+}

@@ -285,3 +285,12 @@ test("a call with a place does not sit out a long pause, and a new one does", as
   assert.deepEqual(counted.slice(0, 2), ["1", null]);
   assert.equal(await crowd(weir, 1, 2400), 0);
 });
+
+test("a late answer gives later asks more time", async (t) => {
+  const imitation: typeof fetch = async (url) => {
+    if (new URL(url).pathname === "/v1/admit") await sleep(600);
+    return Response.json({ ...GRANT, status: "applied", quorum_age_ms: 1 });
+  };
+  const options = { servers: "127.0.0.1:1", tryTimeoutMs: 120, ungatedAfterMs: 3_600_000, fetch: imitation };
+  assert.equal(await crowd(new Probe(t, options).weir, 1, 30_000), 1);
+});
