@@ -87,7 +87,13 @@ impl AttemptDriver {
             shared.shard_table.count_try(shard);
         }
         let window = outlook.forecast.window.max(self.window_min);
-        let needed = outlook.forecast.per_try.max(window).max(outlook.patience);
+        let mut needed = outlook.forecast.per_try.max(window);
+        // A call that has waited may have been woken by the end of its session, which is reason enough to look elsewhere soon.
+        let has_lost_node = self.ticket.ask > 0
+            && (shared.connections).has_lost_session(&shared.node_serving::<Ask>(shard));
+        if !has_lost_node {
+            needed = needed.max(outlook.patience);
+        }
         let mut timeout = shared.options.try_timeout.given(needed);
         if outlook.is_backing_off {
             // This decision has only one try: give a slow node time to answer.
