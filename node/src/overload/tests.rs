@@ -181,8 +181,7 @@ async fn raft_waits_for_only_a_few_of_the_callers_that_share_its_thread() {
         })
     }));
     let heartbeat = tokio::spawn(async move { served.load(Relaxed) });
-    // A runtime looks at its timers and sockets after 61 tasks, which ends a turn.
-    assert!(heartbeat.await.unwrap() <= CALLERS_PER_TURN * (1 + 1_000 / 61));
+    assert!(heartbeat.await.unwrap() <= CALLERS_PER_TURN);
     for (number, caller) in callers.into_iter().enumerate() {
         // The runtime chooses the order within a turn.
         let turn = caller.await.unwrap() / CALLERS_PER_TURN;
