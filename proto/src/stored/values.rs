@@ -34,13 +34,13 @@ macro_rules! fields {
                 let $type { $($field,)+ $($($added,)+)* } = self;
                 $(w.check(|| $check(self));)?
                 $($field.write(w);)+
-                $($(w.added(Rules::$since, $added);)+)*
+                $($(w.added(weir_admission::Rules::$since, $added);)+)*
             }
 
             fn read(r: &mut Reader<'_>, _: &'static str) -> Result<Self, Fault> {
                 let value = $type {
                     $($field: Stored::read(r, stringify!($field))?,)+
-                    $($($added: r.added(Rules::$since, stringify!($added))?,)+)*
+                    $($($added: r.added(weir_admission::Rules::$since, stringify!($added))?,)+)*
                 };
                 $($check(&value)?;)?
                 Ok(value)
