@@ -81,6 +81,7 @@ impl Customers {
 }
 
 async fn host(shop: Rc<Shop>) -> turmoil::Result {
+    spawn_local(shop.clone().check_health(TARGET));
     shop.open().await;
     for tenant in TENANTS {
         spawn_local(customer::run(shop.clone(), tenant));

@@ -25,6 +25,7 @@ use futures::future::{join, join_all};
 use record::Row;
 use std::rc::Rc;
 use std::time::Duration;
+use tokio::task::spawn_local;
 
 /// The target of the routed calls.
 pub const TARGET: &str = "llm/chat";
@@ -75,6 +76,7 @@ impl RoutedCallers {
 }
 
 async fn host(router: Rc<Router>) -> turmoil::Result {
+    spawn_local(router.clone().check_health(TARGET));
     let upstreams = Upstreams::draw(&router);
     operator::revise(&router).await;
     let callers = (0..CALLERS).map(|number| caller::run(&router, &upstreams, number));

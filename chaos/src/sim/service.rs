@@ -1,11 +1,14 @@
 //! What the callers of one service share: randomness, connections to the nodes, and a record.
 
 use super::{Connections, connector};
+use futures::future::join_all;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use serde_json::Value;
 use std::cell::{RefCell, RefMut};
+use std::collections::BTreeSet;
 use std::ops::Range;
+use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use tonic::Status;
@@ -18,11 +21,19 @@ use weir_proto::v1::targets_service_client::TargetsServiceClient;
 const PATIENCE: Duration = Duration::from_millis(1_200);
 /// The pause before a request that has failed is repeated.
 pub(crate) const RETRY_MS: Range<u64> = 100..300;
+/// The pause between two health checks: short, so that a node gets requests again before the next fault strikes it.
+const HEALTH_CHECK_PAUSE: Duration = Duration::from_millis(250);
 
 /// A service that uses the HTTP API, and keeps a record `R` for its judge.
+///
+/// Like a load balancer, it avoids a node that has not answered, until a [health check](Service::check_health) reaches it.
+/// The endpoints include machines that have left the cluster for good. Each request to one costs a whole timeout, and a few
+/// of those in a row would use up the time that a run leaves after its faults.
 pub(crate) struct Service<R> {
     endpoints: Vec<String>,
     connections: Connections,
+    /// The indices of the nodes whose latest request has ended without an answer.
+    silent: RefCell<BTreeSet<usize>>,
     rng: RefCell<StdRng>,
     record: RefCell<R>,
 }
@@ -32,6 +43,7 @@ impl<R: Default> Service<R> {
         Service {
             connections: Connections::to(&endpoints),
             endpoints,
+            silent: RefCell::default(),
             rng: RefCell::new(StdRng::seed_from_u64(seed)),
             record: RefCell::default(),
         }
@@ -72,8 +84,25 @@ impl<R: Default> Service<R> {
         }
     }
 
+    /// Asks the silent nodes about a target again and again, so that each is used once it answers. Never returns.
+    pub(crate) async fn check_health(self: Rc<Self>, target: &'static str) {
+        let path = format!("/v1/liveness?target={target}");
+        loop {
+            sleep(HEALTH_CHECK_PAUSE).await;
+            let silent: BTreeSet<usize> = self.silent.borrow().clone();
+            join_all(silent.iter().map(|node| self.send_to(*node, &path, None))).await;
+        }
+    }
+
+    /// The index of a random node that is not silent, or of any if all are.
     pub(crate) fn any_node(&self) -> usize {
-        self.rng.borrow_mut().random_range(0..self.endpoints.len())
+        let silent = self.silent.borrow();
+        let mut nodes: Vec<usize> = (0..self.endpoints.len()).collect();
+        if silent.len() < nodes.len() {
+            nodes.retain(|node| !silent.contains(node));
+        }
+        let drawn: usize = self.rng.borrow_mut().random_range(0..nodes.len());
+        nodes.get(drawn).copied().unwrap_or(0)
     }
 
     /// Sends once to the node with this index, which wraps around. Returns the status and the body of its answer.
@@ -84,10 +113,16 @@ impl<R: Default> Service<R> {
         body: Option<&Value>,
     ) -> Option<(u16, Value)> {
         let node = node % self.endpoints.len();
-        self.connections.send(node, path, body, PATIENCE).await
+        let answer = self.connections.send(node, path, body, PATIENCE).await;
+        if answer.is_some() {
+            self.silent.borrow_mut().remove(&node);
+        } else {
+            self.silent.borrow_mut().insert(node);
+        }
+        answer
     }
 
-    /// The same with a random node.
+    /// The same with [any node](Service::any_node).
     pub(crate) async fn send(&self, path: &str, body: Option<&Value>) -> Option<(u16, Value)> {
         self.send_to(self.any_node(), path, body).await
     }
