@@ -10,7 +10,9 @@ use proptest::test_runner::TestRunner;
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::LazyLock;
-use weir_admission::limits::{NAME_BYTES_MAX, PRICE_MAX, TENANT_WEIGHTS_MAX};
+use weir_admission::limits::{
+    NAME_BYTES_MAX, POLICY_ENTRIES_BYTES_MAX, PRICE_MAX, TENANT_WEIGHTS_MAX,
+};
 use weir_admission::{
     AdminOperation, DimensionName, Estimate, Key, KeyDefault, KeyRange, KeySource, LabelValue,
     NameError, Operation, Outcome, Policy, PriceDetails, PriceRow, Principal, PutPolicy, Refusal,
@@ -317,8 +319,22 @@ impl KeySource for Widest {
 
 #[test]
 fn the_largest_policy_fits_into_a_batch_beside_a_full_frame() {
-    let policy = Policy::read_keys(&mut Widest { names: 0 }, Rules::NEWEST).unwrap();
-    let bytes = stored_bytes_max(&put(&policy));
-    assert!(bytes > TENANT_WEIGHTS_MAX * NAME_BYTES_MAX, "{bytes}");
-    assert!(bytes + FRAME_BYTES_MAX < STORED_BATCH_BYTES_MAX, "{bytes}");
+    let widest = Policy::read_keys(&mut Widest { names: 0 }, Rules::NEWEST).unwrap();
+    // Weights and upstreams share one bound on their bytes, so a policy has the most of only one of them.
+    let bound = format!("{POLICY_ENTRIES_BYTES_MAX} bytes");
+    let violations = widest.violations();
+    assert!(violations.iter().any(|it| it.description.contains(&bound)));
+    let with_weights = Policy {
+        upstreams: Vec::new(),
+        ..widest.clone()
+    };
+    let with_upstreams = Policy {
+        tenant_weights: Default::default(),
+        ..widest
+    };
+    for policy in [with_weights, with_upstreams] {
+        let bytes = stored_bytes_max(&put(&policy));
+        assert!(bytes > TENANT_WEIGHTS_MAX * NAME_BYTES_MAX, "{bytes}");
+        assert!(bytes + FRAME_BYTES_MAX < STORED_BATCH_BYTES_MAX, "{bytes}");
+    }
 }

@@ -285,7 +285,8 @@ mod tests {
                 assert!(request.get_field_by_name(name).is_some(), "{route:?}");
             }
             for field in request.fields().filter(|_| !route.has_json_body()) {
-                let is_flat = field.kind().as_message().is_none() && !field.is_list();
+                // A query gives a list by repeating its key.
+                let is_flat = field.kind().as_message().is_none();
                 assert!(is_flat || field.is_map(), "{route:?}");
             }
         }
