@@ -91,7 +91,6 @@ pub fn compare(
         return Ok(without_calls());
     }
     let [old, new] = runs;
-    let of_upstreams = notes::of_upstreams(&scope, &new.fates, &new.upstreams, present);
     let tenants = scope.most_changed(&old.fates, &new.fates);
     let mut comparison = Comparison {
         version: present.version,
@@ -112,7 +111,7 @@ pub fn compare(
     comparison.notes = [
         Vec::from_iter(lost_credit.as_ref().map(notes::of_lost_credit)),
         notes::of_refusals(refusals),
-        of_upstreams,
+        notes::of_upstreams(&new.upstreams, present),
         notes::of_unnamed(demand, proposed),
         notes::of_recording(demand, present, end, &start.unknown),
         notes::of_callers(demand, &comparison),

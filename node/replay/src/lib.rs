@@ -33,4 +33,4 @@ pub use demand::Demand;
 pub use peaks::LimitResult;
 pub use present::{CalendarEnds, Present};
 pub use record::{Entry, Recorder, Recording};
-pub use summary::{Calls, Summary};
+pub use summary::{Calls, Summary, UpstreamResult};

@@ -1,9 +1,7 @@
 //! Says in sentences what limits a comparison.
 
-use crate::demand::Fate;
 use crate::limits::{CALLERS_READ_MAX, NAMED_MAX, SECOND, SPAN_MAX};
 use crate::record::Cut;
-use crate::summary::Scope;
 use crate::upstreams::UpstreamChange;
 use crate::{Comparison, Demand, Present};
 use std::cmp::Reverse;
@@ -262,13 +260,8 @@ pub(crate) fn of_callers(demand: &Demand, comparison: &Comparison) -> Vec<String
     notes
 }
 
-/// What the proposed policy's replay has assumed of its upstreams, and how many of the calls in `scope` each new one has got.
-pub(crate) fn of_upstreams(
-    scope: &Scope<'_>,
-    fates: &[Fate],
-    change: &UpstreamChange<'_>,
-    present: &Present,
-) -> Vec<String> {
+/// What the proposed policy's replay has assumed of its upstreams.
+pub(crate) fn of_upstreams(change: &UpstreamChange<'_>, present: &Present) -> Vec<String> {
     let mut notes = Vec::new();
     if change.begins_routing() {
         notes.push("The proposed policy's replay lets each call that is not prepaid list all upstreams that serve it, in the place of its label provider.".to_owned());
@@ -277,23 +270,19 @@ pub(crate) fn of_upstreams(
     }
     for upstream in change.added.iter().take(NAMED_MAX) {
         let name = &upstream.name;
-        let served = scope.calls.iter().map(|it| &fates[*it]);
-        let count = calls(
-            served
-                .filter(|it| it.upstream.as_ref() == Some(name))
-                .count(),
-        );
         let mut accounts = present.provider_accounts.iter();
         let mut limits = upstream.provider_limits.iter();
         let assumed = if accounts.any(|it| it.provider.as_ref() == Some(name)) {
             "the limits that the target has learned under that name"
         } else if limits.any(|it| it.cap.or(it.start_cap).is_some()) {
             "the limits that the policy gives it, and no others"
+        } else if present.provider_accounts.is_empty() {
+            "no limits to report, since the target has learned none; give it a limit with a cap"
         } else {
-            "the limits of the target's first account for each model; give it a limit with a cap to try another size"
+            "the limits of the policy's first upstream that has served the same model; give it a limit with a cap to try another size"
         };
         notes.push(format!(
-            "The new upstream {name:?} gets {count}. It is taken to have {assumed}."
+            "The new upstream {name:?} is taken to have {assumed}."
         ));
     }
     if (present.provider_accounts.iter()).any(|it| it.health != Health::Up) {

@@ -6,7 +6,7 @@ use crate::limits::TENANTS_MAX;
 use crate::peaks::Peaks;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use weir_admission::{DimensionName, LimitName, Micros, Policy, TenantName};
+use weir_admission::{DimensionName, LabelName, LabelValue, LimitName, Micros, Policy, TenantName};
 
 /// What became of the calls under one policy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,13 +22,25 @@ pub struct Summary {
     pub limits: Vec<LimitResult>,
     /// The units of the admitted calls.
     pub used: BTreeMap<DimensionName, u64>,
+    /// What each upstream of the policy has served, in the policy's order.
+    pub upstreams: Vec<UpstreamResult>,
+}
+
+/// The calls that have got a grant for one upstream.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct UpstreamResult {
+    /// Their number and their waits, under the upstream's name.
+    pub calls: Calls,
+    /// Their units.
+    pub used: BTreeMap<DimensionName, u64>,
 }
 
 /// What became of some calls.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Calls {
-    /// The priority or the tenant of these calls; empty for all calls.
+    /// The priority, the tenant or the upstream of these calls; empty for all calls.
     pub name: String,
     /// The number of calls: the sum of `admitted`, `rejected`, `given_up` and `waiting`.
     pub calls: u64,
@@ -129,8 +141,30 @@ impl<'a> Scope<'a> {
             priorities: names.map(of_priority).collect(),
             tenants: tenants.iter().filter_map(of_tenant).collect(),
             limits: peaks.map(|it| it.results(&held)).unwrap_or_default(),
-            used: self.used(fates, policy),
+            used: self.used(&self.calls, fates, policy),
+            upstreams: self.upstreams(fates, policy),
         }
+    }
+
+    /// A call counts for the upstream of its grant, or if it is not routed, for the one that its label `provider` names.
+    fn upstreams(&self, fates: &[Fate], policy: &Policy) -> Vec<UpstreamResult> {
+        let mut served = BTreeMap::<&LabelValue, Vec<usize>>::new();
+        for &position in &self.calls {
+            let fate = &fates[position];
+            let labels = &self.demand.callers[self.demand.calls[position].caller].labels;
+            let name = fate.upstream.as_ref().or(labels.named(LabelName::PROVIDER));
+            if let (Some(name), Some(Decision::Admitted { .. })) = (name, self.decision(fate)) {
+                served.entry(name).or_default().push(position);
+            }
+        }
+        Vec::from_iter(policy.upstreams.iter().map(|upstream| {
+            let calls = served.get(&upstream.name).map(Vec::as_slice);
+            let calls = calls.unwrap_or_default();
+            UpstreamResult {
+                calls: self.count(upstream.name.as_str(), calls, fates),
+                used: self.used(calls, fates, policy),
+            }
+        }))
     }
 
     fn decision<'f>(&self, fate: &'f Fate) -> Option<&'f Decision> {
@@ -185,10 +219,14 @@ impl<'a> Scope<'a> {
         }
     }
 
-    fn used(&self, fates: &[Fate], policy: &Policy) -> BTreeMap<DimensionName, u64> {
+    fn used(
+        &self,
+        positions: &[usize],
+        fates: &[Fate],
+        policy: &Policy,
+    ) -> BTreeMap<DimensionName, u64> {
         let mut used = BTreeMap::from_iter(policy.dimensions().into_iter().map(|it| (it, 0_u64)));
-        for &position in self
-            .calls
+        for &position in positions
             .iter()
             .filter(|it| self.decision(&fates[**it]).is_some())
         {

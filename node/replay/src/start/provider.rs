@@ -1,7 +1,7 @@
 //! The provider of a replay. Each of its responses reports the limits that the real target follows now.
 //!
 //! An upstream that the real target has not called for a model is taken to have the limits that the replayed policy gives it,
-//! or else those of the first account for the same model.
+//! or else those of the policy's first upstream that has served the same model, or else those of any account for that model.
 
 use super::serve;
 use crate::Present;
@@ -83,7 +83,13 @@ impl Provider {
         if let Some((_, readings)) = own {
             return response_with(readings.clone(), ending);
         }
-        let like = of_model().next().map(|(_, readings)| readings.as_slice());
+        let position = |account: &ProviderAccount| {
+            let mut upstreams = policy.upstreams.iter();
+            let found = upstreams.position(|it| account.provider.as_ref() == Some(&it.name));
+            found.unwrap_or(usize::MAX)
+        };
+        let like = of_model().min_by_key(|it| position(it.0));
+        let like = like.map(|(_, readings)| readings.as_slice());
         let limits = policy.upstream_of(&caller.labels).into_iter();
         let limits = limits.flat_map(|it| &it.provider_limits).filter(|limit| {
             (limit.models()).is_none_or(|all| model.is_some_and(|it| all.contains(it)))

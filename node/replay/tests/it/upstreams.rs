@@ -61,7 +61,16 @@ fn one_more_upstream_gives_what_it_really_would() {
     let real = fleet(&with_upstreams(&three), &three, &[]);
     assert_near(comparison.current.all.admitted, recorded.waits.len() as u64);
     assert_near(comparison.proposed.all.admitted, real.waits.len() as u64);
-    assert!(has_note(&comparison, r#"The new upstream "c" gets"#));
+    assert!(has_note(&comparison, r#"The new upstream "c" is taken"#));
+    for (summary, count) in [(&comparison.observed, 2), (&comparison.proposed, 3)] {
+        assert_eq!(summary.upstreams.len(), count);
+        let each = summary.upstreams.iter().map(|it| it.calls.admitted);
+        assert_eq!(each.sum::<u64>(), summary.all.admitted);
+    }
+    // The three are alike.
+    let added = &comparison.proposed.upstreams[2];
+    assert_near(added.calls.admitted, real.waits.len() as u64 / 3);
+    assert_eq!(added.used[&dimension("requests")], added.calls.admitted);
 
     // With a cap that is large enough, it takes all that the others leave.
     let mut large = with_upstreams(&three);
@@ -78,7 +87,7 @@ fn recorded_calls_keep_their_pins_and_what_they_avoid() {
     let (two, three) = (["a", "b"], ["a", "b", "c"]);
     let pinned = fleet(&with_upstreams(&two), &["a"], &[]);
     let comparison = pinned.what_if(&with_upstreams(&three));
-    assert!(has_note(&comparison, r#""c" gets 0 calls"#));
+    assert_eq!(comparison.proposed.upstreams[2].calls.admitted, 0);
     assert_near(comparison.proposed.all.admitted, pinned.waits.len() as u64);
 
     let avoiding = fleet(&with_upstreams(&two), &two, &["b"]);

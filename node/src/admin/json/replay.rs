@@ -30,12 +30,22 @@ fn result_json(result: &wire::ReplayResult) -> Value {
     let limits = result.limits.iter().map(|it| {
         json!({ "name": it.name, "dimension": it.dimension, "cap": it.cap, "peak": it.peak, "held": it.held })
     });
+    let upstreams = result.upstreams.iter().map(|it| {
+        json!({
+            "name": it.name,
+            "admitted": it.admitted,
+            "wait_p50_us": it.wait_p50_us,
+            "wait_p95_us": it.wait_p95_us,
+            "used": it.used,
+        })
+    });
     json!({
         "all": result.all.as_ref().map(calls_json),
         "priorities": Vec::from_iter(result.priorities.iter().map(calls_json)),
         "tenants": Vec::from_iter(result.tenants.iter().map(calls_json)),
         "limits": Vec::from_iter(limits),
         "used": result.used,
+        "upstreams": Vec::from_iter(upstreams),
     })
 }
 

@@ -4,12 +4,13 @@ use crate::access::{Caller, Method};
 use crate::admin::Admin;
 use crate::error::internal;
 use crate::limits::{REPLAY_WITHIN, RETRY_HINT_MAX};
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout_at};
-use weir_admission::{Policy, State, TargetName};
+use weir_admission::{DimensionName, Policy, State, TargetName};
 use weir_proto::convert::target::read_put;
 use weir_proto::error::{Reason, WireError};
 use weir_proto::{v1 as wire, zones};
@@ -184,16 +185,28 @@ fn write_result(summary: Summary) -> wire::ReplayResult {
         peak: it.peak,
         held: it.held,
     });
-    let used = summary.used.into_iter();
+    let upstreams = (summary.upstreams.into_iter()).map(|it| wire::ReplayedUpstream {
+        name: it.calls.name,
+        admitted: it.calls.admitted,
+        wait_p50_us: it.calls.wait_p50,
+        wait_p95_us: it.calls.wait_p95,
+        used: write_used(it.used),
+    });
     wire::ReplayResult {
         all: Some(write_calls(summary.all)),
         priorities: summary.priorities.into_iter().map(write_calls).collect(),
         tenants: summary.tenants.into_iter().map(write_calls).collect(),
         limits: limits.collect(),
-        used: used
-            .map(|(name, units)| (name.to_string(), units))
-            .collect(),
+        used: write_used(summary.used),
+        upstreams: upstreams.collect(),
     }
+}
+
+fn write_used(used: BTreeMap<DimensionName, u64>) -> BTreeMap<String, u64> {
+    BTreeMap::from_iter(
+        used.into_iter()
+            .map(|(name, units)| (name.to_string(), units)),
+    )
 }
 
 fn write_calls(calls: Calls) -> wire::ReplayedCalls {

@@ -9,7 +9,7 @@ import { asApiError, entry, postFile } from "../../lib/api.js";
 import { drawn, h } from "../../lib/dom.js";
 import { MONEY, NONE, amount, count, duration, figure, fullness, percent, plural, sentence } from "../../lib/format.js";
 
-/** @import { ReplayResponse, ReplayResult, ReplayedCalls, ReplayedLimit } from "../../../types/api.js" */
+/** @import { ReplayResponse, ReplayResult, ReplayedCalls, ReplayedLimit, ReplayedUpstream } from "../../../types/api.js" */
 /** @import { ApiError } from "../../lib/api.js" */
 /** @import { Child } from "../../lib/dom.js" */
 /** @import { Page } from "../../lib/page.js" */
@@ -110,6 +110,8 @@ function replayCard({ target, version, calls, span_us, observed, current, propos
     part("By priority", groups("Priority", current.priorities, proposed.priorities, name)),
     proposed.tenants.length > 0 &&
       part("By tenant, the most affected first", groups("Tenant", current.tenants, proposed.tenants, tenantLink)),
+    proposed.upstreams.length + current.upstreams.length > 0 &&
+      part("By upstream", upstreams(current.upstreams, proposed.upstreams)),
     proposed.limits.length + current.limits.length > 0 && part("By limit", limits(current.limits, proposed.limits)),
   );
 }
@@ -223,6 +225,28 @@ function groups(title, current, proposed, show) {
         title: "Would be held by",
         cell: ({ after }) => (after?.limit ? name(after.limit) : h("span", { class: "muted" }, NONE)),
       },
+    ],
+  });
+}
+
+/** @param {ReplayedUpstream[]} current @param {ReplayedUpstream[]} proposed */
+function upstreams(current, proposed) {
+  /** @type {(title: string, format: (row: ReplayedUpstream) => string) => { title: string, numeric: true, cell: ReturnType<typeof shift<ReplayedUpstream>> }} */
+  const column = (title, format) => ({ title, numeric: true, cell: shift(format) });
+  const all = [...current, ...proposed];
+  const dimensions = ["tokens", MONEY].filter((dimension) => all.some((it) => entry(it.used, dimension)));
+  return table({
+    label: "Calls by upstream",
+    rows: paired(current, proposed),
+    key: (it) => it.name,
+    columns: [
+      { title: "Upstream", cell: (it) => twoLines(name(it.name), !it.before ? "New" : !it.after && "Removed") },
+      column("Calls admitted", (it) => count(it.admitted)),
+      column("Wait, p50", (it) => duration(it.wait_p50_us)),
+      column("Wait, p95", (it) => duration(it.wait_p95_us)),
+      ...dimensions.map((dimension) =>
+        column(dimension === MONEY ? "Spend" : "Tokens", (it) => figure(entry(it.used, dimension) ?? 0, dimension)),
+      ),
     ],
   });
 }

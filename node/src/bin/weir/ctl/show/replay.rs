@@ -2,6 +2,7 @@
 
 use super::accounts::amount;
 use super::{Form, json_text, lines, span, table};
+use std::collections::BTreeSet;
 use weir_admission::DimensionName;
 use weir_node::admin::json;
 use weir_node::admin::planner::Planned;
@@ -40,6 +41,7 @@ fn replay_text(replay: &wire::ReplayResponse) -> String {
         totals([observed, current, proposed]),
         by_name("PRIORITY", &current.priorities, &proposed.priorities),
         by_name("TENANT", &current.tenants, &proposed.tenants),
+        upstreams(&current.upstreams, &proposed.upstreams),
         limits(&current.limits, &proposed.limits),
         notes,
     ];
@@ -69,7 +71,7 @@ fn totals(results: [&wire::ReplayResult; 3]) -> String {
         .iter()
         .flat_map(|it| &it.used)
         .filter(|it| *it.1 > 0);
-    for dimension in std::collections::BTreeSet::from_iter(used.map(|it| it.0)) {
+    for dimension in BTreeSet::from_iter(used.map(|it| it.0)) {
         let cells =
             results.map(|it| or_dash(it.used.get(dimension).map(|it| amount(dimension, *it))));
         let name = match dimension.as_str() {
@@ -103,6 +105,44 @@ fn by_name(heading: &str, old: &[wire::ReplayedCalls], new: &[wire::ReplayedCall
                 .into_iter()
                 .chain(changes),
         );
+    }
+    lines(&table)
+}
+
+fn upstreams(old: &[wire::ReplayedUpstream], new: &[wire::ReplayedUpstream]) -> String {
+    if old.is_empty() && new.is_empty() {
+        return String::new();
+    }
+    let used = old.iter().chain(new).flat_map(|it| &it.used);
+    let dimensions = BTreeSet::from_iter(used.filter(|it| *it.1 > 0).map(|it| it.0.as_str()));
+    let headings = Vec::from_iter(dimensions.iter().map(|name| match *name {
+        DimensionName::MICRO_USD => "SPENT".to_owned(),
+        name => name.to_uppercase(),
+    }));
+    let mut head = vec!["UPSTREAM", "ADMITTED", "WAIT P50", "WAIT P95"];
+    head.extend(headings.iter().map(String::as_str));
+    let mut table = table(&head);
+    let removed = old
+        .iter()
+        .filter(|old| new.iter().all(|it| it.name != old.name));
+    for upstream in new.iter().chain(removed) {
+        let [old, new] = [old, new].map(|all| all.iter().find(|it| it.name == upstream.name));
+        let figures: [fn(&wire::ReplayedUpstream) -> String; 3] = [
+            |it| it.admitted.to_string(),
+            |it| span(it.wait_p50_us),
+            |it| span(it.wait_p95_us),
+        ];
+        let mut row = vec![upstream.name.clone()];
+        row.extend(figures.map(|it| change(old.map(it), new.map(it))));
+        for &dimension in &dimensions {
+            let used = |it: &wire::ReplayedUpstream| {
+                it.used
+                    .get(dimension)
+                    .map(|units| amount(dimension, *units))
+            };
+            row.push(change(old.and_then(used), new.and_then(used)));
+        }
+        table.add_row(row);
     }
     lines(&table)
 }

@@ -31,6 +31,24 @@ fn result(admitted: u64, limit: &str) -> wire::ReplayResult {
             ("tokens".into(), 700 * admitted),
         ]
         .into(),
+        upstreams: Vec::new(),
+    }
+}
+
+/// The same with the calls that each of these upstreams has got.
+fn routed(served: &[(&str, u64)], limit: &str) -> wire::ReplayResult {
+    let upstreams = served
+        .iter()
+        .map(|&(name, admitted)| wire::ReplayedUpstream {
+            name: name.into(),
+            admitted,
+            wait_p50_us: 0,
+            wait_p95_us: 2_000_000,
+            used: result(admitted, limit).used,
+        });
+    wire::ReplayResult {
+        upstreams: upstreams.collect(),
+        ..result(served.iter().map(|it| it.1).sum(), limit)
     }
 }
 
@@ -41,9 +59,9 @@ fn a_replay_is_shown_beside_the_policy_in_force() {
         version: 3,
         calls: 100,
         span_us: 540_000_000,
-        observed: Some(result(71, "daily")),
-        current: Some(result(70, "daily")),
-        proposed: Some(result(90, "monthly")),
+        observed: Some(routed(&[("east", 71)], "daily")),
+        current: Some(routed(&[("east", 70)], "daily")),
+        proposed: Some(routed(&[("east", 50), ("west", 40)], "monthly")),
         notes: vec!["A note.".into()],
     };
     let policy = wire::Policy::default();
