@@ -55,6 +55,8 @@ pub const ANSWERS_PER_TURN: usize = 16;
 
 /// Targets that the refusal of an unknown one names: enough to spot a slip, and still one line.
 pub const TARGETS_NAMED_MAX: usize = 8;
+/// Values of an upstream's `only` that a refusal names, for the same reason.
+pub const SELECTED_NAMED_MAX: usize = 8;
 /// Targets among which those that a refusal names are chosen. A whole fleet may have the wrong name, so a refusal must
 /// stay cheap.
 pub const TARGETS_SEARCHED_MAX: usize = 128;

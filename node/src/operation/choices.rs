@@ -4,28 +4,78 @@ use super::normalize::peek;
 use super::priority::{UNNAMED, only};
 use crate::access::Caller;
 use crate::error::malformed;
-use crate::limits::{RETRY_HINT_MIN, TARGETS_NAMED_MAX, TARGETS_SEARCHED_MAX};
+use crate::limits::{RETRY_HINT_MIN, SELECTED_NAMED_MAX, TARGETS_NAMED_MAX, TARGETS_SEARCHED_MAX};
 use crate::shards::Shards;
 use weir_admission::{
-    Admit, DimensionName, EnforcedBy, Policy, ScopedKind, ScopedLimit, TargetName, TierName,
-    pool_of,
+    Admit, DimensionName, EnforcedBy, LabelName, Policy, Routing, ScopedKind, ScopedLimit,
+    TargetName, TierName, Upstream, pool_of,
 };
 use weir_proto::error::{Reason, WireError};
 use weir_text::plural::quoted;
 
-/// Lists the priorities or dimensions of the policy, if the ask was refused for one that it does not have.
+/// Lists the priorities, dimensions or upstreams of the policy, if the ask was refused for one that it does not have.
 pub(crate) fn list_in_policy(shards: &Shards, ask: &Admit, error: WireError) -> WireError {
-    if !matches!(
+    let lacks_upstream = error.violations.iter().any(|it| it.field == "upstreams");
+    let routing = ask.routing.as_deref().filter(|_| lacks_upstream);
+    let lacks_name = matches!(
         error.reason,
         Reason::PriorityUnknown | Reason::DimensionUnknown
-    ) {
+    );
+    if !lacks_name && routing.is_none() {
         return error;
     }
     let listed = peek(shards, &ask.target, |state| {
         let policy = state.policy(&ask.target)?;
-        Some(with_policy(ask, policy, error.clone()))
+        Some(match routing {
+            Some(routing) => extended(error.clone(), &other_upstreams(ask, routing, policy)),
+            None => with_policy(ask, policy, error.clone()),
+        })
     });
     listed.ok().flatten().unwrap_or(error)
+}
+
+/// What to add to the refusal of a call that none of its upstreams is for. A call that is pinned cannot list another, so this also
+/// says how to let it in where it is.
+fn other_upstreams(ask: &Admit, routing: &Routing, policy: &Policy) -> String {
+    let model = ask.labels.named(LabelName::MODEL);
+    let of_model = policy.upstreams.iter().filter(|it| it.serves_model(model));
+    let (serving, excluding): (Vec<&Upstream>, Vec<&Upstream>) =
+        of_model.partition(|it| it.selects(&ask.priority, &ask.labels));
+    let others = if serving.is_empty() {
+        "no upstream serves this call".to_owned()
+    } else {
+        let names = quoted(serving.iter().map(|it| it.name.as_str()));
+        format!("upstreams that serve this call: {names}")
+    };
+    let listed = excluding
+        .into_iter()
+        .find(|it| routing.upstreams.contains(&it.name));
+    match listed.and_then(|it| exclusion(ask, it)) {
+        Some(why) => format!(" ({why}; {others})"),
+        None => format!(" ({others})"),
+    }
+}
+
+/// Says which calls an upstream's `only` lets in, and how this one could be among them.
+fn exclusion(ask: &Admit, upstream: &Upstream) -> Option<String> {
+    let (label, values) = upstream.only.first_key_value()?;
+    let own = match label.as_str() {
+        LabelName::PRIORITY => Some(ask.priority.as_str()),
+        _ => ask.labels.get(label).map(|it| it.as_str()),
+    };
+    let remedy = match own {
+        Some(own) => format!("to send this call there, add {own:?} to its only in the policy"),
+        None => "to send this call there, give it that label".to_owned(),
+    };
+    let named = quoted(values.iter().take(SELECTED_NAMED_MAX).map(|it| it.as_str()));
+    let more = match values.len().saturating_sub(SELECTED_NAMED_MAX) {
+        0 => String::new(),
+        more => format!(" and {more} more"),
+    };
+    let (name, label) = (upstream.name.as_str(), label.as_str());
+    Some(format!(
+        "{name:?} takes only calls with the {label} {named}{more}; {remedy}"
+    ))
 }
 
 fn with_policy(ask: &Admit, policy: &Policy, error: WireError) -> WireError {

@@ -4,7 +4,7 @@ use super::outage::lose_quorum;
 use super::*;
 use crate::frontend::metric;
 
-/// Only the upstreams have prices. The last name is composed.
+/// Only the upstreams have prices. The third name is composed.
 const UPSTREAMS: &str = "
     provider = 'any'
     priority = [{ name = 'high', weight = 1 }]
@@ -21,9 +21,13 @@ const UPSTREAMS: &str = "
     [[target.upstream]]
     name = 'r\u{e9}serve'
     spill_after = '1h'
-    prices.model.m = { input_tokens = '5' }";
+    prices.model.m = { input_tokens = '5' }
+    [[target.upstream]]
+    name = 'local'
+    only = { region = 'eu' }
+    prices.model.m = { input_tokens = '7' }";
 
-/// The last upstream, decomposed.
+/// The third upstream, decomposed.
 const SPARE: &str = "re\u{301}serve";
 
 fn routed(more: Value) -> Value {
@@ -58,7 +62,7 @@ async fn a_call_gets_an_upstream_with_its_profile_its_prices_and_its_breaker() {
         let (leader, overview) = (leader_now(&cluster).await, node.read("overview").await);
         let accounts = metric(&cluster, leader, "weir_provider_down{").await;
         let row = &overview["targets"][0];
-        (accounts == 1 && row["upstreams"] == 3 && row["upstreams_down"] == 1).then_some(())
+        (accounts == 1 && row["upstreams"] == 4 && row["upstreams_down"] == 1).then_some(())
     };
     eventually("the upstream in the overview and the metrics", down).await;
 }
@@ -101,6 +105,12 @@ async fn mistakes_are_named(node: &Caller) {
             refused.problem(400, "MALFORMED")["errors"][0]["field"],
             field
         );
+    }
+    let pinned = json!({"upstreams": ["local"], "labels": {"model": "m", "region": "us"}});
+    let refused = node.post("admit", &routed(pinned)).await;
+    let refused = refused.problem(400, "MALFORMED").to_string();
+    for part in [r#"add \"us\" to its only"#, r#"serve this call: \"east\""#] {
+        assert!(refused.contains(part), "{refused}");
     }
     let release = json!({"grant": "g", "connection_failed": true});
     let refused = node
