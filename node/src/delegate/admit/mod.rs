@@ -120,10 +120,12 @@ impl Delegate {
     ///
     /// Dropping the future gives up the call's place, unless the call is named and does not wait: its caller may then have
     /// only timed out, and ask again.
+    ///
+    /// The call is boxed because a future keeps the room for its arguments for as long as a long poll sleeps.
     pub(crate) async fn admit(
         self: &Arc<Self>,
         caller: &Caller,
-        call: Call,
+        call: Box<Call>,
     ) -> Result<Admission, WireError> {
         let mut admitting =
             Admitting::begin(self, caller, call).inspect_err(|it| self.count_refusal(it))?;
@@ -148,8 +150,9 @@ impl<'a> Admitting<'a> {
     fn begin(
         delegate: &'a Arc<Delegate>,
         caller: &'a Caller,
-        mut call: Call,
+        call: Box<Call>,
     ) -> Result<Admitting<'a>, WireError> {
+        let mut call = *call;
         check_times(&call)?;
         call.tenant = caller.tenant_for(call.tenant);
         let target = TargetName::new(&call.target);
@@ -449,6 +452,12 @@ impl<'a> Admitting<'a> {
             ask: self.identity.last_ask(),
             is_routed: !self.terms.upstreams.is_empty(),
         }))
+    }
+
+    /// True if an ask of this attempt may have got a grant that nobody has heard of. A named call may also have asked before
+    /// this request.
+    pub(super) fn may_have_grant(&self) -> bool {
+        self.cancels_on_drop || self.identity.is_named()
     }
 
     /// Cancels whatever the asks so far have got.

@@ -147,24 +147,38 @@ impl Admitting<'_> {
         (!waits).then(|| Admission::Deferred(deferred, self.ticket()))
     }
 
-    /// The call's attempt. If this node's replica remembers that from an earlier outage, the id is used again for another call,
+    /// The attempt `first`. If this node's replica remembers that from an earlier outage, the id is used again for another call,
     /// which gets the next free one. A repeated request finds the same.
-    fn unbooked_attempt(&self) -> u64 {
+    fn unbooked_attempt(&self, first: u64) -> u64 {
         let terms = &self.terms;
         let (target, tenant) = (&terms.target, &terms.tenant);
         let names = (TargetName::new(target), TenantName::new(tenant));
         let replica = self.delegate.shards.replica(self.watch.shard);
         let (Some(replica), (Ok(target), Ok(named))) = (replica, names) else {
-            return terms.attempt;
+            return first.max(1);
         };
         let free = replica.peek(|state| {
             let policy = state.policy(&target);
             let tenant = policy.map_or_else(|| named.clone(), |it| tenant_under(it, &named));
             let id = terms.admission_id.as_bytes();
-            let mut attempts = (0..ID_REUSES_MAX).map(|it| terms.attempt.wrapping_add(it).max(1));
+            let mut attempts = (0..ID_REUSES_MAX).map(|it| first.wrapping_add(it).max(1));
             attempts.find(|it| !state.has_booked(&target, &tenant, id, *it))
         });
         free.unwrap_or_else(|| self.delegate.draw().max(1))
+    }
+
+    /// Reports the attempt of a routed call as not sent, and gives the call another, which a repeated request finds too.
+    ///
+    /// A report ends any grant that its attempt got unheard. That grant may be for another upstream, which would then be charged
+    /// in place of the one that was drawn.
+    fn leave_attempt(&self, ungated: &mut Ungated) {
+        let mut left = ungated.clone();
+        left.call.running = false;
+        left.call.set_outcome(v1::CallOutcome::NotSent);
+        if self.delegate.corrects_reports() {
+            self.delegate.report_later(&self.watch, self.caller, left);
+        }
+        ungated.call.attempt = self.unbooked_attempt(!self.terms.attempt);
     }
 
     fn let_through(&self, upstream: Option<String>) -> Permit {
@@ -183,7 +197,7 @@ impl Admitting<'_> {
             tenant: terms.tenant,
             priority: terms.priority,
             admission_id: terms.admission_id,
-            attempt: self.unbooked_attempt(),
+            attempt: self.unbooked_attempt(terms.attempt),
             labels: terms.labels,
             cost: terms.cost,
             cost_max: terms.cost_max,
@@ -199,6 +213,9 @@ impl Admitting<'_> {
             owner: self.caller.owner().to_string(),
             at_us: micros(self.delegate.wall()),
         };
+        if upstream.is_some() && self.may_have_grant() {
+            self.leave_attempt(&mut ungated);
+        }
         if self.watch.reports().was_released(&ungated) {
             // The id of a released call is used again, so this is another call.
             ungated.call.attempt = self.delegate.draw().max(1);

@@ -180,7 +180,7 @@ impl Envoy {
         delegate.name_proxied(&mut call, id);
         let target = call.target.clone();
         let tenant = caller.tenant_for(call.tenant.clone());
-        let admission = delegate.admit(caller, call).await?;
+        let admission = delegate.admit(caller, Box::new(call)).await?;
         admission.permit_for_proxy(delegate, (&target, &tenant))
     }
 

@@ -156,7 +156,7 @@ impl Api {
         call.is_never_released = true;
         let target = call.target.clone();
         let tenant = worker.caller.tenant_for(call.tenant.clone());
-        let admission = self.delegate.admit(&worker.caller, call).await;
+        let admission = self.delegate.admit(&worker.caller, Box::new(call)).await;
         let admission = admission.map_err(Failure::from)?;
         let permit = admission.permit_for_proxy(&self.delegate, (&target, &tenant))?;
         if permit.admitted.extend_every_us > 0 {

@@ -75,7 +75,7 @@ impl Api {
         }
         // The block ends before a long poll sleeps, whose future would otherwise keep the room for a second copy of the call.
         let (target, tenant, admission) = {
-            let call = call_of(weir_json::parse(&body)?)?;
+            let call = Box::new(call_of(weir_json::parse(&body)?)?);
             (
                 call.target.clone(),
                 worker.caller.tenant_for(call.tenant.clone()),
@@ -217,7 +217,9 @@ fn call_of(message: requests::Admit) -> Result<Call, Failure> {
     let upstreams = Upstreams {
         listed: message.upstreams.unwrap_or_default(),
         avoid: message.avoid.unwrap_or_default(),
-        affinity: message.affinity.map_or(0, |it| affinity_of(it.as_bytes())),
+        // As in the clients, an empty text names no conversation. All such calls would otherwise prefer one upstream.
+        affinity: (message.affinity.filter(|it| !it.is_empty()))
+            .map_or(0, |it| affinity_of(it.as_bytes())),
     };
     Ok(Call {
         upstreams: (upstreams != Upstreams::default()).then(|| Box::new(upstreams)),
