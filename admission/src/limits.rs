@@ -461,6 +461,14 @@ pub const AFFINITY_WAIT_DEFAULT: Micros = 1_000;
 pub const FAILURES_UNTIL_DOWN: u32 = 5;
 /// The most that the failures of one tenant count for others, so that it takes two more to mark an upstream down for all.
 pub const FAILURES_OF_OTHER_TENANT_MAX: u32 = FAILURES_UNTIL_DOWN - 2;
+/// An unanswered call is overdue after this many times the mean time of its upstream's calls. Few healthy calls take that long.
+pub(crate) const OVERDUE_FACTOR: u64 = 4;
+/// No call is overdue sooner than this, so that a worker's pause or a change of leader does not pass for a hang.
+pub(crate) const OVERDUE_MIN: Micros = 3 * SECOND;
+/// The successful calls from which that mean is first trusted. Each further one has the weight of one among so many.
+pub(crate) const OVERDUE_SAMPLES: u64 = 16;
+/// The unanswered calls that an account watches. Those of two tenants are enough to mark it down for all.
+pub(crate) const UNANSWERED_CALLS_MAX: usize = 2 * FAILURES_UNTIL_DOWN as usize;
 /// Time between two probes of an upstream that is down. Each costs a call one try, and a recovery is found within this time.
 pub const DOWN_PROBE_EVERY: Micros = 5 * SECOND;
 /// For this long a probe that is due is left to other tenants than the one that had the last.

@@ -32,7 +32,7 @@ type Result struct {
 	// Background says that the call has started work that ends later. Its estimate is booked until [Client.Release]
 	// corrects it.
 	Background bool
-	// Status is that of the provider's error, from 400 to 599. The circuit breaker of an upstream counts 401, 500, 502 and 504.
+	// Status is that of the provider's error, from 400 to 599. The circuit breaker of an upstream counts 401, 500, 502, 503 and 504.
 	Status int
 	// Unanswered says that the call was sent and got no answer, as after a timeout. The circuit breaker counts that too.
 	Unanswered bool

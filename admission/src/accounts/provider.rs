@@ -124,6 +124,9 @@ impl Accounts {
         let is_wanted = self.queues.has_any_of(stop.account);
         let account =
             (self.providers).open(now, stop.account, caller.labels, self.user(*caller))?;
+        if charge.calls == 0 {
+            account.await_answer(caller.digest, start.at);
+        }
         Some(account.charge(now, caller.policy, (start, charge), is_wanted))
     }
 

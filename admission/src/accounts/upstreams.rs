@@ -248,11 +248,11 @@ impl Accounts {
 
 /// Methods that change the circuit breakers.
 impl Accounts {
-    /// Records that a call on this route was granted as a probe.
-    pub(crate) fn note_probe(&mut self, now: Time, route: &AccountRoute) {
+    /// Records that a call on this route was granted as a probe, with this `start`.
+    pub(crate) fn note_probe(&mut self, now: Time, route: &AccountRoute, start: Time) {
         let key = route.provider_stop().map(|stop| stop.account);
         if let Some(account) = key.and_then(|key| self.providers.get_mut(key)) {
-            account.note_probe(now, route.digest);
+            account.note_probe(now, route.digest, start);
         }
     }
 

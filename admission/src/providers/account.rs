@@ -361,6 +361,9 @@ impl ProviderAccountState {
     /// A limit that it already has keeps its use and what was learned about it. Limits that only the old policy named
     /// are dropped, and so are those whose dimension is gone.
     pub(super) fn follow_policy(&mut self, now: Time, setup: &Setup) {
+        if !setup.is_upstream(self.name.provider.as_ref()) {
+            self.breaker = Breaker::default();
+        }
         let known = setup.known_of(&self.name);
         // If the policy names a limit of a minute or less, its author knows which limit binds, so the usual limits
         // begin without a cap. Otherwise requests and tokens begin at a cautious cap.
@@ -421,7 +424,7 @@ impl ProviderAccountState {
 
     /// Applies the time up to `now`: raises caps that are found by trial, adjusts the slowdown for overload, and drops
     /// old responses and the limits that only they named. `is_wanted` is true if calls wait for the account. Returns
-    /// true if a cap or a pace has changed, or a limit was dropped.
+    /// true if a cap or a pace has changed, a limit was dropped, or the account has gone down.
     pub(super) fn advance(&mut self, now: Time, is_wanted: bool, setup: &Setup) -> bool {
         let interval = Interval {
             from: std::mem::replace(&mut self.advanced_at, now),
@@ -438,14 +441,14 @@ impl ProviderAccountState {
             self.backoff.end_round(now, setup.slow_after, several);
         }
         self.reporters.expire(now);
-        self.breaker.expire(now);
+        let has_gone_down = self.breaker.advance(now);
         let changed = self.update(now, setup);
         let (before, reporters) = (self.limits.len(), &self.reporters);
         self.limits.retain(|limit| {
             let is_read = reporters.readings(limit.id).next().is_some();
             !limit.is_learned() || limit.reported.limit.is_some() || is_read
         });
-        changed || self.limits.len() < before
+        changed || has_gone_down || self.limits.len() < before
     }
 
     /// Recomputes the cap and the pace (the rate at which starts are spaced) of every limit from the latest responses.

@@ -143,6 +143,7 @@ impl ProviderAccountState {
     /// Refunds the whole charge of a call, as when it was never sent. Returns the account's key.
     pub(crate) fn refund(&mut self, now: Time, sent: Sent<'_>) -> AccountKey {
         self.settle(now, sent, None);
+        self.forgo_answer(sent);
         self.key
     }
 
@@ -250,7 +251,10 @@ impl ProviderAccountState {
         let is_slow = setup
             .slow_after
             .is_some_and(|it| response.headers_after > it);
-        if response.verdict == Verdict::Overloaded || is_slow {
+        // A probe is expected to fail. If it lowered the pace, an upstream that returns would have no room for the next one.
+        if (response.verdict == Verdict::Overloaded || is_slow)
+            && !self.breaker.is_probe(sent.tenant, start)
+        {
             self.backoff
                 .count_bad(response.reporter, start, sent.stands_for);
         }

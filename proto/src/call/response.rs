@@ -10,7 +10,7 @@ use weir_admission::{
 };
 
 /// The statuses by which an upstream itself seems broken, with 0 for no answer. Other errors concern a request or a limit.
-const FAULT_STATUSES: [u32; 5] = [0, 401, 500, 502, 504];
+const FAULT_STATUSES: [u32; 6] = [0, 401, 500, 502, 503, 504];
 
 /// A provider's response that is yet to be parsed, with what its caller has said of the call itself.
 #[derive(Clone, PartialEq)]
@@ -47,7 +47,8 @@ impl Unparsed {
             release.actual = filled_up(&self.actual, actual, keeps_zeros);
         }
         let is_left = self.response.status == 0 && self.response.error == CALLER_LEFT;
-        parsed.is_fault = parsed.verdict == Verdict::Failed
+        // A 503 is read as an overload, but it is also what a proxy answers for a server that is gone.
+        parsed.is_fault = matches!(parsed.verdict, Verdict::Failed | Verdict::Overloaded)
             && FAULT_STATUSES.contains(&self.response.status)
             && !is_left;
         release.outcome = parsed.outcome();

@@ -7,7 +7,11 @@
 //! A request can cause its own error, and a confined caller can invent one. So the failures of one tenant count fully only for
 //! that tenant, and for the others as at most [`FAILURES_OF_OTHER_TENANT_MAX`]. A trusted caller's failed connection counts for
 //! all, since no request causes that.
+//!
+//! An upstream that hangs reports no failure until its calls time out. So the account is also down while as many of its calls
+//! are [overdue](super::silence).
 
+use super::silence::Silence;
 use crate::encoding::codec::canonical;
 use crate::limits::{
     DOWN_PROBE_EVERY, DOWN_PROBE_TURN, FAILURES_OF_OTHER_TENANT_MAX, FAILURES_UNTIL_DOWN,
@@ -32,6 +36,9 @@ pub(in crate::providers) struct Breaker {
     probe_at: Time,
     /// The digest of the tenant that had the last probe.
     prober: u128,
+    /// The start of that probe.
+    probe_start: Time,
+    pub(super) silence: Silence,
 }
 
 /// The failures of one tenant.
@@ -71,7 +78,9 @@ canonical!(Breaker {
     served_at,
     claimed_at,
     probe_at,
-    prober
+    prober,
+    probe_start,
+    silence
 });
 canonical!(Streak {
     tenant,
@@ -84,6 +93,11 @@ canonical!(Streak {
 impl Breaker {
     /// True if the account is down for this tenant, or with `None` for one that has had no failure.
     fn is_down_for(&self, tenant: Option<u128>) -> bool {
+        self.has_failed_for(tenant) || self.silence.is_down_for(tenant)
+    }
+
+    /// The same by failures alone.
+    fn has_failed_for(&self, tenant: Option<u128>) -> bool {
         let counted = self.streaks.iter().map(|it| {
             if it.tenant.is_none() || it.tenant == tenant {
                 it.failures
@@ -96,7 +110,16 @@ impl Breaker {
 
     /// True unless the account is down for some tenant.
     pub(in crate::providers) fn is_up(&self) -> bool {
-        !self.streaks.iter().any(|it| self.is_down_for(it.tenant))
+        !self.has_failed() && !self.silence.is_down()
+    }
+
+    fn has_failed(&self) -> bool {
+        self.streaks.iter().any(|it| self.has_failed_for(it.tenant))
+    }
+
+    /// True if the account is down, and the call of this tenant with this start is its last probe.
+    pub(in crate::providers) fn is_probe(&self, tenant: u128, start: Time) -> bool {
+        (self.prober, self.probe_start) == (tenant, start) && !self.is_up()
     }
 
     /// The health of an account that only the tenant `sole_user` has used, or several if that is `None`.
@@ -111,13 +134,15 @@ impl Breaker {
     }
 
     pub(in crate::providers) fn circuit(&self, now: Time, tenant: u128) -> Circuit {
-        // A busy tenant whose own requests fail must not take every probe, and so hide a recovery from the others.
-        let yields = self.prober == tenant && !self.streaks.iter().all(|it| it.tenant.is_none());
-        let yields = yields && self.is_down_for(None);
-        let due = (self.probe_at).after(if yields { DOWN_PROBE_TURN } else { 0 });
         if !self.is_down_for(Some(tenant)) {
-            Circuit::Closed
-        } else if now >= due {
+            return Circuit::Closed;
+        }
+        // A busy tenant whose own requests fail must not take every probe, and so hide a recovery from the others.
+        let may_be_caused =
+            self.streaks.iter().any(|it| it.tenant.is_some()) || self.silence.is_down();
+        let yields = self.prober == tenant && may_be_caused && self.is_down_for(None);
+        let due = (self.probe_at).after(if yields { DOWN_PROBE_TURN } else { 0 });
+        if now >= due {
             Circuit::HalfOpen
         } else {
             Circuit::Open
@@ -140,7 +165,7 @@ impl Breaker {
     }
 
     pub(in crate::providers) fn is_bounded(&self) -> bool {
-        self.streaks.len() <= FAILURES_UNTIL_DOWN as usize
+        self.streaks.len() <= FAILURES_UNTIL_DOWN as usize && self.silence.is_bounded()
     }
 }
 
@@ -157,7 +182,10 @@ impl Breaker {
             return;
         }
         if self.is_up() {
-            (self.is_confirmed, self.probe_at) = (is_confirmed, now.after(DOWN_PROBE_EVERY));
+            self.probe_at = now.after(DOWN_PROBE_EVERY);
+        }
+        if !self.has_failed() {
+            self.is_confirmed = is_confirmed;
         }
         let known = self.streaks.iter().position(|it| it.tenant == trial.tenant);
         let known = known.map(|position| self.streaks.remove(position));
@@ -167,7 +195,7 @@ impl Breaker {
             failures: known.map_or(0, |it| it.failures).saturating_add(1),
             last_at: now,
         });
-        if !self.is_bounded() {
+        if self.streaks.len() > FAILURES_UNTIL_DOWN as usize {
             self.streaks.remove(0);
         }
     }
@@ -183,20 +211,30 @@ impl Breaker {
         }
     }
 
-    /// Records that a call of this tenant was granted as a probe.
-    pub(in crate::providers) fn probed(&mut self, now: Time, tenant: u128) {
+    /// Records that a call of this tenant was granted as a probe, with this `start`.
+    pub(in crate::providers) fn probed(&mut self, now: Time, tenant: u128, start: Time) {
+        self.probe_start = start;
         (self.probe_at, self.prober) = (now.after(DOWN_PROBE_EVERY), tenant);
     }
 
-    /// Forgets the failures of tenants that have had none for [`REPORTER_MEMORY`].
-    pub(in crate::providers) fn expire(&mut self, now: Time) {
+    /// Forgets the failures of tenants that have had none for [`REPORTER_MEMORY`], and finds the calls that are overdue.
+    /// Returns true if that has marked the account down.
+    pub(in crate::providers) fn advance(&mut self, now: Time) -> bool {
         (self.streaks).retain(|it| now.since(it.last_at) < REPORTER_MEMORY);
+        let was_up = self.is_up();
+        self.silence.advance(now);
+        let has_gone_down = was_up && !self.is_up();
+        if has_gone_down {
+            self.probe_at = now.after(DOWN_PROBE_EVERY);
+        }
+        has_gone_down
     }
 
-    /// Forgets all failures. Returns true if the account was down for some tenant.
+    /// Forgets all failures and unanswered calls. Returns true if the account was down for some tenant.
     pub(in crate::providers) fn close(&mut self) -> bool {
         let was_down = !self.is_up();
         self.streaks.clear();
+        self.silence.clear();
         was_down
     }
 }

@@ -1,6 +1,7 @@
 //! What routing needs to know of the provider accounts of upstreams: whether they work, how large they are, and how full.
 
 mod breaker;
+mod silence;
 
 pub(super) use breaker::Breaker;
 pub(crate) use breaker::Circuit;
@@ -206,15 +207,36 @@ impl ProviderAccountState {
         limit.map(|it| it.meter.used(now))
     }
 
-    /// Records that a call of the tenant with this digest was granted as a probe.
-    pub(crate) fn note_probe(&mut self, now: Time, tenant: u128) {
-        self.breaker.probed(now, tenant);
+    /// Records that a call of the tenant with this digest was granted as a probe, with this `start`.
+    pub(crate) fn note_probe(&mut self, now: Time, tenant: u128, start: Time) {
+        self.breaker.probed(now, tenant, start);
+    }
+
+    /// Lets the breaker wait for the answer to a call of the tenant with this digest.
+    #[inline]
+    pub(crate) fn await_answer(&mut self, tenant: u128, start: Time) {
+        self.breaker.silence.watch(tenant, start);
+    }
+
+    /// Tells the breaker that no answer to a call will come.
+    pub(super) fn forgo_answer(&mut self, sent: Sent<'_>) {
+        self.breaker.silence.withdraw(sent.tenant, sent.start.at);
     }
 
     /// Lets the breaker count a response that the reporters already have.
     pub(super) fn judge(&mut self, now: Time, sent: Sent<'_>, response: &Response) {
+        // A call also counts as failed if its caller has given it up, so that verdict proves no answer.
+        if response.verdict == Verdict::Failed {
+            self.forgo_answer(sent);
+        } else {
+            self.breaker.silence.answered(sent.start.at);
+        }
         if response.verdict == Verdict::Ok {
             self.breaker.succeed(trial_of(sent));
+            // A confined caller could make the calls of others look overdue, and a prepaid grant's time is not a call's.
+            if !sent.is_confined && sent.charge.calls == 0 {
+                self.breaker.silence.learn(now.since(sent.start.at));
+            }
         } else if response.is_fault {
             (self.breaker).fail(now, trial_of(sent), self.reporters.confirm_fault());
         }

@@ -36,7 +36,7 @@ export interface Result {
   readonly serviceTier?: string | undefined;
   /** True if the call has started work that ends later. Its estimate is booked until `Weir.release` corrects it. */
   readonly background?: boolean | undefined;
-  /** The status of the provider's error, from 400 to 599. The circuit breaker of an upstream counts 401, 500, 502 and 504. */
+  /** The status of the provider's error, from 400 to 599. The circuit breaker of an upstream counts 401, 500, 502, 503 and 504. */
   readonly status?: number | undefined;
   /** True if the call was sent and got no answer, as after a timeout. The circuit breaker counts that too. */
   readonly unanswered?: boolean | undefined;

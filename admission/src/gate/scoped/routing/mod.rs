@@ -50,8 +50,11 @@ impl Target {
         if !is_new || is_void {
             return answer;
         }
-        if choice.chosen.is_probe && matches!(answer, AdmitOutcome::Admitted(_)) {
-            self.accounts.note_probe(now, &choice.chosen.scoped.route);
+        if choice.chosen.is_probe
+            && let AdmitOutcome::Admitted(admitted) = &answer
+        {
+            let (route, start) = (&choice.chosen.scoped.route, now.after(admitted.start_in));
+            self.accounts.note_probe(now, route, start);
         }
         // A search raises a cap only while calls wait for it. Without this, an upstream that reports no limits would stay at its
         // first cap for as long as another takes what it cannot.

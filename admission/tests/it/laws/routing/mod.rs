@@ -190,6 +190,36 @@ fn no_cap_is_exceeded_and_each_served_call_is_billed_once_at_its_upstreams_price
     }
 }
 
+/// Ten calls a second go to two equal upstreams. The first timeout comes eight seconds after the hang has begun.
+#[test]
+fn an_upstream_that_hangs_gets_only_probes_before_any_timeout_and_is_used_after_its_return() {
+    let upstreams = ["a", "b"].map(|name| Upstream::new(value(name)));
+    let policy = Policy {
+        provider_limits: vec![capped("requests", 6_000)],
+        upstreams: upstreams.into(),
+        ..following_any()
+    };
+    let mut fleet = Fleet::new(Rules::NEWEST, policy);
+    fleet.restores_every = Some(97);
+    for tenth in 0..500 {
+        fleet.add_call(tenth * SECOND / 10, 100, ask("one", 100, &["a", "b"]));
+    }
+    fleet.schedule(
+        20 * SECOND,
+        Event::Trouble(value("a"), Some(Trouble::Hangs)),
+    );
+    fleet.schedule(40 * SECOND, Event::Trouble(value("a"), None));
+    fleet.run();
+    let sent = |from: u64, to: u64| {
+        let own = fleet.arrivals.iter().filter(|it| it.upstream == value("a"));
+        own.filter(|it| (from * SECOND..to * SECOND).contains(&it.at))
+            .count()
+    };
+    assert!(sent(20, 23) >= 10, "{}", sent(20, 23));
+    assert!(sent(26, 40) <= 3, "{}", sent(26, 40));
+    assert!(sent(40, 50) >= 10, "{}", sent(40, 50));
+}
+
 /// The waits of a modest tenant's calls in the second half of a run, sorted, beside two tenants that ask for 130 % of a provider's
 /// tokens in calls of very different sizes. `u64::MAX` stands for a call that was rejected.
 fn modest_waits(rules: Rules, seed: u64) -> Vec<Micros> {
