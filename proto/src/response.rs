@@ -24,6 +24,57 @@ const NAME_PARTS: [&str; 6] = [
     TOKEN_COUNT,
 ];
 
+/// The header in which AWS names the kind of an error.
+pub const ERROR_TYPE_HEADER: &str = "x-amzn-errortype";
+
+/// Words with which providers name a credential in a 403, in lower case.
+const CREDENTIAL_WORDS: [&str; 18] = [
+    "api key",
+    "api-key",
+    "api_key",
+    "apikey",
+    "subscription key",
+    "access token",
+    "bearer token",
+    "security token",
+    "expiredtoken",
+    "invalid token",
+    "credential",
+    "authenticat",
+    "signature",
+    "unrecognizedclient",
+    "unregistered callers",
+    "is not authorized to perform",
+    "consumer_suspended",
+    "consumer_invalid",
+];
+
+/// The fields of Google's 400 about a key, without white space. Its API in OpenAI's form gives a message and no reason. A message
+/// that repeats a caller's words has its quotes escaped, and so matches none.
+const GOOGLE_KEY_FIELDS: [&str; 4] = [
+    r#""reason":"API_KEY_INVALID""#,
+    r#""message":"APIkeynotvalid"#,
+    r#""message":"APIkeyexpired"#,
+    r#""message":"PleasepassavalidAPIkey"#,
+];
+
+/// True if an error is about the key with which the call was made, and not about the request. `kind` is the value of
+/// [`ERROR_TYPE_HEADER`], or empty.
+pub fn refuses_key(status: u32, kind: &str, error: &str) -> bool {
+    match status {
+        401 => true,
+        403 => {
+            let text = [kind, " ", error].concat().to_ascii_lowercase();
+            CREDENTIAL_WORDS.iter().any(|it| text.contains(it))
+        }
+        400 if error.contains("API") => {
+            let text: String = error.split_ascii_whitespace().collect();
+            GOOGLE_KEY_FIELDS.iter().any(|it| text.contains(it))
+        }
+        _ => false,
+    }
+}
+
 /// True for the name, in any case, of a header that a release passes on: `date`, and those about limits and usage.
 pub fn is_passed_on(header: &str) -> bool {
     header.eq_ignore_ascii_case("date") || NAME_PARTS.iter().any(|part| contains(header, part))

@@ -81,18 +81,18 @@ fn exception<'py>(py: Python<'py>, error: &Error) -> PyResult<Instance<'py>> {
 }
 
 fn rejected<'py>(exception: Instance<'py>, rejection: &Rejection) -> PyResult<Instance<'py>> {
-    let (reason, field, retryable) = match rejection.reason {
-        RejectReason::NeverFits => ("never_fits", Some("cost"), false),
-        RejectReason::QueueFull => ("queue_full", None, true),
-        RejectReason::TenantQueueFull => ("tenant_queue_full", None, true),
-        RejectReason::Deadline => ("deadline", Some("deadline"), false),
-        RejectReason::IdConflict => ("id_conflict", Some("id"), false),
-        RejectReason::Stale => ("stale", None, false),
-        RejectReason::Other => ("other", None, false),
+    let (field, retryable) = match rejection.reason {
+        RejectReason::NeverFits => (Some("cost"), false),
+        RejectReason::QueueFull => (None, true),
+        RejectReason::TenantQueueFull => (None, true),
+        RejectReason::Deadline => (Some("deadline"), false),
+        RejectReason::IdConflict => (Some("id"), false),
+        RejectReason::Stale => (None, false),
+        RejectReason::Other => (None, false),
     };
     let retry_in = Some(rejection.earliest_in).filter(|it| !it.is_zero());
     exception
-        .with("reason", reason)?
+        .with("reason", rejection.reason.as_str())?
         .with("field", field)?
         .with("retryable", retryable)?
         .with("retry_in", retry_in.map(|it| it.as_secs_f64()))?

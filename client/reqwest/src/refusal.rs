@@ -3,7 +3,7 @@
 use http::header::CONTENT_TYPE;
 use reqwest::{Response, ResponseBuilderExt, Url};
 use serde_json::json;
-use weir_client::{Error, RejectReason, Rejection};
+use weir_client::Error;
 
 /// A 402 in the shape of both OpenAI's and Anthropic's errors, if a spent limit asks for one. Otherwise the error.
 pub(crate) fn answer(
@@ -17,7 +17,7 @@ pub(crate) fn answer(
     let Some(status) = rejection.refuse_with() else {
         return Err(reqwest_middleware::Error::middleware(error));
     };
-    let reason = name_of(rejection);
+    let reason = rejection.reason.as_str();
     let body = json!({"type": "error", "error": {
         "type": "billing_error",
         "code": format!("weir_{reason}"),
@@ -37,18 +37,6 @@ pub(crate) fn answer(
     match response {
         Ok(response) => Ok(response.into()),
         Err(_) => Err(reqwest_middleware::Error::middleware(error)),
-    }
-}
-
-fn name_of(rejection: &Rejection) -> &'static str {
-    match rejection.reason {
-        RejectReason::NeverFits => "never_fits",
-        RejectReason::QueueFull => "queue_full",
-        RejectReason::TenantQueueFull => "tenant_queue_full",
-        RejectReason::Deadline => "deadline",
-        RejectReason::IdConflict => "id_conflict",
-        RejectReason::Stale => "stale",
-        RejectReason::Other => "other",
     }
 }
 

@@ -345,3 +345,18 @@ pub enum RejectReason {
     /// A reason that this client does not know, from a newer cluster.
     Other,
 }
+
+impl RejectReason {
+    /// The reason's name, such as `queue_full`, as the header `x-weir-reason` has it.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            RejectReason::NeverFits => "never_fits",
+            RejectReason::QueueFull => "queue_full",
+            RejectReason::TenantQueueFull => "tenant_queue_full",
+            RejectReason::Deadline => "deadline",
+            RejectReason::IdConflict => "id_conflict",
+            RejectReason::Stale => "stale",
+            RejectReason::Other => "other",
+        }
+    }
+}

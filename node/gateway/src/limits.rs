@@ -215,6 +215,27 @@ pub const KEYS_REMEMBERED: usize = 4;
 /// Bytes of a body that are hashed for a signature on the thread that serves, which takes under a millisecond.
 pub const SIGNED_IN_PLACE_BYTES_MAX: usize = 256 << 10;
 
+/// Overdue calls since its last answer with which an upstream hangs. One or two may just be hard, or have lost their connection.
+pub const OVERDUE_UNTIL_HANGING: usize = 3;
+/// A call is overdue after so many times as long as the slowest recent success. A busy provider is often twice as slow.
+pub const OVERDUE_FACTOR: u32 = 3;
+/// No call is overdue sooner. It leaves time for a new connection and a lost packet.
+pub const OVERDUE_AFTER_MIN: Duration = Duration::from_secs(3);
+/// The time in which a quick model writes a token. A call that is no stream has at least that for each token that it permits.
+pub const WRITING_TIME_PER_TOKEN: Duration = Duration::from_millis(10);
+/// The most that those tokens count for, since most calls permit far more than they get.
+pub const WRITING_TIME_MAX: Duration = Duration::from_secs(60);
+/// The least time for which a slow success is remembered, so that rare reasoning calls still count as usual.
+pub const HANG_MEMORY: Duration = Duration::from_secs(1_800);
+/// The time between two probes of the upstreams that hang, as for those that the cluster has found down.
+pub const HANG_PROBE_EVERY: Duration = Duration::from_secs(5);
+/// How much longer the tenant of the last probe waits for the next, so that its own slow calls cannot hide a recovery from others.
+pub const HANG_PROBE_TURN: Duration = Duration::from_secs(1);
+/// While a probe is due, one ask in this time may become it. Until its grant, nobody knows where the cluster sends it.
+pub const HANG_OFFER_EVERY: Duration = Duration::from_millis(100);
+/// The kinds of calls that are watched for hangs. Each takes about a kilobyte, and a model has a few.
+pub const HANG_KINDS_MAX: usize = 4_096;
+
 /// The bytes at the start of a stream that tell its format, after a byte order mark and some blank lines.
 pub const STREAM_FORMAT_BYTES: usize = 16;
 

@@ -2,6 +2,7 @@
 
 import json
 import subprocess
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -120,6 +121,41 @@ def test_a_dead_upstream_fails_no_call_and_soon_gets_none(rig: Rig) -> None:
     assert {upstream_of(rig, request) for _ in range(15)} == {"spare"}
     # Five failures mark it down. A slow machine may also see a probe or two.
     assert 5 <= rig.gateway.metric("upstream_failures_total", upstream="dead") <= 8
+
+
+@pytest.mark.parametrize(
+    ("status", "fields"),
+    [
+        (403, {"message": "The security token included in the request is expired"}),
+        (400, {"message": "No.", "details": [{"reason": "API_KEY_INVALID"}]}),
+    ],
+)
+def test_an_upstream_that_refuses_the_key_soon_gets_no_calls(rig: Rig, status: int, fields: Table) -> None:
+    request = call("pair")
+    for _ in range(5):
+        rig.mock.script(Reply([dumps({"error": fields})], status, JSON))
+        assert upstream_of(rig, request) == "spare"
+    assert upstream_of(rig, request) == "spare"
+    assert visited(rig) == ["main", "spare"] * 5 + ["spare"]
+
+
+def test_an_upstream_that_hangs_fails_no_further_call_and_is_used_again_once_it_answers(rig: Rig) -> None:
+    request = call("pair", "openai stream")
+    began_s = time.monotonic()
+    assert upstream_of(rig, request) == "main"
+    overdue_after_s = max(3, 3 * (time.monotonic() - began_s))
+    held = [rig.hold(request) for _ in range(3)]
+    # Only time makes them overdue, and any call that asked whether they are would be answered.
+    time.sleep(overdue_after_s)
+    probe, _ = rig.hold(request)
+    assert upstream_of(rig, request) == "spare"
+    assert probe.answer().headers["x-weir-upstream"] == "spare"
+    assert visited(rig) == ["main"] * 5 + ["spare"] * 2
+    for caller, sent in held:
+        sent.finish()
+        assert caller.answer().status == 200
+    assert upstream_of(rig, request) == "main"
+    rig.weir.expect_bill(rig.mock.invoice - rig.mock.exchange(4).reply.pico_usd, "routed", tenant=rig.tenant)
 
 
 def test_a_callers_own_hang_ups_and_bad_requests_count_against_no_upstream(rig: Rig) -> None:

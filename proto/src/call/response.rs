@@ -1,6 +1,6 @@
 //! A provider's response between the check of its release or report and the log, and what a caller's own words change in it.
 
-use crate::response::CALLER_LEFT;
+use crate::response::{CALLER_LEFT, ERROR_TYPE_HEADER, refuses_key};
 use crate::v1;
 use std::fmt;
 use std::mem::take;
@@ -9,8 +9,8 @@ use weir_admission::{
     Amounts, Billing, CallOutcome, DimensionName, Micros, Release, Report, Response, Verdict,
 };
 
-/// The statuses by which an upstream itself seems broken, with 0 for no answer. Other errors concern a request or a limit.
-const FAULT_STATUSES: [u32; 6] = [0, 401, 500, 502, 503, 504];
+/// The statuses by which an upstream itself seems broken, with 0 for no answer. Other errors concern a key, a request or a limit.
+const FAULT_STATUSES: [u32; 5] = [0, 500, 502, 503, 504];
 
 /// A provider's response that is yet to be parsed, with what its caller has said of the call itself.
 #[derive(Clone, PartialEq)]
@@ -46,11 +46,9 @@ impl Unparsed {
             parsed.counted = filled_up(&self.actual, &parsed.counted, keeps_zeros);
             release.actual = filled_up(&self.actual, actual, keeps_zeros);
         }
-        let is_left = self.response.status == 0 && self.response.error == CALLER_LEFT;
         // A 503 is read as an overload, but it is also what a proxy answers for a server that is gone.
         parsed.is_fault = matches!(parsed.verdict, Verdict::Failed | Verdict::Overloaded)
-            && FAULT_STATUSES.contains(&self.response.status)
-            && !is_left;
+            && self.blames_upstream();
         release.outcome = parsed.outcome();
         release.response = Some(Box::new(parsed));
     }
@@ -60,6 +58,15 @@ impl Unparsed {
         report.actual = filled_up(&self.actual, actual, self.keeps_zeros(&parsed));
         self.overrule(&mut parsed);
         report.outcome = parsed.outcome();
+    }
+
+    /// True if the response of a failed call says that its upstream is broken or refuses the key.
+    fn blames_upstream(&self) -> bool {
+        let (status, error) = (self.response.status, self.response.error.as_str());
+        let kind = self.response.headers.get(ERROR_TYPE_HEADER);
+        let is_left = status == 0 && error == CALLER_LEFT;
+        (FAULT_STATUSES.contains(&status) && !is_left)
+            || refuses_key(status, kind.map_or("", String::as_str), error)
     }
 
     /// A refusal tells that nothing was used, which is wrong if the call was served after all.

@@ -18,7 +18,7 @@ pub(crate) use self::room::Room;
 use self::body::RequestBody;
 use self::queue::Admission;
 use self::room::{Held, Place};
-use self::tries::Retry;
+use self::tries::{Retry, Tries};
 use crate::config::{Config, Route};
 use crate::keys::{Digest, Key};
 use crate::limits::{BUSY_RETRY_AFTER, INSPECT_INLINE_BYTES_MAX, SENDS_MAX};
@@ -28,6 +28,7 @@ use crate::request::{self, Endpoint, Prepared, Routing};
 use crate::server::OpenRequest;
 use crate::shared::Worker;
 use crate::telemetry::Record;
+use crate::upstream::Awaited;
 use bytes::Bytes;
 use http::header::ORIGIN;
 use http::request::Parts;
@@ -101,7 +102,7 @@ struct Exchange<'a> {
     record: &'a mut Record,
 }
 
-impl Exchange<'_> {
+impl<'a> Exchange<'a> {
     async fn run(&mut self, endpoint: Endpoint, parts: Parts, body: &mut RequestBody) -> Answer {
         let (shared, bounds) = (&self.worker.shared, &self.config.bounds);
         if self.worker.sheds(self.record.began) {
@@ -232,15 +233,27 @@ impl Exchange<'_> {
             self.record.tries += 1;
             self.record.is_ungated = guard.is_ungated();
             self.record.upstream = Some(upstream.clone());
-            let one_try = send::Try {
-                worker: self.worker,
-                api: self.route.api,
-                silence: self.config.bounds.upstream_silence,
-                prepared: &admission.prepared,
-                number: self.record.tries,
-                has_other: tries.has_untried_beside(&upstream.name),
+            let awaited = admission.note_send();
+            let one_try = self.one_try(&admission.prepared, &tries);
+            let probe_ends_at = awaited.as_ref().and_then(Awaited::probe_ends_at);
+            let tried = match probe_ends_at.filter(|_| one_try.has_other && one_try.may_repeat()) {
+                None => Ok(one_try.send(guard, awaited).await),
+                Some(ends_at) => {
+                    // The search for another upstream makes the request anew, while this one may still be answered.
+                    let prepared = Box::new(admission.prepared.clone());
+                    let probe = self.one_try(&prepared, &tries);
+                    let elsewhere = Box::pin(admission.instead_of_probe(&tries, ends_at));
+                    Box::pin(probe.probe(guard, awaited, elsewhere)).await
+                }
             };
-            let (answer, retry) = one_try.send(guard).await;
+            let (answer, retry) = match tried {
+                Ok(tried) => tried,
+                Err(other) => {
+                    tries.fail(&upstream.name, Retry::Elsewhere, Instant::now());
+                    guard = other;
+                    continue;
+                }
+            };
             if retry == Retry::Never || self.record.tries >= SENDS_MAX {
                 return answer;
             }
@@ -250,6 +263,20 @@ impl Exchange<'_> {
                 Some(guard) => guard,
                 None => return answer,
             };
+        }
+    }
+
+    fn one_try<'p>(&self, prepared: &'p Prepared, tries: &Tries) -> send::Try<'p>
+    where
+        'a: 'p,
+    {
+        send::Try {
+            worker: self.worker,
+            api: self.route.api,
+            silence: self.config.bounds.upstream_silence,
+            prepared,
+            number: self.record.tries,
+            has_other: tries.has_untried_beside(&prepared.upstream.name),
         }
     }
 }

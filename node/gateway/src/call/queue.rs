@@ -2,18 +2,19 @@
 
 use super::tries::{Ask, Tries};
 use super::{Outline, off_thread};
-use crate::config::Route;
+use crate::config::{Api, Route};
 use crate::keys::{Digest, Identity};
 use crate::limits::{
-    ASK_WITHIN_MIN, BUSY_RETRY_AFTER, INSPECT_INLINE_BYTES_MAX, JUDGE_AGAIN_AFTER,
+    ASK_WITHIN_MIN, BUSY_RETRY_AFTER, HANG_PROBE_EVERY, INSPECT_INLINE_BYTES_MAX, JUDGE_AGAIN_AFTER,
 };
 use crate::refusal::{Cause, Refusal};
 use crate::request::{Prepared, Routing};
 use crate::shared::Worker;
 use crate::telemetry::Record;
+use crate::upstream::{Awaited, Kind};
 use std::sync::Arc;
 use std::time::SystemTime;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 use weir_client::{Call, Error, Guard};
 
 /// What all tries of a call ask for.
@@ -92,6 +93,72 @@ impl Admission<'_> {
             Err(refusal) if matches!(refusal.cause.status().as_u16(), 401..=403) => Err(refusal),
             Err(_) => Ok(None),
         }
+    }
+
+    /// The grant at another upstream for a probe that is `overdue_at` this time. It comes only while the probe's upstream hangs.
+    pub(super) async fn instead_of_probe(&mut self, tries: &Tries, overdue_at: Instant) -> Guard {
+        let probed = self.prepared.upstream.name.clone();
+        sleep_until(overdue_at).await;
+        loop {
+            let hanging = self.hanging();
+            if hanging.contains(&probed)
+                && !self.worker.closing.is_cancelled()
+                && let Some(ask) = tries.beside(hanging)
+                && let Ok(guard) = self.current_grant(&ask).await
+            {
+                return guard;
+            }
+            sleep(HANG_PROBE_EVERY).await;
+        }
+    }
+
+    /// Notes that the call is sent now. `None` if it has only one upstream, so that a hang would change nothing.
+    pub(super) fn note_send(&self) -> Option<Awaited> {
+        let (shared, upstream) = (&self.worker.shared, &self.prepared.upstream.name);
+        let (call, tokens) = (
+            (self.kind()?, &self.identity.tenant),
+            self.prepared.output_tokens_max(),
+        );
+        let awaited = shared.hangs.send(call, upstream, tokens, Instant::now());
+        if awaited.probe_ends_at().is_some()
+            && self.hanging().contains(upstream)
+            && let Some(missed) = shared.warnings.due("hangs")
+        {
+            tracing::warn!(
+                upstream,
+                missed,
+                "an upstream has stopped answering, so calls prefer the others"
+            );
+        }
+        Some(awaited)
+    }
+
+    fn kind(&self) -> Option<Kind<'_>> {
+        // The paths of a plain API have ids in them.
+        let is_plain = self.route.api == Api::Http;
+        (self.prepared.upstreams().len() > 1).then_some(Kind {
+            prefix: &self.route.prefix,
+            path: if is_plain { "" } else { self.prepared.path() },
+            model: self.prepared.model.as_deref(),
+            is_stream: self.prepared.is_stream,
+        })
+    }
+
+    fn hanging(&self) -> Vec<String> {
+        let hangs = &self.worker.shared.hangs;
+        let hanging = self.kind().map(|it| hangs.hanging(it, Instant::now()));
+        hanging.unwrap_or_default()
+    }
+
+    /// The upstreams that an ask avoids because they hang. A call that has failed somewhere is no probe.
+    fn avoided(&self, ask: &Ask) -> Vec<String> {
+        let (hangs, tenant) = (&self.worker.shared.hangs, &self.identity.tenant);
+        let mut avoided = match self.kind() {
+            Some(kind) if ask.avoid.is_empty() => hangs.avoided(kind, tenant, Instant::now()),
+            Some(_) | None => self.hanging(),
+        };
+        avoided.retain(|it| ask.upstreams.contains(it));
+        avoided
     }
 
     /// Reads the policy anew. True if its upstreams have changed, and the call's with them.
@@ -187,7 +254,8 @@ impl Admission<'_> {
         match self.prepared.is_routed() {
             true => call
                 .upstreams(ask.upstreams.clone())
-                .avoid(ask.avoid.clone()),
+                .avoid(ask.avoid.clone())
+                .avoid(self.avoided(ask)),
             false => call,
         }
     }

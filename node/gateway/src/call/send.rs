@@ -9,10 +9,11 @@ use crate::limits::{
     UNREACHABLE_PAUSE_FIRST,
 };
 use crate::refusal::{Cause, Refusal};
-use crate::relay::{Content, Flight, Head, Relay, Sending, Source, Unanswered};
+use crate::relay::{Content, Flight, Head, Relay, Sending, Sent, Source, Unanswered};
 use crate::request::Prepared;
 use crate::shared::Worker;
 use crate::telemetry::Failure;
+use crate::upstream::Awaited;
 use bytes::Bytes;
 use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderValue, Method, Response, StatusCode};
@@ -24,7 +25,7 @@ use weir_client::provider::{self, Verdict};
 use weir_client::{Guard, ResponseReceipt};
 
 /// What the caller gets if this try is the last, and whether a further one may help.
-type Tried = (Answer, Retry);
+pub(super) type Tried = (Answer, Retry);
 
 pub(super) struct Try<'a> {
     pub(super) worker: &'a Arc<Worker>,
@@ -40,14 +41,50 @@ pub(super) struct Try<'a> {
 
 impl Try<'_> {
     /// Sends the call on a grant that has just been found current.
-    pub(super) async fn send(&self, guard: Guard) -> Tried {
-        let metrics = &self.worker.shared.metrics;
+    pub(super) async fn send(&self, guard: Guard, awaited: Option<Awaited>) -> Tried {
+        self.finish(self.start(guard, awaited).await).await
+    }
+
+    /// Sends the call to an upstream that may hang. It is withdrawn only if a grant for another comes before the answer, so a call
+    /// that has nowhere else to go loses nothing.
+    ///
+    /// # Errors
+    /// That grant, on which the call is to be sent at once.
+    pub(super) async fn probe(
+        &self,
+        guard: Guard,
+        awaited: Option<Awaited>,
+        elsewhere: impl Future<Output = Guard>,
+    ) -> Result<Tried, Guard> {
+        let mut sending = self.start(guard, awaited);
+        let first = tokio::select! {
+            biased;
+            sent = &mut sending => Ok(sent),
+            other = elsewhere => Err(other),
+        };
+        match first {
+            Ok(sent) => Ok(self.finish(sent).await),
+            Err(other) => {
+                self.note_failure(Failure::Silent, "it hangs, so the call goes to another");
+                if let Some(running) = sending.withdraw() {
+                    self.release_unserved(running);
+                }
+                Err(other)
+            }
+        }
+    }
+
+    fn start(&self, guard: Guard, awaited: Option<Awaited>) -> Sending {
         if guard.is_ungated() {
-            metrics.ungated.inc();
+            self.worker.shared.metrics.ungated.inc();
         }
         let flight = Flight::new(self.worker.clone(), self.api, self.prepared, self.silence);
-        let sending = Sending::new(flight, Running::new(guard), self.prepared.request());
-        let (flight, running, sent) = sending.await;
+        let request = self.prepared.request();
+        Sending::new(flight, Running::new(guard), request, awaited)
+    }
+
+    async fn finish(&self, (flight, running, sent): (Flight, Running, Sent)) -> Tried {
+        let metrics = &self.worker.shared.metrics;
         let response = match sent {
             Ok(response) => response,
             Err(why) => return self.unanswered(running, &why, flight.elapsed()).await,
@@ -97,7 +134,7 @@ impl Try<'_> {
 
     /// True if a request that the upstream may have worked on can be sent again. A plain API may act on it twice, whereas a model's
     /// only answers twice.
-    fn may_repeat(&self) -> bool {
+    pub(super) fn may_repeat(&self) -> bool {
         (self.api != Api::Http || self.prepared.method().is_idempotent()) && self.number < SENDS_MAX
     }
 

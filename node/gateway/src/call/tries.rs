@@ -69,6 +69,18 @@ impl Tries {
         (!self.untried.is_empty()).then_some(ask)
     }
 
+    /// The ask for an upstream that has not been tried and is not `hanging`, if there is one.
+    pub(super) fn beside(&self, mut hanging: Vec<String>) -> Option<Ask> {
+        hanging.retain(|it| self.untried.contains(it));
+        let others = self.untried.iter().filter(|it| !hanging.contains(it));
+        let upstreams = Vec::from_iter(others.cloned());
+        (!upstreams.is_empty()).then_some(Ask {
+            pause: Duration::ZERO,
+            upstreams,
+            avoid: hanging,
+        })
+    }
+
     /// The ask for the failed upstream whose pause ends first, if it does so by the `deadline`.
     pub(super) fn again(&self, now: Instant, deadline: Instant) -> Option<Ask> {
         let at = self.failed.iter().filter_map(|it| it.1).min()?.max(now);

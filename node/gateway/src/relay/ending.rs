@@ -32,7 +32,14 @@ impl Ending {
             Dialect::StopReason | Dialect::LastEvent | Dialect::OfMaker => STREAM_FORMAT_BYTES,
         };
         let room = most.saturating_sub(self.start.len());
-        self.start.extend(chunk.iter().take(room));
+        // A server may keep a connection alive with any number of blank lines.
+        let is_first = matches!(self.start.as_slice(), [] | [0xef, 0xbb, 0xbf]);
+        let text = if is_first {
+            chunk.trim_ascii_start()
+        } else {
+            chunk
+        };
+        self.start.extend(text.iter().take(room));
         if let Some(reader) = &mut self.begun_answers {
             reader.feed(chunk);
         }
@@ -124,6 +131,8 @@ mod tests {
             );
         }
         assert!(!is_early(LastEvent, 1, br#" {"status":"completed"}"#));
+        let padded = "\n ".repeat(50) + r#"{"status":"completed"}"#;
+        assert!(!is_early(LastEvent, 1, padded.as_bytes()));
     }
 
     #[test]

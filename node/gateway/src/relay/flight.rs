@@ -13,7 +13,7 @@ use crate::config::{Api, Upstream};
 use crate::limits::USAGE_WITHIN;
 use crate::request::{Dialect, Prepared};
 use crate::shared::Worker;
-use crate::upstream::SendError;
+use crate::upstream::{Awaited, SendError};
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -69,7 +69,8 @@ pub(crate) enum Unanswered {
     Silent,
 }
 
-type Sent = Result<Response<Incoming>, Unanswered>;
+/// The head of an answer, or why there is none.
+pub(crate) type Sent = Result<Response<Incoming>, Unanswered>;
 
 impl Flight {
     pub(crate) fn new(
@@ -241,7 +242,12 @@ fn spawn_left(
 pub(crate) struct Sending(Option<(Flight, Running, BoxFuture<'static, Sent>)>);
 
 impl Sending {
-    pub(crate) fn new(flight: Flight, running: Running, request: Request<Bytes>) -> Sending {
+    pub(crate) fn new(
+        flight: Flight,
+        running: Running,
+        request: Request<Bytes>,
+        awaited: Option<Awaited>,
+    ) -> Sending {
         let (worker, upstream, silence) = (
             flight.worker.clone(),
             flight.upstream.clone(),
@@ -249,7 +255,12 @@ impl Sending {
         );
         let sent = async move {
             match timeout(silence, upstream.send(&worker.pool, request)).await {
-                Ok(Ok(response)) => Ok(response),
+                Ok(Ok(response)) => {
+                    if let Some(awaited) = awaited {
+                        awaited.answered(response.status().is_success(), Instant::now());
+                    }
+                    Ok(response)
+                }
                 Ok(Err(SendError::Unsendable(error))) => Err(Unanswered::Unsendable(error)),
                 Ok(Err(SendError::NotSent(error))) => Err(Unanswered::NotSent(error)),
                 Ok(Err(SendError::Broken(error))) => Err(Unanswered::Broken(error)),
@@ -257,6 +268,11 @@ impl Sending {
             }
         };
         Sending(Some((flight, running, Box::pin(sent))))
+    }
+
+    /// Closes the connection of a call that has no answer yet, and leaves it to the caller to release it.
+    pub(crate) fn withdraw(mut self) -> Option<Running> {
+        self.0.take().map(|(_, running, _)| running)
     }
 }
 

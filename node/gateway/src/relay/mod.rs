@@ -11,7 +11,7 @@ mod flight;
 mod reply;
 mod source;
 
-pub(crate) use self::flight::{Flight, Head, Sending, Unanswered};
+pub(crate) use self::flight::{Flight, Head, Sending, Sent, Unanswered};
 pub(crate) use self::reply::{Content, Reply};
 pub(crate) use self::source::Source;
 
