@@ -45,6 +45,7 @@ type running struct {
 	mu         sync.Mutex
 	late       time.Duration
 	isReleased bool
+	isRefused  bool // another upstream may serve the call, and this one certainly has not
 	heartbeat  *time.Timer
 	cleanup    runtime.Cleanup
 
@@ -128,11 +129,14 @@ func (r *running) lateNow() time.Duration {
 
 // Run runs send and releases the grant, as [Client.Do] does.
 func (g *Grant) Run(send func(*Grant) error) error {
-	outcome := OutcomeFailed
-	defer func() { g.Release(Result{Outcome: outcome}) }()
+	result := Result{Outcome: OutcomeFailed}
+	defer func() { g.Release(result) }()
 	err := send(g)
 	if err == nil {
-		outcome = OutcomeOK
+		result.Outcome = OutcomeOK
+	} else {
+		// The request that failed may be a later one than the call, so it is not refunded as one that was not sent.
+		result.Unanswered = g.Upstream() != "" && isUnanswered(err)
 	}
 	return err
 }
@@ -163,7 +167,9 @@ func (g *Grant) Wait(ctx context.Context) (Receipt, error) {
 func (r *running) release(result Result, response *wire.Response) {
 	r.mu.Lock()
 	wasReleased, late := r.isReleased, r.late
-	r.isReleased = true
+	if !wasReleased {
+		r.isReleased, r.isRefused = true, result.isRefusal()
+	}
 	r.cleanup.Stop()
 	if r.heartbeat != nil {
 		r.heartbeat.Stop()

@@ -187,6 +187,9 @@ func (c *Client) readPolicyIfDue(target string, isRouted bool) {
 			answer.Target = nil
 			c.warn("cannot read the caps that an outage would need", "target", target, "error", err)
 		}
+		if level := &c.nodes.Level; answer.Target != nil {
+			answer.Target.Policy.LacksPatterns = level.IsKnown() && !level.IsAtLeast5()
+		}
 		c.shares.Learn(target, answer.Target, time.Now())
 	})
 }

@@ -4,8 +4,11 @@ package weir
 
 import (
 	"cmp"
+	"context"
 	"crypto/rand"
+	"errors"
 	"hash/fnv"
+	"net"
 	"slices"
 	"strconv"
 	"time"
@@ -20,6 +23,41 @@ func (g *Grant) Upstream() string { return g.call.answer.Upstream }
 // ConnectionFailed releases the grant of a call that was not sent because it could not connect. Its charge is refunded, and
 // the circuit breaker of its upstream counts the failure.
 func (g *Grant) ConnectionFailed() { g.Release(Result{ConnectionFailed: true}) }
+
+// Failover takes the routed call of a released grant. It returns the call to ask for at once, which also avoids this upstream.
+// It returns false unless the connection has failed, or the upstream has answered with 401, 402, 429 or 5xx. So it does after a
+// timeout, since the upstream may still serve and bill the call. It also does if no other upstream is left, or the call would
+// avoid three.
+func (g *Grant) Failover(call Call) (Call, bool) {
+	g.call.mu.Lock()
+	isRefused := g.call.isRefused
+	g.call.mu.Unlock()
+	avoid := setOf(call.Avoid)
+	untried := slices.DeleteFunc(setOf(call.Upstreams), func(it string) bool { return slices.Contains(avoid, it) })
+	// If the call has come back to an avoided upstream, no other can serve it.
+	if !isRefused || len(untried) < 2 || slices.Contains(avoid, g.Upstream()) || len(avoid)+1 >= sendsMax {
+		return call, false
+	}
+	call.Avoid = append(avoid, g.Upstream())
+	return call, true
+}
+
+func (r Result) isRefusal() bool {
+	return r.ConnectionFailed || r.Outcome == OutcomeThrottled || r.Status >= 500 || slices.Contains([]int{401, 402, 429}, r.Status)
+}
+
+// isUnanswered reports whether an error says that a request has timed out or lost its connection. Weir's own errors do not count.
+func isUnanswered(err error) bool {
+	var (
+		own       *Error
+		operation *net.OpError
+		network   net.Error
+	)
+	if errors.As(err, &own) || errors.Is(err, context.Canceled) || wire.IsShortage(err) {
+		return false
+	}
+	return errors.As(err, &operation) || errors.As(err, &network) && network.Timeout()
+}
 
 // routing returns the checked fields of routing, which share no slice with the call.
 func (c Call) routing() (wire.Routing, error) {

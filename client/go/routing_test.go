@@ -3,6 +3,7 @@ package weir
 // The conformance suite has the common cases of routing.
 
 import (
+	"context"
 	"io"
 	"net/http"
 	"strings"
@@ -126,4 +127,25 @@ func TestAnOutageAvoidsASpentUpstreamAndAHandleKeepsTheDrawnOne(t *testing.T) {
 	kept, err := grant.Handle().kept()
 	succeeds(t, err)
 	same(t, kept.Call.Labels, map[string]string{"provider": "second"})
+}
+
+func TestACallFailsOverAfterARefusalAndNotAfterATimeout(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, twoUpstreams, Options{})
+	call := Call{Target: r.target, Cost: one, Upstreams: []string{"first", "second", "gone"}}
+	for _, result := range []Result{{}, {Unanswered: true}, {Status: 400}} {
+		grant := r.admit(call)
+		grant.Release(result)
+		_, goesOn := grant.Failover(call)
+		same(t, goesOn, false)
+	}
+	var went []string
+	for goesOn := true; goesOn; {
+		grant := r.admit(call)
+		went = append(went, grant.Upstream())
+		grant.ConnectionFailed()
+		call, goesOn = grant.Failover(call)
+	}
+	same(t, []any{went[:2], len(went)}, []any{both, 3})
+	same(t, []bool{isUnanswered(context.DeadlineExceeded), isUnanswered(context.Canceled), isUnanswered(io.EOF)}, []bool{true, false, false})
 }

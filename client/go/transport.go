@@ -149,12 +149,15 @@ func (t *Transport) send(request *http.Request, grant *Grant, answers int64) (re
 	isHandedOver := false
 	// Deferred, for a Base that panics.
 	defer func() {
+		// Neither a caller who hangs up nor a shortage in this process says anything about the provider.
+		isLeft := errors.Is(ctx.Err(), context.Canceled)
 		switch {
 		case isHandedOver:
 		case !isConnected.Load() && (isConnecting.Load() || isNotConnected(err)):
-			// Neither a caller who hangs up nor a shortage in this process says anything about the provider.
-			hasFailed := err != nil && ctx.Err() == nil && !wire.IsShortage(err)
+			hasFailed := err != nil && !isLeft && !wire.IsShortage(err)
 			grant.Release(Result{Outcome: OutcomeNotSent, ConnectionFailed: hasFailed})
+		case isLeft && t.Client.nodes.Level.IsAtLeast5():
+			grant.releaseWith(&wire.Response{Partial: true, Error: wire.CallerLeft})
 		default:
 			grant.releaseWith(&wire.Response{Partial: true})
 		}

@@ -435,7 +435,10 @@ async fn read_policy(shared: Arc<Shared>, target: TargetName) -> Subtask {
     match shared.deliver(&destination, request, until).await {
         Ok(answer) => {
             if let Some(read) = answer.target {
-                lock(&shared.shares).learn(&target, &read);
+                let has_patterns = !shared.is_before_billing();
+                let mut shares = lock(&shared.shares);
+                shares.has_patterns = has_patterns;
+                shares.learn(&target, &read);
             }
         }
         Err(error) => {

@@ -17,6 +17,9 @@ pub const NODES_MAX: usize = 1_024;
 /// Shards that a client accepts. Routes with more are refused, because each shard has a circuit breaker here.
 pub const SHARDS_MAX: u32 = 4_096;
 
+/// Upstreams to which [`crate::Call::failover`] leads one call. More would multiply the load of a failure that they all share.
+pub(crate) const SENDS_MAX: usize = 3;
+
 /// Length of a call's `traceparent`. Today's version has 55 bytes; nodes refuse requests with large headers.
 pub const TRACEPARENT_BYTES_MAX: usize = 256;
 /// Size of one answer in bytes. Cluster statuses and target lists are the largest.

@@ -1,4 +1,7 @@
 //! The caps and the bills of [routed calls](crate::routing), against the count and the invoice of their upstreams.
+//!
+//! A call that goes out ungated keeps no cap, but is billed like any other. It reports the attempt that has asked as not sent, and
+//! goes out as a new one. So a grant that the first got unheard adds no booking, and its upstream's price is not the call's.
 
 use super::logs::Log;
 use super::{Check, Findings};
@@ -19,7 +22,7 @@ pub(super) fn check(traffic: &Traffic, found: &mut Findings) {
     }
     for upstream in UPSTREAMS {
         let own = traffic.arrivals.iter().filter(|it| it.upstream == upstream);
-        check_caps(&Vec::from_iter(own), found);
+        check_caps(&Vec::from_iter(own.filter(|it| !it.is_ungated)), found);
     }
     let is_late = |it: &Arrival| it.at_us >= micros(RECOVERED);
     if !traffic.arrivals.iter().any(is_late) {

@@ -1,4 +1,4 @@
-//! One caller. It tries another upstream after a failed connection, and never repeats a call that was sent.
+//! One caller over HTTP. It tries another upstream after a failed connection, and never repeats a call that was sent.
 
 use super::operator::PRIORITIES;
 use super::upstreams::{Call, Reply, TOKENS_MIN, Upstreams};
@@ -14,29 +14,34 @@ const TOKENS_MAX: Range<u64> = 400..1_200;
 /// The most upstreams that a call tries.
 const ATTEMPTS_MAX: u64 = 3;
 /// For how long a call keeps asking.
-const ASKS_FOR_MS: u64 = 4_000;
+pub(super) const ASKS_FOR_MS: u64 = 4_000;
 /// The length of a long poll: less than the service waits for a node.
 const WAIT_MS: u64 = 600;
 /// The time that a caller wants from a node's answer to the call: several round trips.
 const SEND_WITHIN_MS: u64 = 100;
 /// How long a caller waits for an upstream that hangs.
-const TIMEOUT_MS: Range<u64> = 1_000..1_500;
+pub(super) const TIMEOUT_MS: Range<u64> = 1_000..1_500;
 
 /// Makes calls until it is time to read the ledger.
 pub(super) async fn run(router: &Router, upstreams: &Upstreams, number: usize) {
     let mut serial = 0_u64;
     while now_us() < micros(LAST_CALL) {
         serial += 1;
-        let revision = router.record().acknowledged.saturating_sub(1);
-        let call = Call {
-            id: format!("{number}-{serial}"),
-            tokens_max: router.draw(TOKENS_MAX),
-            revision,
-        };
+        let call = new_call(router, format!("{number}-{serial}"));
         if !make(router, upstreams, number, &call).await {
             router.record().given_up += 1;
         }
         router.pause_ms(100..1_000).await;
+    }
+}
+
+/// A call that is about to ask for the first time.
+pub(super) fn new_call(router: &Router, id: String) -> Call {
+    let revision = router.record().acknowledged.saturating_sub(1);
+    Call {
+        id,
+        tokens_max: router.draw(TOKENS_MAX),
+        revision,
     }
 }
 
@@ -88,7 +93,7 @@ async fn make(router: &Router, upstreams: &Upstreams, caller: usize, call: &Call
             note_wrong(router, &ask, &answer);
             return false;
         };
-        let reply = upstreams.receive(router, upstream, call);
+        let reply = upstreams.receive(router, upstream, call, false);
         let mut release = match reply {
             Reply::Unreachable => json!({"outcome": "not_sent", "connection_failed": true}),
             Reply::Silence => {

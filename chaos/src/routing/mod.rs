@@ -1,8 +1,9 @@
 //! A service whose calls are routed among upstreams that change, hang and die.
 //!
-//! Each `caller` makes one call after the other over HTTP, and sends it to the upstream that its grant names. The mock
-//! `upstreams` keep their own count and invoice in the [`record`]. The `operator` draws their terms, and writes them into the
-//! policy. Each call has a row of its own in the ledger, so the judge needs no log.
+//! Each `caller` makes one call after the other over HTTP, and sends it to the upstream that its grant names. One more
+//! uses the `library`, which also sends calls in an outage. The mock `upstreams` keep their own count and invoice in the
+//! [`record`]. The `operator` draws their terms, and writes them into the policy. Each call has a row of its own in the
+//! ledger, so the judge needs no log.
 //!
 //! | second | what happens |
 //! |---|---|
@@ -12,6 +13,7 @@
 //! | then | The ledger is read. |
 
 mod caller;
+mod library;
 mod operator;
 pub mod record;
 mod upstreams;
@@ -21,11 +23,12 @@ pub use self::record::Traffic;
 use self::upstreams::Upstreams;
 use crate::Cluster;
 use crate::sim::{Service, net_pico_usd};
-use futures::future::{join, join_all};
+use futures::future::{join_all, join3};
 use record::Row;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::task::spawn_local;
+use weir_client::{Client, Mode, Options};
 
 /// The target of the routed calls.
 pub const TARGET: &str = "llm/chat";
@@ -42,8 +45,10 @@ pub const END: Duration = Duration::from_secs(60);
 const LAST_CALL: Duration = Duration::from_secs(48);
 /// From then on the upstreams are well, and keep their terms.
 const CALM: Duration = Duration::from_secs(40);
-/// Each has a call under way at a time. Together they make fewer calls than a page of the ledger has rows.
-const CALLERS: usize = 6;
+/// Those over HTTP. Each has a call under way at a time. With the library's, their calls are fewer than the rows of a ledger's page.
+const CALLERS: usize = 5;
+/// The library's patience with a silent cluster. It is short, so that even an election makes some calls go out ungated.
+const UNGATED_AFTER: Duration = Duration::from_secs(1);
 /// The only model.
 const MODEL: &str = "chat";
 /// The label that has a call's id, and gives it a row in the ledger.
@@ -60,7 +65,11 @@ impl RoutedCallers {
     pub fn in_turmoil(sim: &mut turmoil::Sim<'_>, cluster: &Cluster, seed: u64) -> RoutedCallers {
         let router = Rc::new(Router::new(seed, cluster.endpoints()));
         let hosted = router.clone();
-        sim.host(HOST, move || host(hosted.clone()));
+        let options = cluster
+            .client_options()
+            .mode(Mode::Open)
+            .ungated_after(UNGATED_AFTER);
+        sim.host(HOST, move || host(hosted.clone(), options.clone()));
         RoutedCallers(router)
     }
 
@@ -75,12 +84,13 @@ impl RoutedCallers {
     }
 }
 
-async fn host(router: Rc<Router>) -> turmoil::Result {
+async fn host(router: Rc<Router>, options: Options) -> turmoil::Result {
     spawn_local(router.clone().check_health(TARGET));
     let upstreams = Upstreams::draw(&router);
     operator::revise(&router).await;
     let callers = (0..CALLERS).map(|number| caller::run(&router, &upstreams, number));
-    join(operator::run(&router), join_all(callers)).await;
+    let library = library::run(&router, &upstreams, Client::new(options)?);
+    join3(operator::run(&router), join_all(callers), library).await;
     let path = format!("/v1/ledger?target={TARGET}");
     let ledger = router.deliver(&path, None).await;
     let rows = ledger["rows"].as_array().into_iter().flatten();

@@ -11,7 +11,7 @@ pub(super) const PRIORITIES: [(&str, u32); 2] = [("high", 3), ("low", 1)];
 
 const MICRO_USD: u64 = 1_000_000;
 /// What the target says of all upstreams. Each has lower caps of its own, and the second sometimes has this price.
-const OF_TARGET: Terms = Terms {
+pub(super) const OF_TARGET: Terms = Terms {
     requests: 1_000,
     tokens: 1_000_000,
     price: 2 * MICRO_USD,
@@ -60,6 +60,13 @@ pub(super) async fn revise(router: &Router) {
             },
             ..v1::Upstream::default()
         });
+    }
+    // An ungated call is priced when its report arrives, which may be under this version.
+    for arrival in &mut router.record().arrivals {
+        if arrival.is_ungated {
+            let terms = revision.get(arrival.upstream).copied();
+            arrival.terms.push(terms.unwrap_or(OF_TARGET));
+        }
     }
     router.record().revisions.push(revision);
     let policy = v1::Policy {

@@ -45,8 +45,11 @@ pub struct Arrival {
     pub tokens_max: u64,
     /// The tokens that it has used; `None` if the upstream hung.
     pub served: Option<u64>,
+    /// True if it went out in an outage, to an upstream that its client has drawn.
+    pub is_ungated: bool,
     /// The upstream's terms. There are several if they have changed since the call's first ask, since any of those may have
     /// been in force at its grant. There are none if the policy has lacked the upstream all that time.
+    /// An ungated call has all later ones too, and the target's for a policy that lacks the upstream.
     pub terms: Vec<Terms>,
 }
 
@@ -77,9 +80,11 @@ impl Traffic {
     pub fn counts(&self) -> BTreeMap<String, u64> {
         let hung = self.arrivals.iter().filter(|it| it.served.is_none());
         let hung = hung.count() as u64;
+        let ungated = self.arrivals.iter().filter(|it| it.is_ungated);
         let counts = [
             ("routed-call-served", self.arrivals.len() as u64 - hung),
             ("routed-call-timed-out", hung),
+            ("routed-call-ungated", ungated.count() as u64),
             ("routed-call-given-up", self.given_up),
             ("upstream-unreachable", self.failed_connections),
             (

@@ -1,5 +1,6 @@
 //! The mock upstreams. Callers reach them directly, so their troubles are their own, and not those of the simulated network.
 
+use super::operator::OF_TARGET;
 use super::record::Arrival;
 use super::{CALM, Router, UPSTREAMS};
 use crate::workload::record::{micros, now_us};
@@ -64,7 +65,13 @@ impl Upstreams {
     }
 
     /// Lets a call arrive now. An upstream refuses no call for its caps, so that the judge sees all excess.
-    pub(super) fn receive(&self, router: &Router, upstream: &'static str, call: &Call) -> Reply {
+    pub(super) fn receive(
+        &self,
+        router: &Router,
+        upstream: &'static str,
+        call: &Call,
+        is_ungated: bool,
+    ) -> Reply {
         let at_us = now_us();
         let mut troubles = self.troubles.iter();
         let trouble = troubles.find(|it| it.upstream == upstream && it.during_us.contains(&at_us));
@@ -76,13 +83,17 @@ impl Upstreams {
             return reply;
         }
         let revisions = traffic.revisions.iter().skip(call.revision);
-        let terms = Vec::from_iter(revisions.filter_map(|it| it.get(upstream).copied()));
+        // A report is taken also if the policy lacks its upstream.
+        let otherwise = is_ungated.then_some(OF_TARGET);
+        let terms =
+            Vec::from_iter(revisions.filter_map(|it| it.get(upstream).copied().or(otherwise)));
         traffic.arrivals.push(Arrival {
             upstream,
             call: call.id.clone(),
             at_us,
             tokens_max: call.tokens_max,
             served: (reply != Reply::Silence).then_some(tokens),
+            is_ungated,
             terms,
         });
         reply

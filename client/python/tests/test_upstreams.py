@@ -84,6 +84,22 @@ def test_failures_mark_an_upstream_down(weir: Cluster, how: str) -> None:
     assert went == ["west"] * 4
 
 
+def test_a_call_fails_over_after_a_refusal_and_not_after_a_timeout(weir: Cluster) -> None:
+    call, client = Call(weir.routed_target(), cost=ONE, upstreams=["gone", *BOTH]), patient(weir)
+    for status, goes_on in {0: False, 200: False, 400: False, 502: True}.items():
+        with client.admit(replace(call, id=str(status))) as grant:
+            grant.report(status)
+        assert (grant.failover(call) is not None) == goes_on
+    went: list[str | None] = []
+    following: Call | None = call
+    while following is not None:
+        with client.admit(following) as grant:
+            went.append(grant.upstream)
+            grant.connection_failed()
+        following = grant.failover(following)
+    assert (set(went[:2]), len(went)) == (set(BOTH), 3)
+
+
 def test_only_a_try_to_connect_counts_against_an_upstream() -> None:
     outcomes = [outcome_of(it) for it in (httpx.ConnectTimeout(""), httpx.PoolTimeout(""))]
     assert outcomes == [Outcome("not_sent")] * 2

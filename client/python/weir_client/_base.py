@@ -6,6 +6,7 @@ import logging
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from dataclasses import replace
 from datetime import timedelta
 from os import PathLike
 from pathlib import Path
@@ -14,13 +15,14 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar
 from . import _boto, _native, _process
 from ._answers import Deferral, EstimateCause, Receipt, Settlement, Stats
 from ._call import Call
-from ._limits import SHORTAGE_PAUSE_S, SHORTAGE_WAIT_S
+from ._limits import SENDS_MAX, SHORTAGE_PAUSE_S, SHORTAGE_WAIT_S
 from ._money import price_of
 from ._outcome import THROTTLED_STATUSES, Outcome, error_status_of, is_unanswered, outcome_of
 from ._quota import Remaining
 from ._reading import is_read, split
 from ._response import Verdict, response_of, status_of, tier_of
 from ._trace import AskSpan, current_span
+from ._upstream import has_other
 from ._use import Use, sendable, use_of, warn
 from .errors import Unavailable, WeirError, WrongType
 
@@ -206,6 +208,8 @@ class BaseGrant:
     _end_stream: Callable[[BaseGrant], None] | None = None
     """Set once a stream of events was reported: releases the grant with what has arrived."""
     _is_reading = False
+    _status = 0
+    """That of the reported response, if there was one."""
 
     def __init__(self, client: BaseClient, target: str, guard: _native.Guard, span: AskSpan | None) -> None:
         self._client = client
@@ -328,6 +332,19 @@ class BaseGrant:
         """As `not_sent`, for a call that could not connect. The circuit breaker of its upstream counts that."""
         self.release(Outcome("not_sent", connection_failed=True))
 
+    def failover(self, call: Call) -> Call | None:
+        """For the released grant of a routed `call`: the call to ask for at once, which also avoids this upstream.
+
+        `None` unless the connection has failed, or the upstream has answered with 401, 402, 429 or 5xx. So it is after
+        a timeout, since the upstream may still serve and bill the call. It is also `None` if no other upstream is
+        left, or the call would avoid three. A `deadline` begins anew.
+        """
+        outcome, upstream, avoid = self.outcome, self.upstream, set(call.avoid or ())
+        if outcome is None or upstream is None or not has_other(call, upstream) or len(avoid) + 1 >= SENDS_MAX:
+            return None
+        is_refused = outcome.kind == "throttled" or self._status in (401, 402) or self._status >= 500
+        return replace(call, avoid={*avoid, upstream}) if is_refused or outcome.connection_failed else None
+
     def release(self, outcome: Outcome, actual: Use | None = None, *, service_tier: str | None = None) -> None:
         """Ends the grant. Only the first release counts. It does not wait: delivery is retried in the background.
 
@@ -427,6 +444,7 @@ class BaseGrant:
     def _report(self, status: int, response: _native.Response, ended: bool, used: dict[str, int] | None = None) -> None:
         if not self._guard.released:
             self._guard.release_response(response, ended, used)
+            self._status = status
             self.outcome = OK if 0 < status < 400 else THROTTLED if status in THROTTLED_STATUSES else FAILED
             self._ended()
 

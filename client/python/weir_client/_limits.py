@@ -29,6 +29,8 @@ SWEEP_KEYS_MIN = 256
 FAILED_TASKS_MAX = 10_000
 # Upstreams that an ask may avoid.
 AVOIDED_MAX = 16
+# Upstreams to which `Grant.failover` leads one call. More would multiply the load of a failure that they all share.
+SENDS_MAX = 3
 
 # The protocol's limits, beyond which a whole release would be refused.
 DIMENSIONS_MAX = 8

@@ -36,9 +36,13 @@ def avoiding_failed(call: Call, task: str) -> Call:
     return replace(call, avoid=list(dict.fromkeys([*failed, *(call.avoid or ())]))[:AVOIDED_MAX])
 
 
-def has_untried(call: Call, task: str) -> bool:
-    """True if the call lists an upstream that it does not avoid, and that has not failed its task."""
-    return bool(set(call.upstreams or ()).difference(call.avoid or (), _failed.get(task, ())))
+def has_other(call: Call, upstream: str | None) -> bool:
+    """True if a call that went to this upstream lists another that it does not avoid.
+
+    False if it has come back to an avoided one. The policy then lacks the others, or they cannot serve it.
+    """
+    untried = set(call.upstreams or ()).difference(call.avoid or ())
+    return upstream in untried and len(untried) > 1
 
 
 @contextmanager

@@ -1,6 +1,7 @@
 //! Routed calls: those that leave the choice of their upstream to the cluster.
 
 use super::Call;
+use crate::limits::SENDS_MAX;
 use std::fmt;
 use weir_admission::limits::NAME_BYTES_MAX;
 use weir_proto::call::affinity_of;
@@ -30,8 +31,8 @@ impl Call {
     /// # async fn connect(_upstream: &str) -> std::io::Result<()> { Ok(()) }
     /// use weir_client::{Call, Outcome};
     ///
-    /// let mut call = Call::new("llm", "acme", "batch").cost("tokens", 800).upstreams(["east", "west"]);
-    /// for _ in 0..3 {
+    /// let mut next = Some(Call::new("llm", "acme", "batch").cost("tokens", 800).upstreams(["east", "west"]));
+    /// while let Some(call) = next {
     ///     let guard = client.admit_wait(&call).await?;
     ///     let upstream = guard.upstream().unwrap_or_default();
     ///     if connect(upstream).await.is_ok() {
@@ -39,7 +40,7 @@ impl Call {
     ///         guard.settle(Outcome::Ok, [("tokens", 640)]).await?;
     ///         break;
     ///     }
-    ///     call = call.avoid([upstream]);
+    ///     next = call.failover(upstream);
     ///     guard.connection_failed().await?;
     /// }
     /// # Ok(())
@@ -56,6 +57,20 @@ impl Call {
     /// Needs [`Call::upstreams`].
     pub fn avoid(self, names: impl IntoIterator<Item = impl AsRef<str>>) -> Call {
         self.routed(|routing| add(&mut routing.avoid, names))
+    }
+
+    /// The call to ask for at once after `upstream` has failed this one: the same, but avoiding that upstream. `None` if it lists
+    /// no other that it does not avoid, has come back to an avoided one, or would now avoid three.
+    ///
+    /// Use it after a failed connection, or an answer with the status 401, 402, 429 or 5xx. Never use it after a timeout, since the
+    /// upstream may still serve and bill the call. A deadline begins anew.
+    pub fn failover(&self, upstream: &str) -> Option<Call> {
+        let Routing {
+            upstreams, avoid, ..
+        } = self.terms.routing.as_deref()?;
+        let untried = Vec::from_iter(upstreams.iter().filter(|it| !avoid.contains(it)));
+        let has_other = untried.len() > 1 && untried.iter().any(|it| it.as_str() == upstream);
+        (has_other && avoid.len() + 1 < SENDS_MAX).then(|| self.clone().avoid([upstream]))
     }
 
     /// Names the call's conversation. Calls with the same name prefer the same upstream, which has their prompt cached. Only a
@@ -150,4 +165,18 @@ pub(super) fn from_hexadecimal(digits: &str) -> Option<Vec<u8>> {
     let byte = |&[high, low]: &[u8; 2]| u8::try_from(digit(high)? * 16 + digit(low)?).ok();
     let bytes: Option<Vec<u8>> = pairs.iter().map(byte).collect();
     bytes.filter(|_| rest.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Call;
+
+    #[test]
+    fn a_call_fails_over_to_untried_upstreams_and_is_sent_three_times_at_most() {
+        let call = Call::new("t", "a", "p").upstreams(["a", "b", "c", "d"]);
+        let second = call.failover("a").unwrap();
+        assert!(second.failover("a").is_none());
+        assert!(second.failover("b").unwrap().failover("c").is_none());
+        assert!(call.upstreams(["a"]).failover("a").is_none());
+    }
 }

@@ -45,6 +45,8 @@ pub(crate) struct LocalShares {
     wanted: BTreeSet<TargetName>,
     /// Policies that are being read.
     reading: usize,
+    /// False if the cluster is before feature level 5, and so matches a label's value only with an equal name.
+    pub(crate) has_patterns: bool,
 }
 
 #[derive(Debug)]
@@ -108,10 +110,11 @@ struct Charge<'a> {
     call: &'a AdmitRequest,
     policy: &'a Policy,
     units: BTreeMap<String, u64>,
+    has_patterns: bool,
 }
 
 impl<'a> Charge<'a> {
-    fn of(call: &'a AdmitRequest, policy: &'a Policy) -> Charge<'a> {
+    fn of(call: &'a AdmitRequest, policy: &'a Policy, has_patterns: bool) -> Charge<'a> {
         let mut units = call.cost.clone();
         units.extend(call.cost_max.clone());
         if policy.provider.is_some() {
@@ -119,13 +122,14 @@ impl<'a> Charge<'a> {
             let requests = units.entry(DimensionName::REQUESTS.to_owned()).or_default();
             *requests = (*requests).max(1);
         }
-        if let Some(price) = scoped::micro_usd(&units, call, policy) {
+        if let Some(price) = scoped::micro_usd(&units, call, policy, has_patterns) {
             units.insert(DimensionName::MICRO_USD.to_owned(), price);
         }
         Charge {
             call,
             policy,
             units,
+            has_patterns,
         }
     }
 
@@ -133,7 +137,7 @@ impl<'a> Charge<'a> {
     fn counted(&self, dimension: &str, only: &BTreeMap<String, Names>) -> u64 {
         let units = spelt(&self.units, dimension).copied();
         units
-            .filter(|_| scoped::selects(only, self.call, self.policy))
+            .filter(|_| scoped::selects(only, self.call, self.policy, self.has_patterns))
             .unwrap_or(0)
     }
 }
@@ -240,6 +244,7 @@ impl LocalShares {
             targets: BTreeMap::new(),
             wanted: BTreeSet::new(),
             reading: 0,
+            has_patterns: true,
         }
     }
 
@@ -340,7 +345,7 @@ impl LocalShares {
         let Some(shares) = shares else {
             return Take::Never;
         };
-        let charge = Charge::of(call, &shares.policy);
+        let charge = Charge::of(call, &shares.policy, self.has_patterns);
         let (mut wanted, mut lacks_slots) = (Vec::new(), false);
         for limit in &shares.policy.scoped_limits {
             let units = charge.counted(&limit.dimension, &limit.only);

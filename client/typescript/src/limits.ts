@@ -15,6 +15,8 @@ export const DIMENSIONS_MAX = 8;
 export const LABELS_MAX = 8;
 /** The cluster's bound for the upstreams that a call lists, and for those that it avoids. */
 export const UPSTREAMS_MAX = 16;
+/** Upstreams to which `Grant.failover` leads one call. More would multiply the load of a failure that they all share. */
+export const SENDS_MAX = 3;
 /** The longest affinity that is sent as it is: more than any id. A longer one is hashed first, so that asks stay small. */
 export const AFFINITY_BYTES_MAX = 1024;
 /** The cluster's bound for a cost. */

@@ -210,3 +210,28 @@ test("a task keeps its place while it sleeps, learns its upstream, and leaves on
   }, "the task");
   assert.deepEqual(tried, ["first", "second"]);
 });
+
+test("a call fails over after a refusal, never after a timeout, and is sent three times at most", async (t) => {
+  const [probe, name] = [new Probe(t), await target([], POLICY)];
+  const call = { target: name, cost: ONE, upstreams: [...upstreams, "gone"] };
+  for (const result of [{}, { unanswered: true }, { status: 400 }]) {
+    const grant = await probe.weir.admit(call);
+    await grant.release(result);
+    assert.equal(grant.failover(call), undefined);
+  }
+  const went: unknown[] = [];
+  for (let next: Call | undefined = call; next;) {
+    const grant: Grant = await probe.weir.admit(next);
+    await grant.release(went.push(grant.upstream) === 1 ? { status: 502 } : { connectionFailed: true });
+    next = grant.failover(next);
+  }
+  assert.deepEqual([went.slice(0, 2), went.length], [upstreams, 3]);
+});
+
+test("a dated name gets its model's price only if the cluster has patterns", () => {
+  const values = { gpt: { pico_usd: { requests: 1e6 } }, "*": { pico_usd: { requests: 3e6 } } };
+  const call = named({ labels: { model: "gpt-2025-08-07" } });
+  const priceOf = (lacksPatterns: boolean) =>
+    chargeOf(call, { prices: { model: { values } }, lacksPatterns }).micro_usd;
+  assert.deepEqual([priceOf(false), priceOf(true)], [1, 3]);
+});

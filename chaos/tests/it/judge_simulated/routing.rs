@@ -8,7 +8,7 @@ use weir_chaos::routing::record::{Row, Terms};
 use weir_chaos::routing::{END, RoutedCallers, Traffic, UPSTREAMS};
 use weir_chaos::sim::NodeId;
 
-/// One node, which restarts after twenty seconds.
+/// One node, which is down for six seconds.
 static HEALTHY: LazyLock<Traffic> = LazyLock::new(|| {
     let tick = Duration::from_millis(5);
     let mut sim = turmoil::Builder::new()
@@ -21,7 +21,10 @@ static HEALTHY: LazyLock<Traffic> = LazyLock::new(|| {
     let cluster = Cluster::in_turmoil(&mut sim, 1);
     let callers = RoutedCallers::in_turmoil(&mut sim, &cluster, 1);
     while sim.elapsed() < END {
-        if sim.elapsed().as_millis() == 20_000 {
+        if sim.elapsed().as_millis() == 17_000 {
+            cluster.kill(&mut sim, NodeId(1));
+        }
+        if sim.elapsed().as_millis() == 23_000 {
             cluster.restart(&mut sim, NodeId(1));
         }
         sim.step().unwrap();
@@ -53,7 +56,7 @@ fn rows(traffic: &mut Traffic) -> &mut Vec<Row> {
 fn a_healthy_run_meets_every_trouble_and_breaks_no_promise() {
     assert_eq!(routed(&HEALTHY), []);
     let counts = HEALTHY.counts();
-    assert_eq!(counts.len(), 5, "{counts:?}");
+    assert_eq!(counts.len(), 6, "{counts:?}");
     for upstream in UPSTREAMS {
         assert!(HEALTHY.arrivals.iter().any(|it| it.upstream == upstream));
     }
@@ -82,6 +85,12 @@ fn bills_that_are_double_missing_invented_or_at_another_price() {
     finds(Check::BilledOnce, |it| it.arrivals.clear());
     finds(Check::UpstreamPrices, |it| {
         change_terms(it, |it| it.price += 1)
+    });
+    finds(Check::UpstreamPrices, |it| {
+        let ungated = it.arrivals.iter_mut().filter(|it| it.is_ungated);
+        for terms in ungated.flat_map(|it| &mut it.terms) {
+            terms.price = 0;
+        }
     });
     finds(Check::AllServed, |it| it.ledger = None);
 }

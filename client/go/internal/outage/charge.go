@@ -43,8 +43,8 @@ func upstreamOf(call *wire.Call, policy *wire.Policy) wire.Upstream {
 	return wire.Upstream{}
 }
 
-// providerLimitsOf returns a new list of what is declared of a provider's limits. An upstream's limit for all models takes the
-// place of the target's like it.
+// providerLimitsOf returns a new list of what is declared of a provider's limits. An upstream's limit for all models says where to
+// start, and the lower cap holds.
 func providerLimitsOf(policy *wire.Policy, upstream wire.Upstream) []wire.Limit {
 	limits := slices.Clone(upstream.ProviderLimits)
 	for _, limit := range policy.ProviderLimits {
@@ -52,6 +52,10 @@ func providerLimitsOf(policy *wire.Policy, upstream wire.Upstream) []wire.Limit 
 			return len(it.Only) == 0 && it.Dimension == limit.Dimension && it.PerUs == limit.PerUs
 		}
 		if !slices.ContainsFunc(upstream.ProviderLimits, replaces) {
+			limits = append(limits, limit)
+		} else if limit.Cap > 0 {
+			// Its name may be that of the upstream's limit, and names tell buckets apart.
+			limit.Name, limit.StartCap = limit.Name+" of the target", 0
 			limits = append(limits, limit)
 		}
 	}
@@ -89,7 +93,11 @@ func selects(only map[string]wire.Names, call *wire.Call, policy *wire.Policy) b
 		priority = all[len(all)-1].Name
 	}
 	for name, values := range only {
-		if name == "priority" && !slices.Contains(values.Names, priority) || name != "priority" && !matches(values.Names, call.Labels[name]) {
+		value, isExact := call.Labels[name], policy.LacksPatterns
+		if name == "priority" {
+			value, isExact = priority, true
+		}
+		if !slices.Contains(values.Names, value) && (isExact || !matches(values.Names, value)) {
 			return false
 		}
 	}
@@ -100,7 +108,11 @@ func selects(only map[string]wire.Names, call *wire.Call, policy *wire.Policy) b
 func priceOf(call *wire.Call, policy *wire.Policy) *wire.UnitPrices {
 	for _, table := range [...]wire.Described{upstreamOf(call, policy).Described, policy.Described} {
 		for label, prices := range table.Prices {
-			for name := range namesFor(call.Labels[label]) {
+			names := namesFor(call.Labels[label])
+			if policy.LacksPatterns {
+				names = slices.Values([]string{call.Labels[label], "*"})
+			}
+			for name := range names {
 				if entry, ok := prices.Values[cmp.Or(table.PriceAliases[name], name)]; ok {
 					return &entry
 				}

@@ -160,6 +160,9 @@ type Release struct {
 	ConnectionFailed bool `json:"connection_failed,omitempty"`
 }
 
+// CallerLeft, as the error of a missing response, says that the call was given up before any timeout.
+const CallerLeft = "caller_left"
+
 // Response has the parts of a provider's response that concern limits.
 type Response struct {
 	Status       int               `json:"status"`

@@ -49,6 +49,8 @@ type Policy struct {
 	} `json:"priorities"`
 	Upstreams      []Upstream `json:"upstreams"`
 	AffinityWaitUs *int64     `json:"affinity_wait_us"`
+	// The client's own note that the cluster is before feature level 5, and so matches only equal names.
+	LacksPatterns bool `json:"-"`
 }
 
 // Upstream is one place with limits of its own that can serve a call.

@@ -49,7 +49,7 @@ class ActivityInbound(ActivityInboundInterceptor):
                 return result
         except Exception as error:
             if grant.outcome and grant.outcome.kind == "throttled":
-                pause = 0.0 if attempt.can_go_elsewhere() else grant.outcome.retry_after or PAUSE_S
+                pause = 0.0 if attempt.can_leave(grant.upstream) else grant.outcome.retry_after or PAUSE_S
                 if pause < attempt.time_left() and _may_ask_again(attempt, error):
                     raise attempt.sleep(pause, "the provider refused the call", throttled=True) from error
             raise

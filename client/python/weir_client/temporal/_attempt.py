@@ -16,7 +16,7 @@ from temporalio.exceptions import ApplicationError, ApplicationErrorCategory
 from .._call import Call
 from .._names import name_of
 from .._place import Place
-from .._upstream import avoiding_failed, has_untried
+from .._upstream import avoiding_failed, has_other
 from ._gate import ROUTING_FIELDS, Gate
 from ._limits import ID_PART_CHARS, SLEEP_MIN_S
 from ._messages import DEFERRED, Header, Sleep
@@ -93,9 +93,9 @@ class Attempt:
         """Empty until the call is made."""
         return "" if self._call is None else self._call.id
 
-    def can_go_elsewhere(self) -> bool:
-        """True if the call lists an upstream that has not failed it."""
-        return self._call is not None and has_untried(self._call, self._call.id)
+    def can_leave(self, upstream: str | None) -> bool:
+        """True if the call may find another upstream than this one, which has not failed it."""
+        return self._call is not None and has_other(self._call, upstream)
 
     def in_slot(self) -> float:
         return time.monotonic() - self._began

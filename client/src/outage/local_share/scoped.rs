@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use weir_admission::{LabelName, LabelValue};
-use weir_proto::spelling::Spellings;
+use weir_proto::spelling::{Spellings, composed};
 use weir_proto::v1::{AdmitRequest, Names, Policy, ScopedLimit, UnitPrices, Upstream};
 
 const PICO_PER_MICRO: u128 = 1_000_000;
@@ -20,6 +20,11 @@ fn lists(names: &Names, name: &str) -> bool {
     has(name) || Spellings::of(name).is_some_and(|all| all.iter().any(has))
 }
 
+/// True if a label's value matches a name in a policy: as it is, without its date, or by a pattern.
+pub(super) fn matches(name: &str, value: &str) -> bool {
+    LabelValue::new(&composed(name)).is_ok_and(|it| it.matches(&composed(value)))
+}
+
 pub(super) fn label<'a>(call: &'a AdmitRequest, name: &str) -> &'a str {
     spelt(&call.labels, name).map_or("", String::as_str)
 }
@@ -30,11 +35,12 @@ pub(super) fn upstream_of<'a>(call: &AdmitRequest, policy: &'a Policy) -> Option
     policy.upstreams.iter().find(|it| it.name == provider)
 }
 
-/// True if a limit with this `only` counts the call.
+/// True if a limit or an upstream with this `only` is for the call. Unless the cluster `has_patterns`, only equal names match.
 pub(super) fn selects(
     only: &BTreeMap<String, Names>,
     call: &AdmitRequest,
     policy: &Policy,
+    has_patterns: bool,
 ) -> bool {
     only.iter().all(|(name, values)| {
         let value = match (name.as_str(), policy.priorities.last()) {
@@ -43,7 +49,8 @@ pub(super) fn selects(
             (LabelName::PRIORITY, _) => &call.priority,
             _ => label(call, name),
         };
-        lists(values, value)
+        let may_match = has_patterns && name != LabelName::PRIORITY && !value.is_empty();
+        lists(values, value) || (may_match && values.names.iter().any(|it| matches(it, value)))
     })
 }
 
@@ -68,30 +75,50 @@ pub(super) fn cap_of(limit: &ScopedLimit, call: &AdmitRequest, policy: &Policy) 
         .unwrap_or(&limit.cap)
 }
 
-/// The price of `units` in millionths of a dollar, rounded up; `None` without prices. Those of the call's upstream come before the
-/// target's. A value without a price counts as the dearest, as in the call's report.
+/// The call's entry among the prices of its upstream, or else among the target's.
+pub(super) fn prices_of<'a>(
+    call: &AdmitRequest,
+    policy: &'a Policy,
+    has_patterns: bool,
+) -> Option<&'a UnitPrices> {
+    let of_upstream = upstream_of(call, policy).map(|it| (&it.prices, &it.price_aliases));
+    let mut tables = (of_upstream.into_iter()).chain([(&policy.prices, &policy.price_aliases)]);
+    tables.find_map(|(prices, aliases)| {
+        let (name, prices) = prices.first_key_value()?;
+        let (entries, value) = (&prices.values, label(call, name));
+        let entry =
+            |name: &str| spelt(entries, name).or_else(|| entries.get(spelt(aliases, name)?));
+        entry(value).or_else(|| {
+            if !has_patterns {
+                return entries.get(LabelValue::OTHERS);
+            }
+            let names = entries.keys().chain(aliases.keys());
+            let matching = names.filter(|it| matches(it, value));
+            // The name without a date comes before the longest pattern.
+            let best: &String = matching.max_by_key(|it| (!it.ends_with('*'), it.len()))?;
+            entry(best)
+        })
+    })
+}
+
+/// The price of `units` in millionths of a dollar, rounded up; `None` without prices. A value without a price counts as the
+/// dearest, as in the call's report.
 pub(super) fn micro_usd(
     units: &BTreeMap<String, u64>,
     call: &AdmitRequest,
     policy: &Policy,
+    has_patterns: bool,
 ) -> Option<u64> {
-    let of_upstream = upstream_of(call, policy).and_then(|it| it.prices.first_key_value());
-    let tables = || {
-        of_upstream
-            .into_iter()
-            .chain(policy.prices.first_key_value())
-    };
+    let of_upstream = upstream_of(call, policy).and_then(|it| it.prices.values().next());
+    let tables = of_upstream.into_iter().chain(policy.prices.values());
     let price_by = |prices: &UnitPrices| {
         let parts = prices.pico_usd.iter().map(|(dimension, price)| {
             u128::from(*price) * u128::from(spelt(units, dimension).copied().unwrap_or(0))
         });
         parts.fold(0, u128::saturating_add)
     };
-    let own = tables().find_map(|(name, prices)| {
-        spelt(&prices.values, label(call, name)).or_else(|| prices.values.get(LabelValue::OTHERS))
-    });
-    let all = tables().flat_map(|(_, prices)| prices.values.values());
-    let pico = match own {
+    let all = tables.flat_map(|prices| prices.values.values());
+    let pico = match prices_of(call, policy, has_patterns) {
         Some(own) => price_by(own),
         None => all.map(price_by).max()?,
     };

@@ -456,3 +456,36 @@ async fn a_known_model_keeps_its_pace_and_all_others_share_a_start() {
         [900, 23]
     );
 }
+
+#[test]
+fn names_match_by_dates_and_patterns_only_if_the_cluster_matches_them_so() {
+    let entry = |name: &str, dollars: u64| {
+        let pico_usd = cost(&[("requests", dollars * 1_000_000_000_000)]);
+        (name.to_owned(), UnitPrices { pico_usd })
+    };
+    let values = BTreeMap::from([entry("gpt", 1), entry("gpt*", 2), entry("*", 3)]);
+    let policy = Policy {
+        prices: BTreeMap::from([("model".to_owned(), LabelPrices { values })]),
+        price_aliases: BTreeMap::from([("chat".to_owned(), "gpt".to_owned())]),
+        ..Policy::default()
+    };
+    let names = vec!["gpt*".to_owned()];
+    let only = BTreeMap::from([("model".to_owned(), Names { names })]);
+    for (model, has_patterns, dollars, counted) in [
+        ("gpt-2025-08-07", true, 1_u64, 1_u64),
+        ("gpt-mini", true, 2, 1),
+        ("chat", true, 1, 0),
+        ("other", true, 3, 0),
+        ("gpt-2025-08-07", false, 3, 0),
+    ] {
+        let call = AdmitRequest {
+            cost: cost(&[("requests", 1)]),
+            labels: BTreeMap::from([("model".to_owned(), model.to_owned())]),
+            ..AdmitRequest::default()
+        };
+        let charge = Charge::of(&call, &policy, has_patterns);
+        let price = charge.counted("micro_usd", &BTreeMap::new());
+        assert_eq!(price, dollars * 1_000_000, "{model}");
+        assert_eq!(charge.counted("requests", &only), counted, "{model}");
+    }
+}

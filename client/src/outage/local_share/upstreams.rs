@@ -3,11 +3,11 @@
 //! The draw is among the upstreams with the least `spill_after`, each with a chance in proportion to the calls of this size that its
 //! last known caps allow. A call with an affinity draws by that, so that a conversation stays in one place.
 
-use super::scoped::spelt;
+use super::scoped::{label, matches, prices_of, selects};
 use super::{Charge, Counts, LocalShares, Shares, followed, is_shared_slots};
 use std::collections::BTreeMap;
 use weir_admission::limits::PROVIDER_USUAL_PERIOD;
-use weir_admission::{LabelName, LabelValue, TargetName};
+use weir_admission::{LabelName, TargetName};
 use weir_proto::spelling::composed;
 use weir_proto::v1::{AdmitRequest, Names, Policy, Upstream};
 
@@ -17,6 +17,8 @@ const WEIGHT_OF_ONE_CALL: u128 = 1_000;
 const WEIGHT_MAX: u64 = 1 << 56;
 /// 2^64 over the golden ratio, by which the cluster spreads affinities too.
 const AFFINITY_MIXER: u64 = 0x9e37_79b9_7f4a_7c15;
+/// Every cluster that routes also matches names by patterns.
+const HAS_PATTERNS: bool = true;
 
 /// One way in which a call can go out without a decision.
 #[derive(Debug)]
@@ -66,6 +68,13 @@ impl LocalShares {
             }
             None => Vec::from_iter(call.upstreams.iter().map(|it| candidate(it, 0))),
         };
+        let is_priced = |it: &Candidate| {
+            shares.is_some_and(|known| prices_of(&it.call, &known.policy, HAS_PATTERNS).is_some())
+        };
+        // If none is, the target has no prices, or the call may be one that generates nothing.
+        if all.iter().any(is_priced) {
+            all.retain(is_priced);
+        }
         all.sort_by_key(|it| it.rank);
         let is_off = shares.is_some_and(|it| it.policy.affinity_wait_us == Some(0));
         let point = if call.affinity == 0 || is_off {
@@ -86,7 +95,7 @@ impl Shares {
     fn weights(&self, candidates: &[Candidate]) -> Vec<u64> {
         let charges = candidates
             .iter()
-            .map(|it| Charge::of(&it.call, &self.policy));
+            .map(|it| Charge::of(&it.call, &self.policy, HAS_PATTERNS));
         let charges = Vec::from_iter(charges);
         let slots: Option<Vec<u64>> = charges.iter().map(|it| self.slots_for(it)).collect();
         if let Some(slots) = slots {
@@ -143,23 +152,9 @@ fn has_name(names: &[String], name: &str) -> bool {
 
 /// True if the call lists the upstream, and its `models` and `only` let the call in.
 fn is_for(upstream: &Upstream, call: &AdmitRequest, policy: &Policy) -> bool {
-    let matches = |names: &[String], value: &str| {
-        let mut names = names
-            .iter()
-            .filter_map(|it| LabelValue::new(&composed(it)).ok());
-        names.any(|it| it.matches(&composed(value)))
-    };
-    let model = spelt(&call.labels, LabelName::MODEL);
-    let selects = |(name, values): (&String, &Names)| {
-        let value = match (name.as_str(), policy.priorities.last()) {
-            // As in the call's report.
-            (LabelName::PRIORITY, Some(lowest)) if call.priority.is_empty() => Some(&lowest.name),
-            (LabelName::PRIORITY, _) => Some(&call.priority),
-            _ => spelt(&call.labels, name),
-        };
-        value.is_some_and(|it| matches(&values.names, it))
-    };
+    let model = label(call, LabelName::MODEL);
+    let is_any = model.is_empty() || upstream.models.is_empty();
     has_name(&call.upstreams, &upstream.name)
-        && (upstream.models.is_empty() || model.is_none_or(|it| matches(&upstream.models, it)))
-        && upstream.only.iter().all(selects)
+        && (is_any || upstream.models.iter().any(|it| matches(it, model)))
+        && selects(&upstream.only, call, policy, HAS_PATTERNS)
 }

@@ -3,12 +3,15 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 
 import { invalid } from "../errors.js";
+import { SENDS_MAX } from "../limits.js";
 import type { Remaining } from "../quota.js";
 import * as check from "../util/check.js";
 import type { Terms } from "./attempt.js";
+import { blamesUpstream } from "./failure.js";
 import { handleText } from "./handle.js";
-import type { Units } from "./index.js";
+import type { Call, Units } from "./index.js";
 import type { Ending, Released, Result } from "./release.js";
+import { hasOther } from "./routing.js";
 import type { Running } from "./running.js";
 
 // Some edge runtimes have none.
@@ -46,7 +49,8 @@ export class Grant implements AsyncDisposable {
 
   /** @internal */
   get failedUpstream(): string | undefined {
-    return this.#running.blamesUpstream ? this.upstream : undefined;
+    const { ending } = this.#running;
+    return ending && blamesUpstream(ending) ? this.upstream : undefined;
   }
 
   /** The units that were charged. */
@@ -119,6 +123,19 @@ export class Grant implements AsyncDisposable {
   /** As `notSent`, for a call that could not connect. The circuit breaker of its upstream counts that. */
   connectionFailed(): void {
     void this.end({ outcome: "not_sent", connectionFailed: true });
+  }
+
+  /**
+   * For the released grant of a routed call: the call to ask for at once, which also avoids this upstream. There is none
+   * unless the connection has failed, or the upstream has answered with 401, 402, 429 or 5xx. So there is none after a
+   * timeout, since the upstream may still serve and bill the call. Nor is there if no other upstream is left, or the call
+   * would avoid three. A deadline begins anew.
+   */
+  failover(call: Call): Call | undefined {
+    const upstream = this.failedUpstream;
+    if (upstream === undefined || this.#running.ending?.response?.status === 0) return undefined;
+    const avoid = [...new Set(call.avoid), upstream];
+    return hasOther(call, upstream) && avoid.length < SENDS_MAX ? { ...call, avoid } : undefined;
   }
 
   /** Releases the grant unless that was done, and does not wait for the cluster. */

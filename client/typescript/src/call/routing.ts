@@ -76,6 +76,12 @@ export function pinned(call: Named, upstream: string): Named {
   return { ...call, ...unrouted, labels: { ...labels, [PROVIDER]: upstream } };
 }
 
+/** True if a call that went to this upstream may find another. If it has come back to an avoided one, none can serve it. */
+export function hasOther({ upstreams = [], avoid = [] }: Routing, upstream: string | undefined): boolean {
+  const untried = new Set(upstreams.filter((it) => !avoid.includes(it)));
+  return untried.size > 1 && untried.has(upstream ?? "");
+}
+
 export function cannotRoute(): InvalidError {
   const remedy = "upgrade all nodes and run `weir ctl upgrade`, or give the label provider instead";
   return invalid("upstreams", `need a cluster at feature level 5; ${remedy}`);

@@ -6,7 +6,6 @@ import { obviousVerdict } from "../provider/obvious.js";
 import { hasStatus } from "../transport/outbox.js";
 import { after } from "../util/time.js";
 import type { Attempt, Granted, Terms } from "./attempt.js";
-import { blamesUpstream } from "./failure.js";
 import type { Parts } from "./parts.js";
 import { endingOf, release, warnOfUnused, type Ending, type Released, type Result } from "./release.js";
 
@@ -15,8 +14,8 @@ export class Running {
   readonly attempt: Attempt;
   terms: Terms;
   released: Promise<Released> | undefined;
-  /** True if the call has ended in a way that another upstream may not share. */
-  blamesUpstream = false;
+  /** How the call has ended, once it is released. */
+  ending: Ending | undefined;
   readonly #parts: Parts;
   /** How late the call was when it last had the chance to be sent; `undefined` if that was too late. */
   #lateMs: number | undefined;
@@ -76,7 +75,7 @@ export class Running {
   /** Only the first ending counts. */
   end(ending: Ending): Promise<Released> {
     if (this.released) return this.released;
-    this.blamesUpstream = blamesUpstream(ending);
+    this.ending = ending;
     this.stopTimers();
     const { terms } = this;
     if ("grant" in terms) {

@@ -8,7 +8,7 @@ import { endingOfError } from "../call/failure.js";
 import type { Grant } from "../call/grant.js";
 import { checked, type Call, type Units } from "../call/index.js";
 import { endingOf, type Ending } from "../call/release.js";
-import { ROUTING_FIELDS } from "../call/routing.js";
+import { hasOther, ROUTING_FIELDS } from "../call/routing.js";
 import { Weir } from "../client.js";
 import { invalid, WeirError } from "../errors.js";
 import { ownRefusalOf } from "../fetch/refusal.js";
@@ -141,8 +141,6 @@ async function failed(slot: TaskSlot, call: Gate, grant: Grant, error: unknown):
   if (!ending.response) return;
   const { verdict, retryInMs } = (await within(VERDICT_MS, released)) ?? obviousVerdict(ending.response);
   if (verdict !== "throttled") return;
-  // The provider's wait concerns one upstream. If the call has come back to an avoided one, no other can serve it.
-  const untried = call.upstreams?.filter((it) => !call.avoid?.includes(it)) ?? [];
-  const hasOther = untried.length > 1 && untried.includes(upstream ?? "");
-  slot.sleepAfterThrottle(hasOther ? SLEEP_MIN_MS : retryInMs || TASK_PAUSE_MS);
+  // The provider's wait concerns one upstream.
+  slot.sleepAfterThrottle(hasOther(call, upstream) ? SLEEP_MIN_MS : retryInMs || TASK_PAUSE_MS);
 }

@@ -55,7 +55,7 @@ export class Outages {
 
   constructor(context: Context, nodes: Nodes, outbox: Outbox, pacer: Pacer) {
     [this.#context, this.#nodes, this.#pacer] = [context, nodes, pacer];
-    this.policies = new Policies(context, outbox);
+    this.policies = new Policies(context, outbox, nodes.level);
     const mustWait = (target: string): boolean =>
       pacer.pauseMs > 0 || (this.#breakers.get(target)?.isOut(now()) ?? false);
     this.reports = new Reports(context, outbox, nodes.level, mustWait);

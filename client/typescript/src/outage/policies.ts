@@ -3,6 +3,7 @@
 import type { Context } from "../context.js";
 import { WeirError } from "../errors.js";
 import { POLICIES_MAX, POLICY_FRESH_MS, POLICY_TRY_MS } from "../limits.js";
+import type { FeatureLevel } from "../transport/level.js";
 import type { Outbox } from "../transport/outbox.js";
 import { isObject, objectOf, Recent, type Json } from "../util/index.js";
 import { now } from "../util/time.js";
@@ -21,10 +22,11 @@ interface Known {
 export class Policies {
   readonly #context: Context;
   readonly #outbox: Outbox;
+  readonly #level: FeatureLevel;
   readonly #known = new Recent<Known>(POLICIES_MAX);
 
-  constructor(context: Context, outbox: Outbox) {
-    [this.#context, this.#outbox] = [context, outbox];
+  constructor(context: Context, outbox: Outbox, level: FeatureLevel) {
+    [this.#context, this.#outbox, this.#level] = [context, outbox, level];
   }
 
   policyOf(target: string): Policy | undefined {
@@ -67,7 +69,8 @@ export class Policies {
       this.#context.warn("policy", `the policy of ${JSON.stringify(target)} could not be read: ${answer.message}`);
       return;
     }
-    const [read, { mode, localShare }] = [answer.target as Target, this.#context.settings];
+    const [told, { mode, localShare }] = [answer.target as Target, this.#context.settings];
+    const read = { ...told, policy: { ...told.policy, lacksPatterns: this.#level.isKnown && !this.#level.isAtLeast5 } };
     known.readAgainAt = now() + POLICY_FRESH_MS;
     known.target = read;
     if (mode === "local") known.share = new LocalShare(read, localShare, known.share);

@@ -54,6 +54,8 @@ export interface Policy extends Described {
   readonly provider?: string | null;
   readonly upstreams?: readonly Upstream[];
   readonly affinity_wait_us?: number | null;
+  /** The client's own note that the cluster is before feature level 5, and so matches only equal names. */
+  readonly lacksPatterns?: boolean;
 }
 
 export interface ProviderAccount {
@@ -102,7 +104,9 @@ export function matches(names: readonly string[], value: string): boolean {
 export function selects(only: Only | undefined, call: Checked, policy: Policy): boolean {
   const priority = call.priority ?? policy.priorities?.at(-1)?.name ?? "";
   return Object.entries(only ?? {}).every(([name, it]) =>
-    name === "priority" ? lists(it, priority) : matches(it.names ?? [], labelOf(call, name)),
+    name === "priority" || policy.lacksPatterns
+      ? lists(it, name === "priority" ? priority : labelOf(call, name))
+      : matches(it.names ?? [], labelOf(call, name)),
   );
 }
 
@@ -120,13 +124,18 @@ export function accountOf(call: Checked, { policy, provider_accounts }: Target):
   );
 }
 
-/** What is declared of a provider's limits. An upstream's limit for all models takes the place of the target's like it. */
+/** What is declared of a provider's limits. An upstream's limit for all models says where to start, and the lower cap holds. */
 export function providerLimitsOf(policy: Policy, upstream: Upstream | undefined): ProviderLimit[] {
   const ofUpstream = upstream?.provider_limits ?? [];
   const general = ofUpstream.filter((it) => Object.keys(it.only ?? {}).length === 0);
   const isReplaced = ({ dimension, per_us }: Limit): boolean =>
     general.some((it) => it.dimension === dimension && it.per_us === per_us);
-  return [...ofUpstream, ...(policy.provider_limits ?? []).filter((it) => !isReplaced(it))];
+  const ofTarget = (policy.provider_limits ?? []).flatMap((it): ProviderLimit[] => {
+    if (!isReplaced(it)) return [it];
+    // Its name may be that of the upstream's limit, and names tell buckets apart.
+    return it.cap ? [{ ...it, name: `${it.name ?? ""} of the target`, start_cap: null }] : [];
+  });
+  return [...ofUpstream, ...ofTarget];
 }
 
 /** The cap of the call's account by the policy. A tenant's own terms are unknown here. */
@@ -137,10 +146,11 @@ export function capOf(limit: ScopedLimit, call: Checked, policy: Policy): number
 }
 
 /** The call's entry among the prices of a policy or an upstream. */
-function entryOf(call: Checked, table: Described | undefined): UnitPrices | undefined {
+function entryOf(call: Checked, table: Described | undefined, { lacksPatterns }: Policy): UnitPrices | undefined {
   const [label, prices] = Object.entries(table?.prices ?? {})[0] ?? [];
   if (label === undefined) return undefined;
-  for (const name of namesFor(labelOf(call, label))) {
+  const value = labelOf(call, label);
+  for (const name of lacksPatterns ? [value, "*"] : namesFor(value)) {
     const found = spelt(prices?.values, spelt(table?.price_aliases, name) ?? name);
     if (found) return found;
   }
@@ -148,7 +158,7 @@ function entryOf(call: Checked, table: Described | undefined): UnitPrices | unde
 }
 
 const priceOf = (call: Checked, policy: Policy): UnitPrices | undefined =>
-  entryOf(call, upstreamOf(call, policy)) ?? entryOf(call, policy);
+  entryOf(call, upstreamOf(call, policy), policy) ?? entryOf(call, policy, policy);
 
 export const isPriced = (call: Checked, policy: Policy): boolean => priceOf(call, policy) !== undefined;
 
