@@ -826,13 +826,14 @@ impl ClusterService for Node {
     }
 
     async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
-        let cluster_id = self.world().cluster_id.clone();
+        let world = self.world();
         Ok(Response::new(StatusResponse {
-            cluster_id,
+            cluster_id: world.cluster_id.clone(),
             shards: SHARDS,
-            // As from a node that knows only the first rules.
             nodes: vec![NodeStatus {
                 node_id: self.id,
+                // At level 0, this is the answer of a node that knows only the first rules.
+                newest_rules: world.feature_level,
                 ..NodeStatus::default()
             }],
         }))
