@@ -366,9 +366,10 @@ impl Rules {
         self.includes(Rules::V5)
     }
 
-    /// At each grant in the queue of a provider account, a tenant forfeits what it is behind beyond its credit. Before, that was
-    /// taken only from its start tag, so the places of a lasting backlog drifted in front of other tenants.
-    pub(crate) const fn forfeits_in_provider_queues(self) -> bool {
+    /// In the queue of a provider account, a tenant's finish tag follows its start tag when it forfeits credit, and when a call is
+    /// granted for another share than its place had. Before, only the start tag moved, so the places of a lasting backlog drifted
+    /// in front of other tenants.
+    pub(crate) const fn keeps_provider_tags_in_step(self) -> bool {
         self.includes(Rules::V5)
     }
 }

@@ -192,9 +192,12 @@ impl Accounts {
                 continue;
             }
             let credit_ns = self.slot_credit_ns(now, caller, stop);
+            let forfeits = credit_ns > 0 || self.keeps_tags_in_step(stop);
             let order = self.queues.open(stop, caller.policy);
             if credit_ns > 0 {
                 order.widen_credit(credit_ns);
+            }
+            if forfeits {
                 order.forfeit(member);
             }
             let tag = order.next_place(member).tag;
@@ -204,6 +207,12 @@ impl Accounts {
         let left = old.iter().filter(|place| !stops.contains(&place.stop));
         self.give_up(now, member.queue, left);
         places
+    }
+
+    /// True if this is the queue of a provider account, and keeps each tenant's finish tag exactly its waiting shares after its
+    /// start tag. Any other distance would last as long as the tenant's backlog, and put all its new places too early or too late.
+    fn keeps_tags_in_step(&self, stop: Stop) -> bool {
+        stop.is_providers() && self.rules.keeps_provider_tags_in_step()
     }
 
     /// How far, in nanoseconds of virtual time, a tenant may fall behind in the queue for `stop.account` and still
@@ -266,6 +275,7 @@ impl Accounts {
             // A call for slots is served for the share that its place had, which is corrected in full when the call
             // ends. Any other call is served for its present estimate, as in the target's queue.
             let is_for_slots = self.slot_credit_ns(now, caller, place.stop) > 0;
+            let taken_for = place.share;
             if !is_for_slots {
                 place.share = self.share(
                     caller,
@@ -275,9 +285,10 @@ impl Accounts {
                     waiter.holding,
                 );
             }
-            let drifts = place.stop.is_providers() && self.rules.forfeits_in_provider_queues();
+            let keeps_in_step = is_for_slots || self.keeps_tags_in_step(place.stop);
             if let Some(order) = self.queues.order_mut(place.stop.queue) {
-                if is_for_slots || drifts {
+                if keeps_in_step {
+                    order.resize_place(member.queue, taken_for, place.share);
                     order.forfeit(member);
                 }
                 order.serve(

@@ -164,7 +164,7 @@ impl FairQueue {
     /// Queues for slots call this before each place and each grant, so that the two tags stay exactly the tenant's waiting
     /// shares apart. Their shares are estimates of time, which can be off tenfold. Otherwise a backlog that was
     /// overestimated once would put all its tenant's later places in front of the others. The queues of provider accounts
-    /// call it at each grant, since their shares change with the caps.
+    /// do the same, since their shares change with the caps.
     pub(crate) fn forfeit(&mut self, member: Member<'_>) {
         if let Some(queue) = self
             .tenants

@@ -272,3 +272,40 @@ fn a_lasting_backlog_does_not_drift_in_front_of_a_modest_tenant() {
         assert!(median(Rules::V4) > 10 * SECOND);
     }
 }
+
+/// The places that the early tenant takes under the small first cap stand for far larger shares than its calls are granted for.
+/// Both tenants always ask for more than half of the final cap, so each is due half of it.
+#[test]
+fn a_backlog_from_before_the_cap_grew_does_not_stay_behind_a_later_tenant() {
+    let limit = ProviderLimit {
+        per: 10 * SECOND,
+        start_cap: Some(400),
+        ..capped("tokens", 10_000)
+    };
+    let policy = Policy {
+        provider_limits: vec![limit],
+        ..following_any()
+    };
+    let (mut fleet, mut random) = (Fleet::new(Rules::V5, policy), Random::new(0));
+    let length = 90 * SECOND;
+    for (tenant, from, per_second) in [("early", 0, 6), ("late", 20 * SECOND, 4)] {
+        for _ in 0..per_second * (length - from) / SECOND {
+            let ask = Admit {
+                deadline: Some(15 * SECOND),
+                cost_max: make::amounts(&[("tokens", 200)]),
+                ..ask(tenant, 200, &[])
+            };
+            fleet.add_call(from + random.below(length - from), 200, ask);
+        }
+    }
+    fleet.run();
+    let [early, late] = ["early", "late"].map(|tenant| {
+        let own = (fleet.calls.iter()).filter(|it| it.ask.tenant.as_str() == tenant);
+        let starts = own.filter_map(|it| it.served_at);
+        starts
+            .filter(|at| (length / 2..length).contains(at))
+            .count()
+    });
+    // The cap allows 225 calls in the second half of the run.
+    assert!(early.min(late) >= 100, "{early} and {late}");
+}
