@@ -292,6 +292,15 @@ impl Rules {
     }
 }
 
+/// Version 5, for providers with token buckets.
+impl Rules {
+    /// What a provider's bucket lacks counts as outside use only while it loses more than our calls explain, or is nearly
+    /// empty. Before, it always did, so a bucket that had been drained once slowed its target for several periods.
+    pub(crate) const fn watches_bucket_levels(self) -> bool {
+        self.includes(Rules::V5)
+    }
+}
+
 /// Version 5, for the memory of busy targets.
 impl Rules {
     /// The schedule of expiries drops the log entries whose grants have all ended. Before, it kept each for ten minutes or

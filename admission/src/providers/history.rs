@@ -37,6 +37,26 @@ impl History {
         bins.fold(0, |sum, (_, units)| sum.saturating_add(*units))
     }
 
+    /// The units that a token bucket of this `size` would lack at `to`, if it lacked `lack` at `from` and only our calls
+    /// have drawn on it since. It refills in one period, `per`. Whole bins count, so the result errs on the high side.
+    pub(super) fn bucket_lack(
+        &self,
+        (size, per): (u64, Micros),
+        (from, lack): (Time, u64),
+        to: Time,
+    ) -> u64 {
+        let (first, last) = (bin(from.min(to), per), bin(to, per));
+        // The sum is in units times `RESOLUTION`, so that a small bucket's refill in one bin is not rounded away.
+        let fine = |units: u64| u128::from(units).saturating_mul(RESOLUTION.into());
+        let (mut lack, mut previous) = (fine(lack), first);
+        for (bin, units) in self.0.range(first..=last).chain([(&last, &0)]) {
+            let refill = u128::from(bin.saturating_sub(previous)).saturating_mul(size.into());
+            lack = lack.saturating_sub(refill).saturating_add(fine(*units));
+            previous = *bin;
+        }
+        u64::try_from(lack.div_ceil(RESOLUTION.into())).unwrap_or(u64::MAX)
+    }
+
     /// For each bin, the time at which it ends and its units. `per` is the limit's period.
     pub(super) fn starts(&self, per: Micros) -> impl Iterator<Item = (Time, u64)> {
         let end = move |bin: u64| scaled(bin.saturating_add(1), per, RESOLUTION);

@@ -3,7 +3,7 @@
 
 use super::backoff::Backoff;
 use super::history::History;
-use super::reported::Reported;
+use super::reported::{BucketWatch, Reported, outside_use};
 use super::reporters::Reporters;
 use super::scaled;
 use super::search::{STEPS_PER_PERIOD, Search};
@@ -18,7 +18,7 @@ use crate::meters::{Dimensions, SharedMeter};
 use crate::types::time::Time;
 use crate::{
     Bound, DimensionName, InitialUse, Limit, Micros, Policy, ProviderCounts, ProviderLimit,
-    ProviderWindow,
+    ProviderWindow, Reading, Rules,
 };
 
 pub(super) const SECOND: Micros = 1_000_000;
@@ -53,6 +53,7 @@ pub(super) struct Followed {
     pub(super) is_below_ceiling: bool,
     /// The time until which this limit was last known to delay the next call longer than the account's other limits do.
     pub(super) binds_until: Time,
+    pub(super) bucket: BucketWatch,
 }
 
 /// Why a provider account has a certain limit: the policy names it, every account gets it, or a response described it.
@@ -103,7 +104,7 @@ canonical!(Followed {
     reported,
     search,
     is_below_ceiling,
-    binds_until
+    binds_until; V5: bucket
 });
 canonical_tags!(Origin, "an origin of a limit" { Policy = 0, Usual = 1, Reading = 2 });
 canonical_tags!(ProviderWindow, "a provider's window" { Sliding = 0, Bucket = 1, Fixed = 2 });
@@ -264,6 +265,7 @@ impl Followed {
             search: Search::from(start),
             is_below_ceiling: false,
             binds_until: Time::ZERO,
+            bucket: BucketWatch::default(),
         }
     }
 
@@ -299,6 +301,18 @@ impl Followed {
         let policy = self.meter_policy(cap.max(1), context.setup);
         self.meter.put_adjustable(now, &policy, dimensions);
         self.update(now, context);
+    }
+
+    /// Learns from the `reading` of a call that started at `start` whether others draw on this limit's bucket, and
+    /// returns the limit's [outside use](outside_use) by that reading.
+    pub(super) fn read_outside_use(&mut self, reading: &Reading, start: Time, rules: Rules) -> u64 {
+        let (per, window) = (self.known.per, self.window());
+        let is_watched = window == ProviderWindow::Bucket && rules.watches_bucket_levels();
+        if is_watched {
+            self.bucket.observe(reading, per, &self.history, start);
+        }
+        let is_unshared = is_watched && self.bucket.is_unshared(start);
+        outside_use(reading, (per, window), &self.history, start, is_unshared)
     }
 
     /// Lowers the cap after a 429 that is blamed on this limit, and that the response's rate-limit headers do not

@@ -2,6 +2,7 @@
 //! target take.
 
 use super::history::History;
+use super::scaled;
 use super::search::STEPS_PER_PERIOD;
 use crate::encoding::codec::canonical;
 use crate::types::time::Time;
@@ -19,6 +20,12 @@ const NOISE_PART: u64 = 256;
 /// A provider's token bucket may lack its size divided by this number before the rest counts as use by callers outside
 /// this target. Our own paced calls keep it nearly full.
 const BUCKET_SLACK_PART: u64 = 8;
+/// Others draw on a provider's token bucket if, within one period, it loses its size divided by this number more than
+/// our calls explain. Less may be an error in the estimates of running calls.
+const BUCKET_LOSS_PART: u64 = 16;
+/// A token bucket that nobody else draws on is still left to refill to its size divided by this number. That reserve
+/// absorbs large calls, and the calls of others until they are noticed.
+const BUCKET_RESERVE_PART: u64 = 4;
 /// Providers round the time until a reset to whole seconds, so it may be too long by this much.
 const RESET_ROUNDING: Micros = 1_000_000;
 /// However much others use of a provider's limit, this target may still use the limit divided by this number. Otherwise
@@ -62,6 +69,59 @@ canonical!(Reported {
     is_alone,
     peaks
 });
+
+/// Tells whether others draw on a provider's token bucket. Its level alone cannot: a bucket that was drained once stays
+/// low for as long as our calls take all of its refill. So the level is compared with an earlier one.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct BucketWatch {
+    /// The start of the call with whose reading later ones are compared, and the units that the bucket lacked then.
+    baseline: Option<(Time, u64)>,
+    /// Until when the bucket counts as shared: one period after others were last seen to draw on it.
+    shared_until: Time,
+}
+
+canonical!(BucketWatch {
+    baseline,
+    shared_until
+});
+
+impl BucketWatch {
+    /// Compares the `reading` of a call that started at `start` with the level that our own `history` would have left
+    /// since the baseline. The reading becomes the baseline if it shows use by others, or if the last one is a period
+    /// (`per`) old. A reading from before the baseline is ignored.
+    pub(super) fn observe(
+        &mut self,
+        reading: &Reading,
+        per: Micros,
+        history: &History,
+        start: Time,
+    ) {
+        let Some(remaining) = reading.remaining else {
+            return;
+        };
+        let lack = reading.limit.saturating_sub(remaining);
+        let baseline @ (since, _) = *self.baseline.get_or_insert((start, lack));
+        if start < since {
+            return;
+        }
+        let ours = history.bucket_lack((reading.limit, per), baseline, start);
+        let noise = reading
+            .rounding
+            .saturating_add(reading.limit / BUCKET_LOSS_PART);
+        let is_shared = lack.saturating_sub(ours) > noise;
+        if is_shared {
+            self.shared_until = start.after(per);
+        }
+        if is_shared || start.since(since) >= per {
+            self.baseline = Some((start, lack));
+        }
+    }
+
+    /// True if others were not seen to draw on the bucket in the period before `start`.
+    pub(super) fn is_unshared(&self, start: Time) -> bool {
+        start >= self.shared_until
+    }
+}
 
 impl Reported {
     /// Adopts the limit's size and its outside use (by other callers) from `vote`, the medians of the workers'
@@ -118,18 +178,31 @@ impl Reported {
 
 /// Estimates the units of a limit that callers outside this target had used when a call reached the provider: the count
 /// in the call's `reading`, less our own `history` up to its `start`. For a bucket, a fixed allowance stands for our
-/// use. The result is 0 if it is within the noise, or if the reading does not say what remains.
+/// use, and one that `is_unshared` counts only as far as it is below its reserve. The result is 0 if it is within the
+/// noise, or if the reading does not say what remains.
 pub(super) fn outside_use(
     reading: &Reading,
     (per, window): (Micros, ProviderWindow),
     history: &History,
     start: Time,
+    is_unshared: bool,
 ) -> u64 {
     let Some(remaining) = reading.remaining else {
         return 0;
     };
     let since = |begin: Time| history.between(per, begin.before(per), start);
     let ours = match (window, reading.reset) {
+        (ProviderWindow::Bucket, _) if is_unshared => {
+            // The allowance shrinks from all that the bucket lacks at its reserve to the usual one when it is empty.
+            let slack = reading.limit / BUCKET_SLACK_PART;
+            let most = reading.limit.saturating_sub(slack);
+            let spared = scaled(
+                remaining,
+                BUCKET_RESERVE_PART.saturating_mul(most),
+                reading.limit,
+            );
+            slack.saturating_add(spared).saturating_sub(remaining)
+        }
         (ProviderWindow::Bucket, _) => reading.limit / BUCKET_SLACK_PART,
         (ProviderWindow::Fixed, Some(reset)) => since(start.after(reset).before(RESET_ROUNDING)),
         (ProviderWindow::Fixed, None) | (ProviderWindow::Sliding, _) => since(start),

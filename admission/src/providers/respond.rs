@@ -2,7 +2,6 @@
 
 use super::account::ProviderAccountState;
 use super::limit::{Followed, Origin};
-use super::reported::outside_use;
 use super::reporters::{Report, Seen};
 use super::setup::Setup;
 use super::{AccountKey, Debit, Providers};
@@ -312,21 +311,19 @@ impl ProviderAccountState {
                 continue;
             };
             limit.read_as = (reading.window, reading.counts);
-            let per = limit.known.per;
-            let outside = outside_use(
-                reading,
-                (per, limit.window()),
-                &limit.history,
-                sent.read_at(),
-            );
+            // Assume no outside use if the call started more than a period ago. The history no longer has all of our
+            // own use before that start, so it would look like outside use.
+            let outside = if now.since(start) <= limit.known.per {
+                limit.read_outside_use(reading, sent.read_at(), rules)
+            } else {
+                0
+            };
             let used = reading.limit.saturating_sub(reading.remaining.unwrap_or(0));
             let counted = used.saturating_add(reading.rounding);
             readings.push(Seen {
                 id: limit.id,
                 limit: reading.limit,
-                // Assume no outside use if the call started more than a period ago. The history no longer has all of
-                // our own use before that start, so it would look like outside use.
-                outside: if now.since(start) <= per { outside } else { 0 },
+                outside,
                 counted: if rules.forgets_reset_use() {
                     counted
                 } else {

@@ -8,8 +8,8 @@ use weir_admission::limits::{PROVIDER_ACCOUNTS_MAX, UNITS_MAX};
 use weir_admission::{
     Admit, AdmitOutcome, Certainty, DimensionName, EnforcedBy, GrantId, LabelName, LabelValue,
     Labels, LimitName, Operation, Outcome, Policy, ProviderCounts, ProviderLimit, ProviderName,
-    ProviderWindow, Reading, Rejected, Release, Response, ScopedLimit, Stamp, State, Verdict,
-    WorkerOutcome,
+    ProviderWindow, Reading, Rejected, Release, Response, Rules, ScopedLimit, Stamp, State,
+    Verdict, WorkerOutcome,
 };
 
 const SECOND: u64 = 1_000_000;
@@ -163,6 +163,20 @@ fn ask(id: u64, model: &str, (least, most): (u64, u64)) -> Admit {
     }
 }
 
+fn release(grant: GrantId, response: Response) -> Operation {
+    Operation::from(Release {
+        target: make::target(TARGET),
+        principal: make::principal(),
+        grant,
+        actual: response.counted.clone(),
+        outcome: response.outcome(),
+        sent_late: None,
+        response: Some(Box::new(response)),
+        prepaid: None,
+        billing: Default::default(),
+    })
+}
+
 /// A leader, and a follower that is rebuilt from its own snapshot before each entry.
 #[derive(Default)]
 struct Pair {
@@ -216,17 +230,7 @@ impl Pair {
         ) {
             self.starts.retain(|(it, ..)| *it != grant);
         }
-        self.apply(Operation::from(Release {
-            target: make::target(TARGET),
-            principal: make::principal(),
-            grant,
-            actual: response.counted.clone(),
-            outcome: response.outcome(),
-            sent_late: None,
-            response: Some(Box::new(response)),
-            prepaid: None,
-            billing: Default::default(),
-        }));
+        self.apply(release(grant, response));
     }
 
     fn step(&mut self, step: Step) {
@@ -296,6 +300,112 @@ proptest! {
         let limits = view.provider_accounts[0].limits.iter();
         let rates: Vec<_> = limits.map(|it| (it.name.as_str(), it.pace)).collect();
         prop_assert_eq!(rates, [("provider:requests", 6_000), ("provider:tokens", 60_000)]);
+    }
+}
+
+/// A provider's token bucket that refills in a minute, and what others take from it. Amounts are parts of its size.
+#[derive(Clone, Copy, Debug)]
+struct Bucket {
+    size: u64,
+    first_level: f64,
+    /// What others take in each minute, evenly.
+    outside: f64,
+    /// The second in which the others begin.
+    outside_from: u64,
+}
+
+impl Bucket {
+    /// Keeps a call waiting for three minutes. Returns the part of the last two minutes' refill that our calls have
+    /// taken, and the number of calls, ours or others', that found the bucket empty.
+    fn overload(self, rules: Rules) -> (f64, u64) {
+        const TICKS: u64 = 20;
+        let (mut state, mut index) = (State::with_rules(rules), 0);
+        let mut apply = |now, operation| {
+            index += 1;
+            let mut outcomes = state.apply(index, Stamp::from_micros(now), &[operation]);
+            outcomes.remove(0)
+        };
+        apply(0, make::put(TARGET, following()));
+        let (size, mut call) = (self.size as f64, ask(0, "a", (1, 1)));
+        let (mut level, mut owed, mut served, mut refused) = (self.first_level * size, 0.0, 0, 0);
+        for tick in 0..180 * TICKS {
+            let (now, refill) = (tick * SECOND / TICKS, size / (60 * TICKS) as f64);
+            level = size.min(level + refill);
+            let mut take = || {
+                let fits = level >= 1.0;
+                level -= f64::from(u8::from(fits));
+                refused += u64::from(!fits);
+                level as u64
+            };
+            if tick >= self.outside_from * TICKS {
+                owed += self.outside * refill;
+            }
+            if owed >= 1.0 {
+                owed -= 1.0;
+                take();
+            }
+            let outcome = apply(now, call.clone().into());
+            let Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(admitted))) = outcome
+            else {
+                call.ask += 1;
+                continue;
+            };
+            call = ask(tick + 1, "a", (1, 1));
+            served += u64::from(tick >= 60 * TICKS);
+            let response = Response {
+                readings: vec![Reading {
+                    window: ProviderWindow::Bucket,
+                    ..make::reading("requests", self.size, take())
+                }],
+                ..Response::default()
+            };
+            apply(now, release(admitted.grant.unwrap(), response));
+        }
+        (served as f64 / (2.0 * size), refused)
+    }
+}
+
+const LOW_BUCKET: Bucket = Bucket {
+    size: 120,
+    first_level: 0.3,
+    outside: 0.0,
+    outside_from: 0,
+};
+
+#[test]
+fn the_refill_of_a_bucket_that_was_drained_once_is_used() {
+    for (size, first_level) in [(60, 0.3), (120, 0.05), (180, 0.3), (180, 0.6), (120, 1.0)] {
+        let bucket = Bucket {
+            size,
+            first_level,
+            ..LOW_BUCKET
+        };
+        let (used, refused) = bucket.overload(Rules::V5);
+        assert!(
+            used >= 0.97 && refused == 0,
+            "{bucket:?}: {used}, {refused}"
+        );
+    }
+    let (used, _) = LOW_BUCKET.overload(Rules::V4);
+    assert!(
+        used < 0.93,
+        "rules 4 take a low level for outside use: {used}"
+    );
+}
+
+#[test]
+fn others_who_draw_on_a_low_bucket_never_find_it_empty() {
+    for (outside, outside_from) in [(0.04, 0), (0.2, 0), (0.5, 0), (0.7, 0), (0.5, 60)] {
+        let bucket = Bucket {
+            outside,
+            outside_from,
+            ..LOW_BUCKET
+        };
+        let (used, refused) = bucket.overload(Rules::V5);
+        assert!(
+            used + outside >= 0.88 && refused == 0,
+            "{bucket:?}: {used}, {refused}"
+        );
     }
 }
 
