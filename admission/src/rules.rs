@@ -292,6 +292,15 @@ impl Rules {
     }
 }
 
+/// Version 5, for providers with token buckets.
+impl Rules {
+    /// What a provider's bucket lacks counts as outside use only while it loses more than our calls explain, or is nearly
+    /// empty. Before, it always did, so a bucket that had been drained once slowed its target for several periods.
+    pub(crate) const fn watches_bucket_levels(self) -> bool {
+        self.includes(Rules::V5)
+    }
+}
+
 /// Version 5, for the memory of busy targets.
 impl Rules {
     /// The schedule of expiries drops the log entries whose grants have all ended. Before, it kept each for ten minutes or
@@ -366,9 +375,10 @@ impl Rules {
         self.includes(Rules::V5)
     }
 
-    /// At each grant in the queue of a provider account, a tenant forfeits what it is behind beyond its credit. Before, that was
-    /// taken only from its start tag, so the places of a lasting backlog drifted in front of other tenants.
-    pub(crate) const fn forfeits_in_provider_queues(self) -> bool {
+    /// In the queue of a provider account, a tenant's finish tag follows its start tag when it forfeits credit, and when a call is
+    /// granted for another share than its place had. Before, only the start tag moved, so the places of a lasting backlog drifted
+    /// in front of other tenants.
+    pub(crate) const fn keeps_provider_tags_in_step(self) -> bool {
         self.includes(Rules::V5)
     }
 }
