@@ -11,8 +11,8 @@ use crate::queue::Member;
 use crate::types::time::Time;
 use crate::types::units::{Units, at};
 use crate::{
-    Amounts, Booked, CallOutcome, EstimateCause, Forecast, Labels, Limit, Micros, Refusal,
-    ReleaseOutcome, ReportOutcome,
+    Amounts, Billing, Booked, CallOutcome, EstimateCause, Forecast, GrantId, Labels, Limit, Micros,
+    Refusal, ReleaseOutcome, ReportOutcome,
 };
 
 /// A call sent ungated, with its names resolved.
@@ -27,6 +27,17 @@ pub(crate) struct Ungated<'a> {
     pub(crate) scoped: Option<&'a Scoped>,
     /// How long ago the call was sent.
     pub(crate) age: Micros,
+}
+
+impl<'a> Ungated<'a> {
+    /// The end of a grant that this call has not used.
+    fn unused_grant(&self) -> CallEnd<'a> {
+        CallEnd {
+            outcome: CallOutcome::NotSent,
+            billing: Billing::default(),
+            ..self.end
+        }
+    }
 }
 
 impl Target {
@@ -48,10 +59,7 @@ impl Target {
         }
         let attempt = BookingKey::of_attempt(call.id.key, call.id.attempt);
         let outcome = if let Some(key) = self.bookings.key_of(attempt) {
-            match self
-                .correct(now, key, call.id.owner, &call.end, journal)?
-                .outcome
-            {
+            match self.correct_reported(now, key, call, journal)? {
                 ReleaseOutcome::Applied => ReportOutcome::Settled,
                 ReleaseOutcome::Already | ReleaseOutcome::Expired | ReleaseOutcome::Unknown => {
                     ReportOutcome::Already
@@ -60,7 +68,7 @@ impl Target {
         } else if self.bookings.is_finished(attempt) {
             ReportOutcome::Already
         } else if let Some(id) = self.bookings.replaced(attempt) {
-            self.release(now, id, call.id.owner, call.end, journal)?;
+            self.release_reported(now, id, call, journal)?;
             ReportOutcome::Settled
         } else {
             self.report_recent(now, call, journal)?
@@ -82,8 +90,8 @@ impl Target {
             Reported::Settled => return Ok(ReportOutcome::Settled),
             Reported::Already => return Ok(ReportOutcome::Already),
             Reported::Granted(id) => {
-                let released = self.release(now, id, call.id.owner, call.end, journal);
-                let settled = released.is_ok_and(|it| it.outcome == ReleaseOutcome::Applied);
+                let released = self.release_reported(now, id, call, journal);
+                let settled = released.is_ok_and(|it| it == ReleaseOutcome::Applied);
                 return Ok(if settled {
                     ReportOutcome::Settled
                 } else {
@@ -91,11 +99,11 @@ impl Target {
                 });
             }
             Reported::Newest => {
-                self.charge_ungated(now, call, journal);
+                self.charge_ungated(now, call, &Units::default(), journal);
                 self.drop_ticket(now, key);
                 self.calls.mark_reported(call.id, call.member.queue);
             }
-            Reported::Other => self.charge_ungated(now, call, journal),
+            Reported::Other => self.charge_ungated(now, call, &Units::default(), journal),
         }
         // An ask of this attempt may still arrive, and has to be stale.
         match self.calls.get(key).map(|admission| &admission.state) {
@@ -109,7 +117,72 @@ impl Target {
         Ok(ReportOutcome::Charged)
     }
 
-    fn charge_ungated(&mut self, now: Time, call: &Ungated<'_>, journal: Journal<'_>) {
+    /// True if a reported call was sent to another upstream than the one that the rules chose for the grant with these `debits`.
+    /// Its caller has then never heard of that grant, whose prices and limits are not the call's.
+    fn went_elsewhere(&self, call: &Ungated<'_>, debits: &Debits) -> bool {
+        let policy = self.policies.settings();
+        let named = call
+            .scoped
+            .and_then(|it| policy.upstream_of(&it.route.labels));
+        let both = named.zip(debits.upstream());
+        call.end.outcome != CallOutcome::NotSent
+            && both.is_some_and(|(named, granted)| named.name != *granted)
+    }
+
+    /// Releases the grant of a reported call's attempt. If the call went elsewhere, the grant is refunded and the call charged.
+    fn release_reported(
+        &mut self,
+        now: Time,
+        id: GrantId,
+        call: &Ungated<'_>,
+        journal: Journal<'_>,
+    ) -> Result<ReleaseOutcome, Refusal> {
+        let unused = self.grants.live(id).filter(|grant| {
+            let debits = grant.debits.as_deref();
+            debits.is_some_and(|it| self.went_elsewhere(call, it))
+        });
+        let Some(refunded) = unused.map(|it| it.charge.units) else {
+            let released = self.release(now, id, call.id.owner, call.end, journal)?;
+            return Ok(released.outcome);
+        };
+        self.release(now, id, call.id.owner, call.unused_grant(), None)?;
+        self.charge_ungated(now, call, &refunded, journal);
+        Ok(ReleaseOutcome::Applied)
+    }
+
+    /// Corrects the open booking of a reported call's attempt. If that is of an expired grant and the call went elsewhere, the
+    /// booking is reversed and the call charged.
+    fn correct_reported(
+        &mut self,
+        now: Time,
+        key: BookingKey,
+        call: &Ungated<'_>,
+        journal: Journal<'_>,
+    ) -> Result<ReleaseOutcome, Refusal> {
+        let unused = self.bookings.get(key).filter(|open| {
+            // A running call is booked under the key of its attempt, which an earlier call with the same id may still have.
+            open.booked.estimated == Some(EstimateCause::Expired)
+                && self.went_elsewhere(call, &open.debits)
+                && self.bookings.get(open.attempt).is_none()
+        });
+        let Some(open) = unused else {
+            let corrected = self.correct(now, key, call.id.owner, &call.end, journal)?;
+            return Ok(corrected.outcome);
+        };
+        let refunded = (self.dimensions).each(|it| open.counted.get(it).unwrap_or(0));
+        self.correct(now, key, call.id.owner, &call.unused_grant(), None)?;
+        self.charge_ungated(now, call, &refunded, journal);
+        Ok(ReleaseOutcome::Applied)
+    }
+
+    /// Charges and books an ungated call. Its settlement is net of the units just `refunded` for an unused grant of its attempt.
+    fn charge_ungated(
+        &mut self,
+        now: Time,
+        call: &Ungated<'_>,
+        refunded: &Units,
+        journal: Journal<'_>,
+    ) {
         let forecast = self.forecast(call.member.queue, &call.bounds);
         let known = call.end.as_known();
         let mut units = self.counted_by_provider(call, &forecast);
@@ -157,7 +230,7 @@ impl Target {
         if let Some(settlement) = journal.filter(|_| self.rules.corrects_bookings()) {
             let names = (call.member.tenant, call.member.priority);
             let recorded = if debits.is_some() { &own } else { &units };
-            *settlement = Some(self.settlement_of(names, bill, &Units::default(), recorded));
+            *settlement = Some(self.settlement_of(names, bill, refunded, recorded));
         }
         if let Some(debits) = debits {
             self.keep_report_open(now, call, debits, (booked, row), uses);
