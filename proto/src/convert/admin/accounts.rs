@@ -260,7 +260,7 @@ pub fn refused(
             ),
         ),
         TenantRefusal::IdConflict => {
-            let message = "an earlier adjustment with this id had other contents; give each payment an id of its own";
+            let message = "an earlier adjustment with this id was for another tenant or had other contents; give each payment an id of its own";
             return WireError::new(Reason::IdConflict, message);
         }
         TenantRefusal::TierUnknown(tier) => (
