@@ -250,9 +250,10 @@ pub const PRICE_ROWS_MAX: usize = 16;
 pub const OUTPUT_GUESS_MAX: u64 = 4_096;
 /// How long an estimated booking can be corrected, and a report is remembered: twice the time in which providers finish a batch.
 pub const BOOKING_MEMORY: Micros = 48 * 3_600 * SECOND;
-/// Bookings per target that can still be corrected. Beyond it, the oldest becomes final.
+/// Bookings per target that can still be corrected. Beyond it, the oldest of the tenant with the most becomes final.
 pub const OPEN_BOOKINGS_MAX: usize = 100_000;
-/// Reports and late releases that a target remembers, to take each once. Beyond it, the oldest is forgotten.
+/// Reports and late releases that a target remembers, to take each once. Beyond it, the oldest of the tenant with the most
+/// is forgotten.
 pub const FINISHED_CALLS_MAX: usize = 400_000;
 /// The ledger counts pico-USD, and budgets micro-USD.
 pub(crate) const PICO_PER_MICRO: u64 = 1_000_000;

@@ -46,7 +46,8 @@ impl Target {
         let late = due.filter_map(|key| self.calls.ticket(key)).filter(is_late);
         late.map(|ticket| ticket.place.serial).collect()
     }
-    /// True if a call has a ticket or a grant.
+
+    /// See [`State::is_under_way`](crate::State::is_under_way).
     pub(crate) fn is_under_way(&self, key: AdmissionKey) -> bool {
         let call = self.calls.get(key);
         call.is_some_and(|it| it.ticket().is_some() || it.grant().is_some())

@@ -60,7 +60,8 @@ pub(crate) type AccountKey = u128;
 /// group of models that share limits.
 #[derive(Debug, Default)]
 pub(crate) struct Providers {
-    /// The accounts. There are at most [`PROVIDER_ACCOUNTS_MAX`], so few that a linear search is faster than an index.
+    /// The accounts. There are at most [`PROVIDER_ACCOUNTS_MAX`] and a reserve, so few that a linear search is faster than
+    /// an index.
     accounts: Vec<ProviderAccountState>,
     /// The id that the next new provider account gets. Ids are never used again.
     next_id: u64,

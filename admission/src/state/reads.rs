@@ -97,7 +97,7 @@ impl State {
         target.is_some_and(|target| target.has_booked(key, attempt))
     }
 
-    /// True if the call with this id has a place in the queue, or a grant that is not released.
+    /// True if the call with this id has a place in the queue, or a grant that is live or still remembered.
     pub fn is_under_way(&self, target: &TargetName, tenant: &TenantName, id: &[u8]) -> bool {
         let key = admission_key(self.secret(), tenant, id);
         let target = self.targets.get(target);

@@ -168,7 +168,7 @@ pub struct AccountsView {
     pub ledger_overflow_calls: u64,
     /// All that the ledger has booked since the target was created, taken or not, in pico-USD.
     pub booked: u128,
-    /// The estimates in `booked` that corrections have reversed, in pico-USD.
+    /// The estimates that corrections have reversed, and operators' refunds, in pico-USD.
     pub reversed: u128,
     /// Bookings that a late release can still correct, up to [`OPEN_BOOKINGS_MAX`](crate::limits::OPEN_BOOKINGS_MAX).
     pub open_bookings: u64,
@@ -315,7 +315,7 @@ pub struct LedgerTotals {
     pub calls: u64,
     /// Prices, in pico-USD.
     pub booked: u128,
-    /// The estimates in `booked` that corrections have reversed, in pico-USD.
+    /// The estimates that corrections have reversed, and operators' refunds, in pico-USD.
     pub reversed: u128,
 }
 
