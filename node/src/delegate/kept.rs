@@ -5,7 +5,7 @@
 
 use super::Delegate;
 use super::seal::Grant;
-use super::settle::{may_succeed_later, message_of};
+use super::settle::message_of;
 use crate::access::{Caller, Share, Shares};
 use crate::limits::{KEPT_RELEASE_FOR, KEPT_RELEASE_PAUSE, KEPT_RELEASES_KIB_MAX};
 use prost::Message as _;
@@ -78,7 +78,7 @@ impl Delegate {
         let (delegate, caller) = (self.clone(), caller.clone());
         self.spawn(async move {
             let _room = room;
-            let sent = delegate.send_kept(&caller, &grant, &release, ended_at);
+            let sent = delegate.send_kept(caller, &grant, &release, ended_at);
             if let Err(why) = sent.await {
                 delegate.lose_release(&why);
             }
@@ -88,7 +88,7 @@ impl Delegate {
     /// The error says why the release is given up.
     async fn send_kept(
         self: &Arc<Self>,
-        caller: &Caller,
+        mut caller: Caller,
         grant: &str,
         release: &v1::ReleaseRequest,
         ended_at: Instant,
@@ -102,12 +102,13 @@ impl Delegate {
                 return Err("its shard has not answered for 24 hours".to_owned());
             }
             let aged = Release::from(aged_release(release.clone(), age));
-            let pause = match Box::pin(self.release(caller, grant, aged, None)).await {
-                Ok(_) => return Ok(()),
-                Err(error) if !may_succeed_later(&error) => return Err(error.to_string()),
-                Err(error) => self.pause_after(&error, KEPT_RELEASE_PAUSE),
+            let released = Box::pin(self.release(&caller, grant, aged, None)).await;
+            let Err(error) = released else {
+                return Ok(());
             };
-            sleep(pause).await;
+            let next = self.caller_for_retry(&caller, &error);
+            caller = next.ok_or_else(|| error.to_string())?;
+            sleep(self.pause_after(&error, KEPT_RELEASE_PAUSE)).await;
         }
     }
 

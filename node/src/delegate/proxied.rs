@@ -79,12 +79,13 @@ impl Delegate {
                 let released = released.await;
                 // At half of its time, so that the last try is certain to see it.
                 let is_overdue = ended_at.elapsed() >= SETTLE_LATER_FOR / 2;
-                let may_succeed = released.as_ref().is_err_and(may_succeed_later);
+                let may_succeed = (released.as_ref())
+                    .is_err_and(|it| delegate.caller_for_retry(caller, it).is_some());
                 if is_overdue && may_succeed && delegate.corrects_estimates() {
                     delegate.keep_release(caller, grant, &release, ended_at);
                     return Ok(());
                 }
-                delegate.note_failure("a proxy's call cannot be released", released)
+                delegate.note_failure("a proxy's call cannot be released", caller, released)
             }
         });
     }
@@ -103,7 +104,7 @@ impl Delegate {
                     }
                     reported => reported.map(drop),
                 };
-                delegate.note_failure("a proxy's call cannot be charged", reported)
+                delegate.note_failure("a proxy's call cannot be charged", caller, reported)
             }
         });
     }
@@ -123,10 +124,11 @@ impl Delegate {
     fn note_failure<T>(
         &self,
         kind: &'static str,
+        caller: &Caller,
         result: Result<T, WireError>,
     ) -> Result<(), WireError> {
         result.map(drop).inspect_err(|error| {
-            if !may_succeed_later(error) {
+            if self.caller_for_retry(caller, error).is_none() {
                 self.warn_of_proxy(kind, &error.message);
             }
         })

@@ -181,7 +181,7 @@ impl Delegate {
             );
             return;
         };
-        let (delegate, caller) = (self.clone(), caller.clone());
+        let (delegate, mut caller) = (self.clone(), caller.clone());
         let until = Instant::now() + SETTLE_LATER_FOR;
         self.spawn(async move {
             let _room = room;
@@ -190,13 +190,26 @@ impl Delegate {
                 let Err(error) = request(delegate.clone(), context).await else {
                     return;
                 };
-                if !may_succeed_later(&error) || Instant::now() >= until {
+                let next = delegate.caller_for_retry(&caller, &error);
+                let Some(next) = next.filter(|_| Instant::now() < until) else {
                     tracing::debug!(%error, "a release or cancel in the background has failed");
                     return;
-                }
+                };
+                caller = next;
                 sleep(delegate.pause_after(&error, ASK_PAUSE_MAX)).await;
             }
         });
+    }
+
+    /// The caller in whose name the node repeats a request that it sends in the background; `None` if that would be in vain.
+    ///
+    /// The caller was authenticated when the node took the request on. If the leader refuses its token since then, the principal's
+    /// present credential takes over, so that replacing a token leaves no call at its estimate.
+    pub(super) fn caller_for_retry(&self, caller: &Caller, error: &WireError) -> Option<Caller> {
+        if error.reason != Reason::Unauthenticated {
+            return may_succeed_later(error).then(|| caller.clone());
+        }
+        self.shards.access().worker_named(caller.name().as_str())
     }
 }
 

@@ -5,7 +5,6 @@ use crate::access::Caller;
 use crate::delegate::admit::Admitting;
 use crate::delegate::identity::Identity;
 use crate::delegate::outage::{Watch, is_silence};
-use crate::delegate::settle::may_succeed_later;
 use crate::delegate::{Delegate, lock, micros};
 use crate::limits::{ASK_PAUSE_MIN, PREPAID_CALL_FOR, PREPAID_STEP_PAUSE_MAX, SETTLE_WITHIN};
 use crate::operation::Setting;
@@ -44,7 +43,7 @@ pub(super) struct HotKey {
 pub(super) struct State {
     /// No call waits in it.
     pub(super) cache: GrantCache<Infallible>,
-    /// The newest, in whose name asks and steps are sent. So a token that is replaced loses no step.
+    /// The key's newest caller, in whose name asks and steps are sent.
     pub(super) caller: Caller,
     /// How responses are read, by the newest grant. The node may have no replica that could tell.
     pub(super) setting: Option<Arc<Setting>>,
@@ -367,13 +366,23 @@ impl Worker {
         };
         let (until, mut pause) = (Instant::now() + PREPAID_CALL_FOR, ASK_PAUSE_MIN);
         while let Err(error) = Box::pin(request(self.context(SETTLE_WITHIN))).await {
-            if !may_succeed_later(&error) || Instant::now() >= until {
+            if !self.prepare_retry(&error) || Instant::now() >= until {
                 return lost(&error.message);
             }
             let least = overload_pause(&error).unwrap_or_default().max(pause / 2);
             sleep(least + self.delegate.part_of(least)).await;
             pause = PREPAID_STEP_PAUSE_MAX.min(pause * 2);
         }
+    }
+
+    /// Gives the key the caller with which a request that has failed may still succeed. False if there is none.
+    fn prepare_retry(&self, error: &WireError) -> bool {
+        let mut state = self.hot_key.lock();
+        let Some(caller) = self.delegate.caller_for_retry(&state.caller, error) else {
+            return false;
+        };
+        state.caller = caller;
+        true
     }
 }
 

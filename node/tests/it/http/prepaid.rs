@@ -10,8 +10,8 @@ use envoy_types::pb::google::protobuf::value::Kind;
 use futures::future::join_all;
 use weir_client::QuotaQuery;
 use weir_node::access::TokenHash;
-use weir_proto::v1::Role;
 use weir_proto::v1::change_access_request::Change;
+use weir_proto::v1::{AddToken, Role};
 
 /// Limits that count what was used and never bind, and a price of one micro-USD for a token.
 const OPEN: &str = "
@@ -312,6 +312,37 @@ async fn a_cache_serves_only_a_principal_that_may_still_call() {
     for refused in fleet.wave(&chat(json!({}))).await {
         refused.problem(401, "UNAUTHENTICATED");
     }
+}
+
+#[tokio::test]
+async fn calls_are_booked_for_their_use_although_their_token_is_replaced() {
+    let cluster = start_prepaid(3, OPEN).await;
+    let ops = secure(&cluster).await;
+    let nodes = [("fleet", follower(&cluster)), ("renewed", leader(&cluster))];
+    let [before, after] = nodes.map(|(token, node)| Caller {
+        token: Some(token),
+        ..Caller::of(&cluster, node)
+    });
+    let (prepaid, single) = before.until_prepaid(1).await;
+    let renewal = Change::AddToken(AddToken {
+        principal: "fleet".into(),
+        sha256: TokenHash::of("renewed").as_bytes().to_vec().into(),
+        ..AddToken::default()
+    });
+    for change in [renewal, Change::RevokeToken(TokenHash::of("fleet").id())] {
+        ops.change_access(change).await.unwrap();
+    }
+    // The releases are passed on, so the node that has the calls never sees the new token.
+    let calls = [prepaid, single].concat();
+    let end = json!({"actual": {"tokens": 7}});
+    after.release_all(&calls, end).await;
+    let expected = [calls.len() as u64, 7 * calls.len() as u64];
+    eventually("the calls' use", async || {
+        let quota = ops.quota(QuotaQuery::new(TARGET, "acme")).await.ok()?;
+        let used = Vec::from_iter(quota.limits.iter().map(|it| it.used));
+        (used == expected).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test]
