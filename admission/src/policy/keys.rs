@@ -117,7 +117,7 @@ keys! {
         }
         /// Whether workers in other regions may start a few calls before their grants arrive. While they do and calls
         /// wait, 1.2 % of each cap stays unused. Dimensions with a bucket get no blocks, nor do targets with scoped
-        /// limits, strict priorities, `queue_max`, `prices` or a `provider`.
+        /// limits, strict priorities, `queue_max`, `prices`, a `provider` or a limit's own `estimate` or `reserve_max`.
         blocks: Blocks {
             since: V3,
             range: Choice(Blocks::WORDS),

@@ -3,6 +3,7 @@
 #[cfg(test)]
 mod tests;
 
+mod combinations;
 mod credit;
 mod dropped;
 mod estimates;
@@ -33,6 +34,7 @@ const WORDS_FOR_MONEY: [&str; 7] = ["usd", "dollar", "cost", "spend", "budget", 
 pub(crate) fn of(target: &str, policy: &wire::Policy, slips: &[String]) -> Vec<String> {
     let mut limits = limits_of(policy);
     let mut warnings = without_effect(policy, &limits);
+    warnings.extend(combinations::of(policy, &limits));
     warnings.extend_from_slice(slips);
     warnings.extend(estimates::of(policy, &limits));
     warnings.extend(prices::of(policy, &dimensions(policy, &limits)));

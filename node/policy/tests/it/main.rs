@@ -6,6 +6,7 @@
 )]
 
 mod changes;
+mod combinations;
 mod entries;
 mod examples;
 mod mistakes;
