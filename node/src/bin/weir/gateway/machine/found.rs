@@ -5,7 +5,7 @@
 
 use super::Machine;
 use super::dir::{ADMIN_TOKEN, GATEWAY_FILE, Tokens};
-use crate::ctl::PolicyFile;
+use crate::ctl::{CtlError, PolicyFile};
 use crate::gateway::Failure;
 use crate::gateway::limits::{FOUND_WITHIN, RETRY_PAUSE};
 use std::collections::BTreeSet;
@@ -117,7 +117,14 @@ async fn apply(machine: &Machine, admin: &Client, policy: PolicyFile) -> Result<
             quoted(used)
         );
     }
-    let applied = policy.apply(admin).await;
+    let mut applied = policy.apply(admin).await;
+    if let Err(CtlError::Usage(message)) = &mut applied
+        && message.ends_with("--drop-credit")
+    {
+        message.push_str(
+            ", which only `weir ctl apply` has; start without --policy, and then run that",
+        );
+    }
     let (text, exit) = applied.map_err(|error| Failure::from(error).during("--policy"))?;
     eprint!("{text}");
     if exit != Exit::Success {
