@@ -96,7 +96,7 @@ queue_max = 0
     title: "Sell credit",
     about: "Tenants spend what you add to their balance, and each member has a weekly cap.",
     text: `[[target]]
-name = "provider/prepaid"
+name = "provider/credit"
 priority = [{ name = "normal", weight = 1 }]
 
 # US dollars per million tokens, by model. "*" stands for all others.
@@ -126,6 +126,8 @@ each = "user"
 kind = "fixed"
 per = "week"
 cap = "$20"
+estimate = "reserve"
+reserve_max = "$0.25"
 queue_max = 0
 `,
   },
