@@ -1,18 +1,31 @@
 //! gRPC reflection, with which tools such as grpcurl call a node without its schema.
 
+use std::sync::LazyLock;
 use tonic::service::Routes;
 use tonic_reflection::server::Builder;
 
 /// The released name of this module in log filters.
 const LOG: &str = "weir_node::service::reflection";
 
+type AddServices = Box<dyn Fn(Routes) -> Routes + Send + Sync>;
+
+/// Decoding the schemas takes much of a node's start, so all nodes of a process share the result. A closure holds the
+/// services, because their types have no names.
+static ADD_SERVICES: LazyLock<AddServices> = LazyLock::new(build);
+
 /// Adds both versions of the protocol: Python's library and older tools know only `v1alpha`.
 pub(super) fn add_to(routes: Routes) -> Routes {
+    (*ADD_SERVICES)(routes)
+}
+
+fn build() -> AddServices {
     match (schemas().build_v1(), schemas().build_v1alpha()) {
-        (Ok(v1), Ok(v1alpha)) => routes.add_service(v1).add_service(v1alpha),
+        (Ok(v1), Ok(v1alpha)) => Box::new(move |routes: Routes| {
+            routes.add_service(v1.clone()).add_service(v1alpha.clone())
+        }),
         (Err(error), _) | (_, Err(error)) => {
             tracing::error!(target: LOG, %error, "gRPC reflection is unavailable");
-            routes
+            Box::new(std::convert::identity::<Routes>)
         }
     }
 }
