@@ -13,6 +13,7 @@
 //! 1. [`sim`] puts nodes on simulated machines. Its [`Cluster`] is also what you use in a turmoil test of your own.
 //! 2. [`workload`] adds callers, an operator and a provider, and records all that they see. [`billing`] adds callers
 //!    whose provider keeps an invoice, [`credit`] customers who pay in advance, and [`routing`] calls with several upstreams.
+//!    [`mix`] gives each of these three the features of the others.
 //! 3. [`world`] draws a plan from the seed, injects its faults, and mends everything before the end.
 //! 4. [`judge`] compares what the callers saw with what the replicas applied.
 //!
@@ -36,6 +37,7 @@ pub mod credit;
 pub mod failover;
 pub mod judge;
 pub mod load;
+pub mod mix;
 pub mod outage;
 pub mod regions;
 pub mod routing;

@@ -32,6 +32,7 @@ pub(crate) use self::tariff::{BUDGET, CALLS};
 
 use self::scene::Scene;
 use crate::Cluster;
+use crate::mix::Mix;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::task::spawn_local;
@@ -65,6 +66,8 @@ pub struct Setting {
     pub healed_at: Duration,
     /// True if the cluster stays at feature level 4. Policy and callers then use only what that knows.
     pub is_at_level_4: bool,
+    /// The further features of the target. A cluster that stays at level 4 can have none.
+    pub mix: Mix,
 }
 
 /// Callers that run as long as their simulation is stepped.
@@ -84,7 +87,8 @@ impl Callers {
         let scene = Rc::new(Scene::new(setting, cluster.endpoints()));
         let [usual, killed] = HOSTS;
         let (first, second) = (scene.clone(), scene.clone());
-        sim.host(usual, move || host(first.clone()));
+        let cluster = cluster.clone();
+        sim.host(usual, move || host(first.clone(), cluster.clone()));
         sim.host(killed, move || library::prepay_and_die(second.clone()));
         Callers { scene }
     }
@@ -100,7 +104,8 @@ impl Callers {
     }
 }
 
-async fn host(scene: Rc<Scene>) -> turmoil::Result {
+async fn host(scene: Rc<Scene>, cluster: Cluster) -> turmoil::Result {
+    scene.setting.mix.wait_for_upgrade(&cluster).await;
     operator::open(&scene).await;
     http::start(&scene);
     spawn_local(operator::run(scene.clone()));

@@ -22,7 +22,7 @@ const SPEND: &str = "/v1/spend?from_day=2027-01-01&to_day=2027-01-31&by=SPEND_BY
 
 /// Returns when the target exists.
 pub(super) async fn open(scene: &Scene) {
-    put(scene, 1).await;
+    put(scene, 1, 0).await;
     scene.is_open.set(true);
 }
 
@@ -30,22 +30,25 @@ pub(super) async fn run(scene: Rc<Scene>) {
     while now() < LAST_CALL {
         scene.pause_ms(3_000..9_000).await;
         take(&scene).await;
+        if scene.setting.mix.policy_changes {
+            put(&scene, 1, scene.draw(1..1_000)).await;
+        }
     }
     sleep_until(PRICES_CHANGE).await;
-    put(&scene, 2).await;
+    put(&scene, 2, 0).await;
     sleep_until(ESTIMATES_TAKEN).await;
     take(&scene).await;
     sleep_until(BOOKS_CLOSE).await;
     // The judge is shown the books after each of the operator's changes, and a take may find nothing to change.
-    put(&scene, 1).await;
+    put(&scene, 1, 0).await;
     let spend = read_spend(&scene).await;
     scene.bills().spend = spend;
 }
 
-async fn put(scene: &Scene, factor: u64) {
+async fn put(scene: &Scene, factor: u64, raise: u64) {
     let request = v1::PutTargetRequest {
         target: TARGET.into(),
-        policy: Some(policy(&scene.setting, factor)),
+        policy: Some(policy(&scene.setting, factor, raise)),
         ..v1::PutTargetRequest::default()
     };
     let put = async |node: Channel| {

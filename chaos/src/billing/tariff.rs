@@ -3,6 +3,7 @@
 //! All are pico-USD for one unit, and none is a whole number of micro-dollars, so that a rounding shows.
 
 use super::Setting;
+use crate::mix::{self, AMPLE, AMPLE_SLOTS};
 use crate::sim::EPOCH_S;
 use std::collections::BTreeMap;
 use weir_proto::v1;
@@ -18,8 +19,6 @@ pub(super) const LONG_PROMPT: u64 = 200_000;
 
 /// The day of every run, in the middle of a month. No wall clock is wrong by ten days.
 const TODAY: u32 = (EPOCH_S / 86_400) as u32;
-/// A cap that no run comes near.
-const AMPLE: u64 = 100_000_000_000;
 
 /// The price of each kind of use.
 #[derive(Clone, Copy)]
@@ -158,8 +157,9 @@ impl Model {
     }
 }
 
-/// The target's policy, with all plain prices multiplied by `factor`. No limit ever binds.
-pub(super) fn policy(setting: &Setting, factor: u64) -> v1::Policy {
+/// The target's policy, with all plain prices multiplied by `factor`, and `raise` micro-USD more in each budget. No limit
+/// ever binds.
+pub(super) fn policy(setting: &Setting, factor: u64, raise: u64) -> v1::Policy {
     let monthly = |name: &str, dimension: &str| v1::ScopedLimit {
         name: name.into(),
         dimension: dimension.into(),
@@ -170,6 +170,10 @@ pub(super) fn policy(setting: &Setting, factor: u64) -> v1::Policy {
         ..v1::ScopedLimit::default()
     };
     let mut budget = monthly(BUDGET, "micro_usd");
+    budget.cap += raise;
+    if setting.mix.credit {
+        budget.calendar = v1::CalendarUnit::Never.into();
+    }
     let mut policy = v1::Policy {
         limits: vec![v1::Limit {
             name: "rpm".into(),
@@ -205,6 +209,12 @@ pub(super) fn policy(setting: &Setting, factor: u64) -> v1::Policy {
     let values = values.collect();
     policy.prices = [("model".into(), v1::LabelPrices { values })].into();
     policy.scoped_limits = vec![budget, monthly(CALLS, "requests")];
+    if setting.mix.slots {
+        policy.scoped_limits.push(v1::ScopedLimit {
+            only: mix::only("model", &[Model::Flash, Model::Nova].map(|it| it.names().0)),
+            ..mix::slots(AMPLE_SLOTS)
+        });
+    }
     policy
 }
 

@@ -1,9 +1,10 @@
 //! One customer: its calls, what the service does to its accounts, and its statements. All of it goes over HTTP.
 
-use super::policy::{MODEL, TOKEN_PRICE, USER};
+use super::policy::{MODEL, UPSTREAM_LISTS, USER, token_price};
 use super::record::{Call, Event, Line, Statement, Step};
 use super::shop::Shop;
 use super::{BUDGETS, CREDIT, LAST_STEP, MEMBER, MEMBERS, TARGET};
+use crate::mix::Mix;
 use crate::sim::{RETRY_MS, net_pico_usd};
 use crate::workload::http::{ADMIT, CANCEL, RELEASE};
 use crate::workload::record::{micros, now_us};
@@ -27,6 +28,8 @@ const PROMPT_US: u64 = 250_000;
 struct Customer {
     shop: Rc<Shop>,
     tenant: &'static str,
+    /// True if its calls list upstreams.
+    is_routed: bool,
     /// Numbers its calls and adjustments.
     serial: u64,
     /// The limit that has rejected its last call, with that call's member.
@@ -43,10 +46,11 @@ struct Customer {
 }
 
 /// Takes steps until it is time for the statements, and reads those.
-pub(super) async fn run(shop: Rc<Shop>, tenant: &'static str) {
+pub(super) async fn run(shop: Rc<Shop>, tenant: &'static str, mix: Mix) {
     let mut customer = Customer {
         shop: shop.clone(),
         tenant,
+        is_routed: mix.upstreams,
         serial: 0,
         lacks: None,
         payments: Vec::new(),
@@ -171,6 +175,16 @@ impl Customer {
         ask["cost"] = json!({"requests": 1, "tokens": 0});
         ask["cost_max"] = json!({"tokens": tokens_max});
         (ask["labels"], ask["failover"]) = (labels(member), json!(true));
+        let mut listed: &[&str] = &[];
+        if self.is_routed {
+            let [usual, dear] = UPSTREAM_LISTS;
+            listed = if self.shop.draw(0..3) == 0 {
+                dear
+            } else {
+                usual
+            };
+            ask["upstreams"] = json!(listed);
+        }
         let mut sequence = 0_u64;
         let (status, answer) = loop {
             sequence += 1;
@@ -182,7 +196,7 @@ impl Customer {
             }
         };
         let mut call = Call {
-            reserved: tokens_max * TOKEN_PRICE,
+            reserved: tokens_max * token_price(listed.first().copied()),
             billed: None,
             is_spent: answer["spent"] == true,
             may_straggle: sequence > 1 || now_us() - began_us > PROMPT_US,
@@ -196,7 +210,7 @@ impl Customer {
             let release =
                 json!({"grant": answer["grant"], "actual": {"requests": 1, "tokens": tokens}});
             self.shop.deliver(RELEASE, Some(&release)).await;
-            call.billed = Some(tokens * TOKEN_PRICE);
+            call.billed = Some(tokens * token_price(answer["upstream"].as_str()));
         } else {
             let limit = BUDGETS.into_iter().find(|it| answer["limit"] == it.name);
             self.lacks = limit.map(|it| (it.name, member));

@@ -22,6 +22,7 @@ pub use self::record::Sales;
 use self::receiver::Receiver;
 use self::shop::Shop;
 use crate::Cluster;
+use crate::mix::Mix;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -43,6 +44,8 @@ pub struct Setting {
     pub seed: u64,
     /// False if a majority's clocks may be wrong, so that a week or a month may end. Only credit is judged then.
     pub clocks_are_right: bool,
+    /// The further features of the target.
+    pub mix: Mix,
 }
 
 /// Customers that run as long as their simulation is stepped.
@@ -61,8 +64,8 @@ impl Customers {
         let shop = Rc::new(Shop::new(setting.seed, cluster.endpoints()));
         let receiver = Arc::new(Receiver::new(shop.draw(0..u64::MAX)));
         cluster.send_notices_to(receiver.clone());
-        let hosted = shop.clone();
-        sim.host(HOST, move || host(hosted.clone()));
+        let (hosted, cluster, mix) = (shop.clone(), cluster.clone(), setting.mix);
+        sim.host(HOST, move || host(hosted.clone(), cluster.clone(), mix));
         Customers { shop, receiver }
     }
 
@@ -80,11 +83,15 @@ impl Customers {
     }
 }
 
-async fn host(shop: Rc<Shop>) -> turmoil::Result {
+async fn host(shop: Rc<Shop>, cluster: Cluster, mix: Mix) -> turmoil::Result {
     spawn_local(shop.clone().check_health(TARGET));
-    shop.open().await;
+    mix.wait_for_upgrade(&cluster).await;
+    shop.put_policy(mix, 0).await;
     for tenant in TENANTS {
-        spawn_local(customer::run(shop.clone(), tenant));
+        spawn_local(customer::run(shop.clone(), tenant, mix));
+    }
+    if mix.policy_changes {
+        shop.keep_changing_policy(mix).await;
     }
     std::future::pending().await
 }

@@ -1,5 +1,6 @@
 //! What the service sells, once as its own terms and once as a policy. Money is in micro-USD.
 
+use crate::mix::{self, AMPLE_SLOTS, Mix};
 use weir_admission::Threshold;
 use weir_proto::v1;
 
@@ -12,7 +13,19 @@ pub(super) const USER: &str = "user";
 /// The only model.
 pub(super) const MODEL: &str = "chat";
 /// What the provider bills for a token.
-pub(super) const TOKEN_PRICE: u64 = 3;
+const TOKEN_PRICE: u64 = 3;
+/// What a call may list if the target has upstreams. Those of a list have one price, so a customer knows the reservation even
+/// of a call that is rejected.
+pub(super) const UPSTREAM_LISTS: [&[&str]; 2] = [&["east", "west"], &[PREMIUM]];
+/// The upstream with a price of its own.
+const PREMIUM: &str = "premium";
+const PICO_PER_MICRO: u64 = 1_000_000;
+const MINUTE_US: u64 = 60_000_000;
+
+/// What a token costs at an upstream, or without one.
+pub(super) fn token_price(upstream: Option<&str>) -> u64 {
+    TOKEN_PRICE + u64::from(upstream == Some(PREMIUM))
+}
 
 /// One limit on money. Each is used up within a few calls, so that accounts pass their thresholds again and again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,16 +88,41 @@ impl Budget {
     }
 }
 
-/// The target's policy. Calls reserve their upper bounds, so all budgets are hard, and none waits for one.
-pub fn policy() -> v1::Policy {
-    let pico_usd = [("tokens".into(), TOKEN_PRICE * 1_000_000)].into();
-    let values = [(MODEL.into(), v1::UnitPrices { pico_usd })].into();
+/// The target's policy. Calls reserve their upper bounds, so all budgets are hard, and none waits for one. No other limit
+/// ever binds, and those on the provider's requests are higher by `raise`.
+pub fn policy(mix: Mix, raise: u64) -> v1::Policy {
+    let mut policy = with_budgets(600_000 + raise);
+    if mix.slots {
+        policy.scoped_limits.push(v1::ScopedLimit {
+            each: Some("tenant".into()),
+            ..mix::slots(AMPLE_SLOTS)
+        });
+    }
+    if mix.upstreams {
+        let limits = mix::provider_limits(600_000 + raise, 1_000_000_000, MINUTE_US);
+        for name in UPSTREAM_LISTS.concat() {
+            let mut upstream = v1::Upstream {
+                name: name.into(),
+                ..v1::Upstream::default()
+            };
+            if name == PREMIUM {
+                upstream.prices =
+                    mix::token_prices(MODEL, token_price(Some(name)) * PICO_PER_MICRO);
+            }
+            policy.upstreams.push(upstream);
+        }
+        (policy.provider, policy.provider_limits) = (Some("any".into()), limits);
+    }
+    policy
+}
+
+fn with_budgets(requests_per_minute: u64) -> v1::Policy {
     v1::Policy {
         limits: vec![v1::Limit {
             name: "rpm".into(),
             dimension: "requests".into(),
-            cap: 600_000,
-            per_us: 60_000_000,
+            cap: requests_per_minute,
+            per_us: MINUTE_US,
             kind: v1::LimitKind::Sliding.into(),
             enforced_by: v1::EnforcedBy::Provider.into(),
             ..v1::Limit::default()
@@ -108,7 +146,7 @@ pub fn policy() -> v1::Policy {
             weight: 1,
         }],
         estimate: v1::Estimate::Reserve.into(),
-        prices: [("model".into(), v1::LabelPrices { values })].into(),
+        prices: mix::token_prices(MODEL, TOKEN_PRICE * PICO_PER_MICRO),
         ledger_label: Some(USER.into()),
         ..v1::Policy::default()
     }

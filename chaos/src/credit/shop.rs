@@ -1,7 +1,9 @@
 //! What the customers share: their target, and the way in which they send changes.
 
-use super::{Sales, TARGET, policy};
+use super::{LAST_STEP, Sales, TARGET, policy};
+use crate::mix::Mix;
 use crate::sim::{RETRY_MS, Service};
+use crate::workload::record::{micros, now_us};
 use futures::future::join;
 use serde_json::Value;
 use std::ops::Range;
@@ -15,14 +17,22 @@ const LATE_COPY_MS: Range<u64> = 500..6_000;
 pub(super) type Shop = Service<Sales>;
 
 impl Shop {
-    /// Returns when the target exists.
-    pub(super) async fn open(&self) {
+    /// Returns when the policy is in force. All its versions sell the same, so a late copy of the request does no harm.
+    pub(super) async fn put_policy(&self, mix: Mix, raise: u64) {
         let request = v1::PutTargetRequest {
             target: TARGET.into(),
-            policy: Some(policy()),
+            policy: Some(policy(mix, raise)),
             ..v1::PutTargetRequest::default()
         };
         self.put(request).await;
+    }
+
+    /// Puts another version every few seconds, as long as customers take steps.
+    pub(super) async fn keep_changing_policy(&self, mix: Mix) {
+        while now_us() < micros(LAST_STEP) {
+            self.pause_ms(2_000..7_000).await;
+            self.put_policy(mix, self.draw(1..1_000)).await;
+        }
     }
 
     /// Sends a change to two nodes at once until one acknowledges it. A further copy follows in the background.

@@ -75,7 +75,7 @@ checks! {
     NoticesTrue, "notices-true", Safety;
     /// One passing of a threshold has one id, and two have two.
     NoticeIds, "notice-ids", Safety;
-    /// By its own count, no upstream gets more granted calls or tokens in a period than the policy allows it.
+    /// By its own count, no upstream has more granted calls or tokens in a period, or at once, than the policy allows it.
     UpstreamCaps, "upstream-caps", Safety;
     /// A routed call has one booking if an upstream has served it, however many it has tried, and none if it has reached none.
     BilledOnce, "billed-once", Safety;

@@ -6,7 +6,7 @@
 use super::logs::Log;
 use super::{Check, Findings};
 use crate::routing::record::{Arrival, Row};
-use crate::routing::{PERIOD, RECOVERED, TARGET, Traffic, UPSTREAMS};
+use crate::routing::{PERIOD, RECOVERED, TARGET, Traffic, UPSTREAMS, WITH_SLOTS};
 use crate::workload::record::micros;
 
 /// More than the records of the target itself, of its tenants with their queues and accounts, and of its upstreams.
@@ -22,7 +22,11 @@ pub(super) fn check(traffic: &Traffic, found: &mut Findings) {
     }
     for upstream in UPSTREAMS {
         let own = traffic.arrivals.iter().filter(|it| it.upstream == upstream);
-        check_caps(&Vec::from_iter(own.filter(|it| !it.is_ungated)), found);
+        let gated = Vec::from_iter(own.filter(|it| !it.is_ungated));
+        check_caps(&gated, found);
+        if let Some(slots) = traffic.slots.filter(|_| upstream == WITH_SLOTS) {
+            check_slots(&gated, slots, found);
+        }
     }
     let is_late = |it: &Arrival| it.at_us >= micros(RECOVERED);
     if !traffic.arrivals.iter().any(is_late) {
@@ -30,7 +34,10 @@ pub(super) fn check(traffic: &Traffic, found: &mut Findings) {
         found.add(Check::AllServed, detail.into());
     }
     match &traffic.ledger {
-        Some(rows) => check_bills(&traffic.arrivals, rows, found),
+        Some(rows) => {
+            check_bills(&traffic.arrivals, rows, found);
+            check_credit(traffic.credit_used, rows, found);
+        }
         None => found.add(
             Check::AllServed,
             "a routed caller still waits for an answer".into(),
@@ -74,6 +81,27 @@ fn check_caps(arrivals: &[&Arrival], found: &mut Findings) {
                 );
             }
         }
+    }
+}
+
+/// Checks how many calls run at one upstream when each of them arrives.
+fn check_slots(arrivals: &[&Arrival], slots: u64, found: &mut Findings) {
+    for last in arrivals {
+        let running = (arrivals.iter()).filter(|it| (it.at_us..it.ended_us).contains(&last.at_us));
+        let running = running.count() as u64;
+        if running > slots {
+            let detail = format!("{running} calls run in {slots} slots with {last:?}");
+            found.add(Check::UpstreamCaps, detail);
+        }
+    }
+}
+
+/// Credit pays for all that is booked. It may count more, since a grant that nobody has heard of keeps its reservation.
+fn check_credit(used: Option<u64>, rows: &[Row], found: &mut Findings) {
+    let booked: i128 = rows.iter().map(|it| it.pico_usd).sum();
+    if let Some(used) = used.filter(|it| i128::from(*it) * 1_000_000 < booked) {
+        let detail = format!("credit counts {used} micro-USD, but {booked} pico-USD are booked");
+        found.add(Check::QuotasAddUp, detail);
     }
 }
 

@@ -19,8 +19,6 @@ pub(super) const ASKS_FOR_MS: u64 = 4_000;
 const WAIT_MS: u64 = 600;
 /// The time that a caller wants from a node's answer to the call: several round trips.
 const SEND_WITHIN_MS: u64 = 100;
-/// How long a caller waits for an upstream that hangs.
-pub(super) const TIMEOUT_MS: Range<u64> = 1_000..1_500;
 
 /// Makes calls until it is time to read the ledger.
 pub(super) async fn run(router: &Router, upstreams: &Upstreams, number: usize) {
@@ -93,15 +91,13 @@ async fn make(router: &Router, upstreams: &Upstreams, caller: usize, call: &Call
             note_wrong(router, &ask, &answer);
             return false;
         };
-        let reply = upstreams.receive(router, upstream, call, false);
+        let reply = upstreams.receive(router, upstream, call, false).await;
         let mut release = match reply {
             Reply::Unreachable => json!({"outcome": "not_sent", "connection_failed": true}),
             Reply::Silence => {
-                router.pause_ms(TIMEOUT_MS).await;
                 json!({"outcome": "failed", "actual": {"requests": 1}, "response": {"status": 0}})
             }
             Reply::Served(tokens) => {
-                router.pause_ms(50..400).await;
                 json!({"actual": {"requests": 1, "tokens": tokens}})
             }
         };

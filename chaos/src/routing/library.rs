@@ -1,6 +1,6 @@
 //! The caller that uses the client library in the open mode. In an outage it draws upstreams itself, and reports its calls later.
 
-use super::caller::{ASKS_FOR_MS, TIMEOUT_MS, new_call};
+use super::caller::{ASKS_FOR_MS, new_call};
 use super::operator::PRIORITIES;
 use super::upstreams::{Call, Reply, TOKENS_MIN, Upstreams};
 use super::{CALL, LAST_CALL, MODEL, Router, TARGET, UPSTREAMS};
@@ -54,19 +54,18 @@ async fn make(router: &Router, upstreams: &Upstreams, client: &Client, call: &Ca
             router.record().wrong_answers.push(text);
             return false;
         };
-        match upstreams.receive(router, upstream, call, guard.is_ungated()) {
+        let is_ungated = guard.is_ungated();
+        match upstreams.receive(router, upstream, call, is_ungated).await {
             Reply::Unreachable => {
+                next = guard.failover(&ask);
                 let _settled = guard.connection_failed().await;
-                next = ask.failover(upstream);
             }
             Reply::Silence => {
-                router.pause_ms(TIMEOUT_MS).await;
                 let used = [("requests", 1_u64)];
                 let _settled = guard.settle_response(Response::missing(), used).await;
                 return true;
             }
             Reply::Served(tokens) => {
-                router.pause_ms(50..400).await;
                 let used = [("requests", 1_u64), ("tokens", tokens)];
                 let _settled = guard.settle(Outcome::Ok, used).await;
                 return true;

@@ -22,9 +22,12 @@ pub use self::record::Traffic;
 
 use self::upstreams::Upstreams;
 use crate::Cluster;
+use crate::mix::Mix;
 use crate::sim::{Service, net_pico_usd};
 use futures::future::{join_all, join3};
 use record::Row;
+use serde_json::Value;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::task::spawn_local;
@@ -34,6 +37,8 @@ use weir_client::{Client, Mode, Options};
 pub const TARGET: &str = "llm/chat";
 /// The upstreams. The first is in every policy.
 pub const UPSTREAMS: [&str; 3] = ["east", "west", "spare"];
+/// The upstream that has slots in some runs. Calls have another, so grants that nobody has heard of can stop only this one.
+pub const WITH_SLOTS: &str = UPSTREAMS[1];
 /// The period of their limits.
 pub const PERIOD: Duration = Duration::from_secs(5);
 /// By then the cluster and all upstreams have recovered.
@@ -53,6 +58,10 @@ const UNGATED_AFTER: Duration = Duration::from_secs(1);
 const MODEL: &str = "chat";
 /// The label that has a call's id, and gives it a row in the ledger.
 const CALL: &str = "call";
+/// The slots of [`WITH_SLOTS`]: fewer than there are callers.
+const SLOTS_CAP: u64 = 2;
+/// The name of the limit of credit.
+const CREDIT: &str = "credit";
 const HOST: &str = "router";
 
 type Router = Service<Traffic>;
@@ -62,14 +71,22 @@ pub struct RoutedCallers(Rc<Router>);
 
 impl RoutedCallers {
     /// Adds their host to a simulation that has not begun. `seed` decides all that callers, operator and upstreams choose.
-    pub fn in_turmoil(sim: &mut turmoil::Sim<'_>, cluster: &Cluster, seed: u64) -> RoutedCallers {
+    pub fn in_turmoil(
+        sim: &mut turmoil::Sim<'_>,
+        cluster: &Cluster,
+        seed: u64,
+        mix: Mix,
+    ) -> RoutedCallers {
         let router = Rc::new(Router::new(seed, cluster.endpoints()));
         let hosted = router.clone();
         let options = cluster
             .client_options()
             .mode(Mode::Open)
             .ungated_after(UNGATED_AFTER);
-        sim.host(HOST, move || host(hosted.clone(), options.clone()));
+        let cluster = cluster.clone();
+        sim.host(HOST, move || {
+            host(hosted.clone(), options.clone(), cluster.clone(), mix)
+        });
         RoutedCallers(router)
     }
 
@@ -84,13 +101,15 @@ impl RoutedCallers {
     }
 }
 
-async fn host(router: Rc<Router>, options: Options) -> turmoil::Result {
+async fn host(router: Rc<Router>, options: Options, cluster: Cluster, mix: Mix) -> turmoil::Result {
     spawn_local(router.clone().check_health(TARGET));
     let upstreams = Upstreams::draw(&router);
-    operator::revise(&router).await;
+    router.record().slots = mix.slots.then_some(SLOTS_CAP);
+    mix.wait_for_upgrade(&cluster).await;
+    operator::revise(&router, mix).await;
     let callers = (0..CALLERS).map(|number| caller::run(&router, &upstreams, number));
     let library = library::run(&router, &upstreams, Client::new(options)?);
-    join3(operator::run(&router), join_all(callers), library).await;
+    join3(operator::run(&router, mix), join_all(callers), library).await;
     let path = format!("/v1/ledger?target={TARGET}");
     let ledger = router.deliver(&path, None).await;
     let rows = ledger["rows"].as_array().into_iter().flatten();
@@ -99,6 +118,24 @@ async fn host(router: Rc<Router>, options: Options) -> turmoil::Result {
         bookings: row["calls"].as_u64().unwrap_or(0),
         pico_usd: net_pico_usd(row),
     }));
+    if mix.credit {
+        let used = credit_used(&router, &ledger).await;
+        router.record().credit_used = Some(used);
+    }
     router.record().ledger = Some(rows);
     std::future::pending().await
+}
+
+/// The micro-USD that the credit of all tenants in the ledger counts.
+async fn credit_used(router: &Router, ledger: &Value) -> u64 {
+    let rows = ledger["rows"].as_array().into_iter().flatten();
+    let mut used = 0;
+    for tenant in BTreeSet::from_iter(rows.filter_map(|row| row["tenant"].as_str())) {
+        let path = format!("/v1/quota?target={TARGET}&tenant={tenant}");
+        let quota = router.deliver(&path, None).await;
+        let mut limits = quota["limits"].as_array().into_iter().flatten();
+        let credit = limits.find(|it| it["name"] == CREDIT);
+        used += credit.and_then(|it| it["used"].as_u64()).unwrap_or(0);
+    }
+    used
 }

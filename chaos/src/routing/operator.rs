@@ -1,7 +1,8 @@
 //! The operator, who draws the terms of the upstreams, and writes them into the policy.
 
 use super::record::Terms;
-use super::{CALL, CALM, MODEL, PERIOD, Router, TARGET, UPSTREAMS};
+use super::{CALL, CALM, CREDIT, MODEL, PERIOD, Router, SLOTS_CAP, TARGET, UPSTREAMS, WITH_SLOTS};
+use crate::mix::{self, AMPLE, Mix};
 use crate::workload::record::{micros, now_us};
 use std::collections::BTreeMap;
 use weir_proto::v1;
@@ -20,18 +21,18 @@ pub(super) const OF_TARGET: Terms = Terms {
 const TENANT_CAP: u64 = 10;
 
 /// Changes the policy every few seconds.
-pub(super) async fn run(router: &Router) {
+pub(super) async fn run(router: &Router, mix: Mix) {
     loop {
         router.pause_ms(2_000..7_000).await;
         if now_us() >= micros(CALM) {
             return;
         }
-        revise(router).await;
+        revise(router, mix).await;
     }
 }
 
 /// Puts the next version of the policy, and returns when it is in force.
-pub(super) async fn revise(router: &Router) {
+pub(super) async fn revise(router: &Router, mix: Mix) {
     let version = router.record().revisions.len() as u64;
     let (mut revision, mut upstreams) = (BTreeMap::new(), Vec::new());
     for (position, name) in (0_u64..).zip(UPSTREAMS) {
@@ -73,7 +74,7 @@ pub(super) async fn revise(router: &Router) {
         upstreams,
         // It also makes each policy differ from the last, so that each put counts as a version.
         affinity_wait_us: Some(version * 100_000),
-        ..policy()
+        ..policy(mix)
     };
     let request = v1::PutTargetRequest {
         target: TARGET.into(),
@@ -87,12 +88,12 @@ pub(super) async fn revise(router: &Router) {
 }
 
 /// What all versions have. Calls reserve their upper bounds, so the caps on tokens are hard.
-fn policy() -> v1::Policy {
+fn policy(mix: Mix) -> v1::Policy {
     let priorities = PRIORITIES.map(|(name, weight)| v1::Priority {
         name: name.into(),
         weight,
     });
-    v1::Policy {
+    let mut policy = v1::Policy {
         provider: Some("any".into()),
         provider_limits: limits(OF_TARGET),
         scoped_limits: vec![v1::ScopedLimit {
@@ -109,25 +110,32 @@ fn policy() -> v1::Policy {
         prices: prices(OF_TARGET),
         ledger_label: Some(CALL.into()),
         ..v1::Policy::default()
+    };
+    if mix.credit {
+        policy.scoped_limits.push(v1::ScopedLimit {
+            name: CREDIT.into(),
+            dimension: "micro_usd".into(),
+            cap: AMPLE,
+            kind: v1::ScopedKind::Fixed.into(),
+            calendar: v1::CalendarUnit::Never.into(),
+            each: Some("tenant".into()),
+            queue_max: Some(0),
+            ..v1::ScopedLimit::default()
+        });
     }
+    if mix.slots {
+        policy.scoped_limits.push(v1::ScopedLimit {
+            only: mix::only("provider", &[WITH_SLOTS]),
+            ..mix::slots(SLOTS_CAP)
+        });
+    }
+    policy
 }
 
 fn limits(terms: Terms) -> Vec<v1::ProviderLimit> {
-    let limit = |dimension: &str, cap: u64| v1::ProviderLimit {
-        name: dimension.into(),
-        dimension: dimension.into(),
-        per_us: micros(PERIOD),
-        cap: Some(cap),
-        ..v1::ProviderLimit::default()
-    };
-    vec![
-        limit("requests", terms.requests),
-        limit("tokens", terms.tokens),
-    ]
+    mix::provider_limits(terms.requests, terms.tokens, micros(PERIOD))
 }
 
 fn prices(terms: Terms) -> BTreeMap<String, v1::LabelPrices> {
-    let pico_usd = [("tokens".into(), terms.price)].into();
-    let values = [(MODEL.into(), v1::UnitPrices { pico_usd })].into();
-    [("model".into(), v1::LabelPrices { values })].into()
+    mix::token_prices(MODEL, terms.price)
 }

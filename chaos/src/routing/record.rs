@@ -19,6 +19,10 @@ pub struct Traffic {
     pub wrong_answers: Vec<String>,
     /// The ledger after the last call; `None` if a request was never answered.
     pub ledger: Option<Vec<Row>>,
+    /// The calls that may run at once at [`WITH_SLOTS`](super::WITH_SLOTS), if that has a limit.
+    pub slots: Option<u64>,
+    /// The micro-USD that the tenants' credit counts just after the ledger was read, if they have credit.
+    pub credit_used: Option<u64>,
 }
 
 /// What an upstream allows in a period, and what it charges.
@@ -41,6 +45,8 @@ pub struct Arrival {
     pub call: String,
     /// When it arrived.
     pub at_us: u64,
+    /// When it was answered, or its caller stopped waiting.
+    pub ended_us: u64,
     /// Its upper bound.
     pub tokens_max: u64,
     /// The tokens that it has used; `None` if the upstream hung.

@@ -5,12 +5,17 @@ use super::record::Arrival;
 use super::{CALM, Router, UPSTREAMS};
 use crate::workload::record::{micros, now_us};
 use std::ops::Range;
+use std::time::Duration;
 
 const SECOND_US: u64 = 1_000_000;
 /// When the troubles can begin. Each upstream has one in each half of the time from then until [`CALM`].
 const TROUBLES_FROM_US: u64 = 4 * SECOND_US;
 /// How long one lasts. Most are long enough for the circuit breaker, and some for a probe that fails.
 const TROUBLE_US: Range<u64> = 4 * SECOND_US..9 * SECOND_US;
+/// How long an upstream takes to serve a call.
+const SERVICE_MS: Range<u64> = 50..400;
+/// How long a caller waits for an upstream that hangs.
+const TIMEOUT_MS: Range<u64> = 1_000..1_500;
 /// The fewest tokens that a call uses.
 pub(super) const TOKENS_MIN: u64 = 200;
 
@@ -64,8 +69,9 @@ impl Upstreams {
         Upstreams { troubles }
     }
 
-    /// Lets a call arrive now. An upstream refuses no call for its caps, so that the judge sees all excess.
-    pub(super) fn receive(
+    /// Lets a call arrive now, and returns when it has ended. An upstream refuses no call for its caps, so that the judge sees
+    /// all excess.
+    pub(super) async fn receive(
         &self,
         router: &Router,
         upstream: &'static str,
@@ -77,25 +83,31 @@ impl Upstreams {
         let trouble = troubles.find(|it| it.upstream == upstream && it.during_us.contains(&at_us));
         let tokens = router.draw(TOKENS_MIN..call.tokens_max + 1);
         let reply = trouble.map_or(Reply::Served(tokens), |it| it.reply);
-        let mut traffic = router.record();
-        if reply == Reply::Unreachable {
-            traffic.failed_connections += 1;
-            return reply;
-        }
-        let revisions = traffic.revisions.iter().skip(call.revision);
+        let lasts_ms = match reply {
+            Reply::Unreachable => {
+                router.record().failed_connections += 1;
+                return reply;
+            }
+            Reply::Silence => router.draw(TIMEOUT_MS),
+            Reply::Served(_) => router.draw(SERVICE_MS),
+        };
         // A report is taken also if the policy lacks its upstream.
         let otherwise = is_ungated.then_some(OF_TARGET);
-        let terms =
-            Vec::from_iter(revisions.filter_map(|it| it.get(upstream).copied().or(otherwise)));
-        traffic.arrivals.push(Arrival {
+        let terms = Vec::from_iter(
+            (router.record().revisions.iter().skip(call.revision))
+                .filter_map(|it| it.get(upstream).copied().or(otherwise)),
+        );
+        router.record().arrivals.push(Arrival {
             upstream,
             call: call.id.clone(),
             at_us,
+            ended_us: at_us + lasts_ms * 1_000,
             tokens_max: call.tokens_max,
             served: (reply != Reply::Silence).then_some(tokens),
             is_ungated,
             terms,
         });
+        tokio::time::sleep(Duration::from_millis(lasts_ms)).await;
         reply
     }
 }

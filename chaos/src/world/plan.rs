@@ -2,6 +2,7 @@
 
 use super::{Fault, Scenario, membership};
 use crate::judge::Check;
+use crate::mix::Mix;
 use clap::ValueEnum;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -68,6 +69,8 @@ pub struct Plan {
     pub credit: bool,
     /// True if a target has routed calls. Set it with [`Plan::add_routing`].
     pub routing: bool,
+    /// The further features of the targets of these three.
+    pub mix: Mix,
     /// When a crowd of callers comes, if one does.
     pub crowd: Option<Range<Duration>>,
     /// True if the last faults strike in quiet spells, or right after them.
@@ -107,6 +110,7 @@ impl Plan {
             bills: false,
             credit: false,
             routing: false,
+            mix: Mix::default(),
             crowd: None,
             falls_quiet: seed % QUIET_EVERY == 4,
             upgrades_from_level_4: seed % (2 * UPGRADE_EVERY) == UPGRADE_EVERY + 3,
@@ -114,11 +118,8 @@ impl Plan {
         };
         if seed % UPGRADE_EVERY == 3 {
             plan.faults.insert(Fault::Upgrade);
-        } else {
-            plan.bills = seed % BILLS_EVERY == 6;
-            plan.credit = seed % CREDIT_EVERY == 7;
-            plan.routing = seed % ROUTING_EVERY == 5;
         }
+        plan.draw_newer_callers(&mut rng);
         if plan.changes_members() {
             // It would never take hold.
             plan.faults.remove(&Fault::EmptyDisk);
@@ -130,22 +131,39 @@ impl Plan {
         plan
     }
 
-    /// Adds the callers whose bills are judged. They need the newest feature level from the start, so there is no upgrade.
+    /// Draws the callers that need feature level 5, and what their targets combine. They take turns at the upgrades from level 4.
+    fn draw_newer_callers(&mut self, rng: &mut StdRng) {
+        let groups: [(bool, fn(&mut Plan)); 3] = [
+            (self.seed % BILLS_EVERY == 6, Plan::add_bills),
+            (self.seed % CREDIT_EVERY == 7, Plan::add_credit),
+            (self.seed % ROUTING_EVERY == 5, Plan::add_routing),
+        ];
+        let upgraded = self.seed / (2 * UPGRADE_EVERY) % groups.len() as u64;
+        let (upgrades, is_from_level_4) = (self.upgrades(), self.upgrades_from_level_4);
+        for (position, (is_due, add)) in (0_u64..).zip(groups) {
+            if (is_due && !upgrades) || (is_from_level_4 && position == upgraded) {
+                add(self);
+                self.mix = Mix::draw(rng);
+            }
+        }
+    }
+
+    /// Adds the callers whose bills are judged. If there is an upgrade, it begins at level 4, and they begin after it.
     pub fn add_bills(&mut self) {
         self.bills = true;
-        self.faults.remove(&Fault::Upgrade);
+        self.upgrades_from_level_4 = true;
     }
 
-    /// Adds the customers who buy credit. For the same reason there is no upgrade.
+    /// Adds the customers who buy credit, likewise after an upgrade.
     pub fn add_credit(&mut self) {
         self.credit = true;
-        self.faults.remove(&Fault::Upgrade);
+        self.upgrades_from_level_4 = true;
     }
 
-    /// Adds the routed calls, likewise without an upgrade.
+    /// Adds the routed calls, likewise after an upgrade.
     pub fn add_routing(&mut self) {
         self.routing = true;
-        self.faults.remove(&Fault::Upgrade);
+        self.upgrades_from_level_4 = true;
     }
 
     /// True if what a node has appended to a file is there a moment later, and stays.
@@ -237,6 +255,9 @@ impl fmt::Display for Plan {
                 f,
                 "a target routes calls among upstreams that change, hang and die"
             )?;
+        }
+        if self.mix != Mix::default() {
+            writeln!(f, "with further features: {:?}", self.mix)?;
         }
         if let Some(during) = &self.crowd {
             writeln!(f, "a crowd calls during {during:?}")?;

@@ -8,6 +8,7 @@ use crate::billing::record::{Lost, NodeExit};
 use crate::billing::{self, Callers};
 use crate::credit::{self, Customers};
 use crate::judge::{self, Logs};
+use crate::mix::Mix;
 use crate::routing::{self, RoutedCallers};
 use crate::sim::{Cluster, ClusterOptions};
 use crate::workload::record::micros;
@@ -53,32 +54,29 @@ pub fn run(plan: &Plan, set_clocks: fn(Duration)) -> Run {
     let cluster = Cluster::with_options(&mut sim, options(plan, &logs, rng.random()));
     let mut setting = setting(plan, &cluster, &mut rng);
     let workload = Workload::in_turmoil(&mut sim, &setting);
+    let mut mix: Mix = plan.mix;
+    mix.upgrade = plan.upgrades();
     let billing = billing::Setting {
         seed: !setting.seed,
         healed_at: FAULTS.end,
         is_at_level_4: false,
+        mix,
     };
     let billed = (plan.bills).then(|| Callers::in_turmoil(&mut sim, &cluster, billing.clone()));
     let selling = credit::Setting {
         seed: setting.seed.rotate_left(32),
         clocks_are_right: setting.clocks_are_right,
+        mix,
     };
     let customers = (plan.credit).then(|| Customers::in_turmoil(&mut sim, &cluster, selling));
     let routed =
-        (plan.routing).then(|| RoutedCallers::in_turmoil(&mut sim, &cluster, !selling.seed));
+        (plan.routing).then(|| RoutedCallers::in_turmoil(&mut sim, &cluster, !selling.seed, mix));
     let mut hosts = workload.hosts();
     hosts.extend(billed.iter().flat_map(Callers::hosts));
     hosts.extend(customers.iter().map(Customers::host));
     hosts.extend(routed.iter().map(RoutedCallers::host));
     let stage = Stage::new(sim, cluster, &hosts, plan, rng);
-    let wanted = plan.faults.iter().map(|fault| (fault.to_string(), 0));
-    stage.report.borrow_mut().faults = wanted.collect();
-    if plan.changes_members() {
-        membership::found_with_few(&stage);
-    }
-    if plan.upgrades() {
-        upgrade::found_with_old_program(&stage, plan);
-    }
+    prepare(&stage, plan);
     play(&stage, plan, set_clocks);
     setting.quorum_lives_until = stage.endangered_at.get().unwrap_or(END);
 
@@ -112,6 +110,18 @@ pub fn run(plan: &Plan, set_clocks: fn(Duration)) -> Run {
         report,
         record,
         logs,
+    }
+}
+
+/// Lists the faults that have to take hold, and gives the machines what some of them need before the first tick.
+fn prepare(stage: &Stage, plan: &Plan) {
+    let wanted = plan.faults.iter().map(|fault| (fault.to_string(), 0));
+    stage.report.borrow_mut().faults = wanted.collect();
+    if plan.changes_members() {
+        membership::found_with_few(stage);
+    }
+    if plan.upgrades() {
+        upgrade::found_with_old_program(stage, plan);
     }
 }
 

@@ -145,8 +145,9 @@ fn seeds_take_turns_at_http_and_upgrades_and_some_have_both() {
     use weir_chaos::world::{Fault, Plan};
     let seeds = |has: fn(Plan) -> bool| Vec::from_iter((0..40).filter(|it| has(Plan::draw(*it))));
     assert_eq!(seeds(|it| it.calls_over_http), [4, 12, 20, 28, 36]);
-    assert_eq!(seeds(|it| it.credit), [7, 17, 27, 37]);
+    assert_eq!(seeds(|it| it.credit), [7, 17, 27, 36, 37]);
     assert_eq!(seeds(|it| it.routing), [5, 18, 31]);
+    assert_eq!(seeds(|it| it.bills), [6, 14, 15, 24, 33]);
     assert_eq!(
         seeds(|it| it.faults.contains(&Fault::Upgrade)),
         [3, 14, 25, 36]

@@ -9,6 +9,7 @@ use std::ops::Range;
 use std::time::Duration;
 use tokio::time::timeout;
 use weir_chaos::credit::{CREDIT, TARGET, policy};
+use weir_chaos::mix::Mix;
 use weir_kit::http::Connection;
 use weir_kit::{Cluster, Port};
 
@@ -100,7 +101,10 @@ async fn every_balance_is_exact_through_kills_and_a_restore() {
     let mut cluster = Cluster::new(program(), SHARDS).unwrap();
     cluster.start().await.unwrap();
     let (client, addresses) = (cluster.client().unwrap(), cluster.addresses());
-    client.put_target(TARGET, policy(), None).await.unwrap();
+    client
+        .put_target(TARGET, policy(Mix::default(), 0), None)
+        .await
+        .unwrap();
     pay_while_leaders_die(&mut cluster, 0..PAYMENTS / 2).await;
     let file = back_up(&cluster.client().unwrap(), &cluster).await;
     pay_while_leaders_die(&mut cluster, PAYMENTS / 2..PAYMENTS).await;

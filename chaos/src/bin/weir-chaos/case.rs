@@ -1,14 +1,15 @@
 //! All that it takes to repeat a run, and the file of those that have failed.
 
 use anyhow::{Context, anyhow, ensure};
-use clap::Parser;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
+use clap::{ArgGroup, Parser};
 use heck::ToKebabCase;
 use std::fmt;
 use std::fs::{File, OpenOptions};
 use std::io::{Read, Write};
 use std::path::Path;
 use weir_admission::planted::Bug;
+use weir_chaos::mix::Mix;
 use weir_chaos::world::{Fault, Plan, SCENARIOS, Scenario};
 
 /// Bytes of the file of failed seeds: tens of thousands of lines, far more than CI could replay.
@@ -16,6 +17,7 @@ const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
 /// One run. It is displayed as the arguments that name it.
 #[derive(Clone, Parser)]
+#[command(group = newer_callers())]
 pub(crate) struct Case {
     /// Decides all that the options leave open.
     pub(crate) seed: u64,
@@ -25,15 +27,18 @@ pub(crate) struct Case {
     /// This script instead of drawn faults.
     #[arg(long, conflicts_with = "faults", value_parser = scenario_parser())]
     pub(crate) scenario: Option<&'static Scenario>,
-    /// Add the callers whose bills are judged, which only some seeds have. This leaves out an upgrade.
+    /// Add the callers whose bills are judged, which only some seeds have.
     #[arg(long)]
     pub(crate) bills: bool,
-    /// Add the customers who buy credit, which only some seeds have. This leaves out an upgrade.
+    /// Add the customers who buy credit, which only some seeds have.
     #[arg(long)]
     pub(crate) credit: bool,
-    /// Add the calls that are routed among upstreams, which only some seeds have. This leaves out an upgrade.
+    /// Add the calls that are routed among upstreams, which only some seeds have.
     #[arg(long)]
     pub(crate) routing: bool,
+    /// Give the targets of these three all further features, instead of those that the seed draws.
+    #[arg(long, requires = "callers")]
+    pub(crate) mixed: bool,
     /// Plant this bug.
     #[arg(long, value_parser = bug_parser())]
     pub(crate) bug: Option<Bug>,
@@ -48,6 +53,7 @@ impl Case {
             bills: false,
             credit: false,
             routing: false,
+            mixed: false,
             bug: None,
         }
     }
@@ -68,6 +74,9 @@ impl Case {
         }
         if self.routing {
             plan.add_routing();
+        }
+        if self.mixed {
+            plan.mix = Mix::ALL;
         }
         plan
     }
@@ -113,9 +122,18 @@ impl fmt::Display for Case {
         if self.routing {
             write!(f, " --routing")?;
         }
+        if self.mixed {
+            write!(f, " --mixed")?;
+        }
         self.bug
             .map_or(Ok(()), |bug| write!(f, " --bug {}", bug_name(bug)))
     }
+}
+
+/// The options of which `--mixed` needs at least one.
+pub(crate) fn newer_callers() -> ArgGroup {
+    let group = ArgGroup::new("callers").multiple(true);
+    group.args(["bills", "credit", "routing"])
 }
 
 /// Reads a file of failed seeds.

@@ -62,6 +62,7 @@ struct Cli {
 #[derive(Subcommand)]
 enum Command {
     /// Run a range of seeds.
+    #[command(group = case::newer_callers())]
     Run {
         /// N..M without M, N..=M with it, or one seed.
         #[arg(long, value_name = "N..M", default_value = "0..40")]
@@ -69,15 +70,18 @@ enum Command {
         /// Faults for every seed, separated by commas, instead of those that it draws. A minute has room for about ten.
         #[arg(long, value_delimiter = ',')]
         faults: Vec<Fault>,
-        /// Give every seed the callers whose bills are judged, and none an upgrade.
+        /// Give every seed the callers whose bills are judged.
         #[arg(long)]
         bills: bool,
-        /// Give every seed the customers who buy credit, and none an upgrade.
+        /// Give every seed the customers who buy credit.
         #[arg(long)]
         credit: bool,
-        /// Give every seed the calls that are routed among upstreams, and none an upgrade.
+        /// Give every seed the calls that are routed among upstreams.
         #[arg(long)]
         routing: bool,
+        /// Give the targets of these three all further features, instead of those that each seed draws.
+        #[arg(long, requires = "callers")]
+        mixed: bool,
         /// Where failing seeds are added.
         #[arg(long, value_name = "FILE", default_value = FAILED_SEEDS)]
         failed_seeds: PathBuf,
@@ -134,6 +138,7 @@ fn run(cli: Cli) -> anyhow::Result<u8> {
             bills,
             credit,
             routing,
+            mixed,
             failed_seeds,
         } => {
             let cases = seeds.iter().map(|seed| Case {
@@ -141,6 +146,7 @@ fn run(cli: Cli) -> anyhow::Result<u8> {
                 bills,
                 credit,
                 routing,
+                mixed,
                 ..Case::of(seed)
             });
             commands::run(&pool, cases, Some(&failed_seeds))?

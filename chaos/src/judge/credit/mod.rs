@@ -10,6 +10,7 @@ use super::logs::Log;
 use super::{Check, Findings};
 use crate::credit::record::{Event, History, Received, Statement};
 use crate::credit::{BUDGETS, CREDIT, END, MEMBERS, PLAN, Sales, Setting, TARGET, TENANTS};
+use crate::mix::SLOTS;
 use crate::sim::EPOCH_S;
 use account::{Account, Balance};
 
@@ -48,6 +49,9 @@ pub(super) fn check(setting: Setting, sales: &Sales, found: &mut Findings) {
             }
         }
         check_ledger(tenant, history, found);
+        if setting.mix.slots {
+            check_slots(tenant, history, found);
+        }
         accounts.extend(own);
     }
     let is_explained = |notice: &&Received| accounts.iter().any(|it| notices::is_about(notice, it));
@@ -149,6 +153,19 @@ fn end_s(history: &History, account: &Account<'_>) -> Option<u64> {
     }
     let in_january_s = NEW_YEAR_S + (billing_day - 1) * DAY_S;
     Some(in_january_s + 31 * DAY_S * u64::from(in_january_s <= EPOCH_S))
+}
+
+/// A customer has released or cancelled all its calls before it reads its statements.
+fn check_slots(tenant: &str, history: &History, found: &mut Findings) {
+    for statement in history.statements.values() {
+        let held = statement.limits.get(SLOTS).map(|it| it.used);
+        if held != Some(0) {
+            found.add(
+                Check::BalancesExact,
+                format!("{tenant} holds {held:?} slots after its last call"),
+            );
+        }
+    }
 }
 
 /// Top-ups and chargebacks leave the ledger alone.

@@ -14,6 +14,7 @@ use super::plan::FAULTS;
 use super::stage::{Stage, Undo};
 use super::{Fault, Plan};
 use crate::judge::Check;
+use crate::mix::Mix;
 use futures::future::{LocalBoxFuture, join};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -187,6 +188,7 @@ impl Scenario {
             bills: false,
             credit: false,
             routing: false,
+            mix: Mix::default(),
             falls_quiet: false,
             scenario: Some(self),
             ..drawn

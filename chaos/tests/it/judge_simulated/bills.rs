@@ -11,6 +11,7 @@ use weir_chaos::billing::record::{BilledCall, Keeper, Lost, NodeExit};
 use weir_chaos::billing::{Bills, Callers, END, Ending, LEAP, LEAP_AT, Route, Setting};
 use weir_chaos::judge::logs::{Books, Entry, Shards};
 use weir_chaos::judge::{Check, Finding, Logs, billed};
+use weir_chaos::mix::Mix;
 use weir_chaos::sim::{ClusterOptions, NodeId};
 use weir_raft::FeatureLevel;
 
@@ -50,6 +51,7 @@ fn simulate(is_at_level_4: bool) -> Run {
         seed: 1,
         healed_at: 35 * SECOND,
         is_at_level_4,
+        mix: Mix::default(),
     };
     let callers = Callers::in_turmoil(&mut sim, &cluster, setting.clone());
     let links = [(1, 2), (2, 3), (3, 1)].map(|(a, b)| [a, b].map(|it| Cluster::host(NodeId(it))));

@@ -7,11 +7,13 @@ use weir_chaos::Cluster;
 use weir_chaos::credit::record::{Event, Received, Step};
 use weir_chaos::credit::{Customers, END, Sales, Setting};
 use weir_chaos::judge::{Check, sold};
+use weir_chaos::mix::Mix;
 use weir_chaos::sim::NodeId;
 
 const SETTING: Setting = Setting {
     seed: 1,
     clocks_are_right: true,
+    mix: Mix::ALL,
 };
 
 /// One node, which restarts after twenty seconds.
@@ -85,6 +87,13 @@ fn balances_that_are_not_the_payments_less_the_bill() {
             };
             Some(Event::BillingDay(day + 1))
         })
+    });
+    finds(Check::BalancesExact, |it| {
+        let statements = it
+            .customers
+            .values_mut()
+            .flat_map(|it| it.statements.values_mut());
+        statements.for_each(|it| it.limits.get_mut("running").unwrap().used += 1);
     });
     finds(Check::OneEffect, |it| {
         it.applied.values_mut().for_each(|times| *times += 1)

@@ -4,6 +4,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 use weir_chaos::Cluster;
 use weir_chaos::judge::{Check, routed};
+use weir_chaos::mix::Mix;
 use weir_chaos::routing::record::{Row, Terms};
 use weir_chaos::routing::{END, RoutedCallers, Traffic, UPSTREAMS};
 use weir_chaos::sim::NodeId;
@@ -19,7 +20,7 @@ static HEALTHY: LazyLock<Traffic> = LazyLock::new(|| {
         .tcp_capacity(65_536)
         .build();
     let cluster = Cluster::in_turmoil(&mut sim, 1);
-    let callers = RoutedCallers::in_turmoil(&mut sim, &cluster, 1);
+    let callers = RoutedCallers::in_turmoil(&mut sim, &cluster, 1, Mix::ALL);
     while sim.elapsed() < END {
         if sim.elapsed().as_millis() == 17_000 {
             cluster.kill(&mut sim, NodeId(1));
@@ -70,6 +71,9 @@ fn upstreams_that_get_too_much_or_are_not_in_the_policy() {
     finds(Check::UpstreamCaps, |it| {
         change_terms(it, |it| it.tokens /= 3)
     });
+    finds(Check::UpstreamCaps, |it| {
+        it.arrivals.iter_mut().for_each(|it| it.ended_us = u64::MAX)
+    });
     finds(Check::Expected, |it| it.arrivals[0].terms.clear());
     finds(Check::Expected, |it| it.wrong_answers.push(String::new()));
     finds(Check::AllServed, |it| it.arrivals.truncate(1));
@@ -91,6 +95,9 @@ fn bills_that_are_double_missing_invented_or_at_another_price() {
         for terms in ungated.flat_map(|it| &mut it.terms) {
             terms.price = 0;
         }
+    });
+    finds(Check::QuotasAddUp, |it| {
+        it.credit_used = it.credit_used.map(|used| used / 4)
     });
     finds(Check::AllServed, |it| it.ledger = None);
 }
