@@ -179,6 +179,7 @@ func (t *Transport) send(request *http.Request, grant *Grant, answers int64) (re
 	scan := &scan{client: t.Client, grant: grant, left: response.ContentLength}
 	scan.parts = provider.NewResponse(request.Method, request.URL.Path, response.StatusCode, response.Header, time.Since(sentAt))
 	scan.parts.ExpectAnswers(answers)
+	scan.parts.AtEndpoint(request.URL.Hostname(), request.URL.Path)
 	isHandedOver = true
 	if response.StatusCode >= 400 {
 		return response, scan.readError(response), nil

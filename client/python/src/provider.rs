@@ -57,7 +57,7 @@ impl Response {
 #[pymethods]
 impl Response {
     #[new]
-    #[pyo3(signature = (status, headers, headers_after, method = "POST", path = "", answers = 1))]
+    #[pyo3(signature = (status, headers, headers_after, method = "POST", path = "", answers = 1, host = ""))]
     fn new(
         status: u16,
         headers: Vec<(PyBackedBytes, PyBackedBytes)>,
@@ -65,9 +65,11 @@ impl Response {
         method: &str,
         path: &str,
         answers: u64,
+        host: &str,
     ) -> Response {
         let after = Duration::try_from_secs_f64(headers_after).unwrap_or_default();
-        let response = provider::Response::new(method, status, headers, after).at_path(path);
+        let response = provider::Response::new(method, status, headers, after);
+        let response = response.at_endpoint(host, path);
         Response(Mutex::new(Some(response.with_answers(answers))))
     }
 

@@ -41,7 +41,8 @@ def estimate(
 # was sent and got no response has status 0.
 @final
 class Response:
-    # `method` and `path` are the request's. They tell whether the usage in a success is that of another call.
+    # `method`, `path` and `host` are the request's. They tell whether the usage in a success is that of another call,
+    # and whether the endpoint has prices of its own.
     def __new__(
         cls,
         status: int,
@@ -50,6 +51,7 @@ class Response:
         method: str = "POST",
         path: str = "",
         answers: int = 1,
+        host: str = "",
     ) -> Response: ...
     # The next bytes of the body, without content encoding.
     def feed(self, chunk: bytes) -> None: ...

@@ -194,7 +194,8 @@ async fn send(
     let (mut parts, body) = http::Response::from(response).into_parts();
     let (status, headers) = (parts.status.as_u16(), &parts.headers);
     let read = provider::Response::new(method.as_str(), status, headers, sent_at.elapsed());
-    let read = read.at_path(url.path()).with_answers(answers);
+    let read = read.at_endpoint(url.host_str().unwrap_or_default(), url.path());
+    let read = read.with_answers(answers);
     let is_encoded = headers
         .get(CONTENT_ENCODING)
         .is_some_and(|it| it != "identity");

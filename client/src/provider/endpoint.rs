@@ -138,6 +138,21 @@ pub(super) fn may_start_job(path: &str) -> bool {
     starts_job(path) || path.ends_with("/batches") || path.ends_with("/batch/jobs")
 }
 
+/// True for the path of the Decisions API, which has prices of its own.
+pub(super) fn makes_decisions(path: &str) -> bool {
+    path.trim_end_matches('/').ends_with("/decisions")
+}
+
+/// True for an endpoint of OpenAI or Vertex AI that keeps a call in one region, which may cost more. Gemini 2 costs the same
+/// everywhere.
+pub(super) fn is_regional(host: &str, path: &str) -> bool {
+    let host = host.to_ascii_lowercase();
+    let is_of_vertex = host.ends_with("-aiplatform.googleapis.com")
+        || (host.starts_with("aiplatform.") && host.ends_with(".rep.googleapis.com"));
+    (is_of_vertex && !path.contains("/models/gemini-2."))
+        || (host.ends_with(".api.openai.com") && host != "mtls.api.openai.com")
+}
+
 /// True if a path takes sound or images for a model, which come in a form.
 pub(super) fn takes_media(path: &str) -> bool {
     let parts = ["/audio/", "/images/", "/videos", "/speech-to-text"];

@@ -11,6 +11,7 @@ use weir_proto::limits::{
 };
 use weir_proto::response::{counts_tokens, is_passed_on};
 use weir_proto::v1;
+use weir_usage::Tier;
 
 /// Gathers what Weir needs of a response while it passes, in constant memory.
 ///
@@ -29,8 +30,12 @@ pub struct Response {
     has_ended: bool,
     /// The service tier that a header names, which the body's replaces.
     tier_in_header: Option<String>,
-    /// The service tier that the caller names, which replaces both.
+    /// The service tier that the request's path implies, which replaces both.
+    tier_of_path: Option<&'static str>,
+    /// The service tier that the caller names, which replaces all others.
     tier: Option<String>,
+    /// The region that the request's host implies.
+    region: Option<&'static str>,
     /// True if the caller says that the call has started work that ends later.
     is_background: bool,
     /// True if the request's path says so.
@@ -72,7 +77,9 @@ impl Response {
             body: is_read.then(|| Box::new(Stream::new(status))),
             has_ended: false,
             tier_in_header,
+            tier_of_path: None,
             tier: None,
+            region: None,
             is_background: false,
             starts_job: false,
             has_failed: false,
@@ -120,14 +127,27 @@ impl Response {
         self.tier.is_some() || self.is_background
     }
 
-    /// Sets the request's path. The body of a success is not read if that path changes or cancels a stored answer.
+    /// Sets the request's path. The body of a success is not read if that path changes or cancels a stored answer. A call to the
+    /// Decisions API gets the service tier `decisions`.
     #[must_use]
     pub fn at_path(mut self, path: &str) -> Response {
         if self.status < 400 && endpoint::is_about_stored_answer(path) {
             self.body = None;
         }
         self.starts_job |= self.body.is_some() && endpoint::starts_job(path);
+        let decides = self.body.is_some() && endpoint::makes_decisions(path);
+        self.tier_of_path = decides.then_some(Tier::DECISIONS);
         self
+    }
+
+    /// Like [`Response::at_path`], with the request's host, which has no port. A call to a regional endpoint of OpenAI or
+    /// Vertex AI gets the prices for the region `regional`, or is booked as estimated if there are none.
+    #[must_use]
+    pub fn at_endpoint(self, host: &str, path: &str) -> Response {
+        let mut response = self.at_path(path);
+        let is_regional = response.body.is_some() && endpoint::is_regional(host, path);
+        response.region = is_regional.then_some(Tier::REGIONAL);
+        response
     }
 
     /// Says how many [answers](super::Estimate::answers) the request has asked for. A stream that is closed before all of them
@@ -209,6 +229,14 @@ fn keep(headers: &mut BTreeMap<String, String>, name: &str, value: &[u8]) {
     }
 }
 
+/// The field `service_tier` of a response. A tier that leaves no room for the region stays as it is.
+fn with_region(tier: Option<String>, region: Option<&str>) -> String {
+    let name = tier.as_deref().unwrap_or("standard");
+    let both = region.map(|region| format!("{name}+{region}"));
+    let both = both.filter(|it| it.len() <= RESPONSE_NAME_BYTES_MAX);
+    both.or(tier).unwrap_or_default()
+}
+
 /// Exactly what is sent to the cluster.
 impl From<Response> for v1::ProviderResponse {
     fn from(mut response: Response) -> v1::ProviderResponse {
@@ -219,7 +247,8 @@ impl From<Response> for v1::ProviderResponse {
         let found = response.body.map(|it| it.finish(response.has_ended));
         let found = found.unwrap_or_default();
         let in_body = Some(found.service_tier).filter(|it| !it.is_empty());
-        let tier = response.tier.or(in_body).or(response.tier_in_header);
+        let tier = response.tier.or(response.tier_of_path.map(str::to_owned));
+        let tier = tier.or(in_body).or(response.tier_in_header);
         let after_us = u64::try_from(response.headers_after.as_micros()).unwrap_or(u64::MAX);
         let is_served = (200..300).contains(&response.status);
         let goes_on = found.background || response.is_background || response.starts_job;
@@ -228,7 +257,7 @@ impl From<Response> for v1::ProviderResponse {
             headers_after_us: after_us.min(CALLER_DURATION_MAX),
             headers: response.headers,
             partial: found.partial || response.status == 0,
-            service_tier: tier.unwrap_or_default(),
+            service_tier: with_region(tier, response.region),
             background: is_served && goes_on,
             ..found
         }

@@ -128,6 +128,29 @@ fn a_stored_answer_is_not_charged_again() {
     }
 }
 
+#[test]
+fn an_endpoint_with_prices_of_its_own_is_named_in_the_tier() {
+    #[rustfmt::skip]
+    let rows = [
+        ("api.openai.com", "/v1/responses", "flex", "flex"),
+        ("api.openai.com", "/v1/decisions", "", "decisions"),
+        ("EU.api.openai.com", "/v1/decisions/", "default", "decisions+regional"),
+        ("us.api.openai.com", "/v1/responses", "flex", "flex+regional"),
+        ("mtls.api.openai.com", "/v1/responses", "", ""),
+        ("us-east5-aiplatform.googleapis.com", "/models/claude:rawPredict", "", "standard+regional"),
+        ("aiplatform.eu.rep.googleapis.com", "/models/claude:rawPredict", "", "standard+regional"),
+        ("aiplatform.googleapis.com", "/models/claude:rawPredict", "", ""),
+        ("us-east5-aiplatform.googleapis.com", "/models/gemini-2.5-pro:generateContent", "", ""),
+    ];
+    for (host, path, tier, expected) in rows {
+        let response = Response::new("POST", 200, NO_HEADERS, Duration::ZERO);
+        let mut response = response.at_endpoint(host, path);
+        response.feed(json!({"service_tier": tier}).to_string().as_bytes());
+        let found = ProviderResponse::from(response).service_tier;
+        assert_eq!(found, expected, "{host}{path}");
+    }
+}
+
 /// A frame of AWS's event stream, with a header of each size of value. The scanner checks no checksum.
 fn frame(header: &str, kind: &str, payload: &str) -> Vec<u8> {
     let mut headers = b"\x01a\x00\x01b\x04\0\0\0\x07".to_vec();

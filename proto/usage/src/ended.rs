@@ -22,6 +22,7 @@ pub struct Ended {
     pub ending: Ending,
     /// The service tier that has served the call.
     pub tier: Tier,
+    pub(crate) region: Tier,
     pub(crate) output_bytes: Option<u64>,
 }
 
@@ -53,6 +54,7 @@ impl Ended {
             is_partial: reply.is_cut || status == 0 || has_broken_off || has_timed_out,
             ending,
             tier: reply.tier(usage.as_ref()),
+            region: reply.region(usage.as_ref()),
             output_bytes: reply.output_bytes,
         }
     }

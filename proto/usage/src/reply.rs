@@ -17,7 +17,7 @@ pub struct Reply<'a> {
     pub usage: &'a str,
     /// The headers that count tokens, with names in any case. Others are passed over.
     pub headers: &'a [(&'a str, &'a str)],
-    /// The service tier, if it is named outside the usage object.
+    /// The service tier, if it is named outside the usage object. A region may follow it, as in `flex+regional`.
     pub service_tier: &'a str,
     /// Of a stream, the bytes of generated text, reasoning and arguments that have arrived.
     pub output_bytes: Option<u64>,
@@ -68,8 +68,17 @@ impl Tables {
 
 impl Reply<'_> {
     pub(crate) fn tier(&self, usage: Option<&Usage>) -> Tier {
-        let named = Some(Tier::named(self.service_tier)).filter(|it| !it.is_standard());
+        let named = Tier::all_in(self.service_tier).next();
+        let named = named.filter(|it| !it.is_standard());
         named.or(usage.map(|it| it.tier)).unwrap_or_default()
+    }
+
+    /// The region in the usage object, or else the one that follows the service tier.
+    pub(crate) fn region(&self, usage: Option<&Usage>) -> Tier {
+        let reported = usage.map(|it| it.region);
+        let named = || Tier::all_in(self.service_tier).nth(1);
+        let single = reported.filter(Tier::is_one_region).or_else(named);
+        single.or(reported).unwrap_or_default()
     }
 
     pub(crate) fn ending(&self, usage: Option<&Usage>) -> Ending {

@@ -38,6 +38,11 @@ impl Default for Tier {
 }
 
 impl Tier {
+    /// The tier that transports name for a call to the Decisions API, whose output is free.
+    pub const DECISIONS: &str = "decisions";
+    /// The region that transports name for a call to a regional endpoint.
+    pub const REGIONAL: &str = "regional";
+
     /// The tier with this name, in any case and any provider's spelling. Only [`TIER_BYTES_MAX`] bytes of it count.
     pub fn named(name: &str) -> Tier {
         let bare = PREFIXES.into_iter().find_map(|prefix| {

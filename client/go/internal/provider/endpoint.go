@@ -100,6 +100,23 @@ func generatesNothing(method, path string) bool {
 var startsJob = regexp.MustCompile(
 	`[/:](batchGenerateContent|asyncBatchEmbedContent|predictLongRunning|batchPredictionJobs|model-invocation-job|async-invoke)/*$`)
 
+var (
+	regionalOpenAI = regexp.MustCompile(`(?i)\.api\.openai\.com$`)
+	regionalVertex = regexp.MustCompile(`(?i)(-aiplatform|^aiplatform\..*\.rep)\.googleapis\.com$`)
+)
+
+// isRegional reports whether an endpoint of OpenAI or Vertex AI keeps a call in one region, which may cost more. Gemini 2 costs
+// the same everywhere.
+func isRegional(host, path string) bool {
+	return (regionalVertex.MatchString(host) && !strings.Contains(path, "/models/gemini-2.")) ||
+		(regionalOpenAI.MatchString(host) && !strings.EqualFold(host, "mtls.api.openai.com"))
+}
+
+// makesDecisions reports whether a path is that of the Decisions API, which has prices of its own.
+func makesDecisions(path string) bool {
+	return strings.HasSuffix(strings.TrimRight(path, "/"), "/decisions")
+}
+
 // TakesMedia reports whether a path takes sound or images for a model, which come in a form. Other forms may be uploads of any size.
 func TakesMedia(path string) bool {
 	parts := []string{"/audio/", "/images/", "/videos", "/speech-to-text"}

@@ -208,6 +208,25 @@ func TestOnlyHeadersAboutLimitsAreKept(t *testing.T) {
 	same(t, "many", []any{len(kept), kept["retry-after"]}, []any{headersMax, "1"})
 }
 
+func TestAnEndpointWithPricesOfItsOwnIsNamedInTheTier(t *testing.T) {
+	for _, row := range [][4]string{
+		{"api.openai.com", "/v1/responses", "flex", "flex"},
+		{"api.openai.com", "/v1/decisions", "", "decisions"},
+		{"EU.api.openai.com", "/v1/decisions/", "default", "decisions+regional"},
+		{"us.api.openai.com", "/v1/responses", "flex", "flex+regional"},
+		{"mtls.api.openai.com", "/v1/responses", "", ""},
+		{"us-east5-aiplatform.googleapis.com", "/models/claude:rawPredict", "", "standard+regional"},
+		{"aiplatform.eu.rep.googleapis.com", "/models/claude:rawPredict", "", "standard+regional"},
+		{"aiplatform.googleapis.com", "/models/claude:rawPredict", "", ""},
+		{"us-east5-aiplatform.googleapis.com", "/models/gemini-2.5-pro:generateContent", "", ""},
+	} {
+		response := NewResponse("POST", row[1], 200, nil, 0)
+		response.AtEndpoint(row[0], row[1])
+		response.Feed([]byte(`{"service_tier":"` + row[2] + `"}`))
+		same(t, row[0]+row[1], response.Finish(true).ServiceTier, row[3])
+	}
+}
+
 func TestAStoredAnswerIsNotChargedAgain(t *testing.T) {
 	for path, method := range map[string]string{"/v1/responses/r": "GET", "/v1/responses/r/cancel": "POST"} {
 		response := NewResponse(method, path, 200, nil, 0)

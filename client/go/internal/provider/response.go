@@ -1,6 +1,7 @@
 package provider
 
 import (
+	"cmp"
 	"compress/gzip"
 	"compress/zlib"
 	"io"
@@ -21,6 +22,8 @@ type Response struct {
 	// For a compressed body: the way to the goroutine that decodes it, since the decoders can only pull, and its end.
 	compressed *io.PipeWriter
 	decoded    chan struct{}
+	// What the request's endpoint says about the call's prices.
+	decides, isRegional bool
 }
 
 // NewResponse begins with the request's method and path, and the time from sending it until the headers came.
@@ -54,6 +57,11 @@ func (r *Response) ExpectAnswers(count int64) {
 	if r.body != nil {
 		r.body.finder.choices.expected = count
 	}
+}
+
+// AtEndpoint gives the request's host, without a port, and its path. The service tier then names the prices that these imply.
+func (r *Response) AtEndpoint(host, path string) {
+	r.decides, r.isRegional = makesDecisions(path), isRegional(host, path)
 }
 
 var decoders = map[string]func(io.Reader) (io.Reader, error){
@@ -101,8 +109,15 @@ func (r *Response) Finish(hasEnded bool) *wire.Response {
 		<-r.decoded
 	}
 	parts := r.parts
-	if r.body != nil {
-		r.body.finish(&parts, hasEnded)
+	if r.body == nil {
+		return &parts
+	}
+	r.body.finish(&parts, hasEnded)
+	if r.decides {
+		parts.ServiceTier = "decisions"
+	}
+	if both := cmp.Or(parts.ServiceTier, "standard") + "+regional"; r.isRegional && len(both) <= wire.NameBytesMax {
+		parts.ServiceTier = both
 	}
 	return &parts
 }

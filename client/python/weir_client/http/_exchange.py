@@ -147,8 +147,8 @@ class Exchange:
         """Hands the grant to the response's body. `None` if that was read before, and the grant is released."""
         self._sent()
         after = time.monotonic() - self._sent_at
-        method, path = self._request.method, self._request.url.path
-        scanner = _native.Response(response.status_code, response.headers.raw, after, method, path, self._answers)
+        method, url, headers = self._request.method, self._request.url, response.headers.raw
+        scanner = _native.Response(response.status_code, headers, after, method, url.path, self._answers, url.host)
         response.extensions[GRANT] = grant.name
         if response.is_stream_consumed:
             scanner.feed(getattr(response, "_content", b""))

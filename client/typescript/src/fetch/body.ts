@@ -4,7 +4,7 @@ import type { Grant } from "../call/grant.js";
 import type { Released } from "../call/release.js";
 import type { Context } from "../context.js";
 import { ERROR_BYTES_MAX, VERDICT_MS } from "../limits.js";
-import { isAboutStoredAnswer, startsJob } from "../provider/endpoint.js";
+import { isAboutStoredAnswer, startsJob, tierAt } from "../provider/endpoint.js";
 import { obviousVerdict } from "../provider/obvious.js";
 import { countsTokens } from "../provider/redact.js";
 import { headersOf, tierOf, type ProviderResponse } from "../provider/response.js";
@@ -44,11 +44,12 @@ export class Body {
   readonly #ahead: Uint8Array[] = [];
   readonly #headersAfterMs: number;
   readonly #startsWork: boolean;
+  readonly #url: URL;
   #stopListening: (() => void) | undefined;
   #ended: { readonly response: ProviderResponse; readonly released: Promise<Released> } | undefined;
 
   constructor(response: Response, grant: Grant, { request, answers, context }: Reading, sentAt: number) {
-    this.#context = context;
+    [this.#context, this.#url] = [context, request.url];
     [this.#original, this.#grant, this.status, this.#headersAfterMs] = [
       response,
       grant,
@@ -124,12 +125,13 @@ export class Body {
     const found = this.#scanner?.finish(isComplete);
     // The counts of a stored answer are those of the call that has made it.
     const headers = [...this.#original.headers].filter(([name]) => found ?? !countsTokens(name));
+    const tier = found?.service_tier ?? tierOf(headers);
     const response = {
       status: this.status,
       headers: headersOf(headers),
       headers_after_ms: this.#headersAfterMs,
       ...(found ?? { partial: false }),
-      service_tier: found?.service_tier ?? tierOf(headers),
+      service_tier: found ? tierAt(this.#url.hostname, this.#url.pathname, tier) : tier,
       ...(this.#startsWork && { background: true }),
     };
     if (response.background) this.#context.warnOnce(BACKGROUND);

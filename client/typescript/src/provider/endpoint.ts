@@ -1,5 +1,8 @@
 /** What the host and the path of a request say: the provider, perhaps the model, and the kind of work. */
 
+import { NAME_BYTES_MAX } from "../limits.js";
+import { byteLength } from "../util/index.js";
+
 // Azure, Bedrock and Vertex AI are missing on purpose: each resource has limits of its own, so the host is the better label.
 const HOSTS = new Map([
   ["api.openai.com", "openai"],
@@ -59,6 +62,20 @@ export function startsJob(path: string): boolean {
   return /[/:](batchGenerateContent|asyncBatchEmbedContent|predictLongRunning|batchPredictionJobs|model-invocation-job|async-invoke)\/*$/.test(
     path,
   );
+}
+
+const REGIONAL_OPENAI = /^(?!mtls\.api\.).*\.api\.openai\.com$/i;
+const REGIONAL_VERTEX = /(-aiplatform|^aiplatform\..*\.rep)\.googleapis\.com$/i;
+
+/**
+ * A response's service tier with what its endpoint adds. The Decisions API has prices of its own, and so have the regional
+ * endpoints of OpenAI and Vertex AI, except for Gemini 2.
+ */
+export function tierAt(host: string, path: string, named: string | undefined): string | undefined {
+  const tier = /\/decisions\/*$/.test(path) ? "decisions" : named;
+  const isRegional = REGIONAL_OPENAI.test(host) || (REGIONAL_VERTEX.test(host) && !path.includes("/models/gemini-2."));
+  const both = `${tier ?? "standard"}+regional`;
+  return isRegional && byteLength(both) <= NAME_BYTES_MAX ? both : tier;
 }
 
 /** True if a path takes sound or images for a model, which come in a form. Other forms may be uploads of any size. */

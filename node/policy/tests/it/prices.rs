@@ -88,6 +88,11 @@ const IMPORTS: &[(&str, &str, &[&str])] = &[
          { service_tier = 'fast', input = 10, cache_read = 1 }, { service_tier = 'us', input = 5.5, cache_read = 0.55 }, \
          { service_tier = 'batch+us', input = 2.75 }, { service_tier = 'fast+us', input = 11, cache_read = 1.1 }] }",
     ]),
+    (r#"{"g": {"litellm_provider": "acme", "input_cost_per_token": 1e-06, "output_cost_per_token": 2e-06,
+               "output_cost_per_token_decisions": 0.0, "regional_processing_uplift_multiplier_eu": 1.1}}"#, "", &[
+        "g = { input = 1, output = 2, when = [{ service_tier = 'decisions', output = 0 }, \
+         { service_tier = 'regional', input = 1.1, output = 2.2 }, { service_tier = 'decisions+regional', output = 0 }] }",
+    ]),
     (LITELLM, "model:keeps", &["keeps = { input = 5, cache_write = 6.25, extra.cache_write_1h = 12.5, when = [{ above_input_tokens = 272000, cache_write_1h = 25 }] }"]),
     (LITELLM, "model:ft:*", &["'ft:base'.input = 0.3", "'ft:base:*' = 'ft:base'", "'ft:base-2'.input = 0.4", "'ft:base-2:*' = 'ft:base-2'"]),
     (LITELLM, "model:ft:base-2:acme::a1", &["'ft:base-2:acme::a1'.input = 0.4"]),

@@ -61,8 +61,7 @@ pub fn bill(
     list.extend(actual.take(DIMENSIONS_MAX));
     let actual = Amounts::new(list).unwrap_or_default();
     let tier = ended.map_or_else(Tier::default, |it| it.tier);
-    let region = ended.and_then(|it| Some(it.usage.as_ref()?.region));
-    let region = region.unwrap_or_default();
+    let region = ended.map_or_else(Tier::default, |it| it.region);
     let rates = pricing.map(|it| Rates::new(it, tier, region, known.sum(Kind::Input), &names));
     if let Some(rates) = &rates {
         let call = Call {

@@ -106,8 +106,12 @@ impl<'a> Rates<'a> {
             let mut met = conditions.clone().filter(|it| tier.meets(region, it));
             met.any(|condition| Tier::all_in(condition).any(|it| it == *wanted))
         };
-        let tier_matters =
-            !tier.is_standard() && (tier.has_list_prices() || conditions.clone().next().is_some());
+        let tier_matters = if tier.name() == Tier::DECISIONS {
+            // A model that only makes decisions has no price for output, and needs no row.
+            self.is_paid_within(Kind::Output)
+        } else {
+            !tier.is_standard() && (tier.has_list_prices() || conditions.clone().next().is_some())
+        };
         (tier_matters && !has_row(tier)) || (region.is_one_region() && !has_row(region))
     }
 

@@ -5,8 +5,10 @@ use super::rule::Rule;
 use super::{BY_TIME_OF_DAY, Case, Clause, Effect, Model, Object, Rate, Table, member, rate};
 use crate::prices::day;
 use serde_json::value::RawValue;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use weir_admission::limits::PRICE_ROWS_MAX;
 use weir_proto::money;
+use weir_usage::Tier;
 
 /// The keys that `--dimension` knows by their kinds alone.
 const RENAMED: [(&str, &str); 5] = [
@@ -49,13 +51,14 @@ const SEARCH: &str = "search_context_cost_per_query";
 const GROUNDING: &str = "grounded_prompts";
 
 /// The ends of keys that name a service tier, each with the tier as a release names it.
-const SERVICE_TIERS: [(&str, &str); 6] = [
+const SERVICE_TIERS: [(&str, &str); 7] = [
     ("_batches", "batch"),
     ("_flex", "flex"),
     ("_priority", "priority"),
     ("_balanced", "balanced"),
     ("_fast", "fast"),
     ("_ultrafast", "ultrafast"),
+    ("_decisions", Tier::DECISIONS),
 ];
 
 /// The rates of an entry by their conditions.
@@ -133,6 +136,7 @@ fn model(id: String, fields: &Object<'_>) -> Model {
         rates,
     }));
     add_factors(fields, &mut model);
+    add_surcharge(fields, &mut model);
     if bills_prompts(fields, &model) {
         for clause in &mut model.clauses {
             let rate = clause.rates.remove(SEARCH);
@@ -170,6 +174,29 @@ fn add_factors(fields: &Object<'_>, model: &mut Model) {
     }
 }
 
+/// Reads the highest factor for regional endpoints. It doubles an entry's rows, so it is left out where those might not fit.
+fn add_surcharge(fields: &Object<'_>, model: &mut Model) {
+    let listed = fields
+        .iter()
+        .filter(|(key, _)| key.starts_with("regional_") && key.contains("_uplift_multiplier"));
+    let factors = listed.filter_map(|(_, it)| Some(rate(it, money::MICRO)?.pico_usd));
+    let Some(factor) = factors.max().filter(|it| *it > 0) else {
+        return;
+    };
+    let days = BTreeSet::from_iter(model.clauses.iter().map(|it| it.case.from)).len();
+    let lengths = BTreeSet::from_iter(model.clauses.iter().map(|it| it.case.above)).len();
+    let region = Tier::REGIONAL;
+    model.region_factors.insert(region.to_owned(), factor);
+    let cases = (days.saturating_mul(lengths)).saturating_mul(model.service_tiers().len());
+    // The first case is that of the plain prices, which needs no row.
+    if cases > PRICE_ROWS_MAX + 1 {
+        model.region_factors.remove(region);
+        model.remarks.push(
+            "the surcharge for regional endpoints needs too many rows, so calls to those are booked as estimated",
+        );
+    }
+}
+
 /// The provider without the part that names one of its APIs.
 fn company(provider: &str) -> &str {
     let provider = provider
@@ -197,11 +224,6 @@ fn add(fields: &Object<'_>, case: &Case, rates: &mut Rates, model: &mut Model) {
         match key.as_str() {
             "off_peak_pricing" => model.guess = Some(BY_TIME_OF_DAY),
             "scheduled_pricing" | "tiered_pricing" if value.get().starts_with('[') => {}
-            _ if key.contains("_uplift_multiplier") => {
-                model
-                    .remarks
-                    .push("surcharges for regional endpoints are not imported");
-            }
             // Databricks lists each price in its own currency too.
             _ if key.contains("_dbu_") => {}
             _ if key.contains("cost") || key.contains("pricing") => {
