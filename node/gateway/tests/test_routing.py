@@ -78,7 +78,7 @@ def upstream_of(rig: Rig, request: Request) -> str:
     return rig.served(request).headers["x-weir-upstream"]
 
 
-@pytest.mark.parametrize("status", [401, 429, 500, 502, 503])
+@pytest.mark.parametrize("status", [401, 429, 500, 502, 503, 504])
 def test_a_failed_call_goes_to_another_upstream_and_is_billed_once(rig: Rig, status: int) -> None:
     rig.mock.script(error(status))
     assert upstream_of(rig, call("pair")) == "spare"
@@ -156,6 +156,23 @@ def test_an_upstream_that_hangs_fails_no_further_call_and_is_used_again_once_it_
         assert caller.answer().status == 200
     assert upstream_of(rig, request) == "main"
     rig.weir.expect_bill(rig.mock.invoice - rig.mock.exchange(4).reply.pico_usd, "routed", tenant=rig.tenant)
+
+
+def test_a_call_that_was_taken_from_a_slow_upstream_comes_back_if_the_other_fails(rig: Rig) -> None:
+    request = call("pair", "openai stream")
+    began_s = time.monotonic()
+    assert upstream_of(rig, request) == "main"
+    overdue_after_s = max(3, 3 * (time.monotonic() - began_s))
+    held = [rig.hold(request) for _ in range(3)]
+    time.sleep(overdue_after_s)
+    probe, withdrawn = rig.hold(request)
+    rig.mock.script(error(500))
+    assert probe.answer().status == 200
+    assert visited(rig) == ["main"] * 5 + ["spare", "main"]
+    for caller, sent in held:
+        sent.finish()
+        assert caller.answer().status == 200
+    rig.weir.expect_bill(rig.mock.invoice - withdrawn.reply.pico_usd, "routed", tenant=rig.tenant)
 
 
 def test_a_callers_own_hang_ups_and_bad_requests_count_against_no_upstream(rig: Rig) -> None:

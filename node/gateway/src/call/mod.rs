@@ -236,7 +236,7 @@ impl<'a> Exchange<'a> {
             let awaited = admission.note_send();
             let one_try = self.one_try(&admission.prepared, &tries);
             let probe_ends_at = awaited.as_ref().and_then(Awaited::probe_ends_at);
-            let tried = match probe_ends_at.filter(|_| one_try.has_other && one_try.may_repeat()) {
+            let tried = match probe_ends_at.filter(|_| one_try.may_withdraw()) {
                 None => Ok(one_try.send(guard, awaited).await),
                 Some(ends_at) => {
                     // The search for another upstream makes the request anew, while this one may still be answered.
@@ -249,7 +249,8 @@ impl<'a> Exchange<'a> {
             let (answer, retry) = match tried {
                 Ok(tried) => tried,
                 Err(other) => {
-                    tries.fail(&upstream.name, Retry::Elsewhere, Instant::now());
+                    // The upstream may only be slow, so the call comes back if the other fails it.
+                    tries.fail(&upstream.name, Retry::After(Duration::ZERO), Instant::now());
                     guard = other;
                     continue;
                 }

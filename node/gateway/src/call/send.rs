@@ -90,7 +90,7 @@ impl Try<'_> {
             Err(why) => return self.unanswered(running, &why, flight.elapsed()).await,
         };
         metrics.observe_upstream(&self.prepared.upstream.name, flight.elapsed());
-        let (head, body) = flight.watch(running, response);
+        let (head, body) = flight.watch(running, response, self.has_other && self.may_repeat());
         if !head.parts.status.is_success() {
             return self.refused(head, body).await;
         }
@@ -134,8 +134,14 @@ impl Try<'_> {
 
     /// True if a request that the upstream may have worked on can be sent again. A plain API may act on it twice, whereas a model's
     /// only answers twice.
-    pub(super) fn may_repeat(&self) -> bool {
+    fn may_repeat(&self) -> bool {
         (self.api != Api::Http || self.prepared.method().is_idempotent()) && self.number < SENDS_MAX
+    }
+
+    /// True if the call may be taken from an upstream that seems to hang. That one may only be slow, so a send has to be left for
+    /// coming back to it if the other fails.
+    pub(super) fn may_withdraw(&self) -> bool {
+        self.has_other && self.may_repeat() && self.number + 1 < SENDS_MAX
     }
 
     async fn unanswered(&self, mut running: Running, why: &Unanswered, after: Duration) -> Tried {

@@ -100,16 +100,23 @@ impl Flight {
         self.sent_at.elapsed()
     }
 
-    /// Begins to read an answer for its usage.
+    /// Begins to read an answer for its usage. `may_move` says that the call can still go to another upstream.
     pub(crate) fn watch(
         &self,
         running: Running,
         response: Response<Incoming>,
+        may_move: bool,
     ) -> (Head, Watched<Source>) {
         let (mut parts, body) = response.into_parts();
-        let (method, status) = (self.method.as_str(), parts.status.as_u16());
+        let status = match parts.status.as_u16() {
+            // The cluster bills a proxy's timeout at its estimate, and the next try would be billed as well.
+            504 | 524 if may_move => 502,
+            status => status,
+        };
+        let (method, host) = (self.method.as_str(), self.upstream.url.host());
         let read = provider::Response::new(method, status, &parts.headers, self.elapsed());
-        let read = read.at_path(&self.path).with_answers(self.answers);
+        let read = read.at_endpoint(host.unwrap_or_default(), &self.path);
+        let read = read.with_answers(self.answers);
         let coding = parts.headers.get_all(TRANSFER_ENCODING).iter().next_back();
         let is_chunked =
             coding.is_some_and(|it| it.as_bytes().to_ascii_lowercase().ends_with(b"chunked"));
@@ -193,7 +200,7 @@ impl Flight {
         spawn_left(&self.worker.clone(), room, async move {
             match sent.await {
                 Ok(response) => {
-                    let ((_, body), within) = (self.watch(running, response), self.silence);
+                    let ((_, body), within) = (self.watch(running, response, false), self.silence);
                     self.read_out(body, within).await;
                 }
                 Err(Unanswered::NotSent(_)) if self.is_routed => running.connection_failed().await,

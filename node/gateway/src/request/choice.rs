@@ -12,9 +12,9 @@ use weir_admission::limits::UPSTREAMS_PER_ASK_MAX;
 
 /// The ends of paths from `allow` whose calls leave nothing at the provider. Any other may start a batch or store something.
 #[rustfmt::skip]
-const STATELESS: [&str; 9] = [
+const STATELESS: [&str; 10] = [
     "/audio/speech", "/audio/transcriptions", "/audio/translations", "/images/generations", "/images/edits", "/images/variations",
-    "/moderations", "/rerank", ":predict",
+    "/decisions", "/moderations", "/rerank", ":predict",
 ];
 
 /// What routing needs to know beside the request.
