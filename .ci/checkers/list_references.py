@@ -1,7 +1,7 @@
 """Lists commands, flags, variables, exit codes, keys and metrics, for compare.py: `python list_references.py ROOT`.
 
 It reads the tables of the generated references, which tests keep equal to the program. Meanings and defaults are left
-to a review.
+to a review. The gateway's two pages add its keys, paths, headers and errors.
 """
 
 import re
@@ -10,6 +10,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 PAGES = ["cli.md", "config.md", "policy.md", "metrics.md"]
+# Version 1.0 has no gateway. A later version without these pages loses their facts.
+GATEWAY_PAGES = ["gateway.md", "gateway-config.md"]
 
 
 def rows(page: str) -> Iterator[tuple[str, dict[str, str]]]:
@@ -61,11 +63,40 @@ def facts_of_row(heading: str, row: dict[str, str]) -> Iterator[str]:
             yield from (f"{metric} has the label {label}" for label in names_in(labels))
 
 
+def facts_of_gateway(row: dict[str, str]) -> Iterator[str]:
+    """What one row of the gateway's pages promises."""
+    match row:
+        case {"key": cell, "default": default}:
+            key = cell.strip("`")
+            table = f"the gateway's table [{key.rpartition('.')[0]}]"
+            yield table
+            yield f"{table} has the key {key}"
+            if default == "required":
+                yield f"{table} requires {key}"
+        case {"`api`": cell, "paths": paths}:
+            api = f"the gateway's API {cell.strip('`')}"
+            yield api
+            yield from (f"{api} has {part} in its paths" for part in names_in(paths))
+        case {"request": request, "answer": _}:
+            yield from (f"the gateway answers {it}" for it in re.findall("`([^`]+)`", request))
+        case {"header": headers}:
+            yield from (f"the gateway reads the header {name}" for name in names_in(headers))
+        case {"added header": headers}:
+            yield from (f"the gateway adds the header {name}" for name in names_in(headers))
+        case {"status": status, "`x-weir-reason`": reasons}:
+            yield from (f"the gateway refuses with {status} for {reason}" for reason in names_in(reasons))
+        case {"entry in `allow`": entries}:
+            yield from (f"the gateway's allow takes {entry}" for entry in names_in(entries))
+
+
 def facts(root: Path) -> Iterator[str]:
     """The facts of all pages."""
     for page in PAGES:
         for heading, row in rows((root / "docs/reference" / page).read_text()):
             yield from facts_of_row(heading, row)
+    for file in (root / "docs/reference" / page for page in GATEWAY_PAGES):
+        for _, row in rows(file.read_text() if file.exists() else ""):
+            yield from facts_of_gateway(row)
 
 
 if __name__ == "__main__":

@@ -44,6 +44,24 @@ REFERENCES = Sample(
 |---|---|---|
 | `weir_calls_total` | counter | `target`, `outcome` |
 """,
+        "docs/reference/gateway-config.md": """
+| key | default | meaning |
+|---|---|---|
+| `route.prefix` | `"/"` | The path. |
+""",
+        "docs/reference/gateway.md": """
+| `api` | paths |
+|---|---|
+| `openai` | `responses`, `embeddings` |
+
+| header | meaning |
+|---|---|
+| `x-weir-tenant` | The tenant. |
+
+| status | `x-weir-reason` |
+|---|---|
+| 404 | `no_route` |
+""",
     },
 )
 FIXTURES = Sample(
@@ -67,6 +85,11 @@ FIXTURES = Sample(
         (REFERENCES, "on, off", "on", "may be off"),
         (REFERENCES, "counter", "gauge", "is a counter"),
         (REFERENCES, ", `outcome`", "", "the label outcome"),
+        (REFERENCES, "route.prefix", "route.path", "has the key route.prefix"),
+        (REFERENCES, '`"/"`', "required", "requires route.prefix"),
+        (REFERENCES, ", `embeddings`", "", "has embeddings in its paths"),
+        (REFERENCES, "x-weir-tenant", "x-weir-user", "reads the header x-weir-tenant"),
+        (REFERENCES, "404", "400", "404 for no_route"),
         (FIXTURES, "frozen", "thawed", "v1/log"),
     ],
 )

@@ -176,6 +176,19 @@ fn only_some_changes_need_a_restart() {
 }
 
 #[test]
+fn the_file_of_version_1_1_keeps_its_meaning() {
+    let config = parse(include_str!("fixtures/gateway_v1_1.toml"), false).unwrap();
+    assert!(config.warnings.is_empty(), "{:?}", config.warnings);
+    let (bounds, cluster) = (&config.bounds, &config.cluster);
+    assert_eq!(
+        (bounds.body_max, bounds.bodies_max),
+        (2 << 20, 1_000_000_000)
+    );
+    assert_eq!(cluster.local_share_ppm, Some(250_000));
+    assert_eq!((config.wait_max.as_secs(), config.routes.len()), (20, 6));
+}
+
+#[test]
 fn the_example_and_the_reference_name_every_key() {
     let reference = include_str!("../../../../../docs/reference/gateway-config.md");
     for (table, keys) in keys::TABLES {
