@@ -27,6 +27,7 @@ mod upstreams;
 use self::followed::Models;
 pub(crate) use self::scoped::LocalSlots;
 use self::scoped::{Occupied, spelt};
+use self::upstreams::Sizes;
 pub(crate) use self::upstreams::{Candidate, at_upstream};
 use crate::limits::{LOCAL_TARGETS_MAX, POLICY_REFRESH, POLICY_TRY_MIN};
 use std::collections::{BTreeMap, BTreeSet};
@@ -60,6 +61,7 @@ struct Shares {
     limits: Vec<Bucket>,
     /// The provider accounts that have buckets.
     accounts: Vec<Models>,
+    sizes: Sizes,
     /// The slots that ungated calls hold, by the name of their limit.
     occupied: BTreeMap<String, Occupied>,
 }
@@ -272,6 +274,7 @@ impl LocalShares {
                 policy: Policy::default(),
                 limits: Vec::new(),
                 accounts: Vec::new(),
+                sizes: Sizes::default(),
                 occupied: BTreeMap::new(),
             };
             self.targets.insert(target.clone(), shares);
@@ -323,6 +326,7 @@ impl LocalShares {
             .map(|it| (it.name.clone(), occupied(&it.name)))
             .collect();
         shares.accounts = followed::accounts_of(read);
+        shares.sizes = Sizes::of(read, &policy);
         shares.policy = policy;
         shares.limits = limits;
         shares.policy_version = Some(read.version);

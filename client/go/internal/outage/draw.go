@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"hash/fnv"
 	"maps"
+	"math"
 	"slices"
 
 	"weir.invalid/weir/internal/wire"
@@ -137,8 +138,9 @@ func sizesOf(group []*wire.Call, target *wire.Target) []float64 {
 // slotsOf returns 0 if the call's upstream has no limit of slots.
 func slotsOf(call *wire.Call, target *wire.Target) float64 {
 	for _, it := range target.Upstreams {
-		if it.Name == call.Provider() {
-			return float64(it.Slots)
+		if it.Name == call.Provider() && it.Slots != nil {
+			// A cap of 0 must not pass for none.
+			return max(float64(*it.Slots), math.SmallestNonzeroFloat64)
 		}
 	}
 	return 0

@@ -57,6 +57,7 @@ func TestTheDrawFollowsTheLastKnownCaps(t *testing.T) {
 		policy + fmt.Sprintf(accounts, 500) + slots:    750,
 		policy + fmt.Sprintf(accounts, "null") + slots: 200,
 		declared: 100,
+		policy + strings.Replace(slots, "1", "0", 1): 0,
 	} {
 		target := from[wire.Target](t, "{"+text+"}")
 		group := Candidates(callOf("t", "1", "", 1), wire.Routing{Upstreams: []string{"a", "b"}}, target)[0]

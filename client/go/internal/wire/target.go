@@ -33,7 +33,7 @@ type Target struct {
 	ProviderAccounts []ProviderAccount `json:"provider_accounts"`
 	Upstreams        []struct {
 		Name  string `json:"name"`
-		Slots int64  `json:"slots"`
+		Slots *int64 `json:"slots"`
 	} `json:"upstreams"`
 }
 

@@ -53,6 +53,14 @@ pub(super) fn buckets_of(read: &Target, policy: &Policy) -> Vec<Bucket> {
     buckets
 }
 
+/// True if an upstream's `own` limits have one for all models in place of this one of the target. As in the cluster, the upstream then
+/// says where to start, and the lower cap holds.
+pub(super) fn is_replaced(limit: &ProviderLimit, own: &[ProviderLimit]) -> bool {
+    own.iter().any(|it| {
+        it.only.is_empty() && it.dimension == limit.dimension && it.per_us == limit.per_us
+    })
+}
+
 /// The buckets of a new account, at an upstream or elsewhere.
 fn starting(policy: &Policy, upstream: Option<&Upstream>) -> Vec<Bucket> {
     let own = upstream.map_or(&[][..], |it| it.provider_limits.as_slice());
@@ -75,11 +83,7 @@ fn starting(policy: &Policy, upstream: Option<&Upstream>) -> Vec<Bucket> {
         )
     };
     let of_target = policy.provider_limits.iter().filter_map(|limit| {
-        let replaces = |it: &ProviderLimit| {
-            it.only.is_empty() && it.dimension == limit.dimension && it.per_us == limit.per_us
-        };
-        // As in the cluster, the upstream says where to start, and the lower cap holds.
-        if own.iter().any(replaces) {
+        if is_replaced(limit, own) {
             limit.cap.map(|cap| bucket(limit, cap))
         } else {
             Some(at_start(limit))

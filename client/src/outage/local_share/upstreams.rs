@@ -1,20 +1,19 @@
 //! The upstream of a routed call in an outage, which the client draws in the modes `open` and `local`.
 //!
-//! The draw is among the upstreams with the least `spill_after`, each with a chance in proportion to the calls of this size that its
-//! last known caps allow. A call with an affinity draws by that, so that a conversation stays in one place.
+//! The draw is among the upstreams with the least `spill_after`, each with a chance in proportion to its last known caps. A call with
+//! an affinity draws by that, so that a conversation stays in one place. The TypeScript and Go clients have to draw alike.
 
-use super::scoped::{label, matches, prices_of, selects};
-use super::{Charge, Counts, LocalShares, Shares, followed, is_shared_slots};
-use std::collections::BTreeMap;
-use weir_admission::limits::PROVIDER_USUAL_PERIOD;
-use weir_admission::{LabelName, TargetName};
+use super::scoped::{label, matches, prices_of, selects, upstream_of};
+use super::{Counts, LocalShares, Shares, followed};
+use std::collections::BTreeSet;
+use weir_admission::{DimensionName, LabelName, TargetName};
 use weir_proto::spelling::composed;
-use weir_proto::v1::{AdmitRequest, Names, Policy, Upstream};
+use weir_proto::v1::{
+    AdmitRequest, FollowedLimit, Policy, ProviderLimit, Target, Upstream, UpstreamUse,
+};
 
-/// The weight of one call a minute, so that upstreams which allow less than that still differ.
-const WEIGHT_OF_ONE_CALL: u128 = 1_000;
-/// The greatest weight. Those of all upstreams of a call fit into 64 bits together.
-const WEIGHT_MAX: u64 = 1 << 56;
+/// Some providers limit only input and output apart, and input is then the larger part.
+const TOKENS: &[&str] = &[DimensionName::TOKENS, DimensionName::INPUT_TOKENS];
 /// 2^64 over the golden ratio, by which the cluster spreads affinities too.
 const AFFINITY_MIXER: u64 = 0x9e37_79b9_7f4a_7c15;
 /// Every cluster that routes also matches names by patterns.
@@ -27,6 +26,26 @@ pub(crate) struct Candidate {
     pub(crate) call: AdmitRequest,
     /// Whether it is avoided, and its `spill_after` in microseconds. It is used only if none of a lower rank ever can be.
     pub(crate) rank: (bool, u64),
+}
+
+/// What a target has said of the sizes of its upstreams. It is empty if there are none.
+#[derive(Debug, Default)]
+pub(super) struct Sizes {
+    upstreams: Vec<UpstreamUse>,
+    /// The limits of each provider account, in the target's order.
+    followed: Vec<Vec<FollowedLimit>>,
+}
+
+impl Sizes {
+    pub(super) fn of(read: &Target, policy: &Policy) -> Sizes {
+        if policy.upstreams.is_empty() {
+            return Sizes::default();
+        }
+        Sizes {
+            upstreams: read.upstreams.clone(),
+            followed: Vec::from_iter(read.provider_accounts.iter().map(|it| it.limits.clone())),
+        }
+    }
 }
 
 /// A routed call as one that names this upstream as its `provider`.
@@ -66,7 +85,10 @@ impl LocalShares {
                 let matching = upstreams.filter(|it| is_for(it, &call, policy));
                 Vec::from_iter(matching.map(|it| candidate(&it.name, it.spill_after_us)))
             }
-            None => Vec::from_iter(call.upstreams.iter().map(|it| candidate(it, 0))),
+            None => {
+                let names: BTreeSet<&str> = call.upstreams.iter().map(String::as_str).collect();
+                Vec::from_iter(names.into_iter().map(|it| candidate(it, 0)))
+            }
         };
         let is_priced = |it: &Candidate| {
             shares.is_some_and(|known| prices_of(&it.call, &known.policy, HAS_PATTERNS).is_some())
@@ -83,7 +105,7 @@ impl LocalShares {
             call.affinity.wrapping_mul(AFFINITY_MIXER)
         };
         for equals in all.chunk_by_mut(|one, next| one.rank == next.rank) {
-            let weights = shares.map_or_else(|| vec![1; equals.len()], |it| it.weights(equals));
+            let weights = shares.map_or_else(|| vec![1.0; equals.len()], |it| it.weights(equals));
             equals.rotate_left(drawn(&weights, point));
         }
         all
@@ -91,57 +113,89 @@ impl LocalShares {
 }
 
 impl Shares {
-    /// The slots of the candidates if all have some, and otherwise their rates. One without a rate counts as the mean of the others.
-    fn weights(&self, candidates: &[Candidate]) -> Vec<u64> {
-        let charges = candidates
-            .iter()
-            .map(|it| Charge::of(&it.call, &self.policy, HAS_PATTERNS));
-        let charges = Vec::from_iter(charges);
-        let slots: Option<Vec<u64>> = charges.iter().map(|it| self.slots_for(it)).collect();
-        if let Some(slots) = slots {
-            return slots;
-        }
-        let rates = Vec::from_iter(charges.iter().map(|it| self.rate_for(it)));
-        let known = || rates.iter().flatten();
-        let mean = known().sum::<u64>().checked_div(known().count() as u64);
-        Vec::from_iter(rates.iter().map(|it| it.or(mean).unwrap_or(1)))
+    /// Caps on tokens, or else slots, or else caps on requests. A candidate that lacks the measure gets the mean of the others.
+    fn weights(&self, candidates: &[Candidate]) -> Vec<f64> {
+        let each = |measure: &dyn Fn(&AdmitRequest) -> Option<f64>| -> Vec<Option<f64>> {
+            candidates.iter().map(|it| measure(&it.call)).collect()
+        };
+        // A cap that only the search has found shows how busy an upstream has been, so slots come before it.
+        let measures = [
+            each(&|call| self.rate_for(call, TOKENS, false)),
+            each(&|call| self.slots_for(call)),
+            each(&|call| self.rate_for(call, TOKENS, true)),
+            each(&|call| self.rate_for(call, &[DimensionName::REQUESTS], true)),
+        ];
+        let whole = measures.iter().find(|it| it.iter().all(Option::is_some));
+        let partial = || {
+            measures
+                .iter()
+                .find(|it| it.iter().any(|size| *size > Some(0.0)))
+        };
+        let Some(sizes) = whole.or_else(partial) else {
+            return vec![1.0; candidates.len()];
+        };
+        let known = || sizes.iter().flatten();
+        let mean = known().sum::<f64>() / known().count() as f64;
+        Vec::from_iter(sizes.iter().map(|it| it.unwrap_or(mean)))
     }
 
-    /// The smallest cap of the limits of slots that count a call because of its upstream.
-    fn slots_for(&self, charge: &Charge<'_>) -> Option<u64> {
-        let limits = self.policy.scoped_limits.iter();
-        let own = limits.filter(|it| is_shared_slots(it) && selects_upstreams(&it.only));
-        let counting = own.filter(|it| charge.counted(&it.dimension, &it.only) > 0);
-        counting.map(|it| it.cap.min(WEIGHT_MAX)).min()
+    fn slots_for(&self, call: &AdmitRequest) -> Option<f64> {
+        let name = label(call, LabelName::PROVIDER);
+        let upstream = self.sizes.upstreams.iter().find(|it| it.name == name)?;
+        upstream.slots.map(|it| it as f64)
     }
 
-    /// The weight of the calls a minute that the tightest limit of a call's upstream allows.
-    fn rate_for(&self, charge: &Charge<'_>) -> Option<u64> {
-        let account = followed::account_of(&self.accounts, charge.call, &self.policy);
-        let own = self.limits.iter().filter(|it| {
-            it.counts == account || (it.counts == Counts::All && selects_upstreams(&it.only))
-        });
-        let rates = own.filter_map(|it| {
-            let units = u128::from(charge.counted(&it.dimension, &it.only));
-            let allowed = u128::from(it.cap) * u128::from(PROVIDER_USUAL_PERIOD);
-            (allowed * WEIGHT_OF_ONE_CALL).checked_div(units * u128::from(it.per_us))
-        });
-        let rate = u64::try_from(rates.min()?).unwrap_or(WEIGHT_MAX);
-        Some(rate.clamp(1, WEIGHT_MAX))
+    /// The least units a microsecond that the provider's limits allow the call's model, in those of the dimensions that it has.
+    /// Caps that neither the policy nor the provider names count only with `takes_searched`.
+    fn rate_for(
+        &self,
+        call: &AdmitRequest,
+        dimensions: &[&str],
+        takes_searched: bool,
+    ) -> Option<f64> {
+        let rate = |dimension: &str, cap: u64, per_us: u64| {
+            let has = call.cost.contains_key(dimension) || call.cost_max.contains_key(dimension);
+            let counts = has && dimensions.contains(&dimension) && cap > 0 && per_us > 0;
+            counts.then(|| cap as f64 / per_us as f64)
+        };
+        let declared = declared_for(call, &self.policy);
+        let account = followed::account_of(&self.accounts, call, &self.policy);
+        let position = (self.accounts.iter()).position(|it| account == Counts::Account(it.clone()));
+        let Some(limits) = position.and_then(|at| self.sizes.followed.get(at)) else {
+            let rates =
+                (declared.iter()).filter_map(|(it, cap)| rate(&it.dimension, *cap, it.per_us));
+            return rates.reduce(f64::min);
+        };
+        let is_named = |limit: &FollowedLimit| {
+            limit.reported > Some(0) || declared.iter().any(|(it, _)| it.name == limit.name)
+        };
+        let counted = limits.iter().filter(|it| takes_searched || is_named(it));
+        let rates = counted.filter_map(|it| rate(&it.dimension, it.cap, it.per_us));
+        rates.reduce(f64::min)
     }
 }
 
-fn selects_upstreams(only: &BTreeMap<String, Names>) -> bool {
-    only.contains_key(LabelName::PROVIDER)
+/// The provider's limits that the policy names for a call, each with the cap at which a new account starts, if it has one.
+fn declared_for<'a>(call: &AdmitRequest, policy: &'a Policy) -> Vec<(&'a ProviderLimit, u64)> {
+    let own = upstream_of(call, policy).map_or(&[][..], |it| it.provider_limits.as_slice());
+    let of_upstream = own.iter().map(|it| (it, it.start_cap.or(it.cap)));
+    let of_target = policy.provider_limits.iter().map(|it| {
+        let start_cap = it.start_cap.filter(|_| !followed::is_replaced(it, own));
+        (it, start_cap.or(it.cap))
+    });
+    let all = of_upstream.chain(of_target);
+    let selected = all.filter(|(it, _)| selects(&it.only, call, policy, HAS_PATTERNS));
+    Vec::from_iter(selected.filter_map(|(it, cap)| Some((it, cap.filter(|cap| *cap > 0)?))))
 }
 
 /// The position of the weight whose part of all 64-bit numbers has the `point`.
-fn drawn(weights: &[u64], point: u64) -> usize {
-    let total: u128 = weights.iter().copied().map(u128::from).sum();
-    let (mark, mut end) = ((u128::from(point) * total) >> u64::BITS, 0_u128);
+fn drawn(weights: &[f64], point: u64) -> usize {
+    let bits = f64::MANTISSA_DIGITS;
+    let part = (point >> (u64::BITS - bits)) as f64 / (1_u64 << bits) as f64;
+    let mut rest = part * weights.iter().sum::<f64>();
     let found = weights.iter().position(|weight| {
-        end += u128::from(*weight);
-        mark < end
+        rest -= *weight;
+        rest < 0.0
     });
     found.unwrap_or(0)
 }
@@ -157,4 +211,74 @@ fn is_for(upstream: &Upstream, call: &AdmitRequest, policy: &Policy) -> bool {
     has_name(&call.upstreams, &upstream.name)
         && (is_any || upstream.models.iter().any(|it| matches(it, model)))
         && selects(&upstream.only, call, policy, HAS_PATTERNS)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::time::Instant;
+    use weir_proto::v1::ProviderAccount;
+
+    /// The upstream `a` has three times the tokens of `b`, and a ninth of its requests.
+    fn target(reported: Option<u64>, slots: [Option<u64>; 2]) -> Target {
+        let mut policy = Policy {
+            provider: Some("any".into()),
+            ..Policy::default()
+        };
+        let mut read = Target::default();
+        let limit = |dimension: &str, cap: u64| FollowedLimit {
+            dimension: dimension.into(),
+            per_us: 1_000_000,
+            cap,
+            reported,
+            ..FollowedLimit::default()
+        };
+        for ((name, tokens, requests), slots) in
+            [("a", 300, 1), ("b", 100, 9)].into_iter().zip(slots)
+        {
+            policy.upstreams.push(Upstream {
+                name: name.into(),
+                ..Upstream::default()
+            });
+            read.upstreams.push(UpstreamUse {
+                name: name.into(),
+                slots,
+                ..UpstreamUse::default()
+            });
+            read.provider_accounts.push(ProviderAccount {
+                provider: name.into(),
+                limits: vec![limit("tokens", tokens), limit("requests", requests)],
+                ..ProviderAccount::default()
+            });
+        }
+        read.policy = Some(policy);
+        read
+    }
+
+    #[test]
+    fn the_draw_goes_by_named_tokens_then_slots_then_found_tokens_then_requests() {
+        let name = TargetName::new("t").unwrap();
+        for (reported, slots, dimension, expected) in [
+            (Some(500), [Some(1), Some(4)], "tokens", 750_usize),
+            (None, [Some(1), Some(4)], "tokens", 200),
+            (None, [Some(0), Some(4)], "tokens", 0),
+            (None, [Some(1), None], "tokens", 750),
+            (None, [None, None], "images", 100),
+        ] {
+            let mut shares = LocalShares::new(1);
+            shares.note_policy(&name, 1, Instant::now());
+            shares.learn(&name, &target(reported, slots));
+            let call = AdmitRequest {
+                cost: [(dimension.to_owned(), 1), ("requests".to_owned(), 1)].into(),
+                upstreams: vec!["a".into(), "b".into()],
+                ..AdmitRequest::default()
+            };
+            let to_a = (0..1_000_u64).filter(|at| {
+                let drawn =
+                    shares.candidates(&name, call.clone(), || u64::MAX / 2_000 * (2 * *at + 1));
+                label(&drawn[0].call, LabelName::PROVIDER) == "a"
+            });
+            assert_eq!(to_a.count(), expected, "{reported:?} {slots:?} {dimension}");
+        }
+    }
 }

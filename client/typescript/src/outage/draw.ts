@@ -21,7 +21,7 @@ export function candidatesOf(call: Named, target: Target | undefined): Named[][]
   const { upstreams: listed, avoid = [] } = call;
   if (!listed) return [[call]];
   const [policy, model] = [target?.policy ?? {}, labelOf(call, "model")];
-  const known: readonly Upstream[] = target ? (policy.upstreams ?? []) : listed.map((name) => ({ name }));
+  const known: readonly Upstream[] = target ? (policy.upstreams ?? []) : listed.toSorted().map((name) => ({ name }));
   const matching = known.flatMap(({ name: knownName, models = [], only, spill_after_us: spillUs = 0 }) => {
     const name = listed.find((it) => isSame(it, knownName));
     const serves = (models.length === 0 || model === "" || matches(models, model)) && selects(only, call, policy);
