@@ -260,7 +260,10 @@ func (a *attempt) ask(caller context.Context, wait time.Duration, turn *pace.Tur
 	defer cancel()
 	asks := 0
 	if turn != nil {
-		asks = turn.Asks
+		// A call with a place would not wait for its time to return.
+		if !a.isPlaced {
+			asks = turn.ClaimReturn()
+		}
 		defer context.AfterFunc(turn.Context, cancel)()
 		// An ask with a doubled timeout may be lost, and must not hold up the others for all of it.
 		defer time.AfterFunc(c.options.TryTimeout+pauseMin, turn.Yield).Stop()

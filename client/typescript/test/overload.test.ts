@@ -6,7 +6,7 @@ import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 import { DeniedError, type Options, type Weir } from "weir-client";
 import { Breaker } from "../dist/outage/breaker.js";
 import { settingsOf } from "../dist/options.js";
-import { Pacer, type EndTurn } from "../dist/transport/pacer.js";
+import { Pacer, type AskTurn } from "../dist/transport/pacer.js";
 import { ONE, PACKAGE, Probe, run, serve, until } from "./support/index.ts";
 
 const CALL = { target: "t", cost: ONE };
@@ -150,13 +150,21 @@ test("a crowd asks one at a time while the cluster is in trouble", async (t) => 
 test("the window starts at one, and doubles with each answer", async () => {
   const pacer = new Pacer(60_000);
   const answerAll = async (): Promise<number> => {
-    const turns: EndTurn[] = [];
+    const turns: AskTurn[] = [];
     for (let it; (it = await pacer.turn("t", { until: 0 }));) turns.push(it);
-    for (const end of turns) end({ kind: "success", body: {} });
+    for (const turn of turns) turn.end({ kind: "success", body: {} });
     return turns.length;
   };
   pacer.restart("t");
   assert.deepEqual([await answerAll(), await answerAll(), await answerAll(), await answerAll()], [1, 2, 8, 1024]);
+});
+
+test("one ask at a time claims a time to return", async () => {
+  const pacer = new Pacer(60_000);
+  const [first, second] = [await pacer.turn("t", { until: 0 }), await pacer.turn("other", { until: 0 })];
+  assert.deepEqual([first?.claimReturn(), second?.claimReturn()], [2, undefined]);
+  first?.end();
+  assert.equal(second?.claimReturn(), 1);
 });
 
 test("a late answer keeps its connection", async (t) => {

@@ -27,7 +27,8 @@ type Pacer struct {
 	mu          sync.Mutex
 	windows     map[string]*window
 	pausedUntil time.Time
-	asks        int // turns that have not ended, for all targets
+	asks        int   // turns that have not ended, for all targets
+	claimant    *Turn // the one of them that may get the client's time to return
 }
 
 type window struct {
@@ -46,8 +47,6 @@ type window struct {
 type Turn struct {
 	// Context ends if an outage begins, after which the answer is not worth waiting for.
 	Context context.Context
-	// Asks is the number of turns that were under way when this one began, with itself.
-	Asks int
 
 	pacer      *Pacer
 	window     *window
@@ -155,6 +154,18 @@ func (p *Pacer) Take(ctx context.Context, target string, until time.Time) *Turn 
 	return nil
 }
 
+// ClaimReturn returns the number of turns under way, with which an ask claims a time to return from an overloaded node. It
+// returns 0 while another has the claim. A client uses only one such time, and each that it takes puts off all later clients.
+func (t *Turn) ClaimReturn() int {
+	t.pacer.mu.Lock()
+	defer t.pacer.mu.Unlock()
+	if t.pacer.claimant != nil {
+		return 0
+	}
+	t.pacer.claimant = t
+	return t.pacer.asks
+}
+
 // Yield lets another ask go while this one is still awaited.
 func (t *Turn) Yield() {
 	t.pacer.mu.Lock()
@@ -176,6 +187,9 @@ func (t *Turn) End(result Result) {
 	defer t.pacer.mu.Unlock()
 	w := t.window
 	t.pacer.asks--
+	if t.pacer.claimant == t {
+		t.pacer.claimant = nil
+	}
 	// The asks that were under way when the window shrank say nothing new.
 	if t.round != w.round {
 		return
@@ -214,6 +228,6 @@ func (p *Pacer) serve(w *window) {
 	}
 	for ; wait <= 0 && w.taken < w.width && w.waiters.Len() > 0; w.taken++ {
 		p.asks++
-		w.waiters.Remove(w.waiters.Front()).(chan *Turn) <- &Turn{Context: w.asking, Asks: p.asks, pacer: p, window: w, round: w.round}
+		w.waiters.Remove(w.waiters.Front()).(chan *Turn) <- &Turn{Context: w.asking, pacer: p, window: w, round: w.round}
 	}
 }

@@ -39,3 +39,13 @@ func TestAPauseHoldsForAllTargets(t *testing.T) {
 		t.Fatalf("got the turn %v after %v", turn, time.Since(began))
 	}
 }
+
+func TestOneAskAtATimeClaimsATimeToReturn(t *testing.T) {
+	p := New()
+	first, second := p.Take(t.Context(), "t", time.Time{}), p.Take(t.Context(), "other", time.Time{})
+	got := [3]int{first.ClaimReturn(), second.ClaimReturn()}
+	first.End(Answered)
+	if got[2] = second.ClaimReturn(); got != [3]int{2, 0, 1} {
+		t.Fatalf("got %v", got)
+	}
+}

@@ -14,7 +14,7 @@ import { isSame } from "../outage/target.js";
 import { remainingOf, type Remaining } from "../quota.js";
 import { backoff } from "../transport/index.js";
 import { hasStatus } from "../transport/outbox.js";
-import type { EndTurn } from "../transport/pacer.js";
+import type { AskTurn } from "../transport/pacer.js";
 import { isMissed, type Reply } from "../transport/reply.js";
 import { numberOf, objectOf, textOf, type Json } from "../util/index.js";
 import { abortable, jittered, now, sleep, stopwatch } from "../util/time.js";
@@ -109,6 +109,11 @@ export class Attempt {
     }
   }
 
+  /** What is left of the call's deadline. It is negative once that has passed. */
+  get leftMs(): number {
+    return this.#deadlineAt - now();
+  }
+
   /** Frees the call's place, and refunds a grant that it was not told of. */
   giveUp(): void {
     this.#cancel(this.#trail.asked);
@@ -133,15 +138,15 @@ export class Attempt {
     const deadlineAt = this.call.deadlineMs === 0 ? began + DECISION_MS : this.#deadlineAt;
     const until = Math.min(began + Math.max(waitMs, DECISION_MS), deadlineAt);
     const isPausedTooLong = pacer.pauseMs > 0 && now() + pacer.pauseMs > began + waitMs;
-    const endTurn = isPausedTooLong ? undefined : await pacer.turn(this.call.target, { until, signal });
+    const turn = isPausedTooLong ? undefined : await pacer.turn(this.call.target, { until, signal });
     try {
       signal.throwIfAborted();
       if (outages.isOut(this.call)) return this.#byMode();
-      if (endTurn) return await this.#decide(0, signal, endTurn);
+      if (turn) return await this.#decide(0, signal, turn);
       if (pacer.pauseMs > 0) return { cause: "overloaded", retryInMs: pacer.pauseMs };
       return { cause: "unanswered", retryInMs: backoff(1) };
     } finally {
-      endTurn?.();
+      turn?.end();
     }
   }
 
@@ -154,17 +159,16 @@ export class Attempt {
     return this.#parts.outages.decide(this.call, this.#trail, this.#heldUntil, this.#deadlineAt);
   }
 
-  async #decide(pollMs: number, signal: AbortSignal, endTurn?: EndTurn): Promise<Terms | Wait> {
+  async #decide(pollMs: number, signal: AbortSignal, turn?: AskTurn): Promise<Terms | Wait> {
     const { outages, context, pacer } = this.#parts;
     const [askedAt, elapsed] = [now(), stopwatch()];
     const askedMs = Math.min(Math.max(this.#windowMs, this.#parts.window.ms), WINDOW_MAX_MS);
-    const interruption = endTurn && pacer.interruption(this.call.target);
-    const received = await this.#ask(pollMs, askedMs, signal, interruption);
+    const received = await this.#ask(pollMs, askedMs, signal, turn);
     const reply = this.call.upstreams ? routedReply(received) : received;
     if (!isMissed(reply)) this.#heard(reply);
     const isUntrusted = reply.kind === "refusal" && reply.error.reason === "untrusted";
     // Calls that meet a wrong certificate fail after one round, and must not line up for that.
-    endTurn?.(isUntrusted ? undefined : reply);
+    turn?.end(isUntrusted ? undefined : reply);
     if (isMissed(reply)) {
       if (isUntrusted && ++this.#inARow.untrusted >= this.#parts.nodes.count) throw reply.error;
       // Nothing was wrong while a long poll lasted, nor does a stall of this process count.
@@ -189,7 +193,7 @@ export class Attempt {
     if (reply.kind === "busy") this.#parts.pacer.pause(this.call.target, reply.retryInMs);
   }
 
-  #ask(pollMs: number, windowMs: number, signal: AbortSignal, interruption: AbortSignal | undefined): Promise<Reply> {
+  #ask(pollMs: number, windowMs: number, signal: AbortSignal, turn: AskTurn | undefined): Promise<Reply> {
     const { target, tenant, priority, cost, costMax, labels, id, deadlineMs, upstreams, avoid, affinity } = this.call;
     const waitMs = Math.max(Math.ceil(pollMs), 0);
     const body = {
@@ -201,8 +205,10 @@ export class Attempt {
       send_within_ms: Math.ceil(windowMs),
     };
     const onLate = this.#heard.bind(this);
+    const interruption = turn && this.#parts.pacer.interruption(target);
     const request = { path: "/v1/admit", body, isAnswer: isGrant, waitMs, signal, interruption, onLate };
-    const asks = waitMs === 0 ? this.#parts.pacer.asks || undefined : undefined;
+    // A call with a place would not wait for its time to return.
+    const asks = this.#isPlaced ? undefined : turn?.claimReturn();
     return abortable(this.#parts.nodes.send({ ...request, asks }), signal);
   }
 

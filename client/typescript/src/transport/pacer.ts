@@ -19,8 +19,16 @@ interface Window {
   interruption?: AbortController | undefined;
 }
 
-/** Ends an ask's turn with its reply, or with none if it was not sent or was aborted. */
-export type EndTurn = (reply?: Reply) => void;
+/** The right to send one ask. */
+export interface AskTurn {
+  /**
+   * The number of asks under way, with which this one claims a time to return from an overloaded node. `undefined` while
+   * another has the claim. A client uses only one such time, and each that it takes puts off all later clients.
+   */
+  claimReturn(): number | undefined;
+  /** Ends the turn with the ask's reply, or with none if it was not sent or was aborted. */
+  end(reply?: Reply): void;
+}
 
 export class Pacer {
   readonly #windows = new Recent<Window>(TARGETS_MAX);
@@ -28,6 +36,8 @@ export class Pacer {
   #pausedUntil = -Infinity;
   /** The turns under way, for all targets, the oldest first. */
   readonly #asks = new Set<Turn>();
+  /** The one of them that may get the client's time to return. */
+  #claimant: Turn | undefined;
 
   constructor(tryTimeoutMs: number) {
     this.#turnMs = 2 * tryTimeoutMs;
@@ -38,15 +48,6 @@ export class Pacer {
     return Math.max(this.#pausedUntil - now(), 0);
   }
 
-  /** How many asks have their turn, for all targets. */
-  get asks(): number {
-    for (const turn of this.#asks) {
-      if (turn.expiresAt > now()) break;
-      this.#asks.delete(turn);
-    }
-    return this.#asks.size;
-  }
-
   /** Begins the pause of a refusal for overload. It is up to half as long again, so that a fleet does not ask in step. */
   pause(target: string, ms: number): void {
     const until = now() + Math.min(ms, PAUSE_MAX_MS) * (1 + Math.random() / 2);
@@ -55,7 +56,7 @@ export class Pacer {
   }
 
   /** Waits until an ask may be sent. `undefined` if the wait is given up, or an outage begins. */
-  async turn(target: string, waiting: Waiting): Promise<EndTurn | undefined> {
+  async turn(target: string, waiting: Waiting): Promise<AskTurn | undefined> {
     const window = this.#windowOf(target);
     for (;;) {
       if (this.pauseMs > 0) this.#holdBack(window.turns);
@@ -64,11 +65,14 @@ export class Pacer {
       // An ask for another target may have been refused meanwhile.
       if (this.pauseMs > 0) continue;
       this.#asks.add(turn);
-      return (reply) => {
-        this.#asks.delete(turn);
-        // The asks that were under way when the window shrank say nothing new.
-        if (reply && window.turns.has(turn)) adapt(window, reply);
-        window.turns.end(turn);
+      return {
+        claimReturn: () => this.#claimReturn(turn),
+        end: (reply) => {
+          this.#asks.delete(turn);
+          // The asks that were under way when the window shrank say nothing new.
+          if (reply && window.turns.has(turn)) adapt(window, reply);
+          window.turns.end(turn);
+        },
       };
     }
   }
@@ -90,6 +94,16 @@ export class Pacer {
     const window = this.#windowOf(target);
     window.interruption?.abort();
     window.interruption = undefined;
+  }
+
+  #claimReturn(turn: Turn): number | undefined {
+    for (const it of this.#asks) {
+      if (it.expiresAt > now()) break;
+      this.#asks.delete(it);
+    }
+    if (this.#claimant && this.#asks.has(this.#claimant)) return undefined;
+    this.#claimant = turn;
+    return Math.max(this.#asks.size, 1);
   }
 
   #holdBack(turns: Turns): void {
