@@ -26,16 +26,17 @@ func (g *Grant) ConnectionFailed() { g.Release(Result{ConnectionFailed: true}) }
 
 // Failover takes the routed call of a released grant. It returns the call to ask for at once, which also avoids this upstream.
 // It returns false unless the connection has failed, or the upstream has answered with 401, 402, 429 or 5xx. So it does after a
-// timeout, since the upstream may still serve and bill the call. It also does if no other upstream is left, or the call would
-// avoid three.
+// timeout, a 504 or a 524, since the upstream may still serve and bill the call. It also does if no other upstream is left, the call would
+// avoid three, or its Deadline has passed.
 func (g *Grant) Failover(call Call) (Call, bool) {
 	g.call.mu.Lock()
 	isRefused := g.call.isRefused
 	g.call.mu.Unlock()
 	avoid := setOf(call.Avoid)
 	untried := slices.DeleteFunc(setOf(call.Upstreams), func(it string) bool { return slices.Contains(avoid, it) })
+	isLate := !call.Deadline.IsZero() && !time.Now().Before(call.Deadline)
 	// If the call has come back to an avoided upstream, no other can serve it.
-	if !isRefused || len(untried) < 2 || slices.Contains(avoid, g.Upstream()) || len(avoid)+1 >= sendsMax {
+	if !isRefused || isLate || len(untried) < 2 || slices.Contains(avoid, g.Upstream()) || len(avoid)+1 >= sendsMax {
 		return call, false
 	}
 	call.Avoid = append(avoid, g.Upstream())
@@ -43,7 +44,9 @@ func (g *Grant) Failover(call Call) (Call, bool) {
 }
 
 func (r Result) isRefusal() bool {
-	return r.ConnectionFailed || r.Outcome == OutcomeThrottled || r.Status >= 500 || slices.Contains([]int{401, 402, 429}, r.Status)
+	// These two statuses are the timeouts of a proxy, behind which the call may go on.
+	isError := r.Status >= 500 && r.Status != 504 && r.Status != 524
+	return r.ConnectionFailed || r.Outcome == OutcomeThrottled || isError || slices.Contains([]int{401, 402, 429}, r.Status)
 }
 
 // isUnanswered reports whether an error says that a request has timed out or lost its connection. Weir's own errors do not count.

@@ -133,7 +133,7 @@ func TestACallFailsOverAfterARefusalAndNotAfterATimeout(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, twoUpstreams, Options{})
 	call := Call{Target: r.target, Cost: one, Upstreams: []string{"first", "second", "gone"}}
-	for _, result := range []Result{{}, {Unanswered: true}, {Status: 400}} {
+	for _, result := range []Result{{}, {Unanswered: true}, {Status: 400}, {Status: 504}} {
 		grant := r.admit(call)
 		grant.Release(result)
 		_, goesOn := grant.Failover(call)
@@ -144,6 +144,10 @@ func TestACallFailsOverAfterARefusalAndNotAfterATimeout(t *testing.T) {
 		grant := r.admit(call)
 		went = append(went, grant.Upstream())
 		grant.ConnectionFailed()
+		late := call
+		late.Deadline = time.Now()
+		_, goesOn = grant.Failover(late)
+		same(t, goesOn, false)
 		call, goesOn = grant.Failover(call)
 	}
 	same(t, []any{went[:2], len(went)}, []any{both, 3})

@@ -391,8 +391,8 @@ impl Owner {
 
 fn deadline_of(call: &Call) -> Option<Instant> {
     // A deadline beyond the clock's range is none.
-    call.deadline
-        .and_then(|deadline| Instant::now().checked_add(deadline))
+    let from_now = || Instant::now().checked_add(call.deadline?);
+    call.deadline_at.or_else(from_now)
 }
 
 /// How long to wait before asking again; `None` if the deadline passes first.

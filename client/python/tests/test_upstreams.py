@@ -1,5 +1,6 @@
 """Routed calls, against a real node."""
 
+import errno
 from dataclasses import replace
 from typing import Any
 from uuid import UUID
@@ -86,7 +87,7 @@ def test_failures_mark_an_upstream_down(weir: Cluster, how: str) -> None:
 
 def test_a_call_fails_over_after_a_refusal_and_not_after_a_timeout(weir: Cluster) -> None:
     call, client = Call(weir.routed_target(), cost=ONE, upstreams=["gone", *BOTH]), patient(weir)
-    for status, goes_on in {0: False, 200: False, 400: False, 502: True}.items():
+    for status, goes_on in {0: False, 200: False, 400: False, 504: False, 502: True}.items():
         with client.admit(replace(call, id=str(status))) as grant:
             grant.report(status)
         assert (grant.failover(call) is not None) == goes_on
@@ -98,6 +99,23 @@ def test_a_call_fails_over_after_a_refusal_and_not_after_a_timeout(weir: Cluster
             grant.connection_failed()
         following = grant.failover(following)
     assert (set(went[:2]), len(went)) == (set(BOTH), 3)
+
+
+def test_all_tries_of_a_call_share_its_deadline(weir: Cluster) -> None:
+    call = Call(weir.routed_target(), cost=ONE, upstreams=BOTH, deadline=600)
+    with patient(weir).admit(call) as grant:
+        grant.connection_failed()
+    following = grant.failover(call)
+    assert following is not None
+    assert isinstance(following.deadline, float)
+    assert 500 < following.deadline < 600
+    assert grant.failover(replace(call, deadline=1e-6)) is None
+
+
+def test_a_lack_of_file_descriptors_counts_against_no_upstream() -> None:
+    error = httpx.ConnectError("")
+    error.__cause__ = OSError(errno.EMFILE, "Too many open files")
+    assert (outcome_of(error).kind, outcome_of(error).connection_failed) == ("not_sent", False)
 
 
 def test_only_a_try_to_connect_counts_against_an_upstream() -> None:

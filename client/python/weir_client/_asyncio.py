@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from datetime import timedelta
@@ -344,11 +345,12 @@ class Turn:
     def __init__(self, client: Client, call: Call, ticket: Ticket | str | None) -> None:
         self._client = client
         self._call = call
+        self._asked_at = time.monotonic()
         self._turn = client._rust.turn(call, ticket, traceparent(current_span()))
 
     async def try_admit(self) -> Grant | Deferral:
         """Asks once. A deferral's `retry_in` is only a fallback for a lost wake, and longer than the wait."""
-        with AskSpan(self._call) as span:
+        with AskSpan(self._call, self._asked_at) as span:
             return Grant._or_deferral(self._client, self._call, await in_task(self._turn.try_admit()), span)
 
     async def near(self) -> None:

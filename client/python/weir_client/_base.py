@@ -43,6 +43,9 @@ OK = Outcome("ok")
 FAILED = Outcome("failed")
 THROTTLED = Outcome("throttled")
 
+# The statuses with which a proxy gives up on a call that may go on behind it.
+_PROXY_TIMEOUTS = (504, 524)
+
 
 def _served(
     target: str, outcome: Outcome, actual: object, service_tier: object, *, is_older: bool
@@ -215,6 +218,7 @@ class BaseGrant:
         self._client = client
         self._target = target
         self._guard = guard
+        self._asked_at = None if span is None else span.asked_at
         self._end_span = None if span is None else span.admitted(guard)
 
     @classmethod
@@ -336,14 +340,19 @@ class BaseGrant:
         """For the released grant of a routed `call`: the call to ask for at once, which also avoids this upstream.
 
         `None` unless the connection has failed, or the upstream has answered with 401, 402, 429 or 5xx. So it is after
-        a timeout, since the upstream may still serve and bill the call. It is also `None` if no other upstream is
-        left, or the call would avoid three. A `deadline` begins anew.
+        a timeout, a 504 or a 524, since the upstream may still serve and bill the call. It is also `None` if no other
+        upstream is left, the call would avoid three, or its `deadline` has passed. The new call has the rest of that.
         """
         outcome, upstream, avoid = self.outcome, self.upstream, set(call.avoid or ())
         if outcome is None or upstream is None or not has_other(call, upstream) or len(avoid) + 1 >= SENDS_MAX:
             return None
         is_refused = outcome.kind == "throttled" or self._status in (401, 402) or self._status >= 500
-        return replace(call, avoid={*avoid, upstream}) if is_refused or outcome.connection_failed else None
+        if self._status in _PROXY_TIMEOUTS or not (is_refused or outcome.connection_failed):
+            return None
+        left = call.deadline.total_seconds() if isinstance(call.deadline, timedelta) else call.deadline
+        if left is not None and self._asked_at is not None:
+            left = float(left) - (time.monotonic() - self._asked_at)
+        return replace(call, avoid={*avoid, upstream}, deadline=left) if left is None or left > 0 else None
 
     def release(self, outcome: Outcome, actual: Use | None = None, *, service_tier: str | None = None) -> None:
         """Ends the grant. Only the first release counts. It does not wait: delivery is retried in the background.

@@ -1,5 +1,6 @@
 """How a call ended, and what an exception says about that."""
 
+import errno
 import math
 import socket
 import time
@@ -21,6 +22,7 @@ _NOT_CONNECTED = {
 }
 # Their errors before any try to connect, which say nothing about the provider.
 _NOT_TRIED = {"PoolTimeout", "ParamValidationError", "NoCredentialsError"}
+_SHORTAGES = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
 # The packages of providers' SDKs. Not `google.api_core`, whose errors are also those of Google's storage and queues.
 _SDKS = (
     *("openai", "anthropic", "google.genai", "groq", "cohere", "mistralai", "together", "cerebras", "fireworks"),
@@ -74,7 +76,7 @@ def outcome_of(error: BaseException) -> Outcome:
             status, headers = answer
             return Outcome("throttled", _retry_after(headers)) if status in THROTTLED_STATUSES else Outcome("failed")
         if isinstance(cause, ConnectionRefusedError | socket.gaierror) or _kinds_of(cause) & _NOT_CONNECTED:
-            return Outcome("not_sent", connection_failed=True)
+            return Outcome("not_sent", connection_failed=not is_shortage(cause))
         if _kinds_of(cause) & _NOT_TRIED:
             return Outcome("not_sent")
     return Outcome("failed")
@@ -92,6 +94,11 @@ def is_unanswered(error: BaseException) -> bool:
     """True if a provider's SDK says that the call which raised an exception got no response, as after a timeout."""
     found = any(_is_of_provider(it) and "APIConnectionError" in _kinds_of(it) for it in _causes(error))
     return found and refusal_of(error) is None
+
+
+def is_shortage(error: BaseException) -> bool:
+    """True if this process has lacked file descriptors or memory, which says nothing about the provider."""
+    return any(isinstance(it, OSError) and it.errno in _SHORTAGES for it in _causes(error))
 
 
 def _kinds_of(error: BaseException) -> set[str]:

@@ -36,7 +36,9 @@ def traceparent(span: Span | None) -> str | None:
 class AskSpan:
     """The time from an ask to its answer."""
 
-    def __init__(self, call: Call) -> None:
+    def __init__(self, call: Call, asked_at: float | None = None) -> None:
+        self.asked_at = time.monotonic() if asked_at is None else asked_at
+        """The time from which the call's deadline counts, by `time.monotonic`."""
         self._span: Span | None = None
         if current_span() is not None and isinstance(call, Call):
             from opentelemetry.trace import SpanKind, get_tracer

@@ -40,6 +40,7 @@ use crate::{Error, Ticket};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::Instant;
 use tonic::metadata::AsciiMetadataValue;
 use weir_admission::{Amounts, DimensionName, NameError, TargetName};
 use weir_proto::frame::{AskNumbers, CallTerms, Operation};
@@ -56,6 +57,8 @@ pub struct Call {
     /// True if the call must not start on a prepaid grant.
     is_single: bool,
     pub(crate) deadline: Option<Duration>,
+    /// After a failover, the time at which the deadline of the first try ends. It counts in place of `deadline`.
+    pub(crate) deadline_at: Option<Instant>,
     pub(crate) traceparent: Option<Arc<AsciiMetadataValue>>,
     /// True if its asks are unary calls even where there is a session.
     pub(crate) is_unary: bool,
@@ -65,6 +68,7 @@ impl PartialEq for Call {
     fn eq(&self, other: &Call) -> bool {
         self.terms == other.terms
             && self.deadline == other.deadline
+            && self.deadline_at == other.deadline_at
             && self.traceparent == other.traceparent
             && self.is_unary == other.is_unary
     }
@@ -84,6 +88,7 @@ impl Call {
             terms: Terms::new(Fields::new(target.into(), tenant.into(), priority.into())),
             is_single: false,
             deadline: None,
+            deadline_at: None,
             traceparent: None,
             is_unary: false,
         }
@@ -137,9 +142,10 @@ impl Call {
     }
 
     /// Give up after this time, counted from each [`crate::Client::try_admit`] or
-    /// [`crate::Client::admit_wait`].
+    /// [`crate::Client::admit_wait`]. A [failover](crate::Guard::failover) does not begin it anew.
     pub fn deadline(mut self, deadline: Duration) -> Call {
         self.deadline = Some(deadline);
+        self.deadline_at = None;
         self
     }
 

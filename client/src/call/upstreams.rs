@@ -1,8 +1,10 @@
 //! Routed calls: those that leave the choice of their upstream to the cluster.
 
 use super::Call;
+use crate::Guard;
 use crate::limits::SENDS_MAX;
 use std::fmt;
+use tokio::time::Instant;
 use weir_admission::limits::NAME_BYTES_MAX;
 use weir_proto::call::affinity_of;
 
@@ -20,7 +22,7 @@ pub(super) struct Routing {
 
 impl Call {
     /// Lets Weir choose where the call goes, among up to 16 upstreams of the target's policy that the caller can reach.
-    /// [`Guard::upstream`](crate::Guard::upstream) tells the choice.
+    /// [`Guard::upstream`] tells the choice.
     ///
     /// Names that the policy lacks are ignored, and one name pins the call. The list replaces an earlier one, and an empty list
     /// leaves the call unrouted. A routed call has at most 7 labels, none of them `provider`. It is never prepaid, and needs
@@ -40,7 +42,7 @@ impl Call {
     ///         guard.settle(Outcome::Ok, [("tokens", 640)]).await?;
     ///         break;
     ///     }
-    ///     next = call.failover(upstream);
+    ///     next = guard.failover(&call);
     ///     guard.connection_failed().await?;
     /// }
     /// # Ok(())
@@ -59,12 +61,8 @@ impl Call {
         self.routed(|routing| add(&mut routing.avoid, names))
     }
 
-    /// The call to ask for at once after `upstream` has failed this one: the same, but avoiding that upstream. `None` if it lists
-    /// no other that it does not avoid, has come back to an avoided one, or would now avoid three.
-    ///
-    /// Use it after a failed connection, or an answer with the status 401, 402, 429 or 5xx. Never use it after a timeout, since the
-    /// upstream may still serve and bill the call. A deadline begins anew.
-    pub fn failover(&self, upstream: &str) -> Option<Call> {
+    /// The same call, but avoiding `upstream`; `None` if it has nowhere else to go.
+    fn leaving(&self, upstream: &str) -> Option<Call> {
         let Routing {
             upstreams, avoid, ..
         } = self.terms.routing.as_deref()?;
@@ -86,6 +84,21 @@ impl Call {
         change(&mut routing);
         *field = Some(routing).filter(|it| **it != Routing::default());
         self
+    }
+}
+
+impl Guard {
+    /// The call to ask for at once after this guard's upstream has failed `call`: the same, but avoiding that upstream, and with what
+    /// is left of its deadline. `None` if that has passed, or if the call lists no other upstream that it does not avoid, has come
+    /// back to an avoided one, or would now avoid three.
+    ///
+    /// Use it after a failed connection, or an answer with the status 401, 402, 429 or 5xx, and then release the guard. Never use it
+    /// after a timeout, a 504 or a 524, since the upstream may still serve and bill the call.
+    pub fn failover(&self, call: &Call) -> Option<Call> {
+        let mut next = call.leaving(self.upstream()?)?;
+        next.deadline_at = self.deadline_at().or(next.deadline_at);
+        let is_in_time = next.deadline_at.is_none_or(|at| Instant::now() < at);
+        is_in_time.then_some(next)
     }
 }
 
@@ -174,9 +187,9 @@ mod tests {
     #[test]
     fn a_call_fails_over_to_untried_upstreams_and_is_sent_three_times_at_most() {
         let call = Call::new("t", "a", "p").upstreams(["a", "b", "c", "d"]);
-        let second = call.failover("a").unwrap();
-        assert!(second.failover("a").is_none());
-        assert!(second.failover("b").unwrap().failover("c").is_none());
-        assert!(call.upstreams(["a"]).failover("a").is_none());
+        let second = call.leaving("a").unwrap();
+        assert!(second.leaving("a").is_none());
+        assert!(second.leaving("b").unwrap().leaving("c").is_none());
+        assert!(call.upstreams(["a"]).leaving("a").is_none());
     }
 }

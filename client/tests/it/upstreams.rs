@@ -205,3 +205,18 @@ async fn a_budget_for_one_upstream_keeps_calls_only_from_there() {
         assert!(matches!(answer, Answer::Deferred(it) if it.limit == "budget"));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn all_tries_of_a_call_share_its_deadline() {
+    let (fake, client) = start(|it| it).await;
+    let call = call().deadline(SECOND * 10);
+    let guard = client.admit_wait(&call).await.unwrap();
+    sleep(SECOND * 4).await;
+    let next = guard.failover(&call).unwrap();
+    sleep(SECOND * 2).await;
+    drop(client.admit_wait(&next).await.unwrap());
+    let left_us = fake.world().asks.pop().unwrap().deadline_us;
+    assert!((3_000_000..=4_000_000).contains(&left_us), "{left_us}");
+    sleep(SECOND * 4).await;
+    assert!(guard.failover(&call).is_none());
+}

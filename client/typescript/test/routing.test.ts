@@ -214,7 +214,7 @@ test("a task keeps its place while it sleeps, learns its upstream, and leaves on
 test("a call fails over after a refusal, never after a timeout, and is sent three times at most", async (t) => {
   const [probe, name] = [new Probe(t), await target([], POLICY)];
   const call = { target: name, cost: ONE, upstreams: [...upstreams, "gone"] };
-  for (const result of [{}, { unanswered: true }, { status: 400 }]) {
+  for (const result of [{}, { unanswered: true }, { status: 400 }, { status: 504 }]) {
     const grant = await probe.weir.admit(call);
     await grant.release(result);
     assert.equal(grant.failover(call), undefined);
@@ -226,6 +226,11 @@ test("a call fails over after a refusal, never after a timeout, and is sent thre
     next = grant.failover(next);
   }
   assert.deepEqual([went.slice(0, 2), went.length], [upstreams, 3]);
+  const timed = { ...call, deadlineMs: 600_000 };
+  const grant = await probe.weir.admit(timed);
+  await grant.release({ status: 502 });
+  const leftMs = grant.failover(timed)?.deadlineMs ?? 0;
+  assert.ok(leftMs > 500_000 && leftMs < 600_000, String(leftMs));
 });
 
 test("a dated name gets its model's price only if the cluster has patterns", () => {

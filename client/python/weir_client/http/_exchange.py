@@ -10,6 +10,7 @@ from typing import Any
 from .. import _native
 from .._base import BaseClient, BaseGrant
 from .._names import integer_of
+from .._outcome import is_shortage
 from .._slot import Ask, current_slot
 from ..errors import DeadlinePassed, Rejected, WeirError
 from ._body import Body
@@ -134,7 +135,8 @@ class Exchange:
         """No response came."""
         self._sent()
         if isinstance(error, tuple(getattr(self._gate.library, name) for name in _NOT_SENT)):
-            if isinstance(error, self._gate.library.ConnectError | self._gate.library.ConnectTimeout):
+            has_tried = isinstance(error, self._gate.library.ConnectError | self._gate.library.ConnectTimeout)
+            if has_tried and not is_shortage(error):
                 grant.connection_failed()
             else:
                 grant.not_sent()

@@ -179,7 +179,9 @@ impl AttemptDriver {
         };
         let upstream = self.call.listed(&admitted.upstream);
         let guard = Guard::granted(self.owner.clone(), grant, admitted);
-        Step::Done(Ok(Answer::Admitted(guard.at_upstream(upstream))))
+        Step::Done(Ok(Answer::Admitted(
+            guard.at_upstream(upstream).with_deadline(self.deadline_at),
+        )))
     }
 
     /// Counts a late grant, and asks for a longer window from now on. Returns a message for people.

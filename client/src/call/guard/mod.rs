@@ -70,6 +70,8 @@ struct Parts {
     remaining: Vec<Remaining>,
     /// `None` unless the call is routed.
     upstream: Option<Box<str>>,
+    /// The end of the call's deadline, which a failover keeps.
+    deadline_at: Option<Instant>,
     /// True if the release says that no connection could be made.
     connection_failed: bool,
 }
@@ -121,6 +123,7 @@ impl Guard {
             would_hold: None,
             remaining: Vec::new(),
             upstream: None,
+            deadline_at: None,
             connection_failed: false,
         }))
     }
@@ -169,6 +172,15 @@ impl Guard {
     pub(crate) fn at_upstream(mut self, upstream: Option<Box<str>>) -> Guard {
         self.0.upstream = upstream;
         self
+    }
+
+    pub(crate) fn with_deadline(mut self, at: Option<Instant>) -> Guard {
+        self.0.deadline_at = at;
+        self
+    }
+
+    pub(crate) fn deadline_at(&self) -> Option<Instant> {
+        self.0.deadline_at
     }
 
     /// Where the call has to go: one of its [upstreams](crate::Call::upstreams), also in an outage. `None` if it lists none.

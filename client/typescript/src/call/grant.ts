@@ -14,6 +14,9 @@ import type { Ending, Released, Result } from "./release.js";
 import { hasOther } from "./routing.js";
 import type { Running } from "./running.js";
 
+/** The status of a missing answer, and those with which a proxy gives up on a call that may go on behind it. */
+const TIMEOUTS: readonly unknown[] = [0, 504, 524];
+
 // Some edge runtimes have none.
 const forgotten =
   typeof FinalizationRegistry === "undefined" ? undefined : new FinalizationRegistry((it: Running) => it.abandon());
@@ -128,14 +131,18 @@ export class Grant implements AsyncDisposable {
   /**
    * For the released grant of a routed call: the call to ask for at once, which also avoids this upstream. There is none
    * unless the connection has failed, or the upstream has answered with 401, 402, 429 or 5xx. So there is none after a
-   * timeout, since the upstream may still serve and bill the call. Nor is there if no other upstream is left, or the call
-   * would avoid three. A deadline begins anew.
+   * timeout, a 504 or a 524, since the upstream may still serve and bill the call. Nor is there if no other upstream is
+   * left, the call would avoid three, or its deadline has passed. The new call has what is left of that.
    */
   failover(call: Call): Call | undefined {
     const upstream = this.failedUpstream;
-    if (upstream === undefined || this.#running.ending?.response?.status === 0) return undefined;
+    if (upstream === undefined || TIMEOUTS.includes(this.#running.ending?.response?.status)) return undefined;
     const avoid = [...new Set(call.avoid), upstream];
-    return hasOther(call, upstream) && avoid.length < SENDS_MAX ? { ...call, avoid } : undefined;
+    if (!hasOther(call, upstream) || avoid.length >= SENDS_MAX) return undefined;
+    // A deadline of zero only says that the call wants no place in the queue.
+    if (!call.deadlineMs) return { ...call, avoid };
+    const deadlineMs = Math.min(call.deadlineMs, this.#running.attempt.leftMs);
+    return deadlineMs > 0 ? { ...call, avoid, deadlineMs } : undefined;
   }
 
   /** Releases the grant unless that was done, and does not wait for the cluster. */
