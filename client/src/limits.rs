@@ -17,7 +17,7 @@ pub const NODES_MAX: usize = 1_024;
 /// Shards that a client accepts. Routes with more are refused, because each shard has a circuit breaker here.
 pub const SHARDS_MAX: u32 = 4_096;
 
-/// Upstreams to which [`crate::Call::failover`] leads one call. More would multiply the load of a failure that they all share.
+/// Upstreams to which [`crate::Guard::failover`] leads one call. More would multiply the load of a failure that they all share.
 pub(crate) const SENDS_MAX: usize = 3;
 
 /// Length of a call's `traceparent`. Today's version has 55 bytes; nodes refuse requests with large headers.
@@ -122,6 +122,8 @@ pub(crate) const STRAGGLERS_MAX: usize = 16;
 /// Longest `retry_in` of any deferral.
 pub const RETRY_IN_MAX: Duration = Duration::from_micros(weir_admission::limits::RETRY_IN_MAX);
 
+/// The pause between two pings of a leader that is out of reach. Requests make a second hop for that long after it is back.
+pub(crate) const UNREACHED_PING_PAUSE: Duration = Duration::from_secs(5);
 /// Nodes that one liveness check probes: all voters of a shard of five.
 pub(crate) const LIVENESS_NODES_MAX: usize = 5;
 /// Answers to liveness probes are awaited for one in so many parts of `ungated_after` more, or of [`OUTAGE_NEAR`] if that is less.

@@ -45,6 +45,9 @@ pub mod waits;
 #[cfg(feature = "zones")]
 pub mod zones;
 
+/// The header with which a unary call asks a node to forward it to the leader, instead of answering `NOT_LEADER`. Its value is `1`.
+pub const FORWARD_HEADER: &str = "weir-forward";
+
 /// The client API, generated from `schema/weir/v1`.
 #[allow(
     missing_docs,

@@ -166,6 +166,7 @@ impl Run {
             if at > self.check.since + self.grace {
                 let now = Instant::now();
                 (self.shared.shard_table).probe_took(self.check.shard, now - probed.sent_at, now);
+                self.shared.watch_leader(self.check.shard, probed.node);
                 return Some(probed.finding);
             }
             self.not_before = self.not_before.max(at + self.check.after);

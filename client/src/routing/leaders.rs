@@ -35,6 +35,8 @@ struct Known {
     feature_level: u32,
     shards: u32,
     nodes: BTreeMap<u64, Address>,
+    /// The leader of each shard, as the last routes have named it.
+    leaders: BTreeMap<ShardId, u64>,
 }
 
 impl Known {
@@ -132,6 +134,12 @@ impl Routes {
         }
     }
 
+    /// The shard's leader by the last routes, wherever the search has moved since.
+    pub(crate) fn named_leader(&self, shard: ShardId) -> Option<Address> {
+        let known = self.known.as_ref()?;
+        known.nodes.get(known.leaders.get(&shard)?).cloned()
+    }
+
     /// All nodes of a search, beginning with the one to ask about the shard now.
     pub(crate) fn search_order(&self, shard: Option<ShardId>) -> Vec<Address> {
         let (mut nodes, first) = (self.nodes(), self.node_for(shard));
@@ -200,6 +208,9 @@ impl Routes {
             restored_at_ms: routes.restored_at_ms,
             shards: routes.shards,
             nodes,
+            leaders: (routes.routes.iter())
+                .map(|it| (ShardId(it.shard), it.leader))
+                .collect(),
         });
         Ok(())
     }

@@ -5,8 +5,10 @@
 //! have a loop of their own. [`region`] puts the region's branch in the leader's place, and [`refusal`] remembers that the
 //! cluster denied this client, so that an outage does not let through what it forbade. [`overload`] has what follows when a node
 //! refuses asks or is slow to answer them, and [`kept`] sends the releases that have waited for the end of an outage.
+//! [`forwarding`] leads requests through a follower while a leader is out of reach.
 
 mod deliver;
+mod forwarding;
 mod kept;
 mod overload;
 mod refusal;
@@ -71,6 +73,8 @@ pub(crate) struct Shared {
     pub(crate) wake_background: Notify,
     /// Notified when the background task has finished something.
     pub(crate) progress: Notify,
+    /// True while a task pings a leader that may be out of reach.
+    watches_leader: AtomicBool,
     /// Set when the routes turn out to be out of date.
     pub(crate) routes_wanted: AtomicBool,
     pub(crate) rng: Arc<ClientRng>,
@@ -123,6 +127,7 @@ impl Shared {
             jobs_pending: AtomicU64::new(0),
             wake_background: Notify::new(),
             progress: Notify::new(),
+            watches_leader: AtomicBool::new(false),
             routes_wanted: AtomicBool::new(false),
             rng,
             refusals: Refusals::default(),

@@ -23,6 +23,7 @@ use crate::transport::failure::Failure;
 use crate::transport::session::{CallFailure, Caller, Session, SessionEnd};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::runtime::Handle;
@@ -35,6 +36,8 @@ pub(crate) struct Connections {
     /// Runs the connections and sessions. Callers may be in other runtimes, which can end earlier.
     runtime: Handle,
     pub(crate) dialer: Dialer,
+    /// True while a leader is out of reach. Workers' requests are then unary calls that a node has to forward.
+    pub(crate) forwards: AtomicBool,
     transport: Transport,
     rng: Arc<ClientRng>,
     wakes: Arc<WakeRegistry>,
@@ -102,6 +105,7 @@ impl Connections {
         Connections {
             runtime,
             dialer,
+            forwards: AtomicBool::new(false),
             transport,
             rng,
             wakes,

@@ -86,6 +86,8 @@ pub(crate) struct World {
     pub(crate) believed: Option<u64>,
     pub(crate) term: u64,
     pub(crate) no_quorum: bool,
+    /// Whether followers forward the asks and releases that want it.
+    pub(crate) forwards: bool,
     pub(crate) cluster_id: String,
     pub(crate) reply_window_us: u64,
     /// Whether asks get the reply window that they name instead.
@@ -207,6 +209,7 @@ impl Fake {
             believed: None,
             term: 1,
             no_quorum: false,
+            forwards: false,
             cluster_id: "fake".into(),
             reply_window_us: 100_000,
             grants_wishes: false,
@@ -459,6 +462,16 @@ impl Node {
         self.world.lock().unwrap()
     }
 
+    /// The leader if the request is forwarded, and otherwise this node.
+    fn decider<T>(&self, request: &Request<T>) -> Node {
+        let world = self.world();
+        let is_forwarded = world.forwards && request.metadata().contains_key("weir-forward");
+        Node {
+            id: world.leader.filter(|_| is_forwarded).unwrap_or(self.id),
+            world: self.world.clone(),
+        }
+    }
+
     fn leads(&self) -> Result<MutexGuard<'_, World>, Status> {
         let mut world = self.world();
         if world.leader != Some(self.id) {
@@ -494,12 +507,13 @@ impl AdmissionService for Node {
         &self,
         request: Request<AdmitRequest>,
     ) -> Result<Response<AdmitResponse>, Status> {
+        let decider = self.decider(&request);
         let ask = request.into_inner();
         if ask.dry_run && self.world().dry_runs_hang {
             std::future::pending::<()>().await;
         }
         let (mut act, answer) = {
-            let mut world = self.leads()?;
+            let mut world = decider.leads()?;
             if ask.dry_run {
                 world.probes += 1;
                 let admitted = Decision::Admitted(Admitted::default());
@@ -560,7 +574,7 @@ impl AdmissionService for Node {
             return Err(WireError::new(Reason::Malformed, "outcome must be set").to_status());
         }
         let takes = self.world().release_takes;
-        let answer = self.deliver(|world| {
+        let answer = self.decider(&request).deliver(|world| {
             let release = request.into_inner();
             let again = world
                 .releases

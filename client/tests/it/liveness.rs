@@ -185,3 +185,23 @@ async fn an_outage_ends_when_the_quorum_is_back_even_if_it_is_too_slow_for_dry_r
     sleep(3 * SECOND).await;
     assert_eq!(client.stats().shards_out, 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn followers_forward_for_as_long_as_the_leader_is_out_of_reach() {
+    for link in [Link::Dead, Link::Dropped] {
+        let (fake, client) = connected(Evidence::Always, 1).await;
+        fake.world().forwards = true;
+        fake.net.set(address(1), link);
+        let call = tokio::time::timeout(30 * SECOND, waiting(&client)).await;
+        assert!(!call.unwrap().unwrap());
+        sleep(60 * SECOND).await;
+        let began = Instant::now();
+        assert!(!waiting(&client).await.unwrap());
+        assert!(began.elapsed() < SECOND);
+        fake.net.set(address(1), Link::Up);
+        sleep(60 * SECOND).await;
+        let redirected = fake.world().redirected;
+        assert!(!waiting(&client).await.unwrap());
+        assert!(fake.world().redirected > redirected);
+    }
+}

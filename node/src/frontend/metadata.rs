@@ -1,8 +1,10 @@
-//! The region that the metadata of a gRPC call names.
+//! The region and the routing that the metadata of a gRPC call names.
 
 use crate::error::malformed;
+use crate::request::Routing;
 use tonic::metadata::MetadataMap;
 use weir_admission::RegionName;
+use weir_proto::FORWARD_HEADER;
 use weir_proto::error::WireError;
 use weir_proto::region::REGION_HEADER;
 
@@ -19,4 +21,16 @@ pub(crate) fn region_of(metadata: &MetadataMap) -> Result<Option<RegionName>, Wi
     RegionName::new(&text)
         .map(Some)
         .map_err(|rule| malformed(REGION_HEADER, rule.to_string()))
+}
+
+/// Whether the caller wants its call forwarded, because it cannot reach the leader.
+pub(crate) fn routing_of(metadata: &MetadataMap) -> Result<Routing, WireError> {
+    match metadata.get(FORWARD_HEADER) {
+        None => Ok(Routing::Redirect),
+        Some(value) if value.as_bytes() == b"1" => Ok(Routing::Forward),
+        Some(_) => Err(malformed(
+            FORWARD_HEADER,
+            "must be 1, or be left out".into(),
+        )),
+    }
 }

@@ -2,9 +2,9 @@
 
 use crate::access::Caller;
 use crate::frontend::http::Api;
-use crate::frontend::metadata::region_of;
+use crate::frontend::metadata::{region_of, routing_of};
 use crate::overload::PerPause;
-use crate::request::{AskNames, Context, Handler, Routing};
+use crate::request::{AskNames, Context, Handler};
 use crate::telemetry::spans;
 use crate::telemetry::traceparent::TraceParent;
 use futures::{StreamExt, stream};
@@ -75,7 +75,7 @@ fn open<T>(rpc: &'static str, call: Request<T>) -> Result<(Span, Context, T), Wi
     let span = spans::call(rpc, TraceParent::of(call.metadata()));
     let context = Context {
         caller: Caller::of(&call)?,
-        routing: Routing::Redirect,
+        routing: routing_of(call.metadata())?,
         region: region_of(call.metadata())?,
         deadline: deadline_of(call.metadata()),
     };

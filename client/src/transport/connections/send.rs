@@ -11,11 +11,14 @@ use crate::transport::rpc::{Ask, Rpc};
 use crate::transport::session::{Call, CallFailure, Straggler, TimedAnswer};
 use crate::transport::shortage;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use tokio::time::Instant;
 use tonic::Request;
 use tonic::codegen::Service as _;
+use tonic::metadata::MetadataValue;
+use weir_proto::FORWARD_HEADER;
 use weir_proto::frame::AskAnswer;
 
 /// A request between [`Connections::begin`] and [`Connections::finish`].
@@ -90,7 +93,7 @@ impl Connections {
             Ok(found) => found,
             Err(failure) => return Sending::Failed(Box::new(failure)),
         };
-        let fits_session = R::IN_SESSIONS && !message.is_unary();
+        let fits_session = R::IN_SESSIONS && !message.is_unary() && !self.is_forwarded::<R>();
         let path = if self.transport == Transport::Session && fits_session {
             self.path(connection, next_session, asked_at)
         } else {
@@ -128,9 +131,21 @@ impl Connections {
                 Err(CallFailure::Unimplemented) => channel,
             },
         };
+        let is_forwarded = self.is_forwarded::<R>();
         // Boxed, or the future of every caller would have room for it, also in a session.
-        let sent = Box::pin(send_unary(&channel, message, asked_at, timeout)).await;
+        let sent = Box::pin(send_unary(
+            &channel,
+            message,
+            is_forwarded,
+            asked_at,
+            timeout,
+        ))
+        .await;
         sent.map_err(|failure| self.explain(failure, address, &channel))
+    }
+
+    fn is_forwarded<R: Rpc>(&self) -> bool {
+        R::AT_BRANCH && self.forwards.load(Ordering::Relaxed)
     }
 
     /// Tells a channel that has ended from a node that does not answer.
@@ -177,12 +192,18 @@ fn has_ended(channel: &Channel) -> bool {
 async fn send_unary<R: Rpc>(
     channel: &Channel,
     message: &R,
+    is_forwarded: bool,
     asked_at: Instant,
     timeout: Duration,
 ) -> Result<Timed<R::Answer>, Failure> {
     let handed_at = Moment::now();
     let left = (asked_at + timeout).saturating_duration_since(handed_at.instant());
     let mut request = Request::new(message.clone());
+    if is_forwarded {
+        request
+            .metadata_mut()
+            .insert(FORWARD_HEADER, MetadataValue::from_static("1"));
+    }
     // Lets the node drop the work when the caller has stopped waiting. In whole milliseconds the header repeats, and
     // HTTP/2 sends it as an index.
     let left_ms = u64::try_from(left.as_micros().div_ceil(1_000)).unwrap_or(u64::MAX);

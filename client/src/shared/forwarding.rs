@@ -1,0 +1,77 @@
+//! Has nodes forward the workers' requests while this client can reach a follower, but not its leader.
+//!
+//! Such a shard has its quorum, so it is no outage, and calls would wait for as long as the fault lasts.
+
+use super::Shared;
+use super::send::LOG;
+use crate::limits::{PING_WITHIN_MAX, UNREACHED_PING_PAUSE};
+use crate::lock::lock;
+use crate::routing::leaders::Address;
+use crate::routing::shard_table::ShardKey;
+use crate::transport::failure::{Cause, Failure};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use tokio::time::{Instant, sleep};
+use weir_proto::v1::{RoutesRequest, RoutesResponse};
+
+impl Shared {
+    /// Finds out whether the leader of a silent shard is out of reach, after `witness` has shown evidence of its quorum.
+    pub(crate) fn watch_leader(self: &Arc<Self>, shard: ShardKey, witness: Address) {
+        let leader = shard.and_then(|it| lock(&self.routes).named_leader(it));
+        // A leader that answers probes or keeps a session is only slow, and so is one at which a crowd is arriving. A region has
+        // its branch.
+        let leader = leader.filter(|it| *it != witness && !self.connections.has_session(it));
+        let is_exempt =
+            self.branches.is_some() || self.connections.moves_with_crowd(Instant::now());
+        if let Some(leader) = leader
+            && !is_exempt
+            && !self.watches_leader.swap(true, Ordering::Relaxed)
+        {
+            self.runtime
+                .spawn(watch(Arc::downgrade(self), leader, witness));
+        }
+    }
+
+    /// True if `leader` does not answer, and still leads a shard by what `witness` says afterwards.
+    async fn is_out_of_reach(&self, leader: &Address, witness: &Address) -> bool {
+        let pinged = self.routes_of(leader).await;
+        if !pinged.is_err_and(|it| matches!(it.cause, Cause::Silent(_))) {
+            return false;
+        }
+        let Ok(routes) = self.routes_of(witness).await else {
+            return false;
+        };
+        let node = routes.nodes.iter().find(|it| *it.address == **leader);
+        node.is_some_and(|node| routes.routes.iter().any(|it| it.leader == node.node_id))
+    }
+
+    async fn routes_of(&self, node: &Address) -> Result<RoutesResponse, Failure> {
+        let request = RoutesRequest {};
+        let sent = (self.connections).send(node, &request, Instant::now(), PING_WITHIN_MAX);
+        sent.await.map(|timed| timed.answer)
+    }
+}
+
+/// Keeps forwarding on for as long as the leader is out of reach.
+async fn watch(client: Weak<Shared>, leader: Address, witness: Address) {
+    while let Some(shared) = client.upgrade() {
+        let forwards = shared.is_out_of_reach(&leader, &witness).await;
+        let has_forwarded = shared
+            .connections
+            .forwards
+            .swap(forwards, Ordering::Relaxed);
+        if !forwards {
+            shared.watches_leader.store(false, Ordering::Relaxed);
+            return;
+        }
+        if !has_forwarded {
+            tracing::warn!(
+                target: LOG,
+                %leader,
+                "a leader cannot be reached from here, so other nodes are asked to forward requests, which is slower"
+            );
+        }
+        drop(shared);
+        sleep(UNREACHED_PING_PAUSE).await;
+    }
+}
