@@ -131,10 +131,10 @@ def test_an_engines_call_keeps_its_place_and_learns_where_it_has_moved(weir: Clu
         with client.admit(target, cost=ONE, upstreams=["west"]):
             for listed in (["east"], BOTH):
                 assert isinstance(gate.try_run("task", None, listed), Deferred)
-                assert weir.count(target, "waiting") == 1
+                assert weir.ctl("target", target)["accounts"]["blocked"] == 1
         client.flush()
         assert gate.try_run("task", None, BOTH) == "west"
-    assert (granted_upstream(), weir.count(target, "waiting")) == (None, 0)
+    assert (granted_upstream(), weir.ctl("target", target)["accounts"]["blocked"]) == (None, 0)
 
 
 def test_an_engines_retry_avoids_the_upstream_that_has_failed(weir: Cluster) -> None:
