@@ -10,6 +10,7 @@ from typing import Any
 from .. import _native
 from .._base import BaseClient, BaseGrant
 from .._names import integer_of
+from .._outcome import is_shortage
 from .._slot import Ask, current_slot
 from ..errors import DeadlinePassed, Rejected, WeirError
 from ._body import Body
@@ -134,7 +135,8 @@ class Exchange:
         """No response came."""
         self._sent()
         if isinstance(error, tuple(getattr(self._gate.library, name) for name in _NOT_SENT)):
-            if isinstance(error, self._gate.library.ConnectError | self._gate.library.ConnectTimeout):
+            has_tried = isinstance(error, self._gate.library.ConnectError | self._gate.library.ConnectTimeout)
+            if has_tried and not is_shortage(error):
                 grant.connection_failed()
             else:
                 grant.not_sent()
@@ -147,8 +149,8 @@ class Exchange:
         """Hands the grant to the response's body. `None` if that was read before, and the grant is released."""
         self._sent()
         after = time.monotonic() - self._sent_at
-        method, path = self._request.method, self._request.url.path
-        scanner = _native.Response(response.status_code, response.headers.raw, after, method, path, self._answers)
+        method, url, headers = self._request.method, self._request.url, response.headers.raw
+        scanner = _native.Response(response.status_code, headers, after, method, url.path, self._answers, url.host)
         response.extensions[GRANT] = grant.name
         if response.is_stream_consumed:
             scanner.feed(getattr(response, "_content", b""))
