@@ -34,6 +34,8 @@ type Result struct {
 	Background bool
 	// Status is that of the provider's error, from 400 to 599. The circuit breaker of an upstream counts 401, 500, 502, 503 and 504.
 	Status int
+	// ErrorBody is the body of that error. It tells a billing error or a refused key from a bad request.
+	ErrorBody string
 	// Unanswered says that the call was sent and got no answer, as after a timeout. The circuit breaker counts that too.
 	Unanswered bool
 	// ConnectionFailed says that the call was not sent because it could not connect, which is counted too. The outcome is then
@@ -81,6 +83,11 @@ func (r *Result) checked() (*wire.Response, error) {
 	}
 	response := &wire.Response{Status: cmp.Or(r.Status, 200), Model: r.Model, ServiceTier: r.ServiceTier, Background: r.Background}
 	response.Usage, response.Partial = provider.UsageText(r.Usage)
+	if r.ErrorBody != "" {
+		read := provider.NewResponse("POST", "", r.Status, nil, 0)
+		read.Feed([]byte(r.ErrorBody))
+		response.Error = read.Finish(true).Error
+	}
 	if r.Unanswered {
 		response.Status, response.Partial = 0, true
 	}
@@ -99,6 +106,8 @@ func (r Result) checkFailure() error {
 		return invalid("outcome", "must be OutcomeNotSent, or empty, for ConnectionFailed")
 	case r.Status != 0 && (r.Status < 400 || r.Status > 599):
 		return invalid("status", "must be that of an error, from 400 to 599, or zero, not %d", r.Status)
+	case r.Status == 0 && r.ErrorBody != "":
+		return invalid("status", "must be that of the error, for an ErrorBody")
 	case r.Status != 0 && r.Unanswered:
 		return invalid("status", "must be zero for a call that is Unanswered")
 	case (r.Status != 0 || r.Unanswered) && r.Outcome != "" && r.Outcome != OutcomeFailed:

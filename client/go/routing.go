@@ -11,6 +11,7 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"weir.invalid/weir/internal/outage"
@@ -25,9 +26,9 @@ func (g *Grant) Upstream() string { return g.call.answer.Upstream }
 func (g *Grant) ConnectionFailed() { g.Release(Result{ConnectionFailed: true}) }
 
 // Failover takes the routed call of a released grant. It returns the call to ask for at once, which also avoids this upstream.
-// It returns false unless the connection has failed, or the upstream has answered with 401, 402, 429 or 5xx. So it does after a
-// timeout, a 504 or a 524, since the upstream may still serve and bill the call. It also does if no other upstream is left, the call would
-// avoid three, or its Deadline has passed.
+// It returns false unless the connection has failed, or the upstream has answered with 401 to 404, 429, 5xx, or a
+// [Result.ErrorBody] about its billing, key, account, load or model. So it does after a timeout, a 504 or a 524, since the upstream
+// may still serve and bill the call. It also does if no other upstream is left, the call would avoid three, or its Deadline has passed.
 func (g *Grant) Failover(call Call) (Call, bool) {
 	g.call.mu.Lock()
 	isRefused := g.call.isRefused
@@ -43,10 +44,32 @@ func (g *Grant) Failover(call Call) (Call, bool) {
 	return call, true
 }
 
+// ownCauses are the phrases of an upstream's own errors, to which many providers give the status of a bad request. All clients
+// have to agree on them.
+var ownCauses = []string{
+	// Billing.
+	"credit balance", "usage limits", "insufficient_quota", "insufficient balance", "insufficient credit",
+	"billing_hard_limit", "billing_not_active", "billing_error", "enable billing", "budget_exceeded", "spend_limit",
+	"arrearage",
+	// The key or the account.
+	"api key", "api_key_invalid", "invalid_api_key", "has been disabled", "deactivated", "suspended",
+	"location is not supported",
+	// Overload.
+	"overloaded", "rate_limit_error", "rate_limit_exceeded", "throttlingexception", "capacity_exceeded",
+	// The model.
+	"model_not_found", "model not found", "model not exist", "model_not_available", "model_decommissioned",
+	"invalid model", "unknown model", "unknown_model", "not a valid model", "model identifier is invalid",
+}
+
 func (r Result) isRefusal() bool {
 	// These two statuses are the timeouts of a proxy, behind which the call may go on.
-	isError := r.Status >= 500 && r.Status != 504 && r.Status != 524
-	return r.ConnectionFailed || r.Outcome == OutcomeThrottled || isError || slices.Contains([]int{401, 402, 429}, r.Status)
+	if r.Status == 504 || r.Status == 524 {
+		return false
+	}
+	text := strings.ToLower(r.ErrorBody)
+	isNamed := r.Status >= 400 && slices.ContainsFunc(ownCauses, func(it string) bool { return strings.Contains(text, it) })
+	isError := r.Status >= 500 || slices.Contains([]int{401, 402, 403, 404, 429}, r.Status)
+	return r.ConnectionFailed || r.Outcome == OutcomeThrottled || isError || isNamed
 }
 
 // isUnanswered reports whether an error says that a request has timed out or lost its connection. Weir's own errors do not count.

@@ -6,6 +6,8 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"os"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -152,4 +154,18 @@ func TestACallFailsOverAfterARefusalAndNotAfterATimeout(t *testing.T) {
 	}
 	same(t, []any{went[:2], len(went)}, []any{both, 3})
 	same(t, []bool{isUnanswered(context.DeadlineExceeded), isUnanswered(context.Canceled), isUnanswered(io.EOF)}, []bool{true, false, false})
+}
+
+func TestAnUpstreamIsBlamedAsInTheOtherClients(t *testing.T) {
+	t.Parallel()
+	text, err := os.ReadFile("../conformance/failover.txt")
+	same(t, err, nil)
+	for line := range strings.Lines(string(text)) {
+		parts := strings.SplitN(line, " ", 3)
+		status, _ := strconv.Atoi(parts[1])
+		result := Result{Status: status, ErrorBody: parts[2]}
+		same(t, []any{line, result.isRefusal()}, []any{line, parts[0] == "yes"})
+		response, err := result.checked()
+		same(t, []any{line, err, response.Error != ""}, []any{line, nil, true})
+	}
 }

@@ -1,7 +1,10 @@
 """Routed calls, against a real node."""
 
 import errno
+import re
+from contextlib import suppress
 from dataclasses import replace
+from pathlib import Path
 from typing import Any
 from uuid import UUID
 
@@ -10,12 +13,14 @@ import openai
 import pytest
 from servers import Cluster, eventually, free_port
 
-from weir_client import Call, Deferral, Invalid, Outcome, Throttled, granted_upstream, outcome_of
+from weir_client import Call, Deferral, Invalid, Outcome, Throttled, WeirError, granted_upstream, outcome_of
 from weir_client._engine import Deferred, Gated
 from weir_client.sync import Client
 
 BOTH = ["east", "west"]
 ONE = {"requests": 1}
+ROOT = Path(__file__).parents[3]
+ERRORS = [it.split(" ", 2) for it in (ROOT / "client/conformance/failover.txt").read_text().splitlines()]
 
 
 def patient(weir: Cluster) -> Client:
@@ -99,6 +104,45 @@ def test_a_call_fails_over_after_a_refusal_and_not_after_a_timeout(weir: Cluster
             grant.connection_failed()
         following = grant.failover(following)
     assert (set(went[:2]), len(went)) == (set(BOTH), 3)
+
+
+def follow_the_manual(client: Client, target: str, status: int, body: str) -> list[str]:
+    """Runs the manual's loop, whose first try gets this error. Returns where the call was sent."""
+    page = (ROOT / "docs/reference/clients.md").read_text()
+    [example] = [it for it in re.findall(r"```python\n(.*?)```", page, re.DOTALL) if "failover" in it]
+    went: list[str] = []
+
+    def send(upstream: str) -> None:
+        went.append(upstream)
+        if len(went) == 1:
+            response: Any = httpx.Response(status, text=body, request=httpx.Request("POST", "http://127.0.0.1"))
+            raise openai.APIStatusError("refused", response=response, body=None)
+
+    with suppress(openai.APIStatusError):
+        exec(example.replace('"llm"', repr(target)), {"Call": Call, "client": client, "send": send})
+    return went
+
+
+def test_the_manuals_loop_fails_over_after_an_upstreams_own_errors(weir: Cluster) -> None:
+    client = patient(weir)
+    for goes_on, status, body in ERRORS:
+        # A target of its own, since some errors hold their upstream.
+        went = follow_the_manual(client, weir.routed_target(), int(status), body)
+        assert len(set(went)) == len(went) == (2 if goes_on == "yes" else 1), body
+    with pytest.raises(WeirError):
+        follow_the_manual(client, "unknown", 500, "")
+
+
+def test_only_an_error_is_searched_for_its_cause(weir: Cluster) -> None:
+    call, client = Call(weir.routed_target(), cost=ONE, upstreams=BOTH), patient(weir)
+    for status, goes_on in {200: False, 400: True}.items():
+        with client.admit(call) as grant:
+            grant.report(status, body=b'{"message": "Invalid model"}')
+        assert (grant.failover(call) is not None) == goes_on
+    request: Any = httpx.Request("POST", "http://127.0.0.1")
+    with pytest.raises(openai.APIError), client.admit(call) as grant:
+        raise openai.APIError("Overloaded", request, body=None)
+    assert grant.failover(call) is not None
 
 
 def test_all_tries_of_a_call_share_its_deadline(weir: Cluster) -> None:

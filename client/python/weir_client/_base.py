@@ -14,10 +14,11 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
 from . import _boto, _native, _process
 from ._answers import Deferral, EstimateCause, Receipt, Settlement, Stats
+from ._blame import blames_upstream
 from ._call import Call
 from ._limits import SENDS_MAX, SHORTAGE_PAUSE_S, SHORTAGE_WAIT_S
 from ._money import price_of
-from ._outcome import THROTTLED_STATUSES, Outcome, error_status_of, is_unanswered, outcome_of
+from ._outcome import THROTTLED_STATUSES, Outcome, error_body_of, error_status_of, is_unanswered, outcome_of
 from ._quota import Remaining
 from ._reading import is_read, split
 from ._response import Verdict, response_of, status_of, tier_of
@@ -42,9 +43,6 @@ _log = logging.getLogger("weir_client")
 OK = Outcome("ok")
 FAILED = Outcome("failed")
 THROTTLED = Outcome("throttled")
-
-# The statuses with which a proxy gives up on a call that may go on behind it.
-_PROXY_TIMEOUTS = (504, 524)
 
 
 def _served(
@@ -213,6 +211,8 @@ class BaseGrant:
     _is_reading = False
     _status = 0
     """That of the reported response, if there was one."""
+    _error = ""
+    """The body of the error with which the upstream of a routed call has answered."""
 
     def __init__(self, client: BaseClient, target: str, guard: _native.Guard, span: AskSpan | None) -> None:
         self._client = client
@@ -253,9 +253,11 @@ class BaseGrant:
 
     def _fail(self, error: BaseException) -> None:
         outcome = self._client._classify(error)
+        if outcome == FAILED and self.upstream is not None:
+            self._error = error_body_of(error)
         # Only the status tells a call that the provider has turned down from one that it may have worked on.
         if outcome == FAILED and (status := error_status_of(error)) and status not in THROTTLED_STATUSES:
-            self._report(status, _native.Response(status, [], 0.0), True)
+            self._report(status, response_of(self._target, status, None, self._error, None), True)
         elif outcome == FAILED and self.upstream is not None and is_unanswered(error):
             # Without a response, the circuit breaker would not count it.
             self._report(0, _native.Response(0, [], 0.0), False)
@@ -339,15 +341,15 @@ class BaseGrant:
     def failover(self, call: Call) -> Call | None:
         """For the released grant of a routed `call`: the call to ask for at once, which also avoids this upstream.
 
-        `None` unless the connection has failed, or the upstream has answered with 401, 402, 429 or 5xx. So it is after
-        a timeout, a 504 or a 524, since the upstream may still serve and bill the call. It is also `None` if no other
-        upstream is left, the call would avoid three, or its `deadline` has passed. The new call has the rest of that.
+        `None` unless the connection has failed, or the upstream has answered with 401 to 404, 429, 5xx, or an error
+        about its billing, key, account, load or model. So it is after a timeout, a 504 or a 524, since the upstream may
+        still serve and bill the call. It is also `None` if no other upstream is left, the call would avoid three, or
+        its `deadline` has passed. The new call has the rest of that.
         """
         outcome, upstream, avoid = self.outcome, self.upstream, set(call.avoid or ())
         if outcome is None or upstream is None or not has_other(call, upstream) or len(avoid) + 1 >= SENDS_MAX:
             return None
-        is_refused = outcome.kind == "throttled" or self._status in (401, 402) or self._status >= 500
-        if self._status in _PROXY_TIMEOUTS or not (is_refused or outcome.connection_failed):
+        if not (outcome.kind == "throttled" or outcome.connection_failed or blames_upstream(self._status, self._error)):
             return None
         left = call.deadline.total_seconds() if isinstance(call.deadline, timedelta) else call.deadline
         if left is not None and self._asked_at is not None:
@@ -419,6 +421,8 @@ class BaseGrant:
         status = status_of(status)
         if self._guard.released or self._end_stream is not None:
             return
+        if status >= 400 and body is not None and self.upstream is not None:
+            self._error = str(bytes(body) if isinstance(body, memoryview) else body)
         used = None if actual is None else use_of(self._client._rust, self._target, actual, self.charged)
         key = self._stream_to_follow(body) if isinstance(body, dict) and not partial else None
         response = response_of(self._target, status, headers, body if key is None else None, headers_after)

@@ -1,10 +1,12 @@
 """How a call ended, and what an exception says about that."""
 
 import errno
+import json
 import math
 import socket
 import time
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
 from email.utils import mktime_tz, parsedate_tz
 from typing import Any, Literal
@@ -88,6 +90,19 @@ def error_status_of(error: BaseException) -> int | None:
     answers = (answer for it in _causes(error) if _is_of_provider(it) and (answer := _answer_in(it)) is not None)
     status, _ = next(answers, (0, None))
     return status if 400 <= status <= 599 and refusal_of(error) is None else None
+
+
+def error_body_of(error: BaseException) -> str:
+    """The body of the provider's error behind an exception of its SDK. Empty for any other exception."""
+    found = next((it for it in _causes(error) if _is_of_provider(it)), None)
+    if found is None or refusal_of(error) is not None:
+        return ""
+    # A stream's response has no text to read, and the message is then all that is known.
+    with suppress(Exception):
+        response: Any = getattr(found, "response", None)
+        if response.status_code >= 400 and isinstance(response.text, str) and response.text:
+            return response.text
+    return json.dumps({"error": {"message": str(found)}})
 
 
 def is_unanswered(error: BaseException) -> bool:

@@ -1,6 +1,7 @@
 //! Routed calls: those that leave the choice of their upstream to the cluster.
 
 use super::Call;
+use super::blame::blames_upstream;
 use crate::Guard;
 use crate::limits::SENDS_MAX;
 use std::fmt;
@@ -92,13 +93,21 @@ impl Guard {
     /// is left of its deadline. `None` if that has passed, or if the call lists no other upstream that it does not avoid, has come
     /// back to an avoided one, or would now avoid three.
     ///
-    /// Use it after a failed connection, or an answer with the status 401, 402, 429 or 5xx, and then release the guard. Never use it
-    /// after a timeout, a 504 or a 524, since the upstream may still serve and bill the call.
+    /// Use it after a failed connection, and then release the guard. For an answer, use [`Guard::failover_after`]. Never use it
+    /// after a timeout, since the upstream may still serve and bill the call.
     pub fn failover(&self, call: &Call) -> Option<Call> {
         let mut next = call.leaving(self.upstream()?)?;
         next.deadline_at = self.deadline_at().or(next.deadline_at);
         let is_in_time = next.deadline_at.is_none_or(|at| Instant::now() < at);
         is_in_time.then_some(next)
+    }
+
+    /// Like [`Guard::failover`], after the upstream has answered with this status and body. `None` also unless the status is 401 to
+    /// 404, 429 or 5xx, or the error is about the upstream's billing, key, account, load or model. So it is after a 504 or a 524,
+    /// since the upstream may still serve and bill the call.
+    pub fn failover_after(&self, call: &Call, status: u16, body: impl AsRef<[u8]>) -> Option<Call> {
+        self.failover(call)
+            .filter(|_| blames_upstream(status, body.as_ref()))
     }
 }
 

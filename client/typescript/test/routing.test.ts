@@ -1,9 +1,12 @@
 /** Calls whose upstream the cluster chooses, or the client in an outage. The conformance suite has the common cases. */
 
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import type { Call, Grant, Weir } from "weir-client";
+import { blamesUpstream, endingOfError } from "../dist/call/failure.js";
 import { checked } from "../dist/call/index.js";
+import { endingOf } from "../dist/call/release.js";
 import { hashOf } from "../dist/call/routing.js";
 import { currentGrant, Engine } from "../dist/engine/index.js";
 import { candidatesOf, drawn, pointOf } from "../dist/outage/draw.js";
@@ -231,6 +234,19 @@ test("a call fails over after a refusal, never after a timeout, and is sent thre
   await grant.release({ status: 502 });
   const leftMs = grant.failover(timed)?.deadlineMs ?? 0;
   assert.ok(leftMs > 500_000 && leftMs < 600_000, String(leftMs));
+});
+
+test("an upstream is blamed for its own errors, whether they are thrown or reported", () => {
+  const lines = readFileSync(new URL("../../conformance/failover.txt", import.meta.url), "utf8");
+  const headers = new Headers();
+  for (const line of lines.trim().split("\n")) {
+    const [status, errorBody] = [Number(line.split(" ")[1]), line.slice(line.indexOf("{"))];
+    // After a proxy's timeout, a call does not fail over, but an engine's next run avoids the upstream.
+    const isBlamed = line.startsWith("yes") || status > 500;
+    const thrown = endingOfError({ status, headers, error: JSON.parse(errorBody) as unknown }, true);
+    assert.deepEqual([thrown, endingOf({ status, errorBody })].map(blamesUpstream), [isBlamed, isBlamed], line);
+  }
+  assert.ok(blamesUpstream(endingOfError({ headers, error: { type: "overloaded_error" } }, true)));
 });
 
 test("a dated name gets its model's price only if the cluster has patterns", () => {

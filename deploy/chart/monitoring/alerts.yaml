@@ -441,8 +441,8 @@ groups:
       # With `unless`, it also fires for an upstream that has never answered.
       - alert: WeirGatewayUpstreamUnreachable
         expr: |
-          sum by (job, upstream) (rate(weir_gateway_upstream_failures_total{kind!="key"}[2m])) > 0
-          unless sum by (job, upstream) (rate(weir_gateway_upstream_failures_total{kind!="key"}[2m]))
+          sum by (job, upstream) (rate(weir_gateway_upstream_failures_total{kind!~"key|error"}[2m])) > 0
+          unless sum by (job, upstream) (rate(weir_gateway_upstream_failures_total{kind!~"key|error"}[2m]))
           < 0.05 * sum by (job, upstream) (rate(weir_gateway_upstream_seconds_count[2m]))
         for: 3m
         labels: {severity: critical}

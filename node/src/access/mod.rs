@@ -54,6 +54,7 @@ pub use self::credential::Credential;
 pub use self::rescue::{RESCUE_FILE, RESCUE_PRINCIPAL};
 pub use self::token::{TokenHash, draw_token};
 
+pub(crate) use self::admin::warnings::of_policy as confinement_warning;
 pub(crate) use self::caller::UNNAMED_PRIORITY;
 pub(crate) use self::grpc::layer::AccessLayer;
 pub(crate) use self::isolation::{Denials, Isolation, Share, Shares};

@@ -110,12 +110,13 @@ func sum(numbers []float64) (total float64) {
 // sizesOf returns caps on tokens, or else slots, or else caps on requests. A candidate that lacks the measure gets the others'
 // mean.
 func sizesOf(group []*wire.Call, target *wire.Target) []float64 {
-	var measures [4][]float64
+	var measures [5][]float64
 	for _, it := range group {
 		// The cap of an upstream that names no limits shows only how busy it has been.
 		for at, size := range [...]float64{
 			rateOf(it, target, false, "tokens", "input_tokens"), slotsOf(it, target),
-			rateOf(it, target, true, "tokens", "input_tokens"), rateOf(it, target, true, "requests"),
+			rateOf(it, target, true, "tokens", "input_tokens"),
+			rateOf(it, target, false, "requests"), rateOf(it, target, true, "requests"),
 		} {
 			measures[at] = append(measures[at], size)
 		}

@@ -118,11 +118,13 @@ impl Shares {
         let each = |measure: &dyn Fn(&AdmitRequest) -> Option<f64>| -> Vec<Option<f64>> {
             candidates.iter().map(|it| measure(&it.call)).collect()
         };
-        // A cap that only the search has found shows how busy an upstream has been, so slots come before it.
+        // A cap that only the search has found shows how busy an upstream has been, so slots come before it. Named caps on
+        // requests come before found ones too: only an upstream that has been used has a found cap, which may be very low.
         let measures = [
             each(&|call| self.rate_for(call, TOKENS, false)),
             each(&|call| self.slots_for(call)),
             each(&|call| self.rate_for(call, TOKENS, true)),
+            each(&|call| self.rate_for(call, &[DimensionName::REQUESTS], false)),
             each(&|call| self.rate_for(call, &[DimensionName::REQUESTS], true)),
         ];
         let whole = measures.iter().find(|it| it.iter().all(Option::is_some));

@@ -3,7 +3,7 @@
 import { invalid, InvalidError, WeirError } from "../errors.js";
 import { DURATION_MAX_MS } from "../limits.js";
 import { obviousVerdict } from "../provider/obvious.js";
-import { forOlderCluster, foundInUsage, MISSING, type ProviderResponse } from "../provider/response.js";
+import { errorOf, forOlderCluster, foundInUsage, MISSING, type ProviderResponse } from "../provider/response.js";
 import type { Found } from "../provider/scanner.js";
 import { namesUnknownField } from "../transport/level.js";
 import { hasStatus, isTransient } from "../transport/outbox.js";
@@ -38,6 +38,8 @@ export interface Result {
   readonly background?: boolean | undefined;
   /** The status of the provider's error, from 400 to 599. The circuit breaker of an upstream counts 401, 500, 502, 503 and 504. */
   readonly status?: number | undefined;
+  /** With `status`, the error's body, as text or parsed. It tells a billing error or a refused key from a bad request. */
+  readonly errorBody?: string | object | undefined;
   /** True if the call was sent and got no answer, as after a timeout. The circuit breaker counts that too. */
   readonly unanswered?: boolean | undefined;
   /** True if the call was not sent because it could not connect, which is counted too. The outcome is then `not_sent`. */
@@ -68,9 +70,11 @@ export interface Released {
 export interface Ending extends Pick<Result, "outcome" | "retryAfterMs" | "throttledDimension" | "connectionFailed"> {
   readonly actual?: Readonly<Record<string, number>> | undefined;
   readonly response?: ProviderResponse | undefined;
+  /** True if an error in a stream has named a cause of the upstream's own. The cluster is not told. */
+  readonly isRefused?: boolean | undefined;
 }
 
-const OF_RESPONSE = ["usage", "model", "serviceTier", "background", "status", "unanswered"];
+const OF_RESPONSE = ["usage", "model", "serviceTier", "background", "status", "errorBody", "unanswered"];
 const KNOWN = ["actual", "outcome", "retryAfterMs", "throttledDimension", "connectionFailed", ...OF_RESPONSE];
 
 const checkOutcome = check.oneOf<Outcome>("ok", "failed", "throttled", "not_sent");
@@ -111,12 +115,14 @@ function responseOf(result: Result): ProviderResponse | undefined {
     background: check.optional("background", result.background, check.flag) || undefined,
   };
   const status = check.optional("status", result.status, checkStatus);
+  if (result.errorBody !== undefined && !status) throw invalid("errorBody", "needs the status of the error");
   if (check.optional("unanswered", result.unanswered, check.flag)) {
     if (status) throw invalid("status", "cannot go with a call that is unanswered");
     return { ...MISSING, ...told };
   }
   if (!status && !Object.values(told).some(Boolean)) return undefined;
-  return { status: status ?? 200, partial: found?.partial ?? false, ...told };
+  const response = { status: status ?? 200, partial: found?.partial ?? false, ...told };
+  return status && result.errorBody ? { ...response, error: errorOf(status, result.errorBody) } : response;
 }
 
 function checkStatus(field: string, value: unknown): number {

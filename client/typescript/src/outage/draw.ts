@@ -58,6 +58,7 @@ function sizesOf(group: readonly Named[], target: Target): number[] {
     group.map((it) => rateOf(it, target, TOKENS, false)),
     slots.map((it) => it ?? undefined),
     group.map((it) => rateOf(it, target, TOKENS, true)),
+    group.map((it) => rateOf(it, target, ["requests"], false)),
     group.map((it) => rateOf(it, target, ["requests"], true)),
   ];
   const sizes = measures.find((it) => !it.includes(undefined)) ?? measures.find((it) => it.some(Boolean));

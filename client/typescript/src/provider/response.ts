@@ -63,7 +63,8 @@ function scanned(status: number, body: unknown): Found {
  * so they count only if they pass `isWanted`, and the error has a response's headers.
  */
 export function responseOfError(error: unknown, isWanted?: (status: number) => boolean): ProviderResponse | undefined {
-  const { status: told, statusCode, headers, responseHeaders, error: body } = objectOf(error);
+  const { status: told, statusCode, headers, responseHeaders, responseBody, error: inner } = objectOf(error);
+  const body = inner ?? (typeof responseBody === "string" ? parsed(responseBody) : undefined);
   const status = numberOf(told ?? statusCode) ?? 0;
   const isError = Number.isInteger(status) && status >= 400 && status <= 599 && isObject(headers ?? responseHeaders);
   if (status !== 429 && !(isError && isWanted?.(status))) return undefined;
@@ -76,6 +77,18 @@ export function responseOfError(error: unknown, isWanted?: (status: number) => b
     headers: headersOf(entries),
     ...scanned(status, "error" in objectOf(body) ? body : { error: body }),
   };
+}
+
+/** What may reach Weir of an error's body, which is JSON as text or parsed, or the field `error` of that. */
+export function errorOf(status: number, given: unknown): string | undefined {
+  const body = typeof given === "string" ? (parsed(given) ?? { message: given }) : given;
+  return scanned(status, "error" in objectOf(body) ? body : { error: body }).error;
+}
+
+/** The error that an SDK has found among the events of a stream. It has the response's headers, but no status. */
+export function errorInStream(error: unknown): string | undefined {
+  const { status, headers, error: body } = objectOf(error);
+  return status === undefined && isObject(headers) && isObject(body) ? errorOf(200, body) : undefined;
 }
 
 const only = (value: unknown, ...names: string[]): Json =>

@@ -215,6 +215,9 @@ impl Try<'_> {
             false => None,
         };
         let (name, status) = (&self.prepared.upstream.name, parts.status);
+        if status.is_server_error() {
+            (self.worker.shared.metrics).count_failure(name, Failure::Error);
+        }
         let retry = self.after_error(status, receipt);
         if !matches!(retry, Retry::After(_))
             && fault::refuses_key(status, &parts.headers, text.as_deref().unwrap_or_default())

@@ -71,6 +71,8 @@ pub(crate) enum Failure {
     Unreachable,
     Key,
     Silent,
+    /// It has answered with a status from 500.
+    Error,
 }
 
 impl Failure {
@@ -79,6 +81,7 @@ impl Failure {
             Failure::Unreachable => "unreachable",
             Failure::Key => "key",
             Failure::Silent => "silent",
+            Failure::Error => "error",
         }
     }
 }
@@ -180,7 +183,7 @@ impl Metrics {
         registry.register("running_calls", help, self.running.clone());
         let help = "Answers that were cut short, by the upstream, the caller or the gateway";
         registry.register("broken_streams", help, self.broken.clone());
-        let help = "Tries whose upstream was unreachable, has refused the gateway's key, or was silent for too long";
+        let help = "Tries whose upstream was unreachable, has refused the gateway's key, was silent for too long, or has answered with 5xx";
         registry.register("upstream_failures", help, self.failures.clone());
         let help = "Tries that were sent without a decision, because the cluster did not answer";
         registry.register("ungated_calls", help, self.ungated.clone());
@@ -293,7 +296,12 @@ impl Metrics {
         let lost = stats.releases_lost + stats.reports_lost;
         (read.lost_releases).inc_by(lost.saturating_sub(read.lost_releases.get()));
         for upstream in config.routes.iter().flat_map(|it| &it.upstreams) {
-            for failure in [Failure::Unreachable, Failure::Key, Failure::Silent] {
+            for failure in [
+                Failure::Unreachable,
+                Failure::Key,
+                Failure::Silent,
+                Failure::Error,
+            ] {
                 self.failures_of(&upstream.name, failure);
             }
         }

@@ -8,4 +8,4 @@ mod edit;
 pub(super) mod expiry;
 pub(super) mod room;
 pub(super) mod view;
-mod warnings;
+pub(super) mod warnings;

@@ -1,11 +1,12 @@
-//! Rights that were set as asked, but may not do what their author expects.
+//! Rights and policies that were set as asked, but together may not do what their authors expect.
 
 use super::expiry;
 use crate::access::Access;
-use crate::access::rights::{Rights, Role, Tenants};
+use crate::access::rights::{Patterns, Rights, Role, Tenants};
 use crate::limits::TARGETS_NAMED_MAX;
 use weir_admission::{DimensionName, LabelName, Policy, Principal, ScopedLimit, State, TargetName};
 use weir_proto::spelling::composed;
+use weir_proto::{convert, v1 as wire};
 use weir_text::plural::quoted;
 
 impl Access {
@@ -54,6 +55,14 @@ impl Access {
             warnings.extend(self.unknown_priorities(principal, rights));
         }
         warnings
+    }
+
+    /// The patterns of the targets that confined clients may call.
+    pub(crate) fn confined_targets(&self) -> Vec<String> {
+        let verifier = self.verifier();
+        let all = verifier.policy.principals.values().map(|it| &it.rights);
+        let confined = all.filter(|it| it.has(Role::Client) && it.is_confined());
+        Vec::from_iter(confined.flat_map(|it| it.targets.entries()).cloned())
     }
 
     /// A sentence if the default priority of a principal is missing in a target, and for each other one that no target has.
@@ -123,6 +132,30 @@ impl Access {
             count => Some(format!("{count} targets, among them {named}")),
         }
     }
+}
+
+/// A sentence if a target's new policy leaves confined tenants without limits of their own. `confined` has the patterns of the
+/// targets that they may call.
+pub(crate) fn of_policy(
+    target: &str,
+    policy: &wire::Policy,
+    confined: &[String],
+) -> Option<String> {
+    if !Patterns::new(confined).contains(target) {
+        return None;
+    }
+    let policy = convert::policy::read_unchecked(policy);
+    let lack = if lacks_own_limit(&policy) {
+        "no limit of its own, so it can ask for all that is shared; add a limit with each = \"tenant\""
+    } else if lacks_own_rate(&policy) {
+        "no limit of its own on some of the requests, tokens or other units that tenants share, so it can ask for all of \
+         those; add a limit with each = \"tenant\" in each such dimension"
+    } else {
+        return None;
+    };
+    Some(format!(
+        "a client that is bound to a tenant may call it, and that tenant has {lack}"
+    ))
 }
 
 /// The limits that count all calls of each tenant. A caller chooses its labels, so it can avoid a limit that goes by them.

@@ -122,6 +122,14 @@ impl Cluster for AsCaller<'_> {
         status.unwrap_or_default().nodes
     }
 
+    async fn confined_targets(&self) -> Vec<String> {
+        // One who may only read policies must not learn who has access.
+        if !self.may_put().await {
+            return Vec::new();
+        }
+        self.coordinator.shards.access().confined_targets()
+    }
+
     async fn compare(&self, current: wire::Target, file: FileTarget) -> Result<Planned, WireError> {
         let compare = move || Planned::of_file(&current, file);
         self.coordinator.offload(compare).await

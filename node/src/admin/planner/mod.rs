@@ -25,6 +25,7 @@ pub use self::plan::{Applied, Planned, Warning};
 pub use self::put::{AfterFailure, put_all};
 
 use self::listing::Listed;
+use crate::access::confinement_warning;
 use std::collections::BTreeSet;
 use weir_policy::FileTarget;
 use weir_proto::v1 as wire;
@@ -80,6 +81,9 @@ pub trait Cluster: Sync {
     /// The status of all nodes; empty if the cluster cannot tell. A put must not fail for that.
     fn nodes(&self) -> impl Future<Output = Vec<wire::NodeStatus>> + Send;
 
+    /// The patterns of the targets that confined clients may call; empty if the cluster does not tell. A put must not fail for that.
+    fn confined_targets(&self) -> impl Future<Output = Vec<String>> + Send;
+
     /// Runs [`Planned::of_file`]. That takes long for a large policy, so a node does it on another thread.
     fn compare(
         &self,
@@ -109,6 +113,20 @@ pub async fn warn_of_webhooks(cluster: &impl Cluster, plans: &mut [Planned]) {
     }
 }
 
+/// Warns in each of the `plans` that changes a policy and leaves a confined tenant without limits of its own.
+pub async fn warn_of_confined(cluster: &impl Cluster, plans: &mut [Planned]) {
+    if plans.iter().all(|it| it.changes.is_empty()) {
+        return;
+    }
+    let mut confined = cluster.confined_targets().await;
+    confined.sort();
+    confined.dedup();
+    for plan in plans.iter_mut().filter(|it| !it.changes.is_empty()) {
+        let warning = confinement_warning(&plan.target, &plan.policy, &confined);
+        plan.warnings.extend(warning.map(Warning::OfEffect));
+    }
+}
+
 /// A plan for each of the valid `targets` of a file, in their order. Changes nothing.
 ///
 /// # Errors
@@ -129,6 +147,7 @@ pub async fn plan_all<C: Cluster>(
     };
     let mut plans = pace.request_each(targets, |it| &it.1.name, plan).await?;
     warn_of_webhooks(cluster, &mut plans).await;
+    warn_of_confined(cluster, &mut plans).await;
     let mut checked = BTreeSet::new();
     for plan in &plans {
         let mut names = Vec::from_iter(plan.policy.provider.clone());

@@ -197,6 +197,10 @@ impl Cluster for Versions {
         Vec::new()
     }
 
+    async fn confined_targets(&self) -> Vec<String> {
+        vec!["confined-*".into()]
+    }
+
     async fn check_provider(&self, _: &Planned, _: &str) -> Result<(), Self::Error> {
         Ok(())
     }
@@ -398,4 +402,16 @@ async fn a_batch_has_one_shard_and_a_bounded_size() {
     batches.sort();
     assert_eq!(batches, [["a/1", "a/2"], ["b/1", "b/2"]]);
     assert_eq!(cluster.sent("put"), [["a/large"]]);
+}
+
+#[test]
+fn a_policy_that_leaves_a_confined_tenant_without_its_own_limits_draws_a_warning() {
+    let warning = |name: &str, limits: &[&str]| {
+        let plan = Planned::of_file(&wire::Target::default(), file(name, limits, ""));
+        confinement_warning(name, &plan.policy, &["confined-*".to_owned()]).unwrap_or_default()
+    };
+    assert!(warning("confined-a", &[MINUTE]).contains("no limit of its own, so"));
+    assert!(warning("confined-a", &[TOKENS, QUOTA]).contains("each such dimension"));
+    assert_eq!(warning("confined-a", &[MINUTE, QUOTA]), "");
+    assert_eq!(warning("other", &[MINUTE]), "");
 }

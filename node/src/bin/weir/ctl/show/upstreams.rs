@@ -31,7 +31,7 @@ pub(super) fn uses(target: &wire::Target) -> String {
     for (seen, set) in target.upstreams.iter().zip(settings) {
         table.add_row([
             seen.name.clone(),
-            state(seen),
+            state(seen, &target.provider_accounts),
             format!("{}.{}%", seen.share_permille / 10, seen.share_permille % 10),
             of_cap(seen.requests, seen.requests_cap),
             of_cap(seen.tokens, seen.tokens_cap),
@@ -45,13 +45,18 @@ pub(super) fn uses(target: &wire::Target) -> String {
     lines(&table) + "\n"
 }
 
-fn state(upstream: &wire::UpstreamUse) -> String {
+fn state(upstream: &wire::UpstreamUse, accounts: &[wire::ProviderAccount]) -> String {
+    let own = accounts.iter().filter(|it| it.provider == upstream.name);
+    let up = match own.map(|it| it.failures).max().unwrap_or(0) {
+        0 => "up".to_owned(),
+        failures => format!("up, {}", counted(failures, "recent failure")),
+    };
     let held =
         (upstream.held_for_us > 0).then(|| format!("held for {}", span(upstream.held_for_us)));
     match (trouble(upstream.health()), held) {
         (Some(trouble), Some(held)) => format!("{trouble}, {held}"),
         (Some(trouble), None) => trouble.to_owned(),
-        (None, held) => held.unwrap_or_else(|| "up".into()),
+        (None, held) => held.unwrap_or(up),
     }
 }
 

@@ -135,6 +135,23 @@ impl Cluster for Remote<'_> {
         self.client.status().await.unwrap_or_default().nodes
     }
 
+    async fn confined_targets(&self) -> Vec<String> {
+        fn has(principal: &wire::Principal, role: wire::Role) -> bool {
+            principal.roles.contains(&i32::from(role))
+        }
+        // Only a cluster admin may list the principals.
+        if !self
+            .is_allowed(|me| has(me, wire::Role::ClusterAdmin))
+            .await
+        {
+            return Vec::new();
+        }
+        let all = self.client.access().await.unwrap_or_default().principals;
+        let clients = all.into_iter().filter(|it| has(it, wire::Role::Client));
+        let confined = clients.filter(|it| !it.bound_tenant.is_empty() && !it.trusted);
+        Vec::from_iter(confined.flat_map(|it| it.targets))
+    }
+
     async fn list(&self, listing: &mut Listing, most: usize) {
         if !self.count_targets().await.is_ok_and(|it| it <= most as u64) {
             return;

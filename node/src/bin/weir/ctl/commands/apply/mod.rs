@@ -223,6 +223,7 @@ pub(in crate::ctl) async fn rollback(
     let cluster = Remote::new(client);
     planner::preview(&cluster, &mut planned).await;
     planner::warn_of_webhooks(&cluster, std::slice::from_mut(&mut planned)).await;
+    planner::warn_of_confined(&cluster, std::slice::from_mut(&mut planned)).await;
     warn(&planned);
     carry_out(client, vec![planned], &args.change, form).await
 }
