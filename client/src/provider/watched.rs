@@ -78,6 +78,15 @@ impl Running {
         }
     }
 
+    /// Has the call released like a proxy's error, whatever its response says. That costs nothing, but counts as a request, and
+    /// for the circuit breaker of its upstream.
+    pub fn blame_upstream(&mut self) {
+        if let Some(response) = self.response_mut() {
+            *response = Response::new("POST", 502, [("", ""); 0], Duration::ZERO);
+            response.end();
+        }
+    }
+
     fn release_later(&mut self) {
         if let Some((guard, response)) = self.call.take() {
             guard.settle_response_later(response);
@@ -203,6 +212,21 @@ impl<B: Body<Data = Bytes> + Unpin> Watched<B> {
         bytes_max: usize,
         within: Duration,
     ) -> Option<ResponseReceipt> {
+        if !self.read_ahead(bytes_max, within).await {
+            return None;
+        }
+        self.running.release()?.await
+    }
+
+    /// The bytes that have been read ahead.
+    pub fn bytes_ahead(&self) -> Vec<u8> {
+        let frames = self.ahead.iter().flatten();
+        let chunks = frames.filter_map(|it| it.data_ref().map(|data| &**data));
+        Vec::from_iter(chunks).concat()
+    }
+
+    /// Like [`Watched::read_error`], without the release. True if the body is over.
+    pub async fn read_ahead(&mut self, bytes_max: usize, within: Duration) -> bool {
         let read = async {
             let mut bytes = 0;
             while bytes <= bytes_max
@@ -214,10 +238,7 @@ impl<B: Body<Data = Bytes> + Unpin> Watched<B> {
             }
         };
         let _maybe_slow = tokio::time::timeout(within, read).await;
-        if !self.is_over {
-            return None;
-        }
-        self.running.release()?.await
+        self.is_over
     }
 
     /// Like [`Body::poll_frame`], but leaves it to the reader to release the call.

@@ -65,7 +65,8 @@ pub const JUDGE_AGAIN_AFTER: Duration = Duration::from_millis(100);
 
 /// The least time that a call has for its admission, even if its caller wants no wait: enough for one ask of a distant leader.
 pub const ASK_WITHIN_MIN: Duration = Duration::from_millis(250);
-/// Sends of one call. By then the cluster has adapted, and SDKs try three times on top of that.
+/// Sends of one call, apart from a first try at an upstream that it does not reach or that cannot serve it. By then the
+/// cluster has adapted, and SDKs try three times on top of that.
 pub const SENDS_MAX: u32 = 3;
 /// The pause after a provider's first refusal if it names no wait. It doubles with each.
 pub const REFUSED_PAUSE_FIRST: Duration = Duration::from_millis(500);
@@ -83,6 +84,12 @@ pub const STALE_WITHIN: Duration = Duration::from_millis(500);
 pub const ERROR_BYTES_MAX: usize = 1 << 20;
 /// Longest wait for that body, which usually comes with its head.
 pub const ERROR_WITHIN: Duration = Duration::from_secs(10);
+/// How long the head of a stream is held back to see whether its first event is an error. Load balancers bear 60 s of silence.
+pub const FIRST_EVENT_WITHIN: Duration = Duration::from_secs(10);
+/// The bytes that are held back for that. An error has a few hundred.
+pub const FIRST_EVENT_BYTES_MAX: usize = 8 << 10;
+/// The conversations whose upstream is remembered. They take 2 MiB, and one outlasts about as many later ones.
+pub const CONVERSATIONS_MAX: u64 = 1 << 18;
 /// How long an answer is read on for its usage, if its caller has left after the model has stopped.
 pub const USAGE_WITHIN: Duration = Duration::from_secs(2);
 /// Bytes of gzip or deflate that are decoded at once. They give a megabyte at most.

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from answers import JSON, Reply, dumps
+from answers import EVENTS, JSON, Reply, dumps, event
 from caller import BROKEN, PATIENCE_S, Request, ask, refused
 from rig import Cluster, Gateway, Rig, Table, gateway, target, unique
 from servers import WEIR, eventually, free_port
@@ -24,6 +24,10 @@ name = "twin"
 [[target.upstream]]
 name = "dead"
 [[target.upstream]]
+name = "dead-2"
+[[target.upstream]]
+name = "dead-3"
+[[target.upstream]]
 name = "spare"
 spill_after = "1h"
 only = { priority = "interactive" }
@@ -31,6 +35,7 @@ only = { priority = "interactive" }
 ROUTES: dict[str, Table] = {
     "pair": {"upstreams": ["main", "spare"]},
     "dying": {"upstreams": ["dead", "spare"]},
+    "deserted": {"upstreams": ["dead", "dead-2", "dead-3", "spare"]},
     "twins": {"upstreams": ["main", "twin"], "stateful": ["main", "twin"]},
     "odd": {"upstreams": ["stranger", "main"]},
     "undone": {"upstreams": ["main"], "target": "undone"},
@@ -38,7 +43,8 @@ ROUTES: dict[str, Table] = {
 
 
 def tables(mock: Mock) -> Table:
-    ports = dict.fromkeys(("main", "twin", "spare", "stranger"), mock.port) | {"dead": free_port()}
+    ports = dict.fromkeys(("main", "twin", "spare", "stranger"), mock.port)
+    ports |= dict.fromkeys(("dead", "dead-2", "dead-3"), free_port())
     return {
         "route": [{"prefix": f"/{name}/v1", "api": "openai", "target": "routed", **it} for name, it in ROUTES.items()],
         "upstream": [
@@ -66,8 +72,15 @@ def call(route: str, kind: str = "openai", model: str = "", prompt: str = "Hello
     return request.at(request.target.replace("/openai/", f"/{route}/"))
 
 
-def error(status: int) -> Reply:
-    return Reply([dumps({"error": {"message": "The mock will not."}})], status, JSON)
+def signed(model: str) -> Request:
+    """The second turn of `call("pair", model=model)`, which sends reasoning back."""
+    thought = {"role": "assistant", "content": [{"type": "thinking", "signature": "c2ln"}]}
+    request = ask("openai", model, messages=[{"role": "user", "content": "Hello"}, thought])
+    return request.at("/pair/v1/chat/completions")
+
+
+def error(status: int, message: str = "The mock will not.") -> Reply:
+    return Reply([dumps({"error": {"message": message}})], status, JSON)
 
 
 def visited(rig: Rig) -> list[str]:
@@ -78,7 +91,7 @@ def upstream_of(rig: Rig, request: Request) -> str:
     return rig.served(request).headers["x-weir-upstream"]
 
 
-@pytest.mark.parametrize("status", [401, 429, 500, 502, 503, 504])
+@pytest.mark.parametrize("status", [401, 403, 404, 429, 500, 502, 503, 504])
 def test_a_failed_call_goes_to_another_upstream_and_is_billed_once(rig: Rig, status: int) -> None:
     rig.mock.script(error(status))
     assert upstream_of(rig, call("pair")) == "spare"
@@ -114,6 +127,31 @@ def test_a_call_is_not_repeated_after_a_timeout(rig: Rig) -> None:
     caller, _ = rig.hold(call("pair"))
     refused(caller.answer(), 504)
     assert visited(rig) == ["main"]
+    # This gateway is killed at the test's end, and a release that it has not sent would leave a grant behind.
+    eventually(lambda: rig.weir.grants("routed") == 0, "the call is released", PATIENCE_S, every=0.005)
+
+
+def test_a_stream_whose_first_event_is_an_overload_goes_to_another(rig: Rig) -> None:
+    rig.mock.script(Reply([event({"type": "error", "error": {"type": "overloaded_error"}})], 200, EVENTS))
+    assert upstream_of(rig, call("pair", "openai stream")) == "spare"
+    rig.weir.expect_bill(rig.mock.invoice, "routed", tenant=rig.tenant)
+
+
+def test_signed_reasoning_stays_at_the_upstream_of_its_first_turn(rig: Rig) -> None:
+    model = unique("own")
+    rig.mock.script(error(500))
+    assert upstream_of(rig, call("pair", model=model)) == "spare"
+    rig.mock.script(error(500))
+    assert rig.send(signed(model)).status == 500
+    assert visited(rig) == ["main", "spare", "spare"]
+
+
+def test_signed_reasoning_of_an_unknown_conversation_finds_its_upstream(rig: Rig) -> None:
+    invalid = error(400, "Invalid `signature` in `thinking` block")
+    rig.mock.script(invalid)
+    assert upstream_of(rig, signed(unique("own"))) == "spare"
+    rig.mock.script(error(500), invalid)
+    assert rig.send(signed(unique("own"))).status == 500
 
 
 def test_a_dead_upstream_fails_no_call_and_soon_gets_none(rig: Rig) -> None:
@@ -123,14 +161,20 @@ def test_a_dead_upstream_fails_no_call_and_soon_gets_none(rig: Rig) -> None:
     assert 5 <= rig.gateway.metric("upstream_failures_total", upstream="dead") <= 8
 
 
+def test_refused_connections_use_up_no_sends(rig: Rig) -> None:
+    assert upstream_of(rig, call("deserted")) == "spare"
+
+
 @pytest.mark.parametrize(
     ("status", "fields"),
     [
         (403, {"message": "The security token included in the request is expired"}),
         (400, {"message": "No.", "details": [{"reason": "API_KEY_INVALID"}]}),
+        (400, {"message": "This organization has been disabled."}),
+        (404, {"code": "DeploymentNotFound"}),
     ],
 )
-def test_an_upstream_that_refuses_the_key_soon_gets_no_calls(rig: Rig, status: int, fields: Table) -> None:
+def test_an_upstream_that_refuses_the_account_soon_gets_no_calls(rig: Rig, status: int, fields: Table) -> None:
     request = call("pair")
     for _ in range(5):
         rig.mock.script(Reply([dumps({"error": fields})], status, JSON))

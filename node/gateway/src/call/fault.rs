@@ -1,11 +1,121 @@
-//! Tells whether an upstream's error is about the gateway's own key.
+//! Tells whether an error with a status of 4xx is about the upstream, and not about the request.
 //!
-//! Such an error may quote the key, and an SDK would tell its user that their own key is wrong. Other errors with the same statuses,
-//! such as a 403 for a region or by a content filter, are for the caller to see.
+//! One about the gateway's own key may quote that, and an SDK would tell its user that their own key is wrong. The others are for
+//! the caller to see, unless another upstream serves the call.
 
 use http::{HeaderMap, StatusCode};
 use serde_json::Value;
 use weir_proto::response::{self, ERROR_TYPE_HEADER};
+
+/// The codes of errors that every call to a model gets at this upstream, in lower case.
+#[rustfmt::skip]
+const CLOSED_CODES: [&str; 9] = [
+    "access_terminated", "account_deactivated", "deploymentnotfound", "ip_not_authorized", "model_decommissioned",
+    "not_authorized_invalid_project", "organization_deactivated", "organization_restricted", "unsupported_country_region_territory",
+];
+/// How the messages of such errors begin. A message may repeat a caller's words, but not at its start.
+const CLOSED_STARTS: [&str; 15] = [
+    "this organization has been disabled",
+    "your organization has been disabled",
+    "this account has been",
+    "your account has been",
+    "user location is not supported",
+    "country, region, or territory not supported",
+    "access to anthropic models is not allowed",
+    "request not allowed",
+    "access denied due to virtual network",
+    "public access is disabled",
+    "the api deployment for this resource does not exist",
+    "you don't have access to the model",
+    "the provided model identifier is invalid",
+    "model use case details have not been submitted",
+    "this model version has reached the end of its life",
+];
+/// How the messages of a 400 begin that another upstream may not give, but that a caller can provoke.
+const UNFIT_STARTS: [&str; 5] = [
+    "your organization must be verified",
+    "operation not allowed",
+    "invocation of model id",
+    "invalid model",
+    "gemini api free tier is not available",
+];
+/// Words of a 403 by a filter, which a call must not get round at another upstream.
+#[rustfmt::skip]
+const FILTER_WORDS: [&str; 7] = ["moderation", "flagged", "content", "safety", "guardrail", "usage polic", "guidelines"];
+/// Words with which a provider refuses state that is not its own.
+#[rustfmt::skip]
+const STATE_WORDS: [&str; 10] = [
+    "signature", "encrypted", "decrypt", "redacted", "not found", "not_found", "not be found", "not exist", "no such", "not persisted",
+];
+
+/// What is wrong with an upstream that has refused a call to a model.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fault {
+    /// It lacks the model, or does not serve the account. No request can provoke that, so it counts for the circuit breaker.
+    Closed,
+    /// It does not serve this call, as another may. The request can be the cause, so it counts for nothing.
+    Unfit,
+    /// It does not know the file, response or signed reasoning that the call has.
+    UnknownState,
+}
+
+impl Fault {
+    /// `model` is the upstream's own name for it, and `has_state` says that the call depends on an earlier one.
+    pub(super) fn of(
+        status: StatusCode,
+        headers: &HeaderMap,
+        body: &[u8],
+        (model, has_state): (&str, bool),
+    ) -> Option<Fault> {
+        let status = status.as_u16();
+        if !matches!(status, 400 | 403..=405 | 410 | 451) {
+            return None;
+        }
+        let (code, message) = code_and_message(headers, body);
+        let has = |words: &[&str]| {
+            words
+                .iter()
+                .any(|it| message.contains(*it) || code.contains(*it))
+        };
+        let begins = |starts: &[&str]| starts.iter().any(|it| message.starts_with(*it));
+        // A tool may name a further model, whose lack says nothing about this one.
+        let is_between = |it: char| it.is_whitespace() || "`'\"".contains(it);
+        let mut words = message.split(is_between);
+        let names_model = words.any(|it| it.trim_end_matches('.').eq_ignore_ascii_case(model));
+        let lacks_a_model = code == "model_not_found"
+            || (status == 404 && begins(&["model: "]))
+            || (begins(&["the model ", "model ", "project "])
+                && has(&["does not exist", "not have access", "not found"]));
+        if CLOSED_CODES.contains(&code.as_str())
+            || begins(&CLOSED_STARTS)
+            || (lacks_a_model && names_model)
+        {
+            Some(Fault::Closed)
+        } else if has_state && !lacks_a_model && has(&STATE_WORDS) {
+            Some(Fault::UnknownState)
+        } else {
+            let is_unfit = match status {
+                400 => lacks_a_model || begins(&UNFIT_STARTS),
+                403 | 451 => !has(&FILTER_WORDS),
+                _ => true,
+            };
+            is_unfit.then_some(Fault::Unfit)
+        }
+    }
+}
+
+/// Those of an error in any API's shape, in lower case. Other fields may repeat the request.
+fn code_and_message(headers: &HeaderMap, body: &[u8]) -> (String, String) {
+    let body: Value = serde_json::from_slice(body).unwrap_or_default();
+    let body = body.get(0).unwrap_or(&body);
+    let error = body.get("error").unwrap_or(body);
+    let field = |names: [&str; 3]| names.into_iter().find_map(|it| error.get(it)?.as_str());
+    let kind = headers.get(ERROR_TYPE_HEADER);
+    let code = field(["code", "type", "status"]).or(kind.and_then(|it| it.to_str().ok()));
+    let message = field(["message", "Message", "detail"]).or(error.as_str());
+    let lower = |it: Option<&str>| it.unwrap_or_default().to_ascii_lowercase();
+    (lower(code), lower(message))
+}
 
 pub(super) fn refuses_key(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> bool {
     let kind = headers
@@ -29,6 +139,33 @@ pub(super) fn refuses_key(status: StatusCode, headers: &HeaderMap, body: &[u8]) 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_what_no_request_can_provoke_closes_an_upstream() {
+        use Fault::{Closed, Unfit, UnknownState};
+        #[rustfmt::skip]
+        let rows = [
+            (404, "model_not_found", "The model `m` does not exist.", Some(Closed)),
+            (404, "not_found_error", "model: m", Some(Closed)),
+            (404, "DeploymentNotFound", "", Some(Closed)),
+            (403, "model_not_found", "Project `p` does not have access to model `m`", Some(Closed)),
+            (403, "", "You don't have access to the model with the specified model ID.", Some(Closed)),
+            (400, "", "This organization has been disabled.", Some(Closed)),
+            (403, "model_not_found", "Project `p` does not have access to model `of-a-tool`", Some(Unfit)),
+            (404, "", "This is not a chat model", Some(Unfit)),
+            (400, "", "messages.1.content.0: Invalid `signature` in `thinking` block", Some(UnknownState)),
+            (404, "", "Item with id 'model m does not exist' not found.", Some(UnknownState)),
+            (400, "", "Unknown parameter: this organization has been disabled", None),
+            (403, "", "Your input was flagged", None),
+            (429, "account_deactivated", "", None),
+        ];
+        for (status, code, message, expected) in rows {
+            let body = serde_json::json!({"error": {"code": code, "message": message}}).to_string();
+            let status = StatusCode::from_u16(status).unwrap();
+            let found = Fault::of(status, &HeaderMap::new(), body.as_bytes(), ("m", true));
+            assert_eq!(found, expected, "{body}");
+        }
+    }
 
     #[test]
     fn only_errors_about_the_key_are_the_gateways() {

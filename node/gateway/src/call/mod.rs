@@ -2,7 +2,7 @@
 //!
 //! The steps come in the order of their costs, so that a stranger can cause only the cheapest: the route, shedding, the key,
 //! `room` for the `body`, and the inspection of that. The call then waits in the `queue`, and `send` makes one try of it. Its
-//! `tries` so far decide where the next may go. What is a `fault` of the gateway's own key never reaches the caller.
+//! `tries` so far decide where the next may go. An error that is the `fault` of its upstream sends the call to another.
 
 mod body;
 mod fault;
@@ -16,12 +16,12 @@ pub(crate) use self::outline::{Outline, Outlines};
 pub(crate) use self::room::Room;
 
 use self::body::RequestBody;
-use self::queue::Admission;
+use self::queue::{Admission, with_pin};
 use self::room::{Held, Place};
 use self::tries::{Retry, Tries};
-use crate::config::{Config, Route};
+use crate::config::{Config, Route, Upstream};
 use crate::keys::{Digest, Key};
-use crate::limits::{BUSY_RETRY_AFTER, INSPECT_INLINE_BYTES_MAX, SENDS_MAX};
+use crate::limits::{BUSY_RETRY_AFTER, INSPECT_INLINE_BYTES_MAX};
 use crate::refusal::{Cause, Refusal, header_text};
 use crate::relay::{Content, Reply};
 use crate::request::{self, Endpoint, Prepared, Routing};
@@ -227,6 +227,8 @@ impl<'a> Exchange<'a> {
     /// Makes the call's tries. Its body is needed no longer than that.
     async fn wait_and_send(&mut self, mut admission: Admission<'_>, mut place: Place) -> Answer {
         let (mut guard, mut tries) = admission.first(self.record).await?;
+        // The last failure of an upstream that could have served the call.
+        let mut earlier: Option<(Arc<Upstream>, Answer)> = None;
         loop {
             let upstream = admission.prepared.upstream.clone();
             place.set_waiting(false);
@@ -255,15 +257,26 @@ impl<'a> Exchange<'a> {
                     continue;
                 }
             };
-            if retry == Retry::Never || self.record.tries >= SENDS_MAX {
-                return answer;
+            if retry == Retry::Never {
+                return answer.map_err(|it| with_pin(it, &tries));
             }
             tries.fail(&upstream.name, retry, Instant::now());
+            // An error of the wrong upstream would tell the caller that its request is at fault.
+            let is_wrong = matches!(retry, Retry::Unfit | Retry::Disowned);
+            let better = (earlier.take()).filter(|it| is_wrong && it.0.name != upstream.name);
+            let misleads = is_wrong && better.is_none();
+            let (upstream, answer) = better.unwrap_or((upstream, answer));
+            self.record.upstream = Some(upstream.clone());
             place.set_waiting(true);
-            guard = match admission.next(&tries, self.record).await? {
-                Some(guard) => guard,
-                None => return answer,
+            let next = match tries.are_used_up() {
+                true => Ok(None),
+                false => admission.next(&tries, misleads, self.record).await,
             };
+            guard = match next.map_err(|it| with_pin(it, &tries))? {
+                Some(guard) => guard,
+                None => return answer.map_err(|it| with_pin(it, &tries)),
+            };
+            earlier = (!misleads).then_some((upstream, answer));
         }
     }
 
@@ -276,7 +289,7 @@ impl<'a> Exchange<'a> {
             api: self.route.api,
             silence: self.config.bounds.upstream_silence,
             prepared,
-            number: self.record.tries,
+            number: tries.number(),
             has_other: tries.has_untried_beside(&prepared.upstream.name),
         }
     }

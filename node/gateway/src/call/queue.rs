@@ -44,12 +44,36 @@ impl Drop for Unsent {
     }
 }
 
+/// Tells the caller why no other upstream has helped, if the call is pinned and one could have.
+pub(super) fn with_pin(mut refusal: Refusal, tries: &Tries) -> Refusal {
+    let is_of_upstream = matches!(
+        refusal.cause,
+        Cause::Spent(_)
+            | Cause::NoRoom(_)
+            | Cause::NeverFits
+            | Cause::WaitOver
+            | Cause::UpstreamUnreachable
+            | Cause::UpstreamRefusedKey
+    );
+    if let Some(upstream) = tries.pinned_to().filter(|_| is_of_upstream) {
+        refusal.message = format!(
+            "{}. The call is pinned to the upstream {upstream:?} and has no fallback, because it uses or makes state there, such \
+             as a stored response, a file or signed reasoning",
+            refusal.message.trim_end_matches('.')
+        );
+    }
+    refusal
+}
+
 impl Admission<'_> {
     /// The grant for the call's first try, and the upstreams that it has.
     pub(super) async fn first(&mut self, record: &mut Record) -> Result<(Guard, Tries), Refusal> {
         loop {
             let names = self.prepared.upstreams().iter().map(|it| it.name.clone());
-            let tries = Tries::new(names.collect());
+            let mut tries = Tries::new(names.collect());
+            if let Some(upstream) = self.prepared.pinned_to().or_else(|| self.signer()) {
+                tries.pin(upstream);
+            }
             record.upstream = (!self.prepared.is_routed()).then(|| self.prepared.upstream.clone());
             let refusal = match self.wait(&tries.first(), record).await {
                 Ok(guard) => return Ok((guard, tries)),
@@ -62,22 +86,33 @@ impl Admission<'_> {
                 && may_be_stale
                 && Box::pin(self.follow_policy()).await?)
             {
-                return Err(refusal);
+                return Err(with_pin(refusal, &tries));
             }
         }
     }
 
+    /// The upstream that has signed the reasoning which the call sends back, if this gateway remembers it.
+    fn signer(&self) -> Option<&str> {
+        let conversation = (self.prepared.conversation).filter(|_| self.prepared.is_signed())?;
+        let mut names = self.prepared.upstreams().iter().map(|it| it.name.as_str());
+        names.find(|it| self.worker.shared.owners.owns(conversation, it))
+    }
+
     /// The grant for a further try: at another upstream, or else at one that has failed. `None` if the caller is to get the last
-    /// answer.
+    /// answer. If that `misleads`, because its upstream was the wrong one, a lack of room at the others is the error instead.
     pub(super) async fn next(
         &mut self,
         tries: &Tries,
+        misleads: bool,
         record: &mut Record,
     ) -> Result<Option<Guard>, Refusal> {
         if let Some(ask) = tries.elsewhere(Instant::now()) {
             match self.wait(&ask, record).await {
                 Ok(guard) => return Ok(Some(guard)),
                 Err(refusal) if matches!(refusal.cause.status().as_u16(), 401 | 403) => {
+                    return Err(refusal);
+                }
+                Err(refusal) if misleads && refusal.cause != Cause::Malformed => {
                     return Err(refusal);
                 }
                 // Even a spent budget may be that of the other upstreams alone.

@@ -1,7 +1,8 @@
 //! One try of a call: sends it, and judges what comes back until that can be passed on.
 
+use super::Answer;
+use super::fault::{self, Fault};
 use super::tries::Retry;
-use super::{Answer, fault};
 use crate::answer::{account_ids, filter_headers, without_account, without_secrets};
 use crate::config::Api;
 use crate::limits::{
@@ -17,11 +18,10 @@ use crate::upstream::Awaited;
 use bytes::Bytes;
 use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderValue, Method, Response, StatusCode};
-use http_body_util::{BodyExt, Empty};
 use std::sync::Arc;
 use std::time::Duration;
-use weir_client::provider::watched::{Framing, Running, Watched};
-use weir_client::provider::{self, Verdict};
+use weir_client::provider::Verdict;
+use weir_client::provider::watched::{Running, Watched};
 use weir_client::{Guard, ResponseReceipt};
 
 /// What the caller gets if this try is the last, and whether a further one may help.
@@ -33,7 +33,7 @@ pub(super) struct Try<'a> {
     /// How long the upstream may be silent.
     pub(super) silence: Duration,
     pub(super) prepared: &'a Prepared,
-    /// From 1 on.
+    /// Among the sends that count toward [`SENDS_MAX`], from 1 on.
     pub(super) number: u32,
     /// True if the call has another upstream that it has not tried.
     pub(super) has_other: bool,
@@ -112,12 +112,22 @@ impl Try<'_> {
         self.remove_length(&mut parts.headers);
         let hides_usage = self.prepared.hides_usage && !is_encoded;
         let relay = Relay::new(flight, body, &parts.headers, hides_usage, &secrets);
+        let mut relay = Box::new(relay);
+        let is_readable_stream = self.prepared.dialect().is_some() && !is_encoded;
+        let has_failed = is_readable_stream
+            && self.has_other
+            && self.may_repeat()
+            && Box::pin(relay.fails_at_once()).await;
+        if let Some(conversation) = self.prepared.conversation.filter(|_| !has_failed) {
+            (self.worker.shared.owners).note(conversation, &self.prepared.upstream.name);
+        }
+        let retry = match has_failed {
+            true => Retry::Elsewhere,
+            false => Retry::Never,
+        };
         (
-            Ok(Response::from_parts(
-                parts,
-                Content::Relayed(Box::new(relay)),
-            )),
-            Retry::Never,
+            Ok(Response::from_parts(parts, Content::Relayed(relay))),
+            retry,
         )
     }
 
@@ -150,7 +160,7 @@ impl Try<'_> {
         let (what, retry) = match why {
             Unanswered::Unsendable(_) | Unanswered::NotSent(_) => (
                 "cannot be reached",
-                Retry::After(self.doubled(UNREACHABLE_PAUSE_FIRST)),
+                Retry::Unreached(self.doubled(UNREACHABLE_PAUSE_FIRST)),
             ),
             Unanswered::Broken(_) if !self.may_repeat() => (closed, Retry::Never),
             Unanswered::Broken(_) if after < STALE_WITHIN => (closed, Retry::After(Duration::ZERO)),
@@ -196,11 +206,9 @@ impl Try<'_> {
 
     /// Releases a try whose connection was closed, and that is to be repeated. It may have arrived, so it is released like a
     /// proxy's error, which costs nothing but counts as a request.
-    fn release_unserved(&self, running: Running) {
-        let response = provider::Response::new("POST", 502, [("", ""); 0], Duration::ZERO);
-        let body = Empty::<Bytes>::new();
-        let mut answer = Watched::new(body, running, response, false, Framing::Protocol);
-        Flight::release(self.worker, answer.running());
+    fn release_unserved(&self, mut running: Running) {
+        running.blame_upstream();
+        Flight::release(self.worker, &mut running);
     }
 
     /// Reads an answer that is no success to its end, since all of it decides what the caller may see, and whether to try again.
@@ -209,16 +217,26 @@ impl Try<'_> {
             mut parts,
             is_encoded,
         } = head;
-        let receipt = body.read_error(ERROR_BYTES_MAX, ERROR_WITHIN).await;
-        let text = match body.is_whole() && !is_encoded {
-            true => body.collect().await.ok().map(|it| it.to_bytes()),
-            false => None,
-        };
+        let is_over = body.read_ahead(ERROR_BYTES_MAX, ERROR_WITHIN).await;
+        let text = (body.is_whole() && !is_encoded).then(|| Bytes::from(body.bytes_ahead()));
         let (name, status) = (&self.prepared.upstream.name, parts.status);
+        let fault = self.fault_of(&parts, text.as_deref().unwrap_or_default());
+        if fault == Some(Fault::Closed) {
+            body.running().blame_upstream();
+        }
+        let release = is_over.then(|| body.running().release()).flatten();
+        let receipt = match release {
+            Some(release) => release.await,
+            None => None,
+        };
         if status.is_server_error() {
             (self.worker.shared.metrics).count_failure(name, Failure::Error);
         }
-        let retry = self.after_error(status, receipt);
+        let retry = match (self.after_error(status, receipt), fault) {
+            (Retry::Never, Some(Fault::Closed | Fault::Unfit)) => Retry::Unfit,
+            (Retry::Never, Some(Fault::UnknownState)) => Retry::Disowned,
+            (retry, _) => retry,
+        };
         if !matches!(retry, Retry::After(_))
             && fault::refuses_key(status, &parts.headers, text.as_deref().unwrap_or_default())
         {
@@ -235,6 +253,13 @@ impl Try<'_> {
             );
         }
         let text = text.map(|it| self.cleaned(it, &parts));
+        if let Some(keeper) = self
+            .prepared
+            .files_at()
+            .filter(|_| retry == Retry::Disowned)
+        {
+            return (Err(self.state_out_of_reach(keeper)), retry);
+        }
         filter_headers(&mut parts.headers, &self.prepared.upstream.secrets());
         self.remove_length(&mut parts.headers);
         let text = text.unwrap_or_else(|| {
@@ -243,6 +268,41 @@ impl Try<'_> {
             self.unreadable(status).response(self.api).into_body()
         });
         (Ok(Response::from_parts(parts, Content::Whole(text))), retry)
+    }
+
+    /// What is wrong with the upstream of a routed call, by an error that would otherwise be the caller's.
+    fn fault_of(&self, head: &http::response::Parts, error: &[u8]) -> Option<Fault> {
+        if !self.prepared.is_routed() || self.api == Api::Http {
+            return None;
+        }
+        let (upstream, model) = (&self.prepared.upstream, self.prepared.model.as_deref());
+        let call = (
+            upstream.own_name(model).or(model)?,
+            self.prepared.has_state(),
+        );
+        let fault = Fault::of(head.status, &head.headers, error, call);
+        if fault == Some(Fault::Closed)
+            && let Some(missed) = self.worker.shared.warnings.due("closed")
+        {
+            tracing::warn!(
+                upstream = upstream.name.as_str(),
+                model,
+                status = head.status.as_u16(),
+                missed,
+                "an upstream lacks a model, or does not serve the gateway's account; check its models and the account"
+            );
+        }
+        fault
+    }
+
+    /// For a call whose model is not served by the `keeper` of its tenant's state.
+    fn state_out_of_reach(&self, keeper: &str) -> Refusal {
+        let name = &self.prepared.upstream.name;
+        Refusal::malformed(format!(
+            "the upstream {name:?} does not know the file, response or reasoning to which the call refers. This tenant's are kept \
+             at {keeper:?}, which does not serve the call's model. Use the model with which they were made, or send their \
+             content. Or the gateway's operator can list only upstreams with all models in the route's `stateful`"
+        ))
     }
 
     /// Whether a further try may help after an error. `receipt` is `None` if no profile has read that.

@@ -3,6 +3,7 @@
 //! An ask lists only the upstreams that the call may be sent to at once. With `avoid` alone, the cluster could grant one that has
 //! asked for a pause or has refused the gateway's key, whenever the others are down or do not take the call.
 
+use crate::limits::SENDS_MAX;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -14,6 +15,12 @@ pub(super) enum Retry {
     Elsewhere,
     /// At another upstream, or at the same after this pause.
     After(Duration),
+    /// Likewise, and the call has not left the gateway.
+    Unreached(Duration),
+    /// Only at another upstream, since this one cannot serve such a call at all.
+    Unfit,
+    /// Only at another upstream, since this one does not know the call's state. That ends a pin.
+    Disowned,
 }
 
 /// What the ask for one try says about upstreams.
@@ -28,6 +35,11 @@ pub(super) struct Ask {
 /// The upstreams of one call, by name.
 pub(super) struct Tries {
     untried: Vec<String>,
+    /// Those that are tried only if the upstream to which the call is pinned does not know its state.
+    reserve: Vec<String>,
+    pinned_to: Option<String>,
+    /// The failed tries that count toward [`SENDS_MAX`].
+    sends: u32,
     /// Each with the time from which it may be tried again, if it may.
     failed: Vec<(String, Option<Instant>)>,
 }
@@ -36,8 +48,31 @@ impl Tries {
     pub(super) fn new(untried: Vec<String>) -> Tries {
         Tries {
             untried,
+            reserve: Vec::new(),
+            pinned_to: None,
+            sends: 0,
             failed: Vec::new(),
         }
+    }
+
+    /// Keeps the call at one of its upstreams, unless that does not know its state.
+    pub(super) fn pin(&mut self, upstream: &str) {
+        self.reserve = std::mem::replace(&mut self.untried, vec![upstream.to_owned()]);
+        self.reserve.retain(|it| it != upstream);
+        self.pinned_to = Some(upstream.to_owned());
+    }
+
+    pub(super) fn pinned_to(&self) -> Option<&str> {
+        self.pinned_to.as_deref()
+    }
+
+    /// The number of the next send, from 1 on.
+    pub(super) fn number(&self) -> u32 {
+        self.sends + 1
+    }
+
+    pub(super) fn are_used_up(&self) -> bool {
+        self.sends >= SENDS_MAX
     }
 
     pub(super) fn has_untried_beside(&self, upstream: &str) -> bool {
@@ -46,10 +81,18 @@ impl Tries {
 
     pub(super) fn fail(&mut self, upstream: &str, retry: Retry, now: Instant) {
         let again_at = match retry {
-            Retry::After(pause) => Some(now + pause),
-            Retry::Never | Retry::Elsewhere => None,
+            Retry::After(pause) | Retry::Unreached(pause) => Some(now + pause),
+            Retry::Never | Retry::Elsewhere | Retry::Unfit | Retry::Disowned => None,
         };
+        if retry == Retry::Disowned {
+            self.untried.append(&mut self.reserve);
+            self.pinned_to = None;
+        }
+        let was_untried = self.untried.iter().any(|it| it == upstream);
         self.untried.retain(|it| it != upstream);
+        // Each upstream has at most one such try, so their number bounds the tries that do not count.
+        let is_free = matches!(retry, Retry::Unreached(_) | Retry::Unfit | Retry::Disowned);
+        self.sends += u32::from(!(is_free && was_untried && !self.untried.is_empty()));
         self.failed.retain(|it| it.0 != upstream);
         self.failed.push((upstream.to_owned(), again_at));
     }
@@ -104,6 +147,27 @@ impl Tries {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_first_try_at_an_upstream_that_is_not_reached_is_no_send() {
+        let mut tries = Tries::new(["a", "b", "c", "d"].map(str::to_owned).to_vec());
+        let numbers = ["a", "b", "c", "a", "d"].map(|it| {
+            tries.fail(it, Retry::Unreached(Duration::ZERO), Instant::now());
+            tries.number()
+        });
+        assert_eq!(numbers, [1, 1, 1, 2, 3]);
+    }
+
+    #[test]
+    fn a_pin_ends_only_if_its_upstream_does_not_know_the_state() {
+        for (retry, moves) in [(Retry::Elsewhere, false), (Retry::Disowned, true)] {
+            let mut tries = Tries::new(vec!["a".to_owned(), "b".to_owned()]);
+            tries.pin("b");
+            assert_eq!(tries.first().upstreams, ["b"]);
+            tries.fail("b", retry, Instant::now());
+            assert_eq!(tries.elsewhere(Instant::now()).is_some(), moves);
+        }
+    }
 
     #[test]
     fn a_failed_upstream_is_listed_again_only_after_its_pause() {

@@ -157,6 +157,17 @@ fn stateful(
             None => item.warn(format!("{missing}, so it is passed over; add or remove it")),
         }
     }
+    let models = |it: &Arc<Upstream>| {
+        let listed = it.models.as_ref();
+        listed.map(|it| Vec::from_iter(it.keys().cloned()))
+    };
+    let mut neighbours = found.iter().zip(found.iter().skip(1));
+    if neighbours.any(|(one, next)| models(one) != models(next)) {
+        list.warn(
+            "has upstreams with different models, so some tenants cannot use their files and stored responses with every model; \
+             list only upstreams that serve the same models",
+        );
+    }
     if list.list().is_empty() {
         list.warn(
             "is empty, so calls that depend on a provider's state go to the first upstream; remove it, and set pin_responses = \

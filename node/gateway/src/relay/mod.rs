@@ -3,10 +3,11 @@
 //! A call that has been sent is a `flight`. The body of its answer is a `source` of plain bytes, if need be after a `decode`.
 //! The client's [`Watched`] reads the usage from those, and a [`Relay`] hands them to the `reply`. All this runs within the poll of
 //! the caller's connection: there is no task, queue or copy in between, so a slow reader slows its upstream. The `ending`
-//! of a model's stream shows whether that is whole.
+//! of a model's stream shows whether that is whole, and its `first_event` whether it has begun at all.
 
 mod decode;
 mod ending;
+mod first_event;
 mod flight;
 mod reply;
 mod source;
@@ -28,6 +29,9 @@ use std::task::{Context, Poll, ready};
 use weir_client::provider::Response;
 use weir_client::provider::watched::Watched;
 
+/// The reason for an answer that its upstream has broken off.
+const BROKE: &str = "upstream_broke";
+
 /// The body of a success on its way to the caller.
 pub(crate) struct Relay {
     /// `None` once the upstream's body has ended or broken off.
@@ -37,6 +41,11 @@ pub(crate) struct Relay {
     ending: Option<Ending>,
     hider: Option<UsageHider>,
     secret_hider: SecretHider,
+    /// What has been read ahead of the caller, and the reason for which the answer has broken off after that.
+    held: Bytes,
+    broken: Option<&'static str>,
+    /// True while a break would send the call to another upstream.
+    may_move: bool,
 }
 
 impl Relay {
@@ -61,11 +70,29 @@ impl Relay {
             length: if is_empty { Some(0) } else { length },
             hider: hides_usage.then(UsageHider::new),
             secret_hider: SecretHider::new(secrets),
+            held: Bytes::new(),
+            broken: None,
+            may_move: false,
         }
     }
 
     /// The next chunk, which is not empty. The error names the reason for which the answer has broken off.
     fn poll_chunk(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, &'static str>> {
+        if !self.held.is_empty() {
+            return Poll::Ready(Ok(Some(std::mem::take(&mut self.held))));
+        }
+        match self.broken {
+            Some(reason) => Poll::Ready(Err(reason)),
+            None => self.poll_upstream(cx),
+        }
+    }
+
+    fn has_ended(&self) -> bool {
+        self.call.is_none() && self.held.is_empty() && self.broken.is_none()
+    }
+
+    /// Like [`Relay::poll_chunk`], without what has been read ahead.
+    fn poll_upstream(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, &'static str>> {
         while let Some((flight, body)) = &mut self.call {
             let mut chunk = match ready!(body.poll_unreleased(cx)) {
                 // The source announces its end. A call that is released has had its last event.
@@ -122,11 +149,14 @@ impl Relay {
     /// Ends a call whose upstream has failed it, and returns the reason.
     fn break_off(&mut self, why: &Break) -> &'static str {
         let reason = match why {
-            Break::Broken(_) => "upstream_broke",
+            Break::Broken(_) => BROKE,
             Break::Silent => "upstream_silent",
         };
         if let Some((flight, mut body)) = self.call.take() {
             let (shared, upstream) = (&flight.worker.shared, &flight.upstream.name);
+            if self.may_move && reason == BROKE {
+                body.running().blame_upstream();
+            }
             Flight::release(&flight.worker, body.running());
             shared.metrics.count_broken(Breaker::Upstream);
             if matches!(why, Break::Silent) {

@@ -77,7 +77,7 @@ impl Body for Reply {
     fn is_end_stream(&self) -> bool {
         match &self.content {
             Content::Whole(bytes) => bytes.is_empty(),
-            Content::Relayed(relay) => relay.call.is_none(),
+            Content::Relayed(relay) => relay.has_ended(),
             Content::Broken => false,
         }
     }

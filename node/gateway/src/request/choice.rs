@@ -7,6 +7,7 @@ use crate::config::{Api, PolicyUpstreams, Route, Upstream};
 use crate::refusal::{Cause, Refusal, quoted};
 use http::{HeaderMap, HeaderValue};
 use ring::digest::{Context, Digest, SHA256};
+use std::cmp::Reverse;
 use std::sync::Arc;
 use weir_admission::limits::UPSTREAMS_PER_ASK_MAX;
 
@@ -15,6 +16,12 @@ use weir_admission::limits::UPSTREAMS_PER_ASK_MAX;
 const STATELESS: [&str; 10] = [
     "/audio/speech", "/audio/transcriptions", "/audio/translations", "/images/generations", "/images/edits", "/images/variations",
     "/decisions", "/moderations", "/rerank", ":predict",
+];
+
+/// The headers in which coding agents name their conversation: Claude Code, Codex in both its spellings, and OpenCode.
+#[rustfmt::skip]
+const SESSION_HEADERS: [&str; 6] = [
+    "x-claude-code-session-id", "session-id", "session_id", "x-session-id", "x-session-affinity", "x-opencode-session",
 ];
 
 /// What routing needs to know beside the request.
@@ -32,6 +39,10 @@ pub(super) struct Choice {
     pub(super) first: Arc<Upstream>,
     /// True if the call's asks list the upstreams, and its grant names one.
     pub(super) is_routed: bool,
+    /// True if the call goes to `first` although its route has others. It lists further ones only to look for its state.
+    pub(super) is_pinned: bool,
+    /// The upstream that has the tenant's files, if the call is pinned to another because this one lacks its model.
+    pub(super) files_at: Option<Arc<Upstream>>,
 }
 
 impl Choice {
@@ -45,8 +56,9 @@ impl Choice {
     ) -> Result<Choice, Refusal> {
         let model = facts.model.as_deref();
         let routing = routing.filter(|it| it.policy.routes(route));
+        let pinned = routing.filter(|_| is_pinned(route, endpoint, facts));
         let upstreams = match routing {
-            Some(routing) => candidates(route, model, is_pinned(route, endpoint, facts), routing)?,
+            Some(routing) => candidates(route, facts, pinned.is_some(), routing)?,
             None => {
                 let has_state =
                     facts.uses_state || (endpoint.work == Work::Responses && route.pin_responses);
@@ -59,8 +71,12 @@ impl Choice {
             }
         };
         let first = upstreams.first().cloned();
+        let first = first.ok_or_else(|| models::not_served(model.unwrap_or_default()))?;
+        let files_at = pinned.and_then(|it| keepers(route, it.tenant).first().copied());
         Ok(Choice {
-            first: first.ok_or_else(|| models::not_served(model.unwrap_or_default()))?,
+            is_pinned: pinned.is_some() && route.upstreams.len() > 1,
+            files_at: files_at.filter(|it| it.name != first.name).cloned(),
+            first,
             upstreams,
             is_routed: routing.is_some(),
         })
@@ -88,25 +104,39 @@ fn is_pinned(route: &Route, endpoint: &Endpoint, facts: &Facts) -> bool {
     makes_state || facts.uses_state || facts.model.is_none()
 }
 
+/// The upstreams that keep state, with the tenant's own first. By rendezvous hashing, the order of `stateful` does not matter, and
+/// a change moves only the tenants that it has to.
+fn keepers<'r>(route: &'r Route, tenant: &str) -> Vec<&'r Arc<Upstream>> {
+    if route.stateful.is_empty() {
+        return Vec::from_iter(route.upstreams.first());
+    }
+    let mut keepers = Vec::from_iter(&route.stateful);
+    keepers.sort_by_cached_key(|it| {
+        let rank = digest([tenant.as_bytes(), it.name.as_bytes()]);
+        Reverse(rank.as_ref().to_vec())
+    });
+    keepers
+}
+
 /// The upstreams of a routed call. It is empty if the file gives the model to none.
 fn candidates(
     route: &Route,
-    model: Option<&str>,
+    facts: &Facts,
     is_pinned: bool,
     Routing { tenant, policy }: Routing<'_>,
 ) -> Result<Vec<Arc<Upstream>>, Refusal> {
+    let model = facts.model.as_deref();
     let serves = |it: &&Arc<Upstream>| route.serves(it, model) && !policy.rules_out(it, model);
     let mut serving = Vec::from_iter(route.upstreams.iter().filter(serves));
     if is_pinned {
-        // By rendezvous hashing, the list's order does not matter, and a change moves only the tenants that it has to.
-        let named = route.stateful.iter().filter(serves);
-        let own = named.max_by_key(|it| {
-            digest([tenant.as_bytes(), it.name.as_bytes()])
-                .as_ref()
-                .to_vec()
-        });
+        let mut named = keepers(route, tenant).into_iter().filter(serves);
+        let own = named.next();
         let usual = route.upstream_for(model).map(|it| it.0).filter(serves);
         serving = Vec::from_iter(own.or(usual).or(serving.first().copied()));
+        // The state may have been made with a model that the tenant's upstream lacks, or under another list.
+        if (facts.uses_state || facts.is_signed) && own.is_some_and(|it| policy.has(it)) {
+            serving.extend(named);
+        }
     }
     let known = serving.iter().copied().filter(|it| policy.has(it));
     let known = Vec::from_iter(known.take(UPSTREAMS_PER_ASK_MAX).cloned());
@@ -140,11 +170,8 @@ pub(super) fn affinity(
     facts: &Facts,
     body: &[u8],
 ) -> Option<Digest> {
-    let session = headers.get("x-weir-session").map(HeaderValue::as_bytes);
-    let session = session.filter(|it| !it.is_empty());
     let (opening, mut parts) = (&facts.opening, vec![tenant.as_bytes()]);
-    let cache_key = opening.cache_key.clone().and_then(|it| body.get(it));
-    match session.or(cache_key) {
+    match session(headers, facts, body) {
         Some(name) => parts.push(name),
         // Only a model that answers keeps its prompt.
         None if matches!(work, Work::Reads | Work::Other) || opening.texts.is_empty() => {
@@ -153,6 +180,38 @@ pub(super) fn affinity(
         None => parts.extend(opening.texts.iter().filter_map(|it| body.get(it.clone()))),
     }
     Some(digest(parts))
+}
+
+/// The caller's own name for the call's conversation.
+fn session<'a>(headers: &'a HeaderMap, facts: &Facts, body: &'a [u8]) -> Option<&'a [u8]> {
+    let header = |name: &str| -> Option<&'a [u8]> {
+        let value = headers.get(name).map(HeaderValue::as_bytes);
+        value.filter(|it| !it.is_empty())
+    };
+    header("x-weir-session")
+        .or_else(|| body.get(facts.opening.cache_key.clone()?))
+        .or_else(|| SESSION_HEADERS.into_iter().find_map(header))
+        .or_else(|| body.get(facts.opening.session.clone()?))
+}
+
+/// A number for one conversation with one model. An `affinity` may stand for several, as for an agent and its subagents.
+pub(super) fn conversation(
+    affinity: &Digest,
+    route: &Route,
+    headers: &HeaderMap,
+    facts: &Facts,
+    body: &[u8],
+) -> u64 {
+    let model = facts.model.as_deref().unwrap_or_default();
+    let mut parts: Vec<&[u8]> = vec![affinity.as_ref(), route.prefix.as_bytes(), model.as_bytes()];
+    // Otherwise the affinity has these texts in it.
+    if session(headers, facts, body).is_some() {
+        let texts = facts.opening.texts.iter();
+        parts.extend(texts.filter_map(|it| body.get(it.clone())));
+    }
+    let whole = digest(parts);
+    let start = whole.as_ref().first_chunk::<8>();
+    start.map_or(0, |it| u64::from_be_bytes(*it))
 }
 
 /// It must be the same in all gateways and all their versions, or tenants would lose their state.

@@ -50,6 +50,8 @@ pub struct Prepared {
     is_background: bool,
     choice: Choice,
     pub(super) affinity: Option<Digest>,
+    /// A number that the turns of one conversation share, if the call has an affinity.
+    pub(crate) conversation: Option<u64>,
     endpoint: Endpoint,
     facts: Facts,
     method: Method,
@@ -89,6 +91,8 @@ pub fn prepare(
     let choice = Choice::of(route, endpoint, &facts, routing)?;
     let affinity = (routing.filter(|_| choice.upstreams.len() > 1))
         .and_then(|it| choice::affinity(it.tenant, work, &parts.headers, &facts, &body));
+    let conversation =
+        affinity.map(|it| choice::conversation(&it, route, &parts.headers, &facts, &body));
     let terms = Terms {
         api,
         sends,
@@ -110,6 +114,7 @@ pub fn prepare(
         is_background: false,
         choice,
         affinity,
+        conversation,
         endpoint: endpoint.clone(),
         facts,
         method: parts.method,
@@ -281,6 +286,26 @@ impl Prepared {
     /// True if the call's asks have to list its upstreams, and its grant then names one.
     pub(crate) fn is_routed(&self) -> bool {
         self.choice.is_routed
+    }
+
+    /// The upstream of a pinned call whose route has several.
+    pub(crate) fn pinned_to(&self) -> Option<&str> {
+        self.choice.is_pinned.then_some(&*self.choice.first.name)
+    }
+
+    /// The upstream that has the tenant's files, if it lacks the model of this pinned call.
+    pub(crate) fn files_at(&self) -> Option<&str> {
+        self.choice.files_at.as_ref().map(|it| it.name.as_str())
+    }
+
+    /// True if the call sends back something that a provider has signed or encrypted.
+    pub(crate) fn is_signed(&self) -> bool {
+        self.facts.is_signed
+    }
+
+    /// True if the call may be of use only at the upstream that has served an earlier one.
+    pub(crate) fn has_state(&self) -> bool {
+        self.facts.is_signed || self.facts.uses_state
     }
 
     pub(crate) fn body_bytes(&self) -> usize {

@@ -43,6 +43,8 @@ pub(super) struct Facts {
     pub(super) hides_model: bool,
     /// True if the body refers to something that the provider stores.
     pub(super) uses_state: bool,
+    /// True if the body sends back reasoning or results that a provider has signed or encrypted, and another may not accept.
+    pub(super) is_signed: bool,
     pub(super) is_stream: bool,
     pub(super) output: Output,
     pub(super) opening: Opening,

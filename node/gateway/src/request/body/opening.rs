@@ -5,11 +5,16 @@
 use crate::limits::OPENING_TEXTS_MAX;
 use std::ops::Range;
 
+/// How a text of Claude Code's system prompt begins that has a checksum of each request.
+const BILLING_TEXT: &str = "\"x-anthropic-billing-header";
+
 /// The places in a JSON body that tell its conversation.
 #[derive(Clone, Debug, Default)]
 pub(in crate::request) struct Opening {
     /// The value of `prompt_cache_key`.
     pub(in crate::request) cache_key: Option<Range<usize>>,
+    /// The value of `metadata.session_id`, or of a `metadata.user_id` that names a session. A mere user may have any number.
+    pub(in crate::request) session: Option<Range<usize>>,
     /// The texts of the system prompt and the first message, in the order of the body.
     pub(in crate::request) texts: Vec<Range<usize>>,
     reading: Reading,
@@ -21,6 +26,7 @@ enum Reading {
     #[default]
     Other,
     CacheKey,
+    Metadata,
     System,
     /// The messages up to the first that is no system prompt. Their list begins at this offset.
     Messages {
@@ -34,6 +40,7 @@ impl Opening {
     pub(super) fn enter(&mut self, key: &str, start: usize) {
         self.reading = match key.trim_matches('"') {
             "prompt_cache_key" => Reading::CacheKey,
+            "metadata" => Reading::Metadata,
             "system" | "instructions" | "systemInstruction" | "system_instruction" => {
                 Reading::System
             }
@@ -45,18 +52,27 @@ impl Opening {
         };
     }
 
-    /// Takes the place of a string with its quotes. `is_text` says that a model reads it.
-    pub(super) fn note_string(&mut self, at: Range<usize>, is_text: bool) {
-        let is_empty = at.len() <= 2;
+    /// Takes a key at any depth and its value, which is a string that begins at `start`. Both are in their quotes.
+    pub(super) fn note_entry(&mut self, key: &str, raw: &str, start: usize) {
+        if self.reading == Reading::Metadata
+            && (key == "\"session_id\"" || (key == "\"user_id\"" && raw.contains("session")))
+        {
+            self.session = Some(start..start + raw.len());
+        }
+    }
+
+    /// Takes a string in its quotes that begins at `start`. `is_text` says that a model reads it.
+    pub(super) fn note_string(&mut self, raw: &str, start: usize, is_text: bool) {
+        let at = start..start + raw.len();
         match self.reading {
-            _ if is_empty => {}
+            _ if raw.len() <= 2 || raw.starts_with(BILLING_TEXT) => {}
             Reading::CacheKey => self.cache_key = Some(at),
             Reading::System | Reading::Messages { .. }
                 if is_text && self.texts.len() < OPENING_TEXTS_MAX =>
             {
                 self.texts.push(at);
             }
-            Reading::System | Reading::Messages { .. } | Reading::Other => {}
+            Reading::System | Reading::Messages { .. } | Reading::Metadata | Reading::Other => {}
         }
     }
 

@@ -220,6 +220,9 @@ impl<'c> Reader<'c> {
         if kind == "text" {
             self.facts.text_bytes += object.data_bytes;
         }
+        // An item of reasoning that is not encrypted refers to a stored one by its id.
+        self.facts.is_signed |=
+            kind == "redacted_thinking" || (kind == "reasoning" && object.has_id);
         // A result of Anthropic's code execution only names the files that it has made.
         self.note_state(
             "file_id",

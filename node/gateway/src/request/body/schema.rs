@@ -275,6 +275,17 @@ impl Shape {
         }
     }
 
+    /// True if a string under this key, in its quotes, is something that a provider has signed or encrypted.
+    pub(super) fn has_signature_at(self, key: &str) -> bool {
+        match key.trim_matches('"') {
+            "encrypted_content" | "encrypted_index" | "redactedContent" | "thoughtSignature"
+            | "thought_signature" => true,
+            // A tool's arguments may have this name too.
+            "signature" => self != Text,
+            _ => false,
+        }
+    }
+
     /// True if a model reads a string of this shape as text.
     pub(super) fn is_text(self) -> bool {
         matches!(self, Text | Item | Block)

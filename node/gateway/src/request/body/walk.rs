@@ -173,7 +173,7 @@ impl<'a> DeserializeSeed<'a> for Next<'_, 'a, '_> {
                 if first == Some(b'"') {
                     let (facts, is_text) = (&mut self.walk.reader.facts, self.shape.is_text());
                     facts.text_bytes += if is_text { raw.len() as u64 } else { 0 };
-                    facts.opening.note_string(start..start + raw.len(), is_text);
+                    facts.opening.note_string(raw, start, is_text);
                 }
                 Ok(Value {
                     raw,
@@ -223,8 +223,13 @@ impl<'a> Visitor<'a> for Next<'_, 'a, '_> {
                 walk.peek();
                 walk.reader.facts.opening.enter(key, walk.at);
             }
-            let shape = field.map_or(shape.of_others(), |(_, rule)| rule.shape());
-            let value = entries.next_value_seed(Next { walk, shape })?;
+            let inner = field.map_or(shape.of_others(), |(_, rule)| rule.shape());
+            let value = entries.next_value_seed(Next { walk, shape: inner })?;
+            if value.raw.starts_with('"') && value.raw.len() > 2 {
+                let facts = &mut walk.reader.facts;
+                facts.opening.note_entry(key, value.raw, value.start);
+                facts.is_signed |= shape.has_signature_at(key);
+            }
             if let Some(field) = field {
                 walk.reader
                     .note(field, value, &mut object)

@@ -63,12 +63,13 @@ fn a_call_lists_the_upstreams_that_may_serve_it() {
         ("x y", chat, m, "b alone"),
         ("a=n b=n c=n", chat, m, "404"),
         ("a=n c=n", chat, r#"{"model":"only-b"}"#, "500"),
-        ("a b c", chat, with_file, "b"),
-        ("a b c", "POST /plain/responses", m, "b"),
+        ("a b c", chat, with_file, "a"),
+        ("a b c", "POST /plain/responses", m, "a"),
+        ("a=n b c", "POST /plain/responses", m, "b"),
         ("a b=n c", "POST /plain/responses", m, "a"),
         ("a b c", "POST /free/responses", m, "abc"),
         ("a b c", "POST /plain/images/generations", m, "abc"),
-        ("a b c", "POST /plain/assistants", m, "b"),
+        ("a b c", "POST /plain/assistants", m, "a"),
         ("a b c", "GET /plain/files/f", "", "a"),
         ("b c", "GET /plain/files/f", "", "500"),
         ("a b c", "GET /web/find", "", "ac"),
@@ -118,6 +119,12 @@ fn the_calls_of_a_conversation_have_one_affinity_and_no_other_has_it() {
         (6, "t", chat, session, r#""prompt_cache_key":"k""#),
         (6, "t", chat, session, r#""messages":[{"content":"B"}]"#),
         (7, "u", chat, session, r#""messages":[{"content":"B"}]"#),
+        (1, "t", claude, &[], r#""system":[{"text":"x-anthropic-billing-header: cch=1;"},{"text":"S"}],"messages":[{"content":"A"}]"#),
+        (1, "t", claude, &[], r#""system":"S","messages":[{"content":"A"}],"metadata":{"user_id":"ann"}"#),
+        (6, "t", claude, &["x-claude-code-session-id: s"], r#""messages":[{"content":"C"}]"#),
+        (6, "t", chat, &["session_id: s"], r#""messages":[{"content":"D"}]"#),
+        (8, "t", claude, &[], r#""messages":[{"content":"A"}],"metadata":{"user_id":"ann_session_1"}"#),
+        (8, "t", claude, &[], r#""metadata":{"user_id":"ann_session_1"},"messages":[{"content":"B"}]"#),
         (0, "t", "POST /plain/embeddings", &[], r#""input":"A""#),
         (0, "t", chat, &[], r#""prompt_cache_key":"","messages":[]"#),
     ];
@@ -133,6 +140,27 @@ fn the_calls_of_a_conversation_have_one_affinity_and_no_other_has_it() {
         for (other, its) in rows.iter().zip(&found) {
             assert_eq!(affinity == its, row.0 == other.0, "{row:?} {other:?}");
         }
+    }
+}
+
+#[test]
+fn signed_reasoning_is_found_in_each_api() {
+    #[rustfmt::skip]
+    let rows = [
+        (r#""messages":[{"content":[{"type":"thinking","signature":"s"}]}]"#, true),
+        (r#""messages":[{"content":[{"type":"redacted_thinking","data":"d"}]}]"#, true),
+        (r#""messages":[{"content":[{"reasoningContent":{"reasoningText":{"signature":"s"}}}]}]"#, true),
+        (r#""messages":[{"tool_calls":[{"extra_content":{"google":{"thought_signature":"s"}}}]}]"#, true),
+        (r#""contents":[{"parts":[{"thoughtSignature":"s"}]}]"#, true),
+        (r#""input":[{"type":"compaction","encrypted_content":"e"}]"#, true),
+        (r#""input":[{"type":"reasoning","id":"rs_1"}]"#, true),
+        (r#""messages":[{"content":[{"type":"tool_use","input":{"signature":"s"}}]}]"#, false),
+        (r#""input":"A","include":["reasoning.encrypted_content"]"#, false),
+    ];
+    for (fields, expected) in rows {
+        let body = format!(r#"{{"model":"m",{fields}}}"#);
+        let call = routed("a c", "t", head("POST /free/responses", &[]), &body).unwrap();
+        assert_eq!(call.is_signed(), expected, "{fields}");
     }
 }
 
