@@ -130,7 +130,7 @@ impl Config {
         let declared = upstreams::read(top, listen, bounds.connect_timeout)?;
         Ok(Config {
             listen,
-            admin_listen: settings::admin_listen(top, listen)?,
+            admin_listen: settings::admin_listen(top, listen, tls.is_some() || insecure)?,
             tls,
             insecure,
             threads: settings::threads(top)?,

@@ -94,9 +94,11 @@ pub(super) fn listen(
     Ok(listen)
 }
 
+/// `may_expose` is true if the gateway has TLS or is `insecure`. As on a node, only then may this port be beyond loopback.
 pub(super) fn admin_listen(
     top: &Table<'_>,
     listen: SocketAddr,
+    may_expose: bool,
 ) -> Result<Option<SocketAddr>, ConfigError> {
     let Some(value) = top.get("admin_listen") else {
         let next = listen.port().checked_add(u16::from(listen.port() != 0));
@@ -112,6 +114,12 @@ pub(super) fn admin_listen(
     let overlaps = admin.ip() == listen.ip() || ips.iter().any(|it| it.is_unspecified());
     if overlaps && admin.port() == listen.port() && admin.port() != 0 {
         return Err(value.error("has the port of listen; give it another, or \"\" to turn it off"));
+    }
+    if !admin.ip().to_canonical().is_loopback() && !may_expose {
+        return Err(value.error(format!(
+            "{admin} is beyond loopback, where others could read the names of tenants in the metrics; use a loopback \
+             address, or set insecure = true or pass --insecure if the network is trusted"
+        )));
     }
     Ok(Some(admin))
 }
