@@ -4,8 +4,11 @@ use super::expiry;
 use crate::access::Access;
 use crate::access::rights::{Rights, Role, Tenants};
 use crate::limits::TARGETS_NAMED_MAX;
-use weir_admission::{DimensionName, LabelName, Policy, Principal, ScopedLimit, State, TargetName};
+use weir_admission::{
+    DimensionName, LabelName, Policy, Principal, ScopedKind, ScopedLimit, State, TargetName,
+};
 use weir_proto::spelling::composed;
+use weir_raft::Group;
 use weir_text::plural::quoted;
 
 impl Access {
@@ -36,22 +39,42 @@ impl Access {
                      run `weir ctl upgrade`"
                 ));
             }
-            if let Some(targets) = self.targets_where(rights, lacks_own_limit) {
-                warnings.push(format!(
-                    "the tenant of {principal:?} has no limit of its own in {targets}, so it can ask for all that is \
-                     shared there, and its use beyond its grants counts in no shared limit; add a limit with each = \"tenant\""
-                ));
-            }
-            if let Some(targets) = self.targets_where(rights, lacks_own_rate) {
-                warnings.push(format!(
-                    "tenants share requests, tokens or other units in {targets} of which the tenant of {principal:?} can ask \
-                     for all, and of which its use beyond its grants counts only if it has a price; add a limit \
-                     with each = \"tenant\" in each such dimension"
-                ));
-            }
+            warnings.extend(self.missing_limits(principal, rights));
         }
         if makes_calls {
             warnings.extend(self.unknown_priorities(principal, rights));
+        }
+        warnings
+    }
+
+    /// A sentence for each kind of limit that the tenant of a confined principal lacks somewhere, and one if this node
+    /// cannot tell for all targets.
+    fn missing_limits(&self, principal: &str, rights: &Rights) -> Vec<String> {
+        let mut warnings = Vec::new();
+        if let Some(targets) = self.targets_where(rights, lacks_own_limit) {
+            warnings.push(format!(
+                "the tenant of {principal:?} has no limit of its own in {targets}, so it can ask for all that is \
+                 shared there, and its use beyond its grants counts in no shared limit; add a limit with each = \"tenant\""
+            ));
+        }
+        if let Some(targets) = self.targets_where(rights, lacks_own_rate) {
+            warnings.push(format!(
+                "tenants share requests, tokens or other units in {targets} of which the tenant of {principal:?} can ask \
+                 for all, and of which its use beyond its grants counts only if it has a price; add a limit \
+                 with each = \"tenant\" in each such dimension"
+            ));
+        }
+        if let Some(targets) = self.targets_where(rights, lacks_own_slots) {
+            warnings.push(format!(
+                "tenants share slots in {targets}, of which the tenant of {principal:?} can hold all; add a limit \
+                 with kind = \"slots\" and each = \"tenant\" in their dimension"
+            ));
+        }
+        if !self.groups.all().all(Group::is_replica) {
+            warnings.push(format!(
+                "this node has no replica of some shards, so it has not checked that the tenant of {principal:?} has limits \
+                 of its own in their targets"
+            ));
         }
         warnings
     }
@@ -133,6 +156,12 @@ fn own_limits(policy: &Policy) -> impl Iterator<Item = &ScopedLimit> {
     })
 }
 
+/// The scoped limits of which all tenants use one account.
+fn shared_limits(policy: &Policy) -> impl Iterator<Item = &ScopedLimit> {
+    let all = policy.scoped_limits.iter();
+    all.filter(|it| it.enforce && it.each.is_none())
+}
+
 fn lacks_own_limit(policy: &Policy) -> bool {
     own_limits(policy).next().is_none()
 }
@@ -140,14 +169,21 @@ fn lacks_own_limit(policy: &Policy) -> bool {
 /// True if each tenant has limits, but none in some dimension that all share. A provider limits requests and tokens.
 fn lacks_own_rate(policy: &Policy) -> bool {
     let has = |name: &str| own_limits(policy).any(|it| it.dimension.as_str() == name);
-    let scoped = policy
-        .scoped_limits
-        .iter()
-        .filter(|it| it.enforce && it.each.is_none());
+    let scoped = shared_limits(policy).filter(|it| it.kind != ScopedKind::Slots);
     let plain = policy.limits.iter().map(|it| &it.dimension);
     let mut shared = plain.chain(scoped.map(|it| &it.dimension));
     let has_tokens = has(DimensionName::TOKENS) || has(DimensionName::INPUT_TOKENS);
     let lacks_providers =
         policy.provider.is_some() && !(has(DimensionName::REQUESTS) && has_tokens);
     !lacks_own_limit(policy) && (lacks_providers || shared.any(|it| !has(it.as_str())))
+}
+
+/// True if each tenant has limits, but no slots in a dimension whose slots all share. A rate cannot stand in for them,
+/// since a caller may keep its slots for as long as it likes.
+fn lacks_own_slots(policy: &Policy) -> bool {
+    let has = |dimension: &DimensionName| {
+        own_limits(policy).any(|it| it.kind == ScopedKind::Slots && it.dimension == *dimension)
+    };
+    let mut slots = shared_limits(policy).filter(|it| it.kind == ScopedKind::Slots);
+    !lacks_own_limit(policy) && slots.any(|it| !has(&it.dimension))
 }
