@@ -16,6 +16,8 @@ import httpx
 import pytest
 from servers import PACKAGE, Cluster, cluster
 
+from weir_client import Client
+
 RUNS_FOR_S = 60
 TOLERANCE = 0.05
 # The honest tenant's calls come in rounds, and queue for its own rate. Its waits then exceed the machine's jitter.
@@ -187,6 +189,29 @@ def guarded(
         monkeypatch.setenv("WEIR_TOKEN", tokens["ops"])
         assert "error" not in weir.ctl("access", "enable")
         yield weir, tokens
+
+
+@pytest.mark.timeout(120)
+def test_a_confined_principal_gets_no_prepaid_grants(guarded: tuple[Cluster, dict[str, str]]) -> None:
+    weir, tokens = guarded
+    weir.ctl("access", "set", "honest", "--trusted")
+    target = weir.target_with('reply_window = "2s"\nlimit = [{ dimension = "requests", cap = 1_000_000, per = "5s" }]')
+    prepaid = Counter[str]()
+
+    async def call(name: str, client: Client) -> None:
+        while prepaid.total() < 200:
+            async with client.admit(target, cost={"requests": 1}) as grant:
+                prepaid[name] += grant.prepaid
+
+    async def calls(name: str) -> None:
+        async with Client(weir.seeds, token=tokens[name], mode="closed", ungated_after=60, prepaid=True) as client:
+            await asyncio.gather(*(call(name, client) for _ in range(16)))
+
+    async def both() -> None:
+        await asyncio.gather(calls("honest"), calls("hostile"))
+
+    asyncio.run(both())
+    assert prepaid["hostile"] == 0
 
 
 @pytest.mark.slow

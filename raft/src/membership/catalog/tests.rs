@@ -158,6 +158,17 @@ fn a_change_is_applied_once_and_only_on_the_version_that_it_saw() {
 }
 
 #[test]
+fn the_trail_keeps_the_newest_20_000_records() {
+    let mut catalog_state = CatalogState::default();
+    let audit = Audit::by_node(NodeId(1), "it".into(), String::new(), String::new());
+    for _record in 0..20_001 {
+        catalog_state.record(NodeId(1), 0, audit.clone());
+    }
+    let oldest = catalog_state.page(3, 10);
+    assert_eq!(Vec::from_iter(oldest.iter().map(|it| it.number)), [2]);
+}
+
+#[test]
 fn a_full_trail_drops_its_oldest_records_and_can_be_stored_and_paged() {
     let (mut catalog_state, long) = (CatalogState::default(), "é".repeat(AUDIT_VALUE_BYTES));
     (1..=600).for_each(|id| catalog_state.apply(change(id, None, &long)));

@@ -147,6 +147,14 @@ mod tests {
     }
 
     #[test]
+    fn a_tenant_that_has_131_072_reports_gets_no_more() {
+        let (mut backlog, mut small) = (Backlog::default(), Unsent::default());
+        small.call.tenant = "t".repeat(16);
+        let kept = (0..131_073).filter_map(|_| backlog.add(small.clone()));
+        assert_eq!(kept.count(), 131_072);
+    }
+
+    #[test]
     fn large_reports_are_bounded_by_their_size() {
         let (mut backlog, mut large) = (Backlog::default(), Unsent::default());
         large.call.tenant = "t".repeat(UNREPORTED_BYTES_MAX / 8 - 100);

@@ -1,0 +1,73 @@
+"""Promises of docs/concepts/guarantees.md and of the README that concern the gateway."""
+
+import signal
+
+import pytest
+
+from caller import ask, fetch, refused
+from rig import Rig, gateway, routes, unique
+from servers import WEIR, eventually, free_port, launched, listens
+
+
+def test_the_same_call_reaches_the_provider_each_time(rig: Rig) -> None:
+    for _ in range(2):
+        rig.served(ask(temperature=0))
+    assert len(rig.mock.received) == 2
+    rig.expect_exact_bill()
+
+
+def test_the_margin_of_a_limit_per_minute_is_212_ms(rig: Rig) -> None:
+    assert "212ms" in rig.weir.text_of("target", "search").split()
+
+
+@pytest.mark.slow
+def test_a_wrong_address_lets_no_call_through(rig: Rig) -> None:
+    cluster = {"servers": [f"127.0.0.1:{free_port()}"], "mode": "open"}
+    lost = gateway(rig.directory / "lost", rig.weir, routes(rig.mock.port) | {"cluster": cluster})
+    lost.write()
+    with launched([WEIR, "gateway", "--config", lost.file], lost.directory / "gateway.log", {}):
+        eventually(lambda: listens(lost.port), "the gateway listens", every=0.01)
+        for request in (rig.signed(ask()), ask()):
+            assert fetch(lost.port, request).status in (401, 503)
+    assert rig.mock.received == []
+
+
+@pytest.mark.slow
+def test_a_gateway_that_was_paused_sends_nothing_on_its_old_grant(rig: Rig) -> None:
+    name = unique("paused")
+    limit = '{ dimension = "requests", cap = 1, per = "2s", initial_use = "empty" }'
+    rig.weir.apply(
+        f'[[target]]\nname = "{name}"\npriority = [{{ name = "interactive", weight = 1 }}]\nlimit = [{limit}]'
+    )
+    process = rig.use_own_gateway(({"prefix": "/paused/v1", "target": name}, {})).process
+    request, node = ask().at("/paused/v1/chat/completions"), rig.weir.processes[1]
+    rig.served(request)
+    eventually(lambda: rig.weir.used(name) == {"requests": 0}, "the first call has left the window")
+    # The node decides the ask only when the gateway is stopped.
+    node.send_signal(signal.SIGSTOP)
+    try:
+        call = rig.open(request)
+        rig.gateway.expect_metric("waiting_calls", 1)
+        process.send_signal(signal.SIGSTOP)
+    finally:
+        node.send_signal(signal.SIGCONT)
+    eventually(lambda: rig.weir.grants(name) == 1, "the call is granted")
+    eventually(lambda: rig.weir.used(name) == {"requests": 0}, "its grant has left the window")
+    process.send_signal(signal.SIGCONT)
+    assert call.answer().status == 200
+    assert rig.weir.used(name) == {"requests": 1}
+
+
+@pytest.mark.slow
+def test_a_spent_budget_stays_spent_in_an_outage(rig: Rig) -> None:
+    rig.use_own_gateway(cluster={"mode": "open"}, wait_max="8s")
+    rig.weir.spend_budget(rig.tenant)
+    refused(rig.send(ask()), 402)
+    node = rig.weir.processes[1]
+    node.send_signal(signal.SIGSTOP)
+    try:
+        rig.served(ask().plus({"x-weir-tenant": unique("t")}))
+        refused(rig.send(ask()), 402)
+    finally:
+        node.send_signal(signal.SIGCONT)
+    assert len(rig.mock.received) == 1
