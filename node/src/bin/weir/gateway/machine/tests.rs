@@ -84,7 +84,9 @@ fn flags_change_the_files_until_the_user_has_edited_them() {
     std::fs::write(&key, "sk-provider").unwrap();
     let text = |name: &str| std::fs::read_to_string(data.join(name)).unwrap();
     let key_file = format!("--key-file={}", key.display());
-    start(&data, &["--upstream=https://api.anthropic.com", &key_file]).unwrap();
+    let first = start(&data, &["--upstream=https://api.anthropic.com", &key_file]).unwrap();
+    assert_eq!(first.gateway.listen.to_string(), "127.0.0.1:7600");
+    drop(first);
 
     let machine = start(&data, &["--listen=8600", "--node-port=8400"]).unwrap();
     assert_eq!(machine.gateway.listen.to_string(), "127.0.0.1:8600");
