@@ -1,6 +1,7 @@
-"""All clients and Envoy use every kind of limit on three nodes with TLS, while a leader is killed again and again.
+"""All clients, two gateways and Envoy use a cluster with TLS, while a leader is killed again and again.
 
-Fails if a window is above its cap, the ledger is not exact, a client stalls, or memory, descriptors or disk grow.
+The run also has a restore, outages, bursts of overload and changes of the policy. It fails if a window is above its
+cap, the ledger differs from the provider's invoice, a client stalls, or memory, descriptors or disk grow.
 """
 
 import argparse
@@ -15,11 +16,15 @@ from pathlib import Path
 from runner.driver import Program
 from runner.processes import exit_with
 from soak import report, store
-from soak.plan import ENVOY
-from soak.run import RECORD, soak
+from soak.plan import ENVOY, GATEWAYS
+from soak.rig import RECORD
+from soak.run import RESTORE_S, Settings, soak
+from soak.upgrade import Release, upgrade
 
-# A node is down for up to five seconds, and must have caught up before the next one dies.
-KILL_EVERY_MIN_S = 15
+# An interval has room for a burst, a kill or an outage, and for the nodes to catch up.
+KILL_EVERY_MIN_S = 30
+# Below this, a tenant's budget would have fewer than three calls.
+LOAD_MIN = 10
 
 
 def parse() -> argparse.Namespace:
@@ -28,16 +33,38 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--minutes", type=float, default=45, metavar="N", help="how long the load lasts (default: 45)")
     parser.add_argument("--kill-every", type=float, default=60, metavar="S", help="seconds for each kill (default: 60)")
     parser.add_argument(
-        "--seed", type=int, default=random.randrange(10**6), metavar="N", help="chooses the kills (default: a new one)"
+        "--load", type=int, default=25, metavar="PERCENT", help="scales the caps of the usual targets (default: 25)"
+    )
+    parser.add_argument(
+        "--seed",
+        type=int,
+        default=random.randrange(10**6),
+        metavar="N",
+        help="chooses the mixed targets and the kills (default: a new one)",
+    )
+    parser.add_argument(
+        "--upgrade-from",
+        nargs=2,
+        metavar=("PROGRAM", "LEVEL"),
+        help="in place of the faults, upgrade a cluster that this release founds at this feature level",
     )
     parser.add_argument("--json", action="store_true", help="print the result as JSON")
     arguments = parser.parse_args()
-    if not 1 <= arguments.minutes < math.inf:
-        parser.error("--minutes must be at least 1, which is the longest period of a limit")
-    if not KILL_EVERY_MIN_S <= arguments.kill_every <= arguments.minutes * 60:
-        parser.error(f"--kill-every must be from {KILL_EVERY_MIN_S} seconds to the length of the run")
-    if len({ENVOY, *(it.name for it in arguments.driver)}) <= len(arguments.driver):
-        parser.error(f"each --driver is a tenant, so it needs a name of its own other than {ENVOY}")
+    if arguments.upgrade_from:
+        if not arguments.upgrade_from[1].isdecimal():
+            parser.error("the LEVEL of --upgrade-from must be a number, such as 4")
+        for name in ("minutes", "kill_every", "seed"):
+            if getattr(arguments, name) != parser.get_default(name):
+                parser.error(f"an upgrade has fixed steps, so leave out --{name.replace('_', '-')}")
+    if not arguments.kill_every >= KILL_EVERY_MIN_S:
+        parser.error(f"--kill-every must be at least {KILL_EVERY_MIN_S} seconds")
+    if not (shortest := (RESTORE_S + 2 * arguments.kill_every) / 60) <= arguments.minutes < math.inf:
+        parser.error(f"--minutes must be at least {shortest:g}: one for the restore, and two times --kill-every")
+    if arguments.load < LOAD_MIN:
+        parser.error(f"--load must be at least {LOAD_MIN}")
+    taken = [ENVOY, *GATEWAYS]
+    if len({*taken, *(it.name for it in arguments.driver)}) < len(taken) + len(arguments.driver):
+        parser.error(f"each --driver is a tenant, so it needs a name of its own other than {', '.join(taken)}")
     if sys.platform != "linux":
         parser.error("the soak reads /proc, so it needs Linux")
     return arguments
@@ -49,7 +76,12 @@ async def main() -> bool:
     print(f"seed {arguments.seed}, in {directory}", file=sys.stderr)
     try:
         async with AsyncExitStack() as stack:
-            await soak(stack, directory, arguments.driver, arguments.minutes * 60, arguments.kill_every, arguments.seed)
+            if arguments.upgrade_from:
+                program, level = arguments.upgrade_from
+                await upgrade(stack, directory, arguments.driver, Release(program, int(level)), arguments.load)
+            else:
+                settings = Settings(arguments.minutes * 60, arguments.kill_every, arguments.load, arguments.seed)
+                await soak(stack, directory, arguments.driver, settings)
         # From the file, so that judge_soak.py comes to the same result.
         if passed := report.show(store.load(directory / RECORD), arguments.json):
             for folder in (it for it in directory.iterdir() if it.is_dir()):

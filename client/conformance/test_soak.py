@@ -13,16 +13,17 @@ import pytest
 
 from runner import Failure
 from runner.provider import fullest_window
-from soak import flatness, plan, report, resources, store, windows
+from soak import flatness, mix, plan, report, resources, store, windows
 from soak.flatness import MIB
 from soak.judge import judge
 from soak.provider import RecordingProvider
-from soak.record import Calls, Counts, Gauge, Kill, Record, Resource, Row, Sample, Stall, Stream
-from soak.run import saving
+from soak.record import Calls, Counts, Gauge, Kill, Reading, Record, Resource, Row, Sample, Span, Stall, Stream, TopUp
+from soak.rig import saving
 
 SECONDS = 120
 UNIX = 1_800_000_000
 RUN_S = 45 * 60
+PRICE = 13 * 1_234_567 + 7 * 10_000_001
 
 
 def evenly(calls: int, per_s: float, begin: float = 0, end: float = SECONDS) -> list[float]:
@@ -33,9 +34,10 @@ def set_calls(record: Record, target: str, times: Iterable[float], tenant: str =
     """Makes the provider, the client and the ledger agree on these calls."""
     stream, arrived = Stream(target, tenant), sorted(times)
     record.calls[stream] = Calls(arrived, [UNIX + it for it in arrived], [it + 1 for it in arrived])
+    record.calls[stream].billed, record.calls[stream].upstream = [PRICE] * len(arrived), [""] * len(arrived)
     record.counts[stream] = Counts(len(arrived), prepaid=len(arrived))
     if target != "demo/chat":
-        record.ledger[stream] = Row(len(arrived), len(arrived) * plan.PRICE_PICO_USD)
+        record.readings[-1].ledger[stream] = Row(len(arrived), len(arrived) * PRICE)
 
 
 def add_calls(record: Record, target: str, calls: int, at: float) -> None:
@@ -45,9 +47,9 @@ def add_calls(record: Record, target: str, calls: int, at: float) -> None:
 @pytest.fixture
 def record() -> Record:
     """A run in which every cap is full, or all but full."""
-    targets = plan.targets(["a"], ["a"])
+    targets = [*plan.targets(["a"], ["envoy"]), plan.prepaid("a")]
     record = Record(targets, SECONDS, kills_due=2, kills=[Kill(30, 1, [0]), Kill(90, 3, [1])])
-    record.open_grants = {it.name: 0 for it in targets}
+    record.readings = [Reading(SECONDS + 1, {}, {it.name: 0 for it in targets}, {})]
     set_calls(record, "demo/chat", evenly(200, 10.001))
     set_calls(record, "demo/chat", evenly(200, 10.001), "envoy")
     set_calls(record, "bucket", [0] * 39 + evenly(200, 10.001))
@@ -72,6 +74,8 @@ def test_a_saved_record_is_judged_alike(record: Record, tmp_path: Path) -> None:
     add_calls(record, "followed", 1, 55)
     record.samples[Gauge("node 1", "log")] = [Sample(0, MIB)]
     record.reused_log, record.envoy_statuses, record.stalls = {"node 1"}, {200: 7}, [Stall(50, 0.3)]
+    record.spans, record.top_ups = [Span("outage", 1, 2)], [TopUp(3, "fixed", "a")]
+    record.readings[-1].balances[Stream("fixed", "a")] = 5
     store.save(record, tmp_path / "record.json")
     loaded = store.load(tmp_path / "record.json")
     assert loaded == record
@@ -79,8 +83,8 @@ def test_a_saved_record_is_judged_alike(record: Record, tmp_path: Path) -> None:
 
 
 def test_a_run_that_breaks_off_is_saved_and_judged_as_far_as_it_got(record: Record, tmp_path: Path) -> None:
-    record.counts, record.ledger, record.open_grants = {}, {}, {}
     add_calls(record, "bucket", 1, 55)
+    record.counts, record.readings = {}, []
     with saving(record, tmp_path / "record.json", begin=time.monotonic() - 100):
         raise ExceptionGroup("", [Failure("node 2 ended by itself")])
     loaded = store.load(tmp_path / "record.json")
@@ -124,7 +128,7 @@ def test_a_call_is_dated_by_its_arrival_although_the_provider_stalls() -> None:
 
 
 def test_the_policies_have_every_kind_of_limit() -> None:
-    policies = tomllib.loads("".join(it.policy() for it in plan.targets(["a"], ["a"])))["target"]
+    policies = tomllib.loads("".join(it.policy() for it in plan.targets(["a"], [])))["target"]
     kinds = {limit.get("kind") for policy in policies for limit in policy["limit"]}
     assert kinds >= {"sliding", "bucket", "fixed", "slots"}
 
@@ -181,22 +185,24 @@ def test_a_late_arrival_counts_in_the_earlier_fixed_window_only_if_that_has_room
         lambda row: row._replace(settled=row.settled - 1),
         lambda row: row._replace(calls=row.calls + 1),
         lambda row: row._replace(estimated=1),
-        lambda row: Row(row.calls - 1, row.settled - plan.PRICE_PICO_USD),
+        lambda row: Row(row.calls - 1, row.settled - PRICE),
     ],
 )
 def test_a_wrong_row_of_the_ledger_is_caught(record: Record, plant: Callable[[Row], Row]) -> None:
     stream = Stream("budget", "a")
-    record.ledger[stream] = plant(record.ledger[stream])
+    ledger = record.readings[-1].ledger
+    ledger[stream] = plant(ledger[stream])
     assert failures(record) == [("ledger", "budget, a")]
 
 
 def test_a_row_for_the_wrong_tenant_is_caught(record: Record) -> None:
-    record.ledger[Stream("quota", "b")] = record.ledger.pop(Stream("quota", "a"))
+    ledger = record.readings[-1].ledger
+    ledger[Stream("quota", "b")] = ledger.pop(Stream("quota", "a"))
     assert failures(record) == [("ledger", "quota, a"), ("ledger", "quota, b")]
 
 
 def test_a_grant_that_is_left_open_is_caught(record: Record) -> None:
-    record.open_grants["slots"] = 1
+    record.readings[-1].open_grants["slots"] = 1
     assert failures(record) == [("ledger", "slots")]
 
 
@@ -226,6 +232,83 @@ def test_a_run_that_spares_the_leaders_fails(record: Record, kills: list[Kill]) 
     assert failures(record) == [("faults", "kills")]
 
 
+def alone(target: plan.Target, times: Iterable[float], *spans: Span) -> Record:
+    """A run with one target, whose first tenant has made these calls."""
+    record = Record([target], SECONDS, kills_due=0, spans=list(spans))
+    record.readings = [Reading(SECONDS + 1, {}, {target.name: 0}, {})]
+    set_calls(record, target.name, times, target.tenants[0])
+    return record
+
+
+def failed(record: Record, check: str) -> list[str]:
+    return [subject for it, subject in failures(record) if it == check]
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_each_seed_draws_every_feature(seed: int) -> None:
+    targets = mix.targets(["a", "b", "c"], ["a"], seed)
+    assert targets == mix.targets(["a", "b", "c"], ["a"], seed)
+    assert len(tomllib.loads("".join(it.policy(lowered=True, repriced=True) for it in targets))["target"]) == 5
+    assert {cap.name for it in targets for cap in it.caps} == {"sliding", "quota", "slots", "east", "west"}
+    assert all(any(getattr(it, feature) for it in targets) for feature in ("changes", "payers", "prepaid"))
+    assert any(set(plan.GATEWAYS) < set(it.tenants) for it in targets)
+
+
+@pytest.mark.parametrize(
+    ("tenant", "at", "caught"),
+    [(plan.OPEN_GATEWAY, 55, False), (plan.OPEN_GATEWAY, 49, True), (plan.OPEN_GATEWAY, 66, True), ("a", 55, True)],
+)
+def test_only_the_open_mode_may_pass_a_cap_and_only_in_an_outage(tenant: str, at: float, caught: bool) -> None:
+    record = alone(plan.Target("t", [tenant], [plan.Cap("c", "sliding", 2)]), [at] * 3, Span("outage", 50, 60))
+    assert failed(record, "cap") == (["t, c"] if caught else [])
+
+
+def test_an_ungated_call_is_caught_while_a_quorum_lives(record: Record) -> None:
+    record.spans, record.ungated = [Span("outage", 50, 60)], [55]
+    assert failures(record) == []
+    record.ungated.append(49)
+    assert failures(record) == [("cap", "ungated calls")]
+
+
+def test_a_lowered_cap_and_that_of_an_upstream_are_judged() -> None:
+    caps = [plan.Cap("all", "sliding", 9, lowered=2), plan.Cap("east", "sliding", 1, upstream="east")]
+    record = alone(plan.Target("t", ["a"], caps), [10, 11, 12], Span("lowered", 10.5, 30))
+    record.calls[Stream("t", "a")].upstream = ["east", "west", "west"]
+    assert failed(record, "cap") == []
+    record.calls[Stream("t", "a")].upstream[2], record.spans = "east", [Span("lowered", 9, 30)]
+    assert failed(record, "cap") == ["t, all, lowered", "t, east"]
+
+
+@pytest.mark.parametrize(("per_s", "caught"), [(10, ["t, c"]), (60, [])])
+def test_a_restore_forgets_the_lost_calls_in_the_ledger_and_in_trusted_limits(per_s: int, caught: list[str]) -> None:
+    record = alone(plan.Target("t", ["a"], [plan.Cap("c", "sliding", 2, per_s)]), [9, 11, 13], Span("lost", 10, 12))
+    assert (failed(record, "cap"), failed(record, "ledger")) == (caught, ["t, a"])
+    record.readings[-1].ledger[Stream("t", "a")] = Row(2, 2 * PRICE)
+    assert failed(record, "ledger") == []
+
+
+@pytest.mark.parametrize(("paid_at", "balance", "caught"), [(3.5, 165, 0), (4.5, 165, 1), (3.5, 166, 1)])
+def test_an_overdraft_and_a_wrong_balance_are_caught(paid_at: float, balance: int, caught: int) -> None:
+    """The fourth call of 87 millionths of a dollar needs the second payment of 300."""
+    record = alone(plan.Target("t", ["a"], [], credit=True, payers=["a"]), [1, 2, 3, 4, 5])
+    record.top_ups, record.readings[-1].balances[Stream("t", "a")] = [TopUp(paid_at, "t", "a")], balance
+    assert failed(record, "credit") == ["t, a"] * caught
+
+
+@pytest.mark.parametrize(("end", "caught"), [(55, []), (54, ["t, a"])])
+def test_an_outage_excuses_only_its_own_part_of_a_pause(end: int, caught: list[str]) -> None:
+    spans = Span("outage", 40, 50), Span("quiet", 45, end)
+    record = alone(plan.Target("t", ["a"], []), [20, 40, 80, 100], *spans)
+    assert failed(record, "progress") == caught
+
+
+def test_a_run_whose_faults_have_missed_fails() -> None:
+    record = alone(plan.Target("t", [plan.OPEN_GATEWAY], []), [1], Span("lost", 10, 12), Span("outage", 50, 60))
+    record.refusals = [0]
+    assert failed(record, "faults") == ["restore", "outages", "overload"]
+    assert failed(record, "load") == ["edge node"]
+
+
 def verdict(resource: Resource, value_at: Callable[[int], float], seconds: int = RUN_S) -> str:
     samples = [Sample(at, round(value_at(at))) for at in range(0, seconds, 2)]
     return flatness.flat(Gauge("node 2", resource), samples, seconds).verdict
@@ -239,7 +322,7 @@ def verdict(resource: Resource, value_at: Callable[[int], float], seconds: int =
         ("client memory", lambda at: (40 + at % 30) * MIB, MIB),
         ("connections", lambda at: 40 + 30 * (at > 1500) + at % 50, 4),
         ("descriptors", lambda at: 20 + 3 * (at % 120 < 60) + min(at // 400, 5), 0.5),
-        ("history", lambda at: at // 120 * MIB / 2, MIB),
+        ("history", lambda at: at // 60 * MIB / 2, MIB),
         ("other files", lambda at: MIB + at % 100 * 10_000, MIB / 10),
     ],
 )

@@ -3,10 +3,12 @@
 import asyncio
 import json
 import os
+import shutil
 import signal
 import subprocess
 import time
 from asyncio.subprocess import Process
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Literal
 
@@ -34,6 +36,7 @@ class Cluster:
 
     The proxies hand their operations to `decisions`. `replicas` is that of each shard, or 0 for the default.
     With `tls`, the nodes demand certificates. `settings` are further sections of each node's configuration.
+    `region` is that of all nodes but an edge node.
     """
 
     def __init__(
@@ -47,7 +50,10 @@ class Cluster:
         shards: int = 1,
         tls: bool = False,
         settings: str = NO_HISTORY,
+        region: str = "",
     ) -> None:
+        self.program: Sequence[str] = [WEIR]
+        """The command of the nodes that are started from now on."""
         self.nodes = range(1, nodes + 1)
         self.running: dict[int, Process] = {}
         self.frozen: set[int] = set()
@@ -55,32 +61,42 @@ class Cluster:
         self.ports = {node: free_port() for node in self.nodes}
         self._directory = directory
         self._admin = {node: free_port() for node in self.nodes}
+        self._peers = {node: free_port() for node in self.nodes}
+        self._seed: int | None = None
         self._environment = dict(ENVIRONMENT)
         if tls:
-            self._issue_certificates()
+            self._issue_certificates("--client", "worker", "--node", ",".join(map(str, self.nodes)))
             self._environment |= {f"WEIR_{name.upper()}": file for name, file in self.credentials().items()}
-        peers = {node: free_port() for node in self.nodes}
         members = "".join(
             f'[[cluster.member]]\nid = {node}\nclient = "{self.address(node)}"\n'
-            f'peer = "127.0.0.1:{peers[node]}"\nadmin = "127.0.0.1:{self._admin[node]}"\n'
+            f'peer = "127.0.0.1:{self._peers[node]}"\nadmin = "127.0.0.1:{self._admin[node]}"\n'
             for node in self.nodes
         )
         for node in self.nodes:
-            listen = {"client": self.ports[node], "peer": peers[node]}
+            listen = {"client": self.ports[node], "peer": self._peers[node]}
             if proxied:
                 advertised, listen[proxied] = listen[proxied], free_port()
                 self.proxies.append(Proxy(advertised, listen[proxied], decisions))
-            files = self.credentials(f"node-{node}") if tls else {}
-            (directory / f"node{node}.toml").write_text(
+            # Keys at their defaults are left out, since the first release refuses those that it lacks.
+            self._config(node).write_text(
                 f"[node]\nid = {node}\ndata_dir = {quoted(self.data_dir(node))}\n"
-                f'[listen]\nclient = "127.0.0.1:{listen["client"]}"\npeer = "127.0.0.1:{listen["peer"]}"\n'
-                f"{settings}[cluster]\nshards = {shards}\nreplicas = {replicas}\n{members}[tls]\n"
-                + "".join(f"{name} = {quoted(file)}\n" for name, file in files.items())
+                + (f'region = "{region}"\n' if region else "")
+                + f'[listen]\nclient = "127.0.0.1:{listen["client"]}"\npeer = "127.0.0.1:{listen["peer"]}"\n'
+                + f"{settings}[cluster]\nshards = {shards}\n"
+                + (f"replicas = {replicas}\n" if replicas else "")
+                + members
+                + (self._tls_section(node) if tls else "")
             )
 
-    def _issue_certificates(self) -> None:
-        command = [WEIR, "certs", "--dir", str(self._directory / "certs"), "--client", "worker", "--host", "127.0.0.1"]
-        command += ["--node", ",".join(map(str, self.nodes))]
+    def _config(self, node: int) -> Path:
+        return self._directory / f"node{node}.toml"
+
+    def _tls_section(self, node: int) -> str:
+        files = self.credentials(f"node-{node}")
+        return "[tls]\n" + "".join(f"{name} = {quoted(file)}\n" for name, file in files.items())
+
+    def _issue_certificates(self, *holders: str) -> None:
+        command = [WEIR, "certs", "--dir", str(self._directory / "certs"), "--host", "127.0.0.1", *holders]
         try:
             subprocess.run(command, env=ENVIRONMENT, capture_output=True, text=True, check=True)
         except OSError as error:
@@ -103,14 +119,14 @@ class Cluster:
     def servers(self) -> list[str]:
         return [self.address(node) for node in self.nodes]
 
-    async def start(self) -> None:
-        """Starts the nodes that do not run and wakes those that are frozen. Returns when all are ready."""
-        for node in self.frozen & self.running.keys():
-            send_signal(self.running[node], signal.SIGCONT)
-        self.frozen.clear()
-        for node in self.nodes:
+    async def start(self, nodes: Sequence[int] = ()) -> None:
+        """Starts these nodes, or all that do not run, and wakes those that are frozen. Returns when all are ready."""
+        self.thaw()
+        for node in nodes or self.nodes:
             if node not in self.running:
-                command = [WEIR, "server", "--config", str(self._directory / f"node{node}.toml")]
+                command = [*self.program, "server", "--config", str(self._config(node))]
+                if self._seed is not None and node != self._seed:
+                    command += ["--join", f"127.0.0.1:{self._peers[self._seed]}"]
                 self.running[node] = await spawn(command, self._directory / f"node{node}.log")
         until = time.monotonic() + PATIENCE_S
         for node, process in self.running.items():
@@ -118,6 +134,40 @@ class Cluster:
                 if process.returncode is not None or time.monotonic() > until:
                     raise Failure(f"node {node} did not become ready")
                 await asyncio.sleep(POLL_S)
+
+    async def stop(self, node: int) -> None:
+        """Sends SIGTERM, as for a planned restart. Fails unless the node exits with 0."""
+        send_signal(self.running[node], signal.SIGTERM)
+        try:
+            code = await asyncio.wait_for(self.running[node].wait(), PATIENCE_S)
+        except TimeoutError:
+            raise Failure(f"node {node} did not stop") from None
+        del self.running[node]
+        if code != 0:
+            raise Failure(f"node {node} stopped with the code {code}")
+
+    async def restore(self, backup: Path, node: int, *flags: str) -> None:
+        """Loses all nodes with their data, and starts a new cluster on one of them. `start` lets the others join it."""
+        await self.kill(*self.running)
+        for lost in self.nodes:
+            await asyncio.to_thread(shutil.rmtree, self.data_dir(lost))
+        command = [*self.program, "restore", str(backup), "--config", str(self._config(node)), *flags]
+        if await (await spawn(command, self._directory / "restore.log")).wait() != 0:
+            raise Failure("weir restore failed, as restore.log tells")
+        self._seed = node
+        await self.start([node])
+
+    async def add_edge(self, node: int, region: str, via: int) -> None:
+        """Starts an edge node in a cluster with TLS. It is among `running`, but not among `nodes`."""
+        await asyncio.to_thread(self._issue_certificates, "--node", str(node))
+        self.ports[node], self._admin[node] = free_port(), free_port()
+        self._config(node).write_text(
+            f'[node]\nid = {node}\ndata_dir = {quoted(self.data_dir(node))}\nregion = "{region}"\nedge = true\n'
+            f'client = "{self.address(node)}"\npeer = "127.0.0.1:{free_port()}"\n'
+            f'admin = "127.0.0.1:{self._admin[node]}"\n{self._tls_section(node)}'
+        )
+        self._seed = via
+        await self.start([node])
 
     async def close(self) -> None:
         for proxy in self.proxies:
@@ -131,6 +181,11 @@ class Cluster:
         if node in self.running:
             send_signal(self.running[node], signal.SIGSTOP)
             self.frozen.add(node)
+
+    def thaw(self) -> None:
+        for node in self.frozen & self.running.keys():
+            send_signal(self.running[node], signal.SIGCONT)
+        self.frozen.clear()
 
     async def ctl(self, *arguments: str) -> Json:
         """The answer of `weir ctl`, which is repeated while the cluster is unavailable."""
@@ -183,9 +238,13 @@ class Cluster:
 
     async def grants_made(self) -> int:
         """How many asks the running nodes have admitted. It is read past the proxies, so their faults do not matter."""
+        return await self.counted("weir_admit_decisions_total", 'outcome="admitted"')
+
+    async def counted(self, metric: str, label: str = "") -> int:
+        """The sum of a counter at the running nodes, over the series that have this label."""
         pages = [await self._get(node, "/metrics") for node in self.running.keys() - self.frozen]
-        lines = [line for page in pages for line in page.splitlines() if line.startswith("weir_admit_decisions_total")]
-        return sum(int(line.split()[-1]) for line in lines if 'outcome="admitted"' in line)
+        lines = [line for page in pages for line in page.splitlines() if line.startswith(metric)]
+        return sum(int(line.split()[-1]) for line in lines if label in line)
 
     async def _get(self, node: int, path: str) -> str:
         """The whole response of a node's admin port, or nothing if it does not answer."""

@@ -1,6 +1,7 @@
 """A mock provider that notes when each call arrives. It refuses nothing, so that every excess is seen."""
 
 import asyncio
+import re
 import socket
 import time
 from bisect import bisect_left
@@ -16,6 +17,13 @@ class Arrival(NamedTuple):
     """Seconds of the monotonic clock."""
     upstream: str = ""
     """The second segment, which a routed call has."""
+
+
+class Response(NamedTuple):
+    headers: str = ""
+    """Further lines for the head."""
+    body: str = "{}"
+    content_type: str = "application/json"
 
 
 def fullest_window(times: Sequence[float], seconds: float) -> int:
@@ -48,21 +56,24 @@ class Provider:
     def finish(self, name: str) -> None:
         self._held.pop(name).set()
 
-    async def handle(self, path: str, connection: socket.socket) -> str:
-        """Notes a call, and returns when it is to be answered, with further lines for the head of the response."""
+    async def handle(self, path: str, body: bytes, connection: socket.socket) -> Response:
+        """Notes a call, and returns when it is to be answered."""
         name, _, upstream = path.partition("/")
         self.arrivals.append(Arrival(name, time.monotonic(), upstream))
         if held := self._held.get(name):
             await held.wait()
-        return ""
+        return Response()
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with suppress(OSError, EOFError, IndexError, asyncio.LimitOverrunError, asyncio.CancelledError):
             while True:
                 head = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1")
-                headers = await self.handle(head.split(" ")[1].removeprefix("/"), writer.get_extra_info("socket"))
-                headers += "content-type: application/json\r\ncontent-length: 2\r\n"
-                writer.write(f"HTTP/1.1 200 OK\r\n{headers}\r\n{{}}".encode())
+                length = re.search(r"^content-length: *(\d+)", head, re.IGNORECASE | re.MULTILINE)
+                sent = await reader.readexactly(int(length[1])) if length else b""
+                path = head.split(" ")[1].removeprefix("/")
+                headers, body, content_type = await self.handle(path, sent, writer.get_extra_info("socket"))
+                headers += f"content-type: {content_type}\r\ncontent-length: {len(body.encode())}\r\n"
+                writer.write(f"HTTP/1.1 200 OK\r\n{headers}\r\n{body}".encode())
                 await writer.drain()
                 if "connection: close" in head.lower():
                     break

@@ -1,6 +1,9 @@
 """The soak: all clients use every kind of limit for a long time, over TLS, while nodes are killed.
 
-`plan` has the targets and their caps. `run` plays them with a `provider` that notes each call, while `faults` kills
-nodes and `resources` takes samples. That yields a `record`, from which `judge` makes findings by the pure functions of
-`windows` and `flatness`. `store` saves the record first.
+`plan` has the targets and their caps, and `mix` draws further ones. `run` starts them on a `rig`, whose `provider`
+notes each call and whose `load` comes from drivers and `gateways`. Meanwhile the `operator` changes policies and pays,
+`faults` kills and overloads nodes, and `resources` takes samples. `upgrade` does an upgrade in place of the faults.
+
+That yields a `record`, which `store` saves. `judge` makes findings of it, by the pure functions of `windows`, `money`,
+`excuses` and `flatness`.
 """

@@ -1,55 +1,85 @@
-"""Kills a leader in each interval, and starts it again."""
+"""Kills a leader in each interval and starts it again. Some intervals also have a burst of overload, or an outage."""
 
 import asyncio
 import random
-import sys
 import time
 
 from runner import Failure
 from runner.cluster import Cluster
 
-from .record import Kill, Record
+from .plan import CROWD
+from .record import Kill
+from .rig import SHARDS, SURVIVOR, Rig
 
-SHARDS = 2
-# A restart would hide a leak, so this node is never killed. Clients that ask the first node that answers thus lose
-# their node, and then come to this one.
-SURVIVOR = 2
 VICTIMS = (1, 3)
 # Long enough for an election, so that the others must go on without the node.
 DOWN_S = (2.0, 5.0)
+# Clients notice an outage within four seconds.
+OUTAGE_S = 6.0
+# In intervals. The first has a burst and the second an outage, so that a short run has both.
+BURST_EVERY, OUTAGE_EVERY = 2, 10
+BURST_S = 5.0
+# In a burst the nodes have a third of their time, as under a CPU quota. That overloads them without loading the
+# machine. A pause is above the lag of 50 ms at which a node sheds asks, and far below an election timeout.
+PAUSED_S, RUNNING_S = 0.1, 0.05
+REFUSALS = "weir_overload_refusals_total"
 
 
-async def sleep_until(moment: float) -> None:
-    await asyncio.sleep(moment - time.monotonic())
-
-
-async def hand_over(cluster: Cluster, shard: int, node: int) -> None:
-    if await cluster.leader(shard) != node:
+async def hand_over(rig: Rig, shard: int, node: int) -> None:
+    if await rig.cluster.leader(shard) != node:
         try:
-            await cluster.ctl("transfer", str(shard), str(node))
+            await rig.cluster.ctl("transfer", str(shard), str(node))
         except Failure as failure:
             # An election may get in the way. The judge fails a run in which too few leaders died.
-            print(f"shard {shard} was not handed to node {node}: {failure}", file=sys.stderr)
+            rig.tell(f"shard {shard} was not handed to node {node}: {failure}")
 
 
-async def kill_leaders(cluster: Cluster, record: Record, begin: float, every_s: float, seed: int) -> None:
+def throttle(cluster: Cluster) -> None:
+    """It needs a thread of its own. A busy event loop would prolong a pause, and so cause a real outage."""
+    for _ in range(round(BURST_S / (PAUSED_S + RUNNING_S))):
+        for node in list(cluster.running):
+            cluster.freeze(node)
+        time.sleep(PAUSED_S)
+        cluster.thaw()
+        time.sleep(RUNNING_S)
+
+
+async def burst(rig: Rig) -> None:
+    """All clients and gateways send a crowd of calls, while the nodes are short of processor time."""
+    cluster, refused = rig.cluster, await rig.cluster.counted(REFUSALS)
+    crowd = [it for it in rig.record.targets if it.name == CROWD]
+    await asyncio.gather(rig.load.run(BURST_S, crowd), asyncio.to_thread(throttle, cluster))
+    rig.record.refusals.append(await cluster.counted(REFUSALS) - refused)
+    rig.tell(f"a burst has ended, in which the nodes refused {rig.record.refusals[-1]} asks")
+
+
+async def strike(rig: Rig, begin: float, every_s: float) -> None:
     """The victim gets one shard and the survivor the other, so that the survivor does a leader's work too."""
-    chance = random.Random(seed)
+    cluster, record, chance = rig.cluster, rig.record, random.Random(rig.record.seed)
     for turn in range(record.kills_due):
         victim, shard = VICTIMS[turn % len(VICTIMS)], chance.randrange(SHARDS)
         # At any phase of the limits' periods, and early enough for the node to be back within the interval.
         kill_at, down_s = begin + (turn + chance.uniform(0.25, 0.6)) * every_s, chance.uniform(*DOWN_S)
-        await sleep_until(begin + turn * every_s)
-        await hand_over(cluster, (shard + 1) % SHARDS, SURVIVOR)
-        await hand_over(cluster, shard, victim)
-        await sleep_until(kill_at)
+        await rig.sleep_until(begin + turn * every_s)
+        await hand_over(rig, (shard + 1) % SHARDS, SURVIVOR)
+        await hand_over(rig, shard, victim)
+        if turn % BURST_EVERY == 0:
+            await burst(rig)
+        await rig.sleep_until(kill_at)
         # The cluster may have moved it back to its preferred node.
-        await hand_over(cluster, shard, victim)
+        await hand_over(rig, shard, victim)
         led = [it for it in range(SHARDS) if await cluster.leader(it) == victim]
-        if (at := time.monotonic() - begin) > record.seconds:
+        if (at := rig.provider.now()) > record.seconds:
             return
-        await cluster.kill(victim)
         record.kills.append(Kill(at, victim, led))
-        print(f"{at:6.0f} s: killed node {victim}, which led the shards {led}", file=sys.stderr)
-        await asyncio.sleep(down_s)
-        await cluster.start()
+        if turn % OUTAGE_EVERY == 1:
+            async with rig.span("outage"):
+                await cluster.kill(*VICTIMS)
+                rig.tell(f"killed the nodes {VICTIMS}, which is an outage")
+                await asyncio.sleep(OUTAGE_S)
+                await cluster.start()
+        else:
+            await cluster.kill(victim)
+            rig.tell(f"killed node {victim}, which led the shards {led}")
+            await asyncio.sleep(down_s)
+            await cluster.start()

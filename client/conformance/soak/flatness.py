@@ -39,9 +39,9 @@ TOLERANCES: dict[Resource, Tolerance] = {
     "connections": Tolerance(64),
     # Up to eight log files are open. That is less than one for each kill between the thirds of a run of 45 minutes.
     "descriptors": Tolerance(8),
-    # It is kept for a week, so it must grow, but by the minute and not by the call. The soak has about 25 rows a
+    # It is kept for a week, so it must grow, but by the minute and not by the call. The soak has about 50 rows a
     # minute, each written six times with up to 3 kB. The store grows by segments of 512 KiB.
-    "history": Tolerance(2 * MIB, a_minute=MIB // 2),
+    "history": Tolerance(2 * MIB, a_minute=MIB),
     # Snapshots, whose size follows the calls that happen to be remembered: up to two periods' bursts.
     "other files": Tolerance(MIB),
 }

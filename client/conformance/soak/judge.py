@@ -1,12 +1,14 @@
 """Compares the record of a run with what docs/concepts/guarantees.md and accounts.md promise."""
 
+from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from typing import assert_never
 
-from . import flatness, windows
-from .plan import ENVOY, PERIOD_S, PRICE_PICO_USD, Cap, Target
-from .record import Calls, Finding, Record, Row, Stream
+from . import flatness, money, windows
+from .excuses import gated, is_lost, may_be_ungated, seconds_at_work
+from .plan import CROWD, ENVOY, OPEN_GATEWAY, PERIOD_S, TRUST_ABOVE_S, Cap, Target
+from .record import Calls, Counts, Finding, Record, Stream
 
 # A tenant's own limit counts starts, and the provider sees arrivals, which are later by the reply window and the send
 # spread. Limits that the provider enforces get no such allowance.
@@ -43,6 +45,7 @@ def peak_of(cap: Cap, calls: Calls, workers: int) -> windows.Peak:
 
 
 def merged(streams: Sequence[Calls]) -> Calls:
+    """Only the times, each in ascending order."""
     return Calls(
         sorted(at for it in streams for at in it.arrived),
         sorted(at for it in streams for at in it.arrived_unix),
@@ -56,33 +59,66 @@ def stall_before(record: Record, at: float, per_s: float) -> str:
     return f"; the provider stalled for {stall.seconds:.2f} s until {stall.until:.1f} s" if stall else ""
 
 
+def histories(record: Record, cap: Cap, streams: Sequence[Calls]) -> Iterator[Calls]:
+    """The sets of calls that must each keep a cap. A limit that the restore has trusted has forgotten the lost ones."""
+    lost = record.during("lost")
+    if cap.per_s <= TRUST_ABOVE_S or not lost:
+        yield merged(streams)
+    else:
+        yield merged([it.only(lambda at, _: at <= lost[0].end) for it in streams])
+        yield merged([it.only(lambda at, _: not is_lost(record, at)) for it in streams])
+
+
+def kept(record: Record, subject: str, peak: windows.Peak, most: int, per_s: float) -> Finding:
+    detail = f"peak of {peak.calls:g} calls at {peak.at:.1f} s (at most {most})"
+    if peak.calls > most:
+        detail += stall_before(record, peak.at, per_s)
+    return Finding.of("cap", subject, peak.calls <= most, detail)
+
+
+def cap_of(record: Record, target: Target, cap: Cap, tenants: Sequence[str]) -> Iterator[Finding]:
+    subject = f"{target.name}, {cap.name}" + (f" of {tenants[0]}" if cap.each else "")
+    streams = [gated(record, Stream(target.name, it)) for it in tenants]
+    if cap.upstream:
+        streams = [it.only(lambda _, upstream: upstream == cap.upstream) for it in streams]
+    peak = windows.highest([peak_of(cap, it, target.workers) for it in histories(record, cap, streams)])
+    yield kept(record, subject, peak, cap.depth or cap.calls, cap.per_s)
+    arrived = merged(streams).arrived
+    if cap.lowered and (spans := record.during("lowered")):
+        parts = [arrived[bisect_left(arrived, it.begin) : bisect_left(arrived, it.end)] for it in spans]
+        peak = windows.highest([windows.sliding(it, cap.per_s) for it in parts])
+        yield kept(record, f"{subject}, lowered", peak, cap.lowered, cap.per_s)
+    if cap.binds:
+        counted_s = target.takes_s if cap.kind == "slots" else cap.per_s
+        used = len(arrived) * counted_s / (cap.calls * max(seconds_at_work(record, 0, record.seconds), 1))
+        yield Finding.of("load", subject, used >= USED_MIN, f"{used:.0%} of the cap (at least {USED_MIN:.0%})")
+    elif cap.upstream:
+        yield Finding.of("load", subject, bool(arrived), f"{len(arrived)} calls (at least 1)")
+
+
 def caps(record: Record, target: Target) -> Iterator[Finding]:
     for cap in target.caps:
         for tenants in [[it] for it in target.tenants] if cap.each else [list(target.tenants)]:
-            subject = f"{target.name}, {cap.name}" + (f" of {tenants[0]}" if cap.each else "")
-            calls = merged([record.calls[Stream(target.name, it)] for it in tenants])
-            peak, most = peak_of(cap, calls, target.workers), cap.depth or cap.calls
-            detail = f"peak of {peak.calls:g} calls at {peak.at:.1f} s (at most {most})"
-            if peak.calls > most:
-                detail += stall_before(record, peak.at, cap.per_s)
-            yield Finding.of("cap", subject, peak.calls <= most, detail)
-            if cap.binds:
-                counted_s = target.takes_s if cap.kind == "slots" else cap.per_s
-                used = len(calls.arrived) * counted_s / (cap.calls * record.seconds)
-                yield Finding.of("load", subject, used >= USED_MIN, f"{used:.0%} of the cap (at least {USED_MIN:.0%})")
+            yield from cap_of(record, target, cap, tenants)
 
 
 def progress(record: Record, stream: Stream) -> Finding:
     arrived = record.calls[stream].arrived
     times = [0, *sorted(it for it in arrived if it < record.seconds), record.seconds]
-    since, until = max(pairwise(times), key=lambda it: it[1] - it[0])
-    detail = f"{len(arrived)} calls, longest pause {until - since:.1f} s from {since:.1f} s (at most {PAUSE_MAX_S} s)"
-    return Finding.of("progress", ", ".join(stream), until - since <= PAUSE_MAX_S, detail)
+    # Shorter pauses cannot fail, and are most of them.
+    pauses = [(b - a if b - a < 1 else seconds_at_work(record, a, b), a) for a, b in pairwise(times)]
+    longest, since = max(pauses)
+    detail = f"{len(arrived)} calls, longest pause {longest:.1f} s from {since:.1f} s (at most {PAUSE_MAX_S} s)"
+    return Finding.of("progress", ", ".join(stream), longest <= PAUSE_MAX_S, detail)
 
 
 def client(record: Record, target: Target, stream: Stream) -> Iterator[Finding]:
-    """The loss of one node of three is no outage, so no call may fail."""
-    counts, arrived, subject = record.counts[stream], len(record.calls[stream].arrived), ", ".join(stream)
+    """Drivers wait for longer than an outage lasts, so no call may fail."""
+    counts, arrived, subject = (
+        record.counts.get(stream, Counts(0)),
+        len(record.calls[stream].arrived),
+        ", ".join(stream),
+    )
     detail = f"{counts.sent} sent, {arrived} arrived, {counts.errors} errors"
     yield Finding.of("client", subject, counts.sent == arrived and not counts.errors, detail)
     if target.prepaid:
@@ -90,43 +126,47 @@ def client(record: Record, target: Target, stream: Stream) -> Iterator[Finding]:
         yield Finding.of("load", subject, part >= PREPAID_MIN, f"{part:.0%} prepaid (at least {PREPAID_MIN:.0%})")
 
 
-def described(row: Row) -> str:
-    settled, estimated = (f"${it // 10**12}.{it % 10**12:012}" for it in (row.settled, row.estimated))
-    return f"{row.calls} calls for {settled}" + (f" and an estimated {estimated}" if row.estimated else "")
+def ungated(record: Record) -> Finding:
+    wrong = [it for it in record.ungated if not may_be_ungated(record, it)]
+    detail = f"{len(record.ungated)} calls, {len(wrong)} of them while a quorum lived"
+    return Finding.of("cap", "ungated calls", not wrong, detail + (f", from {min(wrong):.1f} s" if wrong else ""))
 
 
-def ledger(record: Record, target: Target) -> Iterator[Finding]:
-    for tenant in sorted({*target.tenants, *(it.tenant for it in record.ledger if it.target == target.name)}):
-        stream = Stream(target.name, tenant)
-        made = len(record.calls[stream].arrived)
-        booked, due = record.ledger.get(stream, Row(0, 0)), Row(made, made * PRICE_PICO_USD)
-        detail = described(booked) + ("" if booked == due else f", but the provider saw {described(due)}")
-        yield Finding.of("ledger", ", ".join(stream), booked == due, detail)
-    # Each would be booked when it expires.
-    left = record.open_grants[target.name]
-    yield Finding.of("ledger", target.name, left == 0, f"{left} grants left open")
-
-
-def faults(record: Record) -> Finding:
+def faults(record: Record) -> Iterator[Finding]:
+    """Whether each fault has taken hold."""
     leaders = sum(1 for it in record.kills if it.led)
     detail = f"{len(record.kills)} nodes killed of {record.kills_due} due, {leaders} of them leaders"
     # An election on a busy machine can take a leadership away just before the kill.
-    return Finding.of(
+    yield Finding.of(
         "faults", "kills", len(record.kills) == record.kills_due and 2 * leaders >= record.kills_due, detail
     )
+    for lost in record.during("lost"):
+        calls = sum(lost.begin < at <= lost.end for it in record.calls.values() for at in it.arrived)
+        yield Finding.of("faults", "restore", calls > 0, f"{calls} calls were made after the backup (at least 1)")
+    if any(OPEN_GATEWAY in it.tenants for it in record.targets):
+        outages = record.during("outage")
+        met = sum(any(it.begin <= at <= it.end for at in record.ungated) for it in outages)
+        yield Finding.of("faults", "outages", met > 0, f"{met} of {len(outages)} had ungated calls (at least 1)")
+        met = sum(it > 0 for it in record.refusals)
+        detail = f"nodes refused {sum(record.refusals)} asks, in {met} of {len(record.refusals)} bursts (at least 1)"
+        yield Finding.of("faults", "overload", met > 0, detail)
+        detail = f"{record.block_starts} calls started on a block (at least 1)"
+        yield Finding.of("load", "edge node", record.block_starts > 0, detail)
 
 
 def judge(record: Record) -> list[Finding]:
     is_whole = record.broke_off is None
-    findings = [faults(record) if is_whole else Finding("run", "broke off", "failed", str(record.broke_off))]
+    findings = list(faults(record)) if is_whole else [Finding("run", "broke off", "failed", str(record.broke_off))]
+    findings.append(ungated(record))
     for target in record.targets:
         findings += caps(record, target)
         for stream in (Stream(target.name, it) for it in target.tenants):
-            findings.append(progress(record, stream))
+            if target.name != CROWD:
+                findings.append(progress(record, stream))
             if is_whole and stream.tenant != ENVOY:
                 findings += client(record, target, stream)
-        if is_whole and target.priced:
-            findings += ledger(record, target)
+        if target.priced:
+            findings += money.findings(record, target)
     for gauge, samples in record.samples.items():
         if gauge.resource == "log":
             findings.append(flatness.bounded_log(gauge, samples, gauge.owner in record.reused_log))

@@ -6,20 +6,34 @@ from typing import Literal, NamedTuple
 from runner import Json
 
 ENVOY = "envoy"
+# In an outage one gateway lets its calls through, and the other holds them. That one is in a region of its own.
+OPEN_GATEWAY, FAR_GATEWAY = GATEWAYS = ("open-gateway", "far-gateway")
+CROWD = "crowd"
 PERIOD_S = 10
+# A restore treats limits up to this period as used up. A longer wait would take up most of a short run.
+TRUST_ABOVE_S = 20
 # A busy machine delays a call on its way to the mock provider far more than loopback does.
 SEND_SPREAD_MS = 250
 
-# In dollars per million units. They have all six decimals, so that any rounding shows in the ledger.
-PRICES = 'prices.model.large = { input_tokens = "1.234567", output_tokens = "10.000001" }'
 ACTUAL = {"requests": 1, "input_tokens": 13, "output_tokens": 7}
-PRICE_PICO_USD = 13 * 1_234_567 + 7 * 10_000_001
-# The 30th call just fits while it is reserved, and the price of a 31st would not. So one call too many shows.
-BUDGET_MICRO_USD = 29 * 87 + 137
+# More than a call uses, so that each release has to correct the price.
+OUTPUT_TOKENS_MAX = 12
+# Under the first prices, in 10^-6 dollars and rounded up: what such a call costs, and what it reserves.
+CALL_MICRO_USD, RESERVED_MICRO_USD = 87, 137
+# Three to five calls. A tenant that lives on top-ups has five times the usual weight, to spend one in each period.
+TOP_UP_MICRO_USD, PAYER_WEIGHT = 300, 500
+# The credit of the other tenants, which no run uses up.
+AMPLE_MICRO_USD = 10**12
+
+# In dollars per million tokens of input and output. They have all six decimals, so that any rounding shows in the
+# ledger. The provider has the same in a form of its own.
+PRICES = 'prices.model.large = { input_tokens = "1.234567", output_tokens = "10.000001" }'
+LATER_PRICES = 'prices.model.large = { input_tokens = "1.500003", output_tokens = "7.654321" }'
+WEST_PRICES = 'prices.model.large = { input_tokens = "0.900007", output_tokens = "8.000009" }'
 
 
 class Cap(NamedTuple):
-    """A bound on the calls of a target. All calls use the same, so it is in calls."""
+    """A bound on the number of calls of a target."""
 
     name: str
     kind: Literal["sliding", "bucket", "fixed", "slots"]
@@ -33,15 +47,21 @@ class Cap(NamedTuple):
     """The cap holds from this time of the run on."""
     binds: bool = True
     """The load must reach this cap, or the run shows nothing about it."""
+    upstream: str = ""
+    """It counts only the calls to this upstream."""
+    lowered: int = 0
+    """The cap while the operator has lowered it."""
 
 
 class Target(NamedTuple):
     name: str
     tenants: Sequence[str]
-    """Each client is the tenant of its own name."""
-    keys: str
-    """The limits and further keys of the policy."""
+    """Each client and each gateway is the tenant of its own name."""
     caps: Sequence[Cap]
+    keys: str = ""
+    """Further keys of the policy."""
+    limits: Sequence[str] | None = None
+    """The tables of the limits, unless they are just the caps."""
     workers: int = 4
     """For each tenant."""
     takes_s: float = 0
@@ -49,30 +69,56 @@ class Target(NamedTuple):
     reports: Cap | None = None
     """The limit that the provider names in its responses."""
     prepaid: bool = False
+    priced: bool = True
+    credit: bool = False
+    payers: Sequence[str] = []
+    """The tenants whose calls wait for each top-up."""
 
     @property
-    def priced(self) -> bool:
-        """A grant that a dying node owes to Envoy keeps its charge, so a ledger with Envoy's calls cannot be exact."""
-        return ENVOY not in self.tenants
+    def upstreams(self) -> list[str]:
+        return [it.upstream for it in self.caps if it.upstream]
+
+    @property
+    def changes(self) -> bool:
+        """The operator lowers and raises its cap under load, and gives it other prices after the restore."""
+        return any(it.lowered for it in self.caps)
+
+    def first_credit(self, tenant: str) -> int:
+        """In 10^-6 dollars."""
+        return TOP_UP_MICRO_USD if tenant in self.payers else AMPLE_MICRO_USD
 
     def call(self, tenant: str) -> Json:
         call: Json = {"target": self.name, "tenant": tenant, "priority": "interactive", "cost": {"requests": 1}}
         if self.priced:
             cost = {"requests": 1, "input_tokens": ACTUAL["input_tokens"]}
-            # More than a call uses, so that each release has to correct the price.
-            call |= {"cost": cost, "cost_max": {"output_tokens": 12}, "labels": {"model": "large"}}
-        return call
+            call |= {"cost": cost, "cost_max": {"output_tokens": OUTPUT_TOKENS_MAX}, "labels": {"model": "large"}}
+        return call | ({"upstreams": self.upstreams} if self.upstreams else {})
 
-    def policy(self) -> str:
+    def policy(self, *, lowered: bool = False, repriced: bool = False) -> str:
+        caps = [it._replace(calls=it.lowered) if lowered and it.lowered else it for it in self.caps]
+        limits = list(self.limits or [limit(it) for it in caps if not it.upstream])
+        if self.credit:
+            own = ", ".join(f'"{it}" = "{dollars(TOP_UP_MICRO_USD)}"' for it in self.payers)
+            keys = f'each = "tenant", kind = "fixed", per = "never", cap = "{dollars(AMPLE_MICRO_USD)}"'
+            limits.append(f'{{ name = "credit", {keys}, caps = {{ {own} }} }}')
+        weights = ", ".join(f'"{it}" = {PAYER_WEIGHT}' for it in self.payers)
+        prices = LATER_PRICES if repriced and self.changes else PRICES
         return f"""
             [[target]]
             name = "{self.name}"
             send_spread = "{SEND_SPREAD_MS}ms"
             estimate = "reserve"
             priority = [{{ name = "interactive", weight = 1 }}]
-            {PRICES if self.priced else ""}
+            limit = [{", ".join(limits)}]
+            tenant_weights = {{ {weights} }}
+            {prices if self.priced else ""}
             {self.keys}
+            {"".join(upstream(it) for it in caps if it.upstream)}
         """
+
+
+def dollars(micro_usd: int) -> str:
+    return f"${micro_usd // 10**6}.{micro_usd % 10**6:06}"
 
 
 def limit(cap: Cap) -> str:
@@ -86,38 +132,58 @@ def limit(cap: Cap) -> str:
     return f"{{ {keys} }}"
 
 
-def limits(*tables: str) -> str:
-    return f"limit = [{', '.join(tables)}]\n"
+def upstream(cap: Cap) -> str:
+    """The upstream that has this cap. Those in the west have prices of their own."""
+    return f"""
+        [[target.upstream]]
+        name = "{cap.upstream}"
+        profile = "openai"
+        limit = [{{ name = "{cap.name}", dimension = "requests", per = "{cap.per_s}s", cap = {cap.calls} }}]
+        {WEST_PRICES if cap.upstream.endswith("west") else ""}
+    """
 
 
-def targets(clients: Sequence[str], prepaying: Sequence[str]) -> list[Target]:
-    """About 125 calls a second, and 120 more for each client that prepays."""
-    sliding = Cap("sliding", "sliding", 400)
-    bucket = Cap("bucket", "bucket", 200, depth=40)
-    fixed = Cap("fixed", "fixed", 200)
-    quota = Cap("quota", "sliding", 50, each=True)
+def targets(clients: Sequence[str], proxies: Sequence[str], percent: int = 100) -> list[Target]:
+    """One for each kind of limit. At 100 %, four clients make about 120 calls a second."""
+
+    def scaled(calls: int) -> int:
+        return calls * percent // 100
+
+    sliding = Cap("sliding", "sliding", scaled(400))
+    bucket = Cap("bucket", "bucket", 5 * scaled(40), depth=scaled(40))
+    fixed = Cap("fixed", "fixed", scaled(200))
+    quota = Cap("quota", "sliding", scaled(50), each=True)
     slots = Cap("slots", "slots", 6)
-    budget = Cap("budget", "fixed", BUDGET_MICRO_USD * 10**6 // PRICE_PICO_USD, each=True)
-    typed = Cap("typed", "sliding", 300, binds=False)
+    # The last call just fits while it is reserved, and the price of a further one would not. So one too many shows.
+    budget = Cap("budget", "fixed", scaled(30), each=True)
+    budget_usd = dollars((budget.calls - 1) * CALL_MICRO_USD + RESERVED_MICRO_USD)
+    typed = Cap("typed", "sliding", scaled(300), binds=False)
     # Only the typed cap is known until the first response is reported.
-    reported = Cap("reported", "sliding", 150, after_s=PERIOD_S)
-    # Under limits per minute, a key is prepaid from 80 calls a second in one process.
-    frequent = Cap("sliding", "sliding", 7_200, per_s=60)
+    reported = Cap("reported", "sliding", scaled(150), after_s=PERIOD_S)
 
     per = f'per = "{PERIOD_S}s"'
     tokens = f'{{ dimension = "tokens", cap = 1_000_000_000, {per} }}'
-    dollars = f'{{ name = "budget", each = "tenant", kind = "fixed", cap_usd = {BUDGET_MICRO_USD / 1e6}, {per} }}'
-    unbinding = Cap("requests", "sliding", 1_000, binds=False)
-    following = 'provider = "http"\n' + limits(limit(typed))
-    prepaid = 'horizon = "100ms"\n' + limits(limit(frequent))
+    money = f'{{ name = "budget", each = "tenant", kind = "fixed", cap = "{budget_usd}", {per} }}'
+    unbinding = Cap("requests", "sliding", scaled(1_000), binds=False)
     return [
-        # The name and the dimensions are those of Envoy's example.
-        Target("demo/chat", [*clients, ENVOY], limits(limit(sliding), tokens), [sliding]),
-        Target("bucket", clients, limits(limit(bucket)), [bucket]),
-        Target("fixed", clients, limits(limit(fixed)), [fixed]),
-        Target("quota", clients, limits(limit(quota)), [quota]),
-        Target("slots", clients, limits(limit(slots)), [slots], workers=8, takes_s=1),
-        Target("budget", clients, limits(dollars, limit(unbinding)), [budget, unbinding]),
-        Target("followed", clients, following, [typed, reported], reports=reported),
-        *(Target(f"prepaid/{it}", [it], prepaid, [frequent], workers=32, prepaid=True) for it in prepaying),
+        # The name and the dimensions are those of Envoy's example. It has no prices, since a grant that a dying node
+        # owes to Envoy keeps its charge. That also lets it lend blocks to another region.
+        Target("demo/chat", [*clients, *proxies], [sliding], limits=[limit(sliding), tokens], priced=False),
+        Target("bucket", clients, [bucket]),
+        Target("fixed", clients, [fixed]),
+        Target("quota", clients, [quota]),
+        Target("slots", clients, [slots], workers=8, takes_s=2),
+        Target("budget", clients, [budget, unbinding], limits=[money, limit(unbinding)]),
+        Target("followed", clients, [typed, reported], 'provider = "http"', [limit(typed)], reports=reported),
     ]
+
+
+def prepaid(client: str) -> Target:
+    """It adds 120 calls a second. Under limits per minute, a key is prepaid from 80 calls a second in one process."""
+    frequent = Cap("sliding", "sliding", 7_200, per_s=60)
+    return Target(f"prepaid/{client}", [client], [frequent], 'horizon = "100ms"', workers=32, prepaid=True)
+
+
+def crowd(clients: Sequence[str]) -> Target:
+    """It has calls only in a burst, and then more at once than a node lets wait for a slow processor."""
+    return Target(CROWD, [*clients, *GATEWAYS], [Cap("sliding", "sliding", 300, binds=False)], workers=80)

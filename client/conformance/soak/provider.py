@@ -1,13 +1,18 @@
-"""The soak's mock provider. It refuses nothing, and notes each call in the record."""
+"""The soak's mock provider. It refuses nothing, and notes each call in the record with what it bills for it."""
 
 import asyncio
+import json
+import math
+import random
 import socket
 import struct
+import sys
 import time
 from collections import defaultdict, deque
 
-from runner.provider import Provider
+from runner.provider import Provider, Response
 
+from .plan import ACTUAL, GATEWAYS
 from .record import Record, Stall, Stream
 
 # Shorter stalls are usual, and far below the send spread.
@@ -15,6 +20,10 @@ STALL_MIN_S = 0.05
 # Linux's `struct tcp_info`, up to `tcpi_last_data_recv`. That has the milliseconds since data came, in whole ticks.
 LAST_DATA_RECEIVED = struct.Struct("52xI")
 TICK_MAX_MS = 10
+# What the path of a gateway's call has in place of an upstream, if the target has none.
+UNROUTED = "-"
+# In 10^-12 dollars for a token of input and one of output.
+TARIFF, LATER_TARIFF, WEST_TARIFF = (1_234_567, 10_000_001), (1_500_003, 7_654_321), (900_007, 8_000_009)
 
 
 def path_of(stream: Stream) -> str:
@@ -30,10 +39,24 @@ def unread_for_s(connection: socket.socket) -> float:
     return max(int(LAST_DATA_RECEIVED.unpack(info)[0]) - TICK_MAX_MS, 0) / 1000
 
 
+def completion(input_tokens: int, output_tokens: int, *, streamed: bool) -> Response:
+    """An answer in the form of OpenAI's chat completions."""
+    usage = {"prompt_tokens": input_tokens, "completion_tokens": output_tokens}
+    usage["total_tokens"] = input_tokens + output_tokens
+    choice = {"index": 0, "delta" if streamed else "message": {"content": "yes"}, "finish_reason": "stop"}
+    if not streamed:
+        return Response(body=json.dumps({"model": "large", "choices": [choice], "usage": usage}))
+    chunks = [json.dumps({"model": "large"} | it) for it in ({"choices": [choice]}, {"choices": [], "usage": usage})]
+    return Response(body="".join(f"data: {it}\n\n" for it in (*chunks, "[DONE]")), content_type="text/event-stream")
+
+
 class RecordingProvider(Provider):
     def __init__(self, record: Record) -> None:
         super().__init__()
+        self.repriced = False
+        """Whether the targets that change have their later prices."""
         self._record = record
+        self._chance = random.Random(record.seed)
         self._begin = time.monotonic()
         self._streams = {
             path_of(stream): (target, stream)
@@ -47,12 +70,27 @@ class RecordingProvider(Provider):
         self._begin = time.monotonic()
         return self._begin
 
-    async def handle(self, path: str, connection: socket.socket) -> str:
-        unread_s, (target, stream) = unread_for_s(connection), self._streams[path]
-        at = time.monotonic() - self._begin - unread_s
-        calls = self._record.calls[stream]
+    def now(self) -> float:
+        """The record's time."""
+        return time.monotonic() - self._begin
+
+    async def handle(self, path: str, body: bytes, connection: socket.socket) -> Response:
+        name, upstream, *_ = f"{path}/".split("/")
+        unread_s, (target, stream) = unread_for_s(connection), self._streams[name]
+        at, calls = self.now() - unread_s, self._record.calls[stream]
+        used, response = (ACTUAL["input_tokens"], ACTUAL["output_tokens"]), Response()
+        # A driver is told what to report, but a gateway has only the answer to go by.
+        if stream.tenant in GATEWAYS:
+            used = (self._chance.randint(used[0] // 2, used[0]), self._chance.randint(used[1] // 2, used[1]))
+            response = completion(*used, streamed=json.loads(body)["stream"])
+        own = LATER_TARIFF if self.repriced and target.changes else TARIFF
+        tariff = WEST_TARIFF if upstream.endswith("west") else own
+        index = len(calls.arrived)
         calls.arrived.append(at)
         calls.arrived_unix.append(time.time() - unread_s)
+        calls.answered.append(math.inf)
+        calls.billed.append(used[0] * tariff[0] + used[1] * tariff[1])
+        calls.upstream.append(sys.intern(upstream))
         headers = ""
         if cap := target.reports:
             recent = self._recent[target.name]
@@ -63,8 +101,8 @@ class RecordingProvider(Provider):
             headers += f'ratelimit: "calls";r={max(cap.calls - len(recent), 0)};t={cap.per_s}\r\n'
         if target.takes_s:
             await asyncio.sleep(target.takes_s)
-        calls.answered.append(time.monotonic() - self._begin)
-        return headers
+        calls.answered[index] = self.now()
+        return response._replace(headers=headers)
 
     async def watch_for_stalls(self) -> None:
         """Notes when this process has been late, which shows a busy machine. It runs until cancelled."""

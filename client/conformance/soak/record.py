@@ -1,8 +1,9 @@
 """All that a run has seen, which is all that the judge reads. Times are seconds since the load began."""
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from itertools import compress
 from typing import Literal, NamedTuple
 
 from .plan import Target
@@ -17,15 +18,26 @@ class Stream(NamedTuple):
 
 @dataclass
 class Calls:
-    """What the provider saw of a stream, in no exact order. Plain numbers keep the garbage collector's pauses short."""
+    """What the provider saw of a stream, with one item for each call in every list, in no exact order.
+
+    Plain numbers keep the garbage collector's pauses short.
+    """
 
     arrived: list[float] = field(default_factory=list)
     arrived_unix: list[float] = field(default_factory=list)
     answered: list[float] = field(default_factory=list)
+    billed: list[int] = field(default_factory=list)
+    """The provider's invoice, in 10^-12 dollars."""
+    upstream: list[str] = field(default_factory=list)
+
+    def only(self, keeps: Callable[[float, str], bool]) -> "Calls":
+        """The calls for whose arrival and upstream `keeps` holds."""
+        kept = list(map(keeps, self.arrived, self.upstream))
+        return Calls(**{name: list(compress(items, kept)) for name, items in vars(self).items()})
 
 
 class Counts(NamedTuple):
-    """What a driver says of a stream."""
+    """What a driver, or the callers of a gateway, say of a stream."""
 
     sent: int
     errors: int = 0
@@ -38,6 +50,39 @@ class Row(NamedTuple):
     calls: int
     settled: int
     estimated: int = 0
+
+
+class Reading(NamedTuple):
+    """What the cluster has said about the priced targets, at a time when no call ran."""
+
+    at: float
+    ledger: dict[Stream, Row]
+    open_grants: dict[str, int]
+    balances: dict[Stream, int]
+    """Of credit, in 10^-6 dollars."""
+
+
+class TopUp(NamedTuple):
+    at: float
+    """When it was first sent."""
+    target: str
+    tenant: str
+
+
+SpanKind = Literal["quiet", "outage", "lost", "restore", "used up", "lowered"]
+
+
+class Span(NamedTuple):
+    """A time in which something else is promised than usual.
+
+    `quiet`: the load has stopped. `outage`: a majority is dead. `lost`: from the backup until the cluster's end.
+    `restore`: from then until a new cluster runs. `used up`: its limits still count what the backup may have missed.
+    `lowered`: the lower caps are certainly in force.
+    """
+
+    kind: SpanKind
+    begin: float
+    end: float
 
 
 class Kill(NamedTuple):
@@ -74,19 +119,28 @@ class Record:
     kills_due: int
     seed: int = 0
     broke_off: str | None = None
-    """Why the run did not reach its end. The drivers' counts and the ledger are then missing."""
+    """Why the run did not reach its end. The drivers' counts and the last reading are then missing."""
     kills: list[Kill] = field(default_factory=list)
     calls: defaultdict[Stream, Calls] = field(default_factory=lambda: defaultdict(Calls))
     counts: dict[Stream, Counts] = field(default_factory=dict)
-    ledger: dict[Stream, Row] = field(default_factory=dict)
-    open_grants: dict[str, int] = field(default_factory=dict)
-    """By priced target, after all clients have closed."""
+    readings: list[Reading] = field(default_factory=list)
+    top_ups: list[TopUp] = field(default_factory=list)
+    spans: list[Span] = field(default_factory=list)
+    ungated: list[float] = field(default_factory=list)
+    """When the calls arrived that a gateway has let through without a decision."""
+    refusals: list[int] = field(default_factory=list)
+    """How many asks the nodes have refused for overload, in each burst."""
+    block_starts: int = 0
+    """The calls that the edge node has started on its blocks."""
     samples: defaultdict[Gauge, list[Sample]] = field(default_factory=lambda: defaultdict(list))
     reused_log: set[str] = field(default_factory=set)
     """The nodes whose first log file has gone."""
     envoy_statuses: dict[int, int] = field(default_factory=dict)
     stalls: list[Stall] = field(default_factory=list)
     """A client that stalls for longer than the send spread can overfill a window, through no fault of Weir."""
+
+    def during(self, *kinds: SpanKind) -> list[Span]:
+        return [it for it in self.spans if it.kind in kinds]
 
 
 class Finding(NamedTuple):

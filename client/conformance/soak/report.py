@@ -28,12 +28,12 @@ def summary(record: Record, findings: Sequence[Finding]) -> Json:
 
 def text(result: Json) -> str:
     findings = [Finding(**it) for it in result["findings"]]
-    lines = [f"{it.verdict.replace('failed', 'FAILED'):12}{it.check:10}{it.subject:30} {it.detail}" for it in findings]
+    lines = [f"{it.verdict.replace('failed', 'FAILED'):12}{it.check:10}{it.subject:42} {it.detail}" for it in findings]
     verdicts = Counter(it.verdict for it in findings)
     lines += [
         "",
         f"{result['calls']} calls in {result['seconds']:g} s, with {len(result['kills'])} kills.",
-        f"Envoy answered with the statuses {result['envoy_statuses']}.",
+        *([f"Envoy answered with the statuses {result['envoy_statuses']}."] if result["envoy_statuses"] else []),
         f"The provider's longest stall was {result['longest_stall_ms']} ms; the send spread is {SEND_SPREAD_MS} ms.",
         f"{verdicts['ok']} checks passed, and {verdicts['failed']} failed.",
     ]

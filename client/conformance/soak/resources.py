@@ -11,8 +11,9 @@ from pathlib import Path
 from runner import Failure
 from runner.cluster import Cluster
 
-from .faults import SURVIVOR
+from .plan import GATEWAYS
 from .record import Gauge, Record, Resource, Sample
+from .rig import EDGE, SURVIVOR
 
 EVERY_S = 5
 ESTABLISHED = "01"
@@ -62,14 +63,15 @@ def disk_bytes(data_dir: Path) -> dict[Resource, int]:
 def measure(cluster: Cluster, clients: Mapping[str, Process], provider_port: int) -> dict[Gauge, int]:
     """Memory and descriptors of the processes that are never restarted, and the disks of all nodes."""
     values = {}
-    lasting = {f"node {SURVIVOR}": cluster.running[SURVIVOR], **clients}
+    lasting = {**{f"node {it}": cluster.running[it] for it in (SURVIVOR, EDGE)}, **clients}
     # The caller learns of a process that has ended from its exit code.
     with suppress(FileNotFoundError, ProcessLookupError):
         counts = descriptors([it.pid for it in lasting.values()], provider_port)
         for (owner, process), kinds in zip(lasting.items(), counts, strict=True):
-            values[Gauge(owner, "client memory" if owner in clients else "memory")] = resident_bytes(process)
+            is_driver = owner in clients and owner not in GATEWAYS
+            values[Gauge(owner, "client memory" if is_driver else "memory")] = resident_bytes(process)
             values |= {Gauge(owner, kind): it for kind, it in kinds.items()}
-    for node in cluster.nodes:
+    for node in (*cluster.nodes, EDGE):
         values |= {Gauge(f"node {node}", part): size for part, size in disk_bytes(cluster.data_dir(node)).items()}
     return values
 
@@ -85,6 +87,6 @@ async def take_samples(
         # In a thread, so that a slow disk does not stall the provider.
         for gauge, value in (await asyncio.to_thread(measure, cluster, clients, provider_port)).items():
             record.samples[gauge].append(Sample(at, value))
-        reused = (it for it in cluster.nodes if not (cluster.data_dir(it) / FIRST_LOG_FILE).exists())
+        reused = (it for it in (*cluster.nodes, EDGE) if not (cluster.data_dir(it) / FIRST_LOG_FILE).exists())
         record.reused_log = {f"node {it}" for it in reused}
         await asyncio.sleep(EVERY_S)
