@@ -32,7 +32,8 @@ type Result struct {
 	// Background says that the call has started work that ends later. Its estimate is booked until [Client.Release]
 	// corrects it.
 	Background bool
-	// Status is that of the provider's error, from 400 to 599. The circuit breaker of an upstream counts 401, 500, 502, 503 and 504.
+	// Status is that of the provider's error, from 400 to 599. The circuit breaker of an upstream counts
+	// 401, 500, 502, 503, 504 and 524.
 	Status int
 	// ErrorBody is the body of that error. It tells a billing error or a refused key from a bad request.
 	ErrorBody string

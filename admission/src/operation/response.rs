@@ -24,8 +24,8 @@ pub struct Response {
     pub counted: Amounts,
     /// The state of the provider's limits, in at most [`READINGS_MAX`] readings.
     pub readings: Vec<Reading>,
-    /// True if the upstream itself seems broken: it could not be reached, gave no answer, refused the key, or answered 500, 502, 503 or 504. Its
-    /// circuit breaker counts that. Ignored with [`Verdict::Ok`], and before [`Rules::V5`](crate::Rules::V5).
+    /// True if the upstream itself seems broken: it could not be reached, gave no answer, refused the key, or answered 500, 502, 503,
+    /// 504 or 524. Its circuit breaker counts that. Ignored with [`Verdict::Ok`], and before [`Rules::V5`](crate::Rules::V5).
     pub is_fault: bool,
 }
 

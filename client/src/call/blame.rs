@@ -1,5 +1,7 @@
 //! Which errors are an upstream's own, so that another upstream may serve the same call. All clients have to agree.
 
+use weir_proto::response::is_proxy_timeout;
+
 /// Many providers give these causes the status of a bad request.
 const PHRASES: &[&str] = &[
     // Billing.
@@ -45,9 +47,8 @@ const PHRASES: &[&str] = &[
 /// True if an upstream has turned a call down for a cause of its own. The body counts only with the status of an error.
 pub(super) fn blames_upstream(status: u16, body: &[u8]) -> bool {
     match status {
-        // With 504 and 524, a proxy gives up on a call that may go on behind it.
-        0..400 | 504 | 524 => false,
-        401..=404 | 429 | 500.. => true,
+        0..=399 => false,
+        401..=404 | 429 | 500.. => !is_proxy_timeout(status),
         _ => {
             let text = String::from_utf8_lossy(body).to_ascii_lowercase();
             PHRASES.iter().any(|it| text.contains(it))

@@ -70,11 +70,11 @@ pub const ASK_WITHIN_MIN: Duration = Duration::from_millis(250);
 pub const SENDS_MAX: u32 = 3;
 /// The pause after a provider's first refusal if it names no wait. It doubles with each.
 pub const REFUSED_PAUSE_FIRST: Duration = Duration::from_millis(500);
-/// How often a target's priorities, dimensions and upstreams are read anew. A change of them takes as long as a change of a key.
-pub const POLICY_READ_EVERY: Duration = Duration::from_secs(5);
+/// How often a target's priorities, dimensions and upstreams are read anew. With the read itself, a change of them takes five seconds.
+pub const POLICY_READ_EVERY: Duration = Duration::from_secs(4);
 /// How long one call waits for that, before it goes on with what is known: a round trip to a distant leader.
 pub const POLICY_READ_WITHIN: Duration = Duration::from_secs(1);
-/// The least time between two reads that refused asks cause. Any caller can have its asks refused, and a policy can be large.
+/// The least time between two reads of a target's policy that refused calls cause. Any caller can have its asks refused, and a policy can be large.
 pub const POLICY_READ_AGAIN_AFTER: Duration = Duration::from_millis(100);
 /// The pause after the first connection that could not be made. It doubles with each.
 pub const UNREACHABLE_PAUSE_FIRST: Duration = Duration::from_millis(100);

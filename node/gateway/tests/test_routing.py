@@ -39,6 +39,7 @@ ROUTES: dict[str, Table] = {
     "twins": {"upstreams": ["main", "twin"], "stateful": ["main", "twin"]},
     "odd": {"upstreams": ["stranger", "main"]},
     "undone": {"upstreams": ["main"], "target": "undone"},
+    "changing": {"upstreams": ["main", "twin"], "stateful": ["twin"], "target": "changing"},
 }
 
 
@@ -56,7 +57,7 @@ def tables(mock: Mock) -> Table:
 
 @pytest.fixture(scope="module")
 def router(home: Path, weir: Cluster, mock: Mock) -> Iterator[Gateway]:
-    weir.apply("".join(target(it, more=PRIORITIES) + UPSTREAMS for it in ("routed", "undone")))
+    weir.apply("".join(target(it, more=PRIORITIES) + UPSTREAMS for it in ("routed", "undone", "changing")))
     with gateway(home / "router", weir, tables(mock)).running() as it:
         yield it
 
@@ -91,7 +92,7 @@ def upstream_of(rig: Rig, request: Request) -> str:
     return rig.served(request).headers["x-weir-upstream"]
 
 
-@pytest.mark.parametrize("status", [401, 403, 404, 429, 500, 502, 503, 504])
+@pytest.mark.parametrize("status", [401, 403, 404, 429, 500, 502, 503])
 def test_a_failed_call_goes_to_another_upstream_and_is_billed_once(rig: Rig, status: int) -> None:
     rig.mock.script(error(status))
     assert upstream_of(rig, call("pair")) == "spare"
@@ -129,6 +130,13 @@ def test_a_call_is_not_repeated_after_a_timeout(rig: Rig) -> None:
     assert visited(rig) == ["main"]
     # This gateway is killed at the test's end, and a release that it has not sent would leave a grant behind.
     eventually(lambda: rig.weir.grants("routed") == 0, "the call is released", PATIENCE_S, every=0.005)
+
+
+@pytest.mark.parametrize("status", [504, 524])
+def test_a_call_is_not_repeated_after_a_proxys_timeout(rig: Rig, status: int) -> None:
+    rig.mock.script(error(status))
+    assert rig.send(call("pair")).status == status
+    assert visited(rig) == ["main"]
 
 
 def test_a_stream_whose_first_event_is_an_overload_goes_to_another(rig: Rig) -> None:
@@ -272,3 +280,20 @@ def test_no_call_fails_when_the_policy_loses_its_upstreams(rig: Rig) -> None:
     rig.served(call("undone"))
     # Another test expects the policy as it was.
     rig.weir.apply(target("undone", more=PRIORITIES) + UPSTREAMS)
+
+
+def test_a_call_that_does_not_fit_a_stale_policy_is_made_anew(rig: Rig) -> None:
+    def put(priority: str, *upstreams: str) -> None:
+        more = f'priority = [{{ name = "{priority}", weight = 1 }}]'
+        tables = "".join(f'[[target.upstream]]\nname = "{it}"\n' for it in upstreams)
+        rig.weir.apply(target("changing", more=more) + tables)
+
+    # The usual key would name the priority itself.
+    rig.service_key = rig.weir.key(unique("plain"), "--tenants", "t-*")
+    rig.stack.callback(rig.weir.apply, target("changing", more=PRIORITIES) + UPSTREAMS)
+    put("old", "main")
+    rig.served(call("changing"))
+    put("new", "main")
+    rig.served(call("changing"))
+    put("new", "main", "twin")
+    assert upstream_of(rig, call("changing", "responses")) == "twin"

@@ -10,7 +10,7 @@ use weir_admission::{
 };
 
 /// The statuses by which an upstream itself seems broken, with 0 for no answer. Other errors concern a key, a request or a limit.
-const FAULT_STATUSES: [u32; 5] = [0, 500, 502, 503, 504];
+const FAULT_STATUSES: [u32; 6] = [0, 500, 502, 503, 504, 524];
 
 /// A provider's response that is yet to be parsed, with what its caller has said of the call itself.
 #[derive(Clone, PartialEq)]

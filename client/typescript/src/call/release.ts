@@ -36,7 +36,10 @@ export interface Result {
   readonly serviceTier?: string | undefined;
   /** True if the call has started work that ends later. Its estimate is booked until `Weir.release` corrects it. */
   readonly background?: boolean | undefined;
-  /** The status of the provider's error, from 400 to 599. The circuit breaker of an upstream counts 401, 500, 502, 503 and 504. */
+  /**
+   * The status of the provider's error, from 400 to 599. The circuit breaker of an upstream counts 401, 500, 502, 503,
+   * 504 and 524.
+   */
   readonly status?: number | undefined;
   /** With `status`, the error's body, as text or parsed. It tells a billing error or a refused key from a bad request. */
   readonly errorBody?: string | object | undefined;

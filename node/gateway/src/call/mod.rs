@@ -1,11 +1,12 @@
 //! One call, from its head to the head of its answer.
 //!
 //! The steps come in the order of their costs, so that a stranger can cause only the cheapest: the route, shedding, the key,
-//! `room` for the `body`, and the inspection of that. The call then waits in the `queue`, and `send` makes one try of it. Its
+//! `room` for the `body`, and the `inspection` of that. The call then waits in the `queue`, and `send` makes one try of it. Its
 //! `tries` so far decide where the next may go. An error that is the `fault` of its upstream sends the call to another.
 
 mod body;
 mod fault;
+mod inspection;
 mod outline;
 mod queue;
 mod room;
@@ -21,15 +22,14 @@ use self::room::{Held, Place};
 use self::tries::{Retry, Tries};
 use crate::config::{Config, Route, Upstream};
 use crate::keys::{Digest, Key};
-use crate::limits::{BUSY_RETRY_AFTER, INSPECT_INLINE_BYTES_MAX};
+use crate::limits::BUSY_RETRY_AFTER;
 use crate::refusal::{Cause, Refusal, header_text};
 use crate::relay::{Content, Reply};
-use crate::request::{self, Endpoint, Prepared, Routing};
+use crate::request::{self, Endpoint, Prepared};
 use crate::server::OpenRequest;
 use crate::shared::Worker;
 use crate::telemetry::Record;
 use crate::upstream::Awaited;
-use bytes::Bytes;
 use http::header::ORIGIN;
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Request, Response, Uri, Version};
@@ -37,7 +37,6 @@ use hyper::body::Incoming;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tokio::time::Instant;
-use weir_client::Call;
 
 /// The upstream's answer, or why there is none.
 type Answer = Result<Response<Content>, Refusal>;
@@ -130,20 +129,14 @@ impl<'a> Exchange<'a> {
         let body = body.read(bounds, &mut place).await?;
         self.record.request_bytes = body.len();
 
-        let target = &*self.route.target;
-        let outline = shared.outlines.of(target, &shared.client).await;
-        outline.compare_once(self.route, &self.config.routes);
-        let priority = match &*identity.priority {
-            "" => &*outline.first_priority,
-            named => named,
-        };
-        let mut call = Call::new(target, &*identity.tenant, priority);
-        // A session carries no trace context. Other calls stay in it, where asks are cheaper and waiting calls are woken.
-        if let Some(traceparent) = &self.record.traceparent {
-            call = call.traceparent(traceparent).unary();
-        }
-        let caller = (key, identity.tenant.clone(), outline.clone());
-        let (prepared, place) = self.inspect(caller, endpoint, parts, body, place).await?;
+        let caller = (key, identity.tenant.clone());
+        let (prepared, outline, place) =
+            self.prepare(caller, (endpoint, parts, body), place).await?;
+        let call = outline.call(
+            &self.route.target,
+            &identity,
+            self.record.traceparent.as_deref(),
+        );
         self.record.model.clone_from(&prepared.model);
         let wait_max = (self.config.wait_max).min(wishes.wait_max.unwrap_or(Duration::MAX));
         let admission = Admission {
@@ -187,41 +180,6 @@ impl<'a> Exchange<'a> {
         }
         self.open.note_valid_key();
         Ok(key)
-    }
-
-    /// Decodes and checks the body, on another thread unless that is quick.
-    async fn inspect(
-        &self,
-        (key, tenant, outline): (Arc<Key>, Arc<str>, Arc<Outline>),
-        endpoint: Endpoint,
-        parts: Parts,
-        mut body: Bytes,
-        mut place: Place,
-    ) -> Result<(Prepared, Place), Refusal> {
-        let (route, body_max) = (self.route.clone(), self.config.bounds.body_max);
-        let (is_encoded, bytes) = (request::is_encoded(&parts.headers), body.len());
-        // It owns the place, so that the body counts for as long as it exists, even if the caller leaves.
-        let inspect = move || {
-            if is_encoded {
-                body = request::decode(&parts.headers, body, body_max, &mut |more| {
-                    place.take_bytes(more)
-                })?;
-                place.free_bytes(bytes);
-            }
-            let routing = Routing {
-                tenant: &tenant,
-                policy: &outline.upstreams,
-            };
-            let permits = |it: &str| key.permits_model(it);
-            let prepared =
-                request::prepare(&route, &endpoint, parts, body, &permits, Some(routing))?;
-            place.take_bytes(prepared.extra_bytes())?;
-            Ok((prepared, place))
-        };
-        if !is_encoded && bytes <= INSPECT_INLINE_BYTES_MAX {
-            return inspect();
-        }
-        off_thread(self.worker, inspect).await
     }
 
     /// Makes the call's tries. Its body is needed no longer than that.

@@ -5,19 +5,20 @@
 //! policy's upstreams decide whether a call is routed.
 
 use crate::config::{PolicyUpstreams, Route};
+use crate::keys::Identity;
 use crate::limits::{POLICY_READ_AGAIN_AFTER, POLICY_READ_EVERY, POLICY_READ_WITHIN};
 use crate::shared::lock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, Weak};
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use weir_admission::DimensionName;
-use weir_client::{Client, wire};
+use weir_client::{Call, Client, Error, wire};
 
 /// The parts of a policy that an ask depends on. The default stands for a policy that could not be read.
 #[derive(Default)]
 pub(crate) struct Outline {
     /// The priority of calls for which neither the caller nor the key names one.
-    pub(super) first_priority: String,
+    first_priority: String,
     /// The dimensions that a call may name; `None` if they are unknown.
     dimensions: Option<BTreeSet<String>>,
     pub(super) upstreams: PolicyUpstreams,
@@ -51,7 +52,7 @@ impl Outline {
         self.dimensions.is_some()
     }
 
-    fn is_like(&self, other: &Outline) -> bool {
+    pub(super) fn is_like(&self, other: &Outline) -> bool {
         self.first_priority == other.first_priority
             && self.dimensions == other.dimensions
             && self.upstreams == other.upstreams
@@ -73,6 +74,25 @@ impl Outline {
         }
     }
 
+    /// A call with a new id, and without its labels and costs.
+    pub(super) fn call(
+        &self,
+        target: &str,
+        identity: &Identity,
+        traceparent: Option<&str>,
+    ) -> Call {
+        let priority = match &*identity.priority {
+            "" => &*self.first_priority,
+            named => named,
+        };
+        let call = Call::new(target, &*identity.tenant, priority);
+        // A session carries no trace context. Other calls stay in it, where asks are cheaper and waiting calls are woken.
+        match traceparent {
+            Some(traceparent) => call.traceparent(traceparent).unary(),
+            None => call,
+        }
+    }
+
     /// True unless the cluster would refuse a cost in this dimension.
     pub(crate) fn counts(&self, dimension: &str) -> bool {
         (self.dimensions.as_ref()).is_none_or(|it| it.contains(dimension))
@@ -84,8 +104,16 @@ impl Outline {
 pub(crate) struct Outlines {
     /// Each with the time at which it was last asked for.
     known: Mutex<BTreeMap<String, (Arc<Outline>, Instant)>>,
-    /// When each target's last read for a refused ask began. It is locked during such a read, so that many asks share one.
-    read_again_at: tokio::sync::Mutex<BTreeMap<String, Instant>>,
+    /// Each target's last read for a refused call. It is locked during such a read, so that many calls share one.
+    rereads: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<Reread>>>>,
+}
+
+/// A read of a policy that a refused call has caused.
+#[derive(Default)]
+struct Reread {
+    began: Option<Instant>,
+    /// `None` if the cluster has not answered.
+    outline: Option<Arc<Outline>>,
 }
 
 impl Outlines {
@@ -104,36 +132,58 @@ impl Outlines {
             // Other calls go on with the known outline meanwhile.
             *asked_at = Instant::now();
         }
-        self.read(target, client).await
-    }
-
-    /// The outline from a read that begins no earlier than this call.
-    pub(super) async fn fresh(&self, target: &str, client: &Client) -> Arc<Outline> {
-        let wanted_at = Instant::now();
-        let mut read_again_at = self.read_again_at.lock().await;
-        if let Some(last) = read_again_at.get(target).copied() {
-            if last >= wanted_at {
-                return self.of(target, client).await;
-            }
-            sleep_until(last + POLICY_READ_AGAIN_AFTER).await;
-        }
-        let began = Instant::now();
-        let outline = self.read(target, client).await;
-        read_again_at.insert(target.to_owned(), began);
-        outline
-    }
-
-    async fn read(&self, target: &str, client: &Client) -> Arc<Outline> {
         let read = timeout(POLICY_READ_WITHIN, Box::pin(client.get_target(target))).await;
+        self.note(target, read.ok())
+    }
+
+    /// The outline from a read that begins no earlier than this call. `None` if the cluster answers none by the `deadline`, or
+    /// within [`POLICY_READ_WITHIN`] if that is later.
+    pub(super) async fn fresh(
+        &self,
+        target: &str,
+        client: &Client,
+        deadline: Instant,
+    ) -> Option<Arc<Outline>> {
+        let wanted_at = Instant::now();
+        let reread = Arc::clone(lock(&self.rereads).entry(target.to_owned()).or_default());
+        let read = async {
+            let mut last = reread.lock().await;
+            while last.outline.is_none() || last.began < Some(wanted_at) {
+                if let Some(began) = last.began {
+                    sleep_until(began + POLICY_READ_AGAIN_AFTER).await;
+                }
+                *last = Reread {
+                    began: Some(Instant::now()),
+                    outline: None,
+                };
+                let read = Box::pin(client.get_target(target)).await;
+                if !matches!(
+                    read,
+                    Err(Error::Unavailable { .. }
+                        | Error::Overloaded
+                        | Error::Full { .. }
+                        | Error::DeadlinePassed)
+                ) {
+                    last.outline = Some(self.note(target, Some(read)));
+                }
+            }
+            last.outline.clone()
+        };
+        let until = deadline.max(wanted_at + POLICY_READ_WITHIN);
+        timeout_at(until, read).await.ok().flatten()
+    }
+
+    /// Takes in the result of a read, which is `None` after a timeout, and returns what is known then.
+    fn note(&self, target: &str, read: Option<Result<wire::Target, Error>>) -> Arc<Outline> {
         let mut known = lock(&self.known);
-        if let Ok(Err(weir_client::Error::TargetUnknown { .. })) = read {
+        if let Some(Err(Error::TargetUnknown { .. })) = read {
             // The first call after the target is made must not meet an empty outline.
             known.remove(target);
             return Arc::default();
         }
         let (outline, _) =
             (known.entry(target.to_owned())).or_insert_with(|| (Arc::default(), Instant::now()));
-        let policy = read.ok().and_then(|it| it.ok()?.policy);
+        let policy = read.and_then(|it| it.ok()?.policy);
         if let Some(new) = policy
             .map(|it| Outline::of(&it))
             .filter(|it| !it.is_like(outline))

@@ -69,6 +69,7 @@ impl Admission<'_> {
     /// The grant for the call's first try, and the upstreams that it has.
     pub(super) async fn first(&mut self, record: &mut Record) -> Result<(Guard, Tries), Refusal> {
         loop {
+            let chosen_by = self.outline.clone();
             let names = self.prepared.upstreams().iter().map(|it| it.name.clone());
             let mut tries = Tries::new(names.collect());
             if let Some(upstream) = self.prepared.pinned_to().or_else(|| self.signer()) {
@@ -79,15 +80,14 @@ impl Admission<'_> {
                 Ok(guard) => return Ok((guard, tries)),
                 Err(refusal) => refusal,
             };
-            // The policy may have lost the upstreams since it was read. The client's error names the field only in its text.
-            let may_be_stale =
-                refusal.cause == Cause::Malformed && refusal.message.contains("upstream");
-            if !(self.prepared.is_routed()
-                && may_be_stale
-                && Box::pin(self.follow_policy()).await?)
-            {
+            if refusal.cause != Cause::Malformed || chosen_by.upstreams == self.outline.upstreams {
                 return Err(with_pin(refusal, &tries));
             }
+            let routing = Routing {
+                tenant: &self.identity.tenant,
+                policy: &self.outline.upstreams,
+            };
+            self.prepared.choose_again(self.route, routing)?;
         }
     }
 
@@ -196,25 +196,6 @@ impl Admission<'_> {
         avoided
     }
 
-    /// Reads the policy anew. True if its upstreams have changed, and the call's with them.
-    async fn follow_policy(&mut self) -> Result<bool, Refusal> {
-        let shared = &self.worker.shared;
-        let outline = shared
-            .outlines
-            .fresh(&self.route.target, &shared.client)
-            .await;
-        if outline.upstreams == self.outline.upstreams {
-            return Ok(false);
-        }
-        let routing = Routing {
-            tenant: &self.identity.tenant,
-            policy: &outline.upstreams,
-        };
-        self.prepared.choose_again(self.route, routing)?;
-        self.outline = outline;
-        Ok(true)
-    }
-
     /// Pauses, and then waits for a grant on which the call may be sent at once. Dropping the future gives up place and grant.
     async fn wait(&mut self, ask: &Ask, record: &mut Record) -> Result<Guard, Refusal> {
         let worker = self.worker;
@@ -225,16 +206,47 @@ impl Admission<'_> {
                 let refusal = Refusal::new(Cause::Draining, "the gateway is stopping; send the call again");
                 Err(refusal.retry_after(BUSY_RETRY_AFTER))
             }
-            admitted = self.current_grant(ask) => admitted,
+            admitted = self.fitted_grant(ask, record.traceparent.as_deref()) => admitted,
         };
         record.end_wait();
         admitted
     }
 
-    async fn current_grant(&mut self, ask: &Ask) -> Result<Guard, Refusal> {
+    /// An ask that is refused as malformed may have been made from a missing or stale outline. So that refusal stands only if the
+    /// policy is as the ask has assumed. It also does if the upstreams of a first try have changed, since the call then begins anew.
+    async fn fitted_grant(
+        &mut self,
+        ask: &Ask,
+        traceparent: Option<&str>,
+    ) -> Result<Guard, Refusal> {
         if !ask.pause.is_zero() {
             sleep(ask.pause).await;
         }
+        loop {
+            let refusal = match self.current_grant(ask).await {
+                Err(refusal) if refusal.cause == Cause::Malformed => refusal,
+                admitted => return admitted,
+            };
+            let (shared, target) = (&self.worker.shared, &*self.route.target);
+            let read = shared.outlines.fresh(target, &shared.client, self.deadline);
+            let Some(outline) = Box::pin(read).await else {
+                let message =
+                    "the gateway cannot read the policy of the call's target; send the call again";
+                return Err(Refusal::new(Cause::ClusterSilent, message));
+            };
+            if outline.is_like(&self.outline) {
+                return Err(refusal);
+            }
+            let begins_anew = ask.avoid.is_empty() && outline.upstreams != self.outline.upstreams;
+            self.call = outline.call(target, &self.identity, traceparent);
+            self.outline = outline;
+            if begins_anew {
+                return Err(refusal);
+            }
+        }
+    }
+
+    async fn current_grant(&mut self, ask: &Ask) -> Result<Guard, Refusal> {
         let mut guard = self.grant(ask).await.map_err(|it| self.refusal(&it))?;
         loop {
             let is_other =

@@ -23,6 +23,7 @@ use std::time::Duration;
 use weir_client::provider::Verdict;
 use weir_client::provider::watched::{Running, Watched};
 use weir_client::{Guard, ResponseReceipt};
+use weir_proto::response::is_proxy_timeout;
 
 /// What the caller gets if this try is the last, and whether a further one may help.
 pub(super) type Tried = (Answer, Retry);
@@ -90,7 +91,7 @@ impl Try<'_> {
             Err(why) => return self.unanswered(running, &why, flight.elapsed()).await,
         };
         metrics.observe_upstream(&self.prepared.upstream.name, flight.elapsed());
-        let (head, body) = flight.watch(running, response, self.has_other && self.may_repeat());
+        let (head, body) = flight.watch(running, response);
         if !head.parts.status.is_success() {
             return self.refused(head, body).await;
         }
@@ -307,6 +308,9 @@ impl Try<'_> {
 
     /// Whether a further try may help after an error. `receipt` is `None` if no profile has read that.
     fn after_error(&self, status: StatusCode, receipt: Option<ResponseReceipt>) -> Retry {
+        if is_proxy_timeout(status.as_u16()) {
+            return Retry::Never;
+        }
         let is_exhausted = receipt.is_some_and(|it| it.verdict == Verdict::Exhausted);
         if is_exhausted && let Some(missed) = self.worker.shared.warnings.due("exhausted") {
             let upstream = &self.prepared.upstream.name;

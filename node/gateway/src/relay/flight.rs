@@ -100,19 +100,14 @@ impl Flight {
         self.sent_at.elapsed()
     }
 
-    /// Begins to read an answer for its usage. `may_move` says that the call can still go to another upstream.
+    /// Begins to read an answer for its usage.
     pub(crate) fn watch(
         &self,
         running: Running,
         response: Response<Incoming>,
-        may_move: bool,
     ) -> (Head, Watched<Source>) {
         let (mut parts, body) = response.into_parts();
-        let status = match parts.status.as_u16() {
-            // The cluster bills a proxy's timeout at its estimate, and the next try would be billed as well.
-            504 | 524 if may_move => 502,
-            status => status,
-        };
+        let status = parts.status.as_u16();
         let (method, host) = (self.method.as_str(), self.upstream.url.host());
         let read = provider::Response::new(method, status, &parts.headers, self.elapsed());
         let read = read.at_endpoint(host.unwrap_or_default(), &self.path);
@@ -200,7 +195,7 @@ impl Flight {
         spawn_left(&self.worker.clone(), room, async move {
             match sent.await {
                 Ok(response) => {
-                    let ((_, body), within) = (self.watch(running, response, false), self.silence);
+                    let ((_, body), within) = (self.watch(running, response), self.silence);
                     self.read_out(body, within).await;
                 }
                 Err(Unanswered::NotSent(_)) if self.is_routed => running.connection_failed().await,
