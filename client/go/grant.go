@@ -134,8 +134,9 @@ func (g *Grant) Run(send func(*Grant) error) error {
 	err := send(g)
 	if err == nil {
 		result.Outcome = OutcomeOK
+	} else if g.Upstream() != "" && isUnconnected(err) {
+		result = Result{ConnectionFailed: true}
 	} else {
-		// The request that failed may be a later one than the call, so it is not refunded as one that was not sent.
 		result.Unanswered = g.Upstream() != "" && isUnanswered(err)
 	}
 	return err

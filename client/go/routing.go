@@ -6,9 +6,11 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"crypto/tls"
 	"errors"
 	"hash/fnv"
 	"net"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -26,7 +28,7 @@ func (g *Grant) Upstream() string { return g.call.answer.Upstream }
 func (g *Grant) ConnectionFailed() { g.Release(Result{ConnectionFailed: true}) }
 
 // Failover takes the routed call of a released grant. It returns the call to ask for at once, which also avoids this upstream.
-// It returns false unless the connection has failed, or the upstream has answered with 401 to 404, 429, 5xx, or a
+// It returns false unless the connection has failed, or the upstream has answered with 401 to 404, 408, 429, 5xx, or a
 // [Result.ErrorBody] about its billing, key, account, load or model. So it does after a timeout, a 504 or a 524, since the upstream
 // may still serve and bill the call. It also does if no other upstream is left, the call would avoid three, or its Deadline has passed.
 func (g *Grant) Failover(call Call) (Call, bool) {
@@ -68,8 +70,18 @@ func (r Result) isRefusal() bool {
 	}
 	text := strings.ToLower(r.ErrorBody)
 	isNamed := r.Status >= 400 && slices.ContainsFunc(ownCauses, func(it string) bool { return strings.Contains(text, it) })
-	isError := r.Status >= 500 || slices.Contains([]int{401, 402, 403, 404, 429}, r.Status)
+	isError := r.Status >= 500 || slices.Contains([]int{401, 402, 403, 404, 408, 429}, r.Status)
 	return r.ConnectionFailed || r.Outcome == OutcomeThrottled || isError || isNamed
+}
+
+// isUnconnected reports whether an HTTP request has failed before any byte of it has left. A socket's bare error does not count,
+// since it may be a database's, after the call was served.
+func isUnconnected(err error) bool {
+	var (
+		request     *url.Error
+		certificate *tls.CertificateVerificationError
+	)
+	return errors.As(err, &request) && (errors.As(err, &certificate) || isUnanswered(err) && isNotConnected(err))
 }
 
 // isUnanswered reports whether an error says that a request has timed out or lost its connection. Weir's own errors do not count.

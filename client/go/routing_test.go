@@ -5,7 +5,9 @@ package weir
 import (
 	"context"
 	"io"
+	"net"
 	"net/http"
+	"net/url"
 	"os"
 	"strconv"
 	"strings"
@@ -153,6 +155,8 @@ func TestACallFailsOverAfterARefusalAndNotAfterATimeout(t *testing.T) {
 		call, goesOn = grant.Failover(call)
 	}
 	same(t, []any{went[:2], len(went)}, []any{both, 3})
+	dial, read := &net.OpError{Op: "dial", Err: io.EOF}, &net.OpError{Op: "read", Err: io.EOF}
+	same(t, []bool{isUnconnected(&url.Error{Err: dial}), isUnconnected(&url.Error{Err: read}), isUnconnected(dial)}, []bool{true, false, false})
 	same(t, []bool{isUnanswered(context.DeadlineExceeded), isUnanswered(context.Canceled), isUnanswered(io.EOF)}, []bool{true, false, false})
 }
 

@@ -341,7 +341,7 @@ class BaseGrant:
     def failover(self, call: Call) -> Call | None:
         """For the released grant of a routed `call`: the call to ask for at once, which also avoids this upstream.
 
-        `None` unless the connection has failed, or the upstream has answered with 401 to 404, 429, 5xx, or an error
+        `None` unless the connection has failed, or the upstream has answered with 401 to 404, 408, 429, 5xx or an error
         about its billing, key, account, load or model. So it is after a timeout, a 504 or a 524, since the upstream may
         still serve and bill the call. It is also `None` if no other upstream is left, the call would avoid three, or
         its `deadline` has passed. The new call has the rest of that.

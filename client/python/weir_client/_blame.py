@@ -2,7 +2,7 @@
 
 # The statuses with which a proxy gives up on a call that may go on behind it.
 _PROXY_TIMEOUTS = (504, 524)
-_STATUSES = (401, 402, 403, 404, 429)
+_STATUSES = (401, 402, 403, 404, 408, 429)
 # Many providers give these causes the status of a bad request, or send them in a stream.
 _PHRASES = (
     # Billing.

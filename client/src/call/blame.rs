@@ -48,7 +48,7 @@ const PHRASES: &[&str] = &[
 pub(super) fn blames_upstream(status: u16, body: &[u8]) -> bool {
     match status {
         0..=399 => false,
-        401..=404 | 429 | 500.. => !is_proxy_timeout(status),
+        401..=404 | 408 | 429 | 500.. => !is_proxy_timeout(status),
         _ => {
             let text = String::from_utf8_lossy(body).to_ascii_lowercase();
             PHRASES.iter().any(|it| text.contains(it))

@@ -103,7 +103,7 @@ impl Guard {
     }
 
     /// Like [`Guard::failover`], after the upstream has answered with this status and body. `None` also unless the status is 401 to
-    /// 404, 429 or 5xx, or the error is about the upstream's billing, key, account, load or model. So it is after a 504 or a 524,
+    /// 404, 408, 429 or 5xx, or the error is about the upstream's billing, key, account, load or model. So it is after a 504 or a 524,
     /// since the upstream may still serve and bill the call.
     pub fn failover_after(&self, call: &Call, status: u16, body: impl AsRef<[u8]>) -> Option<Call> {
         self.failover(call)

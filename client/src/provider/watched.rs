@@ -87,6 +87,24 @@ impl Running {
         }
     }
 
+    /// Has the call released as if its stream had begun with this `event`, which is an error. What a provider has announced before
+    /// it failed without any output is then not billed.
+    pub fn keep_only_error(&mut self, event: &[u8]) {
+        if let Some(response) = self.response_mut() {
+            *response = Response::new("POST", 200, [("", ""); 0], Duration::ZERO);
+            response.feed(event);
+        }
+    }
+
+    /// Moves the call out, so that it can outlast its body. What stays behind counts as released.
+    #[must_use]
+    pub fn take(&mut self) -> Running {
+        Running {
+            call: self.call.take(),
+            holds_slots: self.holds_slots,
+        }
+    }
+
     fn release_later(&mut self) {
         if let Some((guard, response)) = self.call.take() {
             guard.settle_response_later(response);

@@ -84,10 +84,14 @@ pub const STALE_WITHIN: Duration = Duration::from_millis(500);
 pub const ERROR_BYTES_MAX: usize = 1 << 20;
 /// Longest wait for that body, which usually comes with its head.
 pub const ERROR_WITHIN: Duration = Duration::from_secs(10);
-/// How long the head of a stream is held back to see whether its first event is an error. Load balancers bear 60 s of silence.
+/// How long the head of a stream is held back to see whether an error comes before any output. Load balancers bear 60 s of silence.
 pub const FIRST_EVENT_WITHIN: Duration = Duration::from_secs(10);
-/// The bytes that are held back for that. An error has a few hundred.
-pub const FIRST_EVENT_BYTES_MAX: usize = 8 << 10;
+/// The bytes of an answer that are held back for that. A stream of `responses` first repeats its instructions and tools twice.
+pub const FIRST_EVENT_BYTES_MAX: usize = 256 << 10;
+/// The kinds of errors that are remembered as an upstream's own. They take 32 KiB, and a broken upstream has one for each model.
+pub const ERROR_KINDS_MAX: u64 = 1 << 12;
+/// The longest list of models to which a route's own names are added. OpenRouter's has about a megabyte.
+pub const MODEL_LIST_BYTES_MAX: usize = 4 << 20;
 /// The conversations whose upstream is remembered. They take 2 MiB, and one outlasts about as many later ones.
 pub const CONVERSATIONS_MAX: u64 = 1 << 18;
 /// How long an answer is read on for its usage, if its caller has left after the model has stopped.

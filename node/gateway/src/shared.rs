@@ -6,7 +6,7 @@ use crate::keys::Keys;
 use crate::limits::{CONNECTIONS_PER_LEFT_CALL, SHED_CONNECTIONS_MIN};
 use crate::server::Lag;
 use crate::telemetry::{Metrics, Warnings};
-use crate::upstream::{Hangs, Owners, Pool};
+use crate::upstream::{Evidence, Hangs, Owners, Pool};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::runtime::Handle;
@@ -67,6 +67,7 @@ pub(crate) struct Shared {
     pub(crate) keys: Arc<Keys>,
     pub(crate) outlines: Outlines,
     pub(crate) hangs: Arc<Hangs>,
+    pub(crate) evidence: Evidence,
     pub(crate) owners: Owners,
     pub(crate) room: Arc<Room>,
     /// Turns to inspect a large body. More at a time would only take the processors from the event loops.
@@ -96,6 +97,7 @@ impl Shared {
             client_lag: Arc::new(Lag::new()),
             outlines: Outlines::default(),
             hangs: Arc::default(),
+            evidence: Evidence::default(),
             owners: Owners::default(),
             room: Arc::default(),
             inspections: Arc::new(Semaphore::new(config.threads.get())),

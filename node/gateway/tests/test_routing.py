@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from answers import EVENTS, JSON, Reply, dumps, event
-from caller import BROKEN, PATIENCE_S, Request, ask, refused
+from caller import BROKEN, PATIENCE_S, Request, ask, get, refused
 from rig import Cluster, Gateway, Rig, Table, gateway, target, unique
 from servers import WEIR, eventually, free_port
 from upstream import Mock
@@ -28,6 +28,8 @@ name = "dead-2"
 [[target.upstream]]
 name = "dead-3"
 [[target.upstream]]
+name = "dead-4"
+[[target.upstream]]
 name = "spare"
 spill_after = "1h"
 only = { priority = "interactive" }
@@ -37,6 +39,7 @@ ROUTES: dict[str, Table] = {
     "dying": {"upstreams": ["dead", "spare"]},
     "deserted": {"upstreams": ["dead", "dead-2", "dead-3", "spare"]},
     "twins": {"upstreams": ["main", "twin"], "stateful": ["main", "twin"]},
+    "mixed": {"upstreams": ["dead-4", "main"]},
     "odd": {"upstreams": ["stranger", "main"]},
     "undone": {"upstreams": ["main"], "target": "undone"},
     "changing": {"upstreams": ["main", "twin"], "stateful": ["twin"], "target": "changing"},
@@ -45,11 +48,12 @@ ROUTES: dict[str, Table] = {
 
 def tables(mock: Mock) -> Table:
     ports = dict.fromkeys(("main", "twin", "spare", "stranger"), mock.port)
-    ports |= dict.fromkeys(("dead", "dead-2", "dead-3"), free_port())
+    ports |= dict.fromkeys(("dead", "dead-2", "dead-3", "dead-4"), free_port())
     return {
         "route": [{"prefix": f"/{name}/v1", "api": "openai", "target": "routed", **it} for name, it in ROUTES.items()],
         "upstream": [
             {"name": name, "url": f"http://127.0.0.1:{port}/{name}/v1", "key_file": "provider.key"}
+            | ({"models": ["alias"]} if name == "dead-4" else {})
             for name, port in ports.items()
         ],
     }
@@ -92,7 +96,7 @@ def upstream_of(rig: Rig, request: Request) -> str:
     return rig.served(request).headers["x-weir-upstream"]
 
 
-@pytest.mark.parametrize("status", [401, 403, 404, 429, 500, 502, 503])
+@pytest.mark.parametrize("status", [400, 401, 403, 404, 408, 422, 429, 500, 502, 503])
 def test_a_failed_call_goes_to_another_upstream_and_is_billed_once(rig: Rig, status: int) -> None:
     rig.mock.script(error(status))
     assert upstream_of(rig, call("pair")) == "spare"
@@ -114,7 +118,7 @@ def test_a_call_that_no_other_upstream_takes_gets_the_error_of_its_own(rig: Rig)
 
 
 def test_a_call_is_not_repeated_once_its_caller_has_seen_a_byte(rig: Rig) -> None:
-    caller, sent = rig.hold(call("pair", "openai stream"), after_steps=2)
+    caller, sent = rig.hold(call("pair", "openai stream"), after_steps=3)
     assert caller.read(1)
     sent.break_off()
     with pytest.raises(BROKEN):
@@ -143,6 +147,49 @@ def test_a_stream_whose_first_event_is_an_overload_goes_to_another(rig: Rig) -> 
     rig.mock.script(Reply([event({"type": "error", "error": {"type": "overloaded_error"}})], 200, EVENTS))
     assert upstream_of(rig, call("pair", "openai stream")) == "spare"
     rig.weir.expect_bill(rig.mock.invoice, "routed", tenant=rig.tenant)
+
+
+OVERLOAD = event({"type": "error", "error": {"type": "overloaded_error"}})
+
+
+@pytest.mark.parametrize(
+    ("kind", "status", "chunks"),
+    [
+        ("openai", 400, [dumps({"error": {"message": "Words that no list has"}})]),
+        ("openai", 403, [dumps({"error": {"message": "Words that no list has"}})]),
+        ("openai", 408, [b"{}"]),
+        ("openai", 200, [b"\n ", dumps({"error": {"code": 502}})]),
+        ("openai stream", 200, [event({"type": "message_start", "message": {"usage": {"input_tokens": 9}}}), OVERLOAD]),
+    ],
+)
+def test_an_error_counts_once_another_upstream_has_served_its_call(
+    rig: Rig, kind: str, status: int, chunks: list[bytes]
+) -> None:
+    request = call("pair", kind)
+    for _ in range(6):
+        rig.mock.script(Reply(chunks, status, EVENTS if "stream" in kind else JSON))
+        assert upstream_of(rig, request) == "spare"
+    assert upstream_of(rig, request) == "spare"
+    assert visited(rig) == ["main", "spare"] * 6 + ["spare"]
+    rig.weir.expect_bill(rig.mock.invoice, "routed", tenant=rig.tenant)
+
+
+@pytest.mark.parametrize(("first", "second", "expected"), [(429, 400, 200), (500, 400, 500), (400, 500, 400)])
+def test_a_fallbacks_error_does_not_hide_a_better_answer(rig: Rig, first: int, second: int, expected: int) -> None:
+    rig.mock.script(error(first), error(second))
+    assert rig.send(call("pair")).status == expected
+
+
+def test_a_call_does_not_get_round_a_filter(rig: Rig) -> None:
+    rig.mock.script(error(400, "Your input was flagged."))
+    assert rig.send(call("pair")).status == 400
+    assert visited(rig) == ["main"]
+
+
+def test_the_list_of_models_fails_over_and_has_the_named_ones_too(rig: Rig) -> None:
+    assert upstream_of(rig, get("/dying/v1/models")) == "spare"
+    rig.mock.script(Reply([dumps({"data": [{"id": "own"}]})], 200, JSON))
+    assert [it["id"] for it in rig.served(get("/mixed/v1/models")).json()["data"]] == ["own", "alias"]
 
 
 def test_signed_reasoning_stays_at_the_upstream_of_its_first_turn(rig: Rig) -> None:
@@ -233,9 +280,9 @@ def test_a_callers_own_hang_ups_and_bad_requests_count_against_no_upstream(rig: 
         caller, _ = rig.hold(request)
         caller.hang_up()
         eventually(lambda: rig.weir.grants("routed") == 0, "the call is released", PATIENCE_S, every=0.005)
-        rig.mock.script(error(400))
+        rig.mock.script(error(400), error(400))
         assert rig.send(request).status == 400
-        assert visited(rig) == ["main", "main"]
+        assert visited(rig) == ["main", "main", "spare"]
         rig.mock.reset()
     # The 400s are no successes, so six failures would have marked it down.
     assert upstream_of(rig, request) == "main"

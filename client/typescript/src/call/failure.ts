@@ -5,6 +5,10 @@ import { errorInStream, MISSING, type ProviderResponse, responseOfError } from "
 import { causesOf } from "../transport/reply.js";
 import type { Ending } from "./release.js";
 
+/** The codes, or a message, of failures that come before any byte of the request has left. */
+const NOT_CONNECTED =
+  /^(ECONNREFUSED|ConnectionRefused|ENOTFOUND|EAI_(AGAIN|FAIL)|UND_ERR_CONNECT_TIMEOUT|\w*CERT_\w+|connect E(TIMEDOUT|HOSTUNREACH|NETUNREACH) .*)$/;
+
 /** Failures of the network that leave a request without an answer. */
 const UNANSWERED =
   /^(ECONN\w+|ConnectionRefused|ENOTFOUND|EAI_AGAIN|ETIMEDOUT|EHOSTUNREACH|UND_ERR_(\w+_TIMEOUT|SOCKET))$/;
@@ -55,15 +59,26 @@ const namesOwnCause = (error = ""): boolean => PHRASES.some((it) => error.toLowe
 
 /** True for the responses after which another upstream may do better. The status 0 stands for a missing answer. */
 const isUpstreams = ({ status, error }: ProviderResponse): boolean =>
-  [0, 401, 402, 403, 404, 429].includes(status) || status >= 500 || namesOwnCause(error);
+  [0, 401, 402, 403, 404, 408, 429].includes(status) || status >= 500 || namesOwnCause(error);
 
 /** A routed call also passes on what the circuit breaker of its upstream counts. */
 export function endingOfError(error: unknown, isRouted: boolean): Ending {
   const response = responseOfError(error, () => isRouted);
   if (response && isUpstreams(response)) return { response };
   if (isRouted && namesOwnCause(errorInStream(error))) return { outcome: "failed", isRefused: true };
-  // The request that failed may be a later one than the call, so it is not refunded as one that was not sent.
+  if (isRouted && isUnconnected(error)) return { outcome: "not_sent", connectionFailed: true };
   return isRouted && isUnanswered(error) ? { response: MISSING } : { outcome: "failed" };
+}
+
+/** True if a request has failed before any byte of it has left. */
+export const hasNotConnected = (error: unknown): boolean => causesOf(error).some((it) => NOT_CONNECTED.test(it));
+
+function isUnconnected(error: unknown): boolean {
+  if (!(error instanceof Error) || error instanceof WeirError) return false;
+  // HTTP libraries and SDKs wrap a socket's error. A bare one may be a database's, after the call was served.
+  const isOfSocket = "syscall" in error || error instanceof AggregateError;
+  const isBare = isOfSocket && error.cause === undefined && !("$metadata" in error);
+  return !isBare && hasNotConnected(error);
 }
 
 function isUnanswered(error: unknown): boolean {

@@ -130,7 +130,7 @@ export class Grant implements AsyncDisposable {
 
   /**
    * For the released grant of a routed call: the call to ask for at once, which also avoids this upstream. There is none
-   * unless the connection has failed, or the upstream has answered with 401 to 404, 429, 5xx, or an error about its
+   * unless the connection has failed, or the upstream has answered with 401 to 404, 408, 429, 5xx, or an error about its
    * billing, key, account, load or model. So there is none after a timeout, a 504 or a 524, since the upstream may still
    * serve and bill the call. Nor is there if no other upstream is left, the call would avoid three, or its deadline has
    * passed. The new call has what is left of that.

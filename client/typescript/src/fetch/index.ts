@@ -4,6 +4,7 @@
  * gets a `refusal`, which can be found again when it is `wrapped`. `ahead` reads the start of a form that is a stream.
  */
 
+import { hasNotConnected } from "../call/failure.js";
 import type { Grant } from "../call/grant.js";
 import type { Call } from "../call/index.js";
 import type { Weir } from "../client.js";
@@ -25,9 +26,6 @@ import { slots } from "./slot.js";
 import { Timeouts } from "./wait.js";
 
 export type { FetchFields, FetchOptions, SeenRequest } from "./request.js";
-
-/** Failures that come before any byte of the request has left. */
-const NOT_SENT = /^(ECONNREFUSED|ConnectionRefused|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT|EMFILE|\w*CERT_\w+)$/;
 
 export function gatedFetch(weir: Weir, given: FetchOptions): typeof fetch {
   const options = checkOptions(given);
@@ -128,11 +126,10 @@ async function sent(grant: Grant, reading: Reading, send: () => Promise<Response
   try {
     return new Body(await send(), grant, reading, sentAt);
   } catch (error) {
-    const cause = causesOf(error).find((it) => NOT_SENT.test(it));
-    if (cause === undefined) void grant.end({ response: MISSING });
     // A lack of file descriptors says nothing about the provider.
-    else if (cause === "EMFILE") grant.notSent();
-    else grant.connectionFailed();
+    if (causesOf(error).includes("EMFILE")) grant.notSent();
+    else if (hasNotConnected(error)) grant.connectionFailed();
+    else void grant.end({ response: MISSING });
     throw error;
   }
 }

@@ -1,6 +1,9 @@
-//! Tells whether an error with a status of 4xx is about the upstream, and not about the request.
+//! Tells what an error with a status of 3xx or 4xx says about its upstream.
 //!
-//! One about the gateway's own key may quote that, and an SDK would tell its user that their own key is wrong. The others are for
+//! Providers word their errors as they like, so one that is not known here is in doubt, and another upstream decides it. The lists
+//! of phrases only save that try, or forbid it.
+//!
+//! An error about the gateway's own key may quote that, and an SDK would tell its user that their own key is wrong. The others are for
 //! the caller to see, unless another upstream serves the call.
 
 use http::{HeaderMap, StatusCode};
@@ -39,9 +42,19 @@ const UNFIT_STARTS: [&str; 5] = [
     "invalid model",
     "gemini api free tier is not available",
 ];
-/// Words of a 403 by a filter, which a call must not get round at another upstream.
+/// Words of an error by a filter, which a call must not get round at another upstream.
 #[rustfmt::skip]
-const FILTER_WORDS: [&str; 7] = ["moderation", "flagged", "content", "safety", "guardrail", "usage polic", "guidelines"];
+const FILTER_WORDS: [&str; 17] = [
+    "moderation", "flagged", "safety", "guardrail", "usage polic", "guidelines", "content_filter", "content filter", "_policy",
+    "content polic", "content management", "content exists risk", "policy_violation", "inappropriate", "sensitive", "prohibited",
+    "invalid_prompt",
+];
+/// Words of an error about a request's size. An upstream that takes less than another is not broken.
+#[rustfmt::skip]
+const SIZE_WORDS: [&str; 7] = ["context", "too long", "too large", "too_large", "max_tokens", "maximum", "too many tokens"];
+/// Words by which an error within a success stands for a 400.
+#[rustfmt::skip]
+const REQUEST_WORDS: [&str; 6] = ["invalid_request", "invalid_argument", "badrequest", "validation", "context_length", "too_large"];
 /// Words with which a provider refuses state that is not its own.
 #[rustfmt::skip]
 const STATE_WORDS: [&str; 10] = [
@@ -53,8 +66,12 @@ const STATE_WORDS: [&str; 10] = [
 pub(super) enum Fault {
     /// It lacks the model, or does not serve the account. No request can provoke that, so it counts for the circuit breaker.
     Closed,
-    /// It does not serve this call, as another may. The request can be the cause, so it counts for nothing.
+    /// It does not serve this call, as another may.
     Unfit,
+    /// Either it or the request is at fault.
+    Doubtful,
+    /// Nothing: its filter has refused the request's content.
+    Filtered,
     /// It does not know the file, response or signed reasoning that the call has.
     UnknownState,
 }
@@ -68,7 +85,7 @@ impl Fault {
         (model, has_state): (&str, bool),
     ) -> Option<Fault> {
         let status = status.as_u16();
-        if !matches!(status, 400 | 403..=405 | 410 | 451) {
+        if matches!(status, 401 | 408 | 429 | 500..) {
             return None;
         }
         let (code, message) = code_and_message(headers, body);
@@ -93,15 +110,49 @@ impl Fault {
             Some(Fault::Closed)
         } else if has_state && !lacks_a_model && has(&STATE_WORDS) {
             Some(Fault::UnknownState)
+        } else if lacks_a_model {
+            Some(Fault::Unfit)
         } else {
-            let is_unfit = match status {
-                400 => lacks_a_model || begins(&UNFIT_STARTS),
-                403 | 451 => !has(&FILTER_WORDS),
-                _ => true,
-            };
-            is_unfit.then_some(Fault::Unfit)
+            let mut words = message.split(|it: char| !it.is_ascii_alphabetic());
+            Some(match status {
+                404 | 405 | 410 => Fault::Unfit,
+                _ if has(&FILTER_WORDS) => Fault::Filtered,
+                403 | 451 if words.any(|it| it == "content") => Fault::Filtered,
+                403 | 451 => Fault::Unfit,
+                _ if begins(&UNFIT_STARTS) => Fault::Unfit,
+                _ => Fault::Doubtful,
+            })
         }
     }
+}
+
+/// The status that an error within a success stands for.
+pub(super) fn status_within(error: &[u8]) -> StatusCode {
+    let body: Value = serde_json::from_slice(error).unwrap_or_default();
+    let own = body["error"]["code"].as_u64();
+    let own = own.filter(|it| (400..600).contains(it));
+    let own = own.and_then(|it| StatusCode::from_u16(u16::try_from(it).ok()?).ok());
+    let text = String::from_utf8_lossy(error).to_ascii_lowercase();
+    let mut words = REQUEST_WORDS.iter().chain(&FILTER_WORDS);
+    own.unwrap_or(match words.any(|it| text.contains(*it)) {
+        true => StatusCode::BAD_REQUEST,
+        false => StatusCode::BAD_GATEWAY,
+    })
+}
+
+/// What errors of one kind have in common: their words, without ids and numbers. `None` for an error about a field or the size
+/// of the request, since its upstream still serves other calls.
+pub(super) fn wording(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Option<String> {
+    let (code, message) = code_and_message(headers, body);
+    let text = format!("{code} {message}");
+    let body: Value = serde_json::from_slice(body).unwrap_or_default();
+    let field = body["error"]["param"].as_str().unwrap_or_default();
+    let is_about_request = !matches!(field, "" | "model")
+        || status == StatusCode::PAYLOAD_TOO_LARGE
+        || (status.is_client_error() && SIZE_WORDS.iter().any(|it| text.contains(*it)));
+    let words = text.split_whitespace();
+    let words = words.filter(|word| !word.contains(|it: char| it.is_ascii_digit()));
+    (!is_about_request).then(|| words.collect())
 }
 
 /// Those of an error in any API's shape, in lower case. Other fields may repeat the request.
@@ -142,7 +193,7 @@ mod tests {
 
     #[test]
     fn only_what_no_request_can_provoke_closes_an_upstream() {
-        use Fault::{Closed, Unfit, UnknownState};
+        use Fault::{Closed, Doubtful, Filtered, Unfit, UnknownState};
         #[rustfmt::skip]
         let rows = [
             (404, "model_not_found", "The model `m` does not exist.", Some(Closed)),
@@ -155,8 +206,10 @@ mod tests {
             (404, "", "This is not a chat model", Some(Unfit)),
             (400, "", "messages.1.content.0: Invalid `signature` in `thinking` block", Some(UnknownState)),
             (404, "", "Item with id 'model m does not exist' not found.", Some(UnknownState)),
-            (400, "", "Unknown parameter: this organization has been disabled", None),
-            (403, "", "Your input was flagged", None),
+            (400, "", "Unknown parameter: this organization has been disabled", Some(Doubtful)),
+            (400, "content_filter", "", Some(Filtered)),
+            (403, "", "Requests to the method GenerateContent are blocked.", Some(Unfit)),
+            (403, "", "Your input was flagged", Some(Filtered)),
             (429, "account_deactivated", "", None),
         ];
         for (status, code, message, expected) in rows {

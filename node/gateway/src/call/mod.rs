@@ -2,11 +2,12 @@
 //!
 //! The steps come in the order of their costs, so that a stranger can cause only the cheapest: the route, shedding, the key,
 //! `room` for the `body`, and the `inspection` of that. The call then waits in the `queue`, and `send` makes one try of it. Its
-//! `tries` so far decide where the next may go. An error that is the `fault` of its upstream sends the call to another.
+//! `tries` so far decide where the next may go. `judge` sends it to another upstream if an error may be the `fault` of this one.
 
 mod body;
 mod fault;
 mod inspection;
+mod judge;
 mod outline;
 mod queue;
 mod room;
@@ -22,14 +23,14 @@ use self::room::{Held, Place};
 use self::tries::{Retry, Tries};
 use crate::config::{Config, Route, Upstream};
 use crate::keys::{Digest, Key};
-use crate::limits::BUSY_RETRY_AFTER;
+use crate::limits::{BUSY_RETRY_AFTER, MODEL_LIST_BYTES_MAX};
 use crate::refusal::{Cause, Refusal, header_text};
 use crate::relay::{Content, Reply};
 use crate::request::{self, Endpoint, Prepared};
 use crate::server::OpenRequest;
 use crate::shared::Worker;
 use crate::telemetry::Record;
-use crate::upstream::Awaited;
+use crate::upstream::{Awaited, Symptom};
 use http::header::ORIGIN;
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Request, Response, Uri, Version};
@@ -113,6 +114,7 @@ impl<'a> Exchange<'a> {
         let wishes = request::wishes_of(&parts.headers)?;
         let identity = key.identity(&self.route.target, &wishes)?;
         self.record.tenant = Some(identity.tenant.clone());
+        let was_own_list = endpoint.lists_models();
         let endpoint = endpoint.for_key(self.route, &key.models);
         if endpoint.lists_models() {
             if request::names_none(self.route, &endpoint, &key.models)
@@ -123,6 +125,9 @@ impl<'a> Exchange<'a> {
             let listed = request::models_response(self.route, &endpoint, &key.models)?;
             return Ok(listed.map(Content::Whole));
         }
+        let adds_names = was_own_list
+            && self.route.models().next().is_some()
+            && !request::is_later_page(&parts.uri);
         let most = Held::most(bounds, shared.connections_max);
         let mut place =
             (shared.room).enter(identity.tenant.clone(), body.claimed(bounds)?, most)?;
@@ -150,7 +155,11 @@ impl<'a> Exchange<'a> {
             identity,
             judged_at,
         };
-        self.wait_and_send(admission, place).await
+        let answer = self.wait_and_send(admission, place).await;
+        if adds_names {
+            return Ok(Box::pin(with_named_models(self.route, answer)).await);
+        }
+        answer
     }
 
     fn shed(&self) -> Refusal {
@@ -185,8 +194,9 @@ impl<'a> Exchange<'a> {
     /// Makes the call's tries. Its body is needed no longer than that.
     async fn wait_and_send(&mut self, mut admission: Admission<'_>, mut place: Place) -> Answer {
         let (mut guard, mut tries) = admission.first(self.record).await?;
-        // The last failure of an upstream that could have served the call.
-        let mut earlier: Option<(Arc<Upstream>, Answer)> = None;
+        // The most telling failure of an upstream that could have served the call.
+        let mut earlier: Option<(Arc<Upstream>, Answer, Retry)> = None;
+        let mut symptoms: Vec<(Arc<Upstream>, Symptom)> = Vec::new();
         loop {
             let upstream = admission.prepared.upstream.clone();
             place.set_waiting(false);
@@ -206,7 +216,7 @@ impl<'a> Exchange<'a> {
                     Box::pin(probe.probe(guard, awaited, elsewhere)).await
                 }
             };
-            let (answer, retry) = match tried {
+            let (answer, retry, symptom) = match tried {
                 Ok(tried) => tried,
                 Err(other) => {
                     // The upstream may only be slow, so the call comes back if the other fails it.
@@ -215,15 +225,21 @@ impl<'a> Exchange<'a> {
                     continue;
                 }
             };
-            if retry == Retry::Never {
+            if retry == Retry::Needless {
+                for (_, symptom) in symptoms.iter().filter(|it| it.0.name != upstream.name) {
+                    self.worker.shared.evidence.confirm(*symptom);
+                }
+            }
+            if matches!(retry, Retry::Needless | Retry::Never) {
                 return answer.map_err(|it| with_pin(it, &tries));
             }
+            symptoms.extend(symptom.map(|it| (upstream.clone(), it)));
             tries.fail(&upstream.name, retry, Instant::now());
+            let better =
+                (earlier.take()).filter(|it| it.0.name != upstream.name && it.2.outranks(retry));
+            let (upstream, answer, retry) = better.unwrap_or((upstream, answer, retry));
             // An error of the wrong upstream would tell the caller that its request is at fault.
-            let is_wrong = matches!(retry, Retry::Unfit | Retry::Disowned);
-            let better = (earlier.take()).filter(|it| is_wrong && it.0.name != upstream.name);
-            let misleads = is_wrong && better.is_none();
-            let (upstream, answer) = better.unwrap_or((upstream, answer));
+            let misleads = matches!(retry, Retry::Unfit | Retry::Disowned);
             self.record.upstream = Some(upstream.clone());
             place.set_waiting(true);
             let next = match tries.are_used_up() {
@@ -234,7 +250,7 @@ impl<'a> Exchange<'a> {
                 Some(guard) => guard,
                 None => return answer.map_err(|it| with_pin(it, &tries)),
             };
-            earlier = (!misleads).then_some((upstream, answer));
+            earlier = (!misleads).then_some((upstream, answer, retry));
         }
     }
 
@@ -251,6 +267,16 @@ impl<'a> Exchange<'a> {
             has_other: tries.has_untried_beside(&prepared.upstream.name),
         }
     }
+}
+
+/// An upstream's list of models together with those that the route names.
+async fn with_named_models(route: &Route, answer: Answer) -> Response<Content> {
+    let served = answer.ok().filter(|it| it.status().is_success());
+    let listed = match served.map(Response::into_body) {
+        Some(Content::Relayed(mut relay)) => relay.whole(MODEL_LIST_BYTES_MAX).await,
+        Some(Content::Whole(_) | Content::Broken) | None => None,
+    };
+    request::merged_models(route, &listed.unwrap_or_default()).map(Content::Whole)
 }
 
 /// Does work on a large body where it delays no other call.

@@ -106,7 +106,13 @@ impl Admission<'_> {
         misleads: bool,
         record: &mut Record,
     ) -> Result<Option<Guard>, Refusal> {
-        if let Some(ask) = tries.elsewhere(Instant::now()) {
+        let mut elsewhere = tries.elsewhere(Instant::now());
+        // A request that may be wrong is not worth the wait at an upstream that hangs.
+        if let Some(ask) = elsewhere.as_mut().filter(|_| tries.is_in_doubt()) {
+            let hanging = self.hanging();
+            ask.upstreams.retain(|it| !hanging.contains(it));
+        }
+        if let Some(ask) = elsewhere.filter(|it| !it.upstreams.is_empty()) {
             match self.wait(&ask, record).await {
                 Ok(guard) => return Ok(Some(guard)),
                 Err(refusal) if matches!(refusal.cause.status().as_u16(), 401 | 403) => {

@@ -1,32 +1,31 @@
 //! One try of a call: sends it, and judges what comes back until that can be passed on.
 
 use super::Answer;
-use super::fault::{self, Fault};
+use super::fault;
 use super::tries::Retry;
 use crate::answer::{account_ids, filter_headers, without_account, without_secrets};
 use crate::config::Api;
 use crate::limits::{
-    ERROR_BYTES_MAX, ERROR_WITHIN, REFUSED_PAUSE_FIRST, SENDS_MAX, STALE_WITHIN,
-    UNREACHABLE_PAUSE_FIRST,
+    ERROR_BYTES_MAX, ERROR_WITHIN, SENDS_MAX, STALE_WITHIN, UNREACHABLE_PAUSE_FIRST,
 };
 use crate::refusal::{Cause, Refusal};
-use crate::relay::{Content, Flight, Head, Relay, Sending, Sent, Source, Unanswered};
+use crate::relay::{Content, Flight, Head, Relay, Sending, Sent, Source, Start, Unanswered};
 use crate::request::Prepared;
 use crate::shared::Worker;
 use crate::telemetry::Failure;
-use crate::upstream::Awaited;
+use crate::upstream::{Awaited, Symptom};
 use bytes::Bytes;
 use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE};
-use http::{HeaderValue, Method, Response, StatusCode};
+use http::{HeaderMap, HeaderValue, Method, Response, StatusCode};
 use std::sync::Arc;
 use std::time::Duration;
+use weir_client::Guard;
 use weir_client::provider::Verdict;
 use weir_client::provider::watched::{Running, Watched};
-use weir_client::{Guard, ResponseReceipt};
-use weir_proto::response::is_proxy_timeout;
 
-/// What the caller gets if this try is the last, and whether a further one may help.
-pub(super) type Tried = (Answer, Retry);
+/// What the caller gets if this try is the last, and whether a further one may help. An error has a symptom if it is to count
+/// against its upstream once another has served the call.
+pub(super) type Tried = (Answer, Retry, Option<Symptom>);
 
 pub(super) struct Try<'a> {
     pub(super) worker: &'a Arc<Worker>,
@@ -99,7 +98,7 @@ impl Try<'_> {
         let secrets = self.prepared.upstream.secrets();
         // A plain API may repeat the request's headers, and with them the key.
         if is_encoded && self.api == Api::Http && !secrets.is_empty() {
-            return (Err(self.unreadable(parts.status)), Retry::Never);
+            return (Err(self.unreadable(parts.status)), Retry::Never, None);
         }
         if is_encoded && let Some(missed) = self.worker.shared.warnings.due("encoding") {
             let upstream = &self.prepared.upstream.name;
@@ -114,38 +113,48 @@ impl Try<'_> {
         let hides_usage = self.prepared.hides_usage && !is_encoded;
         let relay = Relay::new(flight, body, &parts.headers, hides_usage, &secrets);
         let mut relay = Box::new(relay);
-        let is_readable_stream = self.prepared.dialect().is_some() && !is_encoded;
-        let has_failed = is_readable_stream
-            && self.has_other
-            && self.may_repeat()
-            && Box::pin(relay.fails_at_once()).await;
-        if let Some(conversation) = self.prepared.conversation.filter(|_| !has_failed) {
+        let is_stream = self.prepared.dialect().is_some();
+        let may_move = self.api != Api::Http
+            && !is_encoded
+            && self.prepared.upstreams().len() > 1
+            && self.prepared.method() == Method::POST;
+        let start = match may_move {
+            true => Box::pin(relay.start(is_stream)).await,
+            false => Start::Served,
+        };
+        let (retry, symptom) = match start {
+            Start::Served => (Retry::Needless, None),
+            Start::Broken => (Retry::Elsewhere, None),
+            Start::Failed(error) => Box::pin(self.failed_early(*error)).await,
+        };
+        if let Some(conversation) = self
+            .prepared
+            .conversation
+            .filter(|_| retry == Retry::Needless)
+        {
             (self.worker.shared.owners).note(conversation, &self.prepared.upstream.name);
         }
-        let retry = match has_failed {
-            true => Retry::Elsewhere,
-            false => Retry::Never,
-        };
         (
             Ok(Response::from_parts(parts, Content::Relayed(relay))),
             retry,
+            symptom,
         )
     }
 
     /// The server states the length of what it really sends.
-    fn remove_length(&self, headers: &mut http::HeaderMap) {
+    fn remove_length(&self, headers: &mut HeaderMap) {
         if self.prepared.method() != Method::HEAD {
             headers.remove(CONTENT_LENGTH);
         }
     }
 
-    fn doubled(&self, first: Duration) -> Duration {
+    pub(super) fn doubled(&self, first: Duration) -> Duration {
         first * (1 << self.number.saturating_sub(1))
     }
 
     /// True if a request that the upstream may have worked on can be sent again. A plain API may act on it twice, whereas a model's
     /// only answers twice.
-    fn may_repeat(&self) -> bool {
+    pub(super) fn may_repeat(&self) -> bool {
         (self.api != Api::Http || self.prepared.method().is_idempotent()) && self.number < SENDS_MAX
     }
 
@@ -202,6 +211,7 @@ impl Try<'_> {
         (
             Err(Refusal::new(cause, format!("the upstream {name:?} {what}"))),
             retry,
+            None,
         )
     }
 
@@ -221,10 +231,10 @@ impl Try<'_> {
         let is_over = body.read_ahead(ERROR_BYTES_MAX, ERROR_WITHIN).await;
         let text = (body.is_whole() && !is_encoded).then(|| Bytes::from(body.bytes_ahead()));
         let (name, status) = (&self.prepared.upstream.name, parts.status);
-        let fault = self.fault_of(&parts, text.as_deref().unwrap_or_default());
-        if fault == Some(Fault::Closed) {
-            body.running().blame_upstream();
-        }
+        let error = text.as_deref().unwrap_or_default();
+        let fault = self.fault_of(status, &parts.headers, error);
+        let symptom = self.symptom_of(status, &parts.headers, error);
+        self.blame_if_known(body.running(), fault, symptom);
         let release = is_over.then(|| body.running().release()).flatten();
         let receipt = match release {
             Some(release) => release.await,
@@ -233,14 +243,9 @@ impl Try<'_> {
         if status.is_server_error() {
             (self.worker.shared.metrics).count_failure(name, Failure::Error);
         }
-        let retry = match (self.after_error(status, receipt), fault) {
-            (Retry::Never, Some(Fault::Closed | Fault::Unfit)) => Retry::Unfit,
-            (Retry::Never, Some(Fault::UnknownState)) => Retry::Disowned,
-            (retry, _) => retry,
-        };
-        if !matches!(retry, Retry::After(_))
-            && fault::refuses_key(status, &parts.headers, text.as_deref().unwrap_or_default())
-        {
+        let retry = self.retry_after(status, receipt, fault);
+        let symptom = symptom.filter(|_| receipt.is_some_and(|it| it.verdict == Verdict::Failed));
+        if !matches!(retry, Retry::After(_)) && fault::refuses_key(status, &parts.headers, error) {
             self.note_failure(
                 Failure::Key,
                 &format!("it answers {status} to the gateway's key; replace that key"),
@@ -251,6 +256,7 @@ impl Try<'_> {
             return (
                 Err(Refusal::new(Cause::UpstreamRefusedKey, message)),
                 Retry::Elsewhere,
+                None,
             );
         }
         let text = text.map(|it| self.cleaned(it, &parts));
@@ -259,7 +265,7 @@ impl Try<'_> {
             .files_at()
             .filter(|_| retry == Retry::Disowned)
         {
-            return (Err(self.state_out_of_reach(keeper)), retry);
+            return (Err(self.state_out_of_reach(keeper)), retry, None);
         }
         filter_headers(&mut parts.headers, &self.prepared.upstream.secrets());
         self.remove_length(&mut parts.headers);
@@ -268,32 +274,11 @@ impl Try<'_> {
             (parts.headers).insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
             self.unreadable(status).response(self.api).into_body()
         });
-        (Ok(Response::from_parts(parts, Content::Whole(text))), retry)
-    }
-
-    /// What is wrong with the upstream of a routed call, by an error that would otherwise be the caller's.
-    fn fault_of(&self, head: &http::response::Parts, error: &[u8]) -> Option<Fault> {
-        if !self.prepared.is_routed() || self.api == Api::Http {
-            return None;
-        }
-        let (upstream, model) = (&self.prepared.upstream, self.prepared.model.as_deref());
-        let call = (
-            upstream.own_name(model).or(model)?,
-            self.prepared.has_state(),
-        );
-        let fault = Fault::of(head.status, &head.headers, error, call);
-        if fault == Some(Fault::Closed)
-            && let Some(missed) = self.worker.shared.warnings.due("closed")
-        {
-            tracing::warn!(
-                upstream = upstream.name.as_str(),
-                model,
-                status = head.status.as_u16(),
-                missed,
-                "an upstream lacks a model, or does not serve the gateway's account; check its models and the account"
-            );
-        }
-        fault
+        (
+            Ok(Response::from_parts(parts, Content::Whole(text))),
+            retry,
+            symptom,
+        )
     }
 
     /// For a call whose model is not served by the `keeper` of its tenant's state.
@@ -304,34 +289,6 @@ impl Try<'_> {
              at {keeper:?}, which does not serve the call's model. Use the model with which they were made, or send their \
              content. Or the gateway's operator can list only upstreams with all models in the route's `stateful`"
         ))
-    }
-
-    /// Whether a further try may help after an error. `receipt` is `None` if no profile has read that.
-    fn after_error(&self, status: StatusCode, receipt: Option<ResponseReceipt>) -> Retry {
-        if is_proxy_timeout(status.as_u16()) {
-            return Retry::Never;
-        }
-        let is_exhausted = receipt.is_some_and(|it| it.verdict == Verdict::Exhausted);
-        if is_exhausted && let Some(missed) = self.worker.shared.warnings.due("exhausted") {
-            let upstream = &self.prepared.upstream.name;
-            tracing::warn!(
-                upstream,
-                missed,
-                "an upstream says that its bill is unpaid or its quota is used up; `weir ctl target` shows whether calls are held"
-            );
-        }
-        let passing =
-            receipt.filter(|it| matches!(it.verdict, Verdict::Throttled | Verdict::Overloaded));
-        let is_upstreams_own = is_exhausted
-            || status == StatusCode::TOO_MANY_REQUESTS
-            || (status.is_server_error() && self.may_repeat());
-        // The cluster holds others back only once several calls agree, but this one has heard the provider itself.
-        match passing.map(|it| it.retry_in) {
-            Some(Duration::ZERO) => Retry::After(self.doubled(REFUSED_PAUSE_FIRST)),
-            Some(asked) => Retry::After(asked),
-            None if is_upstreams_own => Retry::Elsewhere,
-            None => Retry::Never,
-        }
     }
 
     /// The body of an error without the gateway's secrets, and without the ids of the provider's account.

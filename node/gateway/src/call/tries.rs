@@ -10,6 +10,8 @@ use tokio::time::Instant;
 /// Whether a further try may help.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Retry {
+    /// The upstream has served the call.
+    Needless,
     Never,
     /// Only at another upstream.
     Elsewhere,
@@ -21,6 +23,22 @@ pub(super) enum Retry {
     Unfit,
     /// Only at another upstream, since this one does not know the call's state. That ends a pin.
     Disowned,
+    /// Once at another upstream, since the request itself may be at fault.
+    Doubtful,
+    /// Only at an upstream that has asked the call to come back, since a filter has refused it.
+    Filtered,
+}
+
+impl Retry {
+    /// True if an error of this kind tells the caller more than a `later` one of another upstream. A fallback's refusal must not
+    /// hide an error that passes, and a fallback that is broken must not hide what is wrong with the request.
+    pub(super) fn outranks(self, later: Retry) -> bool {
+        match later {
+            Retry::Unfit | Retry::Disowned | Retry::Doubtful | Retry::Filtered => true,
+            Retry::Elsewhere | Retry::Unreached(_) => self == Retry::Doubtful,
+            Retry::Needless | Retry::Never | Retry::After(_) => false,
+        }
+    }
 }
 
 /// What the ask for one try says about upstreams.
@@ -40,6 +58,8 @@ pub(super) struct Tries {
     pinned_to: Option<String>,
     /// The failed tries that count toward [`SENDS_MAX`].
     sends: u32,
+    /// True once an upstream has given an error for which the request may be at fault.
+    is_in_doubt: bool,
     /// Each with the time from which it may be tried again, if it may.
     failed: Vec<(String, Option<Instant>)>,
 }
@@ -51,6 +71,7 @@ impl Tries {
             reserve: Vec::new(),
             pinned_to: None,
             sends: 0,
+            is_in_doubt: false,
             failed: Vec::new(),
         }
     }
@@ -75,15 +96,30 @@ impl Tries {
         self.sends >= SENDS_MAX
     }
 
+    pub(super) fn is_in_doubt(&self) -> bool {
+        self.is_in_doubt
+    }
+
     pub(super) fn has_untried_beside(&self, upstream: &str) -> bool {
         self.untried.iter().any(|it| it != upstream)
     }
 
     pub(super) fn fail(&mut self, upstream: &str, retry: Retry, now: Instant) {
         let again_at = match retry {
-            Retry::After(pause) | Retry::Unreached(pause) => Some(now + pause),
-            Retry::Never | Retry::Elsewhere | Retry::Unfit | Retry::Disowned => None,
+            Retry::After(pause) => Some(now + pause),
+            Retry::Unreached(pause) => (!self.is_in_doubt).then_some(now + pause),
+            Retry::Needless
+            | Retry::Never
+            | Retry::Elsewhere
+            | Retry::Unfit
+            | Retry::Disowned
+            | Retry::Doubtful
+            | Retry::Filtered => None,
         };
+        if retry == Retry::Filtered || (retry == Retry::Doubtful && self.is_in_doubt) {
+            self.untried.clear();
+        }
+        self.is_in_doubt |= retry == Retry::Doubtful;
         if retry == Retry::Disowned {
             self.untried.append(&mut self.reserve);
             self.pinned_to = None;
@@ -171,7 +207,7 @@ mod tests {
 
     #[test]
     fn a_failed_upstream_is_listed_again_only_after_its_pause() {
-        use Retry::{After, Elsewhere};
+        use Retry::{After, Doubtful, Elsewhere, Filtered};
         let (now, ms) = (Instant::now(), Duration::from_millis);
         let shown = |ask: Option<Ask>| {
             let text = |it: Ask| {
@@ -187,6 +223,9 @@ mod tests {
         #[rustfmt::skip]
         let rows = [
             (vec![("a", Elsewhere)], "b -a 0ns", ""),
+            (vec![("a", Doubtful)], "b -a 0ns", ""),
+            (vec![("a", Filtered)], "", ""),
+            (vec![("a", After(ms(300))), ("b", Doubtful)], "", "a -ab 300ms"),
             (vec![("a", After(ms(300)))], "b -a 0ns", "a -a 300ms"),
             (vec![("a", After(ms(0)))], "ab -a 0ns", "a -a 0ns"),
             (vec![("a", After(ms(1_001)))], "b -a 0ns", ""),

@@ -12,6 +12,7 @@ mod flight;
 mod reply;
 mod source;
 
+pub(crate) use self::first_event::{EarlyError, Start};
 pub(crate) use self::flight::{Flight, Head, Sending, Sent, Unanswered};
 pub(crate) use self::reply::{Content, Reply};
 pub(crate) use self::source::Source;
@@ -25,9 +26,10 @@ use bytes::Bytes;
 use http::HeaderMap;
 use http::header::CONTENT_TYPE;
 use http_body::Body;
+use std::future::poll_fn;
 use std::task::{Context, Poll, ready};
 use weir_client::provider::Response;
-use weir_client::provider::watched::Watched;
+use weir_client::provider::watched::{Running, Watched};
 
 /// The reason for an answer that its upstream has broken off.
 const BROKE: &str = "upstream_broke";
@@ -36,7 +38,7 @@ const BROKE: &str = "upstream_broke";
 pub(crate) struct Relay {
     /// `None` once the upstream's body has ended or broken off.
     call: Option<(Flight, Watched<Source>)>,
-    /// The bytes that are still to come, if the caller is told their number.
+    /// The bytes that are still to come from the upstream, if the caller is told their number.
     length: Option<u64>,
     ending: Option<Ending>,
     hider: Option<UsageHider>,
@@ -46,6 +48,10 @@ pub(crate) struct Relay {
     broken: Option<&'static str>,
     /// True while a break would send the call to another upstream.
     may_move: bool,
+    /// The call of an answer that has ended with an error in that time. Its release depends on whose fault that is.
+    ended: Option<Running>,
+    /// True once an error has begun in the body, even if the call has been released since.
+    has_error: bool,
 }
 
 impl Relay {
@@ -73,6 +79,8 @@ impl Relay {
             held: Bytes::new(),
             broken: None,
             may_move: false,
+            ended: None,
+            has_error: false,
         }
     }
 
@@ -85,6 +93,18 @@ impl Relay {
             Some(reason) => Poll::Ready(Err(reason)),
             None => self.poll_upstream(cx),
         }
+    }
+
+    /// All of the body; `None` if it breaks off or has more than `bytes_max`.
+    pub(crate) async fn whole(&mut self, bytes_max: usize) -> Option<Vec<u8>> {
+        let mut body = Vec::new();
+        while let Some(chunk) = poll_fn(|cx| self.poll_chunk(cx)).await.ok()? {
+            body.extend_from_slice(&chunk);
+            if body.len() > bytes_max {
+                return None;
+            }
+        }
+        Some(body)
     }
 
     fn has_ended(&self) -> bool {
@@ -118,7 +138,8 @@ impl Relay {
             }
             let is_over = body.is_whole();
             let response = body.running().response();
-            let has_error = response.is_some_and(Response::has_error);
+            self.has_error |= response.is_some_and(Response::has_error);
+            let has_error = self.has_error;
             chunk = self.secret_hider.pass(chunk, has_error, is_over);
             // A plain API's ids may be the caller's own data, and Bedrock's events have checksums.
             if has_error && !matches!(flight.api, Api::Http | Api::Bedrock) {
@@ -126,7 +147,11 @@ impl Relay {
             }
             // An SDK returns at the last event, and its program's next call has to meet this one's charge.
             if is_over || response.is_some_and(Response::has_last_event) {
-                Flight::release(&flight.worker, body.running());
+                if self.may_move && has_error {
+                    self.ended.get_or_insert_with(|| body.running().take());
+                } else {
+                    Flight::release(&flight.worker, body.running());
+                }
             }
             if let Some(hider) = &mut self.hider {
                 chunk = hider.pass(chunk);

@@ -22,7 +22,7 @@ impl Content {
     pub(crate) fn length(&self) -> Option<u64> {
         match self {
             Content::Whole(bytes) => Some(bytes.len() as u64),
-            Content::Relayed(relay) => relay.length,
+            Content::Relayed(relay) => relay.length.map(|it| it + relay.held.len() as u64),
             Content::Broken => None,
         }
     }

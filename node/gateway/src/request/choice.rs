@@ -56,9 +56,12 @@ impl Choice {
     ) -> Result<Choice, Refusal> {
         let model = facts.model.as_deref();
         let routing = routing.filter(|it| it.policy.routes(route));
-        let pinned = routing.filter(|_| is_pinned(route, endpoint, facts));
+        let is_list = route.api != Api::Http && model.is_none() && endpoint.is_model_list();
+        let pinned = routing.filter(|_| !is_list && is_pinned(route, endpoint, facts));
         let upstreams = match routing {
+            Some(routing) if is_list => listers(&candidates(route, facts, false, routing)?),
             Some(routing) => candidates(route, facts, pinned.is_some(), routing)?,
+            None if is_list => Vec::from_iter(listers(&route.upstreams).into_iter().take(1)),
             None => {
                 let has_state =
                     facts.uses_state || (endpoint.work == Work::Responses && route.pin_responses);
@@ -81,6 +84,15 @@ impl Choice {
             is_routed: routing.is_some(),
         })
     }
+}
+
+/// The upstreams to ask for the list of models. One that has `models` would also list those which the route does not send to it.
+fn listers(upstreams: &[Arc<Upstream>]) -> Vec<Arc<Upstream>> {
+    let has_open = upstreams.iter().any(|it| it.models.is_none());
+    let fitting = upstreams
+        .iter()
+        .filter(|it| !has_open || it.models.is_none());
+    fitting.cloned().collect()
 }
 
 /// True if a routed call uses state at the provider, or makes some that a later call may look for.

@@ -241,15 +241,21 @@ impl Endpoint {
         self.purpose != Use::Call
     }
 
-    /// Leaves the list of models to the upstream if the route names none, and a key with these `models` may see all.
+    /// Leaves the list of models to an upstream if one has no `models`, and a key with these `models` may see all.
     /// Bedrock has its list on another host than its models.
     #[must_use]
     pub fn for_key(mut self, route: &Route, models: &[String]) -> Endpoint {
-        let is_open = route.models().next().is_none() && models::permits(models, models::ALL);
+        let is_open = route.upstreams.iter().any(|it| it.models.is_none())
+            && models::permits(models, models::ALL);
         if self.purpose == Use::Models && is_open && route.api != Api::Bedrock {
             self.purpose = Use::Call;
         }
         self
+    }
+
+    /// True for the path of the list of models, whoever answers it. It does not apply to an `http` route.
+    pub(super) fn is_model_list(&self) -> bool {
+        self.segments.len() <= 2 && self.ends_with("models")
     }
 
     /// True if some server could take the last segment for this one.

@@ -30,7 +30,7 @@ pub use decode::{decode, is_encoded};
 pub use endpoint::{Endpoint, route_of};
 pub(crate) use headers::remove_hop_by_hop;
 pub use key::key_of;
-pub(crate) use models::{EMPTY_LIST, names_none};
+pub(crate) use models::{EMPTY_LIST, is_later_page, merged_models, names_none};
 pub use models::{models_response, permits};
 pub(crate) use path::is_version;
 pub(crate) use prepared::Dialect;

@@ -8,7 +8,7 @@ use crate::limits::LABEL_BYTES_MAX;
 use crate::refusal::{Cause, Refusal, quoted};
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
-use http::{HeaderValue, Response};
+use http::{HeaderValue, Response, Uri};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -98,11 +98,59 @@ pub fn models_response(
             list
         }
     };
+    Ok(json_response(&body))
+}
+
+/// True if a request for the list of models goes on from an earlier one.
+pub(crate) fn is_later_page(uri: &Uri) -> bool {
+    let mut pairs = form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
+    pairs.any(|(name, value)| {
+        !value.is_empty()
+            && matches!(
+                &*name,
+                "after" | "after_id" | "before_id" | "pageToken" | "page_token"
+            )
+    })
+}
+
+/// The list that an upstream has given, with the models that the route names. If `listed` is no list, it has only those, and a
+/// warning.
+pub(crate) fn merged_models(route: &Route, listed: &[u8]) -> Response<Bytes> {
+    let (field, id) = match route.api {
+        Api::Gemini => ("models", "name"),
+        Api::OpenAi | Api::Azure | Api::Anthropic | Api::Bedrock | Api::Http => ("data", "id"),
+    };
+    let named = names(route, &[]);
+    let mut body: Value = serde_json::from_slice(listed).unwrap_or_default();
+    let entries = match &mut body {
+        // Together AI's list is a bare array.
+        Value::Array(entries) => Some(entries),
+        Value::Object(fields) => fields.get_mut(field).and_then(Value::as_array_mut),
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => None,
+    };
+    let Some(entries) = entries else {
+        let mut own = list(route.api, &named);
+        if let Some(fields) = own.as_object_mut() {
+            let warning = "Weir: no upstream has given its list, so this one has only the models that the route names";
+            fields.insert("warning".to_owned(), warning.into());
+        }
+        return json_response(&own);
+    };
+    for name in named {
+        let added = entry(route.api, name);
+        if !entries.iter().any(|it| it.get(id) == added.get(id)) {
+            entries.push(added);
+        }
+    }
+    json_response(&body)
+}
+
+fn json_response(body: &Value) -> Response<Bytes> {
     let mut response = Response::new(Bytes::from(body.to_string()));
     response
         .headers_mut()
         .insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    Ok(response)
+    response
 }
 
 fn names<'a>(route: &'a Route, models: &'a [String]) -> BTreeSet<&'a str> {

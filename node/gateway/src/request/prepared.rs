@@ -308,6 +308,11 @@ impl Prepared {
         self.facts.is_signed || self.facts.uses_state
     }
 
+    /// True if the call asks a model's API for its list of models.
+    pub(crate) fn is_model_list(&self) -> bool {
+        self.endpoint.is_model_list()
+    }
+
     pub(crate) fn body_bytes(&self) -> usize {
         self.body.bytes().len()
     }

@@ -3,11 +3,13 @@
 //! An [`Upstream`] is made from the file, and completes a request with its base URL, its headers and its `credential`, which
 //! is a `secret` or a signature for `aws`. The `pool` keeps the connections that `dial` makes. Scheme, host and port come from
 //! the file alone, and no redirect is followed, so no caller can steer a key to another server. `hangs` notices an
-//! upstream that has stopped answering, and `owners` remembers which has served a conversation.
+//! upstream that has stopped answering, `evidence` shows which errors are its own, and `owners` remembers which has served a
+//! conversation.
 
 mod aws;
 mod credential;
 mod dial;
+mod evidence;
 mod hangs;
 mod owners;
 mod pool;
@@ -18,6 +20,7 @@ mod tests;
 pub(crate) use self::aws::AwsKeys;
 pub(crate) use self::credential::{Credential, Format, Keys};
 pub(crate) use self::dial::{Authorities, Dialer, Proxy};
+pub(crate) use self::evidence::{Evidence, Symptom};
 pub(crate) use self::hangs::{Awaited, Hangs, Kind};
 pub(crate) use self::owners::Owners;
 pub(crate) use self::pool::{Pool, SendError};

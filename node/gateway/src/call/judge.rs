@@ -1,0 +1,152 @@
+//! Decides what follows from a try's error: where the call may still go, and whether the error counts against its upstream.
+
+use super::fault::{self, Fault};
+use super::send::Try;
+use super::tries::Retry;
+use crate::config::Api;
+use crate::limits::REFUSED_PAUSE_FIRST;
+use crate::relay::EarlyError;
+use crate::telemetry::Failure;
+use crate::upstream::Symptom;
+use http::{HeaderMap, StatusCode};
+use std::time::Duration;
+use weir_client::ResponseReceipt;
+use weir_client::provider::Verdict;
+use weir_client::provider::watched::Running;
+use weir_proto::response::is_proxy_timeout;
+
+impl Try<'_> {
+    /// Releases a try whose success has an error in place of any output. That is judged as if it had come with its own status.
+    pub(super) async fn failed_early(&self, error: EarlyError) -> (Retry, Option<Symptom>) {
+        let (status, headers) = (fault::status_within(&error.body), HeaderMap::new());
+        let fault = self.fault_of(status, &headers, &error.body);
+        let symptom = self.symptom_of(status, &headers, &error.body);
+        let mut receipt = None;
+        if let Some(mut running) = error.running {
+            if let Some(event) = error.later_event.filter(|_| fault.is_none()) {
+                running.keep_only_error(&event);
+            }
+            self.blame_if_known(&mut running, fault, symptom);
+            if let Some(release) = running.release() {
+                receipt = release.await;
+            }
+        }
+        if status.is_server_error() {
+            (self.worker.shared.metrics)
+                .count_failure(&self.prepared.upstream.name, Failure::Error);
+        }
+        let retry = match self.retry_after(status, receipt, fault) {
+            Retry::Never if !is_proxy_timeout(status.as_u16()) => Retry::Elsewhere,
+            retry => retry,
+        };
+        // The cluster makes calls wait after the other verdicts, and counts no error within a success by itself.
+        let counts =
+            receipt.is_some_and(|it| matches!(it.verdict, Verdict::Failed | Verdict::Overloaded));
+        (retry, symptom.filter(|_| counts))
+    }
+
+    /// What is wrong with the upstream of a routed call, by an error that would otherwise be the caller's.
+    pub(super) fn fault_of(
+        &self,
+        status: StatusCode,
+        headers: &HeaderMap,
+        error: &[u8],
+    ) -> Option<Fault> {
+        if !self.prepared.is_routed() || self.api == Api::Http {
+            return None;
+        }
+        let (upstream, model) = (&self.prepared.upstream, self.prepared.model.as_deref());
+        let call = (
+            (upstream.own_name(model).or(model)).or(self.prepared.is_model_list().then_some(""))?,
+            self.prepared.has_state(),
+        );
+        let fault = Fault::of(status, headers, error, call);
+        if fault == Some(Fault::Closed)
+            && let Some(missed) = self.worker.shared.warnings.due("closed")
+        {
+            tracing::warn!(
+                upstream = upstream.name.as_str(),
+                model,
+                status = status.as_u16(),
+                missed,
+                "an upstream lacks a model, or does not serve the gateway's account; check its models and the account"
+            );
+        }
+        fault
+    }
+
+    /// `None` if the error says nothing about the model's other calls, even if another upstream serves this one.
+    pub(super) fn symptom_of(
+        &self,
+        status: StatusCode,
+        headers: &HeaderMap,
+        error: &[u8],
+    ) -> Option<Symptom> {
+        let (prepared, model) = (self.prepared, self.prepared.model.as_deref()?);
+        // Many servers cannot count tokens.
+        let is_count = prepared.path().to_ascii_lowercase().ends_with("tokens");
+        if prepared.upstreams().len() < 2 || prepared.has_state() || is_count {
+            return None;
+        }
+        let place = (&prepared.upstream.name, model, prepared.path());
+        let wording = fault::wording(status, headers, error)?;
+        Some((self.worker.shared.evidence).symptom((place, status.as_u16(), wording)))
+    }
+
+    /// Has an error count for the circuit breaker if it is known to be the upstream's own.
+    pub(super) fn blame_if_known(
+        &self,
+        running: &mut Running,
+        fault: Option<Fault>,
+        symptom: Option<Symptom>,
+    ) {
+        let is_confirmed = symptom.is_some_and(|it| self.worker.shared.evidence.take(it));
+        if is_confirmed || fault == Some(Fault::Closed) {
+            running.blame_upstream();
+        }
+    }
+
+    pub(super) fn retry_after(
+        &self,
+        status: StatusCode,
+        receipt: Option<ResponseReceipt>,
+        fault: Option<Fault>,
+    ) -> Retry {
+        match (self.after_error(status, receipt), fault) {
+            (Retry::Never, Some(Fault::Closed | Fault::Unfit)) => Retry::Unfit,
+            (Retry::Never, Some(Fault::UnknownState)) => Retry::Disowned,
+            (Retry::Never, Some(Fault::Doubtful)) => Retry::Doubtful,
+            (Retry::Never, Some(Fault::Filtered)) => Retry::Filtered,
+            (retry, _) => retry,
+        }
+    }
+
+    /// Whether a further try may help after an error. `receipt` is `None` if no profile has read that.
+    fn after_error(&self, status: StatusCode, receipt: Option<ResponseReceipt>) -> Retry {
+        if is_proxy_timeout(status.as_u16()) {
+            return Retry::Never;
+        }
+        let is_exhausted = receipt.is_some_and(|it| it.verdict == Verdict::Exhausted);
+        if is_exhausted && let Some(missed) = self.worker.shared.warnings.due("exhausted") {
+            let upstream = &self.prepared.upstream.name;
+            tracing::warn!(
+                upstream,
+                missed,
+                "an upstream says that its bill is unpaid or its quota is used up; `weir ctl target` shows whether calls are held"
+            );
+        }
+        let passing =
+            receipt.filter(|it| matches!(it.verdict, Verdict::Throttled | Verdict::Overloaded));
+        let is_upstreams_own = is_exhausted
+            || status == StatusCode::TOO_MANY_REQUESTS
+            || ((status.is_server_error() || status == StatusCode::REQUEST_TIMEOUT)
+                && self.may_repeat());
+        // The cluster holds others back only once several calls agree, but this one has heard the provider itself.
+        match passing.map(|it| it.retry_in) {
+            Some(Duration::ZERO) => Retry::After(self.doubled(REFUSED_PAUSE_FIRST)),
+            Some(asked) => Retry::After(asked),
+            None if is_upstreams_own => Retry::Elsewhere,
+            None => Retry::Never,
+        }
+    }
+}
