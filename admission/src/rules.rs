@@ -33,7 +33,7 @@ pub enum Rules {
     V4,
     /// A call's reservation, estimate and booking are three amounts, and an estimate can be corrected. Names of models match
     /// by patterns, and a changed limit inherits by one rule. A followed limit forgets the use that its provider has reset.
-    /// Calls can be routed among upstreams. Not released yet, so further changes can join it.
+    /// Calls can be routed among upstreams.
     V5,
 }
 

@@ -3,16 +3,18 @@
 //!
 //! Changing them requires a new version of the rules. `UPDATE_GOLDENFILES=1` writes the file of a new one.
 //!
-//! Format 4 has more parts than one state can show. Most of its states come from the scripts in `fixtures/v4`, whose
-//! command `freeze NAME` compares the state with `NAME.bin` beside them.
+//! Formats 4 and 5 have more parts than one state can show. Most of their states come from the scripts in `fixtures/v4` and
+//! `fixtures/v5`, whose command `freeze NAME` compares the state with `NAME.bin` beside them.
 
 mod coverage;
 
 use crate::make::{amounts, limit, policy, principal, priority, target, tenant};
 use weir_admission::{
-    Admit, AskName, Blocks, CallOutcome, DeletePolicy, EnforcedBy, Estimate, GrantId, Headroom,
-    InitialUse, Kind, Limit, Operation, Policy, ProviderCounts, ProviderLimit, ProviderWindow,
-    Release, Report, Rules, Stamp, State, SystemOperation, WorkerOperation,
+    AdjustTenant, AdjustmentId, Admit, AskName, Blocks, CalendarUnit, CallOutcome, DeletePolicy,
+    DimensionName, EnforcedBy, Estimate, GrantId, Headroom, InitialUse, Kind, LabelName,
+    LabelValue, Limit, LimitName, Operation, Policy, PriceDetails, PriceRow, ProviderCounts,
+    ProviderLimit, ProviderName, ProviderWindow, Release, Report, Rules, ScopedKind, ScopedLimit,
+    Stamp, State, SystemOperation, Upstream, WorkerOperation,
 };
 
 pub(crate) const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures");
@@ -180,6 +182,87 @@ pub(crate) fn thawed(state: &State, name: &str) -> State {
     again
 }
 
+/// A policy with the keys of format 5 that scripts cannot set.
+fn priced_and_routed() -> Policy {
+    let value = |name| LabelValue::new(name).unwrap();
+    let dimension = |name| DimensionName::new(name).unwrap();
+    let prices = |price: u64| {
+        let entry = (value("large"), [(dimension("input_tokens"), price)].into());
+        [(LabelName::new("model").unwrap(), [entry].into())].into()
+    };
+    let details = |price: u64| PriceDetails {
+        estimated: true,
+        extra: [(dimension("web_searches"), 1_000 * price)].into(),
+        when: vec![PriceRow {
+            service_tier: Some(value("flex")),
+            above_input_tokens: Some(200_000),
+            from_day: Some(20_819),
+            prices: [(dimension("input_tokens"), price)].into(),
+        }],
+    };
+    let east = Upstream {
+        profile: ProviderName::new("azure").ok(),
+        prices: prices(900_000),
+        price_details: [(value("large"), details(30_000))].into(),
+        price_aliases: [(value("deployed"), value("large"))].into(),
+        ..Upstream::new(value("east"))
+    };
+    let reserving = Limit {
+        estimate: Some(Estimate::Reserve),
+        reserve_max: Some(8_000),
+        ..limit("input_tokens", 900_000, 60 * SECOND)
+    };
+    let budget = ScopedLimit {
+        kind: ScopedKind::Fixed,
+        each: LabelName::new("tenant").ok(),
+        calendar: Some(CalendarUnit::Month),
+        enforced_by: EnforcedBy::Us,
+        initial_use: InitialUse::Empty,
+        refuse_with: Some(402),
+        ..ScopedLimit::new(
+            LimitName::new("budget").unwrap(),
+            dimension("micro_usd"),
+            5_000,
+        )
+    };
+    Policy {
+        provider: ProviderName::new("any").ok(),
+        upstreams: vec![east],
+        scoped_limits: vec![budget],
+        prices: prices(1_250_000),
+        price_details: [(value("large"), details(40_000))].into(),
+        price_aliases: [(value("bot"), value("large"))].into(),
+        use_stated_cost: true,
+        ..policy(vec![reserving], &[("high", 3)])
+    }
+}
+
+#[test]
+fn format_5_is_unchanged() {
+    let mut state = history();
+    let policy = priced_and_routed();
+    let batch = [
+        Operation::System(SystemOperation::Upgrade(Rules::V5)),
+        crate::make::put("api/a", policy),
+        Operation::from(AdjustTenant {
+            target: target("api/a"),
+            tenant: tenant("ann"),
+            id: AdjustmentId::new("pay").unwrap(),
+            principal: principal(),
+            at: 1_800_000_000 * SECOND,
+            add: [(LimitName::new("budget").unwrap(), 700)].into(),
+            transfer: None,
+            labels: weir_admission::Labels::NONE,
+        }),
+    ];
+    let outcomes = state.apply(20, Stamp::from_micros(670 * SECOND), &batch);
+    assert!(state.policy(&target("api/a")).is_some(), "{outcomes:?}");
+    let parts = frozen(&state);
+    for part in ["refuse_with: Some(402)", "use_stated_cost: true"] {
+        assert!(parts.contains(part), "nothing in the state says {part}");
+    }
+}
+
 /// An upgraded state, with the keys of a policy that scripts cannot set.
 #[test]
 fn format_4_is_unchanged() {
@@ -210,7 +293,7 @@ fn format_4_is_unchanged() {
             hold_max: Some(90 * SECOND),
             blocks: Blocks::Off,
             home: weir_admission::RegionName::new("us").ok(),
-            provider: weir_admission::ProviderName::new("generic").ok(),
+            provider: ProviderName::new("generic").ok(),
             share: 75,
             slow_after: Some(20 * SECOND),
             provider_limits: vec![known],

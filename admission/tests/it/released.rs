@@ -4,6 +4,7 @@
 //! feature. `UPDATE_GOLDENFILES=1` writes the digests of a version that has none yet.
 
 mod accounts;
+mod credit;
 
 use crate::make::{self, amounts, limit, principal, priority, target, tenant};
 use std::collections::BTreeMap;
@@ -271,6 +272,11 @@ fn rules_3_replay_unchanged() {
 #[test]
 fn rules_4_replay_unchanged() {
     assert_unchanged(Rules::V4);
+}
+
+#[test]
+fn rules_5_replay_unchanged() {
+    assert_unchanged(Rules::V5);
 }
 
 /// A state under rules 1 that has measured what these do not store.

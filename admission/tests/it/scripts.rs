@@ -41,12 +41,21 @@ fn scripts() {
 
 #[test]
 fn states_of_format_4_are_unchanged() {
-    let folder = std::fs::read_dir(format!("{}/v4", crate::frozen::FIXTURES)).unwrap();
+    assert_states_unchanged(weir_admission::Rules::V4);
+}
+
+#[test]
+fn states_of_format_5_are_unchanged() {
+    assert_states_unchanged(weir_admission::Rules::V5);
+}
+
+fn assert_states_unchanged(rules: weir_admission::Rules) {
+    let folder = std::fs::read_dir(format!("{}/v{rules}", crate::frozen::FIXTURES)).unwrap();
     let paths = folder.map(|entry| entry.unwrap().path());
     let (mut states, scripts): (Vec<_>, Vec<_>) = paths.partition(|it| it.extension().is_some());
     for path in scripts {
         let mut script = Script {
-            state: State::with_rules(weir_admission::Rules::V4),
+            state: State::with_rules(rules),
             ..Script::default()
         };
         goldenscript::run(&mut script, &path).unwrap();

@@ -14,6 +14,8 @@ use weir_raft::NodeId;
 
 /// The bytes of [`sample`]. They never change.
 const FROZEN_V1: &[u8] = include_bytes!("../../tests/fixtures/access_v1.bin");
+/// The bytes of a policy with all that format 2 adds. They never change either.
+const FROZEN_V2: &[u8] = include_bytes!("../../tests/fixtures/access_v2.bin");
 
 /// The time of all changes and verdicts.
 pub(super) const NOW: u64 = 1_800_000_000;
@@ -361,6 +363,39 @@ fn tokens_and_bytes_are_bounded() {
 fn format_1_keeps_its_bytes() {
     assert_eq!(stored::encode(&sample()), FROZEN_V1);
     assert!(stored::decode(FROZEN_V1) == sample());
+}
+
+#[test]
+fn format_2_keeps_its_bytes() {
+    use super::policy::{PrincipalRecord, Token};
+    use super::rights::{self, Patterns, Rights, Tenants};
+    let key = PrincipalRecord {
+        rights: Rights {
+            targets: Patterns::new(&["llm".to_owned()]),
+            tenants: Tenants::Bound(weir_admission::TenantName::new("acme").unwrap()),
+            is_trusted: true,
+            priorities: vec!["low".into()],
+            models: vec!["gpt-*".into()],
+            ..Rights::of([rights::Role::Caller])
+        },
+        certificates: Vec::new(),
+        tokens: vec![Token {
+            hash: TokenHash::of("key"),
+            added_unix_s: NOW,
+            expires_unix_s: NOW + 3_600,
+        }],
+    };
+    let support = PrincipalRecord::new(Rights::of([rights::Role::TenantAdmin]));
+    let principals = [("key", key), ("support", support)]
+        .map(|(name, it)| (weir_admission::Principal::new(name).unwrap(), Arc::new(it)));
+    let policy = Policy {
+        enabled: true,
+        principals: principals.into(),
+        node_token: "nodes".into(),
+        former_clusters: vec!["former".into()],
+    };
+    assert_eq!(stored::encode(&policy), FROZEN_V2);
+    assert!(stored::decode(FROZEN_V2) == policy);
 }
 
 #[test]

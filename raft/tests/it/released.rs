@@ -7,6 +7,9 @@
 //! `fixtures/data_v4` is that of a single node at feature level 4, and must never change either. Its snapshot and the log
 //! after it both hold terms of a tenant and priced calls under a budget. `fixtures/backup_v4` is the backup that the node
 //! gave before it was stopped. The snapshot that it wrote for that is left out, so that the log is needed.
+//!
+//! `fixtures/data_v5` and `fixtures/backup_v5` are the same at feature level 5. The snapshot and the log each hold a top-up of
+//! credit and two routed calls, of which one was billed for an estimate.
 
 use crate::store::batches;
 use crate::world::{eventually, propose, target};
@@ -72,19 +75,32 @@ async fn snapshot_and_log_give_the_same_state_bit_for_bit() {
 }
 
 #[tokio::test]
-async fn snapshot_and_log_of_rules_4_give_the_state_in_the_backup() {
-    let backup = BackupFile::open(&RealDisk, &frozen("backup_v4")).unwrap();
-    let (position, saved) = backup.shard(ShardId(0)).unwrap();
-    let state = replayed("data_v4", position.index).await;
-    assert_eq!((state.rules(), state.digest()), (Rules::V4, saved.digest()));
-    assert_ne!(replayed("data_v4", 0).await.digest(), saved.digest());
+async fn snapshot_and_log_give_the_state_in_the_backup() {
+    for rules in [Rules::V4, Rules::V5] {
+        let (data, backup) = (format!("data_v{rules}"), format!("backup_v{rules}"));
+        let backup = BackupFile::open(&RealDisk, &frozen(&backup)).unwrap();
+        let (position, saved) = backup.shard(ShardId(0)).unwrap();
+        let state = replayed(&data, position.index).await;
+        assert_eq!((state.rules(), state.digest()), (rules, saved.digest()));
+        assert_ne!(replayed(&data, 0).await.digest(), saved.digest());
+    }
 }
 
 #[tokio::test]
 async fn a_node_at_feature_level_4_starts_with_its_catalog_its_terms_and_its_ledger() {
-    let dir = fixture("data_v4");
+    assert_starts_whole(Rules::V4, "127.0.0.1:24411").await;
+}
+
+#[tokio::test]
+async fn a_node_at_feature_level_5_starts_with_its_catalog_its_credit_and_its_ledger() {
+    assert_starts_whole(Rules::V5, "127.0.0.1:24421").await;
+}
+
+/// In both directories, the tenant's cap has become $7, and the ledger has two rows of two calls each.
+async fn assert_starts_whole(rules: Rules, address: &str) {
+    let dir = fixture(&format!("data_v{rules}"));
     // Name and address are part of the directory's identity. Nothing listens there.
-    let peers = [(NodeId(1), "127.0.0.1:24411".into())].into();
+    let peers = [(NodeId(1), address.into())].into();
     let config = Config::founder(dir.path().to_owned(), NodeId(1), peers, 1);
     let groups = Groups::start(config, Host::real()).await.unwrap();
     let group = groups.group(ShardId(0)).unwrap();
@@ -94,7 +110,7 @@ async fn a_node_at_feature_level_4_starts_with_its_catalog_its_terms_and_its_led
     })
     .await;
     let catalog = eventually("the catalog", async || groups.catalog().read().await.ok()).await;
-    assert_eq!(catalog.level.rules(), Rules::V4);
+    assert_eq!(catalog.level.rules(), rules);
     group.peek(|state| {
         let (llm, acme) = (target("llm"), TenantName::new("acme").unwrap());
         let quota = state.quota(&llm, &acme, None, &Labels::NONE, state.now());

@@ -1,4 +1,4 @@
-//! The frozen states of the newest released format leave no stored field and no variant out.
+//! The frozen states of formats 4 and 5 leave no stored field and no variant out.
 //!
 //! A field that is always zero could be dropped, and two that are always equal could be swapped, without any change in
 //! the frozen bytes. So the lists of stored fields are read from the source, and compared with what the states show of
@@ -9,10 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use weir_admission::{Rules, State};
 
-/// The newest version that has frozen states.
-const RELEASED: Rules = Rules::V4;
-/// The mark of the fields that are not frozen yet.
-const UNRELEASED: &str = "V5";
+/// The versions whose frozen states count. Each format only adds to the one before, so a field needs a value in only one of them.
+const FROZEN: [Rules; 2] = [Rules::V4, Rules::V5];
 
 /// A value as `{:#?}` prints it.
 #[derive(Default, PartialEq)]
@@ -127,11 +125,13 @@ fn declared(name: &str) -> Vec<(String, Vec<String>)> {
     found
 }
 
-fn stored() -> Stored {
+/// The fields that the format of these rules stores.
+fn stored(rules: Rules) -> Stored {
+    let next = format!("V{}", rules.number() + 1);
     let mut stored = Stored::new();
     for (owner, mut fields) in [declared("canonical"), declared("stored_fields")].concat() {
-        let unreleased = fields.iter().position(|word| word == UNRELEASED);
-        fields.truncate(unreleased.unwrap_or(fields.len()));
+        let later = fields.iter().position(|word| *word == next);
+        fields.truncate(later.unwrap_or(fields.len()));
         // The others mark versions.
         fields.retain(|word| word.starts_with(char::is_lowercase));
         stored.entry(owner).or_default().push(fields);
@@ -147,17 +147,9 @@ fn listed(word: &str) -> Vec<String> {
     entries.map(str::to_owned).collect()
 }
 
-#[test]
-fn the_newest_states_have_every_stored_field_and_variant() {
-    let (stored, excused) = (stored(), listed("excuse "));
-    let mut seen = BTreeSet::new();
-    for path in files(Path::new(FIXTURES), "bin") {
-        let state = State::decode(&std::fs::read(path).unwrap()).unwrap();
-        if state.rules() == RELEASED {
-            Value::parse(&format!("{state:#?}")).note(&stored, &mut seen);
-        }
-    }
-    let mut needed = listed("need ");
+/// What the states have to show of these fields, in the notation of [`Value::note`].
+fn needed(stored: &Stored) -> Vec<String> {
+    let (mut needed, excused) = (listed("need "), listed("excuse "));
     let tags = declared("canonical_tags").into_iter();
     needed.extend(
         tags.filter(|(owner, _)| !excused.contains(owner))
@@ -172,6 +164,23 @@ fn the_newest_states_have_every_stored_field_and_variant() {
             needed.extend(both.map(|(one, other)| pair(owner, one, other)));
         }
     }
-    needed.retain(|it| !seen.contains(it));
-    assert!(needed.is_empty(), "no frozen state shows {needed:?}");
+    needed
+}
+
+#[test]
+fn the_newest_states_have_every_stored_field_and_variant() {
+    let read = |path| State::decode(&std::fs::read(path).unwrap()).unwrap();
+    let states = Vec::from_iter(files(Path::new(FIXTURES), "bin").into_iter().map(read));
+    let mut missing = BTreeSet::from_iter(needed(&stored(FROZEN[FROZEN.len() - 1])));
+    for rules in FROZEN {
+        let (stored, mut seen) = (stored(rules), BTreeSet::new());
+        for state in states.iter().filter(|it| it.rules() == rules) {
+            Value::parse(&format!("{state:#?}")).note(&stored, &mut seen);
+        }
+        // A state also shows the fields of later formats, for which it has no bytes.
+        for shown in needed(&stored).iter().filter(|it| seen.contains(*it)) {
+            missing.remove(shown);
+        }
+    }
+    assert!(missing.is_empty(), "no frozen state shows {missing:?}");
 }

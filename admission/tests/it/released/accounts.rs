@@ -20,15 +20,15 @@ const DAY: u64 = 86_400 * SECOND;
 const WALL_AT_START: u64 = 600 * 30 * DAY - 20 * SECOND;
 const LIMIT_NAMES: [&str; 3] = ["s0", "s1", "s2"];
 
-fn label(name: &str) -> LabelName {
+pub(super) fn label(name: &str) -> LabelName {
     LabelName::new(name).unwrap()
 }
 
-fn value(name: &str) -> LabelValue {
+pub(super) fn value(name: &str) -> LabelValue {
     LabelValue::new(name).unwrap()
 }
 
-fn dimension(name: &str) -> DimensionName {
+pub(super) fn dimension(name: &str) -> DimensionName {
     DimensionName::new(name).unwrap()
 }
 
@@ -162,7 +162,7 @@ impl Fleet {
 
 /// What workers do.
 impl Fleet {
-    fn labels(&mut self) -> Labels {
+    pub(super) fn labels(&mut self) -> Labels {
         let model = (label("model"), value(self.pick(["m0", "m0", "m1", "m2"])));
         let user = (label("user"), value(self.pick(["u0", "u1"])));
         Labels::new(vec![model, user]).unwrap()
@@ -276,7 +276,7 @@ impl Fleet {
 }
 
 impl Fleet {
-    fn next_with_accounts(&mut self, index: u64) -> Operation {
+    pub(super) fn next_with_accounts(&mut self, index: u64) -> Operation {
         let fresh = self.now + self.below(2 * self.gap);
         if let Some(first) = self.planned.first_entry().filter(|it| it.key().0 <= fresh) {
             self.now = first.key().0;
@@ -301,8 +301,8 @@ impl Fleet {
         }
     }
 
-    fn step_with_accounts(&mut self, index: u64) -> Outcome {
-        let batch = [self.next_with_accounts(index)];
+    pub(super) fn step_with_accounts(&mut self, index: u64, operation: Operation) -> Outcome {
+        let batch = [operation];
         let stamp = Stamp::from_micros(self.now);
         let outcome = self.state.apply(index, stamp, &batch).remove(0);
         if let Outcome::Worker(WorkerOutcome::Release(released)) = &outcome {
@@ -337,7 +337,8 @@ fn accounts_providers_and_prepaid_grants_of_rules_4_replay_unchanged() {
     for log in 0..LOGS {
         let mut fleet = Fleet::new(Rules::V4, log);
         for index in 1..=ENTRIES {
-            writeln!(answers, "{:?}", fleet.step_with_accounts(index)).unwrap();
+            let operation = fleet.next_with_accounts(index);
+            writeln!(answers, "{:?}", fleet.step_with_accounts(index, operation)).unwrap();
         }
         writeln!(digests, "{:016x}", fleet.digest).unwrap();
     }
