@@ -1,11 +1,13 @@
 //! One call, from its head to the head of its answer.
 //!
 //! The steps come in the order of their costs, so that a stranger can cause only the cheapest: the route, shedding, the key,
-//! `room` for the `body`, and the inspection of that. The call then waits in the `queue`, and `send` makes one try of it. Its
-//! `tries` so far decide where the next may go. An error that is the `fault` of its upstream sends the call to another.
+//! `room` for the `body`, and the `inspection` of that. The call then waits in the `queue`, and `send` makes one try of it. Its
+//! `tries` so far decide where the next may go. `judge` sends it to another upstream if an error may be the `fault` of this one.
 
 mod body;
 mod fault;
+mod inspection;
+mod judge;
 mod outline;
 mod queue;
 mod room;
@@ -21,15 +23,14 @@ use self::room::{Held, Place};
 use self::tries::{Retry, Tries};
 use crate::config::{Config, Route, Upstream};
 use crate::keys::{Digest, Key};
-use crate::limits::{BUSY_RETRY_AFTER, INSPECT_INLINE_BYTES_MAX};
+use crate::limits::{BUSY_RETRY_AFTER, MODEL_LIST_BYTES_MAX};
 use crate::refusal::{Cause, Refusal, header_text};
 use crate::relay::{Content, Reply};
-use crate::request::{self, Endpoint, Prepared, Routing};
+use crate::request::{self, Endpoint, Prepared};
 use crate::server::OpenRequest;
 use crate::shared::Worker;
 use crate::telemetry::Record;
-use crate::upstream::Awaited;
-use bytes::Bytes;
+use crate::upstream::{Awaited, Symptom};
 use http::header::ORIGIN;
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Request, Response, Uri, Version};
@@ -37,7 +38,6 @@ use hyper::body::Incoming;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tokio::time::Instant;
-use weir_client::Call;
 
 /// The upstream's answer, or why there is none.
 type Answer = Result<Response<Content>, Refusal>;
@@ -114,6 +114,7 @@ impl<'a> Exchange<'a> {
         let wishes = request::wishes_of(&parts.headers)?;
         let identity = key.identity(&self.route.target, &wishes)?;
         self.record.tenant = Some(identity.tenant.clone());
+        let was_own_list = endpoint.lists_models();
         let endpoint = endpoint.for_key(self.route, &key.models);
         if endpoint.lists_models() {
             if request::names_none(self.route, &endpoint, &key.models)
@@ -124,26 +125,23 @@ impl<'a> Exchange<'a> {
             let listed = request::models_response(self.route, &endpoint, &key.models)?;
             return Ok(listed.map(Content::Whole));
         }
+        let adds_names = was_own_list
+            && self.route.models().next().is_some()
+            && !request::is_later_page(&parts.uri);
         let most = Held::most(bounds, shared.connections_max);
         let mut place =
             (shared.room).enter(identity.tenant.clone(), body.claimed(bounds)?, most)?;
         let body = body.read(bounds, &mut place).await?;
         self.record.request_bytes = body.len();
 
-        let target = &*self.route.target;
-        let outline = shared.outlines.of(target, &shared.client).await;
-        outline.compare_once(self.route, &self.config.routes);
-        let priority = match &*identity.priority {
-            "" => &*outline.first_priority,
-            named => named,
-        };
-        let mut call = Call::new(target, &*identity.tenant, priority);
-        // A session carries no trace context. Other calls stay in it, where asks are cheaper and waiting calls are woken.
-        if let Some(traceparent) = &self.record.traceparent {
-            call = call.traceparent(traceparent).unary();
-        }
-        let caller = (key, identity.tenant.clone(), outline.clone());
-        let (prepared, place) = self.inspect(caller, endpoint, parts, body, place).await?;
+        let caller = (key, identity.tenant.clone());
+        let (prepared, outline, place) =
+            self.prepare(caller, (endpoint, parts, body), place).await?;
+        let call = outline.call(
+            &self.route.target,
+            &identity,
+            self.record.traceparent.as_deref(),
+        );
         self.record.model.clone_from(&prepared.model);
         let wait_max = (self.config.wait_max).min(wishes.wait_max.unwrap_or(Duration::MAX));
         let admission = Admission {
@@ -157,7 +155,11 @@ impl<'a> Exchange<'a> {
             identity,
             judged_at,
         };
-        self.wait_and_send(admission, place).await
+        let answer = self.wait_and_send(admission, place).await;
+        if adds_names {
+            return Ok(Box::pin(with_named_models(self.route, answer)).await);
+        }
+        answer
     }
 
     fn shed(&self) -> Refusal {
@@ -189,46 +191,12 @@ impl<'a> Exchange<'a> {
         Ok(key)
     }
 
-    /// Decodes and checks the body, on another thread unless that is quick.
-    async fn inspect(
-        &self,
-        (key, tenant, outline): (Arc<Key>, Arc<str>, Arc<Outline>),
-        endpoint: Endpoint,
-        parts: Parts,
-        mut body: Bytes,
-        mut place: Place,
-    ) -> Result<(Prepared, Place), Refusal> {
-        let (route, body_max) = (self.route.clone(), self.config.bounds.body_max);
-        let (is_encoded, bytes) = (request::is_encoded(&parts.headers), body.len());
-        // It owns the place, so that the body counts for as long as it exists, even if the caller leaves.
-        let inspect = move || {
-            if is_encoded {
-                body = request::decode(&parts.headers, body, body_max, &mut |more| {
-                    place.take_bytes(more)
-                })?;
-                place.free_bytes(bytes);
-            }
-            let routing = Routing {
-                tenant: &tenant,
-                policy: &outline.upstreams,
-            };
-            let permits = |it: &str| key.permits_model(it);
-            let prepared =
-                request::prepare(&route, &endpoint, parts, body, &permits, Some(routing))?;
-            place.take_bytes(prepared.extra_bytes())?;
-            Ok((prepared, place))
-        };
-        if !is_encoded && bytes <= INSPECT_INLINE_BYTES_MAX {
-            return inspect();
-        }
-        off_thread(self.worker, inspect).await
-    }
-
     /// Makes the call's tries. Its body is needed no longer than that.
     async fn wait_and_send(&mut self, mut admission: Admission<'_>, mut place: Place) -> Answer {
         let (mut guard, mut tries) = admission.first(self.record).await?;
-        // The last failure of an upstream that could have served the call.
-        let mut earlier: Option<(Arc<Upstream>, Answer)> = None;
+        // The most telling failure of an upstream that could have served the call.
+        let mut earlier: Option<(Arc<Upstream>, Answer, Retry)> = None;
+        let mut symptoms: Vec<(Arc<Upstream>, Symptom)> = Vec::new();
         loop {
             let upstream = admission.prepared.upstream.clone();
             place.set_waiting(false);
@@ -248,7 +216,7 @@ impl<'a> Exchange<'a> {
                     Box::pin(probe.probe(guard, awaited, elsewhere)).await
                 }
             };
-            let (answer, retry) = match tried {
+            let (answer, retry, symptom) = match tried {
                 Ok(tried) => tried,
                 Err(other) => {
                     // The upstream may only be slow, so the call comes back if the other fails it.
@@ -257,15 +225,21 @@ impl<'a> Exchange<'a> {
                     continue;
                 }
             };
-            if retry == Retry::Never {
+            if retry == Retry::Needless {
+                for (_, symptom) in symptoms.iter().filter(|it| it.0.name != upstream.name) {
+                    self.worker.shared.evidence.confirm(*symptom);
+                }
+            }
+            if matches!(retry, Retry::Needless | Retry::Never) {
                 return answer.map_err(|it| with_pin(it, &tries));
             }
+            symptoms.extend(symptom.map(|it| (upstream.clone(), it)));
             tries.fail(&upstream.name, retry, Instant::now());
+            let better =
+                (earlier.take()).filter(|it| it.0.name != upstream.name && it.2.outranks(retry));
+            let (upstream, answer, retry) = better.unwrap_or((upstream, answer, retry));
             // An error of the wrong upstream would tell the caller that its request is at fault.
-            let is_wrong = matches!(retry, Retry::Unfit | Retry::Disowned);
-            let better = (earlier.take()).filter(|it| is_wrong && it.0.name != upstream.name);
-            let misleads = is_wrong && better.is_none();
-            let (upstream, answer) = better.unwrap_or((upstream, answer));
+            let misleads = matches!(retry, Retry::Unfit | Retry::Disowned);
             self.record.upstream = Some(upstream.clone());
             place.set_waiting(true);
             let next = match tries.are_used_up() {
@@ -276,7 +250,7 @@ impl<'a> Exchange<'a> {
                 Some(guard) => guard,
                 None => return answer.map_err(|it| with_pin(it, &tries)),
             };
-            earlier = (!misleads).then_some((upstream, answer));
+            earlier = (!misleads).then_some((upstream, answer, retry));
         }
     }
 
@@ -293,6 +267,16 @@ impl<'a> Exchange<'a> {
             has_other: tries.has_untried_beside(&prepared.upstream.name),
         }
     }
+}
+
+/// An upstream's list of models together with those that the route names.
+async fn with_named_models(route: &Route, answer: Answer) -> Response<Content> {
+    let served = answer.ok().filter(|it| it.status().is_success());
+    let listed = match served.map(Response::into_body) {
+        Some(Content::Relayed(mut relay)) => relay.whole(MODEL_LIST_BYTES_MAX).await,
+        Some(Content::Whole(_) | Content::Broken) | None => None,
+    };
+    request::merged_models(route, &listed.unwrap_or_default()).map(Content::Whole)
 }
 
 /// Does work on a large body where it delays no other call.
