@@ -163,6 +163,9 @@ pub const PRIORITY_CREDIT_NS: i128 = 200_000_000;
 /// How far a priority or tenant that waits can fall behind and still catch up, in nanoseconds of cap time. Others use
 /// what its callers sleep through: with the credit of an idle one, it would not get its share.
 pub const WAITING_CREDIT_NS: i128 = 2_000_000_000;
+/// Takes the place of [`WAITING_CREDIT_NS`] in the queue of a provider account. One call of a language model can take seconds
+/// of such a cap, and so can the errors in the estimates of a backlog.
+pub(crate) const PROVIDER_CREDIT_NS: u64 = 8_000_000_000;
 /// A priority that is this far behind, in nanoseconds of cap time, keeps lower ones from being granted beyond the
 /// horizon. It is half of what the priority can still catch up.
 pub const UNDERSERVED_NS: i128 = WAITING_CREDIT_NS / 2;

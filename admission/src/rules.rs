@@ -377,7 +377,7 @@ impl Rules {
 
     /// In the queue of a provider account, a tenant's finish tag follows its start tag when it forfeits credit, and when a call is
     /// granted for another share than its place had. Before, only the start tag moved, so the places of a lasting backlog drifted
-    /// in front of other tenants.
+    /// in front of other tenants. The credit there is larger too, and counts at each tenant's own weight.
     pub(crate) const fn keeps_provider_tags_in_step(self) -> bool {
         self.includes(Rules::V5)
     }

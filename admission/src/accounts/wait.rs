@@ -278,7 +278,8 @@ impl Accounts {
             .order(stop.queue)
             .map_or_else(Sums::default, |order| {
                 let place = positions.and_then(|positions| positions.place_in(stop.queue));
-                let tag = place.map_or_else(|| order.next_place(member).tag, |place| place.tag);
+                let next = || order.next_place(member, self.credit_at(stop)).tag;
+                let tag = place.map_or_else(next, |place| place.tag);
                 order.ahead(member.rank, Place { tag, serial }, among)
             });
         if let Some(units) = self.queues.head_before(

@@ -69,8 +69,8 @@ impl FairQueue {
             return true;
         };
         let priority = self.priorities.get(queue.rank.0);
-        let is_level = priority
-            .is_none_or(|priority| priority.tenant_tag(queue.finish, false) != queue.finish);
+        let is_level =
+            priority.is_none_or(|priority| priority.idle_tag(queue.finish) != queue.finish);
         if !queue.is_idle() {
             queue.listed = false;
         } else if surplus || (is_long_ago(queue.idle_since) && is_level) {

@@ -32,6 +32,7 @@
 //! no active caller ahead of them needs. [`Returns`] measures how reliably sleepers come back; while they are punctual,
 //! the order is kept strictly. A call that is admitted ahead of sleepers still counts against its own fair share. Those
 //! that it has passed keep a credit of up to two seconds of the cap, which they spend when they ask again.
+//! The queues of provider accounts and of slots [widen](FairQueue::widen_credit) that credit.
 //!
 //! # Invariants
 //!
@@ -69,7 +70,7 @@ use returns::Returns;
 use std::collections::BTreeMap;
 use tag::Weight;
 
-pub(crate) use priority::{Among, Event, Rank};
+pub(crate) use priority::{Among, CreditAt, Event, Rank};
 pub(crate) use tag::Tag;
 pub(crate) use tenant::{QueueKey, TenantQueue};
 
@@ -265,13 +266,17 @@ impl FairQueue {
     }
 
     /// The place that a new call would get, behind its tenant's others.
-    pub(crate) fn next_place(&self, member: Member<'_>) -> Place {
+    pub(crate) fn next_place(&self, member: Member<'_>, credit_at: CreditAt) -> Place {
         let queue = self.tenants.get(member.queue);
         let finish = queue.map_or(Tag::NEVER, |queue| queue.finish);
-        let waits = queue.is_some_and(|queue| queue.tickets > 0) && self.rules.credits_waiting();
-        let priority = self.priority(member.rank);
+        let waiting = queue.filter(|queue| queue.tickets > 0 && self.rules.credits_waiting());
+        let weight = waiting.map(|queue| queue.weight_among(self.usual_weight));
+        let tag = |priority: &PriorityQueue| match weight {
+            Some(weight) => priority.waiting_tag(finish, weight, credit_at),
+            None => priority.idle_tag(finish),
+        };
         Place {
-            tag: priority.map_or(finish, |priority| priority.tenant_tag(finish, waits)),
+            tag: self.priority(member.rank).map_or(finish, tag),
             serial: self.next_serial,
         }
     }

@@ -36,6 +36,15 @@ pub(crate) enum Among {
     Active,
 }
 
+/// The weight at which the credit of a waiting tenant counts.
+#[derive(Clone, Copy)]
+pub(crate) enum CreditAt {
+    /// The policy's default. A tenant with a hundredth of that can catch up only a hundredth of the credit.
+    DefaultWeight,
+    /// The tenant's own if that is less, so that every tenant can catch up all of the credit.
+    OwnWeight,
+}
+
 /// An event that is counted for operators.
 #[derive(Clone, Copy)]
 pub(crate) enum Event {
@@ -154,13 +163,19 @@ impl PriorityQueue {
         WAITING_CREDIT_NS.max(self.credit_ns.into())
     }
 
-    /// A tenant's tag. Idling saves it a small credit; while it `waits`, it keeps a larger claim. Both count at the
-    /// default tenant weight, so that one scale serves all tenants.
-    pub(super) fn tenant_tag(&self, tag: Tag, waits: bool) -> Tag {
-        let credit = if waits {
-            self.waiting_credit_ns()
-        } else {
-            TENANT_CREDIT_NS
+    /// The tag of a tenant that does not wait. Idling saves it a small credit, which counts at the default tenant weight.
+    pub(super) fn idle_tag(&self, tag: Tag) -> Tag {
+        tag.within(TENANT_CREDIT_NS, self.virtual_time)
+    }
+
+    /// The tag of a waiting tenant with this `weight`, which keeps a larger claim than an idle one.
+    pub(super) fn waiting_tag(&self, tag: Tag, weight: Weight, credit_at: CreditAt) -> Tag {
+        let usual = self.waiting_credit_ns();
+        let credit = match credit_at {
+            CreditAt::DefaultWeight => usual,
+            CreditAt::OwnWeight => (usual.saturating_mul(weight.unit.into()))
+                .checked_div(weight.own.into())
+                .map_or(usual, |own| own.max(usual)),
         };
         tag.within(credit, self.virtual_time)
     }

@@ -2,7 +2,9 @@
 
 use super::returns::Returns;
 use super::ticket::{Place, Presence, Ticket};
-use super::{Ending, Event, FairQueue, HAVE_A_QUEUE, Member, QueueKey, Rank, Tag, TenantQueue};
+use super::{
+    CreditAt, Ending, Event, FairQueue, HAVE_A_QUEUE, Member, QueueKey, Rank, Tag, TenantQueue,
+};
 use crate::Policy;
 use crate::estimate::{Holding, Uncertain, Usage, Weights};
 use crate::invariant::Certain;
@@ -91,7 +93,13 @@ impl FairQueue {
 
     /// Advances the tags for a call that is granted.
     #[inline(always)]
-    pub(crate) fn serve(&mut self, member: Member<'_>, place: Place, share: Share) {
+    pub(crate) fn serve(
+        &mut self,
+        member: Member<'_>,
+        place: Place,
+        share: Share,
+        credit_at: CreditAt,
+    ) {
         let mut tag = place.tag;
         if let Some(queue) = self.tenants.get_mut(member.queue).certain(HAVE_A_QUEUE) {
             queue.grants = queue.grants.saturating_add(1);
@@ -99,8 +107,9 @@ impl FairQueue {
                 && self.rules.credits_waiting()
             {
                 // A call may be served long before its place: what counts is how much its tenant has got.
-                tag = priority.tenant_tag(queue.tag, true);
-                queue.tag = tag.after(share, queue.weight_among(self.usual_weight));
+                let weight = queue.weight_among(self.usual_weight);
+                tag = priority.waiting_tag(queue.tag, weight, credit_at);
+                queue.tag = tag.after(share, weight);
             }
         }
         self.serve_priority(member.rank, tag, share);
@@ -165,14 +174,15 @@ impl FairQueue {
     /// shares apart. Their shares are estimates of time, which can be off tenfold. Otherwise a backlog that was
     /// overestimated once would put all its tenant's later places in front of the others. The queues of provider accounts
     /// do the same, since their shares change with the caps.
-    pub(crate) fn forfeit(&mut self, member: Member<'_>) {
+    pub(crate) fn forfeit(&mut self, member: Member<'_>, credit_at: CreditAt) {
         if let Some(queue) = self
             .tenants
             .get_mut(member.queue)
             .filter(|queue| !queue.is_idle())
             && let Some(priority) = self.priorities.get(member.rank.0)
         {
-            let tag = priority.tenant_tag(queue.tag, true);
+            let weight = queue.weight_among(self.usual_weight);
+            let tag = priority.waiting_tag(queue.tag, weight, credit_at);
             (queue.tag, queue.finish) = (tag, queue.finish.moved(queue.tag, tag));
         }
     }

@@ -68,6 +68,10 @@ pub(super) struct Fleet {
     pub(super) state: State,
     /// If set, each so many operations a replica begins from a snapshot, and each twentieth of them is repeated.
     pub(super) restores_every: Option<u64>,
+    /// The most by which a deferred caller returns later than it was told.
+    pub(super) oversleeps: Micros,
+    /// Until this time, each call that is sent is followed by one like it, so that backlogs keep their lengths.
+    pub(super) repeats_until: Micros,
     pub(super) calls: Vec<Call>,
     pub(super) arrivals: Vec<Arrival>,
     replica: Option<State>,
@@ -181,7 +185,8 @@ impl Fleet {
                         .filter(|_| ask.wake)
                         .map(|it| (it, position)),
                 );
-                self.ask_later(position, deferred.retry_in);
+                let late = Random::new(self.index).below(self.oversleeps + 1);
+                self.ask_later(position, deferred.retry_in + late);
             }
             // The call gives up.
             _ => {}
@@ -214,6 +219,14 @@ impl Fleet {
             });
         }
         self.calls[call].served_at = trouble.is_none().then_some(at);
+        if at < self.repeats_until {
+            let next = Admit {
+                attempt: 1,
+                ask: 1,
+                ..ask.clone()
+            };
+            self.add_call(at, self.calls[call].tokens, next);
+        }
         let grant = admitted.grant.unwrap();
         self.schedule(until, Event::End(call, grant, upstream, trouble));
     }
