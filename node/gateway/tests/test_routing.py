@@ -53,7 +53,7 @@ def tables(mock: Mock) -> Table:
         "route": [{"prefix": f"/{name}/v1", "api": "openai", "target": "routed", **it} for name, it in ROUTES.items()],
         "upstream": [
             {"name": name, "url": f"http://127.0.0.1:{port}/{name}/v1", "key_file": "provider.key"}
-            | ({"models": ["alias"]} if name == "dead-4" else {})
+            | ({"models": ["own-alias"]} if name == "dead-4" else {})
             for name, port in ports.items()
         ],
     }
@@ -189,7 +189,7 @@ def test_a_call_does_not_get_round_a_filter(rig: Rig) -> None:
 def test_the_list_of_models_fails_over_and_has_the_named_ones_too(rig: Rig) -> None:
     assert upstream_of(rig, get("/dying/v1/models")) == "spare"
     rig.mock.script(Reply([dumps({"data": [{"id": "own"}]})], 200, JSON))
-    assert [it["id"] for it in rig.served(get("/mixed/v1/models")).json()["data"]] == ["own", "alias"]
+    assert [it["id"] for it in rig.served(get("/mixed/v1/models")).json()["data"]] == ["own", "own-alias"]
 
 
 def test_signed_reasoning_stays_at_the_upstream_of_its_first_turn(rig: Rig) -> None:
