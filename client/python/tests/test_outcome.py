@@ -1,6 +1,7 @@
 """What the exceptions of real HTTP libraries say about a call."""
 
 import asyncio
+import json
 import threading
 import time
 import urllib.request
@@ -110,3 +111,17 @@ def test_a_circular_chain_ends() -> None:
     error = TimeoutError()
     error.__cause__ = error
     assert outcome_of(error) == Outcome("failed")
+
+
+@pytest.mark.parametrize(
+    ("kind", "deltas", "status"),
+    [("api_error", 0, 500), ("overloaded_error", 0, 503), ("invalid_request_error", 0, 400), ("api_error", 3, None)],
+)
+def test_only_a_first_event_stands_for_a_status(kind: str, deltas: int, status: int | None) -> None:
+    body = {"type": "error", "error": {"type": kind, "message": "No."}}
+    delta = 'event: content_block_delta\ndata: {"delta":{"type":"text_delta","text":"a"}}\n\n'
+    stream = f"{delta * deltas}event: error\ndata: {json.dumps(body)}\n\n"
+    response = httpx.Response(200, content=iter([stream.encode()]), request=httpx.Request("POST", "http://127.0.0.1"))
+    response.read()
+    of_sdk = type("APIStatusError", (Exception,), {"__module__": "anthropic", "response": response, "body": body})
+    assert error_status_of(of_sdk()) == status

@@ -34,6 +34,10 @@ _SDKS = (
 _BEDROCK_OPERATIONS = ("Converse", "InvokeModel", "StartAsyncInvoke", "CreateModelInvocationJob")
 # Exceptions looked at in one chain, which may be circular. An SDK over an HTTP library makes about five.
 _CAUSES_MAX = 16
+# What a stream has beside the JSON of its only event: the event's name, padding and a ping. Any output takes more.
+_EVENT_FRAME_BYTES_MAX = 100
+# The types of Anthropic's error events that are failures of its servers.
+_STATUSES_OF_EVENTS = {"api_error": 500, "overloaded_error": 503, "timeout_error": 504}
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,9 +91,21 @@ def outcome_of(error: BaseException) -> Outcome:
 def error_status_of(error: BaseException) -> int | None:
     """The status with which the provider has answered the call that raised an exception, if that is an error."""
     # Any other error may come from a webhook, a store or a web framework, after the call was served.
-    answers = (answer for it in _causes(error) if _is_of_provider(it) and (answer := _answer_in(it)) is not None)
-    status, _ = next(answers, (0, None))
+    answers = ((it, answer[0]) for it in _causes(error) if _is_of_provider(it) and (answer := _answer_in(it)))
+    cause, status = next(answers, (error, 0))
+    if status == 200:
+        status = _status_of_first_event(cause)
     return status if 400 <= status <= 599 and refusal_of(error) is None else None
+
+
+def _status_of_first_event(error: BaseException) -> int:
+    """The status that an error in a stream stands for. 0 if other events may have come before it, which are billed."""
+    body = getattr(error, "body", None)
+    received = getattr(getattr(error, "response", None), "num_bytes_downloaded", None)
+    if not isinstance(body, dict) or not isinstance(told := body.get("error"), dict) or not isinstance(received, int):
+        return 0
+    is_first = 0 < received <= len(json.dumps(body, default=str)) + _EVENT_FRAME_BYTES_MAX
+    return _STATUSES_OF_EVENTS.get(str(told.get("type")), 400) if is_first else 0
 
 
 def error_body_of(error: BaseException) -> str:

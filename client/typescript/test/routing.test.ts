@@ -249,7 +249,8 @@ test("an upstream is blamed for its own errors, whether they are thrown or repor
     const thrown = endingOfError({ status, headers, error: JSON.parse(errorBody) as unknown }, true);
     assert.deepEqual([thrown, endingOf({ status, errorBody })].map(blamesUpstream), [isBlamed, isBlamed], line);
   }
-  assert.ok(blamesUpstream(endingOfError({ headers, error: { type: "overloaded_error" } }, true)));
+  const blames = (type: string): boolean => blamesUpstream(endingOfError({ headers, error: { type } }, true));
+  assert.deepEqual(["overloaded_error", "api_error", "invalid_request_error"].map(blames), [true, true, false]);
 });
 
 test("a dated name gets its model's price only if the cluster has patterns", () => {

@@ -88,6 +88,8 @@ pub const ERROR_WITHIN: Duration = Duration::from_secs(10);
 pub const FIRST_EVENT_WITHIN: Duration = Duration::from_secs(10);
 /// The bytes of an answer that are held back for that. A stream of `responses` first repeats its instructions and tools twice.
 pub const FIRST_EVENT_BYTES_MAX: usize = 256 << 10;
+/// The bytes of an answer that are kept to tell whether it is empty. One without output and usage has a few hundred.
+pub const VOID_ANSWER_BYTES_MAX: usize = 1 << 10;
 /// The kinds of errors that are remembered as an upstream's own. They take 32 KiB, and a broken upstream has one for each model.
 pub const ERROR_KINDS_MAX: u64 = 1 << 12;
 /// The longest list of models to which a route's own names are added. OpenRouter's has about a megabyte.

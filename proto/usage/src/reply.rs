@@ -36,7 +36,7 @@ pub enum Ending {
     Cut,
     /// Nobody knows what the provider did.
     NoResponse,
-    /// An error came before any work.
+    /// An error or a redirect came before any work.
     Unserved,
     /// An error event came, and the client does not say whether any output came before it.
     MaybeUnserved,
@@ -87,6 +87,9 @@ impl Reply<'_> {
         let has_worked = usage.is_some() || self.output_bytes.is_some_and(|it| it > 0);
         if usage.is_some_and(|it| it.is_final && it.output > 0) {
             Ending::Served
+        } else if matches!(self.status, 300..=303 | 305..=399) && usage.is_none() {
+            // A redirect leaves the work to another request. A 304 is an answer.
+            Ending::Unserved
         } else if is_ok && self.is_background {
             Ending::Background
         } else if is_ok && !self.is_cut {

@@ -55,6 +55,9 @@ const PHRASES = [
   "model identifier is invalid",
 ];
 
+/** The types that Anthropic and OpenAI give an error in a stream which would otherwise have the status 500. */
+const SERVER_ERROR = /"(api|server)_error"/;
+
 const namesOwnCause = (error = ""): boolean => PHRASES.some((it) => error.toLowerCase().includes(it));
 
 /** True for the responses after which another upstream may do better. The status 0 stands for a missing answer. */
@@ -65,7 +68,8 @@ const isUpstreams = ({ status, error }: ProviderResponse): boolean =>
 export function endingOfError(error: unknown, isRouted: boolean): Ending {
   const response = responseOfError(error, () => isRouted);
   if (response && isUpstreams(response)) return { response };
-  if (isRouted && namesOwnCause(errorInStream(error))) return { outcome: "failed", isRefused: true };
+  const event = isRouted ? (errorInStream(error) ?? "") : "";
+  if (namesOwnCause(event) || SERVER_ERROR.test(event)) return { outcome: "failed", isRefused: true };
   if (isRouted && isUnconnected(error)) return { outcome: "not_sent", connectionFailed: true };
   return isRouted && isUnanswered(error) ? { response: MISSING } : { outcome: "failed" };
 }

@@ -57,8 +57,9 @@ const SIZE_WORDS: [&str; 7] = ["context", "too long", "too large", "too_large", 
 const REQUEST_WORDS: [&str; 6] = ["invalid_request", "invalid_argument", "badrequest", "validation", "context_length", "too_large"];
 /// Words with which a provider refuses state that is not its own.
 #[rustfmt::skip]
-const STATE_WORDS: [&str; 10] = [
+const STATE_WORDS: [&str; 11] = [
     "signature", "encrypted", "decrypt", "redacted", "not found", "not_found", "not be found", "not exist", "no such", "not persisted",
+    "cannot find",
 ];
 
 /// What is wrong with an upstream that has refused a call to a model.

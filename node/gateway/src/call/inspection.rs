@@ -13,8 +13,8 @@ use http::request::Parts;
 use std::sync::Arc;
 use tokio::time::Instant;
 
-/// A call's key and its tenant.
-type Caller = (Arc<Key>, Arc<str>);
+/// A call's key, its tenant, and its priority, which is empty for the target's first.
+type Caller = (Arc<Key>, Arc<str>, String);
 /// A request whose body has been read.
 type Received = (Endpoint, Parts, Bytes);
 
@@ -75,7 +75,7 @@ impl Exchange<'_> {
     /// The inner error is about the request, and the outer one about the gateway.
     async fn inspect(
         &self,
-        (key, tenant): Caller,
+        (key, tenant, priority): Caller,
         outline: Arc<Outline>,
         (endpoint, parts, body): Received,
         mut place: Place,
@@ -84,6 +84,7 @@ impl Exchange<'_> {
         let inspect = move || {
             let routing = Routing {
                 tenant: &tenant,
+                priority: outline.priority(&priority),
                 policy: &outline.upstreams,
             };
             let permits = |it: &str| key.permits_model(it);

@@ -56,8 +56,15 @@ impl Try<'_> {
             return None;
         }
         let (upstream, model) = (&self.prepared.upstream, self.prepared.model.as_deref());
+        // Such a call is about a file, a batch or the like, which another upstream of `stateful` may have.
+        if model.is_none() && !self.prepared.is_model_list() {
+            let is_unknown = status == StatusCode::NOT_FOUND
+                || Fault::of(status, headers, error, ("", true)) == Some(Fault::UnknownState);
+            return (is_unknown && self.prepared.upstreams().len() > 1)
+                .then_some(Fault::UnknownState);
+        }
         let call = (
-            (upstream.own_name(model).or(model)).or(self.prepared.is_model_list().then_some(""))?,
+            upstream.own_name(model).or(model).unwrap_or_default(),
             self.prepared.has_state(),
         );
         let fault = Fault::of(status, headers, error, call);

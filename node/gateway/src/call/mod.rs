@@ -134,7 +134,7 @@ impl<'a> Exchange<'a> {
         let body = body.read(bounds, &mut place).await?;
         self.record.request_bytes = body.len();
 
-        let caller = (key, identity.tenant.clone());
+        let caller = (key, identity.tenant.clone(), identity.priority.clone());
         let (prepared, outline, place) =
             self.prepare(caller, (endpoint, parts, body), place).await?;
         let call = outline.call(

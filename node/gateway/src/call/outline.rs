@@ -74,6 +74,14 @@ impl Outline {
         }
     }
 
+    /// The priority of a call whose caller has `named` this one, or none.
+    pub(super) fn priority<'a>(&'a self, named: &'a str) -> &'a str {
+        match named {
+            "" => &self.first_priority,
+            _ => named,
+        }
+    }
+
     /// A call with a new id, and without its labels and costs.
     pub(super) fn call(
         &self,
@@ -81,10 +89,7 @@ impl Outline {
         identity: &Identity,
         traceparent: Option<&str>,
     ) -> Call {
-        let priority = match &*identity.priority {
-            "" => &*self.first_priority,
-            named => named,
-        };
+        let priority = self.priority(&identity.priority);
         let call = Call::new(target, &*identity.tenant, priority);
         // A session carries no trace context. Other calls stay in it, where asks are cheaper and waiting calls are woken.
         match traceparent {

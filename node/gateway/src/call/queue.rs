@@ -85,6 +85,7 @@ impl Admission<'_> {
             }
             let routing = Routing {
                 tenant: &self.identity.tenant,
+                priority: self.outline.priority(&self.identity.priority),
                 policy: &self.outline.upstreams,
             };
             self.prepared.choose_again(self.route, routing)?;
@@ -175,11 +176,12 @@ impl Admission<'_> {
     }
 
     fn kind(&self) -> Option<Kind<'_>> {
-        // The paths of a plain API have ids in them.
-        let is_plain = self.route.api == Api::Http;
+        // The paths of a plain API, and those of files and batches, have ids in them.
+        let has_ids = self.route.api == Api::Http
+            || (self.prepared.model.is_none() && !self.prepared.is_model_list());
         (self.prepared.upstreams().len() > 1).then_some(Kind {
             prefix: &self.route.prefix,
-            path: if is_plain { "" } else { self.prepared.path() },
+            path: if has_ids { "" } else { self.prepared.path() },
             model: self.prepared.model.as_deref(),
             is_stream: self.prepared.is_stream,
         })

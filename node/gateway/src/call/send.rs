@@ -111,7 +111,18 @@ impl Try<'_> {
         filter_headers(&mut parts.headers, &secrets);
         self.remove_length(&mut parts.headers);
         let hides_usage = self.prepared.hides_usage && !is_encoded;
-        let relay = Relay::new(flight, body, &parts.headers, hides_usage, &secrets);
+        let needs_output = self.api != Api::Http
+            && !is_encoded
+            && parts.status == StatusCode::OK
+            && self.prepared.generates();
+        let relay = Relay::new(
+            flight,
+            body,
+            &parts.headers,
+            hides_usage,
+            needs_output,
+            &secrets,
+        );
         let mut relay = Box::new(relay);
         let is_stream = self.prepared.dialect().is_some();
         let may_move = self.api != Api::Http

@@ -22,6 +22,8 @@ struct Entry {
     profile: Option<String>,
     /// Empty if it serves all.
     models: Vec<LabelValue>,
+    /// The values that a call must have, by label or for `priority`.
+    only: Vec<(String, Vec<LabelValue>)>,
 }
 
 impl PolicyUpstreams {
@@ -31,9 +33,17 @@ impl PolicyUpstreams {
                 .models
                 .iter()
                 .map(|it| LabelValue::new(&composed(it)));
+            let only = upstream.only.iter().map(|(label, values)| {
+                let values = values.names.iter().map(|it| LabelValue::new(&composed(it)));
+                (
+                    composed(label).into_owned(),
+                    Vec::from_iter(values.flatten()),
+                )
+            });
             let entry = Entry {
                 profile: upstream.profile.clone(),
                 models: models.flatten().collect(),
+                only: only.collect(),
             };
             (composed(&upstream.name).into_owned(), entry)
         });
@@ -59,6 +69,19 @@ impl PolicyUpstreams {
         let both = self.entry(upstream).zip(model.map(composed));
         both.is_some_and(|(entry, model)| {
             !entry.models.is_empty() && !entry.models.iter().any(|it| it.matches(&model))
+        })
+    }
+
+    /// False if the upstream's `only` keeps out a call. `value_of` gives the call's value of a label, or its `priority`.
+    pub(crate) fn admits<'v>(
+        &self,
+        upstream: &Upstream,
+        value_of: &dyn Fn(&str) -> Option<&'v str>,
+    ) -> bool {
+        let mut only = self.entry(upstream).into_iter().flat_map(|it| &it.only);
+        only.all(|(label, values)| {
+            let own = value_of(label).map(composed);
+            own.is_some_and(|own| values.iter().any(|it| it.matches(&own)))
         })
     }
 

@@ -25,7 +25,7 @@ const AWS_ANNOUNCEMENTS: [&str; 2] = ["messageStart", "eyJ0eXBlIjoibWVzc2FnZV9zd
 pub(crate) enum Start {
     /// It has output, or can be held back no longer.
     Served,
-    /// It has broken off before any output, and its call has been released.
+    /// It has ended or broken off before any output, and its call has been released.
     Broken,
     Failed(Box<EarlyError>),
 }
@@ -88,6 +88,7 @@ impl Relay {
                 }))
             }
             Err(reason) if reason == BROKE => Start::Broken,
+            Ok(None) if self.is_void => Start::Broken,
             Ok(None) | Err(_) => Start::Served,
         };
         (self.may_move, self.held) = (false, Bytes::from(held));
@@ -99,7 +100,7 @@ impl Relay {
 fn next_event(bytes: &[u8], is_stream: bool, is_over: bool) -> Option<(usize, Event)> {
     let text = bytes.trim_ascii_start();
     match *text.first()? {
-        b'{' | b'[' if !is_stream && !is_over => None,
+        b'{' | b'[' | b'<' if !is_stream && !is_over => None,
         b'{' | b'[' if !is_stream && memmem::find(text, b"\"error\"").is_none() => {
             Some((bytes.len(), Event::Output))
         }

@@ -3,7 +3,8 @@
 //! A call that has been sent is a `flight`. The body of its answer is a `source` of plain bytes, if need be after a `decode`.
 //! The client's [`Watched`] reads the usage from those, and a [`Relay`] hands them to the `reply`. All this runs within the poll of
 //! the caller's connection: there is no task, queue or copy in between, so a slow reader slows its upstream. The `ending`
-//! of a model's stream shows whether that is whole, and its `first_event` whether it has begun at all.
+//! of a model's stream shows whether that is whole, and its `first_event` whether it has begun at all. A `void` answer
+//! has nothing in it, and counts as a failure of its upstream.
 
 mod decode;
 mod ending;
@@ -11,6 +12,7 @@ mod first_event;
 mod flight;
 mod reply;
 mod source;
+mod void;
 
 pub(crate) use self::first_event::{EarlyError, Start};
 pub(crate) use self::flight::{Flight, Head, Sending, Sent, Unanswered};
@@ -19,6 +21,7 @@ pub(crate) use self::source::Source;
 
 use self::ending::Ending;
 use self::source::Break;
+use self::void::Opening;
 use crate::answer::{SecretHider, UsageHider, without_account};
 use crate::config::Api;
 use crate::telemetry::{Breaker, Failure};
@@ -52,6 +55,10 @@ pub(crate) struct Relay {
     ended: Option<Running>,
     /// True once an error has begun in the body, even if the call has been released since.
     has_error: bool,
+    /// `None` unless the answer has to have a model's output.
+    opening: Option<Opening>,
+    /// True once the call has been released as failed because its answer has nothing in it.
+    is_void: bool,
 }
 
 impl Relay {
@@ -60,6 +67,7 @@ impl Relay {
         mut body: Watched<Source>,
         headers: &HeaderMap,
         hides_usage: bool,
+        needs_output: bool,
         secrets: &[Bytes],
     ) -> Relay {
         let media_type = headers.get(CONTENT_TYPE).map(|it| it.as_bytes());
@@ -67,6 +75,10 @@ impl Relay {
         // The events of a stream may change on their way.
         let length = body.size_hint().exact().filter(|_| !flight.is_stream);
         let is_empty = body.is_end_stream();
+        let is_void = is_empty && needs_output;
+        if is_void {
+            body.running().blame_upstream();
+        }
         if is_empty {
             Flight::release(&flight.worker, body.running());
         }
@@ -81,6 +93,8 @@ impl Relay {
             may_move: false,
             ended: None,
             has_error: false,
+            opening: needs_output.then(Opening::default),
+            is_void,
         }
     }
 
@@ -119,6 +133,9 @@ impl Relay {
                 Some(Ok(frame)) if frame.is_trailers() => {
                     let read = self.ending.as_ref().zip(body.running().response());
                     if read.is_some_and(|(ending, response)| ending.is_early(response)) {
+                        if self.opening.as_ref().is_some_and(Opening::is_void) {
+                            body.running().blame_upstream();
+                        }
                         let why =
                             Break::Broken("the stream ended before its last event".to_owned());
                         return Poll::Ready(Err(self.break_off(&why)));
@@ -136,6 +153,9 @@ impl Relay {
             if let Some(ending) = &mut self.ending {
                 ending.feed(&chunk);
             }
+            if let Some(opening) = &mut self.opening {
+                opening.feed(&chunk);
+            }
             let is_over = body.is_whole();
             let response = body.running().response();
             self.has_error |= response.is_some_and(Response::has_error);
@@ -147,6 +167,10 @@ impl Relay {
             }
             // An SDK returns at the last event, and its program's next call has to meet this one's charge.
             if is_over || response.is_some_and(Response::has_last_event) {
+                if !has_error && self.opening.take().is_some_and(|it| it.is_void()) {
+                    self.is_void = true;
+                    body.running().blame_upstream();
+                }
                 if self.may_move && has_error {
                     self.ended.get_or_insert_with(|| body.running().take());
                 } else {

@@ -8,6 +8,7 @@ use crate::refusal::{Cause, Refusal, quoted};
 use http::{HeaderMap, HeaderValue};
 use ring::digest::{Context, Digest, SHA256};
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use weir_admission::limits::UPSTREAMS_PER_ASK_MAX;
 
@@ -28,6 +29,7 @@ const SESSION_HEADERS: [&str; 6] = [
 #[derive(Clone, Copy, Debug)]
 pub struct Routing<'a> {
     pub(crate) tenant: &'a str,
+    pub(crate) priority: &'a str,
     pub(crate) policy: &'a PolicyUpstreams,
 }
 
@@ -52,15 +54,25 @@ impl Choice {
         route: &Route,
         endpoint: &Endpoint,
         facts: &Facts,
+        labels: &BTreeMap<String, String>,
         routing: Option<Routing<'_>>,
     ) -> Result<Choice, Refusal> {
         let model = facts.model.as_deref();
         let routing = routing.filter(|it| it.policy.routes(route));
         let is_list = route.api != Api::Http && model.is_none() && endpoint.is_model_list();
         let pinned = routing.filter(|_| !is_list && is_pinned(route, endpoint, facts));
+        let value_of = |label: &str| match label {
+            "priority" => routing.map(|it| it.priority),
+            "model" => model,
+            _ => labels.get(label).map(String::as_str),
+        };
+        let admits =
+            |upstream: &Upstream| routing.is_none_or(|it| it.policy.admits(upstream, &value_of));
         let upstreams = match routing {
-            Some(routing) if is_list => listers(&candidates(route, facts, false, routing)?),
-            Some(routing) => candidates(route, facts, pinned.is_some(), routing)?,
+            Some(routing) if is_list => {
+                listers(&candidates(route, facts, false, &admits, routing)?)
+            }
+            Some(routing) => candidates(route, facts, pinned.is_some(), &admits, routing)?,
             None if is_list => Vec::from_iter(listers(&route.upstreams).into_iter().take(1)),
             None => {
                 let has_state =
@@ -75,7 +87,8 @@ impl Choice {
         };
         let first = upstreams.first().cloned();
         let first = first.ok_or_else(|| models::not_served(model.unwrap_or_default()))?;
-        let files_at = pinned.and_then(|it| keepers(route, it.tenant).first().copied());
+        let files_at =
+            pinned.and_then(|it| keepers(route, it.tenant).into_iter().find(|it| admits(it)));
         Ok(Choice {
             is_pinned: pinned.is_some() && route.upstreams.len() > 1,
             files_at: files_at.filter(|it| it.name != first.name).cloned(),
@@ -130,23 +143,34 @@ fn keepers<'r>(route: &'r Route, tenant: &str) -> Vec<&'r Arc<Upstream>> {
     keepers
 }
 
-/// The upstreams of a routed call. It is empty if the file gives the model to none.
+/// The upstreams of a routed call. It is empty if the file gives the model to none. `admits` says whether an upstream's `only`
+/// lets the call in.
 fn candidates(
     route: &Route,
     facts: &Facts,
     is_pinned: bool,
-    Routing { tenant, policy }: Routing<'_>,
+    admits: &dyn Fn(&Upstream) -> bool,
+    Routing { tenant, policy, .. }: Routing<'_>,
 ) -> Result<Vec<Arc<Upstream>>, Refusal> {
     let model = facts.model.as_deref();
     let serves = |it: &&Arc<Upstream>| route.serves(it, model) && !policy.rules_out(it, model);
     let mut serving = Vec::from_iter(route.upstreams.iter().filter(serves));
     if is_pinned {
-        let mut named = keepers(route, tenant).into_iter().filter(serves);
+        // If none admits the call, the cluster's refusal says why.
+        if serving.iter().any(|it| policy.has(it) && admits(it)) {
+            serving.retain(|it| admits(it));
+        }
+        let fitting = serving.clone();
+        let fits = |it: &&Arc<Upstream>| fitting.iter().any(|other| other.name == it.name);
+        let mut named = keepers(route, tenant).into_iter().filter(fits);
         let own = named.next();
-        let usual = route.upstream_for(model).map(|it| it.0).filter(serves);
+        let usual = route.upstream_for(model).map(|it| it.0).filter(fits);
         serving = Vec::from_iter(own.or(usual).or(serving.first().copied()));
         // The state may have been made with a model that the tenant's upstream lacks, or under another list.
-        if (facts.uses_state || facts.is_signed) && own.is_some_and(|it| policy.has(it)) {
+        let is_about_stored = model.is_none() && route.api != Api::Http;
+        if (facts.uses_state || facts.is_signed || is_about_stored)
+            && own.is_some_and(|it| policy.has(it))
+        {
             serving.extend(named);
         }
     }

@@ -88,7 +88,7 @@ pub fn prepare(
     endpoint.check_usage(route)?;
     let facts = body::read(context, &parts, &body)?;
     check_model(context, &facts, sends, &path)?;
-    let choice = Choice::of(route, endpoint, &facts, routing)?;
+    let choice = Choice::of(route, endpoint, &facts, &labels, routing)?;
     let affinity = (routing.filter(|_| choice.upstreams.len() > 1))
         .and_then(|it| choice::affinity(it.tenant, work, &parts.headers, &facts, &body));
     let conversation =
@@ -215,7 +215,13 @@ impl Prepared {
         route: &Route,
         routing: Routing<'_>,
     ) -> Result<(), Refusal> {
-        self.choice = Choice::of(route, &self.endpoint, &self.facts, Some(routing))?;
+        self.choice = Choice::of(
+            route,
+            &self.endpoint,
+            &self.facts,
+            &self.labels,
+            Some(routing),
+        )?;
         self.follow_choice(route)
     }
 
@@ -306,6 +312,12 @@ impl Prepared {
     /// True if the call may be of use only at the upstream that has served an earlier one.
     pub(crate) fn has_state(&self) -> bool {
         self.facts.is_signed || self.facts.uses_state
+    }
+
+    /// True if the call asks a model for an answer in a format that the gateway knows.
+    pub(crate) fn generates(&self) -> bool {
+        self.method == Method::POST
+            && !matches!(self.endpoint.work, Work::Invoke | Work::Reads | Work::Other)
     }
 
     /// True if the call asks a model's API for its list of models.

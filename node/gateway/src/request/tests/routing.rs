@@ -26,13 +26,24 @@ static ROUTED: LazyLock<Vec<Arc<Route>>> = LazyLock::new(|| {
         .routes
 });
 
-/// Each of the policy's `upstreams` is a name, with `=MODEL` if it serves only one.
+/// Each of the policy's `upstreams` is a name, with `=MODEL` if it serves only one, or `@PRIORITY` if it has an `only`.
 fn routed(upstreams: &str, tenant: &str, parts: Parts, body: &str) -> Result<Prepared, Refusal> {
     let upstreams = upstreams.split_whitespace().map(|text| {
-        let mut words = text.split('=').map(str::to_owned);
+        let mut parts = text.split('@');
+        let mut words = parts.next().unwrap().split('=').map(str::to_owned);
         wire::Upstream {
             name: words.next().unwrap(),
             models: words.collect(),
+            only: parts
+                .map(|it| {
+                    (
+                        "priority".to_owned(),
+                        wire::Names {
+                            names: vec![it.to_owned()],
+                        },
+                    )
+                })
+                .collect(),
             ..wire::Upstream::default()
         }
     });
@@ -41,7 +52,14 @@ fn routed(upstreams: &str, tenant: &str, parts: Parts, body: &str) -> Result<Pre
         ..wire::Policy::default()
     });
     let (route, endpoint) = route_of(&ROUTED, &parts).map_err(|(_, it)| it)?;
-    let (body, routing) = (Bytes::from(body.to_owned()), Routing { tenant, policy });
+    let (body, routing) = (
+        Bytes::from(body.to_owned()),
+        Routing {
+            tenant,
+            priority: "high",
+            policy,
+        },
+    );
     prepare(route, &endpoint, parts, body, &|_| true, Some(routing))
 }
 
@@ -67,6 +85,10 @@ fn a_call_lists_the_upstreams_that_may_serve_it() {
         ("a b c", "POST /plain/responses", m, "a"),
         ("a=n b c", "POST /plain/responses", m, "b"),
         ("a b=n c", "POST /plain/responses", m, "a"),
+        ("a b@low c@high", "POST /shared/responses", m, "c"),
+        ("a b@high c@low", "POST /shared/responses", m, "b"),
+        ("a@low b c", "POST /plain/responses", m, "b"),
+        ("a@low b@low c@low", "POST /plain/responses", m, "a"),
         ("a b c", "POST /free/responses", m, "abc"),
         ("a b c", "POST /plain/images/generations", m, "abc"),
         ("a b c", "POST /plain/assistants", m, "a"),
@@ -92,7 +114,8 @@ fn a_tenants_state_has_one_upstream_whatever_the_order_of_the_list() {
             names(&routed("a b c", &tenant, head(call, &[]), body).unwrap())
         };
         let own = of("POST /shared/responses", r#"{"model":"m"}"#);
-        assert_eq!(of("GET /shared/files/f", ""), own);
+        let both = if own == "b" { "bc" } else { "cb" };
+        assert_eq!(of("GET /shared/files/f", ""), both);
         assert_eq!(of("POST /turned/responses", r#"{"model":"m"}"#), own);
         used.insert(own);
     }
