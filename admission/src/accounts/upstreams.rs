@@ -7,7 +7,7 @@ use super::scope::{Scope, chain, shared_account};
 use super::{AccountRoute, Accounts, Stop, Waiter};
 use crate::estimate::{Bounds, Charge};
 use crate::planted::Bug;
-use crate::providers::{Circuit, Fullness, ProviderAccountState, Sent, Size};
+use crate::providers::{Circuit, Fullness, ProviderAccountState, Sent};
 use crate::queue::order::Sums;
 use crate::types::pattern::matches_any;
 use crate::types::time::Time;
@@ -196,16 +196,16 @@ impl Accounts {
         (start.since(now) <= policy.horizon).then(|| account.fullness(now, &charge.units))
     }
 
-    /// The size in tokens of the provider account with this key. `labels` makes those of a call to it, which are needed only
-    /// if the account does not exist yet.
-    pub(crate) fn size_in_tokens(
+    /// The named cap on tokens in a minute of the provider account with this key. `labels` makes those of a call to it, which
+    /// are needed only if the account does not exist yet.
+    pub(crate) fn named_tokens_cap(
         &self,
         key: u128,
         labels: impl FnOnce() -> Labels,
-    ) -> Option<Size> {
+    ) -> Option<u64> {
         match self.providers.get(key) {
-            Some(account) => account.size_in_tokens(),
-            None => (self.providers).ask(key, &labels(), ProviderAccountState::size_in_tokens)?,
+            Some(account) => account.named_tokens_cap(),
+            None => (self.providers).ask(key, &labels(), ProviderAccountState::named_tokens_cap)?,
         }
     }
 

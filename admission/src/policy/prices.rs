@@ -105,24 +105,41 @@ macro_rules! priced {
 
 priced!(Policy, Upstream);
 
+/// An entry, and the name by which a value has found it: the entry's own, or an alias.
+#[derive(Clone, Copy)]
+struct Found<'a> {
+    by: &'a LabelValue,
+    entry: PriceEntry<'a>,
+}
+
+impl Found<'_> {
+    fn is_by_default(&self) -> bool {
+        self.by.as_str() == LabelValue::OTHERS
+    }
+}
+
 impl<'a> PriceTable<'a> {
     /// See [`Policy::price_entry`].
     #[inline]
-    fn entry(self, value: Option<&str>) -> Option<PriceEntry<'a>> {
+    fn find(self, value: Option<&str>) -> Option<Found<'a>> {
         let (by_value, aliases) = (self.prices.values().next()?, self.aliases);
         let find = |name: &str| {
-            let aliased = || by_value.get_key_value(aliases.get(name)?);
-            by_value.get_key_value(name).or_else(aliased)
+            let aliased = || {
+                let (alias, name) = aliases.get_key_value(name)?;
+                Some((alias, by_value.get_key_value(name)?))
+            };
+            let own = by_value.get_key_value(name);
+            own.map(|it| (it.0, it)).or_else(aliased)
         };
         let value = value.unwrap_or_default();
         let shared = || longest_shared(by_value, value).max(longest_shared(aliases, value));
-        let (name, plain) = best_match(value, shared, find)?;
-        let details = self.details.get(name);
-        Some(PriceEntry {
+        let (by, (name, plain)) = best_match(value, shared, find)?;
+        let entry = PriceEntry {
             name,
             plain,
-            details,
-        })
+            details: self.details.get(name),
+        };
+        Some(Found { by, entry })
     }
 
     /// The plain prices of the entry with exactly this name.
@@ -154,10 +171,11 @@ impl Policy {
     /// The target's entry for this value of the priced label: that of its name, or else of its name without a date, or else of
     /// the longest pattern that matches. Aliases are followed. A call without the label gets the entry `*`.
     pub fn price_entry(&self, value: Option<&str>) -> Option<PriceEntry<'_>> {
-        self.price_table().entry(value)
+        self.price_table().find(value).map(|it| it.entry)
     }
 
-    /// The same for a call to an `upstream`, whose own entries come before all of the target's.
+    /// The same for a call to an `upstream`, whose own entries come before all of the target's. Unless the upstream has an
+    /// entry other than `*` for it, an alias of the target costs there what the name that it stands for does.
     #[inline]
     pub fn price_entry_at<'a>(
         &'a self,
@@ -165,8 +183,17 @@ impl Policy {
         value: Option<&str>,
     ) -> Option<PriceEntry<'a>> {
         let upstream = upstream.filter(|_| !Bug::UpstreamPriceIgnored.is_planted());
-        let own = upstream.and_then(|it| it.price_table().entry(value));
-        own.or_else(|| self.price_entry(value))
+        let at_upstream = |value: Option<&str>| upstream?.price_table().find(value);
+        let own = at_upstream(value);
+        if let Some(own) = own.filter(|it| !it.is_by_default()) {
+            return Some(own.entry);
+        }
+        let of_target = self.price_table().find(value);
+        // If both have a `*`, the upstream's comes first, even if the target's is an alias.
+        let alias =
+            of_target.filter(|it| it.by != it.entry.name && !(it.is_by_default() && own.is_some()));
+        let aliased = alias.and_then(|it| at_upstream(Some(it.entry.name.as_str())));
+        aliased.or(own).or(of_target).map(|it| it.entry)
     }
 
     /// True for a call that says that it generates nothing, such as an upload or a poll, unless requests have a price. It has

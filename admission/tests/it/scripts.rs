@@ -80,6 +80,8 @@ struct Script {
     frozen: Vec<String>,
     /// The notices that `notices` has shown.
     notices: Vec<weir_admission::NoticeKey>,
+    /// The homes that `homes` has last counted.
+    homes: Vec<String>,
 }
 
 impl goldenscript::Runner for Script {

@@ -31,11 +31,25 @@ impl Fullness {
 
 /// The size of an account's tightest limit in some dimensions, without what outside use or overload take of it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Size {
-    /// True if neither the policy nor the provider names a cap, so that this is only how far the search has got.
-    pub(crate) is_searched: bool,
+struct Size {
+    /// True if neither the policy nor the provider names a cap or a start, so that this is only how far the search has got.
+    is_searched: bool,
     /// Units in a minute; at least 1.
-    pub(crate) per_minute: u64,
+    per_minute: u64,
+}
+
+/// The dimensions that give an account's size in tokens. Some providers limit only input and output apart, and input is then
+/// the larger part.
+const TOKENS: [&str; 2] = [DimensionName::TOKENS, DimensionName::INPUT_TOKENS];
+
+/// The lesser of the caps that the policy and the provider name for a limit.
+fn named_cap(limit: &Followed) -> Option<u64> {
+    let caps = limit.known.cap.into_iter().chain(limit.reported.limit);
+    caps.min()
+}
+
+fn per_minute(limit: &Followed, cap: u64) -> u64 {
+    scaled(cap, PROVIDER_USUAL_PERIOD, limit.known.per).max(1)
 }
 
 impl Providers {
@@ -117,7 +131,7 @@ impl Providers {
             tokens: sum(&|it| it.last_minute(now, DimensionName::TOKENS)).unwrap_or(0),
             share_permille: 0,
             requests_cap: sum(&|it| Some(it.size(&[DimensionName::REQUESTS])?.per_minute)),
-            tokens_cap: sum(&|it| Some(it.size_in_tokens()?.per_minute)),
+            tokens_cap: sum(&|it| Some(it.size(&TOKENS)?.per_minute)),
             slots: None,
         }
     }
@@ -175,24 +189,20 @@ impl ProviderAccountState {
         (reservations, largest)
     }
 
-    /// The account's size in tokens. Some providers limit only input and output apart, and input is then the larger part.
-    pub(crate) fn size_in_tokens(&self) -> Option<Size> {
-        self.size(&[DimensionName::TOKENS, DimensionName::INPUT_TOKENS])
+    /// The tightest cap on tokens that the policy or the provider names, in a minute; at least 1. A `start_cap` is none.
+    pub(crate) fn named_tokens_cap(&self) -> Option<u64> {
+        let limits = (self.bounded()).filter(|it| TOKENS.contains(&it.known.dimension.as_str()));
+        let caps = limits.filter_map(|it| Some(per_minute(it, named_cap(it)?)));
+        caps.min()
     }
 
     fn size(&self, dimensions: &[&str]) -> Option<Size> {
         let is_meant = |it: &&Followed| dimensions.contains(&it.known.dimension.as_str());
         let sizes = self.bounded().filter(is_meant).map(|limit| {
-            let named = limit
-                .known
-                .cap
-                .into_iter()
-                .chain(limit.reported.limit)
-                .min();
-            let cap = named.unwrap_or(limit.search.found);
+            let named = named_cap(limit);
             Size {
                 is_searched: named.or(limit.known.start_cap).is_none(),
-                per_minute: scaled(cap, PROVIDER_USUAL_PERIOD, limit.known.per).max(1),
+                per_minute: per_minute(limit, named.unwrap_or(limit.search.found)),
             }
         });
         sizes.min()

@@ -5,7 +5,7 @@
 use super::accounts::pairs;
 use super::{Failure, Script, admit, dimensions, duration, find, number, seconds, span, target};
 use goldenscript::{Argument, Command};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use weir_admission::{
     DimensionName, LabelName, LabelValue, LimitName, Operation, ProviderLimit, Routing, Upstream,
     UpstreamUse, UpstreamWait, WorkerOperation,
@@ -42,10 +42,39 @@ impl Script {
                     Vec::from_iter(explained.upstreams.iter().map(describe_wait)).join("; "),
                 );
             }
+            "homes" => return self.homes(args),
             _ => return self.run_for_providers(command),
         }
         Ok(String::new())
     }
+
+    /// `homes`, with the arguments of `admit`: the homes of the affinities 1 to 1,200, and their moves since the last `homes`.
+    fn homes(&mut self, args: &[Argument]) -> Result<String, Failure> {
+        let Operation::Worker(WorkerOperation::Admit(mut ask)) = admit(args)? else {
+            return Err("no ask".into());
+        };
+        let mut homes = Vec::new();
+        for affinity in 1..=1_200 {
+            ask.routing.as_mut().ok_or("not routed")?.affinity = affinity;
+            let explained = self.state.explain(&ask).map_err(|it| format!("{it:?}"))?;
+            let home = explained.upstreams.iter().find(|it| it.is_home);
+            homes.push(home.ok_or("no home")?.name.to_string());
+        }
+        let moves = (self.homes.iter().zip(&homes)).filter(|(from, to)| from != to);
+        let moves = tally(moves.map(|(from, to)| format!("{from} to {to}")));
+        let text = format!("{}; moved [{moves}]", tally(homes.iter().cloned()));
+        self.homes = homes;
+        Ok(text)
+    }
+}
+
+/// How often each text occurs.
+fn tally(texts: impl Iterator<Item = String>) -> String {
+    let mut counts = BTreeMap::<String, usize>::new();
+    for text in texts {
+        *counts.entry(text).or_default() += 1;
+    }
+    Vec::from_iter(counts.iter().map(|(text, count)| format!("{text} {count}"))).join(", ")
 }
 
 fn names(text: Option<&str>) -> Result<BTreeSet<LabelValue>, Failure> {
