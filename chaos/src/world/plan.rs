@@ -133,7 +133,8 @@ impl Plan {
 
     /// Draws the callers that need feature level 5, and what their targets combine. They take turns at the upgrades from level 4.
     fn draw_newer_callers(&mut self, rng: &mut StdRng) {
-        let groups: [(bool, fn(&mut Plan)); 3] = [
+        type Add = fn(&mut Plan);
+        let groups: [(bool, Add); 3] = [
             (self.seed % BILLS_EVERY == 6, Plan::add_bills),
             (self.seed % CREDIT_EVERY == 7, Plan::add_credit),
             (self.seed % ROUTING_EVERY == 5, Plan::add_routing),

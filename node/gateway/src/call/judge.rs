@@ -35,10 +35,10 @@ impl Try<'_> {
             (self.worker.shared.metrics)
                 .count_failure(&self.prepared.upstream.name, Failure::Error);
         }
-        let retry = match self.retry_after(status, receipt, fault) {
-            Retry::Never if !is_proxy_timeout(status.as_u16()) => Retry::Elsewhere,
-            retry => retry,
-        };
+        let mut retry = self.retry_after(status, receipt, fault);
+        if matches!(retry, Retry::Never) && !is_proxy_timeout(status.as_u16()) {
+            retry = Retry::Elsewhere;
+        }
         // The cluster makes calls wait after the other verdicts, and counts no error within a success by itself.
         let counts =
             receipt.is_some_and(|it| matches!(it.verdict, Verdict::Failed | Verdict::Overloaded));
