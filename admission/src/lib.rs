@@ -112,6 +112,7 @@ pub use policy::{
 pub use rules::Rules;
 pub use state::{Checkpoint, CheckpointStep, State};
 pub use types::amounts::{Amounts, AmountsError};
+pub use types::home::{HomeCandidate, home_among};
 pub use types::labels::Labels;
 pub use types::name::{
     AdjustmentId, DimensionName, LabelName, LabelValue, LimitName, NameError, Principal,

@@ -54,7 +54,7 @@ func (a *attempt) byMode(since time.Time) decision {
 	// A call spills over only if a spent limit or a cap of 0 rules out each upstream of a group.
 	for _, group := range groups {
 		var waits []time.Duration
-		for _, call := range outage.Drawn(group, target, outage.Point(a.routing, target, rand.Float64())) {
+		for _, call := range outage.Ordered(&a.call, a.routing, group, target, rand.Float64()) {
 			if c.options.Mode == ModeOpen {
 				return a.goUngated(call, func() {})
 			}

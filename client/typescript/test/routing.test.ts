@@ -9,7 +9,7 @@ import { checked } from "../dist/call/index.js";
 import { endingOf } from "../dist/call/release.js";
 import { hashOf } from "../dist/call/routing.js";
 import { currentGrant, Engine } from "../dist/engine/index.js";
-import { candidatesOf, drawn, pointOf } from "../dist/outage/draw.js";
+import { candidatesOf, drawn, ordered } from "../dist/outage/draw.js";
 import { LocalShare } from "../dist/outage/local-share.js";
 import { chargeOf, type Target } from "../dist/outage/target.js";
 import { ONE, Probe, target, touchy, until, waiting } from "./support/index.ts";
@@ -74,32 +74,46 @@ test("an outage has the candidates that the cluster would have", () => {
   assert.deepEqual(candidatesOf(named({ upstreams: ["x", "y", "z"], avoid: ["y"] }), undefined).map(namesOf), ["xz"]);
 });
 
-test("the draw follows the last known caps, and affinities spread in the same way", () => {
+test("the draw follows the last known caps, and homes follow only named ones", () => {
   const tokens = (cap: number) => ({ dimension: "tokens", cap, per_us: 1e6 });
   const policy = { provider: "any", upstreams: [{ name: "a" }, { name: "b" }] };
   const accounts = (reported: number | null) =>
     Object.entries({ a: 300, b: 100 }).map(([provider, cap]) => ({ provider, limits: [{ ...tokens(cap), reported }] }));
   const slots = Object.entries({ a: 1, b: 4 }).map(([name, count]) => ({ name, slots: count }));
   const declared = Object.entries({ a: 1, b: 9 }).map(([name, cap]) => ({ name, provider_limits: [tokens(cap)] }));
-  const cases: [Target | undefined, number][] = [
+  const cases: [Target | undefined, number, number?][] = [
     [undefined, 500],
     [{ policy }, 500],
-    [{ policy, provider_accounts: accounts(null) }, 750],
-    [{ policy, provider_accounts: accounts(500), upstreams: slots }, 750],
+    [{ policy, provider_accounts: accounts(null) }, 750, 500],
+    [{ policy, provider_accounts: accounts(500), upstreams: slots }, 750, 500],
     [{ policy, provider_accounts: accounts(null), upstreams: slots }, 200],
     [{ policy: { ...policy, upstreams: declared } }, 100],
   ];
   const call = named({ upstreams: ["a", "b"], cost: { tokens: 1 } });
-  for (const [known, expected] of cases) {
+  for (const [known, expected, expectedHomes = expected] of cases) {
     const [group = []] = candidatesOf(call, known);
-    const count = (point: (at: number) => number): number =>
-      Array.from({ length: 1000 }, (_, at) => namesOf(drawn(group, known, point(at)))).filter((it) => it === "ab")
-        .length;
-    assert.equal(
-      count((at) => (at + 0.5) / 1000),
-      expected,
-    );
-    assert.ok(Math.abs(count((at) => pointOf({ ...call, affinity: `chat ${at}` }, known)) - expected) < 50);
+    const orders = Array.from({ length: 1000 }, (_, at) => namesOf(drawn(group, known, (at + 0.5) / 1000)));
+    assert.equal(orders.filter((it) => it === "ab").length, expected);
+    const homes = orders.map((_, at) => namesOf(ordered({ ...call, affinity: `chat ${at}` }, group, known)));
+    assert.ok(Math.abs(homes.filter((it) => it === "ab").length - expectedHomes) < 50);
+  }
+});
+
+test("a conversation has the cluster's home, also while another upstream is avoided", () => {
+  const lines = readFileSync(new URL("../../conformance/homes.txt", import.meta.url), "utf8");
+  for (const line of lines.trim().split("\n")) {
+    const [affinity = "", listed = "", home] = line.split("|");
+    const all = listed.split(" ").map((it) => {
+      const [name = "", cap, slots] = it.split(":");
+      const limits = cap === "-" ? [] : [{ dimension: "tokens", cap: Number(cap), per_us: 60e6 }];
+      return { name, provider_limits: limits, slots: slots === "-" ? null : Number(slots) };
+    });
+    const [known, names] = [{ policy: { upstreams: all }, upstreams: all }, all.map((it) => it.name)];
+    for (const avoid of [[], ...names.filter((it) => it !== home).map((it) => [it])]) {
+      const call = named({ upstreams: names, avoid, affinity });
+      const [group = []] = candidatesOf(call, known);
+      assert.equal(namesOf(ordered(call, group, known).slice(0, 1)), home, line);
+    }
   }
 });
 

@@ -4,7 +4,6 @@ package outage
 
 import (
 	"cmp"
-	"hash/fnv"
 	"maps"
 	"math"
 	"slices"
@@ -72,16 +71,23 @@ func CountedIn(limit string, call *wire.Call, routing wire.Routing, target *wire
 	return slices.Concat(Candidates(call, routing, nil)...)
 }
 
-// Point returns a number from 0 to below 1: the random one, or that of an affinity. That is the cluster's, so that a
-// conversation tends to stay where it was.
-func Point(routing wire.Routing, target *wire.Target, random float64) float64 {
+// Ordered returns some of a group of the call's candidates, beginning with its home. If it has none, the random number from 0
+// to below 1 decides. The target may be nil.
+func Ordered(call *wire.Call, routing wire.Routing, group []*wire.Call, target *wire.Target, random float64) []*wire.Call {
 	isOff := target != nil && target.Policy.AffinityWaitUs != nil && *target.Policy.AffinityWaitUs == 0
-	if routing.Affinity == "" || isOff {
-		return random
+	if routing.Affinity == "" || isOff || len(group) < 2 {
+		return Drawn(group, target, random)
 	}
-	hash := fnv.New64a()
-	hash.Write([]byte(routing.Affinity))
-	return float64((hash.Sum64()*0x9e3779b97f4a7c15)>>11) / (1 << 53)
+	routing.Avoid = nil
+	for _, peers := range Candidates(call, routing, target) {
+		if !slices.ContainsFunc(peers, func(it *wire.Call) bool { return it.Provider() == group[0].Provider() }) {
+			continue
+		}
+		if home := homeIn(group, peers, cmp.Or(target, &wire.Target{}), routing.Affinity); home >= 0 {
+			return slices.Concat(group[home:], group[:home])
+		}
+	}
+	return Drawn(group, target, random)
 }
 
 // Drawn returns a group of candidates, beginning with the one that the point falls on. Each has a part in proportion to its

@@ -3,6 +3,7 @@ package outage
 import (
 	"fmt"
 	"math"
+	"os"
 	"strings"
 	"testing"
 
@@ -51,23 +52,52 @@ func TestTheDrawFollowsTheLastKnownCaps(t *testing.T) {
 		declared = `"policy": {"upstreams": [{"name": "a", "provider_limits": [{` + tokens + `, "start_cap": 1}]},
 			{"name": "b", "provider_limits": [{` + tokens + `, "cap": 9}]}]}`
 	)
-	for text, want := range map[string]float64{
-		policy:                                 500,
-		policy + fmt.Sprintf(accounts, "null"): 750,
-		policy + fmt.Sprintf(accounts, 500) + slots:    750,
-		policy + fmt.Sprintf(accounts, "null") + slots: 200,
-		declared: 100,
-		policy + strings.Replace(slots, "1", "0", 1): 0,
+	// Of 1000 calls, those that go to a by chance, and by their affinity.
+	for text, want := range map[string][2]float64{
+		policy:                                 {500, 500},
+		policy + fmt.Sprintf(accounts, "null"): {750, 500},
+		policy + fmt.Sprintf(accounts, 500) + slots:    {750, 500},
+		policy + fmt.Sprintf(accounts, "null") + slots: {200, 200},
+		declared: {100, 500},
+		policy + strings.Replace(slots, "1", "0", 1): {0, 0},
 	} {
 		target := from[wire.Target](t, "{"+text+"}")
 		group := Candidates(callOf("t", "1", "", 1), wire.Routing{Upstreams: []string{"a", "b"}}, target)[0]
 		byChance, byAffinity := map[string]float64{}, map[string]float64{}
 		for i := range 1000 {
 			byChance[namesOf(Drawn(group, target, (float64(i)+0.5)/1000))]++
-			byAffinity[namesOf(Drawn(group, target, Point(wire.Routing{Affinity: fmt.Sprint("chat ", i)}, target, 0)))]++
+			routing := wire.Routing{Upstreams: []string{"a", "b"}, Affinity: fmt.Sprint("chat ", i)}
+			byAffinity[namesOf(Ordered(callOf("t", "1", "", 1), routing, group, target, 0))]++
 		}
-		if byChance["ab"] != want || math.Abs(byAffinity["ab"]-want) >= 50 {
+		if byChance["ab"] != want[0] || math.Abs(byAffinity["ab"]-want[1]) >= 50 {
 			t.Errorf("%s: got %v and %v, want %v", text, byChance, byAffinity, want)
+		}
+	}
+}
+
+func TestAConversationHasTheClustersHomeAlsoWhileAnotherUpstreamIsAvoided(t *testing.T) {
+	text, err := os.ReadFile("../../../conformance/homes.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for line := range strings.SplitSeq(strings.TrimSpace(string(text)), "\n") {
+		fields := strings.Split(line, "|")
+		var names, upstreams []string
+		for _, it := range strings.Fields(strings.ReplaceAll(fields[1], ":-", ":null")) {
+			parts := strings.Split(it, ":")
+			names = append(names, parts[0])
+			upstreams = append(upstreams, fmt.Sprintf(`{"name": %q, "slots": %s,
+				"provider_limits": [{"dimension": "tokens", "per_us": 60000000, "cap": %s}]}`, parts[0], parts[2], parts[1]))
+		}
+		target := from[wire.Target](t, fmt.Sprintf(`{"policy": {"upstreams": [%[1]s]}, "upstreams": [%[1]s]}`, strings.Join(upstreams, ",")))
+		for _, other := range names {
+			call, routing := callOf("t", "1", "", 1), wire.Routing{Upstreams: names, Affinity: fields[0]}
+			if other != fields[2] {
+				routing.Avoid = []string{other}
+			}
+			if got := Ordered(call, routing, Candidates(call, routing, target)[0], target, 0)[0].Provider(); got != fields[2] {
+				t.Errorf("%s, avoiding %v: got %s", line, routing.Avoid, got)
+			}
 		}
 	}
 }

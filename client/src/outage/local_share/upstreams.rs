@@ -1,12 +1,12 @@
 //! The upstream of a routed call in an outage, which the client draws in the modes `open` and `local`.
 //!
 //! The draw is among the upstreams with the least `spill_after`, each with a chance in proportion to its last known caps. A call with
-//! an affinity draws by that, so that a conversation stays in one place. The TypeScript and Go clients have to draw alike.
+//! an affinity goes to the home that the cluster would give it. The TypeScript and Go clients have to draw alike.
 
 use super::scoped::{label, matches, prices_of, selects, upstream_of};
 use super::{Counts, LocalShares, Shares, followed};
 use std::collections::BTreeSet;
-use weir_admission::{DimensionName, LabelName, TargetName};
+use weir_admission::{DimensionName, HomeCandidate, LabelName, TargetName, home_among};
 use weir_proto::spelling::composed;
 use weir_proto::v1::{
     AdmitRequest, FollowedLimit, Policy, ProviderLimit, Target, Upstream, UpstreamUse,
@@ -14,8 +14,6 @@ use weir_proto::v1::{
 
 /// Some providers limit only input and output apart, and input is then the larger part.
 const TOKENS: &[&str] = &[DimensionName::TOKENS, DimensionName::INPUT_TOKENS];
-/// 2^64 over the golden ratio, by which the cluster spreads affinities too.
-const AFFINITY_MIXER: u64 = 0x9e37_79b9_7f4a_7c15;
 /// Every cluster that routes also matches names by patterns.
 const HAS_PATTERNS: bool = true;
 
@@ -99,17 +97,48 @@ impl LocalShares {
         }
         all.sort_by_key(|it| it.rank);
         let is_off = shares.is_some_and(|it| it.policy.affinity_wait_us == Some(0));
-        let point = if call.affinity == 0 || is_off {
-            random()
-        } else {
-            call.affinity.wrapping_mul(AFFINITY_MIXER)
-        };
-        for equals in all.chunk_by_mut(|one, next| one.rank == next.rank) {
-            let weights = shares.map_or_else(|| vec![1.0; equals.len()], |it| it.weights(equals));
-            equals.rotate_left(drawn(&weights, point));
+        let affinity = if is_off { 0 } else { call.affinity };
+        let is_equal = |one: &Candidate, next: &Candidate| one.rank == next.rank;
+        let homes = all
+            .chunk_by(is_equal)
+            .map(|it| home_in(it, &all, shares, affinity));
+        let (homes, point) = (Vec::from_iter(homes), random());
+        for (equals, home) in all.chunk_by_mut(is_equal).zip(homes) {
+            let first = home.unwrap_or_else(|| {
+                let weights =
+                    shares.map_or_else(|| vec![1.0; equals.len()], |it| it.weights(equals));
+                drawn(&weights, point)
+            });
+            equals.rotate_left(first);
         }
         all
     }
+}
+
+/// The position of the affinity's home among candidates of equal rank. Avoiding changes no sizes, so all with their
+/// `spill_after` count for those.
+fn home_in(
+    equals: &[Candidate],
+    all: &[Candidate],
+    shares: Option<&Shares>,
+    affinity: u64,
+) -> Option<usize> {
+    let (is_avoided, spill_after) = equals.first()?.rank;
+    let others = all
+        .iter()
+        .filter(|it| it.rank == (!is_avoided, spill_after));
+    let calls = Vec::from_iter(equals.iter().chain(others).map(|it| &it.call));
+    let names = Vec::from_iter(
+        calls
+            .iter()
+            .map(|it| composed(label(it, LabelName::PROVIDER))),
+    );
+    let peers = Vec::from_iter(calls.iter().zip(&names).map(|(call, name)| HomeCandidate {
+        name,
+        tokens_cap: shares.and_then(|it| it.named_tokens_cap(call)),
+        slots: shares.and_then(|it| it.slots_for(call)),
+    }));
+    home_among(affinity, &peers, |at| at < equals.len())
 }
 
 impl Shares {
@@ -122,7 +151,7 @@ impl Shares {
         // requests come before found ones too: only an upstream that has been used has a found cap, which may be very low.
         let measures = [
             each(&|call| self.rate_for(call, TOKENS, false)),
-            each(&|call| self.slots_for(call)),
+            each(&|call| self.slots_for(call).map(|it| it as f64)),
             each(&|call| self.rate_for(call, TOKENS, true)),
             each(&|call| self.rate_for(call, &[DimensionName::REQUESTS], false)),
             each(&|call| self.rate_for(call, &[DimensionName::REQUESTS], true)),
@@ -141,10 +170,26 @@ impl Shares {
         Vec::from_iter(sizes.iter().map(|it| it.unwrap_or(mean)))
     }
 
-    fn slots_for(&self, call: &AdmitRequest) -> Option<f64> {
+    fn slots_for(&self, call: &AdmitRequest) -> Option<u64> {
         let name = label(call, LabelName::PROVIDER);
         let upstream = self.sizes.upstreams.iter().find(|it| it.name == name)?;
-        upstream.slots.map(|it| it as f64)
+        upstream.slots
+    }
+
+    /// The limits of the call's provider account, if that exists.
+    fn followed_for(&self, call: &AdmitRequest) -> Option<&Vec<FollowedLimit>> {
+        let account = followed::account_of(&self.accounts, call, &self.policy);
+        let position = (self.accounts.iter()).position(|it| account == Counts::Account(it.clone()));
+        self.sizes.followed.get(position?)
+    }
+
+    /// See [`HomeCandidate::tokens_cap`].
+    fn named_tokens_cap(&self, call: &AdmitRequest) -> Option<u64> {
+        let declared = declared_for(call, &self.policy).into_iter();
+        let declared = declared.map(|(it, _)| (it.dimension.as_str(), it.cap, it.per_us));
+        let followed = self.followed_for(call).into_iter().flatten();
+        let reported = followed.map(|it| (it.dimension.as_str(), it.reported, it.per_us));
+        HomeCandidate::tokens_cap_of(declared.chain(reported))
     }
 
     /// The least units a microsecond that the provider's limits allow the call's model, in those of the dimensions that it has.
@@ -161,9 +206,7 @@ impl Shares {
             counts.then(|| cap as f64 / per_us as f64)
         };
         let declared = declared_for(call, &self.policy);
-        let account = followed::account_of(&self.accounts, call, &self.policy);
-        let position = (self.accounts.iter()).position(|it| account == Counts::Account(it.clone()));
-        let Some(limits) = position.and_then(|at| self.sizes.followed.get(at)) else {
+        let Some(limits) = self.followed_for(call) else {
             let rates =
                 (declared.iter()).filter_map(|(it, cap)| rate(&it.dimension, *cap, it.per_us));
             return rates.reduce(f64::min);
@@ -255,6 +298,24 @@ mod tests {
         }
         read.policy = Some(policy);
         read
+    }
+
+    #[test]
+    fn the_rules_find_the_homes_that_all_clients_are_tested_with() {
+        for line in include_str!("../../../conformance/homes.txt").lines() {
+            let fields = Vec::from_iter(line.split('|'));
+            let upstreams = Vec::from_iter(fields[1].split(' ').map(|it| {
+                let parts = Vec::from_iter(it.split(':'));
+                HomeCandidate {
+                    name: parts[0],
+                    tokens_cap: parts[1].parse().ok(),
+                    slots: parts[2].parse().ok(),
+                }
+            }));
+            let affinity = weir_proto::call::affinity_of(fields[0].as_bytes());
+            let home = home_among(affinity, &upstreams, |_| true).unwrap();
+            assert_eq!(upstreams[home].name, fields[2], "{line}");
+        }
     }
 
     #[test]

@@ -1,11 +1,10 @@
 /** Chooses the upstream of a routed call in an outage, by what was last read of its target. It reads no clock. */
 
 import { upperBounds, type Named } from "../call/index.js";
-import { hashOf, pinned, PROVIDER } from "../call/routing.js";
+import { pinned, PROVIDER } from "../call/routing.js";
+import { homeIn, TOKENS } from "./home.js";
 import { accountOf, isPriced, isSame, labelOf, matches, providerLimitsOf, selects, upstreamOf } from "./target.js";
 import type { Target, Upstream } from "./target.js";
-
-const TOKENS = ["tokens", "input_tokens"];
 
 /** Those that pass the test, or all if none does. */
 function preferred<T>(all: readonly T[], isGood: (it: T) => boolean): readonly T[] {
@@ -34,10 +33,16 @@ export function candidatesOf(call: Named, target: Target | undefined): Named[][]
   return spills.map((us) => left.filter((it) => it.spillUs === us).map((it) => it.call));
 }
 
-/** A number from 0 to below 1. That of an affinity is the cluster's, so that a conversation tends to stay where it was. */
-export function pointOf({ affinity }: Named, target: Target | undefined): number {
-  if (affinity === undefined || target?.policy.affinity_wait_us === 0) return Math.random();
-  return Number(BigInt.asUintN(64, hashOf(affinity) * 0x9e3779b97f4a7c15n) >> 11n) / 2 ** 53;
+/** Some of a group of the call's candidates, beginning with its home, or with a random one if it has none. */
+export function ordered(call: Named, group: readonly Named[], target: Target | undefined): readonly Named[] {
+  const [first] = group;
+  if (first && call.affinity !== undefined && target?.policy.affinity_wait_us !== 0) {
+    const isFirst = (it: Named): boolean => labelOf(it, PROVIDER) === labelOf(first, PROVIDER);
+    const peers = candidatesOf({ ...call, avoid: [] }, target).find((it) => it.some(isFirst)) ?? group;
+    const home = homeIn(group, peers, target ?? { policy: {} }, call.affinity);
+    if (home >= 0) return [...group.slice(home), ...group.slice(0, home)];
+  }
+  return drawn(group, target, Math.random());
 }
 
 /** A group of candidates, beginning with the one that the point falls on. Each has a part in proportion to its caps. */

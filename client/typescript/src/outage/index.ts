@@ -20,7 +20,7 @@ import type { Pacer } from "../transport/pacer.js";
 import { Recent } from "../util/index.js";
 import { jittered, now } from "../util/time.js";
 import { Breaker } from "./breaker.js";
-import { candidatesOf, drawn, pointOf } from "./draw.js";
+import { candidatesOf, ordered } from "./draw.js";
 import { Policies } from "./policies.js";
 import { Prober } from "./prober.js";
 import { Reports } from "./reports.js";
@@ -148,7 +148,7 @@ export class Outages {
     // A call spills over only if a spent limit or a cap of 0 rules out each upstream of a group.
     for (const group of groups) {
       const [free, waitsMs] = [group.filter((it) => !holds.get(it)), new Array<number>()];
-      for (const candidate of drawn(free, target, pointOf(call, target))) {
+      for (const candidate of ordered(call, free, target)) {
         const share = shares?.take(candidate, since, at);
         if (typeof share === "number") waitsMs.push(share || jittered(BACKOFF_MAX_MS));
         else if (share || mode === "open") return this.#ungated(call, candidate, trail, share?.free);

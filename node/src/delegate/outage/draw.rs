@@ -1,7 +1,8 @@
 //! Chooses the upstream of a routed call during an outage, by what this node's replica last knew.
 //!
 //! No queue tells where a call would finish first. So it is drawn among the upstreams with the least `spill_after`, in proportion to
-//! their caps. A node without a replica of the shard knows only the call's own lists, and draws evenly.
+//! their caps. A node without a replica of the shard knows only the call's own lists, and draws evenly. A call with an affinity
+//! goes to the home that the rules would give it.
 
 use crate::delegate::admit::Admitting;
 use crate::delegate::lock;
@@ -13,9 +14,9 @@ use std::sync::{Arc, Mutex};
 use tokio::time::Instant;
 use weir_admission::limits::PROVIDER_USUAL_PERIOD;
 use weir_admission::{
-    Amounts, DimensionName, EnforcedBy, Health, LabelName, LabelValue, Labels, LeftOut, Micros,
-    Policy, PriorityName, ProviderAccount, Refusal, ScopedKind, ScopedLimit, Stamp, State,
-    TargetName, TenantName, Upstream, UpstreamUse,
+    Amounts, DimensionName, EnforcedBy, Health, HomeCandidate, LabelName, LabelValue, Labels,
+    LeftOut, Micros, Policy, PriorityName, ProviderAccount, ProviderLimit, Refusal, ScopedKind,
+    ScopedLimit, Stamp, State, TargetName, TenantName, Upstream, UpstreamUse, home_among,
 };
 use weir_proto::error::WireError;
 use weir_proto::spelling::composed;
@@ -25,9 +26,15 @@ use weir_proto::v1;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Candidate {
     pub(super) name: String,
+    /// An answer of the cluster still keeps the call from going there.
+    pub(super) is_held: bool,
+    /// The policy's `affinity_wait` is 0.
+    ignores_affinity: bool,
     reluctance: Reluctance,
     /// How many calls like this one its caps allow in a minute; `None` if none is known.
     calls: Option<u64>,
+    /// See [`HomeCandidate::tokens_cap`].
+    tokens_cap: Option<u64>,
     slots: Option<u64>,
 }
 
@@ -43,17 +50,37 @@ struct Reluctance {
     spill_after: Micros,
 }
 
-/// Draws one of the candidates with the least reluctance; `None` if there are none. Equal seeds draw the same.
-pub(super) fn draw(candidates: &[Candidate], seed: u64) -> Option<&Candidate> {
-    let least = candidates.iter().map(|it| it.reluctance).min()?;
-    let best = Vec::from_iter(candidates.iter().filter(|it| it.reluctance == least));
+/// Draws one of the candidates with the least reluctance; `None` if all are held. The seed decides for a call without a home,
+/// and equal seeds draw the same.
+pub(super) fn draw(candidates: &[Candidate], affinity: u64, seed: u64) -> Option<&Candidate> {
+    let free = candidates.iter().filter(|it| !it.is_held);
+    let least = free.map(|it| it.reluctance).min()?;
+    let is_best = |it: &Candidate| !it.is_held && it.reluctance == least;
+    let peers = Vec::from_iter(
+        candidates
+            .iter()
+            .filter(|it| !it.ignores_affinity && it.reluctance.spill_after == least.spill_after),
+    );
+    let names = Vec::from_iter(peers.iter().map(|it| composed(&it.name)));
+    let homes = Vec::from_iter(peers.iter().zip(&names).map(|(it, name)| HomeCandidate {
+        name,
+        tokens_cap: it.tokens_cap,
+        slots: it.slots,
+    }));
+    let home = home_among(affinity, &homes, |at| {
+        peers.get(at).is_some_and(|it| is_best(it))
+    });
+    if let Some(at) = home {
+        return peers.get(at).copied();
+    }
+    let best = Vec::from_iter(candidates.iter().filter(|it| is_best(it)));
     let has_slots = best.iter().all(|it| it.slots.is_some());
     let size = |it: &Candidate| if has_slots { it.slots } else { it.calls };
     let known = Vec::from_iter(best.iter().filter_map(|it| size(it)).map(u128::from));
     let mean = (known.iter().sum::<u128>()).checked_div(known.len() as u128);
     let weight = |it: &Candidate| size(it).map(u128::from).or(mean).unwrap_or(1).max(1);
     let total: u128 = best.iter().map(|it| weight(it)).sum();
-    // The golden ratio spreads any seeds evenly, as it does where the rules find a conversation's home.
+    // The golden ratio spreads any seeds evenly.
     let fraction = u128::from(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> u32::BITS);
     let (point, mut sum) = ((fraction * total) >> u32::BITS, 0);
     best.into_iter().find(|it| {
@@ -227,6 +254,8 @@ impl RoutedCall<'_> {
         let whole = view.upstreams.iter().find(|it| it.name == *name);
         Candidate {
             name: name.to_string(),
+            is_held: false,
+            ignores_affinity: self.policy.affinity_wait == 0,
             reluctance: Reluctance {
                 is_spent: self.is_spent(name) == Some(true),
                 is_avoided: has(&self.terms.avoid, name.as_str()),
@@ -235,6 +264,7 @@ impl RoutedCall<'_> {
                 spill_after: upstream.spill_after,
             },
             calls: self.calls_per_minute(upstream, account),
+            tokens_cap: self.named_tokens_cap(upstream, account),
             slots: whole.and_then(|it| it.slots),
         }
     }
@@ -254,11 +284,32 @@ impl RoutedCall<'_> {
             let limits = account.limits.iter();
             return (limits.filter_map(|it| calls(&it.dimension, it.cap, it.per))).min();
         }
+        let known = self.declared(upstream);
+        (known
+            .iter()
+            .filter_map(|it| calls(&it.dimension, it.start_cap.or(it.cap)?, it.per)))
+        .min()
+    }
+
+    /// The provider's limits that the policy names for the call at this upstream.
+    fn declared<'a>(&'a self, upstream: &'a Upstream) -> Vec<&'a ProviderLimit> {
         let known = (upstream.provider_limits.iter()).chain(&self.policy.provider_limits);
-        let known = known.filter(|limit| {
+        Vec::from_iter(known.filter(|limit| {
             (limit.models()).is_none_or(|all| self.model().is_some_and(|it| all.contains(it)))
-        });
-        (known.filter_map(|it| calls(&it.dimension, it.start_cap.or(it.cap)?, it.per))).min()
+        }))
+    }
+
+    /// See [`HomeCandidate::tokens_cap`].
+    fn named_tokens_cap(
+        &self,
+        upstream: &Upstream,
+        account: Option<&ProviderAccount>,
+    ) -> Option<u64> {
+        let declared = self.declared(upstream).into_iter();
+        let declared = declared.map(|it| (it.dimension.as_str(), it.cap, it.per));
+        let followed = account.into_iter().flat_map(|it| &it.limits);
+        let reported = followed.map(|it| (it.dimension.as_str(), it.reported, it.per));
+        HomeCandidate::tokens_cap_of(declared.chain(reported))
     }
 
     /// The units that the call uses at least. A provider counts a request, and input and output as tokens, also if the
@@ -322,7 +373,7 @@ mod tests {
     /// The part of 10,000 seeds that each candidate gets, in percent.
     fn percents(candidates: &[Candidate]) -> Vec<usize> {
         let percent = |candidate: &Candidate| {
-            let drawn = (1..=10_000).filter_map(|seed| draw(candidates, seed));
+            let drawn = (1..=10_000).filter_map(|seed| draw(candidates, 0, seed));
             (drawn.filter(|it| std::ptr::eq(*it, candidate)).count() + 50) / 100
         };
         candidates.iter().map(percent).collect()
@@ -338,6 +389,21 @@ mod tests {
         let extremes = [sized(Some(u64::MAX), None), sized(Some(u64::MAX), None)];
         assert_eq!(percents(&extremes), [50, 50]);
         assert_eq!(percents(&[sized(Some(0), None)]), [100]);
+    }
+
+    #[test]
+    fn a_conversation_leaves_its_home_only_while_that_is_held() {
+        let mut candidates = ["east", "west"].map(|name| Candidate {
+            name: name.into(),
+            ..Candidate::default()
+        });
+        let affinity = weir_proto::call::affinity_of("Gespräch 5".as_bytes());
+        for expected in ["west", "east"] {
+            for seed in 1..10 {
+                assert_eq!(draw(&candidates, affinity, seed).unwrap().name, expected);
+            }
+            candidates[1].is_held = true;
+        }
     }
 
     #[test]

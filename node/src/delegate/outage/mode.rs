@@ -57,21 +57,17 @@ impl Admitting<'_> {
             return Way::Held(hold);
         }
         let mut holds = Vec::new();
-        candidates.retain(|candidate| {
+        for candidate in &mut candidates {
             let mut terms = self.terms.clone();
             (terms.labels).insert(LabelName::PROVIDER.into(), candidate.name.clone());
             let hold = self.hold(&terms, now);
-            let is_free = hold.is_none();
+            candidate.is_held = hold.is_some();
             holds.extend(hold);
-            is_free
-        });
-        // The attempt is as good as a random number, and gives a repeated request the upstream that its report names.
-        let seed = match self.terms.affinity {
-            0 => self.terms.attempt,
-            affinity => affinity,
-        };
+        }
         let shortest = holds.into_iter().min_by_key(|it| (it.is_closed, it.until));
-        match (draw(&candidates, seed), shortest) {
+        // The attempt is as good as a random number, and gives a repeated request the upstream that its report names.
+        let drawn = draw(&candidates, self.terms.affinity, self.terms.attempt);
+        match (drawn, shortest) {
             (None, Some(hold)) => Way::Held(hold),
             (drawn, _) => Way::Free(drawn.map(|it| it.name.clone())),
         }
