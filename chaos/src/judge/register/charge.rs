@@ -28,6 +28,8 @@ pub(crate) struct Charge<'a> {
     pub(crate) accounts: Vec<(AccountKey<'a>, u64)>,
     /// The policy that was in force.
     pub(crate) policy: &'a Policy,
+    /// The policy whose prices it pays: the same, unless a change has overtaken its report.
+    pub(super) priced_by: &'a Policy,
     pub(crate) start_us: u64,
     /// The simulated time before which no answer has let it start ...
     pub(crate) starts_after_us: u64,
@@ -77,6 +79,7 @@ impl<'a> Charge<'a> {
             last_seen_us: at.now_us + admitted.start_in,
             signs_of_life_us: vec![at.applied_us],
             policy,
+            priced_by: policy,
             start_us: at.now_us + admitted.start_in,
             starts_after_us: at.applied_us + admitted.start_in,
             started_by_us: at.applied_us + admitted.start_in,
@@ -112,6 +115,7 @@ impl<'a> Charge<'a> {
             last_seen_us: at.now_us,
             signs_of_life_us: Vec::new(),
             policy,
+            priced_by: policy,
             start_us: at.now_us.saturating_sub(report.age),
             starts_after_us: 0,
             started_by_us: at.applied_us,

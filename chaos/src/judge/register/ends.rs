@@ -1,5 +1,6 @@
 //! Enters releases, extensions, cancels and reports.
 
+use super::money::FirstReports;
 use super::{At, Charge, Entered, Register, Status, require};
 use crate::judge::Check;
 use crate::judge::logs::Position;
@@ -89,7 +90,13 @@ impl<'a> Register<'a> {
         )
     }
 
-    pub(super) fn report(&mut self, at: At, report: &'a Report, outcome: ReportOutcome) -> Entered {
+    pub(super) fn report(
+        &mut self,
+        at: At,
+        report: &'a Report,
+        outcome: ReportOutcome,
+        first_reports: &FirstReports<'_>,
+    ) -> Entered {
         let admission = self.admission(at, &report.admission_id);
         admission.is_reported = true;
         // The place is dropped, unless it is another attempt's.
@@ -114,6 +121,8 @@ impl<'a> Register<'a> {
         attempt.known_until_us = at.now_us + RELEASED_MEMORY;
         let mut charge = Charge::reported(at, report, self.policy);
         charge.accounts = self.accounts_of(at, charge.caller);
+        let overtaken = self.overtaken_policy(&charge, report, first_reports);
+        charge.priced_by = overtaken.unwrap_or(self.policy);
         self.charges.insert(at.position, charge);
         require(
             is_first,

@@ -16,6 +16,7 @@ use crate::workload::record::Progress;
 pub(super) use accounts::AccountKey;
 use accounts::Terms;
 pub(super) use charge::{Charge, Status};
+use money::FirstReports;
 use std::collections::BTreeMap;
 use weir_admission::{
     AdjustTenant, AdminOperation, AdminOutcome, Kind, LedgerPage, Operation, Outcome, Policy,
@@ -33,6 +34,8 @@ pub(super) type Registers<'a> = BTreeMap<&'a str, Register<'a>>;
 pub(super) struct Register<'a> {
     /// The policy in force. Policies of the workload differ only in their caps and prices.
     pub(super) policy: &'a Policy,
+    /// The earlier policies, each with the simulated time at which the next one was applied.
+    replaced: Vec<(&'a Policy, u64)>,
     /// By the ask or report that caused each.
     pub(super) charges: BTreeMap<Position, Charge<'a>>,
     /// By id, which the workload keeps unique among tenants.
@@ -102,6 +105,7 @@ fn require(holds: bool, check: Check, otherwise: &'static str) -> Entered {
 
 pub(super) fn keep<'a>(run: &Run<'a>, found: &mut Findings) -> Registers<'a> {
     let mut registers = Registers::new();
+    let first_reports = FirstReports::of(run.record);
     for (shard, log) in run.shards {
         let (mut now_us, mut resumed_us, mut rules) = (0, 0, Rules::V1);
         for (index, entry) in log.batches() {
@@ -133,7 +137,8 @@ pub(super) fn keep<'a>(run: &Run<'a>, found: &mut Findings) -> Registers<'a> {
                     rules,
                     ..at
                 };
-                if let Err((check, what)) = enter(&mut registers, at, operation, outcome) {
+                let entered = enter(&mut registers, at, operation, outcome, &first_reports);
+                if let Err((check, what)) = entered {
                     add(check, format!("{what}: {operation:?} -> {outcome:?}"));
                 }
             }
@@ -163,6 +168,7 @@ fn enter<'a>(
     at: At,
     operation: &'a Operation,
     outcome: &'a Outcome,
+    first_reports: &FirstReports<'_>,
 ) -> Entered {
     if let (
         Operation::Admin(AdminOperation::PutPolicy(put)),
@@ -171,8 +177,8 @@ fn enter<'a>(
     {
         let register = registers
             .entry(put.target.as_str())
+            .and_modify(|it| it.replace_policy(at, &put.policy))
             .or_insert_with(|| Register::new(&put.policy));
-        register.policy = &put.policy;
         register.advance(at, |it| it.version += 1);
     }
     let Some(register) = operation
@@ -201,7 +207,7 @@ fn enter<'a>(
         (
             Operation::Worker(WorkerOperation::Report(report)),
             Outcome::Worker(WorkerOutcome::Report(outcome)),
-        ) => register.report(at, report, *outcome),
+        ) => register.report(at, report, *outcome, first_reports),
         (
             Operation::Admin(AdminOperation::UpdateTenant(update)),
             Outcome::Admin(AdminOutcome::Tenant(TenantOutcome::Updated(_))),
@@ -238,6 +244,7 @@ impl<'a> Register<'a> {
     fn new(policy: &'a Policy) -> Register<'a> {
         Register {
             policy,
+            replaced: Vec::new(),
             charges: BTreeMap::new(),
             admissions: BTreeMap::new(),
             progress: BTreeMap::new(),
@@ -246,6 +253,11 @@ impl<'a> Register<'a> {
             terms: BTreeMap::new(),
             takes: Vec::new(),
         }
+    }
+
+    fn replace_policy(&mut self, at: At, policy: &'a Policy) {
+        self.replaced.push((self.policy, at.applied_us));
+        self.policy = policy;
     }
 
     fn advance(&mut self, at: At, change: impl FnOnce(&mut Progress)) {

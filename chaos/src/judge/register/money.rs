@@ -2,11 +2,35 @@
 
 use super::{Charge, Entered, Register, require};
 use crate::judge::Check;
+use crate::workload::record::{Record, Request};
 use std::collections::BTreeMap;
-use weir_admission::{DimensionName, LabelValue, LedgerPage, LedgerRow, TakeLedger, TakeOutcome};
+use weir_admission::{
+    DimensionName, LabelValue, LedgerPage, LedgerRow, Policy, Report, TakeLedger, TakeOutcome,
+};
 
 /// Calls, and their settled and estimated prices in pico-USD, by tenant and priced value.
 type Sums<'a> = BTreeMap<(Option<&'a str>, Option<&'a str>), [u128; 3]>;
+
+/// The simulated time at which a raw caller first sent a report, by id and attempt. No other caller meets a change of prices.
+pub(super) struct FirstReports<'a>(BTreeMap<(&'a [u8], u64), u64>);
+
+impl<'a> FirstReports<'a> {
+    pub(super) fn of(record: &'a Record) -> FirstReports<'a> {
+        let mut first = BTreeMap::new();
+        for exchange in &record.exchanges {
+            if let Request::Report(call) = &exchange.request {
+                let attempt = (call.admission_id.as_bytes(), call.attempt);
+                first.entry(attempt).or_insert(exchange.sent.at_us);
+            }
+        }
+        FirstReports(first)
+    }
+
+    fn sent_us(&self, report: &Report) -> Option<u64> {
+        let attempt = (&*report.admission_id, report.attempt);
+        self.0.get(&attempt).copied()
+    }
+}
 
 /// What a call costs.
 #[derive(Clone, Copy, Default)]
@@ -28,7 +52,15 @@ impl<'a> Charge<'a> {
 
     /// The price of a use, in which the upper bound stands for what is unknown; `None` without prices.
     pub(super) fn price_of(&self, used: impl Fn(&DimensionName) -> Option<u64>) -> Option<Price> {
-        let by_value = self.policy.prices.values().next()?;
+        self.price_under(self.priced_by, used)
+    }
+
+    fn price_under(
+        &self,
+        policy: &Policy,
+        used: impl Fn(&DimensionName) -> Option<u64>,
+    ) -> Option<Price> {
+        let by_value = policy.prices.values().next()?;
         let own = self.priced_value().and_then(|value| by_value.get(value));
         let mut price = Price::default();
         for (dimension, each) in own.or(by_value.get(LabelValue::OTHERS))? {
@@ -59,6 +91,21 @@ impl<'a> Charge<'a> {
 }
 
 impl<'a> Register<'a> {
+    /// The earlier policy that has priced a report, if any may have. The leader prices a report when it arrives, so a change
+    /// that is not yet applied can precede it in the log. A policy that was replaced before the call was reported is never right.
+    pub(super) fn overtaken_policy(
+        &self,
+        charge: &Charge<'a>,
+        report: &Report,
+        first_reports: &FirstReports<'_>,
+    ) -> Option<&'a Policy> {
+        let (sent_us, named) = (first_reports.sent_us(report)?, report.billing.price?);
+        self.replaced.iter().find_map(|&(policy, until_us)| {
+            let price = charge.price_under(policy, |it| report.actual.get(it))?;
+            (sent_us <= until_us && price.pico_usd == named).then_some(policy)
+        })
+    }
+
     /// The accountant takes only rows that it has read, so the next number must succeed.
     pub(super) fn take(&mut self, take: &'a TakeLedger, outcome: TakeOutcome) -> Entered {
         let takes = self.takes.len() as u64;
