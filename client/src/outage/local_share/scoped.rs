@@ -88,6 +88,9 @@ pub(super) fn prices_of<'a>(
         let (entries, value) = (&prices.values, label(call, name));
         let entry =
             |name: &str| spelt(entries, name).or_else(|| entries.get(spelt(aliases, name)?));
+        // An alias of the target leads to the upstream's own entry too.
+        let aliased = spelt(&policy.price_aliases, value).filter(|_| entry(value).is_none());
+        let value = aliased.map_or(value, String::as_str);
         entry(value).or_else(|| {
             if !has_patterns {
                 return entries.get(LabelValue::OTHERS);
