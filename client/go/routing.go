@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"weir.invalid/weir/internal/outage"
+	"weir.invalid/weir/internal/provider"
 	"weir.invalid/weir/internal/wire"
 )
 
@@ -74,14 +75,21 @@ func (r Result) isRefusal() bool {
 	return r.ConnectionFailed || r.Outcome == OutcomeThrottled || isError || isNamed
 }
 
-// isUnconnected reports whether an HTTP request has failed before any byte of it has left. A socket's bare error does not count,
-// since it may be a database's, after the call was served.
+// isUnconnected reports whether a request to a provider has failed before any byte of it has left. Any other error does not count,
+// since it may be a database's or a webhook's, after the call was served.
 func isUnconnected(err error) bool {
 	var (
 		request     *url.Error
 		certificate *tls.CertificateVerificationError
 	)
-	return errors.As(err, &request) && (errors.As(err, &certificate) || isUnanswered(err) && isNotConnected(err))
+	if !errors.As(err, &request) {
+		return false
+	}
+	address, malformed := url.Parse(request.URL)
+	if malformed != nil || !provider.ServesModels(address.Hostname(), address.Path) {
+		return false
+	}
+	return errors.As(request, &certificate) || isUnanswered(request) && isNotConnected(request)
 }
 
 // isUnanswered reports whether an error says that a request has timed out or lost its connection. Weir's own errors do not count.

@@ -4,6 +4,7 @@ package weir
 
 import (
 	"context"
+	"errors"
 	"io"
 	"net"
 	"net/http"
@@ -155,9 +156,34 @@ func TestACallFailsOverAfterARefusalAndNotAfterATimeout(t *testing.T) {
 		call, goesOn = grant.Failover(call)
 	}
 	same(t, []any{went[:2], len(went)}, []any{both, 3})
-	dial, read := &net.OpError{Op: "dial", Err: io.EOF}, &net.OpError{Op: "read", Err: io.EOF}
-	same(t, []bool{isUnconnected(&url.Error{Err: dial}), isUnconnected(&url.Error{Err: read}), isUnconnected(dial)}, []bool{true, false, false})
 	same(t, []bool{isUnanswered(context.DeadlineExceeded), isUnanswered(context.Canceled), isUnanswered(io.EOF)}, []bool{true, false, false})
+}
+
+func TestRunRefundsOnlyARequestToAProviderThatCouldNotConnect(t *testing.T) {
+	t.Parallel()
+	const chat = "http://replica:8000/v1/chat/completions"
+	dial, read := &net.OpError{Op: "dial", Err: io.EOF}, &net.OpError{Op: "read", Err: io.EOF}
+	for address, expected := range map[string]bool{
+		chat: true, "https://api.anthropic.com/v1/messages": true, "https://bedrock.example/model/m/converse": true,
+		"https://own.example/hook": false, "https://own.example/survey/responses": false, "https://api.github.com/graphql": false,
+	} {
+		same(t, []any{address, isUnconnected(&url.Error{URL: address, Err: dial})}, []any{address, expected})
+	}
+	same(t, []bool{isUnconnected(dial), isUnconnected(errors.Join(dial, &url.Error{URL: chat, Err: read}))}, []bool{false, false})
+
+	r := newRig(t, twoUpstreams, Options{})
+	call := Call{Target: r.target, Cost: one, Upstreams: both}
+	for _, isServed := range []bool{true, false} {
+		grant := r.admit(call)
+		_ = grant.Run(func(g *Grant) error {
+			if isServed {
+				g.Settle(one)
+			}
+			return &url.Error{URL: chat, Err: dial}
+		})
+		_, goesOn := grant.Failover(call)
+		same(t, goesOn, !isServed)
+	}
 }
 
 func TestAnUpstreamIsBlamedAsInTheOtherClients(t *testing.T) {

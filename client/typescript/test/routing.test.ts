@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
+import { APIConnectionError } from "openai";
 import type { Call, Grant, Weir } from "weir-client";
 import { blamesUpstream, endingOfError } from "../dist/call/failure.js";
 import { checked } from "../dist/call/index.js";
@@ -134,6 +135,20 @@ test("the local mode has a share of each upstream, at that upstream's prices", (
   assert.deepEqual(found.flat(), [10, 2, 2, 5, 2, 5]);
 });
 
+test("an alias of the target leads to an upstream's own price", () => {
+  const at = (micro: number) => ({ pico_usd: { requests: micro * 1e6 } });
+  const policy: Parameters<typeof chargeOf>[1] = {
+    ...{ price_aliases: { fast: "m" }, prices: { model: { values: { m: at(5) } } } },
+    upstreams: [
+      { name: "a", prices: { model: { values: { m: at(2), "*": at(9) } } } },
+      { name: "b", prices: { model: { values: { m: at(2), fast: at(3) } } } },
+      { name: "c" },
+    ],
+  };
+  const priceAt = (provider: string) => chargeOf(named({ labels: { provider, model: "fast" } }), policy).micro_usd;
+  assert.deepEqual(["a", "b", "c"].map(priceAt), [2, 3, 5]);
+});
+
 test("a cluster that refuses or ignores the upstreams lets no call through", async (t) => {
   const call = { target: "t", cost: ONE, upstreams };
   for (const answer of [
@@ -152,14 +167,21 @@ test("a cluster that refuses or ignores the upstreams lets no call through", asy
 test("a release tells the circuit breaker what has failed", async (t) => {
   const [probe, name] = [new Probe(t), await target([], POLICY)];
   const thrower = (fields: object) => () => Promise.reject(Object.assign(new Error("planted"), fields));
+  const cause = Object.assign(new Error("planted"), { code: "ECONNREFUSED" });
+  const ofSdk = new APIConnectionError({ cause });
   const cases: [(grant: Grant) => unknown, unknown[]][] = [
     [(grant) => grant.connectionFailed(), ["not_sent", true, undefined]],
     [(grant) => grant.release({ connectionFailed: true }), ["not_sent", true, undefined]],
     [(grant) => grant.release({ status: 502 }), [undefined, undefined, 502]],
     [(grant) => grant.release({ unanswered: true }), [undefined, undefined, 0]],
     [thrower({ status: 500, headers: new Headers() }), [undefined, undefined, 500]],
-    [thrower({ cause: { code: "ECONNREFUSED" } }), ["not_sent", true, undefined]],
-    [thrower({ cause: { cause: { code: "ENOTFOUND" } } }), ["not_sent", true, undefined]],
+    [() => Promise.reject(ofSdk), ["not_sent", true, undefined]],
+    [thrower({ cause: ofSdk }), ["not_sent", true, undefined]],
+    [thrower({ url: "http://replica:8000/v1/chat/completions", cause }), ["not_sent", true, undefined]],
+    [thrower({ url: "https://own.example/survey/responses", cause }), [undefined, undefined, 0]],
+    [thrower({ config: { url: "https://api.github.com/graphql" }, cause }), [undefined, undefined, 0]],
+    [thrower({ cause }), [undefined, undefined, 0]],
+    [(grant) => grant.release({ actual: ONE }).then(() => Promise.reject(ofSdk)), [undefined, undefined, undefined]],
     [thrower({ cause: { code: "ECONNRESET" } }), [undefined, undefined, 0]],
     [thrower({ code: "ECONNREFUSED", syscall: "connect" }), [undefined, undefined, 0]],
     [thrower({ name: "TimeoutError" }), [undefined, undefined, 0]],

@@ -104,22 +104,44 @@ func selects(only map[string]wire.Names, call *wire.Call, policy *wire.Policy) b
 	return true
 }
 
-// priceOf returns the call's entry among the prices of its upstream, or else of the policy, or nil.
-func priceOf(call *wire.Call, policy *wire.Policy) *wire.UnitPrices {
-	for _, table := range [...]wire.Described{upstreamOf(call, policy).Described, policy.Described} {
-		for label, prices := range table.Prices {
-			names := namesFor(call.Labels[label])
-			if policy.LacksPatterns {
-				names = slices.Values([]string{call.Labels[label], "*"})
-			}
-			for name := range names {
-				if entry, ok := prices.Values[cmp.Or(table.PriceAliases[name], name)]; ok {
-					return &entry
-				}
+// found is an entry of prices, with its name and the name that has led to it, which differs for an alias.
+type found struct {
+	prices   *wire.UnitPrices // nil if there is no entry
+	name, by string
+}
+
+// entryOf finds the entry for a value of the priced label.
+func entryOf(value string, table wire.Described, policy *wire.Policy) found {
+	names := namesFor(value)
+	if policy.LacksPatterns {
+		names = slices.Values([]string{value, "*"})
+	}
+	for _, prices := range table.Prices {
+		for by := range names {
+			name := cmp.Or(table.PriceAliases[by], by)
+			if entry, ok := prices.Values[name]; ok {
+				return found{&entry, name, by}
 			}
 		}
 	}
-	return nil
+	return found{}
+}
+
+// priceOf returns the call's entry among the prices of its upstream, or else of the policy, or nil. Unless the upstream has an
+// entry other than "*" for it, an alias of the policy costs there what the name that it stands for does.
+func priceOf(call *wire.Call, policy *wire.Policy) *wire.UnitPrices {
+	upstream, value := upstreamOf(call, policy).Described, ""
+	for _, table := range [...]wire.Described{upstream, policy.Described} {
+		for label := range table.Prices {
+			value = call.Labels[label]
+		}
+	}
+	own, ofTarget := entryOf(value, upstream, policy), entryOf(value, policy.Described, policy)
+	// If both have a "*", the upstream's comes first, even if the policy's is an alias.
+	if ofTarget.by != ofTarget.name && (own.prices == nil || own.by == "*" && ofTarget.by != "*") {
+		own = entryOf(ofTarget.name, upstream, policy)
+	}
+	return cmp.Or(own.prices, ofTarget.prices)
 }
 
 // charge has the upper bounds of a call under a policy, with its price.

@@ -1,6 +1,7 @@
 package outage
 
 import (
+	"encoding/json"
 	"fmt"
 	"math"
 	"os"
@@ -119,6 +120,23 @@ func TestTheLocalModeHasAShareOfEachUpstreamAtItsPrices(t *testing.T) {
 		}
 		if got != want {
 			t.Errorf("%s: got %v, want %v", name, got, want)
+		}
+	}
+}
+
+func TestAnAliasOfTheTargetLeadsToAnUpstreamsOwnPrice(t *testing.T) {
+	const text = `{"price_aliases": {"fast": "m"}, "prices": {"model": {"values": {"m": {"pico_usd": {"requests": 5}}}}}, "upstreams": [
+		{"name": "a", "prices": {"model": {"values": {"m": {"pico_usd": {"requests": 2}}, "*": {"pico_usd": {"requests": 9}}}}}},
+		{"name": "b", "prices": {"model": {"values": {"m": {"pico_usd": {"requests": 2}}, "fast": {"pico_usd": {"requests": 3}}}}}},
+		{"name": "c"}]}`
+	var policy wire.Policy
+	if err := json.Unmarshal([]byte(text), &policy); err != nil {
+		t.Fatal(err)
+	}
+	for name, expected := range map[string]float64{"a": 2, "b": 3, "c": 5} {
+		call := wire.Call{Labels: map[string]string{"provider": name, "model": "fast"}}
+		if price := priceOf(&call, &policy).PicoUSD["requests"]; price != expected {
+			t.Errorf("the price at %s is %v, not %v", name, price, expected)
 		}
 	}
 }

@@ -73,6 +73,16 @@ func workOf(path string) work {
 	return workUnknown
 }
 
+// underAPI matches the paths whose last segment follows the root of a model's API. Any service may have a path "/responses".
+var underAPI = regexp.MustCompile(`/(v1|chat|openai)/[^/]+/*$`)
+
+// ServesModels reports whether a host, without a port, or a path is recognizably that of a provider of models.
+func ServesModels(host, path string) bool {
+	profile := providerOf(host)
+	_, namesModel := modelInPath(path)
+	return (profile != host && profile != "github") || namesModel || (workOf(path) != workUnknown && underAPI.MatchString(path))
+}
+
 // isAboutStoredAnswer reports whether a path cancels, polls or changes an earlier call, whose usage its response repeats.
 func isAboutStoredAnswer(path string) bool {
 	parent, last, ok := cutLast(strings.TrimRight(path, "/"), "/")

@@ -1,13 +1,22 @@
 /** What an error that leaves the scope of a grant says about its call. */
 
 import { WeirError } from "../errors.js";
+import { servesModels } from "../provider/endpoint.js";
 import { errorInStream, MISSING, type ProviderResponse, responseOfError } from "../provider/response.js";
 import { causesOf } from "../transport/reply.js";
+import { isObject, objectOf, textOf } from "../util/index.js";
 import type { Ending } from "./release.js";
 
 /** The codes, or a message, of failures that come before any byte of the request has left. */
 const NOT_CONNECTED =
   /^(ECONNREFUSED|ConnectionRefused|ENOTFOUND|EAI_(AGAIN|FAIL)|UND_ERR_CONNECT_TIMEOUT|\w*CERT_\w+|connect E(TIMEDOUT|HOSTUNREACH|NETUNREACH) .*)$/;
+
+/** The base classes of the errors of providers' SDKs. The SDKs of other services have an `APIConnectionError` too. */
+const SDK_ERROR =
+  /^(OpenAI|Anthropic|Groq|Together|Cerebras|Fireworks|Perplexity|Writer|LlamaAPIClient|SambaNova)Error$/;
+
+/** Errors looked at in one chain of causes, which may be circular. A framework over an SDK makes about three. */
+const CAUSES_MAX = 8;
 
 /** Failures of the network that leave a request without an answer. */
 const UNANSWERED =
@@ -77,12 +86,28 @@ export function endingOfError(error: unknown, isRouted: boolean): Ending {
 /** True if a request has failed before any byte of it has left. */
 export const hasNotConnected = (error: unknown): boolean => causesOf(error).some((it) => NOT_CONNECTED.test(it));
 
-function isUnconnected(error: unknown): boolean {
-  if (!(error instanceof Error) || error instanceof WeirError) return false;
-  // HTTP libraries and SDKs wrap a socket's error. A bare one may be a database's, after the call was served.
-  const isOfSocket = "syscall" in error || error instanceof AggregateError;
-  const isBare = isOfSocket && error.cause === undefined && !("$metadata" in error);
-  return !isBare && hasNotConnected(error);
+/** Only a provider's request counts. Any other may be to a database or a webhook, after the call was served. */
+function isUnconnected(error: unknown, depth = 0): boolean {
+  if (!isObject(error) || error instanceof WeirError || depth >= CAUSES_MAX) return false;
+  return isOfProvider(error) ? hasNotConnected(error) : isUnconnected(error.cause, depth + 1);
+}
+
+function classesOf(value: object): unknown[] {
+  const parent: unknown = Object.getPrototypeOf(value);
+  return isObject(parent) ? [(parent.constructor as { name?: unknown } | undefined)?.name, ...classesOf(parent)] : [];
+}
+
+/** True for the connection error of a provider's SDK, and for an error with a provider's URL, as the AI SDK and axios give it. */
+function isOfProvider(error: object): boolean {
+  const classes = classesOf(error);
+  if (classes.includes("APIConnectionError") && classes.some((it) => SDK_ERROR.test(String(it)))) return true;
+  const { url, config } = objectOf(error);
+  try {
+    const { hostname, pathname } = new URL(textOf(url ?? objectOf(config).url) ?? "");
+    return servesModels(hostname, pathname);
+  } catch {
+    return false;
+  }
 }
 
 function isUnanswered(error: unknown): boolean {

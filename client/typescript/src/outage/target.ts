@@ -145,20 +145,31 @@ export function capOf(limit: ScopedLimit, call: Checked, policy: Policy): number
   return spelt(limit.caps, key) ?? ofTier?.[1] ?? limit.cap ?? 0;
 }
 
-/** The call's entry among the prices of a policy or an upstream. */
-function entryOf(call: Checked, table: Described | undefined, { lacksPatterns }: Policy): UnitPrices | undefined {
-  const [label, prices] = Object.entries(table?.prices ?? {})[0] ?? [];
-  if (label === undefined) return undefined;
-  const value = labelOf(call, label);
-  for (const name of lacksPatterns ? [value, "*"] : namesFor(value)) {
-    const found = spelt(prices?.values, spelt(table?.price_aliases, name) ?? name);
-    if (found) return found;
+/** An entry of prices, with its name and the name that has led to it, which differs for an alias. */
+type Found = { readonly prices: UnitPrices; readonly name: string; readonly by: string };
+
+/** The entry for a value of the priced label, among the prices of a policy or an upstream. */
+function entryOf(value: string, table: Described | undefined, { lacksPatterns }: Policy): Found | undefined {
+  const values = Object.values(table?.prices ?? {})[0]?.values;
+  if (!values) return undefined;
+  for (const by of lacksPatterns ? [value, "*"] : namesFor(value)) {
+    const name = spelt(table?.price_aliases, by) ?? by;
+    const prices = spelt(values, name);
+    if (prices) return { prices, name, by };
   }
   return undefined;
 }
 
-const priceOf = (call: Checked, policy: Policy): UnitPrices | undefined =>
-  entryOf(call, upstreamOf(call, policy), policy) ?? entryOf(call, policy, policy);
+/** Unless the upstream has an entry other than `*` for it, an alias of the policy costs there what its name does. */
+function priceOf(call: Checked, policy: Policy): UnitPrices | undefined {
+  const upstream = upstreamOf(call, policy);
+  const [label] = Object.keys({ ...upstream?.prices, ...policy.prices });
+  if (label === undefined) return undefined;
+  const [direct, ofTarget] = [upstream, policy].map((it) => entryOf(labelOf(call, label), it, policy));
+  // If both have a `*`, the upstream's comes first, even if the policy's is an alias.
+  const follows = ofTarget && ofTarget.by !== ofTarget.name && (!direct || (direct.by === "*" && ofTarget.by !== "*"));
+  return ((follows ? entryOf(ofTarget.name, upstream, policy) : direct) ?? ofTarget)?.prices;
+}
 
 export const isPriced = (call: Checked, policy: Policy): boolean => priceOf(call, policy) !== undefined;
 

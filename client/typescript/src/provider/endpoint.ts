@@ -39,6 +39,16 @@ export function workOf(path: string): "generates" | "reads" | "counts" | undefin
   return /^(count([_-]t|T)okens|input_tokens|tokenize)$/.test(last) ? "counts" : undefined;
 }
 
+/** The paths whose last segment follows the root of a model's API. Any service may have a path `/responses`. */
+const UNDER_API = /\/(v1|chat|openai)\/[^/]+\/*$/;
+
+/** True if a host or a path is recognizably that of a provider of models. */
+export function servesModels(host: string, path: string): boolean {
+  const profile = profileOf(host);
+  if (profile !== undefined && profile !== "github") return true;
+  return modelOf(path, "") !== undefined || (workOf(path) !== undefined && UNDER_API.test(path));
+}
+
 /** True if a path cancels, polls or changes an earlier call, whose usage its response repeats. */
 export function isAboutStoredAnswer(path: string): boolean {
   return /([/:](cancel|fetchPredictOperation)|\/chat\/completions\/[^/]+)\/*$/.test(path);
