@@ -54,7 +54,9 @@ SIZES = [
     Size("A call's id", 128, in_call(lambda n: {"id": "x" * n}), "id.*128"),
     Size("Labels of a call", 8, in_call(lambda n: {"labels": dict.fromkeys(names(n), "x")}), "labels.*8"),
     Size("Labels of a routed call", 7, inputs.routed(lambda n: {"labels": dict.fromkeys(names(n), "x")}), "labels.*7"),
-    Size("Upstreams that a call lists or avoids", 16, inputs.routed(lambda n: {"upstreams": names(n)}), "upstreams.*16"),
+    Size(
+        "Upstreams that a call lists or avoids", 16, inputs.routed(lambda n: {"upstreams": names(n)}), "upstreams.*16"
+    ),
     Size("Upstreams that a call lists or avoids", 16, inputs.routed(lambda n: {"avoid": names(n)}), "avoid.*16"),
     Size("Dimensions", 8, inputs.cost_dimensions, "cost.*8"),
     Size("Dimensions", 8, in_policy(lambda n: {"limit": [limit(dimension=it) for it in names(n)]}), "8 dim"),

@@ -24,6 +24,7 @@ RUN_ELSEWHERE = {
     "docs/guides/temporal.md": "temporal/test_manual.py",
     "docs/guides/credit.md": "test_credit_guide.py",
     "docs/guides/engines.md": "test_engines.py",
+    "docs/reference/clients.md": "test_upstreams.py",
     "docs/guides/litellm.md": "litellm_proxy/test_guide.py",
     "docs/guides/gateway.md": "../../../docs/tests/test_gateway_guides.py",
 }

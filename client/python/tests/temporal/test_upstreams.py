@@ -17,6 +17,10 @@ ONE = {"requests": 1}
 async def test_a_sleeping_activity_moves_and_learns_its_upstream(rig: Rig, way: dict[str, Any]) -> None:
     target, learned = rig.weir.routed_target(east=1, west=1), []
 
+    def blocked() -> Any:
+        """A call that waits for a slot is blocked in that account, and is not in the target's queue."""
+        return rig.weir.ctl("target", target)["accounts"]["blocked"]
+
     async def learn() -> None:
         learned.append(granted_upstream())
 
@@ -26,9 +30,9 @@ async def test_a_sleeping_activity_moves_and_learns_its_upstream(rig: Rig, way: 
         async with rig.client.admit(target, cost=ONE, upstreams=["west"]):
             handle = await rig.start(job)
             await until(lambda: rig.sleeps)
-            assert rig.weir.count(target, "waiting") == 1
+            assert blocked() == 1
         assert await handle.result() == [ANSWER]
-    assert (learned, rig.weir.count(target, "waiting")) == (["west"], 0)
+    assert (learned, blocked()) == (["west"], 0)
 
 
 def test_a_gate_keeps_its_upstreams_through_a_header() -> None:
