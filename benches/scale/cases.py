@@ -155,6 +155,7 @@ EXCESSES = [
 ]
 
 REQUEST_TESTS, GATEWAY_TESTS = "node/gateway/src/request/tests/mod.rs", "node/gateway/tests/test_bounds.py"
+ROUTING_TESTS = "node/gateway/tests/test_routing.py"
 
 # Bounds that take minutes, several machines, a stalled leader or a gateway to reach, and the test of each.
 ELSEWHERE = {
@@ -252,7 +253,21 @@ ELSEWHERE = {
         "node/gateway/src/server/lag.rs",
         "only_a_lag_that_lasts_sheds",
     ),
-    "Sends of one call": ("node/gateway/tests/test_waiting.py", "test_a_call_is_sent_three_times_at_most"),
+    "An answer that is checked for having no output": (ROUTING_TESTS, "test_only_a_short_answer_is_checked_for_output"),
+    "The start of a routed answer that is held back": (ROUTING_TESTS, "test_only_the_start_of_a_stream_is_held_back"),
+    "An upstream's list of models to which named ones are added": (ROUTING_TESTS, "test_a_list_of_models_is_bounded"),
+    "Conversations whose upstream a gateway remembers": (
+        ROUTING_TESTS,
+        "test_signed_reasoning_of_an_unknown_conversation_finds_its_upstream",
+    ),
+    "Kinds of routed calls that are watched for [a hang](gateway.md#an-upstream-that-hangs)": (
+        "node/gateway/src/upstream/hangs.rs",
+        "only_so_many_kinds_of_calls_are_watched",
+    ),
+    "Sends of one call, over all its upstreams": (
+        "node/gateway/tests/test_waiting.py",
+        "test_a_call_is_sent_three_times_at_most",
+    ),
     "Silence of an upstream": (GATEWAY_TESTS, "test_nobody_can_stay_silent_for_long"),
     "Silence of a reader": (GATEWAY_TESTS, "test_a_caller_that_stops_reading_stops_its_upstream_and_is_cut_off"),
     "The body of an upstream's error": (GATEWAY_TESTS, "test_an_error_that_is_too_long_keeps_only_its_status"),

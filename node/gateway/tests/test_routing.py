@@ -192,6 +192,30 @@ def test_the_list_of_models_fails_over_and_has_the_named_ones_too(rig: Rig) -> N
     assert [it["id"] for it in rig.served(get("/mixed/v1/models")).json()["data"]] == ["own", "own-alias"]
 
 
+def padded(document: Table, size: int) -> bytes:
+    return dumps({**document, "id": "x" * (size - len(dumps({**document, "id": ""})))})
+
+
+@pytest.mark.parametrize(("size", "served_by"), [(1023, "spare"), (1024, "main")])
+def test_only_a_short_answer_is_checked_for_output(rig: Rig, size: int, served_by: str) -> None:
+    rig.mock.script(Reply([padded({"choices": []}, size)], 200, JSON))
+    assert upstream_of(rig, call("pair")) == served_by
+
+
+@pytest.mark.parametrize(("kib", "visits"), [(200, ["main", "spare"]), (700, ["main"])])
+def test_only_the_start_of_a_stream_is_held_back(rig: Rig, kib: int, visits: list[str]) -> None:
+    comment = b":" + b"x" * 1021 + b"\n\n"
+    rig.mock.script(Reply([comment * kib, OVERLOAD], 200, EVENTS))
+    assert rig.send(call("pair", "openai stream")).status == 200
+    assert visited(rig) == visits
+
+
+@pytest.mark.parametrize(("size", "listed"), [(4 << 20, ["own", "own-alias"]), ((4 << 20) + 1, ["own-alias"])])
+def test_a_list_of_models_is_bounded(rig: Rig, size: int, listed: list[str]) -> None:
+    rig.mock.script(Reply([padded({"data": [{"id": "own"}]}, size)], 200, JSON))
+    assert [it["id"] for it in rig.served(get("/mixed/v1/models")).json()["data"]] == listed
+
+
 def test_signed_reasoning_stays_at_the_upstream_of_its_first_turn(rig: Rig) -> None:
     model = unique("own")
     rig.mock.script(error(500))

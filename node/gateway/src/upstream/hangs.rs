@@ -289,6 +289,26 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn only_so_many_kinds_of_calls_are_watched() {
+        for (others, hangs_at) in [(HANG_KINDS_MAX - 1, "a"), (HANG_KINDS_MAX, "")] {
+            let (hangs, tenant) = (Arc::new(Hangs::default()), Arc::<str>::from("own"));
+            for number in 0..others {
+                let model = number.to_string();
+                let kind = Kind {
+                    model: Some(&model),
+                    ..KIND
+                };
+                let call = hangs.send((kind, &tenant), "b", 0, Instant::now());
+                call.answered(true, Instant::now());
+            }
+            send(&hangs, "b", 0).answered(true, Instant::now());
+            let _calls = ["a"; 3].map(|it| send(&hangs, it, 0));
+            pass(3).await;
+            assert_eq!(hanging(&hangs), hangs_at);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_hang_outlasts_its_calls_and_late_errors_until_a_probe_is_answered() {
         let hangs = after_success(1).await;
         let avoided = |tenant: &str| hangs.avoided(KIND, tenant, Instant::now()).concat();
