@@ -264,6 +264,7 @@ ELSEWHERE = {
         "node/gateway/src/upstream/hangs.rs",
         "only_so_many_kinds_of_calls_are_watched",
     ),
+    "Upstreams that a routed call lists": (ROUTING_TESTS, "test_the_check_tells_of_more_upstreams_than_a_call_lists"),
     "Sends of one call, over all its upstreams": (
         "node/gateway/tests/test_waiting.py",
         "test_a_call_is_sent_three_times_at_most",

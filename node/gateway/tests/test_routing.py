@@ -216,6 +216,23 @@ def test_a_list_of_models_is_bounded(rig: Rig, size: int, listed: list[str]) -> 
     assert [it["id"] for it in rig.served(get("/mixed/v1/models")).json()["data"]] == listed
 
 
+@pytest.mark.parametrize("count", [16, 17])
+def test_the_check_tells_of_more_upstreams_than_a_call_lists(rig: Rig, tmp_path: Path, count: int) -> None:
+    names, name = [f"u{it}" for it in range(count)], unique("wide")
+    rig.weir.apply(target(name) + "".join(f'\n[[target.upstream]]\nname = "{it}"\n' for it in names))
+    url = f"http://127.0.0.1:{rig.mock.port}/main/v1"
+    config: Table = {
+        "route": [{"prefix": "/v1", "api": "openai", "target": name, "upstreams": names}],
+        "upstream": [{"name": it, "url": url, "key_file": "provider.key"} for it in names],
+    }
+    wide = gateway(tmp_path / "wide", rig.weir, config)
+    wide.write()
+    command = [WEIR, "gateway", "--config", str(wide.file), "--check"]
+    checked = subprocess.run(command, capture_output=True, text=True, check=False, timeout=PATIENCE_S)
+    is_over = count > 16
+    assert (checked.returncode, "the first 16 upstreams" in checked.stdout) == (int(is_over), is_over), checked
+
+
 def test_signed_reasoning_stays_at_the_upstream_of_its_first_turn(rig: Rig) -> None:
     model = unique("own")
     rig.mock.script(error(500))
