@@ -230,7 +230,7 @@ fn session<'a>(headers: &'a HeaderMap, facts: &Facts, body: &'a [u8]) -> Option<
         .or_else(|| body.get(facts.opening.session.clone()?))
 }
 
-/// A number for one conversation with one model. An `affinity` may stand for several, as for an agent and its subagents.
+/// A number for one conversation with one model. An `affinity` may stand for several, as for all conversations of one session.
 pub(super) fn conversation(
     affinity: &Digest,
     route: &Route,
