@@ -29,7 +29,7 @@
 //! [`crate::routing`] by the count and the invoice of their upstreams, in `routing`.
 //!
 //! Each promise is a [`Check`], and a broken one a [`Finding`]. A judge that finds nothing may be blind, so
-//! `tests/it/judge_simulated.rs` falsifies the record of a good run in one way after another, and expects the finding.
+//! `tests/it/judge_simulated` falsifies the record of a good run in one way after another, and expects the finding.
 
 mod answers;
 mod bills;

@@ -1,18 +1,16 @@
-//! The same for the judge of bills, on runs that have only the billed callers.
+//! The judge of bills, on runs that have only the billed callers.
 
-use super::SECOND;
+use super::harness::{Judged, SECOND, entries, logs_of, play, simulation};
 use std::collections::BTreeSet;
-use std::rc::Rc;
 use std::sync::LazyLock;
-use std::time::Duration;
 use weir_admission::{Booking, EstimateCause};
 use weir_chaos::Cluster;
 use weir_chaos::billing::record::{BilledCall, Keeper, Lost, NodeExit};
 use weir_chaos::billing::{Bills, Callers, END, Ending, LEAP, LEAP_AT, Route, Setting};
-use weir_chaos::judge::logs::{Books, Entry, Shards};
-use weir_chaos::judge::{Check, Finding, Logs, billed};
+use weir_chaos::judge::logs::{Books, Shards};
+use weir_chaos::judge::{Check, Finding, billed};
 use weir_chaos::mix::Mix;
-use weir_chaos::sim::{ClusterOptions, NodeId};
+use weir_chaos::sim::NodeId;
 use weir_raft::FeatureLevel;
 
 #[derive(Clone)]
@@ -26,22 +24,7 @@ static HEALTHY: LazyLock<Run> = LazyLock::new(|| simulate(false));
 
 /// Three nodes lose their quorum for twenty seconds, in which the leader is killed and starts again.
 fn simulate(is_at_level_4: bool) -> Run {
-    let tick = Duration::from_millis(5);
-    let mut sim = turmoil::Builder::new()
-        .rng_seed(1)
-        .tick_duration(tick)
-        .max_message_latency(tick)
-        .simulation_duration(2 * END)
-        .tcp_capacity(65_536)
-        .build();
-    let logs = Logs::default();
-    let observed = logs.clone();
-    let options = ClusterOptions {
-        shards: 1,
-        observer: Some(Rc::new(move |node| observed.observer(node))),
-        ..ClusterOptions::default()
-    };
-    let cluster = Cluster::with_options(&mut sim, options);
+    let (mut sim, cluster, logs) = simulation(3, 1);
     for node in cluster.nodes().filter(|_| is_at_level_4) {
         cluster.configure(node, |it| {
             it.membership.feature_level_max = Some(FeatureLevel::ACCOUNTS)
@@ -56,27 +39,24 @@ fn simulate(is_at_level_4: bool) -> Run {
     let callers = Callers::in_turmoil(&mut sim, &cluster, setting.clone());
     let links = [(1, 2), (2, 3), (3, 1)].map(|(a, b)| [a, b].map(|it| Cluster::host(NodeId(it))));
     let mut leader = NodeId(1);
-    while sim.elapsed() < END {
-        match sim.elapsed().as_millis() {
-            15_000 => {
-                leader = cluster.leader(cluster.shards().next().unwrap()).unwrap();
-                links
-                    .iter()
-                    .for_each(|[a, b]| sim.partition(a.as_str(), b.as_str()));
-            }
-            27_000 => cluster.restart(&mut sim, leader),
-            35_000 => links
+    play(&mut sim, END, |sim, now_ms| match now_ms {
+        15_000 => {
+            leader = cluster.leader(cluster.shards().next().unwrap()).unwrap();
+            links
                 .iter()
-                .for_each(|[a, b]| sim.repair(a.as_str(), b.as_str())),
-            now if now == LEAP_AT.as_millis() => {
-                cluster
-                    .nodes()
-                    .for_each(|node| cluster.hardware(node).leap(LEAP));
-            }
-            _ => {}
+                .for_each(|[a, b]| sim.partition(a.as_str(), b.as_str()));
         }
-        sim.step().unwrap();
-    }
+        27_000 => cluster.restart(sim, leader),
+        35_000 => links
+            .iter()
+            .for_each(|[a, b]| sim.repair(a.as_str(), b.as_str())),
+        now if now == LEAP_AT.as_millis() => {
+            cluster
+                .nodes()
+                .for_each(|node| cluster.hardware(node).leap(LEAP));
+        }
+        _ => {}
+    });
     let mut bills = callers.finish();
     bills.exits.push(NodeExit {
         node: cluster.nodes().position(|it| it == leader),
@@ -91,27 +71,21 @@ fn simulate(is_at_level_4: bool) -> Run {
     }
 }
 
+impl Judged for Run {
+    fn findings(&self) -> Vec<Finding> {
+        billed(&self.setting, &self.bills, &logs_of(&self.shards))
+    }
+}
+
 impl Run {
-    fn findings(self) -> Vec<Finding> {
-        let logs = Logs::default();
-        *logs.shards() = self.shards;
-        billed(&self.setting, &self.bills, &logs)
-    }
-
-    fn entries(&mut self) -> impl Iterator<Item = &mut Entry> {
-        self.shards
-            .values_mut()
-            .flat_map(|it| it.entries.values_mut())
-    }
-
     fn bookings(&mut self) -> impl Iterator<Item = &mut Booking> {
-        self.entries()
+        entries(&mut self.shards)
             .flat_map(|it| &mut it.bookings)
             .map(|it| &mut it.1)
     }
 
     fn last_books(&mut self) -> &mut Books {
-        self.entries()
+        entries(&mut self.shards)
             .filter_map(|it| it.books.as_mut())
             .last()
             .unwrap()
@@ -132,20 +106,9 @@ impl Run {
     }
 }
 
-#[track_caller]
-fn finds(check: Check, plant: impl FnOnce(&mut Run)) {
-    let mut run = HEALTHY.clone();
-    plant(&mut run);
-    let findings = run.findings();
-    assert!(
-        findings.iter().any(|it| it.check == check),
-        "no {check:?} among {findings:#?}"
-    );
-}
-
 #[test]
 fn a_healthy_run_breaks_no_promise() {
-    assert_eq!(HEALTHY.clone().findings(), []);
+    assert_eq!(HEALTHY.findings(), []);
 }
 
 #[test]
@@ -174,7 +137,7 @@ fn the_rules_of_level_4_break_the_promises() {
 #[test]
 fn settled_bookings_that_are_not_the_invoice() {
     for route in Route::ALL {
-        finds(Check::SettledAsInvoiced, |run| {
+        HEALTHY.finds(Check::SettledAsInvoiced, |run| {
             run.calls(route, Ending::Served)
                 .for_each(|it| it.invoice += 1)
         });
@@ -184,14 +147,14 @@ fn settled_bookings_that_are_not_the_invoice() {
         EstimateCause::Expired,
         EstimateCause::Running,
     ] {
-        finds(Check::SettledAsInvoiced, |run| {
+        HEALTHY.finds(Check::SettledAsInvoiced, |run| {
             run.change_estimates(cause, |it| it.estimated = None)
         });
     }
-    finds(Check::SettledAsInvoiced, |run| {
+    HEALTHY.finds(Check::SettledAsInvoiced, |run| {
         run.bookings().for_each(|it| it.reversed = 0)
     });
-    finds(Check::SettledAsInvoiced, |run| {
+    HEALTHY.finds(Check::SettledAsInvoiced, |run| {
         run.bookings().for_each(|it| it.calls = it.calls.max(1))
     });
 }
@@ -202,7 +165,7 @@ fn calls_without_a_booking_whose_keepers_lived() {
         let tenants = run.bills.tenants.iter();
         let of_route = tenants.filter(|(_, it)| it.calls.iter().all(|it| it.route == route));
         let names = BTreeSet::from_iter(of_route.map(|(name, _)| name.clone()));
-        for entry in run.entries() {
+        for entry in entries(&mut run.shards) {
             entry
                 .bookings
                 .retain(|it| !names.contains(it.1.tenant.as_str()));
@@ -214,35 +177,31 @@ fn calls_without_a_booking_whose_keepers_lived() {
         Route::HttpUngated,
         Route::HttpReported,
     ] {
-        finds(Check::AllBooked, |run| forget(run, route));
+        HEALTHY.finds(Check::AllBooked, |run| forget(run, route));
     }
 
-    let mut run = HEALTHY.clone();
-    forget(&mut run, Route::LibraryUngated);
-    run.bills.reliable_clients.clear();
-    let findings = run.findings();
-    assert!(
-        findings.iter().all(|it| it.check != Check::AllBooked),
-        "{findings:#?}"
-    );
+    HEALTHY.allows(Check::AllBooked, |run| {
+        forget(run, Route::LibraryUngated);
+        run.bills.reliable_clients.clear();
+    });
 }
 
 #[test]
 fn estimates_that_are_out_of_bounds_or_stay() {
     for cause in [EstimateCause::Partial, EstimateCause::Expired] {
-        finds(Check::EstimatesBounded, |run| {
+        HEALTHY.finds(Check::EstimatesBounded, |run| {
             run.change_estimates(cause, |it| it.booked /= 100)
         });
-        finds(Check::EstimatesBounded, |run| {
+        HEALTHY.finds(Check::EstimatesBounded, |run| {
             run.change_estimates(cause, |it| it.booked *= 100)
         });
     }
-    finds(Check::EstimatesBounded, |run| {
+    HEALTHY.finds(Check::EstimatesBounded, |run| {
         run.change_estimates(EstimateCause::Partial, |it| {
             it.estimated = Some((EstimateCause::NoUsage, 1))
         })
     });
-    finds(Check::EstimatesBounded, |run| {
+    HEALTHY.finds(Check::EstimatesBounded, |run| {
         let calls = run.calls(Route::HttpGated, Ending::NeverReleased);
         calls.for_each(|it| it.end = Some(Keeper::Cluster))
     });
@@ -250,32 +209,32 @@ fn estimates_that_are_out_of_bounds_or_stay() {
 
 #[test]
 fn books_that_differ_from_the_bookings() {
-    finds(Check::LedgerAddsUp, |run| {
+    HEALTHY.finds(Check::LedgerAddsUp, |run| {
         run.last_books().ledger.rows[0].settled += 1
     });
-    finds(Check::LedgerAddsUp, |run| {
+    HEALTHY.finds(Check::LedgerAddsUp, |run| {
         run.last_books()
             .ledger
             .rows
             .iter_mut()
             .for_each(|it| it.refund = 0)
     });
-    finds(Check::QuotasAddUp, |run| {
+    HEALTHY.finds(Check::QuotasAddUp, |run| {
         run.last_books()
             .quotas
             .values_mut()
             .for_each(|it| it.micro_usd += 1)
     });
-    finds(Check::QuotasAddUp, |run| {
+    HEALTHY.finds(Check::QuotasAddUp, |run| {
         run.last_books()
             .quotas
             .values_mut()
             .for_each(|it| it.calls = it.calls.max(1))
     });
-    finds(Check::SpendAddsUp, |run| {
+    HEALTHY.finds(Check::SpendAddsUp, |run| {
         run.bills.spend.as_mut().unwrap().missing_micro_usd = 0
     });
-    finds(Check::SpendAddsUp, |run| {
+    HEALTHY.finds(Check::SpendAddsUp, |run| {
         run.bills.spend.as_mut().unwrap().calls -= 1
     });
 }
