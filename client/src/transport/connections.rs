@@ -28,6 +28,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
+use weir_admission::Rules;
 use weir_proto::convert::session::{LONG_MOVE_FEATURE, PROTOCOL_VERSION};
 use weir_proto::v1::ClientHello;
 
@@ -148,7 +149,7 @@ impl Connections {
         // By this name nodes know that it takes an unconfirmed refusal for no outage.
         let endpoint = endpoint
             // With the newest rules whose keys it knows: nodes keep older clients from erasing those of a policy.
-            .user_agent("weir-client/4")
+            .user_agent(format!("weir-client/{}", Rules::NEWEST.number()))
             .map_err(|error| Failure::unsendable(error.to_string()))?
             .connect_timeout(CONNECT_MAX)
             .http2_keep_alive_interval(if is_in_crowd {

@@ -143,12 +143,13 @@ fn agent_of<T>(request: &Request<T>) -> &str {
     agent.and_then(|agent| agent.to_str().ok()).unwrap_or("")
 }
 
-/// The newest rules whose keys a client is taken to know. Weir's clients drop unknown fields, and before version 4 they
-/// named no version. The libraries of other languages keep such fields.
+/// The newest rules whose keys a client is taken to know. Weir's clients drop unknown fields. From version 4 of the rules on,
+/// they name their version, as in `weir-client/4`. The libraries of other languages keep such fields.
 fn rules_known_by(agent: &str) -> Rules {
     if agent.starts_with("tonic/") || agent.starts_with("weir-client ") {
-        Rules::V3
-    } else {
-        Rules::NEWEST
+        return Rules::V3;
     }
+    let rest = agent.strip_prefix("weir-client/");
+    let number = rest.and_then(|it| it.split(' ').next()?.parse::<u32>().ok());
+    number.and_then(Rules::from_number).unwrap_or(Rules::NEWEST)
 }

@@ -3,9 +3,11 @@
 use super::*;
 use crate::ctl::{ctl, ctl_json};
 use crate::observe::http;
+use tonic::transport::Endpoint;
 use weir_client::{Error, TenantUpdate};
 use weir_node::dev::ClusterOptions;
 use weir_proto::v1::spend_service_client::SpendServiceClient;
+use weir_proto::v1::targets_service_client::TargetsServiceClient;
 use weir_raft::{FeatureLevel, NodeId};
 
 /// Runs a command, and expects its exit code and some texts, with single spaces.
@@ -247,6 +249,29 @@ async fn a_put_cannot_name_an_unknown_zone_or_erase_what_its_client_cannot_see()
         .put_target(TARGET, policy(), None)
         .await
         .unwrap();
+    cluster.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_client_of_version_1_0_can_erase_only_the_keys_that_it_knows() {
+    let cluster = start(1).await;
+    let routed = "provider = 'any'\n[[target.upstream]]\nname = 'east'";
+    let gate = Gate::with(&cluster, TARGET, routed).await;
+    let address = format!("http://{}", cluster.client_addresses().remove(0));
+    let endpoint = Endpoint::from_shared(address).unwrap();
+    let channel = endpoint.user_agent("weir-client/4").unwrap().connect_lazy();
+    let mut older = TargetsServiceClient::new(channel);
+    let put = wire::PutTargetRequest {
+        target: TARGET.into(),
+        policy: Some(policy()),
+        expected_version: None,
+        drop_credit: false,
+    };
+    let message = error(&older.put_target(put.clone()).await.unwrap_err()).message;
+    assert!(message.contains("would erase the upstreams"), "{message}");
+    // Today's client may remove them.
+    gate.put(PLANS).await;
+    older.put_target(put).await.unwrap();
     cluster.shutdown().await;
 }
 
