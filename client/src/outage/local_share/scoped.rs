@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use weir_admission::{LabelName, LabelValue};
 use weir_proto::spelling::{Spellings, composed};
-use weir_proto::v1::{AdmitRequest, Names, Policy, ScopedLimit, UnitPrices, Upstream};
+use weir_proto::v1::{AdmitRequest, LabelPrices, Names, Policy, ScopedLimit, UnitPrices, Upstream};
 
 const PICO_PER_MICRO: u128 = 1_000_000;
 
@@ -75,33 +75,66 @@ pub(super) fn cap_of(limit: &ScopedLimit, call: &AdmitRequest, policy: &Policy) 
         .unwrap_or(&limit.cap)
 }
 
-/// The call's entry among the prices of its upstream, or else among the target's.
+/// An entry of prices, and how a value has found it.
+#[derive(Clone, Copy)]
+struct Found<'a> {
+    prices: &'a UnitPrices,
+    /// The entry's name, if an alias has led to it.
+    aliased: Option<&'a str>,
+    /// True if only `*` matches the value.
+    is_by_default: bool,
+}
+
+/// The entry for a value of the priced label, among the `prices` and `aliases` of a target or an upstream.
+fn find<'a>(
+    prices: &'a BTreeMap<String, LabelPrices>,
+    aliases: &'a BTreeMap<String, String>,
+    value: &str,
+    has_patterns: bool,
+) -> Option<Found<'a>> {
+    let entries = &prices.values().next()?.values;
+    let entry = |by: &str| {
+        let aliased = spelt(aliases, by).map(String::as_str);
+        Some(Found {
+            prices: spelt(entries, aliased.unwrap_or(by))?,
+            aliased,
+            is_by_default: by == LabelValue::OTHERS,
+        })
+    };
+    entry(value).or_else(|| {
+        if !has_patterns {
+            return entry(LabelValue::OTHERS);
+        }
+        let names = entries.keys().chain(aliases.keys());
+        let matching = names.filter(|it| matches(it, value));
+        // The name without a date comes before the longest pattern.
+        let best: &String = matching.max_by_key(|it| (!it.ends_with('*'), it.len()))?;
+        entry(best)
+    })
+}
+
+/// The call's entry among the prices of its upstream, or else among the target's. It is the one that the cluster finds with
+/// [`weir_admission::Policy::price_entry_at`].
 pub(super) fn prices_of<'a>(
     call: &AdmitRequest,
     policy: &'a Policy,
     has_patterns: bool,
 ) -> Option<&'a UnitPrices> {
-    let of_upstream = upstream_of(call, policy).map(|it| (&it.prices, &it.price_aliases));
-    let mut tables = (of_upstream.into_iter()).chain([(&policy.prices, &policy.price_aliases)]);
-    tables.find_map(|(prices, aliases)| {
-        let (name, prices) = prices.first_key_value()?;
-        let (entries, value) = (&prices.values, label(call, name));
-        let entry =
-            |name: &str| spelt(entries, name).or_else(|| entries.get(spelt(aliases, name)?));
-        // An alias of the target leads to the upstream's own entry too.
-        let aliased = spelt(&policy.price_aliases, value).filter(|_| entry(value).is_none());
-        let value = aliased.map_or(value, String::as_str);
-        entry(value).or_else(|| {
-            if !has_patterns {
-                return entries.get(LabelValue::OTHERS);
-            }
-            let names = entries.keys().chain(aliases.keys());
-            let matching = names.filter(|it| matches(it, value));
-            // The name without a date comes before the longest pattern.
-            let best: &String = matching.max_by_key(|it| (!it.ends_with('*'), it.len()))?;
-            entry(best)
-        })
-    })
+    let upstream = upstream_of(call, policy);
+    let priced = upstream.and_then(|it| it.prices.keys().next());
+    let value = label(call, priced.or(policy.prices.keys().next())?);
+    let at_upstream = |value: &str| {
+        upstream.and_then(|it| find(&it.prices, &it.price_aliases, value, has_patterns))
+    };
+    let own = at_upstream(value);
+    if let Some(own) = own.filter(|it| !it.is_by_default) {
+        return Some(own.prices);
+    }
+    let of_target = find(&policy.prices, &policy.price_aliases, value, has_patterns);
+    // An alias of the target leads to the upstream's entry. But if both have a `*`, the upstream's comes first.
+    let followed = of_target.filter(|it| !it.is_by_default || own.is_none());
+    let aliased = followed.and_then(|it| at_upstream(it.aliased?));
+    aliased.or(own).or(of_target).map(|it| it.prices)
 }
 
 /// The price of `units` in millionths of a dollar, rounded up; `None` without prices. A value without a price counts as the

@@ -1,6 +1,6 @@
 use super::*;
 use proptest::prelude::*;
-use weir_proto::v1::{LabelPrices, Limit, LimitUse, UnitPrices};
+use weir_proto::v1::{LabelPrices, Limit, LimitUse, UnitPrices, Upstream};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -455,6 +455,50 @@ async fn a_known_model_keeps_its_pace_and_all_others_share_a_start() {
         [started[0] + started[1], started[2] + started[3]],
         [900, 23]
     );
+}
+
+#[test]
+fn an_alias_of_the_target_leads_to_an_upstreams_own_price() {
+    let prices = |entries: &[(&str, u64)]| {
+        let values = entries.iter().map(|(name, micro_usd)| {
+            let pico_usd = cost(&[("requests", micro_usd * 1_000_000)]);
+            ((*name).to_owned(), UnitPrices { pico_usd })
+        });
+        let values = values.collect();
+        BTreeMap::from([("model".to_owned(), LabelPrices { values })])
+    };
+    let upstream = |name: &str, entries: &[(&str, u64)]| Upstream {
+        name: name.into(),
+        prices: prices(entries),
+        ..Upstream::default()
+    };
+    let aliases = [("bot", "m"), ("ft:*", "m"), ("*", "other")];
+    let policy = Policy {
+        prices: prices(&[("m", 2), ("other", 3)]),
+        price_aliases: BTreeMap::from(aliases.map(|it| (it.0.to_owned(), it.1.to_owned()))),
+        upstreams: vec![
+            upstream("unrelated", &[("x", 9)]),
+            upstream("dear", &[("m", 10), ("other", 11)]),
+            upstream("rest", &[("m", 20), ("other", 21), ("*", 22)]),
+            upstream("named", &[("m", 30), ("bo*", 31)]),
+        ],
+        ..Policy::default()
+    };
+    for (provider, model, micro_usd) in [
+        ("unrelated", "bot", 2_u64),
+        ("dear", "bot", 10),
+        ("dear", "bot-2025-08-07", 10),
+        ("dear", "ft:x", 10),
+        ("dear", "new", 11),
+        ("rest", "bot", 20),
+        ("rest", "new", 22),
+        ("named", "bot", 31),
+    ] {
+        let mut call = request("acme", model);
+        call.labels.insert("provider".into(), provider.into());
+        let price = Charge::of(&call, &policy, true).counted("micro_usd", &BTreeMap::new());
+        assert_eq!(price, micro_usd, "{model} at {provider}");
+    }
 }
 
 #[test]
