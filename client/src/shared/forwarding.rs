@@ -15,7 +15,19 @@ use tokio::time::{Instant, sleep};
 use weir_proto::v1::{RoutesRequest, RoutesResponse};
 
 impl Shared {
-    /// Finds out whether the leader of a silent shard is out of reach, after `witness` has shown evidence of its quorum.
+    /// Like [`Shared::watch_leader`], for heartbeats that no node has taken for longer than an election lasts. Only asks begin a
+    /// liveness check, so a worker that is busy with long calls would otherwise lose their slots.
+    pub(crate) fn watch_leader_for_heartbeats(self: &Arc<Self>, shard: ShardKey) {
+        let leader = shard.and_then(|it| lock(&self.routes).named_leader(it));
+        let mut nodes = self.nodes_to_probe(shard).into_iter();
+        if let Some(witness) = nodes.find(|it| Some(it) != leader.as_ref())
+            && !self.shard_table.is_out(shard)
+        {
+            self.watch_leader(shard, witness);
+        }
+    }
+
+    /// Finds out whether the leader of a silent shard is out of reach. `witness` is the node that tells whether it still leads.
     pub(crate) fn watch_leader(self: &Arc<Self>, shard: ShardKey, witness: Address) {
         let leader = shard.and_then(|it| lock(&self.routes).named_leader(it));
         // A leader that answers probes or keeps a session is only slow, and so is one at which a crowd is arriving. A region has

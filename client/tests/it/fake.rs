@@ -86,7 +86,7 @@ pub(crate) struct World {
     pub(crate) believed: Option<u64>,
     pub(crate) term: u64,
     pub(crate) no_quorum: bool,
-    /// Whether followers forward the asks and releases that want it.
+    /// Whether followers forward the asks, releases and extensions that want it.
     pub(crate) forwards: bool,
     pub(crate) cluster_id: String,
     pub(crate) reply_window_us: u64,
@@ -625,7 +625,7 @@ impl AdmissionService for Node {
         &self,
         request: Request<ExtendRequest>,
     ) -> Result<Response<ExtendResponse>, Status> {
-        self.deliver(|world| {
+        self.decider(&request).deliver(|world| {
             world.extends.push(request.into_inner());
             let status = if world.grants_ended {
                 ExtendStatus::Ended

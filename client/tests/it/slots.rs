@@ -132,3 +132,18 @@ async fn all_heartbeats_reach_a_new_leader_within_a_second() {
         guards.into_iter().for_each(|guard| _ = guard.detach());
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn followers_forward_the_heartbeats_of_a_client_that_asks_for_nothing() {
+    for link in [Link::Dead, Link::Dropped] {
+        let (fake, client) = with_slots();
+        let guard = admit(&client).await;
+        fake.world().forwards = true;
+        fake.net.set(super::fake::address(1), link);
+        // The slots last for three intervals.
+        let in_time = heartbeats_in(EVERY * 3 - MOMENT, &fake).await;
+        assert!(in_time > 0, "{link:?}");
+        assert_eq!(heartbeats_in(EVERY * 3, &fake).await, 3, "{link:?}");
+        _ = guard.detach();
+    }
+}

@@ -7,7 +7,7 @@
 use super::live_grant::GuardTask;
 use crate::limits::{
     BACKOFF_MAX, EXTEND_EVERY, HEARTBEAT_EVERY_MAX, HEARTBEAT_EVERY_MIN, HEARTBEAT_TIMEOUT_MIN,
-    HEARTBEATS_IN_FLIGHT_MAX,
+    HEARTBEATS_IN_FLIGHT_MAX, OUTAGE_NEAR,
 };
 use crate::lock::lock;
 use crate::routing::shard_table::ShardKey;
@@ -109,7 +109,7 @@ enum Next {
     Stop,
 }
 
-async fn beat(shared: &Shared, target: &TargetName, request: ExtendRequest) -> Next {
+async fn beat(shared: &Arc<Shared>, target: &TargetName, request: ExtendRequest) -> Next {
     let shard = shared.heartbeats.of(shared.shard_of(target));
     match shard.deliver(shared, target, request).await {
         Ok(answer) => {
@@ -134,11 +134,11 @@ impl ShardHeartbeats {
     /// Returns only with an answer or a refusal.
     async fn deliver(
         &self,
-        shared: &Shared,
+        shared: &Arc<Shared>,
         target: &TargetName,
         request: ExtendRequest,
     ) -> Result<ExtendResponse, Failure> {
-        let destination = Destination::Target(target.clone());
+        let (destination, began) = (Destination::Target(target.clone()), Instant::now());
         let is_final =
             |sent: &Result<_, Failure>| sent.as_ref().err().is_none_or(Failure::is_fault);
         loop {
@@ -162,6 +162,9 @@ impl ShardHeartbeats {
                 if is_final(&sent) {
                     self.found.fetch_add(1, Ordering::Relaxed);
                     return sent;
+                }
+                if began.elapsed() >= OUTAGE_NEAR {
+                    shared.watch_leader_for_heartbeats(shared.shard_of(target));
                 }
                 sleep(shared.rng.between(BACKOFF_MAX / 2, BACKOFF_MAX)).await;
             }
