@@ -20,6 +20,7 @@ mod daemon;
 mod data_dir;
 mod dev;
 mod distant;
+mod forwarding;
 mod frontend;
 mod gateway_command;
 mod history;
