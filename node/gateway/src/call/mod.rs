@@ -157,7 +157,7 @@ impl<'a> Exchange<'a> {
         };
         let answer = self.wait_and_send(admission, place).await;
         if adds_names {
-            return Ok(Box::pin(with_named_models(self.route, answer)).await);
+            return Box::pin(with_named_models(self.worker, self.route, answer)).await;
         }
         answer
     }
@@ -269,14 +269,16 @@ impl<'a> Exchange<'a> {
     }
 }
 
-/// An upstream's list of models together with those that the route names.
-async fn with_named_models(route: &Route, answer: Answer) -> Response<Content> {
+/// An upstream's list of models together with those that the route names. A list may have megabytes, so another thread parses it.
+async fn with_named_models(worker: &Worker, route: &Arc<Route>, answer: Answer) -> Answer {
     let served = answer.ok().filter(|it| it.status().is_success());
     let listed = match served.map(Response::into_body) {
         Some(Content::Relayed(mut relay)) => relay.whole(MODEL_LIST_BYTES_MAX).await,
         Some(Content::Whole(_) | Content::Broken) | None => None,
     };
-    request::merged_models(route, &listed.unwrap_or_default()).map(Content::Whole)
+    let (route, listed) = (route.clone(), listed.unwrap_or_default());
+    let merge = move || Ok(request::merged_models(&route, &listed));
+    Ok(off_thread(worker, merge).await?.map(Content::Whole))
 }
 
 /// Does work on a large body where it delays no other call.
