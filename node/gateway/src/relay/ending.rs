@@ -10,12 +10,15 @@ use weir_client::provider::Response;
 /// What has to be known of a stream beside what the call's [`Response`] reads.
 pub(super) struct Ending {
     dialect: Dialect,
+    /// The stream's first bytes, which show whether it is plain JSON, and whether Gemini has blocked the prompt.
     start: Vec<u8>,
-    /// For a call that asks for several answers, a reader that waits only for those which have begun. Many servers give just one.
+    /// For a call that asks for several answers, a second reader that waits only for the answers which have begun. The call's own
+    /// waits for all, but many servers give just one.
     begun_answers: Option<Response>,
 }
 
 impl Ending {
+    /// `answers` is the number of alternative answers that the call asks for.
     pub(super) fn new(dialect: Dialect, answers: u64) -> Ending {
         let reader = || Response::new("POST", 200, [("", ""); 0], Duration::ZERO);
         Ending {

@@ -413,5 +413,7 @@ fn a_policy_that_leaves_a_confined_tenant_without_its_own_limits_draws_a_warning
     assert!(warning("confined-a", &[MINUTE]).contains("no limit of its own, so"));
     assert!(warning("confined-a", &[TOKENS, QUOTA]).contains("each such dimension"));
     assert_eq!(warning("confined-a", &[MINUTE, QUOTA]), "");
+    let slots = "{ name = 'slots', dimension = 'requests', kind = 'slots', cap = 8, ttl = '30s', enforced_by = 'us' }";
+    assert!(warning("confined-a", &[slots, QUOTA]).contains("no slots of its own"));
     assert_eq!(warning("other", &[MINUTE]), "");
 }
