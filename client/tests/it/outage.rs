@@ -375,11 +375,11 @@ async fn ungated_calls_beyond_the_limit_are_only_counted() {
     warm(&client).await;
     fake.net.set_all(Link::Dead);
     drop(until_ungated(&client).await);
-    for _ in 0..UNGATED_MAX + 9 {
+    for _ in 0..10_009 {
         drop(client.admit_wait(&call()).await.unwrap());
     }
     let stats = client.stats();
-    assert_eq!(stats.ungated_open, UNGATED_MAX as u64 + 10);
+    assert_eq!(stats.ungated_open, 10_010);
     assert_eq!(
         (stats.reports_pending, stats.reports_lost),
         (UNGATED_MAX as u64, 10)

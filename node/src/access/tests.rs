@@ -4,6 +4,7 @@ use super::need::{CLIENT, Need};
 use super::*;
 use crate::limits::{ACCESS_BYTES_MAX, ACCESS_NAMES_MAX, PRINCIPAL_TOKENS_MAX};
 use proptest::prelude::*;
+use weir_admission::{LedgerRow, TenantName};
 use weir_net::tls::Presented;
 use weir_proto::call::Ask;
 use weir_proto::error::Reason;
@@ -212,6 +213,24 @@ fn a_tenant_admin_changes_tenants_and_no_policy() {
             .verify(bearer("ci"), Method::AdjustTenant.need())
             .is_ok()
     );
+}
+
+#[test]
+fn only_a_principal_of_all_tenants_sees_the_overflow_row() {
+    let rows = [Some("acme"), Some("eu-1"), None].map(|tenant| LedgerRow {
+        tenant: tenant.map(|it| TenantName::new(it).unwrap()),
+        ..LedgerRow::default()
+    });
+    for (token, expected) in [
+        ("root", [true, true, true]),
+        ("acme", [true, false, false]),
+        ("fleet", [false, true, false]),
+    ] {
+        let need = Need::of("/weir.v1.TargetsService/GetTarget");
+        let caller = verifier_of(sample()).verify(bearer(token), need).unwrap();
+        let seen = rows.each_ref().map(|it| caller.sees_row(it));
+        assert_eq!(seen, expected, "{token}");
+    }
 }
 
 #[test]

@@ -5,7 +5,9 @@
 
 use crate::access::Caller;
 use crate::access::rights::Tenants;
-use weir_admission::{LabelName, LimitLeft, Policy, ProviderAccount, ProviderName, Quota};
+use weir_admission::{
+    LabelName, LedgerRow, LimitLeft, Policy, ProviderAccount, ProviderName, Quota,
+};
 use weir_proto::spelling::composed;
 use weir_proto::v1 as wire;
 
@@ -38,6 +40,14 @@ impl Caller {
         mut models: impl ExactSizeIterator<Item = &'a str>,
     ) -> bool {
         models.len() == 0 || models.any(|it| self.sees_model(target, it))
+    }
+
+    /// True if the caller may see a row of a ledger. The overflow row has the calls of any tenant.
+    pub(crate) fn sees_row(&self, row: &LedgerRow) -> bool {
+        match &row.tenant {
+            Some(tenant) => self.sees_tenant(tenant.as_str()),
+            None => self.sees_all_tenants(),
+        }
     }
 
     /// Removes the names of other tenants from a policy that the caller is about to see.

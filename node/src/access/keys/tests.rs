@@ -4,7 +4,7 @@ use super::*;
 use crate::access::need::{ANY_ROLE_OR_CALLER, CLIENT};
 use crate::access::tests::{NOW, add, bearer, edit, revoke, sample, set, verifier_of};
 use crate::access::{Isolation, Method};
-use crate::limits::{EXPIRED_KEYS_KEPT, KEYS_BYTES_MAX, PRINCIPAL_TOKENS_MAX};
+use crate::limits::{KEYS_BYTES_MAX, PRINCIPAL_TOKENS_MAX};
 use std::sync::Arc;
 use weir_proto::v1::Role;
 
@@ -227,5 +227,6 @@ fn thousands_of_keys_fit_and_expired_ones_make_room() {
         names(&make(policy, "root", &another, "new", now).unwrap(), "root").len()
     };
     assert_eq!((kept(&full, expired), kept(&one, expired)), (1, 2));
-    assert_eq!(kept(&one, expired + EXPIRED_KEYS_KEPT.as_secs()), 1);
+    let due = expired + 30 * 86_400;
+    assert_eq!((kept(&one, due - 1), kept(&one, due)), (2, 1));
 }

@@ -33,10 +33,7 @@ impl Admin {
         };
         let found = self.read_shard(&query.target, read).await?;
         let (mut page, has_refunds) = found.ok_or_else(|| self.unknown(&caller, &query.target))?;
-        page.rows.retain(|row| match &row.tenant {
-            Some(tenant) => caller.sees_tenant(tenant.as_str()),
-            None => caller.sees_all_tenants(),
-        });
+        page.rows.retain(|row| caller.sees_row(row));
         let mut page = write_ledger(&page);
         for row in page.rows.iter_mut().filter(|_| has_refunds) {
             row.refund_pico_usd.get_or_insert_with(|| "0".into());

@@ -4,6 +4,17 @@ use crate::support::start;
 use reqwest::StatusCode;
 
 #[tokio::test]
+async fn every_node_serves_the_page() {
+    let cluster = start(3).await;
+    let http = reqwest::Client::builder().no_proxy().build().unwrap();
+    for address in cluster.client_addresses() {
+        let page = http.get(format!("http://{address}/")).send().await.unwrap();
+        assert!(page.text().await.unwrap().starts_with("<!doctype html>"));
+    }
+    cluster.shutdown().await;
+}
+
+#[tokio::test]
 async fn a_link_from_anywhere_opens_the_page_and_a_browser_keeps_it() {
     let cluster = start(1).await;
     let url = format!("http://{}/", cluster.client_addresses()[0]);
