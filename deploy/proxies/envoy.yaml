@@ -138,6 +138,17 @@ static_resources:
                                 default_value: none
                             - generic_key: { descriptor_key: attempts, descriptor_value: "%UPSTREAM_REQUEST_ATTEMPT_COUNT%", default_value: "0" }
                             - generic_key: { descriptor_key: status, descriptor_value: "%RESPONSE_CODE%", default_value: "0" }
+                        # Some endpoints have prices of their own. By now the host is the one that the provider was sent.
+                        - apply_on_stream_done: true
+                          actions: [{ generic_key: { descriptor_key: host, descriptor_value: "%REQ(:authority)%" } }]
+                        - apply_on_stream_done: true
+                          actions:
+                            - header_value_match:
+                                descriptor_key: path
+                                # Without the query, which may hold a key.
+                                descriptor_value: "%PATH(NQ:PATH)%"
+                                # Other bytes could make the whole request unreadable.
+                                headers: [{ name: ":path", string_match: { safe_regex: { regex: "[!-~]*" } } }]
                         # What a response may lack has a descriptor of its own.
                         - apply_on_stream_done: true
                           actions: [{ generic_key: { descriptor_key: actual.tokens, descriptor_value: "%DYNAMIC_METADATA(provider:tokens)%" } }]

@@ -24,6 +24,22 @@ def test_a_check_is_booked_at_once(cluster: Cluster) -> None:
     assert cluster.used(target)["tokens"] == 2_000_000
 
 
+def test_a_check_is_an_estimate_by_its_labels_whatever_host_its_user_names(cluster: Cluster) -> None:
+    usual = 'prices.model.m = { tokens = "1", when = [{ service_tier = "regional", tokens = "3" }] }'
+    target = cluster.target(keys=f'{usual}\nprices.model.m-eu = {{ tokens = "2" }}')
+    for model in ("m", "m-eu"):
+        named = {
+            "weir-target": target,
+            "weir-tenant": model,
+            "weir-labels": f"model={model}",
+            "weir-cost": "tokens=1e6",
+        }
+        assert fetch(cluster.ports[2], "/v1/check", {**named, "x-forwarded-host": "eu.api.openai.com"}).status == 200
+    until(lambda: len(cluster.ctl("ledger", target)["rows"]) == 2)
+    booked = {it["tenant"]: (it["settled_usd"], it["estimated_usd"]) for it in cluster.ctl("ledger", target)["rows"]}
+    assert booked == {"m": ("0", "1"), "m-eu": ("0", "2")}
+
+
 def test_a_check_keeps_its_slot(cluster: Cluster) -> None:
     target = cluster.target('kind = "slots", cap = 1, ttl = "5m"')
     assert check(cluster, target).status == 200

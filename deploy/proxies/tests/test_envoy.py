@@ -5,6 +5,8 @@ import threading
 import time
 from pathlib import Path
 
+import pytest
+
 from conftest import Start
 from rig import EXAMPLES, Cluster, Provider, until
 
@@ -33,6 +35,26 @@ def test_the_usage_is_read_although_the_type_has_a_charset(start: Start, cluster
     target = cluster.target()
     assert start("envoy", target).call(path="/charset").status == 200
     until(lambda: cluster.used(target)["tokens"] == 42)
+
+
+@pytest.mark.parametrize(
+    ("host", "path", "price"),
+    [
+        ("api.openai.com", "/v1/responses?a=/decisions", "0.000042"),
+        ("eu.api.openai.com", "/v1/responses", "0.000084"),
+        ("api.openai.com", "/v1/decisions?a=b", "0.000126"),
+    ],
+)
+def test_a_call_has_the_prices_of_the_endpoint_that_it_was_sent_to(
+    start: Start, cluster: Cluster, host: str, path: str, price: str
+) -> None:
+    rows = '{ service_tier = "regional", tokens = "2" }, { service_tier = "decisions", tokens = "3" }'
+    target = cluster.target(keys=f'prices.model."*" = {{ tokens = "1", when = [{rows}] }}')
+    # This changes only the header. The call still goes to the provider on loopback.
+    envoy = start("envoy", target, {"cluster: provider,": f"cluster: provider, host_rewrite_literal: {host},"})
+    assert envoy.call({"host": "us.api.openai.com"}, path).status == 200
+    [row] = until(lambda: cluster.ctl("ledger", target)["rows"])
+    assert (row["settled_usd"], row["estimated_usd"]) == (price, "0")
 
 
 def test_a_call_that_envoy_cuts_off_keeps_its_estimate(start: Start, cluster: Cluster, provider: Provider) -> None:

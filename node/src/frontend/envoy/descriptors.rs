@@ -10,8 +10,11 @@ use crate::frontend::texts::{DEFAULT_DIMENSION, millis, shortened, units};
 use crate::limits::SEND_WITHIN_DEFAULT;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::time::Duration;
+use weir_client::provider;
 use weir_json::nearest;
 use weir_proto::call::{Ending, ProviderResponse, Release, UngatedCall};
+use weir_proto::v1;
 
 /// The only domain. Descriptors that are meant for another service are thus noticed.
 const DOMAIN: &str = "weir";
@@ -23,7 +26,7 @@ pub(super) const TIMES: char = '*';
 const NO_GRANT: &str = "none";
 
 /// Keys that stand alone.
-const PLAIN: [&str; 9] = [
+const PLAIN: [&str; 11] = [
     "target",
     "tenant",
     "priority",
@@ -33,13 +36,15 @@ const PLAIN: [&str; 9] = [
     "grant",
     "status",
     "attempts",
+    "host",
+    "path",
 ];
 /// Keys for units: either `cost.NAME` with a number, or `cost` with a name and the descriptor's `hits_addend`.
 const AMOUNTS: [&str; 3] = ["cost", "cost_max", "actual"];
 /// Other keys that are followed by a dot and a name.
 const NAMED: [&str; 2] = ["label", "header"];
 /// Keys that only the end of a call has.
-const OF_END: [&str; 4] = ["status", "attempts", "actual", "header"];
+const OF_END: [&str; 6] = ["status", "attempts", "actual", "header", "host", "path"];
 
 /// What Envoy wants.
 #[derive(Debug)]
@@ -335,14 +340,26 @@ impl<'a> Fields<'a> {
         let mut response = Box::<ProviderResponse>::default();
         response.headers = self.texts("header");
         let Some(status) = self.parsed(("status", ""), units) else {
-            if !response.headers.is_empty() {
-                self.refuse("header", "needs the key status");
+            let is_given = |key: &&str| self.values.keys().any(|(it, _)| it == key);
+            if let Some(key) = ["header", "host", "path"].into_iter().find(is_given) {
+                self.refuse(key, "needs the key status");
             }
             return None;
         };
         response.status = status.try_into().unwrap_or(u32::MAX);
+        let [host, path] = ["host", "path"].map(|key| self.text(key).unwrap_or_default());
+        response.service_tier = tier_at(&host, &path);
         Some(response)
     }
+}
+
+/// The service tier that a transport names for a call to this endpoint; empty if it has the usual prices. The `host` may have
+/// a port, and the `path` a query.
+fn tier_at(host: &str, path: &str) -> String {
+    let host = host.split_once(':').map_or(host, |it| it.0);
+    let path = path.split_once('?').map_or(path, |it| it.0);
+    let response = provider::Response::new("POST", 200, [("", ""); 0], Duration::ZERO);
+    v1::ProviderResponse::from(response.at_endpoint(host, path)).service_tier
 }
 
 fn path((key, name): (&str, &str)) -> String {

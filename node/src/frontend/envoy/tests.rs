@@ -141,6 +141,8 @@ fn a_mistake_names_its_key() {
             "target=a actual=tokens +5",
             "actual.tokens needs apply_on_stream_done",
         ),
+        ("target=a host=b", "host needs apply_on_stream_done"),
+        ("target=a path=/b", "path needs apply_on_stream_done"),
     ];
     for (text, expected) in cases {
         let detail = mistake(&request(text));
@@ -171,6 +173,35 @@ fn the_end_of_a_call_releases_its_grant_whatever_else_is_wrong() {
         warnings[0].starts_with("actual.images must be"),
         "{warnings:?}"
     );
+}
+
+#[test]
+fn an_endpoint_with_prices_of_its_own_is_named_in_the_tier() {
+    #[rustfmt::skip]
+    let cases = [
+        ("", ""),
+        ("host=api.openai.com path=/v1/responses", ""),
+        ("host=eu.api.openai.com:443", "standard+regional"),
+        ("path=/v1/decisions?a=b", "decisions"),
+        ("path=/v1/responses?a=/decisions", ""),
+        ("host=eu.api.openai.com | path=/v1/decisions", "decisions+regional"),
+        ("host=us-east5-aiplatform.googleapis.com path=/models/gemini-2.5-pro:generateContent", ""),
+    ];
+    for (endpoint, expected) in cases {
+        for grant in ["g1", "none"] {
+            let text = format!("target=a | grant={grant} status=200 | {endpoint}");
+            let (ended, warnings) = end(&text);
+            let response = match ended {
+                Ended::Granted(_, release) => release.response,
+                Ended::Ungated(call) => call.response,
+                Ended::Nothing => None,
+            };
+            assert_eq!(response.unwrap().service_tier, expected, "{text}");
+            assert!(warnings.is_empty(), "{text}: {warnings:?}");
+        }
+    }
+    let (_, warnings) = end("grant=g1 host=eu.api.openai.com");
+    assert!(warnings[0].starts_with("host needs the key status"));
 }
 
 #[test]
@@ -262,7 +293,7 @@ fn the_answer_leaves_before_the_timeout() {
 
 /// Mostly what a configuration has, so that the deeper checks are reached.
 fn any_descriptor() -> impl Strategy<Value = RateLimitDescriptor> {
-    let known = "target|tenant|priority|id|wait_ms|send_within_ms|grant|status|attempts|\
+    let known = "target|tenant|priority|id|wait_ms|send_within_ms|grant|status|attempts|host|path|\
                  (cost|cost_max|actual)(\\.[ab])?|(label|header)\\.[ab]";
     let key = prop_oneof![20 => known, 1 => "(cost\\.|label\\.)?(?s:.){0,300}"];
     let words = select(&["none", "refused", "g*2", "-1", "1e3", "1e999", "0.5"][..]);
