@@ -273,18 +273,19 @@ async fn closed_mode_tells_whether_a_refused_ask_may_have_happened() {
 
 #[tokio::test(start_paused = true)]
 async fn a_refused_wait_remembers_the_unknown_outcome_of_an_earlier_ask() {
-for (at_first, may_have_happened) in [("silent", true), ("no quorum", false)] {
-let fake = Fake::start();
-let client = Client::new(fake.options().mode(Mode::Closed)).unwrap();
-warm(&client).await;
-break_cluster(&fake, at_first);
-let waiting = tokio::spawn(async move { client.admit_wait(&call()).await });
-seconds(1).await;
-repair(&fake);
-break_cluster(&fake, "no quorum");
-let failed = waiting.await.unwrap().unwrap_err();
-assert_eq!(failed.may_have_happened(), may_have_happened, "{at_first}");
-}}
+    for (at_first, may_have_happened) in [("silent", true), ("no quorum", false)] {
+        let fake = Fake::start();
+        let client = Client::new(fake.options().mode(Mode::Closed)).unwrap();
+        warm(&client).await;
+        break_cluster(&fake, at_first);
+        let waiting = tokio::spawn(async move { client.admit_wait(&call()).await });
+        seconds(1).await;
+        repair(&fake);
+        break_cluster(&fake, "no quorum");
+        let failed = waiting.await.unwrap().unwrap_err();
+        assert_eq!(failed.may_have_happened(), may_have_happened, "{at_first}");
+    }
+}
 
 #[tokio::test(start_paused = true)]
 async fn ungated_calls_are_reported_once_with_their_actual_use() {
@@ -522,11 +523,7 @@ async fn probing_stops_when_no_call_needs_the_shard() {
         .num_alive_tasks();
     fake.world().no_quorum = false;
     seconds(600).await;
-    assert_eq!(
-        fake.world().probes,
-        0,
-        "an idle client sends no probes"
-    );
+    assert_eq!(fake.world().probes, 0, "an idle client sends no probes");
     assert!(
         tokio::runtime::Handle::current()
             .metrics()
