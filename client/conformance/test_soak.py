@@ -3,24 +3,31 @@
 import asyncio
 import os
 import random
+import signal
 import socket
+import subprocess
 import time
 import tomllib
+from asyncio.subprocess import Process
 from collections.abc import Callable, Iterable
 from pathlib import Path
+from types import SimpleNamespace
+from typing import cast
 
 import pytest
 
 from runner import Failure
+from runner.cluster import Cluster
 from runner.provider import fullest_window
-from soak import flatness, mix, plan, report, resources, store, windows
+from soak import faults, flatness, mix, plan, report, resources, store, windows
 from soak.flatness import MIB
-from soak.judge import judge
+from soak.judge import early_failures, judge
 from soak.provider import RecordingProvider
 from soak.record import Calls, Counts, Gauge, Kill, Reading, Record, Resource, Row, Sample, Span, Stall, Stream, TopUp
 from soak.rig import saving
 
 SECONDS = 120
+OPEN = plan.OPEN_GATEWAY
 UNIX = 1_800_000_000
 RUN_S = 45 * 60
 PRICE = 13 * 1_234_567 + 7 * 10_000_001
@@ -99,11 +106,11 @@ def test_an_interrupted_run_is_saved_and_fails(record: Record, tmp_path: Path) -
     assert failures(store.load(tmp_path / "record.json")) == [("run", "broke off")]
 
 
-def test_a_stall_of_the_provider_is_named_but_excuses_nothing(record: Record) -> None:
+def test_a_stall_of_the_provider_and_a_burst_are_named_but_excuse_nothing(record: Record) -> None:
     add_calls(record, "demo/chat", 1, 55)
-    record.stalls = [Stall(20, 0.9), Stall(49, 0.1), Stall(50, 0.4)]
+    record.stalls, record.spans = [Stall(20, 0.9), Stall(49, 0.1), Stall(50, 0.4)], [Span("burst", 42, 47)]
     (failed,) = (it for it in judge(record) if it.verdict == "failed")
-    assert failed.detail.endswith("(at most 400); the provider stalled for 0.40 s until 50.0 s")
+    assert failed.detail.endswith("400); the provider stalled for 0.40 s until 50.0 s; that window had a burst")
 
 
 def test_a_call_is_dated_by_its_arrival_although_the_provider_stalls() -> None:
@@ -272,11 +279,71 @@ def test_an_ungated_call_is_caught_while_a_quorum_lives(record: Record) -> None:
 
 def test_a_lowered_cap_and_that_of_an_upstream_are_judged() -> None:
     caps = [plan.Cap("all", "sliding", 9, lowered=2), plan.Cap("east", "sliding", 1, upstream="east")]
-    record = alone(plan.Target("t", ["a"], caps), [10, 11, 12], Span("lowered", 10.5, 30))
+    record = alone(plan.Target("t", ["a"], caps), [10, 11, 12], Span("lowered", 7.5, 30))
     record.calls[Stream("t", "a")].upstream = ["east", "west", "west"]
     assert failed(record, "cap") == []
-    record.calls[Stream("t", "a")].upstream[2], record.spans = "east", [Span("lowered", 9, 30)]
+    record.calls[Stream("t", "a")].upstream[2], record.spans = "east", [Span("lowered", 6.5, 30)]
     assert failed(record, "cap") == ["t, all, lowered", "t, east"]
+
+
+def test_a_lowered_cap_is_judged_although_its_period_is_longer_than_the_change_lasts() -> None:
+    target = plan.Target("t", ["a"], [plan.Cap("c", "sliding", 60, per_s=60, lowered=54)])
+    assert failed(alone(target, evenly(60, 60.001), Span("lowered", 70, 93)), "cap") == ["t, c, lowered"]
+
+
+def test_a_run_fails_unless_it_changes_caps_and_each_change_succeeds() -> None:
+    record = alone(plan.Target("t", ["a"], [plan.Cap("c", "sliding", 9, lowered=2)]), [1])
+    assert failed(record, "faults") == ["changes"]
+    record.spans = [Span("lowered", 20, 43)]
+    assert failed(record, "faults") == []
+    record.failed_changes = ["version conflict"]
+    assert failed(record, "faults") == ["changes"]
+
+
+def test_a_policy_that_is_refused_is_a_failure(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = Cluster(tmp_path, 1)
+    answer = {"targets": [{"target": "a", "version": 2}, {"target": "b", "error": "version conflict"}]}
+    monkeypatch.setattr(cluster, "ctl", lambda *_: asyncio.sleep(0, answer))
+    with pytest.raises(Failure, match="b was not applied: version conflict"):
+        asyncio.run(cluster.apply(""))
+
+
+def test_throttled_nodes_can_still_be_asked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster, seen = Cluster(tmp_path, 1), []
+
+    def note(_: float) -> None:
+        changed = os.waitid(os.P_PID, cluster.running[1].pid, os.WSTOPPED | os.WCONTINUED)
+        seen.append((changed and changed.si_status, set(cluster.frozen)))
+
+    with subprocess.Popen(["sleep", "60"], start_new_session=True) as node:
+        try:
+            cluster.running[1] = cast(Process, node)
+            monkeypatch.setattr(faults, "time", SimpleNamespace(sleep=note))
+            faults.throttle(cluster)
+        finally:
+            node.kill()
+    assert seen == [(signal.SIGSTOP, set()), (signal.SIGCONT, set())] * 33
+
+
+@pytest.mark.parametrize(("tenant", "pause_s", "caught"), [(OPEN, 60, False), (OPEN, 70, True), ("a", 60, True)])
+def test_only_the_open_mode_may_wait_until_its_debt_is_paid(tenant: str, pause_s: int, caught: bool) -> None:
+    """Twelve calls take four top-ups."""
+    target = plan.Target("t", [tenant], [], payers=[tenant])
+    record = alone(target, [20, *[30] * 12, 30 + pause_s, 110], Span("outage", 25, 30))
+    assert failed(record, "progress") == [f"t, {tenant}"] * caught
+
+
+def test_a_failure_shows_while_the_run_goes_on(record: Record) -> None:
+    def seen(since: float, now: float) -> list[tuple[str, str]]:
+        return [(it.check, it.subject) for it in early_failures(record.lately(since, now), since)]
+
+    assert seen(40, SECONDS) == []
+    add_calls(record, "fixed", 1, 59.99)
+    set_calls(record, "demo/chat", evenly(200, 10.001, end=90), "envoy")
+    record.ungated = [45]
+    stalled = ("progress", "demo/chat, envoy")
+    assert seen(40, SECONDS) == [("cap", "ungated calls"), stalled, ("cap", "fixed, fixed")]
+    assert seen(60, SECONDS) == [stalled]
 
 
 @pytest.mark.parametrize(("per_s", "caught"), [(10, ["t, c"]), (60, [])])
@@ -322,8 +389,7 @@ def verdict(resource: Resource, value_at: Callable[[int], float], seconds: int =
         ("client memory", lambda at: (40 + at % 30) * MIB, MIB),
         ("connections", lambda at: 40 + 30 * (at > 1500) + at % 50, 4),
         ("descriptors", lambda at: 20 + 3 * (at % 120 < 60) + min(at // 400, 5), 0.5),
-        ("history", lambda at: at // 60 * MIB / 2, MIB),
-        ("other files", lambda at: MIB + at % 100 * 10_000, MIB / 10),
+        ("other files", lambda at: MIB + at % 100 * 10_000 + at * 250, MIB / 10),
     ],
 )
 def test_bounded_growth_passes_and_a_leak_on_top_of_it_is_caught(
@@ -355,6 +421,16 @@ def test_samples_that_end_early_fail() -> None:
 def test_the_log_has_a_ceiling(record: Record, mib: int, reused: bool, expected: str) -> None:
     record.samples[Gauge("node 1", "log")] = [Sample(0, 0), Sample(2, mib * MIB), Sample(4, MIB)]
     record.reused_log = {"node 1"} if reused else set()
+    assert [it.verdict for it in judge(record) if it.check == "flat"] == [expected]
+
+
+def test_top_ups_may_fill_the_snapshots_for_two_hours() -> None:
+    assert verdict("other files", lambda at: MIB + at * 400, seconds=7_200) == "ok"
+
+
+@pytest.mark.parametrize(("mib", "expected"), [(16, "ok"), (17, "failed")])
+def test_the_history_has_a_ceiling_however_long_the_run(record: Record, mib: int, expected: str) -> None:
+    record.samples[Gauge("node 1", "history")] = [Sample(at, at * mib * MIB // 7_200) for at in range(0, 7_201, 5)]
     assert [it.verdict for it in judge(record) if it.check == "flat"] == [expected]
 
 

@@ -224,7 +224,9 @@ class Cluster:
     async def apply(self, policy: str) -> None:
         file = self._directory / "policy.toml"
         file.write_text(policy)
-        await self.ctl("apply", "--yes", "--file", str(file))
+        for target in (await self.ctl("apply", "--yes", "--file", str(file)))["targets"]:
+            if "error" in target:
+                raise Failure(f"the policy of {target['target']} was not applied: {target['error']}")
 
     async def enable_access(self) -> str:
         """Turns access control on, and returns the token of a principal with the role `client`."""

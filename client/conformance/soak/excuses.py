@@ -1,14 +1,20 @@
-"""What Weir does not promise: the cap of a caller in the open mode without a quorum, and use after a backup."""
+"""What Weir does not promise without a quorum: that calls start, and that the open mode keeps caps and credit."""
 
-from .plan import OPEN_GATEWAY
-from .record import Calls, Record, Stream
+import math
+
+from .plan import OPEN_GATEWAY, PERIOD_S, PICO_IN_MICRO, TOP_UP_MICRO_USD
+from .record import Calls, Record, Span, Stream
 
 # A client in an outage notices the return of the quorum by a probe, and then resumes gradually.
 OUTAGE_END_S = 5
 
 
+def is_ungated_in(outage: Span, at: float) -> bool:
+    return outage.begin <= at <= outage.end + OUTAGE_END_S
+
+
 def may_be_ungated(record: Record, at: float) -> bool:
-    return any(it.begin <= at <= it.end + OUTAGE_END_S for it in record.during("outage", "restore"))
+    return any(is_ungated_in(it, at) for it in record.during("outage", "restore"))
 
 
 def gated(record: Record, stream: Stream) -> Calls:
@@ -17,9 +23,16 @@ def gated(record: Record, stream: Stream) -> Calls:
     return calls.only(lambda at, _: not may_be_ungated(record, at)) if stream.tenant == OPEN_GATEWAY else calls
 
 
-def is_lost(record: Record, at: float) -> bool:
-    """Whether the restored cluster knows nothing of a call that arrived then."""
-    return any(it.kind == "lost" and it.begin < at <= it.end for it in record.spans)
+def seconds_in_debt(record: Record, stream: Stream) -> int:
+    """How long the top-ups of a payer take to make up for the ungated calls of its dearest outage."""
+    if stream.tenant != OPEN_GATEWAY:
+        return 0
+    calls = record.calls[stream]
+    debts = (
+        sum(amount for at, amount in zip(calls.arrived, calls.billed, strict=True) if is_ungated_in(it, at))
+        for it in record.during("outage")
+    )
+    return math.ceil(max(debts, default=0) / (TOP_UP_MICRO_USD * PICO_IN_MICRO)) * PERIOD_S
 
 
 def seconds_at_work(record: Record, begin: float, end: float) -> float:

@@ -2,10 +2,12 @@
 
 import asyncio
 import random
+import signal
 import time
 
 from runner import Failure
 from runner.cluster import Cluster
+from runner.processes import send_signal
 
 from .plan import CROWD
 from .record import Kill
@@ -35,20 +37,23 @@ async def hand_over(rig: Rig, shard: int, node: int) -> None:
 
 
 def throttle(cluster: Cluster) -> None:
-    """It needs a thread of its own. A busy event loop would prolong a pause, and so cause a real outage."""
+    """It needs a thread of its own. A busy event loop would prolong a pause, and so cause a real outage.
+
+    The nodes do not count as frozen, since the operator would then have none to ask.
+    """
     for _ in range(round(BURST_S / (PAUSED_S + RUNNING_S))):
-        for node in list(cluster.running):
-            cluster.freeze(node)
-        time.sleep(PAUSED_S)
-        cluster.thaw()
-        time.sleep(RUNNING_S)
+        for number, seconds in ((signal.SIGSTOP, PAUSED_S), (signal.SIGCONT, RUNNING_S)):
+            for process in list(cluster.running.values()):
+                send_signal(process, number)
+            time.sleep(seconds)
 
 
 async def burst(rig: Rig) -> None:
     """All clients and gateways send a crowd of calls, while the nodes are short of processor time."""
     cluster, refused = rig.cluster, await rig.cluster.counted(REFUSALS)
     crowd = [it for it in rig.record.targets if it.name == CROWD]
-    await asyncio.gather(rig.load.run(BURST_S, crowd), asyncio.to_thread(throttle, cluster))
+    async with rig.span("burst"):
+        await asyncio.gather(rig.load.run(BURST_S, crowd), asyncio.to_thread(throttle, cluster))
     rig.record.refusals.append(await cluster.counted(REFUSALS) - refused)
     rig.tell(f"a burst has ended, in which the nodes refused {rig.record.refusals[-1]} asks")
 
@@ -83,3 +88,4 @@ async def strike(rig: Rig, begin: float, every_s: float) -> None:
             rig.tell(f"killed node {victim}, which led the shards {led}")
             await asyncio.sleep(down_s)
             await cluster.start()
+        await rig.look_back()

@@ -18,6 +18,11 @@ SECONDS_MIN = WARM_UP_S + 12 * 60
 # Log files have 16 MiB, and are reused from the fifth on. One more fills while that is done, and entries that are
 # still needed are moved to files of their own, of which there are two while they are compacted.
 LOG_BYTES_MAX = (5 + 1 + 2) * 16 * MIB
+# The nodes' `history.max_mib` and `history.spend_max_mib`. It is their least value, so that a long run gets there.
+HISTORY_ROWS_MIB = 1
+# The store empties each segment of 512 KiB that is less than half in use. A page of at least eight rows comes with up
+# to nine changes, which with their headers triple it at most. Eight more segments are being filled, emptied or freed.
+HISTORY_BYTES_MAX = 2 * 3 * (2 * HISTORY_ROWS_MIB * MIB) + 8 * MIB // 2
 
 
 class Tolerance(NamedTuple):
@@ -39,11 +44,10 @@ TOLERANCES: dict[Resource, Tolerance] = {
     "connections": Tolerance(64),
     # Up to eight log files are open. That is less than one for each kill between the thirds of a run of 45 minutes.
     "descriptors": Tolerance(8),
-    # It is kept for a week, so it must grow, but by the minute and not by the call. The soak has about 50 rows a
-    # minute, each written six times with up to 3 kB. The store grows by segments of 512 KiB.
-    "history": Tolerance(2 * MIB, a_minute=MIB),
-    # Snapshots, whose size follows the calls that happen to be remembered: up to two periods' bursts.
-    "other files": Tolerance(MIB),
+    # Snapshots, whose size follows the calls that happen to be remembered: up to two periods' bursts. They also have
+    # tables that no run fills: each minute adds up to 48 top-ups, 40 records of the audit trail and 10 reports of
+    # ungated calls. These take up to 160 bytes each, and a node may have two snapshots of them.
+    "other files": Tolerance(MIB, a_minute=(48 + 40 + 10) * 160 * 2),
 }
 
 
@@ -76,3 +80,10 @@ def bounded_log(gauge: Gauge, samples: Sequence[Sample], reused: bool) -> Findin
     if peak <= LOG_BYTES_MAX and not reused:
         return Finding("flat", subject, "not judged", f"{detail}; the run was too short for a file to be reused")
     return Finding.of("flat", subject, peak <= LOG_BYTES_MAX, detail)
+
+
+def bounded_history(gauge: Gauge, samples: Sequence[Sample]) -> Finding:
+    """The history grows by design until its rows are at their limits, which takes hours, so it has a ceiling too."""
+    peak = max(it.value for it in samples)
+    detail = f"its peak was {shown('history', peak)} (at most {shown('history', HISTORY_BYTES_MAX)})"
+    return Finding.of("flat", f"{gauge.owner}, history", peak <= HISTORY_BYTES_MAX, detail)

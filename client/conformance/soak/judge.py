@@ -1,12 +1,12 @@
 """Compares the record of a run with what docs/concepts/guarantees.md and accounts.md promise."""
 
-from bisect import bisect_left
+from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from typing import assert_never
 
 from . import flatness, money, windows
-from .excuses import gated, is_lost, may_be_ungated, seconds_at_work
+from .excuses import gated, may_be_ungated, seconds_at_work, seconds_in_debt
 from .plan import CROWD, ENVOY, OPEN_GATEWAY, PERIOD_S, TRUST_ABOVE_S, Cap, Target
 from .record import Calls, Counts, Finding, Record, Stream
 
@@ -16,6 +16,8 @@ START_LAG_S = 1.0
 # A leader reads the wall clock once a minute, and NTP may slew it by 30 ms in between. A start may also be granted a
 # horizon of 30 ms ahead.
 RESET_LEAD_S = 0.06
+# A call that was granted before its cap was lowered has arrived by then, even with the longest reply window.
+LOWERED_AFTER_S = 5
 # A client that has just missed a window waits for the next, which a failover may delay.
 PAUSE_MAX_S = 2 * PERIOD_S + 5
 # Below these, the run has not put a cap, or prepaid grants, to the test.
@@ -66,14 +68,26 @@ def histories(record: Record, cap: Cap, streams: Sequence[Calls]) -> Iterator[Ca
         yield merged(streams)
     else:
         yield merged([it.only(lambda at, _: at <= lost[0].end) for it in streams])
-        yield merged([it.only(lambda at, _: not is_lost(record, at)) for it in streams])
+        yield merged([it.only(lambda at, _: not lost[0].begin < at <= lost[0].end) for it in streams])
 
 
 def kept(record: Record, subject: str, peak: windows.Peak, most: int, per_s: float) -> Finding:
     detail = f"peak of {peak.calls:g} calls at {peak.at:.1f} s (at most {most})"
     if peak.calls > most:
         detail += stall_before(record, peak.at, per_s)
+        if any(it.begin <= peak.at <= it.end + per_s for it in record.during("burst")):
+            detail += "; that window had a burst"
     return Finding.of("cap", subject, peak.calls <= most, detail)
+
+
+def peak_while_lowered(record: Record, cap: Cap, arrived: Sequence[float]) -> windows.Peak:
+    """Of the windows that end under the lower cap. They may begin before it, since past use still counts."""
+    peaks = []
+    for span in record.during("lowered"):
+        first, end = (bisect_right(arrived, it) for it in (span.begin + LOWERED_AFTER_S, span.end))
+        for last in range(first, end):
+            peaks.append(windows.Peak(last + 1 - bisect_right(arrived, arrived[last] - cap.per_s), arrived[last]))
+    return windows.highest(peaks)
 
 
 def cap_of(record: Record, target: Target, cap: Cap, tenants: Sequence[str]) -> Iterator[Finding]:
@@ -81,19 +95,19 @@ def cap_of(record: Record, target: Target, cap: Cap, tenants: Sequence[str]) -> 
     streams = [gated(record, Stream(target.name, it)) for it in tenants]
     if cap.upstream:
         streams = [it.only(lambda _, upstream: upstream == cap.upstream) for it in streams]
-    peak = windows.highest([peak_of(cap, it, target.workers) for it in histories(record, cap, streams)])
+    known = list(histories(record, cap, streams))
+    peak = windows.highest([peak_of(cap, it, target.workers) for it in known])
     yield kept(record, subject, peak, cap.depth or cap.calls, cap.per_s)
-    arrived = merged(streams).arrived
-    if cap.lowered and (spans := record.during("lowered")):
-        parts = [arrived[bisect_left(arrived, it.begin) : bisect_left(arrived, it.end)] for it in spans]
-        peak = windows.highest([windows.sliding(it, cap.per_s) for it in parts])
+    if cap.lowered:
+        peak = peak_while_lowered(record, cap, known[-1].arrived)
         yield kept(record, f"{subject}, lowered", peak, cap.lowered, cap.per_s)
+    calls = sum(len(it.arrived) for it in streams)
     if cap.binds:
         counted_s = target.takes_s if cap.kind == "slots" else cap.per_s
-        used = len(arrived) * counted_s / (cap.calls * max(seconds_at_work(record, 0, record.seconds), 1))
+        used = calls * counted_s / (cap.calls * max(seconds_at_work(record, 0, record.seconds), 1))
         yield Finding.of("load", subject, used >= USED_MIN, f"{used:.0%} of the cap (at least {USED_MIN:.0%})")
     elif cap.upstream:
-        yield Finding.of("load", subject, bool(arrived), f"{len(arrived)} calls (at least 1)")
+        yield Finding.of("load", subject, calls > 0, f"{calls} calls (at least 1)")
 
 
 def caps(record: Record, target: Target) -> Iterator[Finding]:
@@ -102,14 +116,15 @@ def caps(record: Record, target: Target) -> Iterator[Finding]:
             yield from cap_of(record, target, cap, tenants)
 
 
-def progress(record: Record, stream: Stream) -> Finding:
+def progress(record: Record, target: Target, stream: Stream, begin: float = 0) -> Finding:
     arrived = record.calls[stream].arrived
-    times = [0, *sorted(it for it in arrived if it < record.seconds), record.seconds]
+    most_s = PAUSE_MAX_S + (seconds_in_debt(record, stream) if stream.tenant in target.payers else 0)
+    times = [begin, *sorted(it for it in arrived if it < record.seconds), record.seconds]
     # Shorter pauses cannot fail, and are most of them.
     pauses = [(b - a if b - a < 1 else seconds_at_work(record, a, b), a) for a, b in pairwise(times)]
     longest, since = max(pauses)
-    detail = f"{len(arrived)} calls, longest pause {longest:.1f} s from {since:.1f} s (at most {PAUSE_MAX_S} s)"
-    return Finding.of("progress", ", ".join(stream), longest <= PAUSE_MAX_S, detail)
+    detail = f"{len(arrived)} calls, longest pause {longest:.1f} s from {since:.1f} s (at most {most_s} s)"
+    return Finding.of("progress", ", ".join(stream), longest <= most_s, detail)
 
 
 def client(record: Record, target: Target, stream: Stream) -> Iterator[Finding]:
@@ -143,6 +158,10 @@ def faults(record: Record) -> Iterator[Finding]:
     for lost in record.during("lost"):
         calls = sum(lost.begin < at <= lost.end for it in record.calls.values() for at in it.arrived)
         yield Finding.of("faults", "restore", calls > 0, f"{calls} calls were made after the backup (at least 1)")
+    if any(it.changes for it in record.targets):
+        lowered, errors = len(record.during("lowered")), record.failed_changes
+        detail = f"caps were lowered {lowered} times (at least 1), and {len(errors)} changes failed"
+        yield Finding.of("faults", "changes", lowered > 0 and not errors, ": ".join([detail, *errors[:1]]))
     if any(OPEN_GATEWAY in it.tenants for it in record.targets):
         outages = record.during("outage")
         met = sum(any(it.begin <= at <= it.end for at in record.ungated) for it in outages)
@@ -154,6 +173,16 @@ def faults(record: Record) -> Iterator[Finding]:
         yield Finding.of("load", "edge node", record.block_starts > 0, detail)
 
 
+def early_failures(record: Record, begin: float) -> list[Finding]:
+    """Those that the calls from `begin` on already show, in a run that goes on."""
+    findings = [ungated(record)]
+    for target in record.targets:
+        findings += (it for it in caps(record, target) if it.check == "cap")
+        if target.name != CROWD:
+            findings += (progress(record, target, Stream(target.name, it), begin) for it in target.tenants)
+    return [it for it in findings if it.verdict == "failed"]
+
+
 def judge(record: Record) -> list[Finding]:
     is_whole = record.broke_off is None
     findings = list(faults(record)) if is_whole else [Finding("run", "broke off", "failed", str(record.broke_off))]
@@ -162,7 +191,7 @@ def judge(record: Record) -> list[Finding]:
         findings += caps(record, target)
         for stream in (Stream(target.name, it) for it in target.tenants):
             if target.name != CROWD:
-                findings.append(progress(record, stream))
+                findings.append(progress(record, target, stream))
             if is_whole and stream.tenant != ENVOY:
                 findings += client(record, target, stream)
         if target.priced:
@@ -170,6 +199,8 @@ def judge(record: Record) -> list[Finding]:
     for gauge, samples in record.samples.items():
         if gauge.resource == "log":
             findings.append(flatness.bounded_log(gauge, samples, gauge.owner in record.reused_log))
+        elif gauge.resource == "history":
+            findings.append(flatness.bounded_history(gauge, samples))
         else:
             findings.append(flatness.flat(gauge, samples, record.seconds))
     return sorted(findings, key=lambda it: it.check)

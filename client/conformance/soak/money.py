@@ -3,10 +3,9 @@
 from collections.abc import Iterator
 
 from .excuses import gated
-from .plan import TOP_UP_MICRO_USD, Target, dollars
+from .plan import PICO_IN_MICRO, TOP_UP_MICRO_USD, Target, dollars
 from .record import Finding, Reading, Record, Row, Stream
 
-PICO_IN_MICRO = 10**6
 # Below this part of what it has paid, a tenant has not put its credit to the test.
 SPENT_MIN = 0.5
 

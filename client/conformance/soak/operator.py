@@ -44,10 +44,15 @@ class Operator:
         rig = self._rig
         while rig.provider.now() + 2 * CHANGE_EVERY_S < until:
             await asyncio.sleep(CHANGE_EVERY_S)
-            await self._apply(lowered=True)
-            async with rig.span("lowered"):
-                await asyncio.sleep(CHANGE_EVERY_S)
-            await self._apply(lowered=False)
+            try:
+                await self._apply(lowered=True)
+                async with rig.span("lowered"):
+                    await asyncio.sleep(CHANGE_EVERY_S)
+                await self._apply(lowered=False)
+            except Failure as failure:
+                # Either cap may then be in force, so all else can still be judged. The judge fails the run for it.
+                rig.record.failed_changes.append(str(failure))
+                rig.tell(f"FAILED: {failure}")
 
     async def _apply(self, *, lowered: bool) -> None:
         changing = (it for it in self._rig.record.targets if it.changes)

@@ -24,6 +24,7 @@ CALL_MICRO_USD, RESERVED_MICRO_USD = 87, 137
 TOP_UP_MICRO_USD, PAYER_WEIGHT = 300, 500
 # The credit of the other tenants, which no run uses up.
 AMPLE_MICRO_USD = 10**12
+PICO_IN_MICRO = 10**6
 
 # In dollars per million tokens of input and output. They have all six decimals, so that any rounding shows in the
 # ledger. The provider has the same in a form of its own.

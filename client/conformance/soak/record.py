@@ -1,8 +1,9 @@
 """All that a run has seen, which is all that the judge reads. Times are seconds since the load began."""
 
+from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import compress
 from typing import Literal, NamedTuple
 
@@ -20,7 +21,7 @@ class Stream(NamedTuple):
 class Calls:
     """What the provider saw of a stream, with one item for each call in every list, in no exact order.
 
-    Plain numbers keep the garbage collector's pauses short.
+    Plain numbers give the garbage collector no further objects to track.
     """
 
     arrived: list[float] = field(default_factory=list)
@@ -34,6 +35,11 @@ class Calls:
         """The calls for whose arrival and upstream `keeps` holds."""
         kept = list(map(keeps, self.arrived, self.upstream))
         return Calls(**{name: list(compress(items, kept)) for name, items in vars(self).items()})
+
+    def since(self, at: float) -> "Calls":
+        """A copy of the calls from about this time on. Its cost does not grow with the earlier ones."""
+        first = bisect_left(self.arrived, at)
+        return Calls(**{name: items[first:] for name, items in vars(self).items()})
 
 
 class Counts(NamedTuple):
@@ -69,15 +75,15 @@ class TopUp(NamedTuple):
     tenant: str
 
 
-SpanKind = Literal["quiet", "outage", "lost", "restore", "used up", "lowered"]
+SpanKind = Literal["quiet", "outage", "lost", "restore", "used up", "lowered", "burst"]
 
 
 class Span(NamedTuple):
-    """A time in which something else is promised than usual.
+    """A time in which the run differs from its usual course.
 
     `quiet`: the load has stopped. `outage`: a majority is dead. `lost`: from the backup until the cluster's end.
     `restore`: from then until a new cluster runs. `used up`: its limits still count what the backup may have missed.
-    `lowered`: the lower caps are certainly in force.
+    `lowered`: the lower caps are certainly in force. `burst`: the nodes are overloaded, which excuses nothing.
     """
 
     kind: SpanKind
@@ -126,6 +132,8 @@ class Record:
     readings: list[Reading] = field(default_factory=list)
     top_ups: list[TopUp] = field(default_factory=list)
     spans: list[Span] = field(default_factory=list)
+    failed_changes: list[str] = field(default_factory=list)
+    """The errors of the operator's changes of caps."""
     ungated: list[float] = field(default_factory=list)
     """When the calls arrived that a gateway has let through without a decision."""
     refusals: list[int] = field(default_factory=list)
@@ -141,6 +149,11 @@ class Record:
 
     def during(self, *kinds: SpanKind) -> list[Span]:
         return [it for it in self.spans if it.kind in kinds]
+
+    def lately(self, since: float, now: float) -> "Record":
+        """A run that goes on, with a copy of only its latest calls."""
+        calls = defaultdict(Calls, {stream: it.since(since) for stream, it in self.calls.items()})
+        return replace(self, seconds=now, calls=calls, ungated=[it for it in self.ungated if it >= since])
 
 
 class Finding(NamedTuple):

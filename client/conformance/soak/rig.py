@@ -14,6 +14,8 @@ from runner import Failure
 from runner.cluster import PATIENCE_S, Cluster
 
 from . import store
+from .flatness import MIB
+from .judge import early_failures
 from .load import Load
 from .plan import PERIOD_S, TRUST_ABOVE_S
 from .provider import RecordingProvider
@@ -66,9 +68,24 @@ class Rig:
     load: Load
     record: Record
     backed_up_at: float = 0
+    looked_back_at: float = 0
 
     def tell(self, event: str) -> None:
         print(f"{self.provider.now():6.0f} s: {event}", file=sys.stderr)
+
+    async def look_back(self) -> None:
+        """Tells how the run stands, so that a failure need not wait for its end. No outage may be under way."""
+        record, now = self.record, self.provider.now()
+        since = max(self.looked_back_at - max(cap.per_s for it in record.targets for cap in it.caps), 0)
+        self.looked_back_at = now
+        for it in await asyncio.to_thread(early_failures, record.lately(since, now), since):
+            self.tell(f"FAILED: {it.check} of {it.subject}: {it.detail}")
+        calls = sum(len(it.arrived) for it in record.calls.values())
+        estimated = await self.cluster.counted("weir_estimated_calls_total")
+        memory = (
+            f"{key.owner} {it[-1].value // MIB}" for key, it in record.samples.items() if "memory" in key.resource
+        )
+        self.tell(f"{calls} calls, {estimated} estimated by the running nodes; MiB of memory: {', '.join(memory)}")
 
     async def sleep_until(self, at: float) -> None:
         await asyncio.sleep(at - self.provider.now())

@@ -1,6 +1,7 @@
 """Starts the cluster and its callers, restores it from a backup, and keeps up the load while the faults strike."""
 
 import asyncio
+import gc
 from collections.abc import Sequence
 from contextlib import AsyncExitStack
 from pathlib import Path
@@ -13,6 +14,7 @@ from runner.envoy import closed_with_tls, start_envoy
 
 from . import mix, plan
 from .faults import strike
+from .flatness import HISTORY_ROWS_MIB
 from .gateways import FAR_REGION, Gateway
 from .load import Load, having, open_clients
 from .operator import Operator
@@ -22,6 +24,7 @@ from .rig import EDGE, RECORD, SHARDS, SURVIVOR, Rig, saving, start_provider
 
 # No call of Envoy may go out without a decision, since no cap is promised for it.
 NODE_SETTINGS = '[http]\noutage = "closed"\n'
+NODE_SETTINGS += f"[history]\nmax_mib = {HISTORY_ROWS_MIB}\nspend_max_mib = {HISTORY_ROWS_MIB}\n"
 # The restore restarts every node, which would hide a leak. So it has the first minute, and the kills have the rest.
 RESTORE_S = 60
 BEFORE_BACKUP_S, AFTER_BACKUP_S = 12, 4
@@ -83,6 +86,8 @@ async def soak(stack: AsyncExitStack, directory: Path, programs: Sequence[Progra
     begin = rig.provider.begin()
     with saving(rig.record, directory / RECORD, begin):
         await lose_and_restore(rig, operator)
+        # The record's lists exist by now. A collector that went through them would stall this process ever longer.
+        gc.freeze()
         async with asyncio.TaskGroup() as group:
             group.create_task(load.run(max(settings.seconds - rig.provider.now(), 0)))
             group.create_task(operator.pay(settings.seconds))
