@@ -128,6 +128,12 @@ def test_a_part_with_its_network_can_fail(run):
     assert run("nightly", "advisories", failing="check advisories")[:2] == (1, {"advisories": "FAILED"})
 
 
+def test_a_part_whose_tests_are_gone_fails(run):
+    status, results, calls = run("nightly", "overload", "threads")
+    assert (status, results) == (1, {"overload": "FAILED", "threads": "ok"})
+    assert calls[0].endswith("-- --list --ignored throttled::")
+
+
 def test_each_script_runs_its_own_form_of_the_gateways_suite(run):
     assert run("run", "gateway")[2] == ["cargo test --workspace --locked --no-run", "gateway"]
     assert run("nightly", "gateway")[2] == ["gateway slow"]
