@@ -5,7 +5,8 @@ use std::error::Error;
 use weir_admission::State;
 use weir_fuzz::plan::Plan;
 use weir_fuzz::{
-    apply, client_frame, peer_frame, policy_file, profile_file, reports, response, snapshot, stored,
+    apply, client_frame, gateway_request, http_request, peer_frame, policy_file, profile_file,
+    reports, response, snapshot, stored,
 };
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -14,6 +15,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     let run = match target.as_str() {
         "apply" => apply::run,
         "client_frame" => client_frame::run,
+        "gateway_request" => gateway_request::run,
+        "http_request" => http_request::run,
         "peer_frame" => peer_frame::run,
         "policy_file" => policy_file::run,
         "profile_file" => profile_file::run,
