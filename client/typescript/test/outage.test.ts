@@ -5,7 +5,9 @@ import { once } from "node:events";
 import { createServer, type AddressInfo } from "node:net";
 import { test } from "node:test";
 import { checked } from "../dist/call/index.js";
+import { UNGATED_MAX } from "../dist/limits.js";
 import { LocalShare } from "../dist/outage/local-share.js";
+import { Reports } from "../dist/outage/reports.js";
 import { limit, ONE, Probe, seeded, serve, SLOT, target, touchy, until, used } from "./support/index.ts";
 
 test("ungated calls are charged afterwards, and a wrong one spoils no others", async (t) => {
@@ -139,4 +141,14 @@ test("requests that a runtime has dropped block no later calls", async (t) => {
   probe.fault = undefined;
   assert.equal((await (await probe.weir.admit({ target: name, cost: ONE })).release()).status, "applied");
   assert.equal(await probe.weir.flush(10), false);
+});
+
+test("calls that still run leave room for the reports of those that have ended, and a lost one is counted", () => {
+  const context = { stats: { reportsDropped: 0 }, warn: () => undefined };
+  const reports = new Reports(context as never, {} as never, {} as never, () => true);
+  const begin = () => reports.begin({ ...checked({ target: "t", cost: ONE }), id: "1" }, "attempt");
+  for (let count = 0; count < UNGATED_MAX; count++) begin();
+  for (let count = 0; count <= UNGATED_MAX / 2; count++) begin()({});
+  reports.stop();
+  assert.equal(context.stats.reportsDropped, 1);
 });

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -199,7 +200,7 @@ func TestReportsAndTheirBufferAreBounded(t *testing.T) {
 		call.Labels[fmt.Sprint(number)] = strings.Repeat("<", wire.NameBytesMax)
 	}
 	for number := range UngatedMax + 1 {
-		if added := ungated.Keep(&Kept{Call: call, SentAt: at(0)}); added != (Added{NeedsReporter: number == 0, IsLost: number == UngatedMax}) {
+		if added := ungated.End(&Kept{Call: call, SentAt: at(0)}, Ending{}); added != (Added{NeedsReporter: number == 0, IsLost: number == UngatedMax}) {
 			t.Fatalf("call %d: %+v", number, added)
 		}
 	}
@@ -208,6 +209,29 @@ func TestReportsAndTheirBufferAreBounded(t *testing.T) {
 	calls := batch.Report.Calls
 	if ungated.Answered(batch, nil); len(text) > 256<<10 || ungated.Len() != UngatedMax-len(calls) || calls[0].Age != 4e9 {
 		t.Fatalf("%d bytes in %d calls, %d left", len(text), len(calls), ungated.Len())
+	}
+}
+
+func TestRunningCallsLeaveRoomForThoseThatHaveEnded(t *testing.T) {
+	var ungated Ungated
+	running := make([]*Kept, UngatedMax)
+	for number := range running {
+		running[number] = &Kept{Call: callOf("a", "", "m", 1)}
+		ungated.Keep(running[number])
+	}
+	for number := range UngatedMax / 2 {
+		if ungated.End(&Kept{Call: callOf("a", "", "m", 1)}, Ending{}).IsLost {
+			t.Fatalf("call %d is lost", number)
+		}
+	}
+	for ungated.IsWaiting("t") {
+		batch := ungated.Next("t", wire.ReportCallsMax, true, at(0))
+		ungated.Answered(batch, slices.Repeat([]string{"charged"}, len(batch.Report.Calls)))
+	}
+	// The last of the running calls had found no room.
+	ungated.End(running[UngatedMax-1], Ending{Outcome: "ok"})
+	if calls := ungated.Next("t", 2, true, at(0)).Report.Calls; len(calls) != 1 || calls[0].Outcome != "ok" {
+		t.Fatalf("got %+v", calls)
 	}
 }
 

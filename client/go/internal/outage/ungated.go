@@ -56,10 +56,14 @@ type Added struct {
 	IsEstimate    bool // there is none for its response
 }
 
-// Keep adds a call that runs.
+// Keep adds a call that runs, unless half of the room is taken. Such a call can try again when it ends, and one that has ended
+// cannot.
 func (u *Ungated) Keep(kept *Kept) Added {
 	u.mu.Lock()
 	defer u.mu.Unlock()
+	if u.count >= UngatedMax/2 {
+		return Added{}
+	}
 	return u.add(kept)
 }
 

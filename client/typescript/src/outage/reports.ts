@@ -74,7 +74,7 @@ export class Reports {
     this.#remove(call);
     if (ending.outcome === "not_sent" && !call.mayBeBooked) return;
     if (this.#count >= UNGATED_MAX) {
-      this.#drop(call, `${UNGATED_MAX} of them are waiting for the cluster already`);
+      this.#lose(`${UNGATED_MAX} of them are waiting for the cluster already`);
       return;
     }
     if (!call.end(ending, UNGATED_RESPONSE_BYTES_MAX - this.#responseBytes)) {
@@ -201,8 +201,12 @@ export class Reports {
     return batch;
   }
 
+  /** A call that runs is not lost, since it comes back when it ends. */
   #drop(call: ReportedCall, why: string): void {
-    if (call.isRunning) return;
+    if (!call.isRunning) this.#lose(why);
+  }
+
+  #lose(why: string): void {
     this.#context.stats.reportsDropped++;
     this.#context.warn("report", `ungated calls will never be charged: ${why}`);
   }
