@@ -11,6 +11,9 @@ import (
 	"weir.invalid/weir/internal/wire"
 )
 
+// noSlots is the size of an upstream with a cap of 0 slots, since 0 stands for an unknown size.
+const noSlots = math.SmallestNonzeroFloat64
+
 // preferred returns those that pass the test, or all if none does.
 func preferred(all []*wire.Call, isGood func(*wire.Call) bool) []*wire.Call {
 	if good := slices.DeleteFunc(slices.Clone(all), func(it *wire.Call) bool { return !isGood(it) }); len(good) > 0 {
@@ -129,7 +132,7 @@ func sizesOf(group []*wire.Call, target *wire.Target) []float64 {
 	}
 	at := slices.IndexFunc(measures[:], func(sizes []float64) bool { return !slices.Contains(sizes, 0) })
 	if at < 0 {
-		at = slices.IndexFunc(measures[:], func(sizes []float64) bool { return sum(sizes) > 0 })
+		at = slices.IndexFunc(measures[:], func(sizes []float64) bool { return slices.Max(sizes) > noSlots })
 	}
 	if at < 0 {
 		return slices.Repeat([]float64{1}, len(group))
@@ -146,8 +149,7 @@ func sizesOf(group []*wire.Call, target *wire.Target) []float64 {
 func slotsOf(call *wire.Call, target *wire.Target) float64 {
 	for _, it := range target.Upstreams {
 		if it.Name == call.Provider() && it.Slots != nil {
-			// A cap of 0 must not pass for none.
-			return max(float64(*it.Slots), math.SmallestNonzeroFloat64)
+			return max(float64(*it.Slots), noSlots)
 		}
 	}
 	return 0

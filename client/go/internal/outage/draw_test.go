@@ -140,3 +140,14 @@ func TestAnAliasOfTheTargetLeadsToAnUpstreamsOwnPrice(t *testing.T) {
 		}
 	}
 }
+
+func TestACapOfNoSlotsAloneIsNoMeasure(t *testing.T) {
+	const rate = `"provider_limits": [{"dimension": "requests", "per_us": 1, "cap": `
+	target := from[wire.Target](t, `{"upstreams": [{"name": "a", "slots": 0}],
+		"policy": {"upstreams": [{"name": "a"}, {"name": "b", `+rate+`1}]}, {"name": "c", `+rate+`9}]}]}}`)
+	call := &wire.Call{Cost: map[string]int64{"requests": 1}}
+	group := Candidates(call, wire.Routing{Upstreams: []string{"a", "b", "c"}}, target)[0]
+	if got := fmt.Sprint(sizesOf(group, target)); got != "[5 1 9]" {
+		t.Fatal(got)
+	}
+}
