@@ -1,7 +1,9 @@
 """What the exceptions of real HTTP libraries say about a call."""
 
 import asyncio
+import errno
 import json
+import ssl
 import threading
 import time
 import urllib.request
@@ -10,7 +12,7 @@ from email.message import Message
 from email.utils import formatdate
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from typing import Any
-from urllib.error import HTTPError
+from urllib.error import HTTPError, URLError
 
 import aiohttp
 import httpx
@@ -20,7 +22,7 @@ import requests
 from servers import free_port
 
 from weir_client import Outcome, outcome_of
-from weir_client._outcome import error_status_of
+from weir_client._outcome import error_body_of, error_status_of, is_unanswered
 
 
 class Provider(BaseHTTPRequestHandler):
@@ -73,7 +75,34 @@ def test_of_libraries(provider: str, library: str, monkeypatch: pytest.MonkeyPat
     assert found == expected
 
 
-def test_only_a_providers_sdk_says_that_a_call_was_turned_down() -> None:
+@pytest.mark.parametrize("library", ["urllib", "requests", "httpx", "aiohttp"])
+def test_a_library_speaks_for_a_provider_only_with_its_url(
+    provider: str, library: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("no_proxy", "127.0.0.1")
+
+    def error_at(path: str) -> Exception:
+        with pytest.raises((OSError, httpx.HTTPError, aiohttp.ClientError)) as raised:
+            LIBRARIES[library](provider + path)
+        return raised.value
+
+    refused = error_at("/503/v1/chat/completions?key=secret")
+    assert (error_status_of(refused), error_body_of(refused), is_unanswered(refused)) == (503, "", False)
+    assert error_status_of(error_at("/503/survey/responses")) is None
+    # The other two do not say which request has lost its connection.
+    assert is_unanswered(error_at("/hang-up/v1/chat/completions")) == (library in ("requests", "httpx"))
+    assert not is_unanswered(error_at("/hang-up/hook"))
+
+
+def test_only_a_failure_before_the_request_is_a_failed_connection() -> None:
+    untrusted, unreachable = ssl.SSLCertVerificationError(), OSError(errno.EHOSTUNREACH, "")
+    before = [requests.exceptions.SSLError(untrusted), URLError(untrusted), URLError(unreachable)]
+    after = [ssl.SSLEOFError(), unreachable, URLError(TimeoutError()), aiohttp.SocketTimeoutError()]
+    assert [outcome_of(it).connection_failed for it in (*before, aiohttp.ConnectionTimeoutError())] == [True] * 4
+    assert [outcome_of(it) for it in after] == [Outcome("failed")] * 4
+
+
+def test_only_a_provider_says_that_a_call_was_turned_down() -> None:
     class HTTPException(Exception):
         status_code = 422
 

@@ -145,6 +145,15 @@ def test_only_an_error_is_searched_for_its_cause(weir: Cluster) -> None:
     assert grant.failover(call) is not None
 
 
+def test_a_call_fails_over_after_a_providers_error_in_a_plain_library(weir: Cluster) -> None:
+    call, client = Call(weir.routed_target(), cost=ONE, upstreams=BOTH), patient(weir)
+    for path, goes_on in {"/hook": False, "/v1/chat/completions": True}.items():
+        response = httpx.Response(400, text="Invalid model", request=httpx.Request("POST", f"http://127.0.0.1{path}"))
+        with pytest.raises(httpx.HTTPStatusError), client.admit(call) as grant:
+            response.raise_for_status()
+        assert (grant.failover(call) is not None) == goes_on
+
+
 def test_all_tries_of_a_call_share_its_deadline(weir: Cluster) -> None:
     call = Call(weir.routed_target(), cost=ONE, upstreams=BOTH, deadline=600)
     with patient(weir).admit(call) as grant:

@@ -10,17 +10,23 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from email.utils import mktime_tz, parsedate_tz
 from typing import Any, Literal
+from urllib.error import URLError
 
+from ._endpoint import is_about_provider
 from ._limits import RETRY_AFTER_MAX_S
 from ._refusal import kept_in, read_from
 from .errors import WeirError
 
 # 529 is how some providers say that they are overloaded.
 THROTTLED_STATUSES = (429, 529)
-# Of httpx, requests, urllib3, aiohttp and boto3. By name, so that none of them has to be installed.
+# Of httpx, requests, urllib3, aiohttp, boto3 and ssl. By name, so that none of them has to be installed.
 _NOT_CONNECTED = {
     *("ConnectError", "ConnectTimeout", "NewConnectionError", "ClientConnectorError"),
-    *("EndpointConnectionError", "ConnectTimeoutError"),
+    *("EndpointConnectionError", "ConnectTimeoutError", "ConnectionTimeoutError", "SSLCertVerificationError"),
+}
+# Their errors, and that of the SDKs, for a request that may have been sent and has no whole answer.
+_UNANSWERED = {
+    *("APIConnectionError", "TimeoutException", "NetworkError", "RemoteProtocolError", "Timeout", "ConnectionError"),
 }
 # Their errors before any try to connect, which say nothing about the provider.
 _NOT_TRIED = {"PoolTimeout", "ParamValidationError", "NoCredentialsError"}
@@ -81,11 +87,18 @@ def outcome_of(error: BaseException) -> Outcome:
         if (answer := _answer_in(cause)) is not None:
             status, headers = answer
             return Outcome("throttled", _retry_after(headers)) if status in THROTTLED_STATUSES else Outcome("failed")
-        if isinstance(cause, ConnectionRefusedError | socket.gaierror) or _kinds_of(cause) & _NOT_CONNECTED:
+        if _has_not_connected(cause):
             return Outcome("not_sent", connection_failed=not is_shortage(cause))
         if _kinds_of(cause) & _NOT_TRIED:
             return Outcome("not_sent")
     return Outcome("failed")
+
+
+def _has_not_connected(error: BaseException) -> bool:
+    if isinstance(error, URLError) and isinstance(error.reason, OSError):
+        # urllib wraps only what fails before the request is complete. Its timeout may be that of the last write.
+        return error.reason.errno in (errno.EHOSTUNREACH, errno.ENETUNREACH)
+    return isinstance(error, ConnectionRefusedError | socket.gaierror) or bool(_kinds_of(error) & _NOT_CONNECTED)
 
 
 def error_status_of(error: BaseException) -> int | None:
@@ -109,21 +122,24 @@ def _status_of_first_event(error: BaseException) -> int:
 
 
 def error_body_of(error: BaseException) -> str:
-    """The body of the provider's error behind an exception of its SDK. Empty for any other exception."""
+    """The body of the provider's error behind an exception, as far as it has been read. Otherwise it is empty."""
     found = next((it for it in _causes(error) if _is_of_provider(it)), None)
     if found is None or refusal_of(error) is not None:
         return ""
     # A stream's response has no text to read, and the message is then all that is known.
     with suppress(Exception):
         response: Any = getattr(found, "response", None)
-        if response.status_code >= 400 and isinstance(response.text, str) and response.text:
+        # requests would wait for the rest of a stream.
+        is_read = getattr(response, "_content_consumed", True)
+        if response.status_code >= 400 and is_read and isinstance(response.text, str) and response.text:
             return response.text
-    return json.dumps({"error": {"message": str(found)}})
+    # The message of an HTTP library has the URL, and with it perhaps a key.
+    return json.dumps({"error": {"message": str(found)}}) if _is_of_sdk(found) else ""
 
 
 def is_unanswered(error: BaseException) -> bool:
-    """True if a provider's SDK says that the call which raised an exception got no response, as after a timeout."""
-    found = any(_is_of_provider(it) and "APIConnectionError" in _kinds_of(it) for it in _causes(error))
+    """True if an exception says that a request to a provider got no response, as after a timeout."""
+    found = any(_is_of_provider(it) and _kinds_of(it) & _UNANSWERED for it in _causes(error))
     return found and refusal_of(error) is None
 
 
@@ -137,6 +153,10 @@ def _kinds_of(error: BaseException) -> set[str]:
 
 
 def _is_of_provider(error: BaseException) -> bool:
+    return _is_of_sdk(error) or is_about_provider(error)
+
+
+def _is_of_sdk(error: BaseException) -> bool:
     modules = [f"{kind.__module__}." for kind in type(error).__mro__]
     if any(it.startswith("botocore.") for it in modules):
         return str(getattr(error, "operation_name", "")).startswith(_BEDROCK_OPERATIONS)
