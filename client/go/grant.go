@@ -6,6 +6,7 @@ import (
 	"maps"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weir.invalid/weir/internal/clock"
@@ -41,6 +42,9 @@ type running struct {
 	answer  *wire.Admitted
 	asked   clock.Instant
 	ungated *ungated // nil if the cluster decided
+
+	isSent atomic.Bool          // by [Grant.Transport]
+	scan   atomic.Pointer[scan] // of the response that a transport has got
 
 	mu         sync.Mutex
 	late       time.Duration
@@ -132,12 +136,14 @@ func (g *Grant) Run(send func(*Grant) error) error {
 	result := Result{Outcome: OutcomeFailed}
 	defer func() { g.Release(result) }()
 	err := send(g)
-	if err == nil {
+	switch answer := g.call.scan.Load(); {
+	case err == nil:
 		result.Outcome = OutcomeOK
-	} else if g.Upstream() != "" && isUnconnected(err) {
-		result = Result{ConnectionFailed: true}
-	} else {
-		result.Unanswered = g.Upstream() != "" && isUnanswered(err)
+	case answer != nil:
+		// An SDK need not close a stream in which it has found an error.
+		answer.release(false)
+	case g.Upstream() != "":
+		result = resultOfError(err)
 	}
 	return err
 }
@@ -166,10 +172,12 @@ func (g *Grant) Wait(ctx context.Context) (Receipt, error) {
 
 // release takes the response too, which may be nil.
 func (r *running) release(result Result, response *wire.Response) {
+	stated, err := result.checked()
+	response = cmp.Or(response, stated)
 	r.mu.Lock()
 	wasReleased, late := r.isReleased, r.late
 	if !wasReleased {
-		r.isReleased, r.isRefused = true, result.isRefusal()
+		r.isReleased, r.isRefused = true, err == nil && result.isRefusal(response)
 	}
 	r.cleanup.Stop()
 	if r.heartbeat != nil {
@@ -182,13 +190,12 @@ func (r *running) release(result Result, response *wire.Response) {
 		}
 		return
 	}
-	stated, err := result.checked()
 	if err != nil {
 		r.refuse(err)
-		result, stated = Result{Outcome: OutcomeFailed}, nil
+		result, response = Result{Outcome: OutcomeFailed}, nil
 	}
 	r.client.warnOfUnused(result)
-	if response = cmp.Or(response, stated); r.ungated != nil {
+	if r.ungated != nil {
 		r.releaseUngated(result, response)
 		return
 	}

@@ -10,11 +10,14 @@ import (
 	"errors"
 	"hash/fnv"
 	"net"
+	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"weir.invalid/weir/internal/outage"
 	"weir.invalid/weir/internal/provider"
@@ -32,6 +35,7 @@ func (g *Grant) ConnectionFailed() { g.Release(Result{ConnectionFailed: true}) }
 // It returns false unless the connection has failed, or the upstream has answered with 401 to 404, 408, 429, 5xx, or a
 // [Result.ErrorBody] about its billing, key, account, load or model. So it does after a timeout, a 504 or a 524, since the upstream
 // may still serve and bill the call. It also does if no other upstream is left, the call would avoid three, or its Deadline has passed.
+// An error in a stream counts like its status if [Grant.Transport] has seen it come before any output.
 func (g *Grant) Failover(call Call) (Call, bool) {
 	g.call.mu.Lock()
 	isRefused := g.call.isRefused
@@ -64,32 +68,71 @@ var ownCauses = []string{
 	"invalid model", "unknown model", "unknown_model", "not a valid model", "model identifier is invalid",
 }
 
-func (r Result) isRefusal() bool {
-	// These two statuses are the timeouts of a proxy, behind which the call may go on.
-	if r.Status == 504 || r.Status == 524 {
+// isRefusal reports whether another upstream may serve a call that has ended like this. The response may be nil.
+func (r Result) isRefusal(response *wire.Response) bool {
+	if response == nil {
+		return r.ConnectionFailed || r.Outcome == OutcomeThrottled
+	}
+	status, text := response.Status, strings.ToLower(cmp.Or(r.ErrorBody, response.Error))
+	// Only a stream's output is measured. Any other answer shows its output by its usage.
+	hasOutput := response.Usage != ""
+	if response.OutputBytes != nil {
+		hasOutput = *response.OutputBytes > 0
+	}
+	if status >= 200 && status < 300 && text != "" && !hasOutput {
+		status = statusOfEvent(text)
+	}
+	// 504 and 524 are the timeouts of a proxy, behind which the call may go on.
+	if status < 400 || status == 504 || status == 524 {
 		return false
 	}
-	text := strings.ToLower(r.ErrorBody)
-	isNamed := r.Status >= 400 && slices.ContainsFunc(ownCauses, func(it string) bool { return strings.Contains(text, it) })
-	isError := r.Status >= 500 || slices.Contains([]int{401, 402, 403, 404, 408, 429}, r.Status)
-	return r.ConnectionFailed || r.Outcome == OutcomeThrottled || isError || isNamed
+	isNamed := slices.ContainsFunc(ownCauses, func(it string) bool { return strings.Contains(text, it) })
+	return status >= 500 || slices.Contains([]int{401, 402, 403, 404, 408, 429}, status) || isNamed
 }
 
-// isUnconnected reports whether a request to a provider has failed before any byte of it has left. Any other error does not count,
-// since it may be a database's or a webhook's, after the call was served.
-func isUnconnected(err error) bool {
+var codeOfEvent = regexp.MustCompile(`"code":([45]\d\d)\b`)
+
+// statusOfEvent returns the status that an error within a success stands for. Gemini and OpenRouter give it as the code, and
+// Anthropic and OpenAI have types for the failures of their servers.
+func statusOfEvent(text string) int {
+	if code := codeOfEvent.FindStringSubmatch(text); code != nil {
+		status, _ := strconv.Atoi(code[1])
+		return status
+	}
+	if strings.Contains(text, `"api_error"`) || strings.Contains(text, `"server_error"`) {
+		return 500
+	}
+	return 400
+}
+
+// resultOfError returns what an error of its function says about a routed call.
+func resultOfError(err error) Result {
+	var request *url.Error
+	// Any other request may be to a webhook, and a socket's bare error may be a database's, after the call was served.
+	if errors.As(err, &request) && isToProvider(request) && isUnsent(request) {
+		// Neither a caller who hangs up nor a shortage in this process says anything about the provider.
+		return Result{Outcome: OutcomeNotSent, ConnectionFailed: !errors.Is(request, context.Canceled) && !wire.IsShortage(request)}
+	}
+	return Result{Outcome: OutcomeFailed, Unanswered: isUnanswered(err)}
+}
+
+func isToProvider(request *url.Error) bool {
+	address, err := url.Parse(request.URL)
+	return err == nil && provider.ServesModels(address.Hostname(), address.Path)
+}
+
+// isUnsent reports whether a request has failed before any byte of it has left.
+func isUnsent(request *url.Error) bool {
 	var (
-		request     *url.Error
+		own         *Error
 		certificate *tls.CertificateVerificationError
 	)
-	if !errors.As(err, &request) {
+	if errors.As(request, &own) {
 		return false
 	}
-	address, malformed := url.Parse(request.URL)
-	if malformed != nil || !provider.ServesModels(address.Hostname(), address.Path) {
-		return false
-	}
-	return errors.As(request, &certificate) || isUnanswered(request) && isNotConnected(request)
+	// net/http does not export the type of this timeout.
+	isHandshake := strings.HasSuffix(request.Error(), "net/http: TLS handshake timeout") || errors.Is(request, http.ErrSchemeMismatch)
+	return isNotConnected(request) || isHandshake || errors.As(request, &certificate)
 }
 
 // isUnanswered reports whether an error says that a request has timed out or lost its connection. Weir's own errors do not count.
@@ -108,9 +151,13 @@ func isUnanswered(err error) bool {
 // routing returns the checked fields of routing, which share no slice with the call.
 func (c Call) routing() (wire.Routing, error) {
 	routing := wire.Routing{Upstreams: setOf(c.Upstreams), Avoid: setOf(c.Avoid), Affinity: c.Affinity}
-	if len(c.Affinity) > affinityBytesMax {
+	if !utf8.ValidString(c.Affinity) {
+		// A slice of a prompt may end in half of a character. Nodes get it as JSON mends it, and an outage must find the same home.
+		routing.Affinity = string([]rune(c.Affinity))
+	}
+	if len(routing.Affinity) > affinityBytesMax {
 		hash := fnv.New64a()
-		hash.Write([]byte(c.Affinity))
+		hash.Write([]byte(routing.Affinity))
 		routing.Affinity = strconv.FormatUint(hash.Sum64(), 16)
 	}
 	labels := 0

@@ -12,6 +12,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -43,6 +44,8 @@ func TestWrongFieldsOfRoutingAreNamed(t *testing.T) {
 	}
 	routing, err := Call{Upstreams: both, Avoid: strings.Fields(strings.Repeat("a ", 20)), Affinity: strings.Repeat("x", 1e5)}.routing()
 	same(t, []any{err, routing.Avoid, len(routing.Affinity) <= 16}, []any{nil, []string{"a"}, true})
+	routing, _ = Call{Upstreams: both, Affinity: "a€"[:3]}.routing()
+	same(t, routing.Affinity, "a\ufffd\ufffd")
 }
 
 func TestAClusterThatCannotRouteLetsNoCallThrough(t *testing.T) {
@@ -138,7 +141,7 @@ func TestACallFailsOverAfterARefusalAndNotAfterATimeout(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, twoUpstreams, Options{})
 	call := Call{Target: r.target, Cost: one, Upstreams: []string{"first", "second", "gone"}}
-	for _, result := range []Result{{}, {Unanswered: true}, {Status: 400}, {Status: 504}} {
+	for _, result := range []Result{{}, {Unanswered: true}, {Status: 400}, {Status: 504}, {Status: 500, Outcome: OutcomeOK}} {
 		grant := r.admit(call)
 		grant.Release(result)
 		_, goesOn := grant.Failover(call)
@@ -165,11 +168,17 @@ func TestRunRefundsOnlyARequestToAProviderThatCouldNotConnect(t *testing.T) {
 	dial, read := &net.OpError{Op: "dial", Err: io.EOF}, &net.OpError{Op: "read", Err: io.EOF}
 	for address, expected := range map[string]bool{
 		chat: true, "https://api.anthropic.com/v1/messages": true, "https://bedrock.example/model/m/converse": true,
-		"https://own.example/hook": false, "https://own.example/survey/responses": false, "https://api.github.com/graphql": false,
+		"http://replica/v1/images/generations": true,
+		"https://own.example/hook":             false, "https://own.example/survey/responses": false, "https://api.github.com/graphql": false,
 	} {
-		same(t, []any{address, isUnconnected(&url.Error{URL: address, Err: dial})}, []any{address, expected})
+		same(t, []any{address, resultOfError(&url.Error{URL: address, Err: dial}).ConnectionFailed}, []any{address, expected})
 	}
-	same(t, []bool{isUnconnected(dial), isUnconnected(errors.Join(dial, &url.Error{URL: chat, Err: read}))}, []bool{false, false})
+	for _, err := range []error{dial, errors.Join(dial, &url.Error{URL: chat, Err: read})} {
+		same(t, resultOfError(err), Result{Outcome: OutcomeFailed, Unanswered: true})
+	}
+	for _, own := range []error{syscall.EMFILE, context.Canceled} {
+		same(t, resultOfError(&url.Error{URL: chat, Err: &net.OpError{Op: "dial", Err: own}}), Result{Outcome: OutcomeNotSent})
+	}
 
 	r := newRig(t, twoUpstreams, Options{})
 	call := Call{Target: r.target, Cost: one, Upstreams: both}
@@ -186,6 +195,75 @@ func TestRunRefundsOnlyARequestToAProviderThatCouldNotConnect(t *testing.T) {
 	}
 }
 
+func TestTheErrorsOfNetHTTPTellWhetherARequestHasLeft(t *testing.T) {
+	t.Parallel()
+	// The kernel accepts its connections, and nobody answers them.
+	mute, err := net.Listen("tcp", "127.0.0.1:0")
+	succeeds(t, err)
+	defer mute.Close()
+	plain := serve(t, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
+	for base, isUnsent := range map[string]bool{
+		"http://" + address(freePorts(1)): true, "https://" + mute.Addr().String(): true,
+		strings.Replace(plain, "http", "https", 1): true, plain: false,
+	} {
+		client := &http.Client{Transport: &http.Transport{TLSHandshakeTimeout: 200 * time.Millisecond}}
+		_, err := client.Post(base+"/v1/chat/completions", "application/json", strings.NewReader("{}"))
+		same(t, []any{err, resultOfError(err).ConnectionFailed}, []any{err, isUnsent})
+	}
+}
+
+func TestAGrantsTransportBillsAndFailsOverByWhatItHasSeen(t *testing.T) {
+	t.Parallel()
+	const (
+		text   = `data: {"choices":[{"delta":{"content":"12345678"}}]}` + "\n\n"
+		failed = `data: {"error":{"type":"server_error","message":"No."}}` + "\n\n"
+	)
+	for _, it := range []struct {
+		status           int // -1 refuses the connection, and 0 hangs up
+		body             string
+		isBilled, goesOn bool
+	}{
+		{200, failed, false, true},
+		{200, "event: error\n" + `data: {"type":"error","error":{"type":"overloaded_error"}}` + "\n\n", false, true},
+		{200, `{"error":{"code":502,"message":"No."}}`, false, true},
+		{200, `data: {"error":{"type":"invalid_request_error"}}` + "\n\n", false, false},
+		{200, text + failed, true, false},
+		{503, "{}", false, true},
+		{400, "{}", false, false},
+		{-1, "", false, true},
+		{0, "", true, false},
+	} {
+		r := newRig(t, strings.Replace(priced, `provider = "any"`, twoUpstreams, 1), Options{})
+		base := serve(t, func(w http.ResponseWriter, _ *http.Request) {
+			if it.status == 0 {
+				panic(http.ErrAbortHandler)
+			}
+			w.WriteHeader(it.status)
+			io.WriteString(w, it.body)
+		})
+		if it.status < 0 {
+			base = "http://" + address(freePorts(1))
+		}
+		call := r.modelCall("acme")
+		call.Upstreams = both
+		grant := r.admit(call)
+		client := &http.Client{Transport: grant.Transport(&http.Transport{})}
+		_ = grant.Run(func(*Grant) error {
+			response, err := client.Post(base+"/any", "application/json", strings.NewReader("{}"))
+			if err == nil {
+				// As an SDK does that stops at an error, and leaves the body open.
+				t.Cleanup(func() { response.Body.Close() })
+				_, err = io.ReadFull(response.Body, make([]byte, len(it.body)))
+			}
+			return errors.Join(err, errors.New("planted"))
+		})
+		_, goesOn := grant.Failover(call)
+		same(t, []any{it, len(r.ledger()) > 0, goesOn}, []any{it, it.isBilled, it.goesOn})
+		_, err := client.Get(base)
+		fails(t, err, ErrInvalid)
+	}
+}
+
 func TestAnUpstreamIsBlamedAsInTheOtherClients(t *testing.T) {
 	t.Parallel()
 	text, err := os.ReadFile("../conformance/failover.txt")
@@ -194,8 +272,9 @@ func TestAnUpstreamIsBlamedAsInTheOtherClients(t *testing.T) {
 		parts := strings.SplitN(line, " ", 3)
 		status, _ := strconv.Atoi(parts[1])
 		result := Result{Status: status, ErrorBody: parts[2]}
-		same(t, []any{line, result.isRefusal()}, []any{line, parts[0] == "yes"})
 		response, err := result.checked()
 		same(t, []any{line, err, response.Error != ""}, []any{line, nil, true})
+		// A transport has only the response.
+		same(t, []any{line, result.isRefusal(response), Result{}.isRefusal(response)}, []any{line, parts[0] == "yes", parts[0] == "yes"})
 	}
 }

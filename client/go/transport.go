@@ -88,6 +88,41 @@ func (t *Transport) CloseIdleConnections() {
 	(&http.Client{Transport: t.Base}).CloseIdleConnections()
 }
 
+// Transport returns what sends the grant's one request with base, or with [http.DefaultTransport] if that is nil. It releases the
+// grant as a [Transport] does: with a failed connection, or with what the response says when its body ends or is closed. So
+// [Grant.Failover] knows how the call has ended, at any URL.
+//
+// It repeats nothing. A second request, or one after the release, fails with [ErrInvalid], so turn off the retries of an SDK.
+func (g *Grant) Transport(base http.RoundTripper) http.RoundTripper { return granted{g, base} }
+
+// granted sends the request of a call that has been admitted.
+type granted struct {
+	grant *Grant
+	base  http.RoundTripper
+}
+
+func (g granted) RoundTrip(request *http.Request) (*http.Response, error) {
+	r := g.grant.call
+	r.mu.Lock()
+	isReleased := r.isReleased
+	r.mu.Unlock()
+	if isReleased || r.isSent.Swap(true) {
+		closeBody(request)
+		return nil, invalid("grant", "permits one request, and is used or released; ask for a new one")
+	}
+	request, content, err := repeatable(request)
+	if err != nil {
+		g.grant.Release(Result{Outcome: OutcomeNotSent})
+		return nil, err
+	}
+	answers := provider.EstimateOf(request.Method, hostOf(request), request.URL.RequestURI(), content).Answers
+	response, failure, err := (&Transport{Client: r.client, Target: r.call.Target, Base: g.base}).send(request, g.grant, answers)
+	if failure != nil {
+		final(response)
+	}
+	return response, err
+}
+
 // repeatable returns a copy of the request and its content. Of a stream, which must not be held back, that is at most the
 // start of a form.
 func repeatable(original *http.Request) (*http.Request, []byte, error) {
@@ -180,6 +215,7 @@ func (t *Transport) send(request *http.Request, grant *Grant, answers int64) (re
 	scan.parts = provider.NewResponse(request.Method, request.URL.Path, response.StatusCode, response.Header, time.Since(sentAt))
 	scan.parts.ExpectAnswers(answers)
 	scan.parts.AtEndpoint(request.URL.Hostname(), request.URL.Path)
+	grant.call.scan.Store(scan)
 	isHandedOver = true
 	if response.StatusCode >= 400 {
 		return response, scan.readError(response), nil

@@ -10,8 +10,8 @@ import { endingOf, release, warnOfUnused, type Released, type Result } from "./c
 import { Running } from "./call/running.js";
 import { readTicket } from "./call/ticket.js";
 import type { Stats } from "./context.js";
-import { ClosedError, WeirError } from "./errors.js";
-import { gatedFetch, type FetchOptions } from "./fetch/index.js";
+import { ClosedError, invalid, WeirError } from "./errors.js";
+import { gatedFetch, grantedFetch, type FetchOptions } from "./fetch/index.js";
 import { CORRECTS_FOR_MS, DURATION_MAX_MS, FLUSH_MS, RETRY_MAX_MS, TIMER_MAX_MS, UNGATED_AFTER_MS } from "./limits.js";
 import { settingsOf, type Options } from "./options.js";
 import { quotaOf, type Quota } from "./quota.js";
@@ -159,6 +159,21 @@ export class Weir implements AsyncDisposable {
   /** A `fetch` whose requests are all gated, for an SDK: `new OpenAI({ fetch: weir.fetch({ target: "llm" }) })`. */
   fetch(options: FetchOptions): typeof fetch {
     return gatedFetch(this, options);
+  }
+
+  /**
+   * A `fetch` that sends the grant's one request with `inner`. It releases the grant as a gated `fetch` does: with a failed
+   * connection, or with what the response says when its body ends. So `failover` knows how the call has ended, at any URL.
+   * Read the body before `run` or the grant's block ends, or the estimate stays.
+   *
+   * It repeats nothing. A second request, or one after the release, rejects with `InvalidError`, so turn off an SDK's retries.
+   *
+   * @throws InvalidError if an argument is of the wrong kind.
+   */
+  fetchFor(grant: Grant, inner: typeof fetch = fetch): typeof fetch {
+    if (!(grant instanceof Grant)) throw invalid("grant", `must be a Grant, not ${check.shown(grant)}`);
+    check.callable("the second argument of fetchFor", inner);
+    return grantedFetch(this.parts.context, grant, inner);
   }
 
   /** A copy of the counters. */

@@ -3,7 +3,8 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
-import { APIConnectionError } from "openai";
+import Anthropic from "@anthropic-ai/sdk";
+import OpenAI, { APIConnectionError, APIError } from "openai";
 import type { Call, Grant, Weir } from "weir-client";
 import { blamesUpstream, endingOfError } from "../dist/call/failure.js";
 import { checked } from "../dist/call/index.js";
@@ -13,7 +14,7 @@ import { currentGrant, Engine } from "../dist/engine/index.js";
 import { candidatesOf, drawn, ordered } from "../dist/outage/draw.js";
 import { LocalShare } from "../dist/outage/local-share.js";
 import { chargeOf, type Target } from "../dist/outage/target.js";
-import { ONE, Probe, target, touchy, until, waiting } from "./support/index.ts";
+import { freePort, ledger, ONE, Probe, serve, target, touchy, until, waiting } from "./support/index.ts";
 
 const upstreams = ["first", "second"];
 const RATE = 'limit = [{ dimension = "requests", per = "1s", start_cap = 1000 }]';
@@ -174,7 +175,8 @@ test("a release tells the circuit breaker what has failed", async (t) => {
     [(grant) => grant.release({ connectionFailed: true }), ["not_sent", true, undefined]],
     [(grant) => grant.release({ status: 502 }), [undefined, undefined, 502]],
     [(grant) => grant.release({ unanswered: true }), [undefined, undefined, 0]],
-    [thrower({ status: 500, headers: new Headers() }), [undefined, undefined, 500]],
+    [() => Promise.reject(new APIError(500, {}, "", new Headers())), [undefined, undefined, 500]],
+    [thrower({ status: 500, headers: new Headers() }), ["failed", undefined, undefined]],
     [() => Promise.reject(ofSdk), ["not_sent", true, undefined]],
     [thrower({ cause: ofSdk }), ["not_sent", true, undefined]],
     [thrower({ url: "http://replica:8000/v1/chat/completions", cause }), ["not_sent", true, undefined]],
@@ -282,11 +284,101 @@ test("an upstream is blamed for its own errors, whether they are thrown or repor
     const [status, errorBody] = [Number(line.split(" ")[1]), line.slice(line.indexOf("{"))];
     // After a proxy's timeout, a call does not fail over, but an engine's next run avoids the upstream.
     const isBlamed = line.startsWith("yes") || status > 500;
-    const thrown = endingOfError({ status, headers, error: JSON.parse(errorBody) as unknown }, true);
+    const thrown = endingOfError(new APIError(status, JSON.parse(errorBody) as object, "", headers), true);
+    assert.equal(thrown.response?.status, status, line);
     assert.deepEqual([thrown, endingOf({ status, errorBody })].map(blamesUpstream), [isBlamed, isBlamed], line);
   }
-  const blames = (type: string): boolean => blamesUpstream(endingOfError({ headers, error: { type } }, true));
+  const blames = (type: string): boolean =>
+    blamesUpstream(endingOfError(new APIError(undefined, { type }, "", headers), true));
   assert.deepEqual(["overloaded_error", "api_error", "invalid_request_error"].map(blames), [true, true, false]);
+});
+
+test("the error of an HTTP library counts only if it names a provider", () => {
+  const [baseURL, url] = ["http://replica:8000/v1/", "/chat/completions"];
+  const [code, answer] = ["ECONNREFUSED", { headers: {}, data: { error: { message: "Invalid model" } } }];
+  // The outcome, the status, and whether the upstream is blamed.
+  const cases: [object, unknown[]][] = [
+    [{ code, config: { baseURL, url } }, ["not_sent", undefined, true]],
+    [{ code, options: { url: new URL("http://replica/v1/images/generations") } }, ["not_sent", undefined, true]],
+    [{ cause: { code: "ENOTFOUND", hostname: "api.openai.com" } }, ["not_sent", undefined, true]],
+    [{ code: "DEPTH_ZERO_SELF_SIGNED_CERT", config: { baseURL, url } }, ["not_sent", undefined, true]],
+    [{ code: "EMFILE", config: { baseURL, url } }, ["not_sent", undefined, false]],
+    [{ code: "ECONNRESET", config: { baseURL, url } }, [undefined, 0, true]],
+    [{ code, config: { baseURL, url: "https://own.example/hook" } }, [undefined, 0, true]],
+    [{ config: { baseURL, url }, response: { status: 400, ...answer } }, [undefined, 400, true]],
+    [{ config: { baseURL, url }, response: { status: 400, headers: {} } }, [undefined, 400, false]],
+    [{ config: { url: "https://own.example/hook" }, response: { status: 503 } }, ["failed", undefined, false]],
+    // A payment has failed after the call was served.
+    [{ statusCode: 402, headers: {}, requestId: "1" }, ["failed", undefined, false]],
+  ];
+  for (const [error, expected] of cases) {
+    const ending = endingOfError(Object.assign(new Error("planted"), error), true);
+    assert.deepEqual(
+      [ending.outcome, ending.response?.status, blamesUpstream(ending)],
+      expected,
+      JSON.stringify(error),
+    );
+  }
+});
+
+test("the fetch for a grant bills and fails over by what it has seen", async (t) => {
+  type Send = (baseURL: string, through: typeof fetch) => Promise<unknown>;
+  const [options, chat] = [
+    { apiKey: "none", maxRetries: 0 },
+    { model: "m", max_tokens: 9, messages: [], stream: true as const },
+  ];
+  const drained = async (events: AsyncIterable<unknown>): Promise<void> => {
+    for await (const event of events) assert.ok(event);
+  };
+  const openai: Send = async (baseURL, fetch) =>
+    drained(await new OpenAI({ ...options, baseURL, fetch }).chat.completions.create(chat));
+  const anthropic: Send = async (baseURL, fetch) =>
+    drained(await new Anthropic({ ...options, baseURL, fetch }).messages.create(chat));
+  const plain: Send = async (url, through) => {
+    throw new Error(await (await through(url, { method: "POST", body: "{}" })).text());
+  };
+  const text = 'data: {"choices":[{"delta":{"content":"12345678"}}]}\n\n';
+  const event = (type: string): string => `event: error\ndata: {"type":"error","error":{"type":"${type}"}}\n\n`;
+  // The status -1 refuses the connection, and 0 hangs up. The last two say if the call is billed, and if it goes on.
+  const cases: [Send, number, string, boolean, boolean][] = [
+    [openai, 200, event("server_error"), false, true],
+    [anthropic, 200, event("overloaded_error"), false, true],
+    [openai, 200, event("invalid_request_error"), false, false],
+    [openai, 200, text + event("server_error"), true, false],
+    [plain, 200, '{"error":{"code":502,"message":"No."}}', false, true],
+    [plain, 503, "{}", false, true],
+    [plain, 400, "{}", false, false],
+    [plain, -1, "", false, true],
+    [plain, 0, "", true, false],
+  ];
+  const { weir } = new Probe(t);
+  const priced = `${POLICY}\nprices.model."*" = { input_tokens = "1", output_tokens = "10" }`;
+  for (const [send, status, body, isBilled, goesOn] of cases) {
+    const served = await serve(t, (request, response) =>
+      status > 0
+        ? response.writeHead(status, { "content-type": "text/event-stream" }).end(body)
+        : request.socket.destroy(),
+    );
+    const url = status < 0 ? `http://127.0.0.1:${await freePort()}` : served;
+    const name = await target(
+      ['name = "budget", each = "tenant", kind = "fixed", per = "month", cap = "$100"'],
+      priced,
+    );
+    const call = { target: name, labels: { model: "m" }, cost: { input_tokens: 8, output_tokens: 1 }, upstreams };
+    const grants: Grant[] = [];
+    await assert.rejects(
+      weir.run(call, (grant) => {
+        grants.push(grant);
+        return send(url, weir.fetchFor(grant));
+      }),
+    );
+    const [grant] = grants;
+    assert.ok(grant && (await weir.flush(30_000)));
+    const found = [Object.keys(await ledger(name)).length > 0, grant.failover(call) !== undefined];
+    assert.deepEqual(found, [isBilled, goesOn], `${status} ${body}`);
+    await assert.rejects(weir.fetchFor(grant)(url), { name: "InvalidError", field: "grant" });
+  }
+  assert.throws(() => weir.fetchFor({} as never), { name: "InvalidError", field: "grant" });
 });
 
 test("a dated name gets its model's price only if the cluster has patterns", () => {

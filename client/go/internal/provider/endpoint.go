@@ -74,7 +74,7 @@ func workOf(path string) work {
 }
 
 // underAPI matches the paths whose last segment follows the root of a model's API. Any service may have a path "/responses".
-var underAPI = regexp.MustCompile(`/(v1|chat|openai)/[^/]+/*$`)
+var underAPI = regexp.MustCompile(`/(v1(/audio|/images)?|chat|openai)/[^/]+/*$`)
 
 // ServesModels reports whether a host, without a port, or a path is recognizably that of a provider of models.
 func ServesModels(host, path string) bool {

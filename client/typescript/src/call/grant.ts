@@ -7,15 +7,12 @@ import { SENDS_MAX } from "../limits.js";
 import type { Remaining } from "../quota.js";
 import * as check from "../util/check.js";
 import type { Terms } from "./attempt.js";
-import { blamesUpstream } from "./failure.js";
+import { blamesUpstream, mayGoOn } from "./failure.js";
 import { handleText } from "./handle.js";
 import type { Call, Units } from "./index.js";
 import type { Ending, Released, Result } from "./release.js";
 import { hasOther } from "./routing.js";
 import type { Running } from "./running.js";
-
-/** The status of a missing answer, and those with which a proxy gives up on a call that may go on behind it. */
-const TIMEOUTS: readonly unknown[] = [0, 504, 524];
 
 // Some edge runtimes have none.
 const forgotten =
@@ -27,6 +24,7 @@ export class Grant implements AsyncDisposable {
   readonly #running: Running;
   readonly #askAgain: (signal: AbortSignal | undefined) => Promise<Terms>;
   #isRenewing = false;
+  #isSent = false;
 
   /** @internal */
   constructor(running: Running, askAgain: (signal: AbortSignal | undefined) => Promise<Terms>) {
@@ -133,11 +131,12 @@ export class Grant implements AsyncDisposable {
    * unless the connection has failed, or the upstream has answered with 401 to 404, 408, 429, 5xx, or an error about its
    * billing, key, account, load or model. So there is none after a timeout, a 504 or a 524, since the upstream may still
    * serve and bill the call. Nor is there if no other upstream is left, the call would avoid three, or its deadline has
-   * passed. The new call has what is left of that.
+   * passed. The new call has what is left of that. An error in a stream counts like its status, unless `Weir.fetchFor`
+   * has seen output before it.
    */
   failover(call: Call): Call | undefined {
     const upstream = this.failedUpstream;
-    if (upstream === undefined || TIMEOUTS.includes(this.#running.ending?.response?.status)) return undefined;
+    if (upstream === undefined || mayGoOn(this.#running.ending ?? {})) return undefined;
     const avoid = [...new Set(call.avoid), upstream];
     if (!hasOther(call, upstream) || avoid.length >= SENDS_MAX) return undefined;
     // A deadline of zero only says that the call wants no place in the queue.
@@ -150,6 +149,14 @@ export class Grant implements AsyncDisposable {
   [Symbol.asyncDispose](): Promise<void> {
     void this.end({});
     return Promise.resolve();
+  }
+
+  /** @internal Throws unless the grant is open, and no request was sent under it. */
+  beginRequest(): void {
+    if (this.#isSent || this.#running.released) {
+      throw invalid("grant", "permits one request, and is used or released; ask for a new one");
+    }
+    this.#isSent = true;
   }
 
   /** @internal */

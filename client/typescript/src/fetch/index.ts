@@ -2,12 +2,14 @@
  * The gated `fetch`. `request` turns a request into a call, which queues here, or waits in the `slot` of an engine's
  * task. `wait` says for how long. `body` releases the grant when the response ends. A call that Weir does not admit
  * gets a `refusal`, which can be found again when it is `wrapped`. `ahead` reads the start of a form that is a stream.
+ * The `fetch` for a grant only sends and releases.
  */
 
-import { hasNotConnected } from "../call/failure.js";
+import { unsentOf } from "../call/failure.js";
 import type { Grant } from "../call/grant.js";
 import type { Call } from "../call/index.js";
 import type { Weir } from "../client.js";
+import type { Context } from "../context.js";
 import { RejectedError, WeirError } from "../errors.js";
 import {
   RESEND_PAUSE_MAX_MS,
@@ -16,8 +18,8 @@ import {
   RESERVED_PAUSE_MAX_MS,
   RESERVED_PAUSE_MIN_MS,
 } from "../limits.js";
+import { estimate } from "../provider/index.js";
 import { MISSING } from "../provider/response.js";
-import { causesOf } from "../transport/reply.js";
 import { abortable, jittered, now, sleep } from "../util/time.js";
 import { Body, type Reading } from "./body.js";
 import { refusal } from "./refusal.js";
@@ -27,6 +29,26 @@ import { Timeouts } from "./wait.js";
 
 export type { FetchFields, FetchOptions, SeenRequest } from "./request.js";
 
+/** No provider is behind other schemes. SDKs fetch `data:,` before their first upload. */
+const isHttp = ({ protocol }: URL): boolean => protocol === "http:" || protocol === "https:";
+
+/** Sends the one request of a call that has been admitted. */
+export function grantedFetch(context: Context, grant: Grant, inner: typeof fetch): typeof fetch {
+  return async (input, init) => {
+    const url = urlOf(input);
+    if (!isHttp(url)) return inner(input, init);
+    grant.beginRequest();
+    const request = await seen(url, input, init).catch((error: unknown) => {
+      grant.notSent();
+      throw error;
+    });
+    const { answers } = estimate(url.host, url.pathname + url.search, request.form ?? request.body, request.method);
+    const body = await sent(grant, { request, answers, context }, () => inner(input, request.init));
+    if (body.status >= 400) await abortable(body.readError(), request.signal);
+    return body.response(body.status >= 400);
+  };
+}
+
 export function gatedFetch(weir: Weir, given: FetchOptions): typeof fetch {
   const options = checkOptions(given);
   const inner = options.fetch ?? fetch;
@@ -34,8 +56,7 @@ export function gatedFetch(weir: Weir, given: FetchOptions): typeof fetch {
   return async (input, init) => {
     const began = now();
     const url = urlOf(input);
-    // No provider is behind other schemes. SDKs fetch `data:,` before their first upload.
-    if (url.protocol !== "http:" && url.protocol !== "https:") return inner(input, init);
+    if (!isHttp(url)) return inner(input, init);
     const request = await seen(url, input, init);
     let isEstimated = false;
     try {
@@ -126,10 +147,7 @@ async function sent(grant: Grant, reading: Reading, send: () => Promise<Response
   try {
     return new Body(await send(), grant, reading, sentAt);
   } catch (error) {
-    // A lack of file descriptors says nothing about the provider.
-    if (causesOf(error).includes("EMFILE")) grant.notSent();
-    else if (hasNotConnected(error)) grant.connectionFailed();
-    else void grant.end({ response: MISSING });
+    void grant.end(unsentOf(error) ?? { response: MISSING });
     throw error;
   }
 }

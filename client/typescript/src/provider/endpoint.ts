@@ -40,7 +40,7 @@ export function workOf(path: string): "generates" | "reads" | "counts" | undefin
 }
 
 /** The paths whose last segment follows the root of a model's API. Any service may have a path `/responses`. */
-const UNDER_API = /\/(v1|chat|openai)\/[^/]+\/*$/;
+const UNDER_API = /\/(v1(\/audio|\/images)?|chat|openai)\/[^/]+\/*$/;
 
 /** True if a host or a path is recognizably that of a provider of models. */
 export function servesModels(host: string, path: string): boolean {

@@ -59,31 +59,34 @@ function scanned(status: number, body: unknown): Found {
 }
 
 /**
- * The response behind an SDK's error, if that is a 429. Other statuses may be those of something else than the provider,
- * so they count only if they pass `isWanted`, and the error has a response's headers.
+ * The response behind the error of an SDK or an HTTP library, if that is a 429. Other statuses count only with
+ * `isOfProvider`, since they may be those of any service.
  */
-export function responseOfError(error: unknown, isWanted?: (status: number) => boolean): ProviderResponse | undefined {
-  const { status: told, statusCode, headers, responseHeaders, responseBody, error: inner } = objectOf(error);
-  const body = inner ?? (typeof responseBody === "string" ? parsed(responseBody) : undefined);
-  const status = numberOf(told ?? statusCode) ?? 0;
-  const isError = Number.isInteger(status) && status >= 400 && status <= 599 && isObject(headers ?? responseHeaders);
-  if (status !== 429 && !(isError && isWanted?.(status))) return undefined;
-  const given = objectOf(headers ?? responseHeaders);
+export function responseOfError(error: unknown, isOfProvider: boolean): ProviderResponse | undefined {
+  const thrown = objectOf(error);
+  // axios and got keep the response apart.
+  const response = isOfProvider ? objectOf(thrown.response) : {};
+  const status = numberOf(thrown.status ?? thrown.statusCode ?? response.status ?? response.statusCode) ?? 0;
+  if (status !== 429 && !(isOfProvider && Number.isInteger(status) && status >= 400 && status <= 599)) return undefined;
+  const given = objectOf(thrown.headers ?? thrown.responseHeaders ?? response.headers);
   // Weir's own refusals say nothing about the provider.
   const entries = Symbol.iterator in given ? [...(given as unknown as Headers)] : Object.entries(given);
   if (entries.some(([name]) => name === "x-weir-reason")) return undefined;
-  return {
-    status,
-    headers: headersOf(entries),
-    ...scanned(status, "error" in objectOf(body) ? body : { error: body }),
-  };
+  const body = thrown.error ?? [thrown.responseBody, response.data, response.body].find(isRead);
+  return { status, headers: headersOf(entries), ...scannedError(status, body) };
+}
+
+/** True for text and parsed JSON, and not for a stream or a buffer. */
+const isRead = (body: unknown): boolean =>
+  typeof body === "string" || (isObject(body) && Object.getPrototypeOf(body) === Object.prototype);
+
+function scannedError(status: number, given: unknown): Found {
+  const body = typeof given === "string" ? (parsed(given) ?? { message: given }) : given;
+  return scanned(status, "error" in objectOf(body) ? body : { error: body });
 }
 
 /** What may reach Weir of an error's body, which is JSON as text or parsed, or the field `error` of that. */
-export function errorOf(status: number, given: unknown): string | undefined {
-  const body = typeof given === "string" ? (parsed(given) ?? { message: given }) : given;
-  return scanned(status, "error" in objectOf(body) ? body : { error: body }).error;
-}
+export const errorOf = (status: number, given: unknown): string | undefined => scannedError(status, given).error;
 
 /** The error that an SDK has found among the events of a stream. It has the response's headers, but no status. */
 export function errorInStream(error: unknown): string | undefined {
