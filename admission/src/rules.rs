@@ -310,6 +310,15 @@ impl Rules {
     }
 }
 
+/// Version 5, for tenants with small weights.
+impl Rules {
+    /// The credit of a waiting tenant counts at its own weight, if that is below the default. Before, it counted at the default,
+    /// so a tenant with a hundredth of that weight could catch up only a hundredth of the credit.
+    pub(crate) const fn credits_at_own_weight(self) -> bool {
+        self.includes(Rules::V5)
+    }
+}
+
 /// Version 5, for callers that name a model's largest output as their upper bound.
 impl Rules {
     /// A call to a followed provider is charged an estimate if only a profile reserves its upper bound, and that could never
@@ -377,7 +386,7 @@ impl Rules {
 
     /// In the queue of a provider account, a tenant's finish tag follows its start tag when it forfeits credit, and when a call is
     /// granted for another share than its place had. Before, only the start tag moved, so the places of a lasting backlog drifted
-    /// in front of other tenants. The credit there is larger too, and counts at each tenant's own weight.
+    /// in front of other tenants. The credit there is larger too.
     pub(crate) const fn keeps_provider_tags_in_step(self) -> bool {
         self.includes(Rules::V5)
     }

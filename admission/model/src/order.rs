@@ -15,7 +15,7 @@ const LATENESS_MAX: u64 = 200_000;
 const CLASS_CREDIT: i128 = 200_000_000 * 1_024;
 const TENANT_CREDIT: i128 = 100_000_000 * 1_024;
 
-/// Who waits can claim 2 s.
+/// Who waits can claim 2 s. From the fifth rules on, so can a tenant whose weight is below the default one.
 const CLAIM: i128 = 2_000_000_000 * 1_024;
 
 /// Sums over the tickets ahead.
@@ -99,9 +99,22 @@ impl Target {
             .max(self.virtual_time - if idle { CLASS_CREDIT } else { CLAIM })
     }
 
-    /// Start tag of a tenant's next ticket.
-    pub(super) fn next_tag(&self, class: usize, finish: Option<i128>, waits: bool) -> i128 {
-        let floor = self.classes[class].virtual_time - if waits { CLAIM } else { TENANT_CREDIT };
+    /// Start tag of a tenant's next ticket. `waiting` is its weight if it waits.
+    pub(super) fn next_tag(
+        &self,
+        class: usize,
+        finish: Option<i128>,
+        waiting: Option<u32>,
+    ) -> i128 {
+        let credit = match waiting {
+            Some(weight) if self.bills => {
+                let whole_ns = self.tenant_step(weight, CLAIM / 1_024) / 1_024;
+                CLAIM.max(whole_ns * 1_024)
+            }
+            Some(_) => CLAIM,
+            None => TENANT_CREDIT,
+        };
+        let floor = self.classes[class].virtual_time - credit;
         finish.unwrap_or(floor).max(floor)
     }
 

@@ -187,7 +187,7 @@ impl Target {
         };
         let (since, finish) = (queue.idle_since, queue.finish);
         let rested = since <= before
-            && class.is_none_or(|class| self.next_tag(class, Some(finish), false) != finish);
+            && class.is_none_or(|class| self.next_tag(class, Some(finish), None) != finish);
         if !idle {
             self.queue_mut(&name).listed = false;
         } else if rested {

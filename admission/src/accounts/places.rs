@@ -6,7 +6,7 @@ use crate::encoding::codec::canonical;
 use crate::estimate::{Bounds, Charge, Holding};
 use crate::limits::PROVIDER_CREDIT_NS;
 use crate::queue::ticket::{Place, Presence, Ticket};
-use crate::queue::{CreditAt, Ending, Member, QueueKey, Tag};
+use crate::queue::{Ending, Member, QueueKey, Tag};
 use crate::types::time::Time;
 use crate::types::units::{Share, Units, at};
 use crate::{Labels, Routing, ScopedKind};
@@ -197,13 +197,12 @@ impl Accounts {
             } else {
                 self.slot_credit_ns(now, caller, stop)
             };
-            let credit_at = self.credit_at(stop);
             let order = self.queues.open(stop, caller.policy);
             if credit_ns > 0 {
                 order.widen_credit(credit_ns);
-                order.forfeit(member, credit_at);
+                order.forfeit(member, self.rules);
             }
-            let tag = order.next_place(member, credit_at).tag;
+            let tag = order.next_place(member, self.rules).tag;
             order.take_place(member, Place { tag, serial }, share, caller.policy);
             places.push(AccountPlace { stop, tag, share });
         }
@@ -216,16 +215,6 @@ impl Accounts {
     /// start tag. Any other distance would last as long as the tenant's backlog, and put all its new places too early or too late.
     fn keeps_tags_in_step(&self, stop: Stop) -> bool {
         stop.is_providers() && self.rules.keeps_provider_tags_in_step()
-    }
-
-    /// The weight at which a tenant's credit counts in the queue for `stop.account`. Where tags are kept in step, forfeited
-    /// credit is lost for good, so its size must not depend on whether weights are written as 1 and 2 or as 100 and 200.
-    pub(super) fn credit_at(&self, stop: Stop) -> CreditAt {
-        if self.keeps_tags_in_step(stop) {
-            CreditAt::OwnWeight
-        } else {
-            CreditAt::DefaultWeight
-        }
     }
 
     /// How far, in nanoseconds of virtual time, a tenant may fall behind in the queue for `stop.account` and still
@@ -266,9 +255,8 @@ impl Accounts {
                 .queues
                 .order(place.stop.queue)
                 .filter(|order| order.tenant(member.queue).is_some())?;
-            let next = order.next_place(member, self.credit_at(place.stop));
             Some(AccountPlace {
-                tag: place.tag.min(next.tag),
+                tag: place.tag.min(order.next_place(member, self.rules).tag),
                 ..*place
             })
         });
@@ -300,11 +288,10 @@ impl Accounts {
                 );
             }
             let keeps_in_step = is_for_slots || self.keeps_tags_in_step(place.stop);
-            let credit_at = self.credit_at(place.stop);
             if let Some(order) = self.queues.order_mut(place.stop.queue) {
                 if keeps_in_step {
                     order.resize_place(member.queue, taken_for, place.share);
-                    order.forfeit(member, credit_at);
+                    order.forfeit(member, self.rules);
                 }
                 order.serve(
                     member,
@@ -313,7 +300,7 @@ impl Accounts {
                         serial,
                     },
                     place.share,
-                    credit_at,
+                    self.rules,
                 );
                 order.end_grant(now, member.queue, Share::NONE, Ending::Over);
             }

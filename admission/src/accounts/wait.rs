@@ -278,7 +278,7 @@ impl Accounts {
             .order(stop.queue)
             .map_or_else(Sums::default, |order| {
                 let place = positions.and_then(|positions| positions.place_in(stop.queue));
-                let next = || order.next_place(member, self.credit_at(stop)).tag;
+                let next = || order.next_place(member, self.rules).tag;
                 let tag = place.map_or_else(next, |place| place.tag);
                 order.ahead(member.rank, Place { tag, serial }, among)
             });

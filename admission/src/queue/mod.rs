@@ -70,13 +70,15 @@ use returns::Returns;
 use std::collections::BTreeMap;
 use tag::Weight;
 
-pub(crate) use priority::{Among, CreditAt, Event, Rank};
+pub(crate) use priority::{Among, Event, Rank};
 pub(crate) use tag::Tag;
 pub(crate) use tenant::{QueueKey, TenantQueue};
 
 /// The fair queue of one target.
 #[derive(Debug, Default)]
 pub(crate) struct FairQueue {
+    /// An account's queue is not upgraded with its target, so this tells only what version 4 has. Methods that depend on a
+    /// later version take the target's rules as an argument.
     rules: Rules,
     /// One per priority of the policy, highest first.
     priorities: Vec<PriorityQueue>,
@@ -266,13 +268,13 @@ impl FairQueue {
     }
 
     /// The place that a new call would get, behind its tenant's others.
-    pub(crate) fn next_place(&self, member: Member<'_>, credit_at: CreditAt) -> Place {
+    pub(crate) fn next_place(&self, member: Member<'_>, rules: Rules) -> Place {
         let queue = self.tenants.get(member.queue);
         let finish = queue.map_or(Tag::NEVER, |queue| queue.finish);
         let waiting = queue.filter(|queue| queue.tickets > 0 && self.rules.credits_waiting());
         let weight = waiting.map(|queue| queue.weight_among(self.usual_weight));
         let tag = |priority: &PriorityQueue| match weight {
-            Some(weight) => priority.waiting_tag(finish, weight, credit_at),
+            Some(weight) => priority.waiting_tag(finish, weight, rules),
             None => priority.idle_tag(finish),
         };
         Place {

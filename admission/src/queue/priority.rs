@@ -8,7 +8,7 @@ use crate::queue::order::{Key, TicketTree};
 use crate::queue::ticket::{Place, Presence, Ticket};
 use crate::types::time::Time;
 use crate::types::units::{Share, Units};
-use crate::{PriorityName, PriorityUse};
+use crate::{PriorityName, PriorityUse, Rules};
 
 /// The position of a priority in the policy, highest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,15 +34,6 @@ pub(crate) enum Among {
     All,
     /// Only the tickets whose callers are active.
     Active,
-}
-
-/// The weight at which the credit of a waiting tenant counts.
-#[derive(Clone, Copy)]
-pub(crate) enum CreditAt {
-    /// The policy's default. A tenant with a hundredth of that can catch up only a hundredth of the credit.
-    DefaultWeight,
-    /// The tenant's own if that is less, so that every tenant can catch up all of the credit.
-    OwnWeight,
 }
 
 /// An event that is counted for operators.
@@ -168,15 +159,14 @@ impl PriorityQueue {
         tag.within(TENANT_CREDIT_NS, self.virtual_time)
     }
 
-    /// The tag of a waiting tenant with this `weight`, which keeps a larger claim than an idle one.
-    pub(super) fn waiting_tag(&self, tag: Tag, weight: Weight, credit_at: CreditAt) -> Tag {
-        let usual = self.waiting_credit_ns();
-        let credit = match credit_at {
-            CreditAt::DefaultWeight => usual,
-            CreditAt::OwnWeight => (usual.saturating_mul(weight.unit.into()))
-                .checked_div(weight.own.into())
-                .map_or(usual, |own| own.max(usual)),
-        };
+    /// The tag of a waiting tenant with this `weight`, which keeps a larger claim than an idle one. The credit counts at the
+    /// default tenant weight, or at the tenant's own if that is less, so that every tenant can catch up all of it.
+    pub(super) fn waiting_tag(&self, tag: Tag, weight: Weight, rules: Rules) -> Tag {
+        let mut credit = self.waiting_credit_ns();
+        if u64::from(weight.own) < weight.unit && rules.credits_at_own_weight() {
+            let scaled = credit.saturating_mul(weight.unit.into());
+            credit = scaled.checked_div(weight.own.into()).unwrap_or(credit);
+        }
         tag.within(credit, self.virtual_time)
     }
 

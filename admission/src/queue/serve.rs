@@ -2,14 +2,12 @@
 
 use super::returns::Returns;
 use super::ticket::{Place, Presence, Ticket};
-use super::{
-    CreditAt, Ending, Event, FairQueue, HAVE_A_QUEUE, Member, QueueKey, Rank, Tag, TenantQueue,
-};
-use crate::Policy;
+use super::{Ending, Event, FairQueue, HAVE_A_QUEUE, Member, QueueKey, Rank, Tag, TenantQueue};
 use crate::estimate::{Holding, Uncertain, Usage, Weights};
 use crate::invariant::Certain;
 use crate::types::time::Time;
 use crate::types::units::{Known, Share, Units};
+use crate::{Policy, Rules};
 
 impl FairQueue {
     /// Gives out the [next place](FairQueue::next_place) to a call of this share.
@@ -93,13 +91,7 @@ impl FairQueue {
 
     /// Advances the tags for a call that is granted.
     #[inline(always)]
-    pub(crate) fn serve(
-        &mut self,
-        member: Member<'_>,
-        place: Place,
-        share: Share,
-        credit_at: CreditAt,
-    ) {
+    pub(crate) fn serve(&mut self, member: Member<'_>, place: Place, share: Share, rules: Rules) {
         let mut tag = place.tag;
         if let Some(queue) = self.tenants.get_mut(member.queue).certain(HAVE_A_QUEUE) {
             queue.grants = queue.grants.saturating_add(1);
@@ -108,7 +100,7 @@ impl FairQueue {
             {
                 // A call may be served long before its place: what counts is how much its tenant has got.
                 let weight = queue.weight_among(self.usual_weight);
-                tag = priority.waiting_tag(queue.tag, weight, credit_at);
+                tag = priority.waiting_tag(queue.tag, weight, rules);
                 queue.tag = tag.after(share, weight);
             }
         }
@@ -174,7 +166,7 @@ impl FairQueue {
     /// shares apart. Their shares are estimates of time, which can be off tenfold. Otherwise a backlog that was
     /// overestimated once would put all its tenant's later places in front of the others. The queues of provider accounts
     /// do the same, since their shares change with the caps.
-    pub(crate) fn forfeit(&mut self, member: Member<'_>, credit_at: CreditAt) {
+    pub(crate) fn forfeit(&mut self, member: Member<'_>, rules: Rules) {
         if let Some(queue) = self
             .tenants
             .get_mut(member.queue)
@@ -182,7 +174,7 @@ impl FairQueue {
             && let Some(priority) = self.priorities.get(member.rank.0)
         {
             let weight = queue.weight_among(self.usual_weight);
-            let tag = priority.waiting_tag(queue.tag, weight, credit_at);
+            let tag = priority.waiting_tag(queue.tag, weight, rules);
             (queue.tag, queue.finish) = (tag, queue.finish.moved(queue.tag, tag));
         }
     }

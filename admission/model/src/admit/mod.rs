@@ -150,9 +150,10 @@ impl Target {
     /// A ticket behind the tenant's other ones.
     fn ticket_at_end(&self, ask: &Ask<'_>) -> Ticket {
         let units = self.charge_of(ask).units;
-        let finish = self.queues.get(&ask.queue).map(|queue| queue.finish);
+        let queue = self.queues.get(&ask.queue);
+        let waiting = queue.filter(|_| self.waits(&ask.queue)).map(|it| it.weight);
         Ticket {
-            tag: self.next_tag(ask.class, finish, self.waits(&ask.queue)),
+            tag: self.next_tag(ask.class, queue.map(|it| it.finish), waiting),
             serial: self.next_serial,
             share: self.share(&units),
             units,
@@ -267,7 +268,7 @@ impl Target {
         self.charge(start, ask.window, &charge, &charge);
         self.serve(ask.class, share);
         let queue = &self.queues[&ask.queue];
-        let tag = self.next_tag(ask.class, Some(queue.tag), true);
+        let tag = self.next_tag(ask.class, Some(queue.tag), Some(queue.weight));
         self.queue_mut(&ask.queue).tag = tag + self.tenant_step(queue.weight, share);
         let class = &mut self.classes[ask.class];
         class.virtual_time = class.virtual_time.max(tag);

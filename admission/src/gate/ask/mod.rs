@@ -30,7 +30,7 @@ use crate::grants::Grant;
 use crate::limits::{TICKETS_PER_TARGET_MAX, TICKETS_PER_TENANT_MAX};
 use crate::meters::{Pace, Start};
 use crate::queue::ticket::{Place, Ticket};
-use crate::queue::{CreditAt, Event, Member, TenantQueue};
+use crate::queue::{Event, Member, TenantQueue};
 use crate::types::time::Time;
 use crate::types::units::Share;
 use crate::{AdmitOutcome, Admitted, Deferred, GrantId, Micros, Rejected};
@@ -188,9 +188,9 @@ impl Target {
             Some(ticket) if !ticket.is_blocked() => ticket.place,
             Some(ticket) => Place {
                 serial: ticket.place.serial,
-                ..self.fair_queue.next_place(member, CreditAt::DefaultWeight)
+                ..self.fair_queue.next_place(member, self.rules)
             },
-            None => self.fair_queue.next_place(member, CreditAt::DefaultWeight),
+            None => self.fair_queue.next_place(member, self.rules),
         }
     }
 
@@ -242,12 +242,8 @@ impl Target {
     ) -> Admitted {
         self.set_state(now, ask.id.key, AdmissionState::Granted(id));
         self.charge(start, &claim.charge);
-        self.fair_queue.serve(
-            ask.member,
-            claim.place,
-            claim.share,
-            CreditAt::DefaultWeight,
-        );
+        self.fair_queue
+            .serve(ask.member, claim.place, claim.share, self.rules);
         // Prepaid calls are counted once a step says how many have started.
         let prepaid = (ask.calls > 0).then(|| self.new_prepaid());
         if prepaid.is_none() {

@@ -70,6 +70,8 @@ pub(super) struct Fleet {
     pub(super) restores_every: Option<u64>,
     /// The most by which a deferred caller returns later than it was told.
     pub(super) oversleeps: Micros,
+    /// The part of the deferred callers that never return, in percent. Another call takes over from each.
+    pub(super) dies_percent: u64,
     /// Until this time, each call that is sent is followed by one like it, so that backlogs keep their lengths.
     pub(super) repeats_until: Micros,
     pub(super) calls: Vec<Call>,
@@ -185,8 +187,13 @@ impl Fleet {
                         .filter(|_| ask.wake)
                         .map(|it| (it, position)),
                 );
-                let late = Random::new(self.index).below(self.oversleeps + 1);
-                self.ask_later(position, deferred.retry_in + late);
+                let mut random = Random::new(self.index);
+                let away = deferred.retry_in + random.below(self.oversleeps + 1);
+                if ask.ask == 1 && random.below(100) < self.dies_percent {
+                    self.repeat(position, self.now + away);
+                } else {
+                    self.ask_later(position, away);
+                }
             }
             // The call gives up.
             _ => {}
@@ -219,16 +226,21 @@ impl Fleet {
             });
         }
         self.calls[call].served_at = trouble.is_none().then_some(at);
+        self.repeat(call, at);
+        let grant = admitted.grant.unwrap();
+        self.schedule(until, Event::End(call, grant, upstream, trouble));
+    }
+
+    /// Adds a call like the one at this position, unless it is too late for that.
+    fn repeat(&mut self, call: usize, at: Micros) {
         if at < self.repeats_until {
             let next = Admit {
                 attempt: 1,
                 ask: 1,
-                ..ask.clone()
+                ..self.calls[call].ask.clone()
             };
             self.add_call(at, self.calls[call].tokens, next);
         }
-        let grant = admitted.grant.unwrap();
-        self.schedule(until, Event::End(call, grant, upstream, trouble));
     }
 
     fn end(&mut self, call: usize, grant: GrantId, upstream: LabelValue, trouble: Option<Trouble>) {

@@ -1,6 +1,7 @@
 //! Routed calls keep every upstream's caps and are billed once, whatever happens to the upstreams and the policy.
 
 mod fleet;
+mod weights;
 
 use crate::make;
 use fleet::{Event, Fleet, Random, SECOND, Trouble};
@@ -308,41 +309,4 @@ fn a_backlog_from_before_the_cap_grew_does_not_stay_behind_a_later_tenant() {
     });
     // The cap allows 225 calls in the second half of the run.
     assert!(early.min(late) >= 100, "{early} and {late}");
-}
-
-/// Sleeping callers overtake each other, and the tenants that were passed have to catch up, although their weights are far
-/// below the default.
-#[test]
-fn small_weights_divide_a_providers_cap_among_sleeping_callers() {
-    let weights = [("light", 1), ("heavy", 3)];
-    let policy = Policy {
-        provider_limits: vec![capped("tokens", 60_000)],
-        tenant_weights: weights.map(|(it, of)| (make::tenant(it), of)).into(),
-        ..following_any()
-    };
-    let (mut fleet, mut random) = (Fleet::new(Rules::V5, policy), Random::new(0));
-    fleet.oversleeps = SECOND / 2;
-    let length = 6 * MINUTE;
-    fleet.repeats_until = length;
-    for (tenant, _) in weights {
-        for _ in 0..20 {
-            let tokens = [200, 400, 600, 2_800][random.below(4) as usize];
-            let ask = Admit {
-                wake: false,
-                ..ask(tenant, tokens, &[])
-            };
-            fleet.add_call(0, tokens, ask);
-        }
-    }
-    fleet.run();
-    let [light, heavy] = weights.map(|(tenant, _)| {
-        let own = (fleet.calls.iter()).filter(|it| it.ask.tenant.as_str() == tenant);
-        let judged = own.filter(|it| {
-            it.served_at
-                .is_some_and(|at| (MINUTE..length).contains(&at))
-        });
-        judged.map(|it| it.tokens).sum::<u64>()
-    });
-    let percent = 100 * light / (light + heavy);
-    assert!((23..=26).contains(&percent), "{light} and {heavy}");
 }
