@@ -463,8 +463,8 @@ pub const AFFINITY_WAIT_DEFAULT: Micros = 1_000;
 /// Failures without a success between them after which an upstream is down. One that fails every tenth call has so many in a
 /// row once in 100,000 calls.
 pub const FAILURES_UNTIL_DOWN: u32 = 5;
-/// The most that the failures of one tenant count for others, so that it takes two more to mark an upstream down for all.
-pub const FAILURES_OF_OTHER_TENANT_MAX: u32 = FAILURES_UNTIL_DOWN - 2;
+/// The most that the failures of one tenant or key count for others, so that it takes two more to mark an upstream down for all.
+pub const FAILURES_OF_OTHERS_MAX: u32 = FAILURES_UNTIL_DOWN - 2;
 /// An unanswered call is overdue after this many times the mean time of its upstream's calls. Few healthy calls take that long.
 pub(crate) const OVERDUE_FACTOR: u64 = 4;
 /// No call is overdue sooner than this, so that a worker's pause or a change of leader does not pass for a hang.
@@ -473,9 +473,11 @@ pub(crate) const OVERDUE_MIN: Micros = 3 * SECOND;
 pub(crate) const OVERDUE_SAMPLES: u64 = 16;
 /// The unanswered calls that an account watches. Those of two tenants are enough to mark it down for all.
 pub(crate) const UNANSWERED_CALLS_MAX: usize = 2 * FAILURES_UNTIL_DOWN as usize;
+/// Those of them that one key may have. That leaves room for the two which it takes to mark the account down for all.
+pub(crate) const UNANSWERED_CALLS_PER_KEY_MAX: usize = UNANSWERED_CALLS_MAX - 2;
 /// Time between two probes of an upstream that is down. Each costs a call one try, and a recovery is found within this time.
 pub const DOWN_PROBE_EVERY: Micros = 5 * SECOND;
-/// For this long a probe that is due is left to other tenants than the one that had the last.
+/// For this long a probe that is due is left to other tenants than the one that had the last, and half as long to other keys.
 pub(crate) const DOWN_PROBE_TURN: Micros = SECOND;
 /// The first calls of a queue look for a better upstream this often. Each look costs as much as an ask.
 pub(crate) const MOVE_CHECK_EVERY: Micros = SECOND / 10;

@@ -9,7 +9,7 @@ use crate::estimate::{Charge, Counted, Counting, Forecast, Holding, Uses};
 use crate::ledger::Bill;
 use crate::limits::{HEARTBEATS_PER_TTL, WALL_SKEW};
 use crate::meters::Start;
-use crate::providers::{self, Sent};
+use crate::providers::{self, Party, Sent};
 use crate::queue::order::Sums;
 use crate::queue::{Ending, QueueKey};
 use crate::types::time::Time;
@@ -441,7 +441,7 @@ impl Accounts {
                     late,
                     stands_for: 1,
                     is_confined: false,
-                    tenant: debits.digest,
+                    party: Party::of(debits.digest, &debits.labels),
                 },
             );
         }

@@ -3,7 +3,7 @@
 use super::{AccountRoute, Accounts, Caller, Debits};
 use crate::estimate::{Charge, Revision};
 use crate::meters::{Availability, Sizing, Start, freed_in};
-use crate::providers::Sent;
+use crate::providers::{Party, Sent};
 use crate::types::time::Time;
 use crate::types::units::{Units, at};
 use crate::{Micros, Policy, ScopedKind};
@@ -133,7 +133,7 @@ impl Debits {
             late: None,
             stands_for,
             is_confined: false,
-            tenant: self.digest,
+            party: Party::of(self.digest, &self.labels),
         })
     }
 }

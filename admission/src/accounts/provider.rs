@@ -6,7 +6,7 @@ use super::{AccountRoute, AccountWait, Accounts, Caller, Debits, Stop, Waiter};
 use crate::estimate::Charge;
 use crate::limits::{RISING_ASKS_PER_SECOND, RISING_SLEEP};
 use crate::meters::Start;
-use crate::providers::{Debit, ProviderAccountState, Sent};
+use crate::providers::{Debit, Party, ProviderAccountState, Sent};
 use crate::queue::order::Sums;
 use crate::types::time::Time;
 use crate::{LimitName, Micros, ProviderAccount, Response, Rules};
@@ -125,7 +125,7 @@ impl Accounts {
         let account =
             (self.providers).open(now, stop.account, caller.labels, self.user(*caller))?;
         if charge.calls == 0 {
-            account.await_answer(caller.digest, start.at);
+            account.await_answer(Party::of(caller.digest, caller.labels), start.at);
         }
         Some(account.charge(now, caller.policy, (start, charge), is_wanted))
     }

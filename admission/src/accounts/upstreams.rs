@@ -7,7 +7,7 @@ use super::scope::{Scope, chain, shared_account};
 use super::{AccountRoute, Accounts, Stop, Waiter};
 use crate::estimate::{Bounds, Charge};
 use crate::planted::Bug;
-use crate::providers::{Circuit, Fullness, ProviderAccountState, Sent};
+use crate::providers::{Circuit, Fullness, Party, ProviderAccountState, Sent};
 use crate::queue::order::Sums;
 use crate::types::pattern::matches_any;
 use crate::types::time::Time;
@@ -108,10 +108,10 @@ impl Accounts {
         self.providers.upstream_key(upstream, labels)
     }
 
-    /// Whether the provider account with this key takes the routed calls of the tenant with this digest.
-    pub(crate) fn circuit(&self, now: Time, key: u128, tenant: u128) -> Circuit {
+    /// Whether the provider account with this key takes the routed calls of this party.
+    pub(crate) fn circuit(&self, now: Time, key: u128, party: Party) -> Circuit {
         let account = self.providers.get(key);
-        account.map_or(Circuit::Closed, |it| it.circuit(now, tenant))
+        account.map_or(Circuit::Closed, |it| it.circuit(now, party))
     }
 
     /// True if the provider account of calls with these labels is held, or down for some tenant.
@@ -252,7 +252,7 @@ impl Accounts {
     pub(crate) fn note_probe(&mut self, now: Time, route: &AccountRoute, start: Time) {
         let key = route.provider_stop().map(|stop| stop.account);
         if let Some(account) = key.and_then(|key| self.providers.get_mut(key)) {
-            account.note_probe(now, route.digest, start);
+            account.note_probe(now, Party::of(route.digest, &route.labels), start);
         }
     }
 

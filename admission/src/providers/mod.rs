@@ -51,7 +51,7 @@ use std::cmp::Reverse;
 
 pub(crate) use account::{Obstacle, ProviderAccountState};
 pub(crate) use respond::Sent;
-pub(crate) use upstreams::{Circuit, Fullness};
+pub(crate) use upstreams::{Circuit, Fullness, Party};
 
 /// Identifies a provider account. It is a keyed digest of the provider's and the model's names.
 pub(crate) type AccountKey = u128;

@@ -4,7 +4,7 @@ use super::account::ProviderAccountState;
 use super::limit::{Followed, Origin};
 use super::reporters::{Report, Seen};
 use super::setup::Setup;
-use super::{AccountKey, Debit, Providers};
+use super::{AccountKey, Debit, Party, Providers};
 use crate::estimate::Charge;
 use crate::limits::UNITS_MAX;
 use crate::meters::Start;
@@ -35,8 +35,7 @@ pub(crate) struct Sent<'a> {
     pub(crate) stands_for: u32,
     /// See [`Billing::is_confined`](crate::Billing::is_confined).
     pub(crate) is_confined: bool,
-    /// The digest of the call's tenant.
-    pub(crate) tenant: u128,
+    pub(crate) party: Party,
 }
 
 impl Sent<'_> {
@@ -252,7 +251,7 @@ impl ProviderAccountState {
             .is_some_and(|it| response.headers_after > it);
         // A probe is expected to fail. If it lowered the pace, an upstream that returns would have no room for the next one.
         if (response.verdict == Verdict::Overloaded || is_slow)
-            && !self.breaker.is_probe(sent.tenant, start)
+            && !self.breaker.is_probe(sent.party, start)
         {
             self.backoff
                 .count_bad(response.reporter, start, sent.stands_for);

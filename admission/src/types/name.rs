@@ -194,6 +194,9 @@ impl LabelName {
     pub const MODEL: &str = "model";
     /// The label by which a call says that it is [free](crate::Policy::is_free_call).
     pub const GENERATES: &str = "generates";
+    /// The label with the name of a key that may call for several tenants. For the calls of others, an upstream's circuit breaker
+    /// counts the failures of all those tenants like those of one.
+    pub const GATEWAY_KEY: &str = "gateway_key";
 }
 
 impl ProviderName {

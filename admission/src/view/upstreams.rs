@@ -10,7 +10,8 @@ pub enum Health {
     Up,
     /// Only the tenants whose own calls have kept failing there are sent elsewhere. Their requests may be the cause.
     DownForSome,
-    /// Routed calls go there only as probes, or if they have no other candidate.
+    /// Routed calls go there only as probes, or if they have no other candidate. If all failures are of one
+    /// [key](crate::LabelName::GATEWAY_KEY), that holds only for its calls.
     Down,
 }
 

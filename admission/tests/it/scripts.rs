@@ -427,6 +427,7 @@ const WORDS: &[&str] = &[
     "model",
     "user",
     "generates",
+    "gateway_key",
     "provider",
     "from",
     "named",

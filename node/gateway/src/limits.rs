@@ -120,6 +120,8 @@ pub const SHOWN_NAME_BYTES_MAX: usize = 128;
 
 /// The bytes of a tenant, a priority, a model or a label's value. The cluster takes no longer name, and a cut one could be another's.
 pub const LABEL_BYTES_MAX: usize = 128;
+/// The labels that a route and its callers can give a call. The gateway needs the other three for the provider, the model and the key.
+pub const ROUTE_LABELS_MAX: usize = weir_admission::limits::LABELS_MAX - 3;
 /// The bytes of a caller's text that a refusal repeats, which is enough for any valid name.
 pub const QUOTED_BYTES_MAX: usize = 200;
 /// The longest wait for which a refusal lets SDKs retry. They ignore a longer `Retry-After`, and would come back in vain.

@@ -257,6 +257,15 @@ def test_a_dead_upstream_fails_no_call_and_soon_gets_none(rig: Rig) -> None:
     assert 5 <= rig.gateway.metric("upstream_failures_total", upstream="dead") <= 8
 
 
+def test_the_errors_of_one_keys_tenants_do_not_mark_an_upstream_down_for_other_keys(rig: Rig) -> None:
+    request, other_key = call("pair"), rig.weir.key(unique("other"), "--tenants", "t-*")
+    for number in range(5):
+        rig.mock.script(error(500))
+        assert upstream_of(rig, request.plus({"x-weir-tenant": f"{rig.tenant}-{number}"})) == "spare"
+    rig.service_key = other_key
+    assert upstream_of(rig, request) == "main"
+
+
 def test_refused_connections_use_up_no_sends(rig: Rig) -> None:
     assert upstream_of(rig, call("deserted")) == "spare"
 

@@ -4,26 +4,24 @@
 //! failures without a success between them, on which the reporters agree, the account is *down*. Unlike a hold, that delays no
 //! call. Routing only prefers any other upstream, apart from one *probe* in each [`DOWN_PROBE_EVERY`].
 //!
-//! A request can cause its own error, and a confined caller can invent one. So the failures of one tenant count fully only for
-//! that tenant, and for the others as at most [`FAILURES_OF_OTHER_TENANT_MAX`]. A trusted caller's failed connection counts for
-//! all, since no request causes that.
+//! A request can cause its own error, and a confined caller can invent one. So failures count fully only for their own
+//! [party](super::party). A trusted caller's failed connection counts for all, since no request causes that.
 //!
 //! An upstream that hangs reports no failure until its calls time out. So the account is also down while as many of its calls
 //! are [overdue](super::silence).
 
+use super::party::{Party, mark_down};
 use super::silence::Silence;
 use crate::encoding::codec::canonical;
-use crate::limits::{
-    DOWN_PROBE_EVERY, DOWN_PROBE_TURN, FAILURES_OF_OTHER_TENANT_MAX, FAILURES_UNTIL_DOWN,
-    REPORTER_MEMORY,
-};
+use crate::limits::{DOWN_PROBE_EVERY, DOWN_PROBE_TURN, FAILURES_UNTIL_DOWN, REPORTER_MEMORY};
 use crate::types::time::Time;
-use crate::{Health, Micros};
+use crate::{Health, Labels, Micros};
+use std::cmp::Reverse;
 
 /// The failures of an account since its last success.
 #[derive(Debug, Default)]
 pub(in crate::providers) struct Breaker {
-    /// The failures by tenant, the latest last. There are at most [`FAILURES_UNTIL_DOWN`], which is enough to be down for all.
+    /// The failures by party, the latest last. There are at most [`FAILURES_UNTIL_DOWN`], which is enough to be down for all.
     streaks: Vec<Streak>,
     /// True if the reporters have agreed on the failures.
     is_confirmed: bool,
@@ -34,18 +32,18 @@ pub(in crate::providers) struct Breaker {
     claimed_at: Time,
     /// The earliest time of the next probe.
     probe_at: Time,
-    /// The digest of the tenant that had the last probe.
-    prober: u128,
+    /// The party that had the last probe.
+    prober: Party,
     /// The start of that probe.
     probe_start: Time,
     pub(super) silence: Silence,
 }
 
-/// The failures of one tenant.
+/// The failures of one party.
 #[derive(Debug)]
 struct Streak {
-    /// The tenant's digest; `None` for failures that no tenant can have caused.
-    tenant: Option<u128>,
+    /// `None` for failures that no caller can have caused.
+    party: Option<Party>,
     /// True if only confined callers have reported them.
     is_confined: bool,
     failures: u32,
@@ -56,7 +54,7 @@ struct Streak {
 #[derive(Clone, Copy)]
 pub(in crate::providers) struct Trial {
     /// As in [`Streak`].
-    pub(in crate::providers) tenant: Option<u128>,
+    pub(in crate::providers) party: Option<Party>,
     pub(in crate::providers) is_confined: bool,
     pub(in crate::providers) start: Time,
 }
@@ -83,7 +81,7 @@ canonical!(Breaker {
     silence
 });
 canonical!(Streak {
-    tenant,
+    party,
     is_confined,
     failures,
     last_at
@@ -91,21 +89,17 @@ canonical!(Streak {
 
 /// Methods that read the breaker.
 impl Breaker {
-    /// True if the account is down for this tenant, or with `None` for one that has had no failure.
-    fn is_down_for(&self, tenant: Option<u128>) -> bool {
-        self.has_failed_for(tenant) || self.silence.is_down_for(tenant)
+    /// True if the account is down for this party, or with `None` for one whose tenant and key have had no failure.
+    fn is_down_for(&self, party: Option<Party>) -> bool {
+        self.has_failed_for(party) || self.silence.is_down_for(party)
     }
 
     /// The same by failures alone.
-    fn has_failed_for(&self, tenant: Option<u128>) -> bool {
-        let counted = self.streaks.iter().map(|it| {
-            if it.tenant.is_none() || it.tenant == tenant {
-                it.failures
-            } else {
-                it.failures.min(FAILURES_OF_OTHER_TENANT_MAX)
-            }
+    fn has_failed_for(&self, party: Option<Party>) -> bool {
+        let failed = self.streaks.iter().flat_map(|it| {
+            std::iter::repeat_n(it.party, it.failures.min(FAILURES_UNTIL_DOWN) as usize)
         });
-        self.is_confirmed && counted.fold(0, u32::saturating_add) >= FAILURES_UNTIL_DOWN
+        self.is_confirmed && mark_down(failed, party)
     }
 
     /// True unless the account is down for some tenant.
@@ -114,17 +108,21 @@ impl Breaker {
     }
 
     fn has_failed(&self) -> bool {
-        self.streaks.iter().any(|it| self.has_failed_for(it.tenant))
+        self.streaks.iter().any(|it| self.has_failed_for(it.party))
     }
 
-    /// True if the account is down, and the call of this tenant with this start is its last probe.
-    pub(in crate::providers) fn is_probe(&self, tenant: u128, start: Time) -> bool {
-        (self.prober, self.probe_start) == (tenant, start) && !self.is_up()
+    /// True if the account is down, and the call of this party with this start is its last probe.
+    pub(in crate::providers) fn is_probe(&self, party: Party, start: Time) -> bool {
+        (self.prober, self.probe_start) == (party, start) && !self.is_up()
     }
 
-    /// The health of an account that only the tenant `sole_user` has used, or several if that is `None`.
+    /// The health of an account that only the tenant with the digest `sole_user` has used, or several if that is `None`.
     pub(in crate::providers) fn health(&self, sole_user: Option<u128>) -> Health {
-        if self.is_down_for(sole_user) {
+        let sole_user = sole_user.map(|it| Party::of(it, &Labels::NONE));
+        let mut failed =
+            (self.streaks.iter().filter_map(|it| it.party)).chain(self.silence.overdue());
+        // All calls may have one key, and operators have to be alerted then too. A success of another key ends this state.
+        if self.is_down_for(sole_user) || failed.any(|it| self.is_down_for(Some(it.sibling()))) {
             Health::Down
         } else if self.is_up() {
             Health::Up
@@ -133,19 +131,27 @@ impl Breaker {
         }
     }
 
-    pub(in crate::providers) fn circuit(&self, now: Time, tenant: u128) -> Circuit {
-        if !self.is_down_for(Some(tenant)) {
-            return Circuit::Closed;
-        }
-        // A busy tenant whose own requests fail must not take every probe, and so hide a recovery from the others.
-        let may_be_caused =
-            self.streaks.iter().any(|it| it.tenant.is_some()) || self.silence.is_down();
-        let yields = self.prober == tenant && may_be_caused && self.is_down_for(None);
-        let due = (self.probe_at).after(if yields { DOWN_PROBE_TURN } else { 0 });
-        if now >= due {
+    pub(in crate::providers) fn circuit(&self, now: Time, party: Party) -> Circuit {
+        if !self.is_down_for(Some(party)) {
+            Circuit::Closed
+        } else if now >= self.probe_at.after(self.probe_left_to_others(party)) {
             Circuit::HalfOpen
         } else {
             Circuit::Open
+        }
+    }
+
+    /// For how long a party leaves a probe that is due to others. A busy tenant or key whose own requests fail must not take
+    /// every probe, and so hide a recovery from the others.
+    fn probe_left_to_others(&self, party: Party) -> Micros {
+        if self.streaks.iter().all(|it| it.party.is_none()) && !self.silence.is_down() {
+            0
+        } else if party.has_tenant_of(self.prober) && self.is_down_for(Some(party.sibling())) {
+            DOWN_PROBE_TURN
+        } else if party.has_key_of(self.prober) && self.is_down_for(None) {
+            DOWN_PROBE_TURN / 2
+        } else {
+            0
         }
     }
 
@@ -187,16 +193,30 @@ impl Breaker {
         if !self.has_failed() {
             self.is_confirmed = is_confirmed;
         }
-        let known = self.streaks.iter().position(|it| it.tenant == trial.tenant);
+        let known = self.streaks.iter().position(|it| it.party == trial.party);
         let known = known.map(|position| self.streaks.remove(position));
         self.streaks.push(Streak {
-            tenant: trial.tenant,
+            party: trial.party,
             is_confined: trial.is_confined && known.as_ref().is_none_or(|it| it.is_confined),
             failures: known.map_or(0, |it| it.failures).saturating_add(1),
             last_at: now,
         });
         if self.streaks.len() > FAILURES_UNTIL_DOWN as usize {
-            self.streaks.remove(0);
+            self.drop_streak();
+        }
+    }
+
+    /// Forgets the oldest streak of the tenant or key that has the most, so that none can push out the failures of others.
+    fn drop_streak(&mut self) {
+        let parties = || self.streaks.iter().map(|it| it.party);
+        let count_alike = |party: Party| {
+            let all = parties().flatten();
+            all.filter(|it| it.has_tenant_of(party) || it.has_key_of(party))
+                .count()
+        };
+        let counts = parties().map(|it| it.map_or(1, count_alike)).enumerate();
+        if let Some((position, _)) = counts.min_by_key(|(_, count)| Reverse(*count)) {
+            self.streaks.remove(position);
         }
     }
 
@@ -204,20 +224,20 @@ impl Breaker {
     pub(in crate::providers) fn succeed(&mut self, trial: Trial) {
         self.claimed_at = self.claimed_at.max(trial.start);
         if trial.is_confined {
-            (self.streaks).retain(|it| !it.is_confined && it.tenant != trial.tenant);
+            (self.streaks).retain(|it| !it.is_confined && it.party != trial.party);
         } else {
             self.served_at = self.served_at.max(trial.start);
             self.streaks.clear();
         }
     }
 
-    /// Records that a call of this tenant was granted as a probe, with this `start`.
-    pub(in crate::providers) fn probed(&mut self, now: Time, tenant: u128, start: Time) {
+    /// Records that a call of this party was granted as a probe, with this `start`.
+    pub(in crate::providers) fn probed(&mut self, now: Time, party: Party, start: Time) {
         self.probe_start = start;
-        (self.probe_at, self.prober) = (now.after(DOWN_PROBE_EVERY), tenant);
+        (self.probe_at, self.prober) = (now.after(DOWN_PROBE_EVERY), party);
     }
 
-    /// Forgets the failures of tenants that have had none for [`REPORTER_MEMORY`], and finds the calls that are overdue.
+    /// Forgets the failures of parties that have had none for [`REPORTER_MEMORY`], and finds the calls that are overdue.
     /// Returns true if that has marked the account down.
     pub(in crate::providers) fn advance(&mut self, now: Time) -> bool {
         (self.streaks).retain(|it| now.since(it.last_at) < REPORTER_MEMORY);

@@ -1,10 +1,12 @@
 //! What routing needs to know of the provider accounts of upstreams: whether they work, how large they are, and how full.
 
 mod breaker;
+mod party;
 mod silence;
 
 pub(super) use breaker::Breaker;
 pub(crate) use breaker::Circuit;
+pub(crate) use party::Party;
 
 use super::limit::Followed;
 use super::reporters::Report;
@@ -101,7 +103,7 @@ impl Providers {
         };
         account.reporters.add(now, report);
         let trial = Trial {
-            tenant: sent.is_confined.then_some(sent.tenant),
+            party: sent.is_confined.then_some(sent.party),
             ..trial_of(sent)
         };
         (account.breaker).fail(now, trial, account.reporters.confirm_fault());
@@ -139,16 +141,16 @@ impl Providers {
 
 fn trial_of(sent: Sent<'_>) -> Trial {
     Trial {
-        tenant: Some(sent.tenant),
+        party: Some(sent.party),
         is_confined: sent.is_confined,
         start: sent.start.at,
     }
 }
 
 impl ProviderAccountState {
-    /// Whether the account takes the routed calls of the tenant with this digest.
-    pub(crate) fn circuit(&self, now: Time, tenant: u128) -> Circuit {
-        self.breaker.circuit(now, tenant)
+    /// Whether the account takes the routed calls of this party.
+    pub(crate) fn circuit(&self, now: Time, party: Party) -> Circuit {
+        self.breaker.circuit(now, party)
     }
 
     /// True if the account is held, or down for some tenant.
@@ -217,20 +219,20 @@ impl ProviderAccountState {
         limit.map(|it| it.meter.used(now))
     }
 
-    /// Records that a call of the tenant with this digest was granted as a probe, with this `start`.
-    pub(crate) fn note_probe(&mut self, now: Time, tenant: u128, start: Time) {
-        self.breaker.probed(now, tenant, start);
+    /// Records that a call of this party was granted as a probe, with this `start`.
+    pub(crate) fn note_probe(&mut self, now: Time, party: Party, start: Time) {
+        self.breaker.probed(now, party, start);
     }
 
-    /// Lets the breaker wait for the answer to a call of the tenant with this digest.
+    /// Lets the breaker wait for the answer to a call of this party.
     #[inline]
-    pub(crate) fn await_answer(&mut self, tenant: u128, start: Time) {
-        self.breaker.silence.watch(tenant, start);
+    pub(crate) fn await_answer(&mut self, party: Party, start: Time) {
+        self.breaker.silence.watch(party, start);
     }
 
     /// Tells the breaker that no answer to a call will come.
     pub(super) fn forgo_answer(&mut self, sent: Sent<'_>) {
-        self.breaker.silence.withdraw(sent.tenant, sent.start.at);
+        self.breaker.silence.withdraw(sent.party, sent.start.at);
     }
 
     /// Lets the breaker count a response that the reporters already have.

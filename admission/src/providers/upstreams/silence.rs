@@ -4,11 +4,12 @@
 //! has been answered. A few slow calls among others that succeed are therefore never overdue. The [breaker](super::breaker)
 //! counts overdue calls by the same rule as failures.
 
+use super::party::{Party, mark_down};
 use crate::Micros;
 use crate::encoding::codec::canonical;
 use crate::limits::{
-    FAILURES_OF_OTHER_TENANT_MAX, FAILURES_UNTIL_DOWN, OVERDUE_FACTOR, OVERDUE_MIN,
-    OVERDUE_SAMPLES, REPORTER_MEMORY, UNANSWERED_CALLS_MAX,
+    FAILURES_UNTIL_DOWN, OVERDUE_FACTOR, OVERDUE_MIN, OVERDUE_SAMPLES, REPORTER_MEMORY,
+    UNANSWERED_CALLS_MAX, UNANSWERED_CALLS_PER_KEY_MAX,
 };
 use crate::types::time::Time;
 
@@ -25,8 +26,7 @@ pub(super) struct Silence {
 
 #[derive(Debug)]
 struct Unanswered {
-    /// The digest of the call's tenant.
-    tenant: u128,
+    party: Party,
     start: Time,
     is_overdue: bool,
 }
@@ -37,27 +37,27 @@ canonical!(Silence {
     samples
 });
 canonical!(Unanswered {
-    tenant,
+    party,
     start,
     is_overdue
 });
 
 /// Methods that read the unanswered calls.
 impl Silence {
-    /// True if enough calls are overdue to mark the account down for this tenant, or with `None` for one that has none there.
-    pub(super) fn is_down_for(&self, tenant: Option<u128>) -> bool {
-        let overdue = || self.calls.iter().filter(|it| it.is_overdue);
-        let counted = overdue().enumerate().filter(|(position, call)| {
-            let earlier = overdue().take(*position);
-            let earlier = earlier.filter(|it| it.tenant == call.tenant).count();
-            Some(call.tenant) == tenant || earlier < FAILURES_OF_OTHER_TENANT_MAX as usize
-        });
-        counted.count() >= FAILURES_UNTIL_DOWN as usize
+    /// The party of each call that is overdue.
+    pub(super) fn overdue(&self) -> impl Iterator<Item = Party> {
+        let overdue = self.calls.iter().filter(|it| it.is_overdue);
+        overdue.map(|it| it.party)
     }
 
-    /// True if that holds for some tenant.
+    /// True if enough calls are overdue to mark the account down for this party, or with `None` for one that has none there.
+    pub(super) fn is_down_for(&self, party: Option<Party>) -> bool {
+        mark_down(self.overdue().map(Some), party)
+    }
+
+    /// True if that holds for some party.
     pub(super) fn is_down(&self) -> bool {
-        (self.calls.iter()).any(|it| it.is_overdue && self.is_down_for(Some(it.tenant)))
+        self.overdue().any(|it| self.is_down_for(Some(it)))
     }
 
     pub(super) fn is_bounded(&self) -> bool {
@@ -69,14 +69,17 @@ impl Silence {
 impl Silence {
     /// Watches a call that was granted, if there is room for it.
     #[inline]
-    pub(super) fn watch(&mut self, tenant: u128, start: Time) {
+    pub(super) fn watch(&mut self, party: Party, start: Time) {
         if self.samples < OVERDUE_SAMPLES || self.calls.len() >= UNANSWERED_CALLS_MAX {
             return;
         }
-        let own = self.calls.iter().filter(|it| it.tenant == tenant);
-        if own.count() < FAILURES_UNTIL_DOWN as usize {
+        let of_tenant = self.calls.iter().filter(|it| it.party.has_tenant_of(party));
+        let of_key = self.calls.iter().filter(|it| it.party.has_key_of(party));
+        if of_tenant.count() < FAILURES_UNTIL_DOWN as usize
+            && of_key.count() < UNANSWERED_CALLS_PER_KEY_MAX
+        {
             self.calls.push(Unanswered {
-                tenant,
+                party,
                 start,
                 is_overdue: false,
             });
@@ -89,8 +92,8 @@ impl Silence {
     }
 
     /// Stops watching a call that has ended without an answer. One that is overdue already stays so.
-    pub(super) fn withdraw(&mut self, tenant: u128, start: Time) {
-        let is_meant = |it: &Unanswered| it.tenant == tenant && it.start == start && !it.is_overdue;
+    pub(super) fn withdraw(&mut self, party: Party, start: Time) {
+        let is_meant = |it: &Unanswered| it.party == party && it.start == start && !it.is_overdue;
         if let Some(position) = self.calls.iter().position(is_meant) {
             self.calls.remove(position);
         }

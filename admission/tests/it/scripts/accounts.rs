@@ -216,7 +216,7 @@ pub(super) fn money(pico_usd: u128) -> String {
 /// The labels are `model` and `user`.
 pub(super) fn labels(args: &[Argument]) -> Result<Labels, Failure> {
     let mut list = Vec::new();
-    for name in ["model", "user", "provider", "generates"] {
+    for name in ["model", "user", "provider", "generates", "gateway_key"] {
         if let Some(value) = find(args, name) {
             list.push((LabelName::new(name)?, LabelValue::new(value)?));
         }

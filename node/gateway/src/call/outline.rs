@@ -11,7 +11,7 @@ use crate::shared::lock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, Weak};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
-use weir_admission::DimensionName;
+use weir_admission::{DimensionName, LabelName};
 use weir_client::{Call, Client, Error, wire};
 
 /// The parts of a policy that an ask depends on. The default stands for a policy that could not be read.
@@ -82,7 +82,7 @@ impl Outline {
         }
     }
 
-    /// A call with a new id, and without its labels and costs.
+    /// A call with a new id, and without its costs and the labels of its request.
     pub(super) fn call(
         &self,
         target: &str,
@@ -90,7 +90,10 @@ impl Outline {
         traceparent: Option<&str>,
     ) -> Call {
         let priority = self.priority(&identity.priority);
-        let call = Call::new(target, &*identity.tenant, priority);
+        let mut call = Call::new(target, &*identity.tenant, priority);
+        if let Some(name) = identity.key_name.as_deref() {
+            call = call.label(LabelName::GATEWAY_KEY, name);
+        }
         // A session carries no trace context. Other calls stay in it, where asks are cheaper and waiting calls are woken.
         match traceparent {
             Some(traceparent) => call.traceparent(traceparent).unary(),

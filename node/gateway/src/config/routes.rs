@@ -6,12 +6,12 @@ use super::reach::{warn_of_shadow, warn_of_unused};
 use super::reader::{ConfigError, Table, Value};
 use super::upstreams::Declared;
 use super::{Allowed, Api, FIELDS, Route};
+use crate::limits::ROUTE_LABELS_MAX;
 use crate::upstream::Upstream;
 use http::Method;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use weir_admission::LabelName;
-use weir_client::provider::Estimate;
 
 const METHODS: [&str; 7] = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"];
 /// The fields in `allow` that refer to what an earlier call to `responses` has stored.
@@ -257,7 +257,7 @@ fn labels(value: &Value<'_>, api: Api) -> Result<BTreeMap<String, String>, Confi
     let mut labels = BTreeMap::new();
     for (name, item) in value.entries()? {
         let from = match item.check_name(name)? {
-            LabelName::TENANT | LabelName::PRIORITY => "the caller's key",
+            LabelName::TENANT | LabelName::PRIORITY | LabelName::GATEWAY_KEY => "the caller's key",
             LabelName::PROVIDER => "the upstream, which has a key of that name",
             LabelName::MODEL | LabelName::GENERATES if api != Api::Http => "the request",
             _ => {
@@ -267,9 +267,10 @@ fn labels(value: &Value<'_>, api: Api) -> Result<BTreeMap<String, String>, Confi
         };
         return Err(item.error(format!("comes from {from}; remove it here")));
     }
-    if labels.len() > Estimate::OWN_LABELS_MAX {
-        let most = Estimate::OWN_LABELS_MAX;
-        return Err(value.error(format!("may have {most} labels at most; remove some")));
+    if labels.len() > ROUTE_LABELS_MAX {
+        return Err(value.error(format!(
+            "may have {ROUTE_LABELS_MAX} labels at most; remove some"
+        )));
     }
     Ok(labels)
 }
@@ -279,12 +280,13 @@ fn caller_labels(
     value: &Value<'_>,
     fixed: &BTreeMap<String, String>,
 ) -> Result<Vec<String>, ConfigError> {
-    const OWN: [&str; 5] = [
+    const OWN: [&str; 6] = [
         LabelName::TENANT,
         LabelName::PRIORITY,
         LabelName::PROVIDER,
         LabelName::MODEL,
         LabelName::GENERATES,
+        LabelName::GATEWAY_KEY,
     ];
     let mut names: Vec<String> = Vec::new();
     for item in value.list() {
@@ -303,10 +305,9 @@ fn caller_labels(
         }
         names.push(name.to_owned());
     }
-    if fixed.len() + names.len() > Estimate::OWN_LABELS_MAX {
-        let most = Estimate::OWN_LABELS_MAX;
+    if fixed.len() + names.len() > ROUTE_LABELS_MAX {
         return Err(value.error(format!(
-            "may have {most} names at most, together with labels; remove some"
+            "may have {ROUTE_LABELS_MAX} names at most, together with labels; remove some"
         )));
     }
     Ok(names)

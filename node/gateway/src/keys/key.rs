@@ -34,6 +34,8 @@ pub(crate) struct Identity {
     pub(crate) tenant: Arc<str>,
     /// Empty for the target's first.
     pub(crate) priority: String,
+    /// The name of a key that may call for several tenants, which its calls have as a label.
+    pub(crate) key_name: Option<Arc<str>>,
 }
 
 impl Key {
@@ -88,16 +90,21 @@ impl Key {
     pub(crate) fn identity(&self, target: &str, wishes: &Wishes) -> Result<Identity, Refusal> {
         let tenant = wishes.tenant.as_deref().map(Arc::from);
         let priority = wishes.priority.as_ref().or(self.priorities.first());
+        // Callers without a key are not one holder, so only their tenants tell them apart.
+        let has_several = !self.tenants.is_empty() && !self.is_anonymous();
         let identity = Identity {
             tenant: tenant.unwrap_or_else(|| self.tenant.clone()),
             priority: priority.cloned().unwrap_or_default(),
+            key_name: has_several.then(|| self.tenant.clone()),
         };
         self.check(target, &identity).map(|()| identity)
     }
 
     /// Refuses a call that the key does not permit.
     pub(crate) fn check(&self, target: &str, identity: &Identity) -> Result<(), Refusal> {
-        let Identity { tenant, priority } = identity;
+        let Identity {
+            tenant, priority, ..
+        } = identity;
         let is_same = |own: &str, other: &str| own == other || composed(own) == composed(other);
         let mut priorities = self.priorities.iter();
         let message = if !has_match(&self.targets, target) {

@@ -231,6 +231,28 @@ fn a_key_decides_tenant_priority_and_target() {
 }
 
 #[test]
+fn only_a_key_with_several_tenants_is_named_in_its_calls() {
+    let service = Principal {
+        name: "shop".to_owned(),
+        targets: names(&["*"]),
+        tenants: names(&["c-*"]),
+        ..Principal::default()
+    };
+    let bound = Principal {
+        bound_tenant: "acme".to_owned(),
+        ..service.clone()
+    };
+    let wishes = wishes_of(&http::HeaderMap::new()).ok().unwrap();
+    let keys = [
+        Key::new(service, token()),
+        Key::new(bound, token()),
+        Key::anonymous(),
+    ];
+    let named = keys.map(|it| it.identity("llm", &wishes).ok().unwrap().key_name);
+    assert_eq!(named, [Some("shop".into()), None, None]);
+}
+
+#[test]
 fn a_key_expires_at_its_second() {
     for (expires_unix_s, is_valid) in [(0, true), (101, true), (100, false)] {
         let key = Key::new(

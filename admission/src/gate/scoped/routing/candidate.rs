@@ -6,7 +6,7 @@ use crate::estimate::{Bounds, Charge};
 use crate::gate::ask::Claim;
 use crate::gate::{Ask, Scoped, Target};
 use crate::ledger::Bill;
-use crate::providers::{Circuit, Fullness};
+use crate::providers::{Circuit, Fullness, Party};
 use crate::types::time::Time;
 use crate::{LabelName, LabelValue, Micros};
 
@@ -75,13 +75,14 @@ impl Target {
     /// The matching upstreams by reluctance, then by penalty, then in the policy's order.
     pub(super) fn prospects<'a>(&self, now: Time, request: &Request<'a>) -> Vec<Prospect<'a>> {
         let (home, avoid) = (self.home(request), &request.routing.avoid);
-        let (waited, tenant) = (now.since(request.asked_at), request.stem.route.digest);
+        let (waited, route) = (now.since(request.asked_at), &request.stem.route);
+        let party = Party::of(route.digest, &route.labels);
         // A probe will probably fail, so it has to be a call that can try again elsewhere, and starts right now.
         let can_probe = avoid.is_empty() && request.matching.len() > 1 && request.ticket.is_none();
         let mut prospects = Vec::with_capacity(request.matching.len());
         for &matching in &request.matching {
             let name = &matching.upstream.name;
-            let circuit = self.accounts.circuit(now, matching.key, tenant);
+            let circuit = self.accounts.circuit(now, matching.key, party);
             let away = match home {
                 Some(home) if home != name => self.policies.settings().affinity_wait,
                 Some(_) | None => 0,
