@@ -40,6 +40,8 @@ class _Progress:
     is_gated: bool = False
     """It has a grant, or will send through httpx."""
     is_announced: bool = False
+    url: object = None
+    """The one that was announced."""
 
 
 _progress: ContextVar[_Progress | None] = ContextVar("weir_rust", default=None)
@@ -125,7 +127,8 @@ def _stop_ungated_requests() -> None:
         progress = _progress.get() or _Progress()
         if not progress.is_gated:
             refuse("a request that LiteLLM sends from Rust", OTHER_VERSION)
-        progress.is_announced = True
+        details = keywords.get("additional_args", arguments[-1] if arguments else None)
+        progress.is_announced, progress.url = True, details.get("api_base") if isinstance(details, Mapping) else None
         return inner(*arguments, **keywords)
 
     callbacks.pre_call = pre_call
@@ -174,7 +177,7 @@ class _NativeCall:
     result: Any = None
     error: Exception | None = None
 
-    async def send(self, _: httpx.Request) -> httpx.Response:
+    async def send(self, request: httpx.Request) -> httpx.Response:
         with _following(is_gated=True) as progress:
             try:
                 self.result = await self.begin()
@@ -186,6 +189,9 @@ class _NativeCall:
                     # For this error the transport refunds a call.
                     raise httpx.ConnectError("LiteLLM has not sent the call") from None
                 return response
+        if address_of(progress.url):
+            # Rust may have made the host from a region, which has prices of its own.
+            request.url = httpx.URL(str(progress.url))
         result = self.result
         usage = result.get("usage") if isinstance(result, Mapping) else getattr(result, "usage_info", None)
         names = {name: _text_of(result, name) for name in ("model", "service_tier")}
