@@ -37,7 +37,7 @@ def test_a_check_is_an_estimate_by_its_labels_whatever_host_its_user_names(clust
         assert fetch(cluster.ports[2], "/v1/check", {**named, "x-forwarded-host": "eu.api.openai.com"}).status == 200
     until(lambda: len(cluster.ctl("ledger", target)["rows"]) == 2)
     booked = {it["tenant"]: (it["settled_usd"], it["estimated_usd"]) for it in cluster.ctl("ledger", target)["rows"]}
-    assert booked == {"m": ("0", "1"), "m-eu": ("0", "2")}
+    assert booked == {"m": ("0.00", "1.00"), "m-eu": ("0.00", "2.00")}
 
 
 def test_a_check_keeps_its_slot(cluster: Cluster) -> None:

@@ -54,7 +54,7 @@ def test_a_call_has_the_prices_of_the_endpoint_that_it_was_sent_to(
     envoy = start("envoy", target, {"cluster: provider,": f"cluster: provider, host_rewrite_literal: {host},"})
     assert envoy.call({"host": "us.api.openai.com"}, path).status == 200
     [row] = until(lambda: cluster.ctl("ledger", target)["rows"])
-    assert (row["settled_usd"], row["estimated_usd"]) == (price, "0")
+    assert (row["settled_usd"], row["estimated_usd"]) == (price, "0.00")
 
 
 def test_a_call_that_envoy_cuts_off_keeps_its_estimate(start: Start, cluster: Cluster, provider: Provider) -> None:
