@@ -74,6 +74,46 @@ test("a wrong amount is refused at its field, and a double click tops up once", 
   await tab.checkPhoneWidth();
 });
 
+test("credit that all tenants share is topped up once on the page of its target", async (t) => {
+  const [target, pool] = [`pool/${crypto.randomUUID().slice(0, 8)}`, "<b>pool</b>"];
+  const limit = `{ name = "${pool}", kind = "fixed", per = "never", cap = "$0", queue_max = 0, enforced_by = "us" }`;
+  await api.apply(prepaid(target).replace("limit = [", `limit = [${limit},`));
+  await api.post("tenant/adjust", { target, tenant, id: "own", add: { credit: "$1" } });
+  const tab = await Tab.open(t, browser, api.url);
+  await tab.go(link("target", { name: target }));
+  await tab.sees(`The credit “${pool}” is used up`);
+  assert.equal(await tab.page.getByRole("button", { name: "Top up" }).count(), 1);
+  tab.expectFailures(/^400 v1\/tenant\/adjust/);
+  const amount = tab.page.getByLabel("Amount");
+  const fill = async (text: string) => {
+    await press(tab, `Top up ${pool}`);
+    await amount.fill(text);
+    await tab.page.getByRole("dialog").getByLabel("Tenant").fill(tenant);
+    await tab.page.getByLabel("Id", { exact: true }).fill("payment");
+  };
+  await fill("20 €");
+  await confirm(tab, "Top up");
+  await tab.page.locator(".field", { has: amount }).getByText("must be in US dollars").waitFor();
+  assert.equal(await tab.page.locator("b").count(), 0);
+  await tab.checkAccessibility();
+  await amount.fill("20");
+  await confirm(tab, "Top up");
+  await closed(tab);
+  await row(tab, "Limits", pool).getByText("of $20.00").waitFor();
+  await tab.checkPhoneWidth();
+
+  await fill("20");
+  await confirm(tab, "Top up");
+  await tab.sees("was not applied again");
+  for (const who of [tenant, "another"]) {
+    const { limits } = await api.get<GetQuotaResponse>("quota", { target, tenant: who });
+    const left = [pool, "credit"].map((name) => limits.find((it) => it.name === name)?.remaining);
+    assert.deepEqual(left, [20_000_000, who === tenant ? 1_000_000 : 0]);
+  }
+  await tab.go(link("tenant", { name: tenant, search: target }));
+  await row(tab, "Adjustments", `Added $20.00 to ${pool}`).waitFor();
+});
+
 test("a refund and a charge reach the bill and the member", async (t) => {
   const { tab, limit } = await customer(t);
   for (const [action, amount] of [

@@ -13,6 +13,7 @@ import { h } from "../../lib/dom.js";
 import { MONEY, NONE, compact, dateTime, dollars, list, plural } from "../../lib/format.js";
 import { link } from "../../lib/link.js";
 import { session } from "../../lib/session.js";
+import { sharedTopUpDialog } from "../tenant/adjust.js";
 import { callsChart, cappedOf, hasSpend, spendChart, useChart, waitsChart } from "./charts.js";
 import { waitingIn } from "./limits.js";
 import { clockKey, readPast, readShares } from "./past.js";
@@ -77,7 +78,7 @@ export default function targetPage(page) {
   if (!subject) return () => [pageHeader({ title: "Target" }), choose(page, "Choose a target", "")];
   const { present, past, shares, refusals } = pollsOf(page);
   const [throttled, rejected] = [watch("throttled"), watch("rejected")];
-  const { resumeButton, onreset, dialogs } = changes(subject, () => present.refresh());
+  const { resumeButton, ofLimits, dialogs } = changes(subject, () => present.refresh());
   /** @param {Target} target @param {Verdict[]} verdicts */
   const content = (target, verdicts) => [
     downNotice(target),
@@ -92,7 +93,7 @@ export default function targetPage(page) {
     shares.isLive && h("div", { class: "columns division" }, priorityShares(target, shares), tenantShares(shares)),
     upstreamsCard(target),
     providerCard(target),
-    limitsCard(target, session.can("tenant-admin") && session.hasAllTenants ? onreset : undefined),
+    limitsCard(target, session.can("tenant-admin") && session.hasAllTenants ? ofLimits : undefined),
     regionsCard(target, past.data?.timeline, past.data?.range.words ?? ""),
   ];
   return () => {
@@ -109,11 +110,13 @@ export default function targetPage(page) {
   };
 }
 
-/** Ending holds and resetting a limit. @param {string} target @param {() => Promise<void>} refresh */
+/** Ending holds, resetting a limit, and topping up shared credit. @param {string} target @param {() => Promise<void>} refresh */
 function changes(target, refresh) {
   let isResuming = false;
   /** @type {Row | undefined} */
   let resetting;
+  /** @type {Row | undefined} */
+  let toppingUp;
   const resume = () =>
     confirmDialog({
       title: ["Resume ", name(target), "?"],
@@ -141,8 +144,16 @@ function changes(target, refresh) {
   return {
     resumeButton: () =>
       session.can("policy-admin") && button({ icon: "play", onclick: () => (isResuming = true) }, "Resume"),
-    onreset: (/** @type {Row} */ limit) => (resetting = limit),
-    dialogs: () => [isResuming && resume(), resetting && reset(resetting)],
+    ofLimits: {
+      onreset: (/** @type {Row} */ limit) => (resetting = limit),
+      ontopup: (/** @type {Row} */ limit) => (toppingUp = limit),
+    },
+    dialogs: () => [
+      isResuming && resume(),
+      resetting && reset(resetting),
+      toppingUp &&
+        sharedTopUpDialog({ target, limit: toppingUp, onchanged: refresh, onclose: () => (toppingUp = undefined) }),
+    ],
   };
 }
 

@@ -42,7 +42,9 @@ export function limitsOf({ policy, limits, accounts }) {
   const scoped = (policy?.scoped_limits ?? []).map((scope, index) => {
     const seen = accounts?.limits[index];
     const kind = scope.kind.slice("SCOPED_KIND_".length).toLowerCase().replace("unspecified", "sliding");
-    return { ...scope, kind, used: seen?.used, lent: 0, per_us: scope.per_us ?? 0, scope, seen };
+    // The policy's cap lacks what adjustments have added to a shared limit.
+    const cap = seen?.used === undefined ? scope.cap : seen.cap;
+    return { ...scope, kind, cap, used: seen?.used, lent: 0, per_us: scope.per_us ?? 0, scope, seen };
   });
   return [...plain, ...scoped];
 }
@@ -63,6 +65,11 @@ export function isResettable({ scope, kind, calendar }) {
   return scope.enforced_by === "ENFORCED_BY_UNSPECIFIED"
     ? scope.each !== undefined
     : scope.enforced_by === "ENFORCED_BY_US";
+}
+
+/** True for credit that all tenants share. @param {Row} row */
+export function isSharedCredit({ scope, calendar }) {
+  return calendar === "CALENDAR_UNIT_NEVER" && scope?.each === undefined;
 }
 
 /** @param {{ used?: number | undefined, cap: number }} limit */

@@ -7,7 +7,7 @@ import { table } from "../../components/table.js";
 import { badge, meter, name, names, tenantLink, twoLines } from "../../components/text.js";
 import { h } from "../../lib/dom.js";
 import { NONE, ago, count, duration, figure, percent, period, plural } from "../../lib/format.js";
-import { isResettable, limitsOf } from "./limits.js";
+import { isResettable, isSharedCredit, limitsOf } from "./limits.js";
 import { healthBadge } from "./upstreams.js";
 import { HOLD_REASONS, modelsOf, units, usage } from "./verdict.js";
 
@@ -92,8 +92,20 @@ function limitName({ name: text, kind, calendar, scope, seen }) {
   ];
 }
 
-/** @param {Target} target @param {((limit: Row) => unknown) | undefined} onreset Unset if the user may not reset a limit. */
-export function limitsCard(target, onreset) {
+/** @typedef {{ onreset: (limit: Row) => unknown, ontopup: (limit: Row) => unknown }} LimitChanges */
+
+/** @param {Row} row @param {LimitChanges} changes */
+function changeButton(row, { onreset, ontopup }) {
+  if (isSharedCredit(row))
+    return button({ kind: "quiet", icon: "plus", label: `Top up ${row.name}`, onclick: () => ontopup(row) }, "Top up");
+  return (
+    isResettable(row) &&
+    button({ kind: "quiet", icon: "undo", label: `Reset ${row.name}`, onclick: () => onreset(row) }, "Reset")
+  );
+}
+
+/** @param {Target} target @param {LimitChanges | undefined} changes Unset if the user may not change what all tenants share. */
+export function limitsCard(target, changes) {
   const rows = limitsOf(target);
   if (rows.length === 0) return undefined;
   const hasScoped = rows.some((it) => it.seen);
@@ -109,13 +121,11 @@ export function limitsCard(target, onreset) {
         { title: "Scope", width: "18%", cell: scopeOf },
         { title: "Use and cap", width: "34%", wide: true, cell: useOf },
         hasScoped && { title: "Deferred or rejected", numeric: true, cell: effectOf },
-        onreset &&
-          rows.some(isResettable) && {
+        changes &&
+          rows.some((it) => isResettable(it) || isSharedCredit(it)) && {
             title: "Change",
             numeric: true,
-            cell: (it) =>
-              isResettable(it) &&
-              button({ kind: "quiet", icon: "undo", label: `Reset ${it.name}`, onclick: () => onreset(it) }, "Reset"),
+            cell: (it) => changeButton(it, changes),
           },
       ],
     }),

@@ -3,7 +3,7 @@
 import { isCalm } from "../../components/condition.js";
 import { AT_CAP, name, names } from "../../components/text.js";
 import { MONEY, count, duration, figure, percent, period, plural } from "../../lib/format.js";
-import { foremost, foremostOf, limitsOf, partOf, waitingIn } from "./limits.js";
+import { foremost, foremostOf, isSharedCredit, limitsOf, partOf, waitingIn } from "./limits.js";
 
 /** @import { FollowedLimit, HoldCause, ProviderAccount, Target } from "../../../types/api.js" */
 /** @import { State } from "../../components/condition.js" */
@@ -124,6 +124,13 @@ function binding(target, rows) {
   const row = foremost(rows, waiting > 0);
   const isFull = row !== undefined && partOf(row) >= AT_CAP;
   if (!row || (target.waiting === 0 && !isFull)) return undefined;
+  if (isSharedCredit(row) && (row.used ?? 0) >= row.cap) {
+    return {
+      condition,
+      title: ["The credit ", quoted(row.name), " is used up"],
+      text: "All tenants share it, and calls that it counts need a top-up.",
+    };
+  }
   if (row.cap === 0) {
     return {
       condition,

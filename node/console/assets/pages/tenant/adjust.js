@@ -36,7 +36,18 @@ class AdjustmentForm extends Form {
     return this.input({ name: "id", label: "Id", usual: this.#id, hint });
   }
 
-  /** @param {ChangeProps} props @param {Fields<AdjustTenant>} fields */
+  /** What is added to a limit. @param {{ name: string, dimension: string }} limit */
+  amountInput({ name, dimension }) {
+    const hint = `In ${unitOf(dimension)}, such as ${dimension === MONEY ? "$20" : "5000"}. A minus sign takes it away.`;
+    return this.input({ name: `add.${name}`, label: "Amount", hint, mention: "" });
+  }
+
+  /** The request's `add`. @param {{ name: string, dimension: string }} limit */
+  added({ name, dimension }) {
+    return { [name]: amountIn(this, `add.${name}`, dimension) };
+  }
+
+  /** @param {{ tenant: string, within: { target: string }, onchanged: () => Promise<unknown> }} props @param {Fields<AdjustTenant>} fields */
   async send({ tenant, within, onchanged }, fields) {
     const request = { ...fields, target: within.target, tenant, id: this.required("id") };
     const { status, warnings } = await post("v1/tenant/adjust", request).catch(reworded);
@@ -72,11 +83,11 @@ export const topUpDialog = component(() => {
     const limits = adjustable(within);
     const limit = limits.find((it) => it.name === chosen) ?? limits[0];
     if (!limit) return h("div");
-    const [label, key] = [memberLabel(limit), `add.${limit.name}`];
+    const label = memberLabel(limit);
     const send = () =>
       form.send(props, {
         labels: label ? { [label]: form.required(`labels.${label}`) } : {},
-        add: { [limit.name]: amountIn(form, key, limit.dimension) },
+        add: form.added(limit),
       });
     const effect = limit.credit ? "this adds to its balance." : "this raises its cap until the next reset.";
     return form.dialog(
@@ -89,11 +100,31 @@ export const topUpDialog = component(() => {
           label: "Member",
           hint: ["The value of the label ", name(label), " in its calls."],
         }),
+      form.amountInput(limit),
+      form.idInput(),
+    );
+  };
+});
+
+/**
+ * @typedef {{ target: string, limit: { name: string, dimension: string }, onchanged: () => Promise<unknown>,
+ *   onclose: () => unknown }} SharedProps
+ */
+
+/** Tops up credit that all tenants of a target share. The node keeps every adjustment under a tenant, so this asks for one. */
+export const sharedTopUpDialog = component(() => {
+  const form = new AdjustmentForm();
+  return (/** @type {SharedProps} */ { target, limit, onchanged, onclose }) => {
+    const send = () =>
+      form.send({ tenant: form.required("tenant"), within: { target }, onchanged }, { add: form.added(limit) });
+    return form.dialog(
+      { title: ["Top up ", name(limit.name)], action: "Top up", send, onclose },
+      h("p", { class: "muted" }, "All tenants of ", name(target), " share this credit. The ledger does not change."),
+      form.amountInput(limit),
       form.input({
-        name: key,
-        label: "Amount",
-        hint: `In ${unitOf(limit.dimension)}, such as ${limit.dimension === MONEY ? "$20" : "5000"}. A minus sign takes it away.`,
-        mention: "",
+        name: "tenant",
+        label: "Tenant",
+        hint: "Who has paid. The top-up is listed among its adjustments, but its own limits do not change.",
       }),
       form.idInput(),
     );
