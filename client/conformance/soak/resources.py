@@ -72,7 +72,11 @@ def measure(cluster: Cluster, clients: Mapping[str, Process], provider_port: int
             values[Gauge(owner, "client memory" if is_driver else "memory")] = resident_bytes(process)
             values |= {Gauge(owner, kind): it for kind, it in kinds.items()}
     for node in (*cluster.nodes, EDGE):
-        values |= {Gauge(f"node {node}", part): size for part, size in disk_bytes(cluster.data_dir(node)).items()}
+        sizes = disk_bytes(cluster.data_dir(node))
+        if node == EDGE:
+            # It has no replica, so it never reuses a file of its log, and the log has no reason to grow.
+            sizes["other files"] += sizes.pop("log")
+        values |= {Gauge(f"node {node}", part): size for part, size in sizes.items()}
     return values
 
 
@@ -87,6 +91,6 @@ async def take_samples(
         # In a thread, so that a slow disk does not stall the provider.
         for gauge, value in (await asyncio.to_thread(measure, cluster, clients, provider_port)).items():
             record.samples[gauge].append(Sample(at, value))
-        reused = (it for it in (*cluster.nodes, EDGE) if not (cluster.data_dir(it) / FIRST_LOG_FILE).exists())
+        reused = (it for it in cluster.nodes if not (cluster.data_dir(it) / FIRST_LOG_FILE).exists())
         record.reused_log = {f"node {it}" for it in reused}
         await asyncio.sleep(EVERY_S)
