@@ -18,6 +18,9 @@ TARGET = "load"
 # Few, so that the memory for parsing a file does not hide that of the targets.
 TARGETS_PER_FILE = 100
 ACCOUNTS_PER_CALL = 16
+# A full table has a reserve for tenants that hold less than a thousandth of it. So the items from these on belong to
+# `LARGE_TENANT`, which then holds too many to get the one past the bound.
+LARGE_TENANT, ITS_FIRST_ACCOUNT, ITS_FIRST_ROW = "large", 2**20 - 66 * ACCOUNTS_PER_CALL, 100_000 - 100
 MEMBER_CAPS_PER_UPDATE = 1_000
 # A prime, so that calls in a row have different tenants. No tenant comes near its own bound.
 WAITING_TENANTS = 101
@@ -70,12 +73,14 @@ def _tenants(node: Node, numbers: range) -> Answer:
 
 def _accounts(node: Node, numbers: range) -> Answer:
     """Calls that open many accounts each, and then calls that open one."""
-    whole = numbers.stop - len(numbers) % ACCOUNTS_PER_CALL
     asks = [
         ask(TARGET, tenant=f"tenant-{it}", labels={"opens": "many"})
-        for it in range(numbers.start, whole, ACCOUNTS_PER_CALL)
+        for it in range(numbers.start, min(numbers.stop, ITS_FIRST_ACCOUNT), ACCOUNTS_PER_CALL)
     ]
-    asks += [ask(TARGET, tenant=f"tenant-{it}", labels={"opens": "one"}) for it in range(whole, numbers.stop)]
+    asks += [
+        ask(TARGET, tenant=LARGE_TENANT, labels={"opens": "one", "user": f"user-{it}"})
+        for it in range(max(numbers.start, ITS_FIRST_ACCOUNT), numbers.stop)
+    ]
     answer = _served(node, asks)
     held = node.target(TARGET)["accounts"]["accounts"]
     assert not answer.accepted or held == numbers.stop, f"the target has {held} accounts"
@@ -144,10 +149,14 @@ def _listed_tenants(node: Node, items: range) -> Answer:
 
 
 def _ledger_rows(node: Node, numbers: range) -> Answer:
-    _tenants(node, numbers).require()
-    accounts = node.target(TARGET)["accounts"]
-    rows, overflow = accounts["ledger_rows"], accounts["ledger_overflow_calls"]
-    return Answer(overflow == 0, f"{rows} rows, and calls in the overflow row: {overflow}")
+    """Accepted if each row has kept its model."""
+    tenants = ((it, LARGE_TENANT if it >= ITS_FIRST_ROW else f"tenant-{it}") for it in numbers)
+    _served(node, [ask(TARGET, tenant=name, labels={"model": f"model-{it}"}) for it, name in tenants]).require()
+    rows = node.target(TARGET)["accounts"]["ledger_rows"]
+    assert rows == numbers.stop, f"the ledger has {rows} rows"
+    own = node.get(f"/v1/ledger?target={TARGET}&tenant={LARGE_TENANT}").json()["rows"]
+    lacking = sum(not it["value"] for it in own)
+    return Answer(lacking == 0, f"{rows} rows, {lacking} without a model")
 
 
 def _idle_tenants(node: Node, numbers: range) -> Answer:
@@ -189,7 +198,7 @@ _MANY_ACCOUNTS = [
 TARGETS = Load(_targets, present=1)
 TENANTS = Load(_tenants, {})
 IDLE_TENANTS = Load(_idle_tenants, {})
-ACCOUNTS = Load(_accounts, {"limit": [*_MANY_ACCOUNTS, limit(each="tenant", only={"opens": "one"})]})
+ACCOUNTS = Load(_accounts, {"limit": [*_MANY_ACCOUNTS, limit(each="user", only={"opens": "one"})]})
 WAITING = Load(_waiting(lambda it: f"tenant-{it % WAITING_TENANTS}"), _ONE_A_DAY, spent=True)
 WAITING_OF_ONE_TENANT = Load(_waiting(lambda _: "acme"), _ONE_A_DAY, spent=True)
 BLOCKED = Load(_blocked, {"limit": [limit(cap=1, per="1d", each="tenant")]})

@@ -4,6 +4,7 @@ import queue
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Iterable, Iterator
 from functools import cache
 from itertools import count
@@ -70,7 +71,7 @@ def frame(operations: Iterable[Json], first: int = 1) -> Any:
 
 
 class Session:
-    """Carries many operations cheaply. It has one frame under way, and so never overloads the node."""
+    """Carries many operations cheaply. It has one frame under way."""
 
     def __init__(self, node: Node) -> None:
         channel = node.kept.enter_context(_channel(node))
@@ -99,7 +100,19 @@ class Session:
     def run(self, operations: Iterable[Json]) -> Iterator[Any]:
         """The answers, in the order of the operations."""
         for chunk in chunks(operations, FRAME_OPERATIONS_MAX):
-            yield from self._exchange(frame(chunk, self._sent + 1).SerializeToString(), len(chunk))
+            yield from self._decided(chunk)
+
+    def _decided(self, operations: list[Json]) -> list[Any]:
+        """Repeats what a node refuses while its event loop lags, as it does when a large table grows."""
+        answers: dict[int, Any] = {}
+        places, until = list(range(len(operations))), time.monotonic() + PATIENCE_S
+        while True:
+            request = frame((operations[it] for it in places), self._sent + 1).SerializeToString()
+            answers |= zip(places, self._exchange(request, len(places)), strict=True)
+            places = [it for it in places if answers[it].error.reason == "OVERLOADED"]
+            if not places or time.monotonic() > until:
+                return list(answers.values())
+            time.sleep(max(answers[it].error.retry_in_us for it in places) / 1e6)
 
 
 def ask(target: str, /, **fields: Any) -> Json:
