@@ -36,6 +36,8 @@ pub const WEBHOOK_BODY_WITHIN: Duration = Duration::from_millis(10);
 pub const WEBHOOK_IDLE_MAX: Duration = Duration::from_secs(1);
 /// How often the files with the secrets and the authorities are read again, as a node's certificates are.
 pub const WEBHOOK_FILES_EVERY: Duration = Duration::from_secs(1);
+/// How often a leader without a webhook says that a shard's notices wait: any hour of the log shows it, and it floods nothing.
+pub const WEBHOOK_MISSING_WARNING_EVERY: Duration = Duration::from_secs(600);
 /// Size of either file. A system's authorities take a quarter of it.
 pub const WEBHOOK_FILE_BYTES_MAX: usize = 1 << 20;
 /// Secrets that sign: the old and the new one of a rotation.

@@ -11,7 +11,7 @@ use super::schedule::{Key, Schedule, Turn};
 use crate::limits::{
     NOTICE_ANSWER_WITHIN, NOTICE_FAILURE_PAUSE, NOTICE_MARK_RETRY_AFTER, NOTICE_REQUESTS_MAX,
     NOTICE_RESCAN_EVERY, NOTICE_RETRIES_MAX, NOTICE_SCAN_ACCOUNTS, NOTICE_SCAN_PAUSE_MIN,
-    NOTICE_SCAN_PAUSE_PER_STEP, NOTICES_TRACKED_MAX,
+    NOTICE_SCAN_PAUSE_PER_STEP, NOTICES_TRACKED_MAX, WEBHOOK_MISSING_WARNING_EVERY,
 };
 use crate::shards::Shards;
 use futures::future::join_all;
@@ -71,9 +71,19 @@ impl<'a> Courier<'a> {
             sleep(NOTICE_SCAN_PAUSE_MIN).await;
         }
         let mut gauge = self.notices.metrics.due_in_shard();
+        let mut warn_after = Instant::now();
         loop {
             let (due, steps) = self.scan().await;
             gauge.set(due);
+            if due > 0 && !self.notices.has_webhook() && warn_after <= Instant::now() {
+                warn_after = Instant::now() + WEBHOOK_MISSING_WARNING_EVERY;
+                tracing::warn!(
+                    shard = ?self.group.shard(),
+                    due,
+                    "notices wait, because this node leads their shard and has no [webhook]; put that section into the \
+                     configuration of every node, and restart them"
+                );
+            }
             let is_incomplete = lock(&self.schedule).end_scan(Instant::now());
             self.scheduled.notify_waiters();
             let pause = NOTICE_SCAN_PAUSE_PER_STEP.saturating_mul(steps);
