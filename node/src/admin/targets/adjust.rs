@@ -24,8 +24,9 @@ impl Admin {
     /// will be.
     ///
     /// # Errors
-    /// `TARGET_UNKNOWN`; `MALFORMED` for a limit that is no fixed window of ours, or for dollars in a limit that counts
-    /// something else; `FORBIDDEN` if a caller with only some tenants would change what all share; `ID_CONFLICT`; `FULL`;
+    /// `TARGET_UNKNOWN`; `MALFORMED` for a limit that is no fixed window of ours, for dollars in a limit that counts
+    /// something else, or for a top-up of a new tenant whose name begins or ends with white space;
+    /// `FORBIDDEN` if a caller with only some tenants would change what all share; `ID_CONFLICT`; `FULL`;
     /// `RULES_TOO_OLD`; `NOT_LEADER` or `NO_QUORUM` unless this node leads the shard.
     pub(crate) async fn adjust_tenant(
         &self,
@@ -45,7 +46,9 @@ impl Admin {
         let read = |state: &State, now| {
             let policy = state.policy(target)?;
             let quota = state.quota(target, tenant, None, &adjust.labels, now)?;
-            let checked = check_transfer(&caller, &quota, &adjust)
+            let is_known = || (state.tenant(target, tenant, now)).is_some_and(|it| it.is_known);
+            let checked = check_payee(&adjust, is_known)
+                .and_then(|()| check_transfer(&caller, &quota, &adjust))
                 .and_then(|()| check(&caller, policy, &adjust, &request.expect_budgets));
             Some((
                 checked,
@@ -139,6 +142,21 @@ fn refunds_cut(adjust: &AdjustTenant, before: &Quota) -> Vec<String> {
 fn describe(status: &AdjustmentStatus) -> String {
     let repeated = (*status == AdjustmentStatus::Already).then(|| "already".to_owned());
     repeated.unwrap_or_default()
+}
+
+/// Refuses a top-up that would open an account under a name that no key can have. Asks may have such names, so a tenant that
+/// `is_known` can be topped up, and any can be charged or corrected.
+fn check_payee(adjust: &AdjustTenant, is_known: impl FnOnce() -> bool) -> Result<(), WireError> {
+    let (name, trimmed) = (adjust.tenant.as_str(), adjust.tenant.as_str().trim());
+    let is_top_up = adjust.add.values().any(|units| *units > 0);
+    if name == trimmed || !is_top_up || is_known() {
+        return Ok(());
+    }
+    let rule = format!(
+        "must not begin or end with a space, since no key could spend the top-up; send it for {trimmed:?}, or, if {name:?} is \
+         meant, first give that tenant a cap or a tier with `weir ctl tenant`"
+    );
+    Err(malformed("tenant", rule))
 }
 
 /// Keeps a caller that may change only some tenants from using up or emptying a budget of all. `quota` is that of the
