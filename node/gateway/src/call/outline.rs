@@ -4,7 +4,7 @@
 //! count. A caller that has only a base URL could do nothing about either, so the gateway fits the ask to the policy. The
 //! policy's upstreams decide whether a call is routed.
 
-use crate::config::{PolicyUpstreams, Route};
+use crate::config::{Api, PolicyUpstreams, Route};
 use crate::keys::Identity;
 use crate::limits::{POLICY_READ_AGAIN_AFTER, POLICY_READ_EVERY, POLICY_READ_WITHIN};
 use crate::shared::lock;
@@ -22,6 +22,8 @@ pub(crate) struct Outline {
     /// The dimensions that a call may name; `None` if they are unknown.
     dimensions: Option<BTreeSet<String>>,
     pub(super) upstreams: PolicyUpstreams,
+    /// The label in the `each` of every limit that has an account for each member of a tenant, by the limit's name.
+    members: BTreeMap<String, String>,
     /// The routes that have been compared with these upstreams. A reload makes new routes.
     compared: Mutex<Vec<Weak<Route>>>,
 }
@@ -40,12 +42,45 @@ impl Outline {
         let usual = (policy.provider.iter()).flat_map(|_| DimensionName::OF_PROVIDERS);
         let named = plain.chain(scoped).chain(priced).map(String::as_str);
         let first = policy.priorities.first();
+        let members = policy.scoped_limits.iter().filter_map(|limit| {
+            let label = limit.each.as_deref()?;
+            let is_always_set = [LabelName::TENANT, LabelName::PRIORITY, LabelName::PROVIDER];
+            (!is_always_set.contains(&label)).then(|| (limit.name.clone(), label.to_owned()))
+        });
         Outline {
             first_priority: first.map(|it| it.name.clone()).unwrap_or_default(),
             dimensions: Some(named.chain(usual).map(str::to_owned).collect()),
             upstreams: PolicyUpstreams::of(policy),
+            members: members.collect(),
             compared: Mutex::default(),
         }
+    }
+
+    /// The label by which a limit tells a tenant's members apart, if a call can lack it.
+    pub(super) fn member_label(&self, limit: &str) -> Option<&str> {
+        self.members.get(limit).map(String::as_str)
+    }
+
+    /// A warning for each limit whose members no call of this route can name.
+    pub(crate) fn unnamed_members(&self, route: &Route) -> Vec<String> {
+        let can_have = |label: &str| match label {
+            LabelName::GATEWAY_KEY => true,
+            LabelName::MODEL | LabelName::GENERATES if route.api != Api::Http => true,
+            _ => {
+                route.labels.contains_key(label) || route.caller_labels.iter().any(|it| it == label)
+            }
+        };
+        let mut warnings = Vec::new();
+        for (limit, label) in &self.members {
+            if !can_have(label) {
+                warnings.push(route.about_target(&format!(
+                    "has the limit {limit:?} for each {label:?}, but the route neither sets nor accepts that label, so all of a \
+                     tenant's calls share one account; add {label:?} to the route's `caller_labels` and `required_labels`, or \
+                     remove the limit"
+                )));
+            }
+        }
+        warnings
     }
 
     fn is_known(&self) -> bool {
@@ -56,9 +91,10 @@ impl Outline {
         self.first_priority == other.first_priority
             && self.dimensions == other.dimensions
             && self.upstreams == other.upstreams
+            && self.members == other.members
     }
 
-    /// Logs where one of a gateway's `routes` disagrees with the policy's upstreams, unless that has been done.
+    /// Logs where one of a gateway's `routes` disagrees with the policy's upstreams or members, unless that has been done.
     pub(super) fn compare_once(&self, route: &Arc<Route>, routes: &[Arc<Route>]) {
         let mut compared = lock(&self.compared);
         if !self.is_known() || compared.iter().any(|it| it.as_ptr() == Arc::as_ptr(route)) {
@@ -69,6 +105,7 @@ impl Outline {
         drop(compared);
         let findings = self.upstreams.disagreements(route);
         let findings = findings.iter().map(|it| route.about_target(it));
+        let findings = findings.chain(self.unnamed_members(route));
         for finding in findings.chain(self.upstreams.unlisted(&route.target, routes)) {
             tracing::warn!("{finding}");
         }

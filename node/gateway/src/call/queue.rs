@@ -15,6 +15,7 @@ use crate::upstream::{Awaited, Kind};
 use std::sync::Arc;
 use std::time::SystemTime;
 use tokio::time::{Instant, sleep, sleep_until};
+use weir_admission::LabelName;
 use weir_client::{Call, Error, Guard};
 
 /// What all tries of a call ask for.
@@ -349,10 +350,34 @@ impl Admission<'_> {
         Ok(())
     }
 
+    /// What a refusal has to add if its limit has an account for each member, and the call names none.
+    fn lack_of_label(&self, limit: &str) -> Option<String> {
+        let label = self.outline.member_label(limit)?;
+        let is_of_key = label == LabelName::GATEWAY_KEY && self.identity.key_name.is_some();
+        if is_of_key || self.prepared.has_label(label) {
+            return None;
+        }
+        let remedy = if self.route.caller_labels.iter().any(|it| it == label) {
+            format!("Send it in the header x-weir-label-{label}")
+        } else {
+            "The route does not accept it, so the gateway's operator has to change the route or the limit".to_owned()
+        };
+        Some(format!(
+            "The call has no label {label:?}, and all such calls of a tenant share one account in this limit. {remedy}"
+        ))
+    }
+
     /// The refusal for a failed admission, with a warning if only the operator can help.
     fn refusal(&self, error: &Error) -> Refusal {
         let (target, warnings) = (self.call.target(), &self.worker.shared.warnings);
-        let refusal = Refusal::of_client(error, target);
+        let mut refusal = Refusal::of_client(error, target);
+        if let Some(why) = refusal
+            .limit
+            .as_deref()
+            .and_then(|it| self.lack_of_label(it))
+        {
+            refusal.message = format!("{}. {why}", refusal.message.trim_end_matches('.'));
+        }
         if refusal.cause.status().is_server_error()
             && let Some(missed) = warnings.due(refusal.cause.as_str())
         {

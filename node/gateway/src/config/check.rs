@@ -43,6 +43,7 @@ impl Config {
                 Ok(found) => {
                     let policy = found.policy.unwrap_or_default();
                     warnings.extend(PolicyUpstreams::of(&policy).unlisted(target, &self.routes));
+                    warnings.extend(Outline::of(&policy).unnamed_members(route));
                     let mut found = of_policy(route, &policy);
                     found.extend(of_calls(client, route, &policy, &principal).await?);
                     found

@@ -284,6 +284,11 @@ impl Prepared {
         self.tokens = tokens;
     }
 
+    /// True if the route, the caller or the request has given the call this label.
+    pub(crate) fn has_label(&self, name: &str) -> bool {
+        self.labels.contains_key(name)
+    }
+
     /// The upstreams that the call may go to.
     pub(crate) fn upstreams(&self) -> &[Arc<Upstream>] {
         &self.choice.upstreams

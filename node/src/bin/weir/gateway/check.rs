@@ -36,9 +36,11 @@ pub(super) async fn run(source: &Source) -> Result<(), Failure> {
     };
     if found.is_empty() {
         let routes = counted(config.routes.len(), "route");
-        return print(format!(
-            "{file}: {routes}, no errors found, and the cluster agrees\n"
-        ));
+        let verdict = match compared.warnings.len() {
+            0 => "and the cluster agrees".to_owned(),
+            count => format!("but {} about the cluster", counted(count, "warning")),
+        };
+        return print(format!("{file}: {routes}, no errors found, {verdict}\n"));
     }
     print(found.join("\n") + "\n")?;
     let count = counted(found.len(), "disagreement");
