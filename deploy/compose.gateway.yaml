@@ -85,7 +85,7 @@ services:
       PROVIDER_KEY: ${PROVIDER_KEY:?set PROVIDER_KEY to your key of OpenAI}
     volumes: ["./compose/gateway.toml:/etc/weir/gateway.toml:ro", "gateway:/var/lib/weir:ro"]
     restart: on-failure:5
-    # It lets running calls finish, for up to ten minutes.
+    # It lets running calls finish and reports them, for up to ten minutes.
     stop_grace_period: 11m
     depends_on:
       setup: {condition: service_completed_successfully}

@@ -277,6 +277,12 @@ impl Client {
         stats
     }
 
+    /// The ungated calls that are not reported yet, for a program that stops during an outage and has to record them. There are at
+    /// most [`UNGATED_MAX`](crate::limits::UNGATED_MAX). The flag is true if the cluster may have booked the call already.
+    pub fn unreported(&self) -> Vec<(weir_proto::v1::UngatedCall, bool)> {
+        lock(&self.owner.shared.ungated).list(Instant::now())
+    }
+
     /// Returns the cached prepaid grants, delivers what is pending (releases, cancels, reports), for at most [`DRAIN_MAX`], and returns the final
     /// counters. Other clones and guards continue to work; for them, [`Mode::Local`] finishes reading its policies too.
     ///

@@ -212,6 +212,14 @@ impl Ungated {
         self.len
     }
 
+    /// Every call as its report would have it, and whether the cluster may have booked it already.
+    pub(crate) fn list(&self, now: Instant) -> Vec<(v1::UngatedCall, bool)> {
+        let records = self.pools.values().flat_map(|pool| pool.calls.values());
+        records
+            .map(|it| (it.call.report(it.end.as_ref(), true, now), !it.is_unsent()))
+            .collect()
+    }
+
     /// One target of every pool that has no report in flight.
     pub(crate) fn due_targets(&self) -> Vec<TargetName> {
         self.pools

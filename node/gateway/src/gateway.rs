@@ -1,7 +1,9 @@
 //! Starts, reloads and stops a gateway.
 
 use crate::config::{Config, ConfigError};
-use crate::limits::{CONNECTIONS_MIN, CONNECTIONS_PER_LEFT_CALL, FILES_OWN, SHARED_THREADS_MAX};
+use crate::limits::{
+    CONNECTIONS_MIN, CONNECTIONS_PER_LEFT_CALL, DELIVERY_CHECK_EVERY, FILES_OWN, SHARED_THREADS_MAX,
+};
 use crate::server::{self, Certificate, Lag, Listeners};
 use crate::shared::{Shared, Stages, Worker};
 use std::io;
@@ -56,6 +58,7 @@ pub struct Gateway {
     addr: SocketAddr,
     admin_addr: Option<SocketAddr>,
     skips_drain_after: AtomicBool,
+    skips_deliveries: AtomicBool,
 }
 
 impl Gateway {
@@ -112,6 +115,7 @@ impl Gateway {
             addr,
             admin_addr,
             skips_drain_after: AtomicBool::new(false),
+            skips_deliveries: AtomicBool::new(false),
         })
     }
 
@@ -153,8 +157,13 @@ impl Gateway {
         self.skips_drain_after.store(true, Ordering::Relaxed);
     }
 
-    /// Fails `/readyz`, goes on accepting for `drain_after`, refuses the calls that still wait, lets the running ones end for up to
-    /// `drain_max`, and stops.
+    /// Keeps a later drain from waiting for the cluster, for a gateway whose only node will not come back.
+    pub fn skip_deliveries(&self) {
+        self.skips_deliveries.store(true, Ordering::Relaxed);
+    }
+
+    /// Fails `/readyz`, goes on accepting for `drain_after`, and refuses the calls that still wait. It stops once the running ones
+    /// have ended and the cluster has heard of all, or after `drain_max`.
     pub async fn drain(self) {
         self.drain_until(std::future::pending()).await;
     }
@@ -169,7 +178,13 @@ impl Gateway {
             }
             shared.stages.closing.cancel();
             shared.tasks.close();
-            let _maybe_late = timeout(config.drain_max, shared.tasks.wait()).await;
+            let finish = async {
+                shared.tasks.wait().await;
+                if !self.skips_deliveries.load(Ordering::Relaxed) {
+                    delivered(&shared.client).await;
+                }
+            };
+            let _maybe_late = timeout(config.drain_max, finish).await;
         };
         tokio::select! {
             () = drain => {}
@@ -192,6 +207,22 @@ impl Gateway {
 impl Drop for Gateway {
     fn drop(&mut self) {
         self.shared.stages.cut.cancel();
+    }
+}
+
+/// Waits until the cluster has heard how all calls ended, however long it is out.
+async fn delivered(client: &Client) {
+    let mut stats = client.clone().shutdown().await;
+    let calls = stats.releases_pending + stats.reports_pending;
+    if calls > 0 {
+        tracing::warn!(
+            calls,
+            "the cluster has not heard how all calls ended; the gateway keeps trying until drain_max or a second signal"
+        );
+    }
+    while stats.releases_pending + stats.reports_pending > 0 {
+        sleep(DELIVERY_CHECK_EVERY).await;
+        stats = client.stats();
     }
 }
 

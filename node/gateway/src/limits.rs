@@ -109,6 +109,8 @@ pub const ZSTD_ANSWER_BYTES_MAX: usize = 16 << 20;
 pub const UPKEEP_EVERY: Duration = Duration::from_secs(1);
 /// Time for the calls of a stopping gateway to hand their releases to the client: a little more than one try takes.
 pub const CUT_WITHIN: Duration = Duration::from_secs(3);
+/// How often a draining gateway looks whether its reports have arrived. It delays a stop by no more than this.
+pub const DELIVERY_CHECK_EVERY: Duration = Duration::from_millis(100);
 /// Series of the counter of requests. Further ones have `other` as their model, tenant and key.
 pub const REQUEST_SERIES_MAX: usize = 4_096;
 /// Models that have series of their own.

@@ -9,7 +9,7 @@ from prometheus_client.openmetrics.parser import text_string_to_metric_families
 
 from answers import JSON, Reply, dumps
 from caller import BROKEN, PATIENCE_S, ask, bearer, fetch, get, refused
-from rig import PROVIDER_KEY, Rig, routes, unique, write_secret
+from rig import PROVIDER_KEY, Rig, routes, target, unique, write_secret
 from servers import WEIR, eventually
 
 
@@ -164,3 +164,54 @@ def test_a_known_key_outlasts_an_outage_and_the_mode_decides(rig: Rig, mode: str
     assert [it.status for it in answers] == [200 if mode == "open" else 503] * 2
     assert gateway.metric("ungated_calls_total") == (2 if mode == "open" else 0)
     rig.expect_exact_bill()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("signals", [1, 2])
+def test_a_drain_waits_for_the_cluster_and_logs_what_it_gives_up(rig: Rig, signals: int) -> None:
+    gateway = rig.use_own_gateway(cluster={"mode": "open"}, drain_after="0s", wait_max="8s", log={"format": "json"})
+    rig.served(ask())
+    rig.expect_exact_bill()
+    node = rig.weir.processes[1]
+    node.send_signal(signal.SIGSTOP)
+    try:
+        rig.served(ask())
+        gateway.process.send_signal(signal.SIGTERM)
+        eventually(lambda: "keeps trying" in gateway.log(), "the gateway waits for the cluster")
+        if signals == 1:
+            with pytest.raises(subprocess.TimeoutExpired):
+                gateway.process.wait(5)
+        else:
+            gateway.process.send_signal(signal.SIGTERM)
+            gateway.process.wait(PATIENCE_S)
+    finally:
+        node.send_signal(signal.SIGCONT)
+    assert gateway.process.wait(PATIENCE_S) == 0
+    given_up = [json.loads(it) for it in gateway.log().splitlines() if "was not reported" in it]
+    if signals == 1:
+        assert given_up == []
+        rig.expect_exact_bill()
+    else:
+        (call,) = given_up
+        assert (call["target_name"], call["tenant"], call["model"]) == ("llm", rig.tenant, "chat")
+        assert json.loads(call["usage"])["completion_tokens"] > 0
+
+
+def test_a_limit_for_members_that_no_call_can_name_is_told(rig: Rig) -> None:
+    name, file = unique("members"), rig.directory / "members.toml"
+    limit = 'name = "member", each = "seat", dimension = "requests", kind = "fixed", per = "year", cap = 1'
+    file.write_text(target(name, f"{{ {limit}, queue_max = 0 }},"))
+    rig.weir.text_of("apply", "-f", str(file), "--yes")
+    config = routes(rig.mock.port)
+    listed = config["route"]
+    assert isinstance(listed, list)
+    gateway = rig.use_own_gateway(route=[it | {"target": name} for it in listed])
+    warning = "neither sets nor accepts that label"
+
+    command = [WEIR, "gateway", "--config", str(gateway.file), "--check"]
+    checked = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert warning in checked.stderr
+    assert "the cluster agrees" not in checked.stdout
+    rig.served(ask())
+    assert warning in gateway.log()
+    assert 'The call has no label "seat"' in json.loads(rig.send(ask()).body)["error"]["message"]

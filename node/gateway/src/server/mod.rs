@@ -30,6 +30,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tokio::net::TcpListener;
 use tokio::time::timeout;
+use weir_client::Client;
 use weir_net::limits::ADMIN_CONNECTIONS_MAX;
 use weir_net::listen::{Incoming, movable_tcp};
 use weir_net::metrics::ConnectionMetrics;
@@ -58,8 +59,10 @@ pub(crate) async fn run(first: Arc<Worker>, workers: Vec<Arc<Worker>>, listeners
         if calls > 0 {
             tracing::warn!(
                 calls,
+                at_estimates = stats.releases_pending,
                 "the gateway stops before the cluster has heard how all calls ended"
             );
+            log_unreported(&shared.client);
         }
     };
     let beside = async {
@@ -72,6 +75,26 @@ pub(crate) async fn run(first: Arc<Worker>, workers: Vec<Arc<Worker>>, listeners
     tokio::select! {
         () = serve => {}
         () = beside => {}
+    }
+}
+
+/// Logs what an operator needs to book each call that went out without a grant. The client's queue bounds their number.
+fn log_unreported(client: &Client) {
+    for (call, maybe_booked) in client.unreported() {
+        let response = call.response.unwrap_or_default();
+        tracing::warn!(
+            target_name = call.target.as_str(),
+            tenant = call.tenant.as_str(),
+            model = call.labels.get("model").map(String::as_str),
+            labels = ?call.labels,
+            status = response.status,
+            usage = response.usage.as_str(),
+            token_headers = ?response.headers,
+            actual = ?call.actual,
+            estimate = ?call.cost,
+            maybe_booked,
+            "a call was not reported; book it with `weir ctl adjust --charge`"
+        );
     }
 }
 

@@ -172,6 +172,10 @@ pub(super) async fn serve(
     if !matches!(stopped, Ok(Some(Stop::Terminate))) {
         gateway.skip_drain_after();
     }
+    // What has failed is the gateway's own node, which nothing starts again.
+    if stopped.is_err() {
+        gateway.skip_deliveries();
+    }
     tracing::info!(target: LOG, "draining: running calls may end, unless a second signal stops them");
     let hurry = async {
         stops.next().await;
