@@ -10,8 +10,9 @@ from standardwebhooks import Webhook, WebhookVerificationError
 from weir_client import Client
 
 SIGNS = {"payment.succeeded": 1, "payment.charged_back": -1}
+SEEDS = os.environ.get("WEIR_SERVER", "127.0.0.1:7400").split(",")
 
-weir = Client(["127.0.0.1:7400"], token=os.environ["BILLING_TOKEN"])
+weir = Client(SEEDS, ca=os.environ.get("WEIR_CA") or None, token=os.environ["BILLING_TOKEN"])
 payments, notices = Webhook(os.environ["PAYMENTS_SECRET"]), Webhook(os.environ["NOTICES_SECRET"])
 seen: set[str] = set()  # keep these in your database
 app = FastAPI()

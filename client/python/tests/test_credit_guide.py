@@ -23,7 +23,7 @@ from standardwebhooks import Webhook
 from weir_client import Rejected, http, sync
 
 GUIDE = blocks(PACKAGE.parents[1] / "docs/guides/credit.md")
-(PROGRAM,), (POLICY, WEBHOOK), (TERMS, TOKENS, SERVE, REFUND) = (
+(PROGRAM,), (WEBHOOK, POLICY, MEMBER), (TERMS, MEMBER_TERMS, TOKENS, SERVE, REFUND) = (
     [text for language, text in GUIDE if language == wanted] for wanted in ("python", "toml", "sh")
 )
 
@@ -35,7 +35,7 @@ class Shop:
         self.directory, self.port = directory, free_port()
         self.weir = Cluster(directory, 1, settings=lambda _: self.moved(WEBHOOK))
         (directory / "policy.toml").write_text(POLICY)
-        (directory / "credit_service.py").write_text(PROGRAM.replace("127.0.0.1:7400", self.weir.seeds[0]))
+        (directory / "credit_service.py").write_text(PROGRAM)
         (directory / "weir").symlink_to(Path(WEIR).resolve())
         for name in ("payments", "notices"):
             (directory / f"{name}.secret").touch(0o600)
@@ -68,10 +68,13 @@ def shop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Shop]:
         shop.weir.start(1)
         eventually(lambda: listens(shop.weir.ports[1]), "the node listens")
         shop.weir.leader()
-        shop.shell(TERMS + "weir ctl access set ops --roles cluster-admin")
+        assert "warning" not in shop.shell("exec 2>&1\n" + TERMS)
+        (shop.directory / "policy.toml").write_text(POLICY.replace("\n]", f"\n{MEMBER}]"))
+        assert "warning" not in shop.shell("exec 2>&1\n" + MEMBER_TERMS)
+        shop.shell("weir ctl key create acme\nweir ctl access set ops --roles cluster-admin")
         shop.variables["WEIR_TOKEN"] = shop.shell("weir ctl access token ops")
         shop.shell("weir ctl access enable\n" + TOKENS)
-        with running(["sh", "-ec", shop.moved(SERVE)], shop.directory / "service.log", PATH=shop.variables["PATH"]):
+        with running(["sh", "-ec", shop.moved(SERVE)], shop.directory / "service.log", **shop.variables):
             eventually(lambda: listens(shop.port), "the service listens")
             yield shop
     finally:
@@ -110,3 +113,25 @@ def test_a_customer_pays_runs_low_and_charges_back(shop: Shop, provider: Provide
     for status in ("applied", "already"):
         assert shop.pay("payment.charged_back").json() == {"status": status, "balance": "-15.60"}
     assert (provider.requests, "Traceback" in log.read_text()) == ([], False)
+
+
+def test_a_top_up_opens_no_account_that_no_key_can_spend(shop: Shop) -> None:
+    top_up = "weir ctl adjust llm 'cus_1 ' --id p1 --add 'credit=$10' 2>&1"
+    assert 'send it for "cus_1"' in shop.shell(f"! {top_up}")
+    shop.shell("weir ctl adjust llm 'cus_1 ' --id c1 --charge '$1' --label model=gpt-5")
+    assert "a balance of $9.00" in shop.shell(top_up)
+
+
+def test_a_leader_without_a_webhook_says_that_notices_wait(tmp_path: Path) -> None:
+    shop = Shop(tmp_path)
+    weir = Cluster(tmp_path, 1)
+    shop.variables["WEIR_SERVER"] = weir.seeds[0]
+    try:
+        weir.start(1)
+        eventually(lambda: listens(weir.ports[1]), "the node listens")
+        weir.leader()
+        shop.shell(TERMS + "weir ctl adjust llm acme --id p1 --add 'credit=$20'")
+        shop.shell("weir ctl adjust llm acme --id c1 --charge '$16' --label model=gpt-5")
+        eventually(lambda: any("has no [webhook]" in it.read_text() for it in tmp_path.glob("*.log")), "the node warns")
+    finally:
+        weir.kill(1)
