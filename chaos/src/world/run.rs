@@ -83,7 +83,7 @@ pub fn run(plan: &Plan, set_clocks: fn(Duration)) -> Run {
     let (record, timeline, mut report) = (
         workload.finish(),
         stage.timeline.take(),
-        stage.report.take(),
+        stage.take_report(),
     );
     let mut findings = judge::simulated(&setting, &record, &logs);
     if let Some(sales) = customers.map(Customers::finish) {
@@ -113,10 +113,8 @@ pub fn run(plan: &Plan, set_clocks: fn(Duration)) -> Run {
     }
 }
 
-/// Lists the faults that have to take hold, and gives the machines what some of them need before the first tick.
+/// Gives the machines what some faults need before the first tick.
 fn prepare(stage: &Stage, plan: &Plan) {
-    let wanted = plan.faults.iter().map(|fault| (fault.to_string(), 0));
-    stage.report.borrow_mut().faults = wanted.collect();
     if plan.changes_members() {
         membership::found_with_few(stage);
     }

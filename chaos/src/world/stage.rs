@@ -26,8 +26,10 @@ pub(super) struct Stage {
     pub(super) cluster: Cluster,
     /// The hosts of the workload.
     pub(super) callers: Vec<IpAddr>,
-    pub(super) report: RefCell<Report>,
+    report: RefCell<Report>,
     pub(super) timeline: RefCell<Vec<(Duration, String)>>,
+    /// How often each fault has taken hold. The nemesis asks at every tick, which would be slow by the names in the report.
+    faults: RefCell<BTreeMap<Fault, u64>>,
     links: RefCell<Links>,
     /// A node is listed once for each fault that keeps it down.
     kept_down: RefCell<Vec<NodeId>>,
@@ -81,6 +83,7 @@ impl Stage {
             cluster,
             report: RefCell::default(),
             timeline: RefCell::default(),
+            faults: RefCell::new(plan.faults.iter().map(|fault| (*fault, 0)).collect()),
             links: RefCell::new(Links::new(plan.latency_max)),
             kept_down: RefCell::default(),
             spare: RefCell::default(),
@@ -155,12 +158,17 @@ impl Stage {
 
     /// Adds to [`Report::faults`].
     pub(super) fn count_fault(&self, fault: Fault, took_hold: bool) {
-        *self
-            .report
-            .borrow_mut()
-            .faults
-            .entry(fault.to_string())
-            .or_default() += u64::from(took_hold);
+        *self.faults.borrow_mut().entry(fault).or_default() += u64::from(took_hold);
+    }
+
+    /// The report so far. The stage still knows its faults afterwards.
+    pub(super) fn take_report(&self) -> Report {
+        let faults = self.faults.borrow();
+        let named = faults.iter().map(|(it, count)| (it.to_string(), *count));
+        Report {
+            faults: named.collect(),
+            ..self.report.take()
+        }
     }
 
     /// Counts a fault as in force.
@@ -187,7 +195,7 @@ impl Stage {
     }
 
     pub(super) fn has_taken_hold(&self, fault: Fault) -> bool {
-        self.report.borrow().faults.get(&fault.to_string()) > Some(&0)
+        self.faults.borrow().get(&fault) > Some(&0)
     }
 
     /// Tells the operator that one fault is to have the cluster to itself.
@@ -203,7 +211,7 @@ impl Stage {
 
     /// True if a kind of fault is part of this run.
     pub(super) fn has(&self, fault: Fault) -> bool {
-        self.report.borrow().faults.contains_key(&fault.to_string())
+        self.faults.borrow().contains_key(&fault)
     }
 
     /// Fails the run. Only the first violation of each check is kept, since most repeat every tick.
