@@ -111,12 +111,18 @@ async fn read_spend(scene: &Scene) -> Option<Spend> {
         if let Some((200, body)) = connections.send(node, SPEND, None, PATIENCE).await
             && body["missing_nodes"].get(0).is_none()
         {
+            let mut rows = body["rows"].as_array().into_iter().flatten();
+            let own: &Value = rows
+                .find(|it| it["target"] == TARGET)
+                .unwrap_or(&Value::Null);
             return Some(Spend {
                 read_us: asked_us..=now_us(),
                 micro_usd: number(&body["micro_usd"])?,
                 calls: number(&body["calls"])?,
                 missing_micro_usd: number(&body["missing_micro_usd"])?,
                 missing_calls: number(&body["missing_calls"])?,
+                own_micro_usd: number(&own["micro_usd"])?,
+                own_calls: number(&own["calls"])?,
             });
         }
     }

@@ -111,6 +111,10 @@ pub struct Spend {
     pub missing_micro_usd: i64,
     /// The calls that it says it lacks.
     pub missing_calls: u64,
+    /// The money in the row of the billed callers' target alone.
+    pub own_micro_usd: i64,
+    /// The calls in that row.
+    pub own_calls: u64,
 }
 
 impl Bills {

@@ -8,6 +8,7 @@ use super::{Check, Findings};
 use crate::routing::record::{Arrival, Row};
 use crate::routing::{PERIOD, RECOVERED, TARGET, Traffic, UPSTREAMS, WITH_SLOTS};
 use crate::workload::record::micros;
+use std::collections::BTreeMap;
 
 /// More than the records of the target itself, of its tenants with their queues and accounts, and of its upstreams.
 const LASTING_RECORDS_MAX: usize = 64;
@@ -36,7 +37,7 @@ pub(super) fn check(traffic: &Traffic, found: &mut Findings) {
     match &traffic.ledger {
         Some(rows) => {
             check_bills(&traffic.arrivals, rows, found);
-            check_credit(traffic.credit_used, rows, found);
+            check_credit(traffic, rows, found);
         }
         None => found.add(
             Check::AllServed,
@@ -96,11 +97,15 @@ fn check_slots(arrivals: &[&Arrival], slots: u64, found: &mut Findings) {
     }
 }
 
-/// Credit pays for all that is booked. It may count more, since a grant that nobody has heard of keeps its reservation.
-fn check_credit(used: Option<u64>, rows: &[Row], found: &mut Findings) {
+/// Credit pays for all that is booked. Beyond that, only a grant that nobody has heard of may keep its reservation.
+fn check_credit(traffic: &Traffic, rows: &[Row], found: &mut Findings) {
     let booked: i128 = rows.iter().map(|it| it.pico_usd).sum();
-    if let Some(used) = used.filter(|it| i128::from(*it) * 1_000_000 < booked) {
-        let detail = format!("credit counts {used} micro-USD, but {booked} pico-USD are booked");
+    let terms = traffic.revisions.iter().flat_map(BTreeMap::values);
+    let price_max: u64 = terms.map(|it| it.price).max().unwrap_or(0);
+    let due = booked..=booked + i128::from(traffic.unheard_tokens_max * price_max);
+    let used = traffic.credit_used.map(|it| i128::from(it) * 1_000_000);
+    if let Some(used) = used.filter(|it| !due.contains(it)) {
+        let detail = format!("credit counts {used} pico-USD, not {due:?}");
         found.add(Check::QuotasAddUp, detail);
     }
 }

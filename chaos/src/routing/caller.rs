@@ -28,6 +28,7 @@ pub(super) async fn run(router: &Router, upstreams: &Upstreams, number: usize) {
         let call = new_call(router, format!("{number}-{serial}"));
         if !make(router, upstreams, number, &call).await {
             router.record().given_up += 1;
+            router.record().unheard_tokens_max += call.tokens_max;
         }
         router.pause_ms(100..1_000).await;
     }

@@ -17,6 +17,7 @@ pub(super) async fn run(router: &Router, upstreams: &Upstreams, client: Client) 
         let call = new_call(router, format!("library-{serial}"));
         if !make(router, upstreams, &client, &call).await {
             router.record().given_up += 1;
+            router.record().unheard_tokens_max += call.tokens_max;
         }
         router.pause_ms(100..1_000).await;
     }
@@ -55,6 +56,7 @@ async fn make(router: &Router, upstreams: &Upstreams, client: &Client, call: &Ca
             return false;
         };
         let is_ungated = guard.is_ungated();
+        router.record().unheard_tokens_max += u64::from(is_ungated) * call.tokens_max;
         match upstreams.receive(router, upstream, call, is_ungated).await {
             Reply::Unreachable => {
                 next = guard.failover(&ask);

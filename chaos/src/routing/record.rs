@@ -15,6 +15,8 @@ pub struct Traffic {
     pub failed_connections: u64,
     /// The calls that have reached no upstream.
     pub given_up: u64,
+    /// The upper bounds in tokens of those, and of the calls that went out ungated. Each may have a grant that nobody has heard of.
+    pub unheard_tokens_max: u64,
     /// The answers that no valid ask may get.
     pub wrong_answers: Vec<String>,
     /// The ledger after the last call; `None` if a request was never answered.

@@ -62,10 +62,7 @@ pub(super) fn check(setting: &Setting, bills: &Bills, shards: &Shards, found: &m
         for (tenant, row) in named(&books.ledger.rows) {
             accounts.entry(tenant).or_default().booked.add_row(row);
         }
-    } else if !setting.mix.upgrade
-        // The spend also has the calls of other targets from before an upgrade, of whose bookings the log does not tell.
-        && let Some(what) = books::unequal_spend(bills, shards)
-    {
+    } else if let Some(what) = books::unequal_spend(setting, bills, shards) {
         found.add(Check::SpendAddsUp, what);
     }
     for name in accounts

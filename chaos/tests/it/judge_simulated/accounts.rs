@@ -2,13 +2,15 @@
 
 use super::harness::{Judged, SECOND};
 use super::workload::{HEALTHY, Run};
+use std::collections::BTreeMap;
 use weir_admission::{
     AdminOperation, AdminOutcome, AdmitOutcome, Calendar, LimitName, Operation, Outcome,
-    SystemOperation, SystemOutcome, TakeOutcome, TenantName, WorkerOperation, WorkerOutcome,
+    PolicyOutcome, ReportOutcome, SystemOperation, SystemOutcome, TakeOutcome, TenantName,
+    WorkerOperation, WorkerOutcome,
 };
 use weir_chaos::judge::Check;
 use weir_chaos::judge::logs::Accounts;
-use weir_chaos::workload::record::Reply;
+use weir_chaos::workload::record::{Reply, Request};
 use weir_client::Mode;
 
 impl Run {
@@ -134,6 +136,63 @@ fn a_ledger_that_does_not_add_up() {
         for exchange in &mut run.record.exchanges {
             if let Some((_, Reply::ReadLedger(page))) = &mut exchange.reply {
                 page.takes += 1;
+            }
+        }
+    });
+}
+
+/// Doubles the prices just before a priced report and restores them just after it. Returns when that entry was applied.
+fn overtake_a_report(run: &mut Run) -> u64 {
+    let charged = Outcome::Worker(WorkerOutcome::Report(ReportOutcome::Charged));
+    let mut puts = BTreeMap::new();
+    for entry in run.all_entries() {
+        for operation in &entry.operations {
+            if let Operation::Admin(AdminOperation::PutPolicy(put)) = operation {
+                puts.insert(put.target.clone(), put.clone());
+            }
+        }
+        // The last of its entry, so that no grant changes its position.
+        if let Some(Operation::Worker(WorkerOperation::Report(report))) = entry.operations.last()
+            && report.billing.price > Some(0)
+            && entry.outcomes.last() == Some(&charged)
+        {
+            let usual = puts[&report.target].clone();
+            let mut dearer = usual.clone();
+            let by_value = dearer
+                .policy
+                .prices
+                .values_mut()
+                .flat_map(BTreeMap::values_mut);
+            by_value
+                .flat_map(BTreeMap::values_mut)
+                .for_each(|it| *it *= 2);
+            let last: usize = entry.operations.len() - 1;
+            for (offset, put) in [(last, dearer), (last + 2, usual)] {
+                let outcome = PolicyOutcome::Put {
+                    version: 0,
+                    changed: true,
+                };
+                entry
+                    .operations
+                    .insert(offset, Operation::Admin(AdminOperation::PutPolicy(put)));
+                entry
+                    .outcomes
+                    .insert(offset, Outcome::Admin(AdminOutcome::Policy(outcome)));
+            }
+            return entry.at_us;
+        }
+    }
+    panic!("no priced report ends an entry")
+}
+
+#[test]
+fn a_report_pays_earlier_prices_only_if_it_was_sent_before_they_changed() {
+    HEALTHY.allows(Check::LedgerAddsUp, |run| _ = overtake_a_report(run));
+    HEALTHY.finds(Check::LedgerAddsUp, |run| {
+        let changed_us: u64 = overtake_a_report(run);
+        for exchange in &mut run.record.exchanges {
+            if matches!(exchange.request, Request::Report(_)) {
+                exchange.sent.at_us = exchange.sent.at_us.max(changed_us + 1);
             }
         }
     });

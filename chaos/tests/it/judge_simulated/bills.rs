@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::LazyLock;
 use weir_admission::{Booking, EstimateCause};
 use weir_chaos::Cluster;
-use weir_chaos::billing::record::{BilledCall, Keeper, Lost, NodeExit};
+use weir_chaos::billing::record::{BilledCall, Keeper, Lost, NodeExit, Spend};
 use weir_chaos::billing::{Bills, Callers, END, Ending, LEAP, LEAP_AT, Route, Setting};
 use weir_chaos::judge::logs::{Books, Shards};
 use weir_chaos::judge::{Check, Finding, billed};
@@ -237,4 +237,23 @@ fn books_that_differ_from_the_bookings() {
     HEALTHY.finds(Check::SpendAddsUp, |run| {
         run.bills.spend.as_mut().unwrap().calls -= 1
     });
+}
+
+#[test]
+fn a_spend_that_is_wrong_after_an_upgrade() {
+    HEALTHY.allows(Check::SpendAddsUp, |run| run.setting.mix.upgrade = true);
+    let plants: [fn(&mut Spend); 3] = [
+        |it| it.own_calls += it.missing_calls + 1,
+        |it| it.missing_calls -= 1,
+        |it| {
+            it.own_calls += std::mem::take(&mut it.missing_calls);
+            it.own_micro_usd += std::mem::take(&mut it.missing_micro_usd) + 3;
+        },
+    ];
+    for plant in plants {
+        HEALTHY.finds(Check::SpendAddsUp, |run| {
+            run.setting.mix.upgrade = true;
+            plant(run.bills.spend.as_mut().unwrap());
+        });
+    }
 }

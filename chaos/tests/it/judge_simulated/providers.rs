@@ -57,3 +57,19 @@ fn prepaid_calls_that_are_too_dense_too_late_or_not_booked() {
         run.record.prepaid.extend_from_within(..);
     });
 }
+
+#[test]
+fn a_spent_quota_that_is_logged_as_a_plain_429_although_its_release_was_prompt() {
+    HEALTHY.finds(Check::ResponsesTrue, |run| {
+        use weir_admission::Verdict::{Exhausted, Throttled, Unpaid};
+        (run.record.responses.iter_mut()).for_each(|it| it.told = None);
+        for operation in run.operations() {
+            if let Operation::Worker(WorkerOperation::Release(release)) = operation
+                && let Some(response) = &mut release.response
+                && matches!(response.verdict, Exhausted | Unpaid)
+            {
+                response.verdict = Throttled;
+            }
+        }
+    });
+}

@@ -81,5 +81,8 @@ fn bills_that_are_double_missing_invented_or_at_another_price() {
     HEALTHY.finds(Check::QuotasAddUp, |it| {
         it.credit_used = it.credit_used.map(|used| used / 4)
     });
+    HEALTHY.finds(Check::QuotasAddUp, |it| {
+        it.credit_used = it.credit_used.map(|used| used * 2)
+    });
     HEALTHY.finds(Check::AllServed, |it| it.ledger = None);
 }
