@@ -22,7 +22,12 @@ import requests
 from servers import free_port
 
 from weir_client import Outcome, outcome_of
-from weir_client._outcome import error_body_of, error_status_of, is_unanswered
+from weir_client._outcome import error_answer_of, error_body_of, is_unanswered
+
+
+def error_status_of(error: BaseException) -> int | None:
+    answer = error_answer_of(error)
+    return None if answer is None else answer[0]
 
 
 class Provider(BaseHTTPRequestHandler):

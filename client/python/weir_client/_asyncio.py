@@ -285,7 +285,7 @@ class Grant(BaseGrant):
     """
 
     async def __aenter__(self) -> Self:
-        return self
+        return self.__enter__()
 
     async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         self.__exit__(kind, error, traceback)
@@ -333,7 +333,7 @@ class _PrepaidBlock:
     async def __aenter__(self) -> Grant:
         client, call, fields = self._client, self._call, self._fields
         grant = self._grant = client._start_prepaid(Grant, call, fields) or await client._grant(call_of(call, fields))
-        return grant
+        return grant.__enter__()
 
     async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         self._grant.__exit__(kind, error, traceback)

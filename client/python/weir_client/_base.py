@@ -6,6 +6,7 @@ import logging
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from contextvars import ContextVar, Token
 from dataclasses import replace
 from datetime import timedelta
 from os import PathLike
@@ -18,7 +19,15 @@ from ._blame import blames_upstream
 from ._call import Call
 from ._limits import SENDS_MAX, SHORTAGE_PAUSE_S, SHORTAGE_WAIT_S
 from ._money import price_of
-from ._outcome import THROTTLED_STATUSES, Outcome, error_body_of, error_status_of, is_unanswered, outcome_of
+from ._outcome import (
+    THROTTLED_STATUSES,
+    Outcome,
+    error_answer_of,
+    error_body_of,
+    is_unanswered,
+    outcome_of,
+    outcome_of_status,
+)
 from ._quota import Remaining
 from ._reading import is_read, split
 from ._response import Verdict, response_of, status_of, tier_of
@@ -43,6 +52,9 @@ _log = logging.getLogger("weir_client")
 OK = Outcome("ok")
 FAILED = Outcome("failed")
 THROTTLED = Outcome("throttled")
+
+entered_grant: ContextVar[BaseGrant | None] = ContextVar("weir_entered_grant", default=None)
+"""The grant of the innermost block. Engines run a gated function in the block of its grant."""
 
 
 def _served(
@@ -212,7 +224,10 @@ class BaseGrant:
     _status = 0
     """That of the reported response, if there was one."""
     _error = ""
-    """The body of the error with which the upstream of a routed call has answered."""
+    """The body of the error with which the provider has answered, for `failover`."""
+    _entered: Token[BaseGrant | None] | None = None
+    _sender: object = None
+    """Set once a client of `http.granted_client` has taken the grant for its request."""
 
     def __init__(self, client: BaseClient, target: str, guard: _native.Guard, span: AskSpan | None) -> None:
         self._client = client
@@ -231,6 +246,8 @@ class BaseGrant:
         return f"<Grant charged={self.charged} ungated={self.ungated} outcome={self.outcome}>"
 
     def __enter__(self) -> Self:
+        if self._entered is None:
+            self._entered = entered_grant.set(self)
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
@@ -244,20 +261,44 @@ class BaseGrant:
                     self.settle()
                 else:
                     self._fail(error)
+            if error is not None and self._sender is not None and self.outcome == OK:
+                self._note_error_in_stream(error)
         except BaseException:
             self.release(FAILED)
             raise
         finally:
+            self._leave()
             if self._end_span is not None:
                 self._ended()
 
+    def _leave(self) -> None:
+        token, self._entered = self._entered, None
+        # Not `suppress`, which would take a noticeable part of a prepaid call's time.
+        try:
+            if token is not None:
+                entered_grant.reset(token)
+        except ValueError:
+            # A generator that was abandoned inside the block is closed in another context, which has nothing to undo.
+            pass
+
+    def _note_error_in_stream(self, error: BaseException) -> None:
+        """The cluster has that error from the response. Retries and `failover` learn of it from the SDK's exception."""
+        if body := error_body_of(error):
+            self.outcome, self._error = FAILED, body
+            self._status, _ = error_answer_of(error) or (self._status, None)
+
     def _fail(self, error: BaseException) -> None:
         outcome = self._client._classify(error)
-        if outcome == FAILED and self.upstream is not None:
+        if outcome == FAILED:
             self._error = error_body_of(error)
-        # Only the status tells a call that the provider has turned down from one that it may have worked on.
-        if outcome == FAILED and (status := error_status_of(error)) and status not in THROTTLED_STATUSES:
-            self._report(status, response_of(self._target, status, None, self._error, None), True)
+        # Only the response tells a call that the provider has turned down from one that it may have worked on, and an
+        # unpaid bill from a rate limit. A caller's `Throttled` or `classify` that says something else wins over it.
+        answer = error_answer_of(error)
+        # The 529 of an unrouted call holds its target, which a response with that status would not.
+        if answer and outcome == outcome_of_status(*answer) and (answer[0] != 529 or self.upstream is not None):
+            status, headers = answer
+            self._report(status, response_of(self._target, status, headers, error_body_of(error), None), True)
+            self.outcome = outcome
         elif outcome == FAILED and self.upstream is not None and is_unanswered(error):
             # Without a response, the circuit breaker would not count it.
             self._report(0, _native.Response(0, [], 0.0), False)

@@ -86,12 +86,17 @@ def outcome_of(error: BaseException) -> Outcome:
             return Outcome("throttled", cause.retry_after, cause.dimension)
         if (answer := _answer_in(cause)) is not None:
             status, headers = answer
-            return Outcome("throttled", _retry_after(headers)) if status in THROTTLED_STATUSES else Outcome("failed")
+            return outcome_of_status(status, headers)
         if _has_not_connected(cause):
             return Outcome("not_sent", connection_failed=not is_shortage(cause))
         if _kinds_of(cause) & _NOT_TRIED:
             return Outcome("not_sent")
     return Outcome("failed")
+
+
+def outcome_of_status(status: int, headers: object) -> Outcome:
+    """How a call has ended whose response is an error."""
+    return Outcome("throttled", _retry_after(headers)) if status in THROTTLED_STATUSES else Outcome("failed")
 
 
 def _has_not_connected(error: BaseException) -> bool:
@@ -101,14 +106,15 @@ def _has_not_connected(error: BaseException) -> bool:
     return isinstance(error, ConnectionRefusedError | socket.gaierror) or bool(_kinds_of(error) & _NOT_CONNECTED)
 
 
-def error_status_of(error: BaseException) -> int | None:
-    """The status with which the provider has answered the call that raised an exception, if that is an error."""
+def error_answer_of(error: BaseException) -> tuple[int, object] | None:
+    """The status and the headers with which the provider has answered the call that raised, if that is an error."""
     # Any other error may come from a webhook, a store or a web framework, after the call was served.
-    answers = ((it, answer[0]) for it in _causes(error) if _is_of_provider(it) and (answer := _answer_in(it)))
-    cause, status = next(answers, (error, 0))
+    answers = ((it, *answer) for it in _causes(error) if _is_of_provider(it) and (answer := _answer_in(it)))
+    cause, status, headers = next(answers, (error, 0, None))
     if status == 200:
-        status = _status_of_first_event(cause)
-    return status if 400 <= status <= 599 and refusal_of(error) is None else None
+        # The headers are those of a stream, which the error's body is not.
+        status, headers = _status_of_first_event(cause), None
+    return (status, headers) if 400 <= status <= 599 and refusal_of(error) is None else None
 
 
 def _status_of_first_event(error: BaseException) -> int:

@@ -328,7 +328,7 @@ class _PrepaidBlock:
     def __enter__(self) -> Grant:
         client, call, fields = self._client, self._call, self._fields
         grant = self._grant = client._start_prepaid(Grant, call, fields) or client._grant(call_of(call, fields))
-        return grant
+        return grant.__enter__()
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         self._grant.__exit__(kind, error, traceback)

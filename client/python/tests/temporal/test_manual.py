@@ -1,5 +1,6 @@
 """The snippets of the guide to Temporal and of the experiment's README, as a reader would paste them."""
 
+import re
 import shlex
 import subprocess
 import sys
@@ -15,12 +16,28 @@ EXPERIMENT = EXAMPLE / "README.md"
 
 
 def test_the_manual_runs_as_written_but_for_its_ports(temporal: str, tmp_path: Path) -> None:
-    assert [language for language, _ in blocks(MANUAL)] == ["python", "python", "sh"]
+    assert [language for language, _ in blocks(MANUAL)] == ["python", "python", "toml", "python", "sh"]
     with dev_cluster(tmp_path) as weir:
         for calls, (_, program) in enumerate(blocks(MANUAL)[:2], 1):
             assert "Hello!" in weir.python(program.replace("127.0.0.1:7233", temporal))
             assert weir.admitted() == calls
-        assert "tenant acme in batch" in weir.shell(blocks(MANUAL)[2][1])
+        assert "tenant acme in batch" in weir.shell(blocks(MANUAL)[-1][1])
+
+
+def test_the_recipe_for_deployments_learns_the_limits_that_they_report(temporal: str, tmp_path: Path) -> None:
+    _, second, policy, recipe, _ = (text for _, text in blocks(MANUAL))
+    program, activities = re.subn(r"@activity\.defn\n.*\n.*\n", lambda _: recipe, second)
+    program, plugins = re.subn(r"plugin = WeirPlugin\(\n.*\n.*\n    \)", "plugin = routing_plugin()", program)
+    assert (activities, plugins) == (1, 1)
+    (tmp_path / "policy.toml").write_text(policy)
+    with dev_cluster(tmp_path) as weir:
+        weir.shell(f"weir ctl apply --yes --file {tmp_path / 'policy.toml'}")
+        program = program.replace("127.0.0.1:7233", temporal).replace("agent-2", "agent-3")
+        assert "total_tokens" in weir.python(program)
+        assert (weir.admitted("deployments"), weir.served()) == (1, 1)
+        [account] = weir.target("deployments")["provider_accounts"]
+        limits = {it["dimension"]: it["reported"] for it in account["limits"]}
+        assert limits == {"requests": 300, "tokens": 1_000_000}
 
 
 def commands() -> list[list[str]]:

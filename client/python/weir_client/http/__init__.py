@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from .._outcome import refusal_of
 from ..errors import WrongType
-from ._build import client_of, gate_of, transport_of
+from ._build import client_of, gate_of, granted_client_of, transport_of
 from ._context import Block, Cost, Fields, Said
 from ._exchange import GRANT
 from ._library import Library, library_of
@@ -25,7 +25,17 @@ if TYPE_CHECKING:
     from .. import Client, sync
     from .._names import Name
 
-__all__ = ["async_client", "async_transport", "client", "context", "grant_of", "refusal_of", "transport"]
+__all__ = [
+    "async_client",
+    "async_granted_client",
+    "async_transport",
+    "client",
+    "context",
+    "grant_of",
+    "granted_client",
+    "refusal_of",
+    "transport",
+]
 
 
 def client(
@@ -116,6 +126,31 @@ def async_transport(
     """As `transport`, but an `AsyncBaseTransport`, for asyncio."""
     gate = gate_of(library_of(library, [inner]), weir, target, provider, fields)
     return transport_of(gate, inner, asynchronous=True)
+
+
+def granted_client(*, library: Library | None = None, **options: Any) -> Any:
+    """A `Client` of httpx or httpx2 that never asks Weir, for calls that have a grant already, such as routed ones.
+
+    It sends a request on the grant of the gated activity, task or step that makes it, or else of the innermost grant's
+    `with` block, and releases that grant with the response. The call's fields are the grant's, so no `context` applies.
+    It repeats nothing. A request without a grant, and a second one on a grant, get a 400 for which `refusal_of` is
+    `Invalid`. A stream that was begun in the block is billed for what has arrived when the block ends. One that nobody
+    has begun keeps the grant until it is read, closed or collected.
+
+    Args:
+        library: As for `client`.
+        options: For the library's client. It follows no redirects by default.
+
+    Raises:
+        Invalid: An argument is wrong, or the SDKs need different libraries and none is chosen.
+        ModuleNotFoundError: The library is not installed.
+    """
+    return granted_client_of(library_of(library, options.values()), options, asynchronous=False)
+
+
+def async_granted_client(*, library: Library | None = None, **options: Any) -> Any:
+    """As `granted_client`, but an `AsyncClient`, for asyncio."""
+    return granted_client_of(library_of(library, options.values()), options, asynchronous=True)
 
 
 def grant_of(response: Any) -> str | None:

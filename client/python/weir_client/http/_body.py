@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import Any
 
 from .. import _native
-from .._base import BaseGrant
+from .._base import OK, BaseGrant
 from .._wait import in_thread
 from ..errors import WeirError
 from ._limits import DECODE_BYTES, ERROR_BYTES_MAX, EXTEND_EVERY_S
@@ -131,6 +131,18 @@ class Body:
             await self.aclose()
         return room >= 0
 
+    def error_text(self, library: Any, response: Any) -> str:
+        """What `read_error` has read, decoded. Empty if it is damaged."""
+        with suppress(Exception):
+            return str(library.Response(self._status, headers=response.headers, content=b"".join(self._ahead)).text)
+        return ""
+
+    def end_with_block(self, grant: BaseGrant) -> None:
+        """Lets the end of the grant's block release it with what has arrived, as for a stream of `Grant.report`."""
+        # Not through `self`, which has to be collected once its reader drops it.
+        status, scanner = self._status, self._scanner
+        grant.outcome, grant._end_stream = OK, lambda it: it._report(status, scanner, False)
+
     def _keep(self, chunk: bytes) -> int:
         if chunk:
             self._ahead.append(chunk)
@@ -146,6 +158,8 @@ class Body:
             del response._decoder
 
     def _arrived(self, chunk: bytes) -> None:
+        if self._grant is not None:
+            self._grant._is_reading = True
         if self._decoder is None:
             self._scanner.feed(chunk if type(chunk) is bytes else bytes(chunk))
         if time.monotonic() > self._extend_at and self._grant is not None:

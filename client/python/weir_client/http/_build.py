@@ -11,8 +11,9 @@ from ..errors import WrongType
 from ._body import Body
 from ._context import Said
 from ._exchange import Gate
+from ._granted import AsyncGrantedTransport, Granted, GrantedTransport
 from ._limits import CONNECTIONS_MAX, IDLE_CONNECTIONS_MAX, KEEPALIVE
-from ._transport import AsyncTransport, Transport
+from ._transport import AsyncTransport, AsyncWrapper, Transport, Wrapper
 
 _SOCKET_OPTIONS = [
     (socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1),
@@ -32,15 +33,25 @@ def gate_of(library: Any, weir: object, target: object, provider: object, fields
     return Gate(weir, target, provider, Said.of(fields), library, body_of(library))
 
 
+def granted_client_of(library: Any, options: dict[str, Any], *, asynchronous: bool) -> Any:
+    """It follows no redirect by default, since that would be a second request."""
+    options = {"follow_redirects": False, **options}
+    return client_of(Granted(library, body_of(library)), options, asynchronous=asynchronous)
+
+
 def body_of(library: Any) -> Any:
     """The class of this library's gated streams."""
     return _mixed(Body, library.SyncByteStream, library.AsyncByteStream)
 
 
-def transport_of(gate: Gate, inner: Any, *, asynchronous: bool) -> Any:
+def transport_of(gate: Gate | Granted, inner: Any, *, asynchronous: bool) -> Any:
     """Gates `inner`, or else a new transport of the library."""
     library = gate.library
-    own, base = (AsyncTransport, library.AsyncBaseTransport) if asynchronous else (Transport, library.BaseTransport)
+    base = library.AsyncBaseTransport if asynchronous else library.BaseTransport
+    if isinstance(gate, Granted):
+        own: type = AsyncGrantedTransport if asynchronous else GrantedTransport
+    else:
+        own = AsyncTransport if asynchronous else Transport
     if inner is None:
         inner = _connections(library, asynchronous, {"limits": _limits(library)})
     if not hasattr(inner, "handle_async_request" if asynchronous else "handle_request"):
@@ -49,7 +60,7 @@ def transport_of(gate: Gate, inner: Any, *, asynchronous: bool) -> Any:
     return _mixed(own, base)(gate, inner)
 
 
-def client_of(gate: Gate, options: dict[str, Any], *, asynchronous: bool) -> Any:
+def client_of(gate: Gate | Granted, options: dict[str, Any], *, asynchronous: bool) -> Any:
     """The timeout stays the library's default, for which SDKs put their own."""
     library = gate.library
     options = {"limits": _limits(library), "follow_redirects": True, **options}
@@ -66,11 +77,11 @@ class _Client:
     A release of the library that no longer called these methods would send calls ungated, so that is checked.
     """
 
-    def __init__(self, gate: Gate, asynchronous: bool, options: Mapping[str, Any]) -> None:
+    def __init__(self, gate: Gate | Granted, asynchronous: bool, options: Mapping[str, Any]) -> None:
         self._weir = gate, asynchronous
         super().__init__(**options)
         made = [getattr(self, "_transport", None), *filter(None, getattr(self, "_mounts", {}).values())]
-        if not all(isinstance(it, Transport | AsyncTransport) for it in made):
+        if not all(isinstance(it, Wrapper | AsyncWrapper) for it in made):
             name = gate.library.__name__
             raise RuntimeError(f"this version of {name} is unknown to Weir: give its client an http.transport instead")
 

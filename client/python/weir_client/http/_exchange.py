@@ -111,7 +111,7 @@ class Exchange:
     def refused(self, error: WeirError) -> Any:
         """The response to a call that was not admitted. Raises the library's timeout if the call waited too long."""
         if self._throttled is not None:
-            return _final(self._throttled)
+            return final(self._throttled)
         gate = self._gate
         if isinstance(error, DeadlinePassed) and error.field == "deadline":
             seconds = min(self._wait_max, self._signed_until - self._began)
@@ -134,35 +134,18 @@ class Exchange:
     def failed(self, grant: BaseGrant, error: BaseException) -> None:
         """No response came."""
         self._sent()
-        if isinstance(error, tuple(getattr(self._gate.library, name) for name in _NOT_SENT)):
-            has_tried = isinstance(error, self._gate.library.ConnectError | self._gate.library.ConnectTimeout)
-            if has_tried and not is_shortage(error):
-                grant.connection_failed()
-            else:
-                grant.not_sent()
-            if self.slot is not None:
-                self.slot.not_served()
-        else:
-            grant._report(0, _native.Response(0, [], 0.0), False)
+        if release_unanswered(self._gate.library, grant, error) and self.slot is not None:
+            self.slot.not_served()
 
     def answered(self, grant: BaseGrant, response: Any) -> Body | None:
         """Hands the grant to the response's body. `None` if that was read before, and the grant is released."""
         self._sent()
-        after = time.monotonic() - self._sent_at
-        method, url, headers = self._request.method, self._request.url, response.headers.raw
-        scanner = _native.Response(response.status_code, headers, after, method, url.path, self._answers, url.host)
-        response.extensions[GRANT] = grant.name
-        if response.is_stream_consumed:
-            scanner.feed(getattr(response, "_content", b""))
-            grant._report(response.status_code, scanner, True)
-            return None
-        body = response.stream = self._gate.body(response, grant, scanner)
-        return body
+        return follow(self._gate.body, grant, self._request, response, self._sent_at, self._answers)
 
     def pause_after(self, response: Any, verdict: str, retry_in: float, *, is_whole: bool) -> float | None:
         """How long to wait before the call joins the queue again. `None` if the caller gets this error."""
         if verdict in ("exhausted", "too_large"):
-            _final(response)
+            final(response)
         if verdict != "throttled":
             return None
         if self.slot is not None:
@@ -176,13 +159,40 @@ class Exchange:
         if self._retries <= RETRIES_MAX and self.slot is not None:
             self.slot.throttled(self.ask, pause)
         if self._retries > RETRIES_MAX or pause >= (self.wait_left() or PAUSE_MAX_S):
-            _final(response)
+            final(response)
             return None
         self._throttled = response
         return pause
 
 
-def _final(response: Any) -> Any:
+def release_unanswered(library: Any, grant: BaseGrant, error: BaseException) -> bool:
+    """Releases the grant of a request that has got no response. True if the request was certainly not sent."""
+    if not isinstance(error, tuple(getattr(library, name) for name in _NOT_SENT)):
+        grant._report(0, _native.Response(0, [], 0.0), False)
+        return False
+    if isinstance(error, library.ConnectError | library.ConnectTimeout) and not is_shortage(error):
+        grant.connection_failed()
+    else:
+        grant.not_sent()
+    return True
+
+
+def follow(
+    kind: type[Body], grant: BaseGrant, request: Any, response: Any, sent_at: float, answers: int
+) -> Body | None:
+    """As `Exchange.answered`. `sent_at` is monotonic, and `answers` is how many the request has asked for."""
+    after, url, headers = time.monotonic() - sent_at, request.url, response.headers.raw
+    scanner = _native.Response(response.status_code, headers, after, request.method, url.path, answers, url.host)
+    response.extensions[GRANT] = grant.name
+    if response.is_stream_consumed:
+        scanner.feed(getattr(response, "_content", b""))
+        grant._report(response.status_code, scanner, True)
+        return None
+    body = response.stream = kind(response, grant, scanner)
+    return body
+
+
+def final(response: Any) -> Any:
     """Keeps an SDK from sleeping and trying again."""
     response.headers["x-should-retry"] = "false"
     return response

@@ -10,11 +10,10 @@ from ..errors import WeirError
 from ._exchange import Exchange, Gate
 
 
-class Transport:
-    """Must be mixed with the library's class of transports."""
+class Wrapper:
+    """Opens and closes the transport that it wraps. Must be mixed with the library's class of transports."""
 
-    def __init__(self, gate: Gate, inner: Any) -> None:
-        self._gate, self._inner, self._client = gate, inner, as_sync(gate.client)
+    _inner: Any
 
     def __enter__(self) -> Any:
         self._inner.__enter__()
@@ -25,6 +24,29 @@ class Transport:
 
     def close(self) -> None:
         self._inner.close()
+
+
+class AsyncWrapper:
+    """As `Wrapper`."""
+
+    _inner: Any
+
+    async def __aenter__(self) -> Any:
+        await self._inner.__aenter__()
+        return self
+
+    async def __aexit__(self, *error: object) -> None:
+        await self._inner.__aexit__(*error)
+
+    async def aclose(self) -> None:
+        await self._inner.aclose()
+
+
+class Transport(Wrapper):
+    """Asks for a grant for each try of a request."""
+
+    def __init__(self, gate: Gate, inner: Any) -> None:
+        self._gate, self._inner, self._client = gate, inner, as_sync(gate.client)
 
     def handle_request(self, request: Any) -> Any:
         return self.carry_out(Exchange(self._gate, request), request)
@@ -75,21 +97,11 @@ class Transport:
         return grant
 
 
-class AsyncTransport:
+class AsyncTransport(AsyncWrapper):
     """As `Transport`."""
 
     def __init__(self, gate: Gate, inner: Any) -> None:
         self._gate, self._inner, self._client = gate, inner, as_async(gate.client)
-
-    async def __aenter__(self) -> Any:
-        await self._inner.__aenter__()
-        return self
-
-    async def __aexit__(self, *error: object) -> None:
-        await self._inner.__aexit__(*error)
-
-    async def aclose(self) -> None:
-        await self._inner.aclose()
 
     async def handle_async_request(self, request: Any) -> Any:
         return await self.carry_out(Exchange(self._gate, request), request)

@@ -23,7 +23,8 @@ def settle(**actual: object) -> None:
     Like `Grant.settle`, it never raises over a value. Does nothing in an activity that is not gated, or runs in another
     process than its worker.
     """
-    settle_by(lambda _: actual, None)
+    if (grant := _held.get()) is not None:
+        settle_with(grant, lambda _: actual, None, _log)
 
 
 async def price() -> Decimal | None:

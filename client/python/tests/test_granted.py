@@ -1,0 +1,177 @@
+"""The HTTP client that sends on the grant of its block, and what a block reports of an SDK's error without it."""
+
+import json
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Any
+
+import openai
+import pytest
+from scripted_provider import ANSWER, EVENTS, POLICY, TOKENS, Provider, Reply, error, event, throttle
+from servers import Cluster, free_port
+
+import weir_client
+from weir_client import Call, Deferral, Invalid, Outcome, Throttled, http, usage_of
+from weir_client._engine import Gated
+from weir_client.sync import Client
+
+BOTH = ["east", "west"]
+COST = {"requests": 1, "tokens": 500}
+CHAT: dict[str, Any] = {"model": "m", "messages": [{"role": "user", "content": "Hi"}]}
+UNPAID = error(429, "insufficient_quota", "You exceeded your current quota, please check your plan and billing details")
+PIECE = event({"choices": [{"index": 0, "delta": {"content": "Hi"}}]})
+STREAM = Reply(200, [PIECE, event({"choices": [], "usage": ANSWER["usage"]}), b"data: [DONE]\n\n"], EVENTS)
+
+
+@pytest.fixture
+def client(weir: Cluster) -> Client:
+    return Client(weir.seeds, mode="closed", try_timeout=5, answer_within=10)
+
+
+@pytest.fixture
+def sdk(provider: Provider) -> Iterator[Any]:
+    """With the SDK's own retries left on."""
+    with openai.OpenAI(base_url=f"{provider.url}/v1", api_key="k", http_client=http.granted_client()) as made:
+        yield made.chat.completions
+
+
+@pytest.fixture
+def plain(provider: Provider) -> Iterator[Any]:
+    with openai.OpenAI(base_url=f"{provider.url}/v1", api_key="k", max_retries=0) as made:
+        yield made.chat.completions
+
+
+@pytest.fixture
+def routed(weir: Cluster) -> Call:
+    return Call(weir.routed_target(), cost=COST, labels={"model": "m"}, upstreams=BOTH)
+
+
+@pytest.fixture
+def metered(weir: Cluster) -> Call:
+    return Call(weir.target_with(POLICY % ""), tenant="acme", cost=COST, labels={"provider": "openai", "model": "m"})
+
+
+def charged(client: Client, call: Call) -> int:
+    client.flush()
+    return client.quota(call.target, "acme").limits["own"].used
+
+
+async def test_an_asyncio_block_reports_the_limits_in_the_headers(
+    weir: Cluster, provider: Provider, routed: Call
+) -> None:
+    headers = {"limit": "765432", "remaining": "765431", "reset": "1ms"}
+    provider.script = [Reply(headers={f"x-ratelimit-{name}-requests": it for name, it in headers.items()})]
+    async with (
+        weir_client.Client(weir.seeds, mode="closed", try_timeout=5, answer_within=10, prepaid=True) as client,
+        openai.AsyncOpenAI(base_url=f"{provider.url}/v1", api_key="k", http_client=http.async_granted_client()) as sdk,
+        client.admit(routed) as grant,
+    ):
+        await sdk.chat.completions.create(**CHAT)
+    assert (await grant.verdict()).kind == "ok"
+    assert "765432" in json.dumps(weir.ctl("target", routed.target))
+    assert weir.count(routed.target, "admitted") == 1
+
+
+def test_an_engine_that_also_reads_the_result_charges_once(client: Client, sdk: Any, metered: Call) -> None:
+    Gated(lambda: sdk.create(**CHAT), client, metered, usage_of, 10).try_run("task", None)
+    assert charged(client, metered) == TOKENS
+
+
+def test_only_the_first_request_in_a_block_is_sent(client: Client, provider: Provider, sdk: Any, metered: Call) -> None:
+    def refusal() -> str:
+        with pytest.raises(openai.BadRequestError) as raised:
+            sdk.create(**CHAT)
+        assert isinstance(http.refusal_of(raised.value), Invalid)
+        return str(raised.value)
+
+    assert "needs a grant" in refusal()
+    with client.admit(metered):
+        sdk.create(**CHAT)
+        assert "permits one request" in refusal()
+    assert "needs a grant" in refusal()
+    assert (len(provider.requests), charged(client, metered)) == (1, TOKENS)
+
+
+@pytest.mark.parametrize(
+    ("reply", "outcome", "goes_on"),
+    [
+        (throttle(250), Outcome("throttled", 0.25), True),
+        (error(500, "server_error"), Outcome("failed"), True),
+        (error(400, "invalid_request_error", "Your credit balance is too low"), Outcome("failed"), True),
+        (error(400, "invalid_request_error"), Outcome("failed"), False),
+    ],
+)
+def test_the_sdk_raises_the_providers_error_without_a_retry(
+    client: Client, provider: Provider, sdk: Any, routed: Call, reply: Reply, outcome: Outcome, goes_on: bool
+) -> None:
+    provider.script = [reply]
+    with client.admit(routed) as grant, pytest.raises(openai.APIStatusError) as raised:
+        sdk.create(**CHAT)
+    assert (raised.value.status_code, http.refusal_of(raised.value)) == (reply.status, None)
+    assert (grant.outcome, grant.failover(routed) is not None, len(provider.requests)) == (outcome, goes_on, 1)
+
+
+def test_a_failed_connection_fails_over(client: Client, routed: Call) -> None:
+    with http.granted_client(trust_env=False) as sender, client.admit(routed) as grant, suppress(Exception):
+        sender.post(f"http://127.0.0.1:{free_port()}/anything")
+    assert (grant.outcome, grant.failover(routed) is not None) == (Outcome("not_sent"), True)
+
+
+def test_an_error_in_a_stream_fails_over(client: Client, provider: Provider, sdk: Any, routed: Call) -> None:
+    provider.script = [Reply(200, [event({"error": {"type": "server_error", "message": "Overloaded"}})], EVENTS)]
+    with pytest.raises(openai.APIError), client.admit(routed) as grant:
+        list(sdk.create(**CHAT, stream=True))
+    assert (grant.outcome, grant.failover(routed) is not None) == (Outcome("failed"), True)
+
+
+def test_a_stream_may_be_read_after_its_block(client: Client, provider: Provider, sdk: Any, metered: Call) -> None:
+    provider.script = [STREAM]
+    with client.admit(metered):
+        stream = sdk.create(**CHAT, stream=True)
+    assert len(list(stream)) == 2
+    assert charged(client, metered) == TOKENS
+
+
+def test_a_stream_that_was_begun_ends_with_its_block(
+    client: Client, provider: Provider, sdk: Any, routed: Call
+) -> None:
+    provider.script = [STREAM]
+    with client.admit(routed) as grant:
+        stream = sdk.create(**CHAT, stream=True)
+        next(stream)
+        assert not grant._guard.released
+    assert grant._guard.released
+    assert len(list(stream)) == 1
+
+
+@pytest.mark.parametrize("reply", [UNPAID, error(400, "billing_hard_limit_reached", "Billing hard limit reached")])
+@pytest.mark.parametrize("kind", ["routed", "metered"])
+def test_an_sdks_error_about_billing_holds_the_provider(
+    client: Client, provider: Provider, plain: Any, reply: Reply, kind: str, request: pytest.FixtureRequest
+) -> None:
+    provider.script, call = [reply], request.getfixturevalue(kind)
+    with pytest.raises(openai.APIStatusError), client.admit(call) as grant:
+        plain.create(**CHAT)
+    assert grant.verdict().kind == "exhausted"
+
+
+@pytest.mark.parametrize("status", [429, 529])
+def test_an_sdks_refusal_holds_and_charges_a_typed_target_as_throttled_does(
+    weir: Cluster, client: Client, provider: Provider, plain: Any, status: int
+) -> None:
+    provider.script = [error(status, "rate_limit_exceeded", retry_after="30")]
+    used = []
+
+    def own(**_: object) -> None:
+        raise Throttled(30)
+
+    for send in (own, plain.create):
+        call = Call(weir.target({"requests": 10, "tokens": 10_000}), priority="batch", cost=COST)
+        with pytest.raises((Throttled, openai.APIStatusError)), client.admit(call) as grant:
+            send(**CHAT)
+        client.flush()
+        held = client.try_admit(call)
+        assert isinstance(held, Deferral)
+        assert (grant.outcome, held.retry_in > 10) == (Outcome("throttled", 30), True)
+        used.append(weir.used(call.target))
+    assert used[0] == used[1]
