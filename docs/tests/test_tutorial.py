@@ -47,6 +47,7 @@ def test_the_tutorial_runs_as_written(tmp_path: Path) -> None:
             reader.run(second, step)
         first.interrupt()
         assert wait_for(first).code == 0
+        assert "token_file" not in (tmp_path / "dev.log").read_text(), "the gateway should keep its token's file"
         for step in rest[stop_dev_at:]:
             reader.run(second, step)
 

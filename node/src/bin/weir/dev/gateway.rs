@@ -35,6 +35,8 @@ pub(super) struct DevGateway {
     unknown_token: Option<String>,
     /// True if another program has the usual port.
     has_moved: bool,
+    /// The gateway reads this file again and again, and would warn if it were gone.
+    _token_file: NamedTempFile,
 }
 
 impl GatewayArgs {
@@ -94,11 +96,12 @@ impl GatewayArgs {
             gateway: started?,
             unknown_token: (!is_known).then_some(token),
             has_moved,
+            _token_file: token_file,
         })
     }
 }
 
-/// A file with the token, for as long as the gateway needs to read it. It is in the cluster's directory, which is writable where
+/// A file with the token, which is removed when it is dropped. It is in the cluster's directory, which is writable where
 /// the system's temporary one may not be.
 fn token_file(cluster: &Cluster, token: &str) -> anyhow::Result<NamedTempFile> {
     let dir = cluster.nodes().find_map(|(_, it)| it.data_dir.parent());
