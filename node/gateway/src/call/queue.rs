@@ -159,7 +159,7 @@ impl Admission<'_> {
     pub(super) fn note_send(&self) -> Option<Awaited> {
         let (shared, upstream) = (&self.worker.shared, &self.prepared.upstream.name);
         let (call, tokens) = (
-            (self.kind()?, &self.identity.tenant),
+            (self.kind()?, &self.identity),
             self.prepared.output_tokens_max(),
         );
         let awaited = shared.hangs.send(call, upstream, tokens, Instant::now());
@@ -190,15 +190,17 @@ impl Admission<'_> {
 
     fn hanging(&self) -> Vec<String> {
         let hangs = &self.worker.shared.hangs;
-        let hanging = self.kind().map(|it| hangs.hanging(it, Instant::now()));
+        let hanging = self
+            .kind()
+            .map(|it| hangs.hanging(it, &self.identity, Instant::now()));
         hanging.unwrap_or_default()
     }
 
     /// The upstreams that an ask avoids because they hang. A call that has failed somewhere is no probe.
     fn avoided(&self, ask: &Ask) -> Vec<String> {
-        let (hangs, tenant) = (&self.worker.shared.hangs, &self.identity.tenant);
+        let (hangs, caller) = (&self.worker.shared.hangs, &self.identity);
         let mut avoided = match self.kind() {
-            Some(kind) if ask.avoid.is_empty() => hangs.avoided(kind, tenant, Instant::now()),
+            Some(kind) if ask.avoid.is_empty() => hangs.avoided(kind, caller, Instant::now()),
             Some(_) | None => self.hanging(),
         };
         avoided.retain(|it| ask.upstreams.contains(it));

@@ -6,15 +6,18 @@
 //! long as the slowest recent success at any upstream. An upstream *hangs* if [`OVERDUE_UNTIL_HANGING`] calls have become overdue
 //! since its last answer. A healthy one that has some slow calls answers others meanwhile, and so does not hang.
 //!
+//! A request can cause its own delay. So if all overdue calls are of one tenant or one key, the upstream hangs only for that one.
+//!
 //! Asks avoid such an upstream, apart from one *probe* now and then. Its next answer ends the state.
 
+use crate::keys::Identity;
 use crate::limits::{
     HANG_KINDS_MAX, HANG_MEMORY, HANG_OFFER_EVERY, HANG_PROBE_EVERY, HANG_PROBE_TURN,
     OVERDUE_AFTER_MIN, OVERDUE_FACTOR, OVERDUE_UNTIL_HANGING, WRITING_TIME_MAX,
     WRITING_TIME_PER_TOKEN,
 };
 use crate::shared::lock;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -55,22 +58,58 @@ struct History {
 /// The calls that an upstream has been sent since its last answer.
 #[derive(Default)]
 struct Silence {
-    /// Those that still wait, by the time at which they are overdue.
-    waiting: BTreeSet<(Instant, u64)>,
-    /// Those that were overdue when they ended.
-    lost: usize,
+    /// Those that still wait and are not counted yet, by the time at which they are overdue.
+    waiting: BTreeMap<(Instant, u64), Party>,
+    /// The number of those that have become overdue.
+    overdue: usize,
+    /// What all of those have in common.
+    common: Party,
+}
+
+/// The tenant of some calls, and their key if that has several tenants, or else the tenant again. Each is `None` if they differ in it.
+#[derive(Default)]
+struct Party {
+    tenant: Option<Arc<str>>,
+    key: Option<Arc<str>>,
+}
+
+impl Party {
+    fn of(caller: &Identity) -> Party {
+        Party {
+            tenant: Some(caller.tenant.clone()),
+            key: Some(caller.key_name.as_ref().unwrap_or(&caller.tenant).clone()),
+        }
+    }
 }
 
 impl Silence {
-    /// The overdue calls, which are counted only as far as that matters.
-    fn overdue(&self, now: Instant) -> usize {
-        let first = self.waiting.iter().take(OVERDUE_UNTIL_HANGING);
-        let waiting = first.filter(|it| it.0 <= now).count();
-        self.lost.saturating_add(waiting)
+    /// Counts the calls that have become overdue by `now`.
+    fn advance(&mut self, now: Instant) {
+        while let Some(first) = self.waiting.first_entry().filter(|it| it.key().0 <= now) {
+            let party: Party = first.remove();
+            if self.overdue == 0 {
+                self.common = party;
+            } else {
+                self.common
+                    .tenant
+                    .take_if(|it| party.tenant.as_ref() != Some(&*it));
+                self.common
+                    .key
+                    .take_if(|it| party.key.as_ref() != Some(&*it));
+            }
+            self.overdue = self.overdue.saturating_add(1);
+        }
     }
 
-    fn is_hang(&self, now: Instant) -> bool {
-        self.overdue(now) >= OVERDUE_UNTIL_HANGING
+    /// True if the upstream hangs for this caller, by the calls that are counted.
+    fn is_hang_for(&self, caller: &Party) -> bool {
+        let Party { tenant, key } = &self.common;
+        let counts: bool = if tenant.is_some() {
+            *tenant == caller.tenant
+        } else {
+            key.is_none() || *key == caller.key
+        };
+        counts && self.overdue >= OVERDUE_UNTIL_HANGING
     }
 }
 
@@ -86,8 +125,12 @@ impl History {
         }
     }
 
-    fn hanging(&self, now: Instant) -> Vec<String> {
-        let hanging = self.silences.iter().filter(|it| it.1.is_hang(now));
+    fn hanging(&mut self, caller: &Identity, now: Instant) -> Vec<String> {
+        for silence in self.silences.values_mut() {
+            silence.advance(now);
+        }
+        let party = Party::of(caller);
+        let hanging = self.silences.iter().filter(|it| it.1.is_hang_for(&party));
         hanging.map(|it| it.0.clone()).collect()
     }
 
@@ -110,21 +153,23 @@ impl History {
 }
 
 impl Hangs {
-    /// The upstreams that hang.
-    pub(crate) fn hanging(&self, kind: Kind<'_>, now: Instant) -> Vec<String> {
-        let kinds = lock(&self.kinds);
-        let history = kinds.get(&self.hasher.hash_one(kind));
-        history.map(|it| it.hanging(now)).unwrap_or_default()
+    /// The upstreams that hang for this caller.
+    pub(crate) fn hanging(&self, kind: Kind<'_>, caller: &Identity, now: Instant) -> Vec<String> {
+        let mut kinds = lock(&self.kinds);
+        let history = kinds.get_mut(&self.hasher.hash_one(kind));
+        history
+            .map(|it| it.hanging(caller, now))
+            .unwrap_or_default()
     }
 
     /// The upstreams that a call's first ask is to avoid: those that hang, unless the call may become a probe.
-    pub(crate) fn avoided(&self, kind: Kind<'_>, tenant: &str, now: Instant) -> Vec<String> {
+    pub(crate) fn avoided(&self, kind: Kind<'_>, caller: &Identity, now: Instant) -> Vec<String> {
         let mut kinds = lock(&self.kinds);
         let Some(history) = kinds.get_mut(&self.hasher.hash_one(kind)) else {
             return Vec::new();
         };
-        let hanging = history.hanging(now);
-        if !hanging.is_empty() && history.is_probe_due(now, tenant) {
+        let hanging = history.hanging(caller, now);
+        if !hanging.is_empty() && history.is_probe_due(now, &caller.tenant) {
             history.offered_at = Some(now);
             return Vec::new();
         }
@@ -134,7 +179,7 @@ impl Hangs {
     /// Notes that a call is sent now, whose answer may have up to `output_tokens_max`.
     pub(crate) fn send(
         self: &Arc<Hangs>,
-        (kind, tenant): (Kind<'_>, &Arc<str>),
+        (kind, caller): (Kind<'_>, &Identity),
         upstream: &str,
         output_tokens_max: u64,
         now: Instant,
@@ -158,11 +203,13 @@ impl Hangs {
             history.calls += 1;
             let due = (now + patience.max(OVERDUE_AFTER_MIN), history.calls);
             let silence = history.silences.entry(upstream.to_owned()).or_default();
-            (awaited.due, awaited.is_probe) = (Some(due), silence.overdue(now) > 0);
-            silence.waiting.insert(due);
-            if silence.is_hang(now) {
-                history.probed = Some((now, tenant.clone()));
+            silence.advance(now);
+            (awaited.due, awaited.is_probe) = (Some(due), silence.overdue > 0);
+            let party = Party::of(caller);
+            if silence.is_hang_for(&party) {
+                history.probed = Some((now, caller.tenant.clone()));
             }
+            silence.waiting.insert(due, party);
         }
         awaited
     }
@@ -216,10 +263,10 @@ impl Drop for Awaited {
         if let Some(due) = self.due
             && let Some(history) = kinds.get_mut(&self.kind)
             && let Some(silence) = history.silences.get_mut(&self.upstream)
-            && silence.waiting.remove(&due)
-            && Instant::now() >= due.0
         {
-            silence.lost = silence.lost.saturating_add(1);
+            // A call that is overdue when it ends stays counted.
+            silence.advance(Instant::now());
+            silence.waiting.remove(&due);
         }
     }
 }
@@ -236,13 +283,22 @@ mod tests {
         is_stream: false,
     };
 
+    /// `name` is a tenant, or `KEY/TENANT`.
+    fn caller(name: &str) -> Identity {
+        let parts: Option<(&str, &str)> = name.split_once('/');
+        Identity {
+            tenant: parts.map_or(name, |it| it.1).into(),
+            priority: String::new(),
+            key_name: parts.map(|it| it.0.into()),
+        }
+    }
+
     fn send(hangs: &Arc<Hangs>, upstream: &str, tokens: u64) -> Awaited {
-        let tenant: Arc<str> = "own".into();
-        hangs.send((KIND, &tenant), upstream, tokens, Instant::now())
+        hangs.send((KIND, &caller("own")), upstream, tokens, Instant::now())
     }
 
     fn hanging(hangs: &Hangs) -> String {
-        hangs.hanging(KIND, Instant::now()).concat()
+        hangs.hanging(KIND, &caller("own"), Instant::now()).concat()
     }
 
     async fn pass(seconds: u64) {
@@ -289,16 +345,42 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn the_slow_calls_of_one_tenant_or_key_make_an_upstream_hang_only_for_that_one() {
+        for (slow, expected) in [
+            (["k/x", "k/x", "k/x"], ["a", "", ""]),
+            (["k/x", "x", "l/x"], ["a", "", ""]),
+            (["k/x", "k/y", "k/z"], ["a", "a", ""]),
+            (["k/x", "k/x", "y"], ["a", "a", "a"]),
+        ] {
+            let hangs = after_success(0).await;
+            let _calls = slow.map(|it| hangs.send((KIND, &caller(it)), "a", 0, Instant::now()));
+            pass(3).await;
+            let hanging_for =
+                |name: &str| hangs.hanging(KIND, &caller(name), Instant::now()).concat();
+            assert_eq!(
+                ["k/x", "k/new", "other"].map(hanging_for),
+                expected,
+                "{slow:?}"
+            );
+            // Another's call is moved if it gets no answer either.
+            let probe = send(&hangs, "a", 0);
+            assert!(probe.probe_ends_at().is_some(), "{slow:?}");
+            pass(3).await;
+            assert_eq!(hanging(&hangs), "a", "{slow:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn only_so_many_kinds_of_calls_are_watched() {
         for (others, hangs_at) in [(HANG_KINDS_MAX - 1, "a"), (HANG_KINDS_MAX, "")] {
-            let (hangs, tenant) = (Arc::new(Hangs::default()), Arc::<str>::from("own"));
+            let (hangs, own) = (Arc::new(Hangs::default()), caller("own"));
             for number in 0..others {
                 let model = number.to_string();
                 let kind = Kind {
                     model: Some(&model),
                     ..KIND
                 };
-                let call = hangs.send((kind, &tenant), "b", 0, Instant::now());
+                let call = hangs.send((kind, &own), "b", 0, Instant::now());
                 call.answered(true, Instant::now());
             }
             send(&hangs, "b", 0).answered(true, Instant::now());
@@ -311,8 +393,13 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_hang_outlasts_its_calls_and_late_errors_until_a_probe_is_answered() {
         let hangs = after_success(1).await;
-        let avoided = |tenant: &str| hangs.avoided(KIND, tenant, Instant::now()).concat();
-        let calls = ["a"; 3].map(|it| send(&hangs, it, 0));
+        let avoided = |tenant: &str| {
+            hangs
+                .avoided(KIND, &caller(tenant), Instant::now())
+                .concat()
+        };
+        let calls = ["own", "own", "other"]
+            .map(|it| hangs.send((KIND, &caller(it)), "a", 0, Instant::now()));
         assert_eq!(calls.iter().find_map(Awaited::probe_ends_at), None);
         pass(60).await;
         for call in calls {
