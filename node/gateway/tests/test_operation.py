@@ -175,7 +175,9 @@ def test_a_drain_waits_for_the_cluster_and_logs_what_it_gives_up(rig: Rig, signa
     node = rig.weir.processes[1]
     node.send_signal(signal.SIGSTOP)
     try:
-        rig.served(ask())
+        # One more than the log repeats of the same line.
+        for _ in range(11):
+            rig.served(ask())
         gateway.process.send_signal(signal.SIGTERM)
         eventually(lambda: "keeps trying" in gateway.log(), "the gateway waits for the cluster")
         if signals == 1:
@@ -192,7 +194,8 @@ def test_a_drain_waits_for_the_cluster_and_logs_what_it_gives_up(rig: Rig, signa
         assert given_up == []
         rig.expect_exact_bill()
     else:
-        (call,) = given_up
+        assert [it["number"] for it in given_up] == list(range(1, 12))
+        call = given_up[0]
         assert (call["target_name"], call["tenant"], call["model"]) == ("llm", rig.tenant, "chat")
         assert json.loads(call["usage"])["completion_tokens"] > 0
 

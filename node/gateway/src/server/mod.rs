@@ -80,9 +80,11 @@ pub(crate) async fn run(first: Arc<Worker>, workers: Vec<Arc<Worker>>, listeners
 
 /// Logs what an operator needs to book each call that went out without a grant. The client's queue bounds their number.
 fn log_unreported(client: &Client) {
-    for (call, maybe_booked) in client.unreported() {
+    for (number, (call, maybe_booked)) in (1_u64..).zip(client.unreported()) {
         let response = call.response.unwrap_or_default();
+        // The log leaves out lines that begin like many before them, so the number has to come first.
         tracing::warn!(
+            number,
             target_name = call.target.as_str(),
             tenant = call.tenant.as_str(),
             model = call.labels.get("model").map(String::as_str),
