@@ -81,6 +81,18 @@ impl History {
             // The series is only dropped: it would count twice if the removal were taken back.
             vec![Part::Table(Table::Minutes), Part::Table(Table::Tenants)]
         };
+        // Below feature level 5 the successor may run version 1.0, which would refuse the row.
+        if successor.spend_days > 0 && groups.feature_level().rules().tells_estimates_apart() {
+            let loss = |store: &mut Store| store.spend.unmeasured.loss_row();
+            if let Ok(Some(Some((key, value)))) = self.ask(move |it| it.change(loss)).await {
+                let row = HistoryRow {
+                    key: key.into(),
+                    counts: value.into(),
+                    table: RANGES.into(),
+                };
+                successor.add(groups, vec![row]).await?;
+            }
+        }
         for part in parts {
             loop {
                 if Instant::now() >= until {

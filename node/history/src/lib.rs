@@ -35,6 +35,7 @@ pub mod limits;
 mod metrics;
 mod read;
 mod record;
+mod removals;
 mod spans;
 pub mod spend;
 mod store;

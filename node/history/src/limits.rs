@@ -111,3 +111,6 @@ const _: () = assert!(BOOKING_MEMORY <= SPEND_CORRECTED_DAYS as u64 * 86_400 * 1
 const _: () = assert!(
     HISTORY_TRIM_BATCHES_MAX * HISTORY_BATCH_MAX > 4 * (HISTORY_KEYS_MAX + HISTORY_RESTS_MAX)
 );
+
+/// How often a node looks whether a leaving member still answers. The cluster removes one soon after it has fallen silent.
+pub const LEAVING_CHECK_EVERY: Duration = Duration::from_millis(20);

@@ -1,6 +1,6 @@
 //! Finds the bookings that no node has recorded, from the ranges in the answers of all nodes.
 
-use super::range::{Range, Totals};
+use super::range::{Range, Totals, UNMEASURED};
 use super::{Amount, Day};
 use crate::limits::SPEND_CORRECTED_DAYS;
 use std::collections::BTreeMap;
@@ -59,6 +59,21 @@ impl Missing {
 pub fn first_kept(answers: &[&wire::ExportSpendResponse], from: Day) -> Day {
     let kept = answers.iter().map(|it| it.first_kept_day);
     from.max(Day(kept.filter(|it| *it > 0).min().unwrap_or(0)))
+}
+
+/// True if a removed node may have had spend on the days `from` to `to` that [`Missing`] cannot count, since it is from before
+/// feature level 5.
+pub fn has_unmeasured_loss(answers: &[&wire::ExportSpendResponse], from: Day, to: Day) -> bool {
+    let from = first_kept(answers, from);
+    let ledgers = answers.iter().flat_map(|it| &it.ledgers);
+    let losses = ledgers.filter(|it| it.began_us == UNMEASURED);
+    let mut ranges = losses.flat_map(|it| &it.ranges);
+    from <= to && ranges.any(|it| from <= Day(it.last_day))
+}
+
+/// True if a node knows of a ledger that numbers its bookings.
+pub fn has_ledgers(answer: &wire::ExportSpendResponse) -> bool {
+    answer.ledgers.iter().any(|it| it.began_us != UNMEASURED)
 }
 
 /// True if a node has recorded bookings on some of the days `from` to `to` that it no longer keeps.

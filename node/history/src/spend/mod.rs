@@ -12,7 +12,7 @@ pub(crate) mod range;
 mod read;
 
 pub use self::day::Day;
-pub use self::missing::{Missing, first_kept, has_forgotten};
+pub use self::missing::{Missing, first_kept, has_forgotten, has_ledgers, has_unmeasured_loss};
 pub use self::read::{ReadSpend, Reader, splits};
 pub(super) use self::read::{export, export_unwritten, with_present};
 

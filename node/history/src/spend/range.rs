@@ -9,12 +9,25 @@ use std::collections::BTreeMap;
 use weir_admission::{Booking, LedgerTotals, Micros, TargetName};
 use weir_proto::v1 as wire;
 
+/// The beginning of the ledger that stands for lost spend of unknown size. No real ledger begins at the end of time.
+pub(crate) const UNMEASURED: Micros = Micros::MAX;
+
 /// One ledger. A target that is deleted and created again has another.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct LedgerId {
     pub(crate) target: TargetName,
     /// See [`LedgerTotals::began`].
     pub(crate) began: Micros,
+}
+
+impl LedgerId {
+    /// The ledger that begins at [`UNMEASURED`]. Its target means nothing.
+    pub(crate) fn unmeasured() -> Option<LedgerId> {
+        Some(LedgerId {
+            target: TargetName::new("unmeasured").ok()?,
+            began: UNMEASURED,
+        })
+    }
 }
 
 /// The numbers of [`LedgerTotals`] that grow. Money is in pico-USD.
@@ -83,6 +96,18 @@ pub(crate) struct Range {
 }
 
 impl Range {
+    /// The only range of [`LedgerId::unmeasured`]: spend of any day up to `last_day` may be lost. It is empty, so it makes no gap.
+    pub(crate) fn unmeasured_until(last_day: Day) -> Range {
+        Range {
+            restored_at_ms: 0,
+            before: Totals::default(),
+            after: Totals::default(),
+            first_day: Day(0),
+            last_day,
+            began_day: Day(0),
+        }
+    }
+
     /// Extends this range by one that begins in it or at its end. Returns false, and changes nothing, for any other.
     pub(crate) fn join(&mut self, next: &Range) -> bool {
         let is_joined = self.restored_at_ms == next.restored_at_ms

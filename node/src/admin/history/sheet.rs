@@ -4,7 +4,9 @@ use crate::admin::targets::summary::signed_usd;
 use std::cmp::Reverse;
 use std::io;
 use weir_history::OTHER;
-use weir_history::spend::{Amount, Missing, ReadSpend, first_kept, has_forgotten, splits};
+use weir_history::spend::{
+    Amount, Missing, ReadSpend, first_kept, has_forgotten, has_ledgers, has_unmeasured_loss, splits,
+};
 use weir_proto::v1::{self as wire, SpendBy};
 use weir_text::spreadsheet::{self, as_text};
 
@@ -29,9 +31,9 @@ impl Sheet {
     ) -> Sheet {
         let answers = Vec::from_iter(parts.iter().filter_map(|it| it.1.as_ref()));
         // Without ledgers there are no refunds, so each negative row has the correction of another day or of a loss.
-        let has_ledgers = answers.iter().any(|it| !it.ledgers.is_empty());
+        let may_refund = answers.iter().copied().any(has_ledgers);
         let lost = Missing::of(&answers, read.from, read.to).booked_pico_usd;
-        let raised_from = if has_ledgers { -lost } else { i128::MIN };
+        let raised_from = if may_refund { -lost } else { i128::MIN };
         Sheet::raised(parts, read, Some(raised_from))
     }
 
@@ -54,6 +56,7 @@ impl Sheet {
     ) -> Sheet {
         let answers = Vec::from_iter(parts.iter().filter_map(|it| it.1.as_ref()));
         let mut missing = Missing::of(&answers, read.from, read.to);
+        let is_unmeasured = has_unmeasured_loss(&answers, read.from, read.to);
         let from = first_kept(&answers, read.from);
         let is_whole = |it: &wire::ExportSpendResponse| {
             it.trouble.is_empty() && !has_forgotten(it, from, read.to)
@@ -81,7 +84,7 @@ impl Sheet {
             has_other_tenants: rows.iter().any(|it| it.tenant == OTHER),
             missing_micro_usd: lacks.micro_usd(),
             missing_calls: lacks.calls,
-            incomplete: missing.bookings > 0 || !whole.missing_nodes.is_empty(),
+            incomplete: missing.bookings > 0 || is_unmeasured || !whole.missing_nodes.is_empty(),
             ..whole
         };
         Sheet {
@@ -215,6 +218,23 @@ mod tests {
         lacking.trouble = "removed".into();
         let whole = sheet(vec![(1, Some(lacking))]).whole;
         assert_eq!((whole.micro_usd, whole.missing_nodes), (5, vec![1]));
+    }
+
+    #[test]
+    fn a_loss_of_unknown_size_makes_only_its_days_incomplete() {
+        for (last_day, is_incomplete) in [(9, false), (10, true), (30, true)] {
+            let mut part = part(&[("", "a", 5), ("", "b", -3)]).unwrap();
+            part.ledgers.push(wire::RecordedLedger {
+                began_us: u64::MAX,
+                ranges: vec![wire::BookingRange {
+                    last_day,
+                    ..Default::default()
+                }],
+                ..Default::default()
+            });
+            let whole = sheet(vec![(1, Some(part))]).whole;
+            assert_eq!((whole.incomplete, whole.micro_usd), (is_incomplete, 5));
+        }
     }
 
     #[test]

@@ -5,7 +5,7 @@
 
 use crate::region::branch::Branches;
 use futures::FutureExt;
-use futures::future::join;
+use futures::future::join3;
 use std::sync::Arc;
 use weir_history::History;
 use weir_raft::Groups;
@@ -14,14 +14,21 @@ use weir_raft::catalog::Catalog;
 /// The released name of this module in log filters.
 const LOG: &str = "weir_node::departure";
 
-/// Attends to the node's duties for as long as it runs: to those that an earlier process has left, and to their hand-over.
+/// Attends to the node's duties for as long as it runs: to those that an earlier process has left, and to their hand-over. It also
+/// notes the spend that other members could not hand over.
 pub(crate) fn keep(
     groups: &Groups,
     branches: &Arc<Branches>,
     history: &History,
 ) -> impl Future<Output = ()> + use<> {
     let departure = follow(groups.clone(), branches.clone(), history.clone());
-    join(branches.clone().keep_ending_old_loans(), departure).map(drop)
+    let removals = history.clone().follow_removals(groups.clone());
+    join3(
+        branches.clone().keep_ending_old_loans(),
+        departure,
+        removals,
+    )
+    .map(drop)
 }
 
 async fn follow(groups: Groups, branches: Arc<Branches>, history: History) {

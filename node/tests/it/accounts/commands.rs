@@ -322,3 +322,42 @@ async fn spend_is_not_handed_to_a_node_that_keeps_none() {
     assert_eq!((spend.micro_usd, spend.calls), (3000, 1));
     cluster.shutdown().await;
 }
+
+#[tokio::test]
+async fn an_upgrade_without_a_lost_node_warns_and_leaves_the_spend_incomplete() {
+    let cluster = Cluster::start_with(options(), |config| {
+        config.membership.feature_level_max = Some(FeatureLevel::ACCOUNTS);
+    });
+    let mut cluster = cluster.await.unwrap();
+    cluster.ready(PATIENCE).await.unwrap();
+    for node in [1, 2].map(NodeId) {
+        cluster.stop(node).await.unwrap();
+        let restarted = cluster.restart_with(node, |it| it.membership.feature_level_max = None);
+        restarted.await.unwrap();
+        cluster.ready(PATIENCE).await.unwrap();
+    }
+    cluster.stop(NodeId(3)).await.unwrap();
+    let warnings = ["removes node 3", "the spend and the history of use"];
+    expect(&cluster, "upgrade --yes --lost 3", 0, &warnings).await;
+
+    // Two days, since one may have ended meanwhile.
+    let yesterday = time::UtcDateTime::now().date().previous_day().unwrap();
+    let (_, config) = cluster.nodes().find(|(id, _)| *id == NodeId(1)).unwrap();
+    let url = format!(
+        "http://{}/v1/spend?from_day={yesterday}",
+        config.listen.client
+    );
+    let is_told = async {
+        loop {
+            let text = reqwest::get(&url).await.unwrap().text().await.unwrap();
+            let spend: serde_json::Value = serde_json::from_str(&text).unwrap();
+            let is_removed = spend["missing_nodes"].as_array().is_some_and(Vec::is_empty);
+            if is_removed && spend["incomplete"] == true {
+                break;
+            }
+            sleep(Duration::from_millis(50)).await;
+        }
+    };
+    timeout(PATIENCE, is_told).await.unwrap();
+    cluster.shutdown().await;
+}

@@ -9,6 +9,7 @@
 mod codec;
 mod labels;
 mod ranges;
+mod unmeasured;
 
 pub(crate) use self::codec::{Book, Holder, decode_entries, decode_range};
 
@@ -16,6 +17,7 @@ use self::codec::{
     JOURNAL, KEPT_FROM, RANGES, decode_days, decode_key, encode_days, encode_entries, journal_key,
 };
 use self::labels::LabelRoom;
+use self::unmeasured::Unmeasured;
 use super::row::Names;
 use super::{StoreError, scan, size};
 use crate::limits::{
@@ -33,6 +35,7 @@ const TREE: &str = "spend";
 /// The open tree. After an error it must be opened again.
 pub(crate) struct SpendTree {
     tree: sled::Tree,
+    pub(crate) unmeasured: Unmeasured,
     /// Bytes of the books' rows, keys included.
     bytes: u64,
     /// Those of the book of labels.
@@ -58,6 +61,7 @@ impl SpendTree {
     pub(super) fn open(db: &sled::Db) -> Result<SpendTree, StoreError> {
         let mut it = SpendTree {
             tree: db.open_tree(TREE)?,
+            unmeasured: Unmeasured::open(db)?,
             bytes: 0,
             label_room: LabelRoom::default(),
             unposted: BTreeMap::new(),

@@ -4,12 +4,12 @@ use super::SpendTree;
 use super::codec::{decode_range, encode_range, range_key, ranges_prefix};
 use crate::limits::{HISTORY_BATCH_MAX, SPEND_RANGES_OUTLAST_DAYS};
 use crate::spend::Day;
-use crate::spend::range::{Range, Ranges};
+use crate::spend::range::{Range, Ranges, UNMEASURED};
 use crate::store::{StoreError, scan};
 use std::collections::BTreeMap;
 
 /// A key and its value.
-type StoredRow = (Vec<u8>, Vec<u8>);
+pub(super) type StoredRow = (Vec<u8>, Vec<u8>);
 
 /// Bytes of the number with which the key of a range ends. The rest is the same for all ranges that can be joined.
 const NUMBER_BYTES: usize = size_of::<u64>();
@@ -23,6 +23,10 @@ impl SpendTree {
     ) -> Result<(), StoreError> {
         let mut changed = BTreeMap::<Vec<u8>, Range>::new();
         for (ledger, range) in ranges.iter() {
+            if ledger.began == UNMEASURED {
+                self.unmeasured.lose_until(range.last_day)?;
+                continue;
+            }
             let key = range_key(ledger, range);
             let (first, _) = key.split_at(key.len().saturating_sub(NUMBER_BYTES));
             let earlier = first.to_vec()..=key.clone();
@@ -43,7 +47,7 @@ impl SpendTree {
         Ok(())
     }
 
-    /// The ranges of one target or of all, as far as `is_wanted` says so of their targets.
+    /// The ranges of one target or of all, as far as `is_wanted` says so of their targets. An unmeasured loss concerns all.
     pub(crate) fn ranges(
         &self,
         target: Option<&str>,
@@ -57,6 +61,9 @@ impl SpendTree {
             }
             Ok::<(), StoreError>(())
         })?;
+        if let Some((ledger, range)) = self.unmeasured.loss()? {
+            ranges.add(ledger, range);
+        }
         Ok(ranges)
     }
 

@@ -108,13 +108,14 @@ impl LeaveArgs {
 
 /// Says what is lost with a member that does not answer. With `is_in_doubt`, it says so of one that answers too, since that node may
 /// be gone before it has handed over its history.
-fn warn_of_lost_spend(membership: &Membership, node: u64, is_in_doubt: bool) {
+pub(super) fn warn_of_lost_spend(membership: &Membership, node: u64, is_in_doubt: bool) {
     let mut members = membership.members.iter();
     let member = members.find(|it| it.node_id == node && it.state() != MemberState::Invited);
     if member.is_some_and(|it| is_in_doubt || !it.reachable) {
         eprintln!(
             "warning: unless node {node} runs until it has left, the spend and the history of use that it has recorded are lost; \
-             the spend then shows that amount as missing, and the ledger stays whole"
+             the spend then says that it is incomplete, and shows as missing what was booked since feature level 5; the ledger \
+             stays whole"
         );
     }
 }

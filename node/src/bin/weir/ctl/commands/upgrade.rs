@@ -1,5 +1,6 @@
 //! `upgrade`: raises the feature level.
 
+use super::member::warn_of_lost_spend;
 use crate::ctl::{CtlError, Form, confirm, show};
 use clap::Args;
 use weir_client::Client;
@@ -25,6 +26,7 @@ pub(in crate::ctl) async fn run(
     if !confined.is_empty() && !args.yes && confirm::can_ask() {
         eprintln!("{}", show::confinement(&confined));
     }
+    warn_of_removals(client, &args.lost).await;
     confirm::unless(
         args.yes,
         "raise the feature level, so that no node can be rolled back?",
@@ -34,6 +36,24 @@ pub(in crate::ctl) async fn run(
         confined.clear();
     }
     Ok(show::upgraded(&after, &confined, form))
+}
+
+/// Says which members the upgrade removes, and what is lost with them.
+async fn warn_of_removals(client: &Client, lost: &[u64]) {
+    if lost.is_empty() {
+        return;
+    }
+    // A node of the first release has no list of members, and then the upgrade's own error says what to do.
+    let before = client.members().await.unwrap_or_default();
+    for member in before
+        .members
+        .iter()
+        .filter(|it| lost.contains(&it.node_id))
+    {
+        let node = member.node_id;
+        eprintln!("warning: raising the level removes node {node} from the cluster");
+        warn_of_lost_spend(&before, node, true);
+    }
 }
 
 fn confines(feature_level: u32) -> bool {
