@@ -8,6 +8,14 @@ use weir_proto::spelling::composed;
 use weir_proto::v1 as wire;
 use weir_proto::v1::admit_response::Decision;
 
+/// The warning for a tenant's reset, below feature level 5, of a limit that a restore has closed.
+pub fn stays_closed(limit: &str) -> String {
+    format!(
+        "below feature level 5, a reset forgets the tenant's use but does not open limit {limit:?}, which a restore has closed; \
+         run `weir ctl upgrade`, and then reset it"
+    )
+}
+
 /// What happened at a target between two samples.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]

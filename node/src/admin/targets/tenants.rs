@@ -2,6 +2,7 @@
 
 use super::amounts::{Amount, check_amounts, is_same_name};
 use super::clear::partly_done;
+use super::summary::stays_closed;
 use super::tenant_trail::TenantChange;
 use crate::access::{Caller, Method};
 use crate::admin::Admin;
@@ -72,13 +73,18 @@ impl Admin {
             let policy = state.policy(target)?;
             let resets = request.all_values.then(|| check_resets(policy, &update));
             let checked = check_caps(policy, &update, &request.expect_budgets);
-            Some((quota.terms, resets, checked))
+            let closed = closed_resets(policy, &update, &write_quota(&quota));
+            Some((quota.terms, resets, checked, closed))
         };
         let found = self.read_shard(target, read).await?;
-        let (before, resets, checked) = found.ok_or_else(|| self.unknown(&caller, target))?;
+        let (before, resets, checked, closed) =
+            found.ok_or_else(|| self.unknown(&caller, target))?;
         (resets.transpose()).map_err(|error| list_for_update(&self.shards, target, error))?;
         let mut warnings = checked?;
         warnings.extend(self.unused_billing_day(&update));
+        if !self.groups().feature_level().rules().sells_credit() {
+            warnings.extend(closed);
+        }
         let steps = Steps::of(update.clone(), request.all_values);
         if let Some(walk) = &steps.walk {
             self.require_rules(target, &Operation::from(walk.clone()))
@@ -183,6 +189,26 @@ fn check_caps(
     warnings.extend(check_amounts(policy, amounts, budgets)?);
     warnings.extend(weir_policy::literal_tenant(update.tenant.as_str()));
     Ok(warnings)
+}
+
+/// A warning for each limit that an update resets, and that is closed by a restore in the tenant's `quota`.
+fn closed_resets(
+    policy: &Policy,
+    update: &UpdateTenant,
+    quota: &wire::GetQuotaResponse,
+) -> Vec<String> {
+    let limits = policy.scoped_limits.iter();
+    let reset = limits
+        .filter(|it| it.each.is_some() && it.is_resettable())
+        .filter(|it| update.reset_all || update.reset.contains(&it.name));
+    let is_closed = |name: &&str| {
+        quota
+            .limits
+            .iter()
+            .any(|it| it.restored && it.name == *name)
+    };
+    let names = reset.map(|it| it.name.as_str());
+    names.filter(is_closed).map(stays_closed).collect()
 }
 
 /// The rules would refuse the reset of all members only after the rest of the update has been made.

@@ -4,6 +4,7 @@ use super::*;
 use crate::backup::{expect, options_in, start_written, within};
 use crate::ctl::ctl_json;
 use weir_client::TenantUpdate;
+use weir_raft::FeatureLevel;
 
 /// All that a tenant is told, except times.
 async fn left(gate: &Gate, tenant: &str) -> Quota {
@@ -52,5 +53,35 @@ async fn slots_terms_accounts_and_the_ledger_are_restored_to_the_last_unit() {
     let price = gate.release(&running, &[("input", 3), ("output", 0)]).await;
     assert_eq!(price, Some(3));
     gate.in_turn(&mut next).await;
+    new.shutdown().await;
+}
+
+#[tokio::test]
+async fn below_feature_level_5_a_reset_says_that_the_limit_stays_closed() {
+    let dir = tempfile::tempdir().unwrap();
+    let (dir, file) = (dir.path(), within(dir.path(), "weir.backup"));
+    let old = Cluster::start_with(options_in(dir, "old", 1), |config| {
+        config.membership.feature_level_max = Some(FeatureLevel::ACCOUNTS);
+    });
+    let old = old.await.unwrap();
+    old.ready(PATIENCE).await.unwrap();
+    Gate::with(&old, "api", PLANS).await;
+    ctl_json(&old, &["backup", &file]).await;
+    old.shutdown().await;
+
+    expect(dir, "new", &["restore", &file], (0, "begin used up")).await;
+    let new = start_written(dir, "new").await;
+    let (reset, warning) = ("tenant api acme --reset budget", "does not open limit");
+    let said = commands::expect(&new, reset, 0, &["`weir ctl upgrade` first"]).await;
+    assert_eq!(said.matches(warning).count(), 1, "{said}");
+    let update = wire::UpdateTenantRequest {
+        target: "api".into(),
+        tenant: "acme".into(),
+        reset_all: true,
+        ..Default::default()
+    };
+    let gate = Gate::at(&new, "api");
+    let answer = gate.client.send_update_tenant(update).await.unwrap();
+    assert!(answer.warnings.concat().contains(warning), "{answer:?}");
     new.shutdown().await;
 }

@@ -9,8 +9,10 @@ use weir_admission::LabelName;
 use weir_admission::limits::BILLING_DAY_MAX;
 use weir_client::{Client, LimitLeft, Quota, QuotaQuery, Terms};
 use weir_node::admin::json::TenantTerms;
+use weir_node::admin::targets::summary::stays_closed;
 use weir_proto::spelling::composed;
 use weir_proto::v1 as wire;
+use weir_raft::FeatureLevel;
 
 /// Stands for all limits in `--reset`.
 const ALL: &str = "*";
@@ -129,9 +131,11 @@ pub(in crate::ctl) async fn tenant(
     };
     let (mut terms, mut warnings) = (quota.terms.clone(), Vec::new());
     if update != unchanged(&args) {
+        let told = confirm_futile_reset(client, &update, &quota, args.yes).await?;
         let answer = client.send_update_tenant(update).await?;
         terms = Terms::from(answer.terms.unwrap_or_default());
         warnings = answer.warnings;
+        warnings.retain(|it| !told.contains(it));
         quota = client.quota(QuotaQuery::new(target, tenant)).await?;
     }
     warn(tenant, &warnings);
@@ -148,6 +152,33 @@ pub(in crate::ctl) async fn tenant(
         members: members.as_deref(),
     };
     Ok(show::terms(&shown, form))
+}
+
+/// Warns and asks before a reset that would leave a limit closed, since the use that it forgets does not come back. Returns
+/// the warnings that it has printed.
+async fn confirm_futile_reset(
+    client: &Client,
+    update: &wire::UpdateTenantRequest,
+    quota: &Quota,
+    yes: bool,
+) -> Result<Vec<String>, CtlError> {
+    let closed = (quota.limits.iter())
+        .filter(|it| it.is_restored && it.each.is_some() && it.kind != "slots")
+        .filter(|it| update.reset_all || update.reset.contains(&it.name));
+    let warnings = Vec::from_iter(closed.map(|it| stays_closed(&it.name)));
+    // A cluster that cannot open a limit refuses a reset of all members by itself.
+    if warnings.is_empty() || update.all_values {
+        return Ok(Vec::new());
+    }
+    let level = FeatureLevel(client.routes().await?.feature_level);
+    if level.rules().sells_credit() {
+        return Ok(Vec::new());
+    }
+    for warning in &warnings {
+        eprintln!("warning: {warning}");
+    }
+    confirm::unless(yes, "forget the use, although the limit stays closed?")?;
+    Ok(warnings)
 }
 
 /// Prints the warning about a tenant's name, and those that the cluster has given.

@@ -5,6 +5,9 @@ use crate::shell::quoted;
 use weir_admission::LabelName;
 use weir_client::{LimitLeft, Terms};
 
+/// What must precede a reset that is to open a limit. The answers about limits do not tell the feature level.
+pub(super) const AFTER_UPGRADE: &str = "(below feature level 5, run `weir ctl upgrade` first)";
+
 /// A line for each such fact about the `limits` of a tenant with these `terms`; empty if there is none.
 pub(in crate::ctl::show) fn notes(
     (target, tenant): (&str, &str),
@@ -59,5 +62,5 @@ fn closed(target: &str, tenant: &str, limit: &LimitLeft) -> String {
         Some(LabelName::TENANT) => format!(": weir ctl tenant {target} {tenant} --reset {name}"),
         Some(_) => format!(": weir ctl tenant {target} {tenant} --reset {name} --all-values"),
     };
-    format!("is closed by a restore; to open it{remedy}")
+    format!("is closed by a restore; to open it {AFTER_UPGRADE}{remedy}")
 }

@@ -155,7 +155,8 @@ fn notes(target: &str, (limit, seen): (&wire::ScopedLimit, &wire::ScopedUse)) ->
     if seen.held_for_us > 0 && limit.each.is_some() {
         let (target, word) = (quoted(target), quoted(name));
         text += &format!(
-            "limit {name} is closed by a restore for {left}; to open it for all tenants: weir ctl reset {target} {word}\n"
+            "limit {name} is closed by a restore for {left}; to open it for all tenants {}: weir ctl reset {target} {word}\n",
+            balances::AFTER_UPGRADE
         );
     } else if seen.held_for_us > 0 {
         text += &format!("limit {name} is held for {left} after a Retry-After or a restore\n");

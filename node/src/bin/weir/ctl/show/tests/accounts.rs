@@ -150,7 +150,7 @@ fn notes_tell_what_the_columns_of_a_quota_do_not() {
         (limit("plan", "tenant", (0, 25, 5)), "limit plan has $5.00 added to its cap until it resets"),
         (limit("plan", "tenant", (0, 15, -5)), "limit plan has $5.00 taken off its cap until it resets"),
         (limit("off", "tenant", (9, 0, 5)), "limit off suspends the tenant by its own cap of 0, whatever was added"),
-        (limit("my plan", "tenant", (0, 9, 0)), "restore; to open it: weir ctl tenant api acme --reset 'my plan'"),
+        (limit("my plan", "tenant", (0, 9, 0)), "to open it (below feature level 5, run `weir ctl upgrade` first): weir ctl tenant api acme --reset 'my plan'"),
         (limit("my plan", "user", (0, 9, 0)), "--reset 'my plan' --all-values"),
         (limit("my plan", "", (0, 9, 0)), "weir ctl reset api 'my plan'"),
     ];
