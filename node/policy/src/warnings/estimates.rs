@@ -5,6 +5,9 @@ use crate::upstream::followed_limits;
 use weir_admission::DimensionName;
 use weir_proto::v1 as wire;
 
+/// Follows each remedy that names these keys. A file is checked without its cluster, whose level is thus unknown.
+const NEEDS_LEVEL: &str = "estimate and reserve_max in a limit need feature level 5";
+
 /// A sentence for each likely mistake.
 pub(super) fn of(policy: &wire::Policy, limits: &[wire::ScopedLimit]) -> Vec<String> {
     let mut warnings = Vec::from_iter(of_target(policy, limits).map(str::to_owned));
@@ -15,7 +18,7 @@ pub(super) fn of(policy: &wire::Policy, limits: &[wire::ScopedLimit]) -> Vec<Str
         let mut found = enforced().filter_map(|limit| Some((&limit.name, sort(limit, policy)?)));
         let first = found
             .next()
-            .map(|(name, warning)| format!("limit {name:?}: {warning}"));
+            .map(|(name, warning)| format!("limit {name:?}: {warning}; {NEEDS_LEVEL}"));
         let others = Vec::from_iter(found.map(|(name, _)| format!("{name:?}"))).join(", ");
         warnings.extend(first.map(|first| match others.as_str() {
             "" => first,
