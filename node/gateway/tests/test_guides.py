@@ -22,6 +22,9 @@ WAIT_MAX_S, FOLLOWS_WITHIN_S, SLACK_S = 30, 5, 3
 def policy_of(guide: str) -> str:
     text = (HERE.parents[2] / f"docs/guides/{guide}.md").read_text()
     policy: str = re.findall(r"```toml\n(\[\[target\]\].*?)```", text, re.DOTALL)[0]
+    # A guide shows an optional limit as one further line of its list.
+    for limit in re.findall(r"```toml\n(\{ name = .*\n)```", text):
+        policy = policy.replace("limit = [\n", f"limit = [\n{limit}")
     return policy.replace('"llm"', f'"{guide}"').replace('ttl = "30s"', f'ttl = "{TTL_S}s"')
 
 

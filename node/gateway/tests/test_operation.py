@@ -203,7 +203,7 @@ def test_a_drain_waits_for_the_cluster_and_logs_what_it_gives_up(rig: Rig, signa
 def test_a_limit_for_members_that_no_call_can_name_is_told(rig: Rig) -> None:
     name, file = unique("members"), rig.directory / "members.toml"
     limit = 'name = "member", each = "seat", dimension = "requests", kind = "fixed", per = "year", cap = 1'
-    file.write_text(target(name, f"{{ {limit}, queue_max = 0 }},"))
+    file.write_text(target(name, f"{{ {limit}, queue_max = 0 }},", 'priority = [{ name = "interactive", weight = 1 }]'))
     rig.weir.text_of("apply", "-f", str(file), "--yes")
     config = routes(rig.mock.port)
     listed = config["route"]

@@ -17,13 +17,18 @@ def test_the_first_program_is_charged_what_its_result_says(temporal: str, tmp_pa
         text = text.replace(written, own)
     program.write_text(text)
 
+    def ctl(*arguments: str) -> str:
+        return subprocess.check_output([WEIR, "ctl", f"--server=127.0.0.1:{port}", *arguments], cwd=tmp_path, text=True)
+
     def used() -> list[int]:
-        command = [WEIR, "ctl", f"--server=127.0.0.1:{port}", "--output=json", "target", "demo/chat"]
-        return [limit["used"] for limit in json.loads(subprocess.check_output(command))["limits"]]
+        return [limit["used"] for limit in json.loads(ctl("--output=json", "target", "demo/chat"))["limits"]]
 
     log = tmp_path / "weir.log"
     with running([WEIR, "dev", "--port", port, "--data", "data"], log):
         eventually(lambda: "admit" in log.read_text(), "weir dev prints its commands")
+        # On a busy machine the call would leave a window of 10 s before the program has ended.
+        (tmp_path / "longer.toml").write_text(ctl("export", "demo/chat").replace('per = "10s"', 'per = "10m"'))
+        ctl("apply", "-f", "longer.toml", "--yes")
         assert "Hello" in subprocess.check_output([sys.executable, program], text=True, timeout=100)
         assert used() == [1, 640]
 
