@@ -168,7 +168,8 @@ impl Unserved {
                         .with(|cache, now| cache.refused(ask, Refusal::Ordinary, now));
                     self.key.warn_once(
                         "the policy has `prepaid = false`, they need a slot, are below a strict priority or can start on their \
-                         branch's block, or the feature level is below 4",
+                         branch's block, the feature level is below 4, or the principal is confined to a tenant, which \
+                         `weir ctl access set NAME --trusted` ends",
                     );
                 }
                 Some(guard)

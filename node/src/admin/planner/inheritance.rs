@@ -67,6 +67,9 @@ pub(super) fn line(policy: &wire::Policy, change: &wire::QuotaChange) -> Warning
     }
     line = format!("{line}: {}", effects.join(", and "));
     if change.used_up > 0 {
+        if limit.is_some_and(|it| it.calendar() == wire::CalendarUnit::Never) {
+            line.push_str("; use above its cap stays as a debt, which never resets");
+        }
         line.push_str("; inherits = false lets it begin empty");
     }
     Warning::OfEffect(line)

@@ -37,6 +37,9 @@ async fn a_plan_counts_the_tenants_that_a_changed_budget_affects() {
     let warning = "limit \"daily\" begins empty: the own caps of 1 tenant no longer apply";
     expect(&cluster, &empty, 0, &[warning]).await;
 
+    let credit = apply("name = 'credit', cap = '$0', per = 'never'") + " --dry-run";
+    expect(&cluster, &credit, 0, &["stays as a debt"]).await;
+
     let daily = apply("name = 'daily', cap = '$1', per = 'day'");
     let warning = "warning: api: limit \"daily\" takes the use of \"plan\": 2 tenants begin used up, and the own caps of \
                    1 tenant no longer apply";
