@@ -122,7 +122,7 @@ pub use types::shard::{ShardId, pool_of, shard_of};
 pub use types::text::{first_control, is_printable_ascii, same_bytes};
 pub use types::time::{Micros, Stamp};
 pub use view::{
-    AccountsView, Booking, Bound, Explanation, FollowedLimit, Health, HoldCause, Holds,
+    AccountsView, Booking, Bound, Explanation, FollowedLimit, Health, HeldUse, HoldCause, Holds,
     KnownAdmission, LedgerPage, LedgerTotals, LimitAhead, LimitLeft, LimitUse, LoanView, Page,
     PolicyVersion, PrepaidCalls, PricingBasis, PriorityAhead, PriorityUse, ProviderAccount, Quota,
     QuotaChange, ReportedWait, ScopedUse, Settlement, TargetView, TenantCalls, TenantView,

@@ -255,6 +255,8 @@ pub const OUTPUT_GUESS_MAX: u64 = 4_096;
 pub const BOOKING_MEMORY: Micros = 48 * 3_600 * SECOND;
 /// Bookings per target that can still be corrected. Beyond it, the oldest of the tenant with the most becomes final.
 pub const OPEN_BOOKINGS_MAX: usize = 100_000;
+/// The newest open bookings of a tenant that are read to tell what is held for it. The shard decides nothing meanwhile.
+pub const HELD_BOOKINGS_MAX: usize = 1_000;
 /// Reports and late releases that a target remembers, to take each once. Beyond it, the oldest of the tenant with the most
 /// is forgotten.
 pub const FINISHED_CALLS_MAX: usize = 400_000;

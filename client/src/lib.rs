@@ -69,7 +69,7 @@ pub use admin::history::History;
 pub use admin::keys::{Key, KeyInfo, NewKey};
 pub use admin::ledger::{Ledger, LedgerRow};
 pub use admin::tenant_lists::{LastRefusal, Members, TenantPage, TenantQuery, TenantSummary};
-pub use admin::tenants::{LimitLeft, Quota, QuotaQuery, TenantUpdate, Terms};
+pub use admin::tenants::{HeldUse, LimitLeft, Quota, QuotaQuery, TenantUpdate, Terms};
 pub use call::Call;
 pub use call::answer::{Answer, Deferral, Origin, QueueFullCause, RejectReason, Rejection};
 pub use call::grant::{Grant, GrantError};

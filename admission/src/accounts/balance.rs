@@ -20,6 +20,11 @@ impl Balance<'_> {
         self.counter.used(&self.gauge)
     }
 
+    /// Like [`Counter::correct`], but changes only this copy of the counter.
+    pub(super) fn suppose(&mut self, charge: (Time, u64), old: u64, new: u64) {
+        (self.counter.to_mut()).correct(&self.gauge, charge, old, new);
+    }
+
     /// The use without what running calls may get refunded.
     pub(super) fn certain(&self) -> u64 {
         (self.used()).saturating_sub(self.counter.refundable(&self.gauge))

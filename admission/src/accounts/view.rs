@@ -4,14 +4,15 @@ use super::limit::Tracked;
 use super::scope::shared_account;
 use super::table::Account;
 use super::tenants::{AccountTerms, Whose};
-use super::{AccountPositions, AccountRoute, Accounts, Caller, Waiter};
+use super::{AccountPositions, AccountRoute, Accounts, Caller, Debits, Waiter};
+use crate::estimate::Counting;
 use crate::providers::ProviderAccountState;
 use crate::queue::Among;
 use crate::types::time::Time;
 use crate::types::units::at;
 use crate::{
-    AccountsView, Admit, LabelName, LimitAhead, LimitLeft, Policy, PriorityName, Quota,
-    ScopedLimit, ScopedUse,
+    AccountsView, Admit, LabelName, LimitAhead, LimitLeft, LimitName, Policy, PriorityName, Quota,
+    ScopedKind, ScopedLimit, ScopedUse,
 };
 
 impl Accounts {
@@ -70,6 +71,41 @@ impl Accounts {
                 .collect(),
             policy_version,
         }
+    }
+
+    /// The units that the caller's own account in the limit `name` would get back if these `calls` were recounted now, and
+    /// the position of the first call that gives any back; `None` if none does. Each call has its debits, its start, and the
+    /// units that a limit counts before and after.
+    pub(crate) fn refundable_in<'a>(
+        &self,
+        now: Time,
+        (caller, name): (Caller<'_>, &LimitName),
+        calls: impl Iterator<Item = (&'a Debits, Time, impl Fn(Counting) -> (u64, u64))>,
+    ) -> Option<(u64, usize)> {
+        let mut limits = self.setup.limits.iter().zip(&caller.policy.scoped_limits);
+        let (tracked, limit) = limits.find(|(_, it)| {
+            it.name == *name && it.each.is_some() && it.kind != ScopedKind::Slots
+        })?;
+        let scope = self.setup.scope(tracked)?;
+        let key = self.account_in(scope, caller.tenant, caller.digest, caller.labels);
+        let account = self.table.get(key)?;
+        let since = account.kept(tracked.id)?.since;
+        let counting = self.billed.of_scoped(limit, tracked.index);
+        // A copy of the counter knows best which charges still count after resets, refunds and the passing of time.
+        let mut balance = tracked.balance(now, AccountTerms::with_cap(0), Some(account));
+        let (used, mut first) = (balance.used(), None);
+        for (position, (debits, start, change)) in calls.enumerate() {
+            let (old, new) = change(counting);
+            let found = debits.list.iter().find(|it| {
+                (it.limit, it.account, it.mark.0, it.units) == (tracked.id, key, since, old)
+            });
+            let is_refunded = new < old && counting.follows_after(now.since(start));
+            if let Some(debit) = found.filter(|_| is_refunded) {
+                balance.suppose((start, debit.mark.1), old, new);
+                first = first.or((balance.used() < used).then_some(position));
+            }
+        }
+        Some((used.saturating_sub(balance.used()), first?))
     }
 
     /// What is left of each enforced limit with `each` that counts an ask.
@@ -156,6 +192,7 @@ impl Accounts {
             added: balance.gauge.added,
             is_credit: limit.is_credit(),
             is_restored,
+            held: None,
         })
     }
 

@@ -157,6 +157,16 @@ impl OpenBookings {
         self.open.get(key.0)?.booking.as_deref()
     }
 
+    /// The number of a tenant's open bookings, and those bookings, newest first.
+    pub(crate) fn of_tenant(
+        &self,
+        tenant: &TenantName,
+    ) -> (usize, impl Iterator<Item = &OpenBooking>) {
+        let keys = self.by_age.newest(tenant, None);
+        let bookings = keys.filter_map(|(_, key)| self.get(BookingKey(key)));
+        (self.by_age.count(tenant), bookings)
+    }
+
     /// The key of an attempt's open booking, if it has one. If its id was used again, that is the one which started last.
     pub(crate) fn key_of(&self, attempt: BookingKey) -> Option<BookingKey> {
         let last = (attempt, Time::MAX, BookingKey(u128::MAX));

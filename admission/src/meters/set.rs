@@ -285,6 +285,7 @@ impl MeterSet {
                     added: 0,
                     is_credit: false,
                     is_restored: false,
+                    held: None,
                 }
             })
     }

@@ -162,6 +162,22 @@ impl State {
             .quota(self.now.max(now).into(), tenant, priority, labels)
     }
 
+    /// Like [`State::quota`], with what is [held](crate::HeldUse) in the tenant's own accounts. It reads up to
+    /// [`HELD_BOOKINGS_MAX`](crate::limits::HELD_BOOKINGS_MAX) bookings, which is too much for the path of a call.
+    pub fn quota_with_held(
+        &self,
+        target: &TargetName,
+        tenant: &TenantName,
+        priority: Option<&PriorityName>,
+        labels: &Labels,
+        now: Stamp,
+    ) -> Option<Quota> {
+        let mut quota = self.quota(target, tenant, priority, labels, now)?;
+        let (target, now) = (self.targets.get(target)?, self.now.max(now).into());
+        target.tell_held(now, (tenant, labels), &mut quota);
+        Some(quota)
+    }
+
     /// What putting a valid `policy` at `now` would do to the quotas of a target; empty if it has no policy, or the rules do not
     /// [inherit from predecessors](crate::Rules::inherits_from_predecessors). It sorts all accounts for each quota that changes.
     pub fn quota_changes(

@@ -110,6 +110,20 @@ pub struct LimitLeft {
     pub is_credit: bool,
     /// True if nothing remains because the cluster was restored from a backup.
     pub is_restored: bool,
+    /// The part of `used` that is only held. Only [`State::quota_with_held`](crate::State::quota_with_held) looks for it.
+    pub held: Option<HeldUse>,
+}
+
+/// What calls whose grants have expired still reserve in one of a tenant's own accounts, beyond their estimates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HeldUse {
+    /// The units that return unless a late release claims them.
+    pub units: u64,
+    /// Time until all of them have returned, at the latest.
+    pub returns_in: Micros,
+    /// True if more may be held, since only the newest [`HELD_BOOKINGS_MAX`](crate::limits::HELD_BOOKINGS_MAX) of the
+    /// tenant's open bookings were read.
+    pub is_partial: bool,
 }
 
 /// One tenant of a target.

@@ -7,7 +7,7 @@ mod providers;
 mod upstreams;
 
 pub use accounts::{
-    AccountsView, LimitLeft, Page, Quota, QuotaChange, ScopedUse, TenantView, ValueCap,
+    AccountsView, HeldUse, LimitLeft, Page, Quota, QuotaChange, ScopedUse, TenantView, ValueCap,
 };
 pub use charges::{Booking, LedgerPage, LedgerTotals, PrepaidCalls, PricingBasis, Settlement};
 pub use explanation::{Explanation, Holds, KnownAdmission, LimitAhead, PriorityAhead};

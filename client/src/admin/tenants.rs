@@ -308,6 +308,20 @@ pub struct LimitLeft {
     pub is_credit: bool,
     /// True if nothing remains because the cluster was restored from a backup.
     pub is_restored: bool,
+    /// The part of `used` that is only held. `None` if there is none, in a shared limit, and in lists of tenants or members.
+    pub held: Option<HeldUse>,
+}
+
+/// What calls whose grants have expired still reserve in an account, beyond the estimates that they are billed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct HeldUse {
+    /// The units that return unless a late release claims them.
+    pub units: u64,
+    /// Time until all of them have returned, at the latest.
+    pub returns_in: Duration,
+    /// True if more may be held, since the cluster has read only the newest of the tenant's open bookings.
+    pub is_partial: bool,
 }
 
 impl LimitLeft {
@@ -362,6 +376,11 @@ pub(super) fn limit_left(limit: wire::LimitLeft) -> LimitLeft {
         added: limit.added,
         is_credit: limit.credit,
         is_restored: limit.restored,
+        held: limit.held.map(|it| HeldUse {
+            units: it.units,
+            returns_in: Duration::from_micros(it.returns_in_us),
+            is_partial: it.partial,
+        }),
     }
 }
 

@@ -9,13 +9,13 @@ use crate::estimate::{Counted, Counting};
 use crate::gate::{CallEnd, Journal, Target};
 use crate::grants::Grant;
 use crate::ledger::{BookingKey, Entry, OpenBooking, Replaced};
-use crate::limits::SWEEP_PER_OPERATION_MAX;
+use crate::limits::{BOOKING_MEMORY, HELD_BOOKINGS_MAX, SWEEP_PER_OPERATION_MAX};
 use crate::types::owner::Owner;
 use crate::types::time::Time;
 use crate::types::units::{Units, at};
 use crate::{
-    Amounts, Booked, CallOutcome, EstimateCause, GrantId, KnownEnd, ProviderCounts, Refusal,
-    ReleaseOutcome, Released,
+    Amounts, Booked, CallOutcome, EstimateCause, GrantId, HeldUse, KnownEnd, Labels,
+    ProviderCounts, Quota, Refusal, ReleaseOutcome, Released, TenantName,
 };
 
 impl Target {
@@ -248,6 +248,58 @@ impl Target {
             self.recount_booking(now, &mut open, (&end, booked), None);
         }
         true
+    }
+
+    /// Enters in the `quota` of a tenant and its `labels` what the closing of its bookings will free.
+    pub(crate) fn tell_held(
+        &self,
+        now: Time,
+        (tenant, labels): (&TenantName, &Labels),
+        quota: &mut Quota,
+    ) {
+        let caller = Caller {
+            policy: self.policies.settings(),
+            tenant,
+            digest: self.accounts.digest_of(tenant),
+            labels,
+        };
+        let nothing = Amounts::default();
+        let units = |amounts: &Amounts| self.dimensions.each(|it| amounts.get(it).unwrap_or(0));
+        let (count, newest) = self.bookings.of_tenant(tenant);
+        let expired = (newest.take(HELD_BOOKINGS_MAX))
+            .filter(|it| it.booked.estimated == Some(EstimateCause::Expired));
+        let expired = Vec::from_iter(expired.filter_map(|open| {
+            let booked = open.debits.bill.as_ref().map(|_| open.booked);
+            let own = self.own_use(open.debits.basis.as_ref(), &unknown_end(&nothing), booked)?;
+            Some((open, [units(&open.counted), own, units(&open.reserved)]))
+        }));
+        for limit in &mut quota.limits {
+            let calls = expired.iter().map(|(open, [counted, own, reserved])| {
+                let change = move |it: Counting| {
+                    let least = if it.reserves {
+                        at(reserved, it.index)
+                    } else {
+                        0
+                    };
+                    (
+                        at(counted, it.index).max(least),
+                        at(own, it.index).max(least),
+                    )
+                };
+                (&open.debits, open.start.at, change)
+            });
+            let found = (self.accounts).refundable_in(now, (caller, &limit.name), calls);
+            let resets_in = limit.resets_in;
+            limit.held = found.and_then(|(units, newest)| {
+                let (open, _) = expired.get(newest)?;
+                let closes_in = open.booked_at.after(BOOKING_MEMORY).since(now);
+                Some(HeldUse {
+                    units,
+                    returns_in: resets_in.map_or(closes_in, |it| it.min(closes_in)),
+                    is_partial: count > HELD_BOOKINGS_MAX,
+                })
+            });
+        }
     }
 
     /// The part of the sweep that concerns bookings. True if nothing more is due.

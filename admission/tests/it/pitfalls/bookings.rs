@@ -5,11 +5,12 @@ use crate::make::{amounts, principal, priority, target, tenant};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use weir_admission::limits::{
-    BOOKING_MEMORY, FINISHED_CALLS_MAX, OPEN_BOOKINGS_MAX, UNRELEASED_MEMORY_MIN,
+    BOOKING_MEMORY, FINISHED_CALLS_MAX, HELD_BOOKINGS_MAX, OPEN_BOOKINGS_MAX, UNRELEASED_MEMORY_MIN,
 };
 use weir_admission::{
-    AdmitOutcome, Billing, DimensionName, EstimateCause, LabelValue, Operation, Outcome, Policy,
-    Report, ReportOutcome, ScopedLimit, Stamp, WorkerOutcome,
+    Admit, AdmitOutcome, Billing, CalendarUnit, DimensionName, Estimate, EstimateCause, LabelName,
+    LabelValue, LimitLeft, Operation, Outcome, Policy, Report, ReportOutcome, ScopedKind,
+    ScopedLimit, Stamp, WorkerOutcome,
 };
 
 const PRICE: u64 = 75_000;
@@ -124,4 +125,67 @@ fn beyond_the_bound_only_the_oldest_report_is_forgotten() {
         ReportOutcome::Charged
     );
     assert!(shard.state.record_count() <= FINISHED_CALLS_MAX + 2);
+}
+
+/// What each call of [`with_expired_calls`] reserves. It is more than the first estimate of any output.
+const RESERVED: u64 = 10_000;
+
+/// A shard in which tenant `a` has not released these `calls` against its credit, and the time at which all have expired.
+fn with_expired_calls(calls: usize) -> (Shard, u64) {
+    let credit = ScopedLimit {
+        dimension: DimensionName::new("output_tokens").unwrap(),
+        each: Some(LabelName::new("tenant").unwrap()),
+        kind: ScopedKind::Fixed,
+        per: None,
+        calendar: Some(CalendarUnit::Never),
+        estimate: Some(Estimate::Reserve),
+        ..limit("credit", 1 << 40)
+    };
+    let mut shard = Shard::new(vec![credit], Policy::default());
+    for id in 0..calls {
+        let ask = Admit {
+            admission_id: id.to_le_bytes().into(),
+            cost: amounts(&[("output_tokens", 1)]),
+            cost_max: amounts(&[("output_tokens", RESERVED)]),
+            ..shard.call("a")
+        };
+        shard.apply(0, &[ask.into()]);
+    }
+    let now = 2 * UNRELEASED_MEMORY_MIN;
+    (0..calls).for_each(|_| shard.tick(now));
+    assert_eq!(shard.view().open_bookings, calls as u64);
+    (shard, now)
+}
+
+fn credit_of(shard: &Shard, name: &str) -> LimitLeft {
+    let (state, labels) = (&shard.state, model());
+    let quota = state.quota_with_held(&target("t"), &tenant(name), None, &labels, state.now());
+    quota.unwrap().limits.remove(0)
+}
+
+#[test]
+fn a_quota_tells_what_the_closing_of_bookings_returns_and_when() {
+    let (mut shard, now) = with_expired_calls(4);
+    let before = credit_of(&shard, "a");
+    let held = before.held.unwrap();
+    assert_eq!(
+        (before.used, held.returns_in, held.is_partial),
+        (4 * RESERVED, BOOKING_MEMORY, false)
+    );
+    assert_eq!(credit_of(&shard, "b").held, None);
+    shard.tick(now + BOOKING_MEMORY - 1);
+    assert_eq!(credit_of(&shard, "a").held.unwrap().units, held.units);
+    shard.tick(now + BOOKING_MEMORY);
+    let after = credit_of(&shard, "a");
+    assert_eq!((after.used + held.units, after.held), (before.used, None));
+}
+
+#[test]
+fn a_quota_reads_only_the_newest_bookings_and_says_so() {
+    let held = |calls| credit_of(&with_expired_calls(calls).0, "a").held.unwrap();
+    let (all, part) = (held(HELD_BOOKINGS_MAX), held(HELD_BOOKINGS_MAX + 1));
+    assert_eq!(
+        (all.is_partial, part.is_partial, part.units),
+        (false, true, all.units)
+    );
 }

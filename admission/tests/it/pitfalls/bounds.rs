@@ -40,8 +40,9 @@ impl Shard {
         self.state.apply(self.index, Stamp::from_micros(now), batch)
     }
 
-    pub(super) fn ask(&mut self, now: u64, of: &str) -> AdmitOutcome {
-        let ask = Admit {
+    /// The next call of this tenant.
+    pub(super) fn call(&self, of: &str) -> Admit {
+        Admit {
             target: target("t"),
             tenant: tenant(of),
             principal: principal(),
@@ -59,7 +60,11 @@ impl Shard {
             answer_within: 0,
             calls: 0,
             routing: None,
-        };
+        }
+    }
+
+    pub(super) fn ask(&mut self, now: u64, of: &str) -> AdmitOutcome {
+        let ask = self.call(of);
         match self.apply(now, &[ask.into()]).remove(0) {
             Outcome::Worker(WorkerOutcome::Admit(answer)) => answer,
             other => panic!("{other:?}"),

@@ -27,6 +27,10 @@ pub(super) fn limits_left(limits: &[LimitLeft]) -> Value {
     Value::from_iter(limits.iter().map(|limit| {
         let resets_in = limit.resets_in.map(|it| it.as_micros());
         let balance = i64::try_from(limit.balance()).ok();
+        let held = limit.held.map(|it| {
+            let returns_in_us = u64::try_from(it.returns_in.as_micros()).ok();
+            json!({"units": it.units, "returns_in_us": returns_in_us, "partial": it.is_partial})
+        });
         json!({
             "name": limit.name,
             "dimension": limit.dimension,
@@ -43,6 +47,7 @@ pub(super) fn limits_left(limits: &[LimitLeft]) -> Value {
             "credit": limit.is_credit,
             "balance": balance.filter(|_| limit.is_credit),
             "restored": limit.is_restored,
+            "held": held,
         })
     }))
 }

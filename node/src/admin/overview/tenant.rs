@@ -235,7 +235,7 @@ impl Tenant {
     ) -> Option<wire::TenantInTarget> {
         let view = state.borrowed_view(name, now)?;
         let (policy, tenant) = (view.policy, tenant_under(view.policy, &self.0));
-        let mut quota = state.quota(name, &tenant, None, &Labels::NONE, now)?;
+        let mut quota = state.quota_with_held(name, &tenant, None, &Labels::NONE, now)?;
         quota.limits.retain(|it| {
             sees_money
                 || it.extent.each.is_some()

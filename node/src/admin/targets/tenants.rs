@@ -40,7 +40,8 @@ impl Admin {
         let read = |state: &State, now| {
             let policy = state.policy(target)?;
             let checked = check_priority(target, policy, priority);
-            let mut quota = state.quota(target, &query.tenant, priority, &query.labels, now)?;
+            let mut quota =
+                state.quota_with_held(target, &query.tenant, priority, &query.labels, now)?;
             let usual = || state.quota(target, &query.tenant, priority, &Labels::NONE, now);
             caller.redact_quota(&mut quota, policy, usual);
             Some(checked.map(|()| write_quota(&quota)))

@@ -79,6 +79,11 @@ pub fn write_left(limit: &LimitLeft) -> v1::LimitLeft {
         added: limit.added,
         credit: limit.is_credit,
         restored: limit.is_restored,
+        held: limit.held.map(|it| v1::HeldUse {
+            units: it.units,
+            returns_in_us: it.returns_in,
+            partial: it.is_partial,
+        }),
     }
 }
 

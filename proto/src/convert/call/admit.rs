@@ -297,7 +297,7 @@ pub fn reservation_text(own_limit: Option<&v1::Extent>) -> String {
         })
     });
     let text = |amount| {
-        format!("; the call reserves {amount}, which a lower cost_max or reserve_max would reduce")
+        format!("; the call reserves {amount}, which a lower cost_max or reserve_max can reduce")
     };
     amount.map(text).unwrap_or_default()
 }
@@ -350,6 +350,9 @@ pub(super) fn never_fits(limit: &str, cap: u64, cost: u64, is_money: bool) -> St
     format!("the cost of {cost} is above the cap of {cap} of limit {limit:?}")
 }
 
+/// What a refusal says of credit. It has to be true whether or not any is held, since only the tenant's bookings tell that.
+const IS_CREDIT: &str = "is credit, which grows with a top-up, or when what is held for calls with an unknown end returns, within 48 hours";
+
 /// A wait for people to read, rounded up.
 fn wait_text(wait: Micros) -> String {
     let seconds = wait.div_ceil(1_000_000);
@@ -387,9 +390,7 @@ fn queue_max(limit: Option<&LimitName>, own: Option<&Extent>, earliest_in: Micro
                     "limit {limit:?} counts as used up because the cluster was restored from a backup; it opens in {wait}, or with a reset"
                 ),
                 Some(own) if own.is_credit && own.room_in <= Some(earliest_in) => {
-                    format!(
-                        "limit {limit:?} has {lack}; it is credit, which only a top-up renews{reserves}"
-                    )
+                    format!("limit {limit:?} has {lack}; it {IS_CREDIT}{reserves}")
                 }
                 Some(_) | None => format!(
                     "limit {limit:?} has {lack}, and lets no more calls wait; the earliest start is in {wait}{reserves}"
@@ -419,7 +420,7 @@ fn deadline(
             return Some(format!(": limit {limit:?} {why}"));
         }
         let lacks_credit = extent.is_credit && extent.room_in <= Some(earliest_in);
-        lacks_credit.then(|| format!(": limit {limit:?} is credit, which only a top-up renews"))
+        lacks_credit.then(|| format!(": limit {limit:?} {IS_CREDIT}"))
     });
     let cause = cause.or_else(|| of_provider.map(|name| format!(", because of {name:?}")));
     let own_limit = own.map(|(_, extent)| write_extent(extent));

@@ -49,7 +49,7 @@ export function reset({ kind, credit, resets_in_us }, at) {
 
 /** @param {ReturnType<typeof limitsIn>[number]} limit @param {TenantInTarget} within */
 function use(limit, within) {
-  const { used, cap, added, dimension, per } = limit;
+  const { used, cap, added, held, dimension, per } = limit;
   const isBad = isUsedUp(limit) || isRejecting(limit, within);
   const hasAdded = added !== 0 && !isSuspended(limit, within.quota?.terms);
   return twoLines(
@@ -62,6 +62,9 @@ function use(limit, within) {
     [
       `${figure(used, dimension)} of ${amount(cap, dimension)} ${per}`,
       hasAdded && `, with ${figure(Math.abs(added), dimension)} ${added > 0 ? "added" : "taken away"}`,
+      held &&
+        `. ${held.partial ? "At least " : ""}${figure(held.units, dimension)} of the use is only held for calls ` +
+          `whose end is unknown, and returns within ${duration(held.returns_in_us)}.`,
     ],
   );
 }

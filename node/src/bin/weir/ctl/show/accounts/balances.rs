@@ -1,6 +1,8 @@
-//! What the columns of an account do not tell: its credit or debt, what was added to its cap, and why it is closed.
+//! What the columns of an account do not tell: its credit or debt, what was added to its cap, what is only held, and why it is closed.
 
 use super::{amount, signed_amount};
+use crate::ctl::commands::direct::micros;
+use crate::ctl::show::span;
 use crate::shell::quoted;
 use weir_admission::LabelName;
 use weir_client::{LimitLeft, Terms};
@@ -19,7 +21,11 @@ pub(in crate::ctl::show) fn notes(
         let closed = limit.is_restored.then(|| closed(target, tenant, limit));
         let member = limit.value.as_ref().map(|value| format!(" for {value}"));
         let (name, member) = (&limit.name, member.unwrap_or_default());
-        for note in balance(terms, limit).into_iter().chain(closed) {
+        for note in balance(terms, limit)
+            .into_iter()
+            .chain(held(limit))
+            .chain(closed)
+        {
             text += &format!("limit {name}{member} {note}\n");
         }
     }
@@ -52,6 +58,18 @@ fn balance(terms: &Terms, limit: &LimitLeft) -> Option<String> {
         ..0 => Some(format!("has {added} taken off its cap until it resets")),
         0 => None,
     }
+}
+
+fn held(limit: &LimitLeft) -> Option<String> {
+    let held = limit.held?;
+    let bound = if held.is_partial { "at least " } else { "" };
+    let (units, wait) = (
+        amount(&limit.dimension, held.units),
+        span(micros(held.returns_in)),
+    );
+    Some(format!(
+        "has {bound}{units} of its use only held for calls whose end is unknown; that returns within {wait}"
+    ))
 }
 
 /// Ends with a command that can be pasted into a shell.

@@ -143,8 +143,18 @@ fn notes_tell_what_the_columns_of_a_quota_do_not() {
         restored: name == "my plan",
         ..wire::LimitLeft::default()
     };
+    let holding = |partial| wire::LimitLeft {
+        held: Some(wire::HeldUse {
+            units: 540_000,
+            returns_in_us: 7_200_000_000,
+            partial,
+        }),
+        ..limit("credit", "tenant", (1, 1, 1))
+    };
     #[rustfmt::skip]
     let cases = [
+        (holding(false), "limit credit has $0.54 of its use only held for calls whose end is unknown; that returns within 2h"),
+        (holding(true), "has at least $0.54 of its use only held for calls whose end is unknown; that returns within 2h"),
         (limit("credit", "tenant", (5, 20, 20)), "limit credit has a balance of $15.00"),
         (limit("credit", "tenant", (23, 20, 20)), "limit credit has a debt of $3.00, which the next top-up pays first"),
         (limit("plan", "tenant", (0, 25, 5)), "limit plan has $5.00 added to its cap until it resets"),
