@@ -77,7 +77,7 @@ impl Admin {
         );
         // A read that needs a quorum could fail, although the adjustment has been applied.
         let quota = self.peek_shard(target, |state, now| {
-            let mut quota = state.quota(target, tenant, None, &adjust.labels, now)?;
+            let mut quota = state.quota_with_held(target, tenant, None, &adjust.labels, now)?;
             let usual = || state.quota(target, tenant, None, &Labels::NONE, now);
             caller.redact_quota(&mut quota, state.policy(target)?, usual);
             Some(quota)
@@ -120,20 +120,32 @@ fn refunds_cut(adjust: &AdjustTenant, before: &Quota) -> Vec<String> {
     let Some(Transfer::Refund(refund)) = adjust.transfer else {
         return Vec::new();
     };
-    let is_own_budget = |it: &&LimitLeft| {
+    let gets_refund = |it: &&LimitLeft| {
+        let only = it.extent.only.as_ref();
+        (it.kind == ScopedKind::Fixed && it.dimension.as_str() == DimensionName::MICRO_USD)
+            && only.is_none_or(|label| adjust.labels.get(label).is_some())
+    };
+    let refunded = || before.limits.iter().filter(gets_refund);
+    let credit = refunded().find(|it| it.is_credit);
+    let budgets = refunded().filter(|it| {
         let is_selected =
             |each: &LabelName| each.as_str() == LabelName::TENANT || it.value.is_some();
-        (it.kind == ScopedKind::Fixed && !it.is_credit)
-            && it.dimension.as_str() == DimensionName::MICRO_USD
-            && it.extent.each.as_ref().is_some_and(is_selected)
-    };
-    let budgets = before.limits.iter().filter(is_own_budget);
+        !it.is_credit && it.extent.each.as_ref().is_some_and(is_selected)
+    });
     let warning = |it: &LimitLeft| {
         let [refund, used, rest] = [refund, it.used, refund - it.used].map(money::micro_usd);
+        let (name, whole) = (&it.name, format!("the whole refund of {refund}"));
+        let whole = match credit.map(|it| &it.name) {
+            Some(credit) => {
+                format!(
+                    "the ledger and limit {credit:?} have {whole}, so add nothing to that limit"
+                )
+            }
+            None => format!("the ledger has {whole}"),
+        };
         format!(
-            "the ledger has the whole refund of {refund}, but limit {:?} gets back only the {used} that it has counted; to give the \
-             tenant the other {rest} to spend, send it as add",
-            it.name
+            "{whole}; limit {name:?} gets back only the {used} that it has counted. To raise its cap by the other {rest} until it \
+             resets, send that as add for {name:?} alone"
         )
     };
     budgets.filter(|it| it.used < refund).map(warning).collect()

@@ -106,3 +106,22 @@ async fn credit_is_sold_shown_and_lost_only_on_purpose() {
     run(&cluster, changes).await;
     cluster.shutdown().await;
 }
+
+#[tokio::test]
+async fn a_refund_above_the_use_says_which_limits_have_got_it() {
+    let (cluster, dir) = (start(1).await, tempfile::tempdir().unwrap());
+    let (without, with) = (
+        apply(dir.path(), "without.toml", "", 7),
+        apply(dir.path(), "with.toml", CREDIT, 7),
+    );
+    let remedy = "send that as add for \"plan\" alone";
+    #[rustfmt::skip]
+    let steps: &[Step<'_>] = &[
+        (without.as_str(), 0, &[]),
+        ("adjust llm bob --id r1 --refund $40 --label model=m", 0, &["the ledger has the whole refund of $40.00", remedy]),
+        (with.as_str(), 0, &[]),
+        ("adjust llm acme --id r2 --refund $40 --label model=m", 0, &["limit \"credit\" have the whole refund of $40.00", remedy, "a balance of $40.00"]),
+    ];
+    run(&cluster, steps).await;
+    cluster.shutdown().await;
+}
