@@ -282,6 +282,14 @@ impl Refusal {
 
 /// The cluster's message, which speaks of the policy's keys, after a sentence for a caller who has never seen those.
 fn explained(rejection: &Rejection) -> String {
+    // The client's last notes call a limit spent even if it has room for a smaller call.
+    let notes = (rejection.message.rsplit_once(" (the ")).filter(|_| rejection.is_spent());
+    let detail = notes.map_or(rejection.message.as_str(), |(detail, _)| detail);
+    // The gateway derives `cost_max` from the request, and only an operator can change the policy.
+    let detail = detail.replace(
+        "a lower cost_max or reserve_max",
+        "a lower maximum of output tokens, such as max_tokens,",
+    );
     let plain = match rejection.limit.as_str() {
         "provider:unpaid" => {
             "the provider has refused the bill of the gateway's account, so calls to it are held. Your budget is not at fault; \
@@ -294,9 +302,9 @@ fn explained(rejection: &Rejection) -> String {
         _ if rejection.needs_top_up() => "too little credit is left for this call",
         _ if rejection.is_budget_spent() => "too little of the budget is left for this call",
         _ if rejection.is_spent() => "too little of the quota is left for this call",
-        _ => return rejection.message.clone(),
+        _ => return detail,
     };
-    format!("{plain}. In detail: {}", rejection.message)
+    format!("{plain}. In detail: {detail}")
 }
 
 fn not_admitted(target: &str, why: &str) -> String {

@@ -8,7 +8,7 @@ import pytest
 
 from answers import EVENTS, FRAMES, JSON, OUTPUT_PRICE, Reply, answer, dumps, event, frame
 from caller import APIS, BROKEN, PATIENCE_S, STREAMS, ask, refused
-from rig import Rig, unique
+from rig import Rig, target, unique
 from servers import eventually
 
 
@@ -252,3 +252,16 @@ def test_a_caller_that_leaves_frees_its_slot(rig: Rig, kind: str) -> None:
     # Sooner than the slot would expire.
     rig.served(ask(model="solo").plus({"x-weir-wait-ms": "5000"}))
     assert rig.weir.estimated(rig.tenant) > 0
+
+
+def test_a_call_that_reserves_more_than_the_credit_is_told_what_its_caller_can_change(rig: Rig) -> None:
+    name = unique("credit")
+    credit = 'name = "credit", each = "tenant", kind = "fixed", per = "never", cap = "$0.20", estimate = "reserve"'
+    rig.weir.apply(target(name, f"{{ {credit}, queue_max = 0 }},", 'priority = [{ name = "interactive", weight = 1 }]'))
+    rig.use_own_gateway(({"prefix": "/credit/v1", "target": name}, {}))
+    refusal = rig.send(ask(max_tokens=100_000).at("/credit/v1/chat/completions"))
+    message = refusal.json()["error"]["message"]
+    assert refusal.status == 402
+    assert [it for it in ("max_tokens", "top-up", "held") if it not in message] == []
+    assert [it for it in ("cost_max", "reserve_max", "spent", "only a top-up") if it in message] == []
+    rig.served(ask(max_tokens=100).at("/credit/v1/chat/completions"))

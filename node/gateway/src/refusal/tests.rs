@@ -75,7 +75,7 @@ fn a_rejection_begins_with_what_a_caller_can_understand() {
         };
         let text = explained(&rejection);
         assert!(
-            text.starts_with(expected) && text.ends_with(&rejection.message),
+            text.starts_with(expected) && text.ends_with("no room"),
             "{text}"
         );
     }
