@@ -19,6 +19,7 @@ pub(super) const TABLES: [(&str, &[&str]); 9] = [
     ("trace", &["otlp_endpoint"]),
     ("route", &[
         "prefix", "api", "target", "upstreams", "stateful", "pin_responses", "allow", "labels", "caller_labels", "required_labels",
+        "read_to_end",
     ]),
     ("upstream", &[
         "name", "url", "provider", "key_file", "key_env", "key_header", "aws", "models", "headers", "ca", "insecure", "proxy",

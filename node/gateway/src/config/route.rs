@@ -136,6 +136,8 @@ pub struct Route {
     pub caller_labels: Vec<String>,
     /// Those of `caller_labels` without which a call is refused.
     pub required_labels: Vec<String>,
+    /// True if streams, and calls that hold slots, are read to their end after their caller has left.
+    pub read_to_end: bool,
 }
 
 impl Route {

@@ -95,6 +95,7 @@ fn route(table: &Table<'_>, declared: &[Declared<'_>]) -> Result<Route, ConfigEr
         allow,
         caller_labels: settable,
         required_labels: required,
+        read_to_end: table.or("read_to_end", false, Value::boolean)?,
         labels,
     })
 }

@@ -2,12 +2,13 @@
 //!
 //! | the caller leaves | the upstream's connection | the call is billed for |
 //! |---|---|---|
-//! | a call that is no stream and holds no slot | is read to its end | its usage |
+//! | a call that is no stream and holds no slot, or any of a route with `read_to_end` | is read to its end | its usage |
 //! | any other answer after the model has stopped | is read for a moment | its usage |
 //! | anything else | is closed, which stops the model | what has arrived, and the input's upper bound unless that was counted |
 //!
 //! An answer that is missing only because the gateway has closed the connection counts against no upstream.
 
+use super::ending::Ending;
 use super::source::Source;
 use crate::config::{Api, Upstream};
 use crate::limits::USAGE_WITHIN;
@@ -38,6 +39,7 @@ pub(crate) struct Flight {
     pub(super) worker: Arc<Worker>,
     pub(super) upstream: Arc<Upstream>,
     is_routed: bool,
+    read_to_end: bool,
     pub(super) is_stream: bool,
     pub(super) api: Api,
     method: Method,
@@ -84,6 +86,7 @@ impl Flight {
             worker,
             upstream: prepared.upstream.clone(),
             is_routed: prepared.is_routed(),
+            read_to_end: prepared.read_to_end,
             is_stream: prepared.is_stream,
             api,
             method: prepared.method().clone(),
@@ -144,9 +147,11 @@ impl Flight {
         }
     }
 
-    /// True if the provider does all its work whether or not anybody listens, and nobody waits for its end.
+    /// True if the provider does all its work whether or not anybody listens, and nobody waits for its end. Also if the route
+    /// wants the usage of every call, and this one is not yet released. It then keeps its slots, since the model still works.
     fn goes_on(&self, running: &Running) -> bool {
-        !self.is_stream && !running.holds_slots() && self.method != Method::GET
+        let is_wanted = self.read_to_end && running.response().is_some();
+        (is_wanted || (!self.is_stream && !running.holds_slots())) && self.method != Method::GET
     }
 
     /// Room to read on without a caller, if that `is_worth` it. If not, the call ends here.
@@ -164,26 +169,36 @@ impl Flight {
         let room = is_worth.then(|| shared.left_calls.clone().try_acquire_owned().ok());
         let room = room.flatten();
         if room.is_none() {
+            if is_worth
+                && running.response().is_some()
+                && let Some(missed) = shared.warnings.due("left_calls")
+            {
+                tracing::warn!(
+                    missed,
+                    "too many answers are read on without their callers, so a further one is billed at an estimate; raise limits.connections_max"
+                );
+            }
             running.abandon(self.input_tokens_max);
         }
         room
     }
 
-    /// Ends a call whose caller has left during its answer.
-    pub(super) fn leave_answer(self, mut body: Watched<Source>) {
+    /// Ends a call whose caller has left during its answer. `ending` has read the same bytes as `body`.
+    pub(super) fn leave_answer(self, mut body: Watched<Source>, ending: Option<Ending>) {
         let running = body.running();
-        let within = if self.goes_on(running) {
-            self.silence
-        } else {
-            USAGE_WITHIN
-        };
+        let goes_on = self.goes_on(running);
+        let within = if goes_on { self.silence } else { USAGE_WITHIN };
         // Reading to the end also keeps the connection for the next call.
         let is_nearly_over = !self.is_stream
             || running
                 .response()
                 .is_none_or(provider::Response::has_all_output);
-        if let Some(room) = self.read_on_or_end(is_nearly_over, running) {
-            spawn_left(&self.worker.clone(), room, self.read_out(body, within));
+        if let Some(room) = self.read_on_or_end(goes_on || is_nearly_over, running) {
+            spawn_left(
+                &self.worker.clone(),
+                room,
+                self.read_out(body, ending, within),
+            );
         }
     }
 
@@ -196,7 +211,8 @@ impl Flight {
             match sent.await {
                 Ok(response) => {
                     let ((_, body), within) = (self.watch(running, response), self.silence);
-                    self.read_out(body, within).await;
+                    let ending = self.dialect.map(|it| Ending::new(it, self.answers));
+                    self.read_out(body, ending, within).await;
                 }
                 Err(Unanswered::NotSent(_)) if self.is_routed => running.connection_failed().await,
                 Err(Unanswered::Unsendable(_) | Unanswered::NotSent(_)) => running.not_sent().await,
@@ -205,14 +221,23 @@ impl Flight {
         });
     }
 
-    async fn read_out(self, mut body: Watched<Source>, within: Duration) {
+    async fn read_out(
+        self,
+        mut body: Watched<Source>,
+        mut ending: Option<Ending>,
+        within: Duration,
+    ) {
         let read = async {
-            while let Some(Ok(_)) = poll_fn(|cx| body.poll_unreleased(cx)).await {
-                if body
-                    .running()
-                    .response()
-                    .is_some_and(provider::Response::has_last_event)
-                {
+            while let Some(Ok(frame)) = poll_fn(|cx| body.poll_unreleased(cx)).await {
+                if let Some((ending, chunk)) = ending.as_mut().zip(frame.data_ref()) {
+                    ending.feed(chunk);
+                }
+                // The source announces its end, at which a stream that has broken off would be billed as whole.
+                let at_end = ending.as_ref().filter(|_| frame.is_trailers());
+                let is_over = body.running().response().is_some_and(|response| {
+                    response.has_last_event() || at_end.is_some_and(|it| it.is_early(response))
+                });
+                if is_over {
                     Flight::release(&self.worker, body.running());
                 }
             }

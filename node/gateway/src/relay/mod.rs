@@ -226,7 +226,7 @@ impl Relay {
         if let Some(by) = by {
             flight.worker.shared.metrics.count_broken(by);
         }
-        flight.leave_answer(body);
+        flight.leave_answer(body, self.ending.take());
         by
     }
 }

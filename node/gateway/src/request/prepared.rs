@@ -45,6 +45,8 @@ pub struct Prepared {
     pub hides_usage: bool,
     /// How many alternative answers the call asks for, which is at least 1.
     pub answers: u64,
+    /// The route's `read_to_end`.
+    pub(crate) read_to_end: bool,
     labels: BTreeMap<String, String>,
     pub(super) tokens: Option<Tokens>,
     is_background: bool,
@@ -109,6 +111,7 @@ pub fn prepare(
             || (facts.is_stream && !matches!(work, Work::GenerateContent | Work::Converse)),
         hides_usage: false,
         answers: facts.output.answers(),
+        read_to_end: route.read_to_end,
         labels,
         tokens: None,
         is_background: false,
