@@ -3,13 +3,21 @@
 use super::{KEY_VARIABLE, PROVIDER_KEY, Provider, TOKENS, call, gateway, start};
 use crate::command::{file, run, weir};
 use crate::dev::base_port;
+use crate::port::post_once;
 use crate::process::logs;
 use crate::support::PATIENCE;
 use rustix::process::{Pid, kill_process, kill_process_group};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use rustls::{ClientConfig, RootCertStore};
 use serde_json::Value;
 use std::fs;
+use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
+use std::sync::Arc;
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
 use weir_client::{Client, Options, QuotaQuery};
 use weir_kit::{Network, Port, Process, Signal, until};
 
@@ -158,11 +166,17 @@ async fn one_machine_keeps_keys_and_spend_through_every_end_and_grows_to_three()
 /// Takes the steps of "From one machine to three" in docs/operate/gateway.md. Returns the nodes, and options for the new two.
 async fn grow(dir: &Path, data: &Path, port: u16) -> (Vec<Process>, Options) {
     let (network, certs) = (Network::unused(), dir.join("certs").display().to_string());
-    assert_eq!(
-        run(&["certs", "--dir", &certs, "--node", "1,2,3"]).await.0,
-        0
-    );
     let address = |id: u64, port: Port| network.host(id).of(port);
+    let mut manual = include_str!("../../../../docs/operate/gateway.md").lines();
+    let recipe = manual.find_map(|it| it.trim().strip_prefix("weir certs --dir certs "));
+    let mut flags = recipe.unwrap().to_owned();
+    for id in 1..=3 {
+        let client: SocketAddr = address(id, Port::Client).parse().unwrap();
+        flags = flags.replace(&format!("weir-{id}"), &client.ip().to_string());
+    }
+    let mut command = vec!["certs", "--dir", &certs];
+    command.extend(flags.split(' '));
+    assert_eq!(run(&command).await.0, 0);
     let read = |name: &str| fs::read_to_string(data.join(name)).unwrap();
     let (old, ca) = (format!("127.0.0.1:{port}"), format!("{certs}/ca.crt"));
     let mut nodes = Vec::new();
@@ -219,5 +233,27 @@ async fn grow(dir: &Path, data: &Path, port: u16) -> (Vec<Process>, Options) {
     assert!(until(PATIENCE, have_joined).await);
     let (code, _, stderr) = run(&[&ctl[..], &["placement", "--wait"]].concat()).await;
     assert_eq!(code, 0, "{stderr}");
+    for server in &servers {
+        let answer = post_over_https(server.parse().unwrap(), &ca).await;
+        assert!(answer.contains(r#""reason":"UNAUTHENTICATED""#), "{answer}");
+    }
     (nodes, Options::new(&servers[1..]).ca(&ca))
+}
+
+/// The answer to an ask without a token, for a client that checks the server's address in its certificate, as curl does.
+async fn post_over_https(server: SocketAddr, ca: &str) -> String {
+    let mut roots = RootCertStore::empty();
+    roots
+        .add(CertificateDer::from_pem_file(ca).unwrap())
+        .unwrap();
+    #[allow(deprecated, reason = "as in weir-tls")]
+    let crypto = Arc::new(rustls::crypto::ring::default_provider());
+    let config = ClientConfig::builder_with_provider(crypto)
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_root_certificates(roots)
+        .with_no_client_auth();
+    let stream = TcpStream::connect(server).await.unwrap();
+    let secured = TlsConnector::from(Arc::new(config)).connect(server.ip().into(), stream);
+    post_once(secured.await.unwrap(), "/v1/admit", "{}").await
 }

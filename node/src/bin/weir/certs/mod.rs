@@ -47,7 +47,8 @@ pub(crate) struct CertsArgs {
     /// Issue or renew NAME.crt and NAME.key for these clients, for example admin,worker.
     #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = client_name)]
     client: Vec<String>,
-    /// Host names or IP addresses for the nodes' certificates. Only other gRPC clients than Weir's need them.
+    /// Host names or IP addresses, all of which go into each node's certificate. Browsers, curl, the TypeScript client and
+    /// other HTTP or gRPC clients need the one that they connect to.
     /// Default: those of the certificate that is renewed.
     #[arg(long, value_delimiter = ',', value_parser = host, requires = "node")]
     host: Vec<String>,
