@@ -3,14 +3,16 @@
 import json
 import signal
 import subprocess
+from pathlib import Path
 
 import pytest
 from prometheus_client.openmetrics.parser import text_string_to_metric_families
 
 from answers import JSON, Reply, dumps
 from caller import BROKEN, PATIENCE_S, ask, bearer, fetch, get, refused
-from rig import PROVIDER_KEY, Rig, routes, target, unique, write_secret
-from servers import WEIR, eventually
+from rig import PROVIDER_KEY, Rig, cluster, routes, target, unique, write_secret
+from rig import gateway as new_gateway
+from servers import WEIR, eventually, free_port
 
 
 def test_the_probes_need_no_key_and_callers_get_no_metrics(rig: Rig) -> None:
@@ -218,3 +220,13 @@ def test_a_limit_for_members_that_no_call_can_name_is_told(rig: Rig) -> None:
     rig.served(ask())
     assert warning in gateway.log()
     assert 'The call has no label "seat"' in json.loads(rig.send(ask()).body)["error"]["message"]
+
+
+def test_a_feature_level_that_is_too_low_is_logged(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("WEIR__CLUSTER__FEATURE_LEVEL_MAX", "4")
+    with (
+        cluster(tmp_path / "cluster", target("llm")) as weir,
+        new_gateway(tmp_path / "gateway", weir, routes(free_port())).running() as gateway,
+    ):
+        assert weir.ctl("status")["feature_level"] == 4
+        eventually(lambda: "below feature level 5" in gateway.log(), "the warning", PATIENCE_S, every=0.01)

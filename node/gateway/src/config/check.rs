@@ -66,14 +66,18 @@ impl Config {
     }
 }
 
+/// What is wrong with a cluster at this feature level, and the remedy; `None` if the level will do.
+pub(crate) fn of_level(level: u32) -> Option<String> {
+    (level < KEYS_LEVEL).then(|| {
+        format!(
+            "the cluster is below feature level {KEYS_LEVEL}, so it has no keys for callers; upgrade all nodes, and run `weir ctl upgrade`"
+        )
+    })
+}
+
 /// What keeps the gateway from judging its callers' keys, or from asking for them.
 pub(super) fn of_access(who: &wire::WhoAmIResponse, level: u32, is_local: bool) -> Vec<String> {
-    let mut findings = Vec::new();
-    if level < KEYS_LEVEL {
-        findings.push(format!(
-            "the cluster is below feature level {KEYS_LEVEL}, so it has no keys for callers; upgrade all nodes, and run `weir ctl upgrade`"
-        ));
-    }
+    let mut findings = Vec::from_iter(of_level(level));
     if !who.enabled && !is_local {
         findings.push(
             "access control is off, so a gateway that listens beyond loopback refuses all calls; give the gateway a principal with the role \

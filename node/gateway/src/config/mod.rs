@@ -24,6 +24,7 @@ mod upstreams;
 mod url;
 
 pub use self::check::Comparison;
+pub(crate) use self::check::of_level;
 pub use self::cluster::Cluster;
 pub use self::reader::ConfigError;
 pub use self::route::{Allowed, Api, FIELDS, Route};

@@ -69,6 +69,7 @@ pub(crate) async fn run(first: Arc<Worker>, workers: Vec<Arc<Worker>>, listeners
         tokio::join!(
             accept_operators(&first, listeners.admin),
             upkeep::connect(shared),
+            upkeep::watch_level(shared),
             upkeep::follow_files(shared, certificate.clone()),
         );
     };

@@ -1,6 +1,6 @@
 //! What a gateway does beside its calls: it finds its cluster, and follows the files of keys and certificates.
 
-use crate::config::ServerTls;
+use crate::config::{ServerTls, of_level};
 use crate::limits::UPKEEP_EVERY;
 use crate::shared::{Shared, lock};
 use std::sync::{Arc, Mutex};
@@ -92,4 +92,25 @@ pub(super) async fn connect(shared: &Shared) {
         sleep(UPKEEP_EVERY).await;
     }
     shared.stages.connected.cancel();
+}
+
+/// Warns once if the cluster's feature level is too low, and tells when that is over. A level never falls, so it returns then.
+pub(super) async fn watch_level(shared: &Shared) {
+    let mut has_warned = false;
+    loop {
+        let routes = shared.client.routes().await;
+        match routes.map(|it| of_level(it.feature_level)) {
+            Ok(None) => break,
+            Ok(Some(finding)) if !has_warned => {
+                tracing::warn!("{finding}");
+                has_warned = true;
+            }
+            // `connect` logs a cluster that does not answer.
+            Ok(Some(_)) | Err(_) => {}
+        }
+        sleep(UPKEEP_EVERY).await;
+    }
+    if has_warned {
+        tracing::info!("the cluster has reached the feature level that the gateway needs");
+    }
 }
