@@ -115,7 +115,8 @@ impl Response {
     }
 
     /// Says that the call counts as failed although the provider has served it, as when its answer was of no use. It is billed
-    /// for its usage all the same.
+    /// for its usage all the same. Without [`Response::end`], this says that the upstream has broken the body off, which its circuit
+    /// breaker counts.
     #[must_use]
     pub fn failed(mut self) -> Response {
         self.has_failed = true;

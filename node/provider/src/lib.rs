@@ -15,11 +15,13 @@
 //! assert_eq!((parsed.response.verdict, parsed.response.wait), (Verdict::Throttled, 2_000_000));
 //! ```
 
+mod complaint;
 pub mod limits;
 mod parse;
 mod profile;
 mod times;
 
+pub use complaint::Complaint;
 pub use parse::{Parsed, Raw};
 pub use profile::{Profile, ProfileError, Profiles};
 pub use weir_usage::Usage;

@@ -98,6 +98,7 @@ impl Setting {
             let parsed = self.read(shards, &release.target, unparsed, allows_output);
             let actual = self.unbilled_use(stake, &parsed);
             unparsed.complete(release, parsed.response, &actual);
+            super::fault::mark(shards, release, unparsed);
             ended = Some(parsed.ended);
         }
         let so_far = (release.outcome, &release.actual);

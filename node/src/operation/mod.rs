@@ -2,7 +2,8 @@
 //!
 //! A caller may leave open what the target's policy decides, so the node completes an operation from its replica. [`normalize`]
 //! gives each name its stored spelling, [`priority`] chooses a missing priority, and a [`Setting`] reads the provider's response
-//! in a release or a report, by which the leader can `bill` the call. The result is [`Checked`], and passes in that form to a branch or to another node. If the rules refuse a name
+//! in a release or a report, by which the leader can `bill` the call and find a `fault` of its upstream.
+//! The result is [`Checked`], and passes in that form to a branch or to another node. If the rules refuse a name
 //! as unknown, [`choices`] adds the valid ones to the error.
 //!
 //! The order of these steps for a worker's request is in [`request`](crate::request).
@@ -10,6 +11,7 @@
 mod bill;
 mod checked;
 pub(crate) mod choices;
+mod fault;
 pub(crate) mod normalize;
 pub(crate) mod priority;
 mod setting;

@@ -256,6 +256,7 @@ impl Setting {
         let parsed = self.read(shards, &release.target, unparsed, None);
         let actual = self.actual(&parsed);
         unparsed.complete(release, parsed.response, &actual);
+        super::fault::mark(shards, release, unparsed);
     }
 
     /// Like [`Setting::parse`], for a reported call.

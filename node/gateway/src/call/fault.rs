@@ -9,31 +9,8 @@
 use http::{HeaderMap, StatusCode};
 use serde_json::Value;
 use weir_proto::response::{self, ERROR_TYPE_HEADER};
+use weir_provider::Complaint;
 
-/// The codes of errors that every call to a model gets at this upstream, in lower case.
-#[rustfmt::skip]
-const CLOSED_CODES: [&str; 9] = [
-    "access_terminated", "account_deactivated", "deploymentnotfound", "ip_not_authorized", "model_decommissioned",
-    "not_authorized_invalid_project", "organization_deactivated", "organization_restricted", "unsupported_country_region_territory",
-];
-/// How the messages of such errors begin. A message may repeat a caller's words, but not at its start.
-const CLOSED_STARTS: [&str; 15] = [
-    "this organization has been disabled",
-    "your organization has been disabled",
-    "this account has been",
-    "your account has been",
-    "user location is not supported",
-    "country, region, or territory not supported",
-    "access to anthropic models is not allowed",
-    "request not allowed",
-    "access denied due to virtual network",
-    "public access is disabled",
-    "the api deployment for this resource does not exist",
-    "you don't have access to the model",
-    "the provided model identifier is invalid",
-    "model use case details have not been submitted",
-    "this model version has reached the end of its life",
-];
 /// How the messages of a 400 begin that another upstream may not give, but that a caller can provoke.
 const UNFIT_STARTS: [&str; 5] = [
     "your organization must be verified",
@@ -85,29 +62,19 @@ impl Fault {
         body: &[u8],
         (model, has_state): (&str, bool),
     ) -> Option<Fault> {
-        let status = status.as_u16();
+        let complaint = complaint_of(status, headers, body);
+        let (status, code, message) = (status.as_u16(), complaint.code(), complaint.message());
         if matches!(status, 401 | 408 | 429 | 500..) {
             return None;
         }
-        let (code, message) = code_and_message(headers, body);
         let has = |words: &[&str]| {
             words
                 .iter()
                 .any(|it| message.contains(*it) || code.contains(*it))
         };
         let begins = |starts: &[&str]| starts.iter().any(|it| message.starts_with(*it));
-        // A tool may name a further model, whose lack says nothing about this one.
-        let is_between = |it: char| it.is_whitespace() || "`'\"".contains(it);
-        let mut words = message.split(is_between);
-        let names_model = words.any(|it| it.trim_end_matches('.').eq_ignore_ascii_case(model));
-        let lacks_a_model = code == "model_not_found"
-            || (status == 404 && begins(&["model: "]))
-            || (begins(&["the model ", "model ", "project "])
-                && has(&["does not exist", "not have access", "not found"]));
-        if CLOSED_CODES.contains(&code.as_str())
-            || begins(&CLOSED_STARTS)
-            || (lacks_a_model && names_model)
-        {
+        let lacks_a_model = complaint.lacks_a_model();
+        if complaint.closes_upstream(Some(model)) {
             Some(Fault::Closed)
         } else if has_state && !lacks_a_model && has(&STATE_WORDS) {
             Some(Fault::UnknownState)
@@ -144,8 +111,8 @@ pub(super) fn status_within(error: &[u8]) -> StatusCode {
 /// What errors of one kind have in common: their words, without ids and numbers. `None` for an error about a field or the size
 /// of the request, since its upstream still serves other calls.
 pub(super) fn wording(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Option<String> {
-    let (code, message) = code_and_message(headers, body);
-    let text = format!("{code} {message}");
+    let complaint = complaint_of(status, headers, body);
+    let text = format!("{} {}", complaint.code(), complaint.message());
     let body: Value = serde_json::from_slice(body).unwrap_or_default();
     let field = body["error"]["param"].as_str().unwrap_or_default();
     let is_about_request = !matches!(field, "" | "model")
@@ -156,17 +123,10 @@ pub(super) fn wording(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> O
     (!is_about_request).then(|| words.collect())
 }
 
-/// Those of an error in any API's shape, in lower case. Other fields may repeat the request.
-fn code_and_message(headers: &HeaderMap, body: &[u8]) -> (String, String) {
-    let body: Value = serde_json::from_slice(body).unwrap_or_default();
-    let body = body.get(0).unwrap_or(&body);
-    let error = body.get("error").unwrap_or(body);
-    let field = |names: [&str; 3]| names.into_iter().find_map(|it| error.get(it)?.as_str());
+fn complaint_of(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Complaint {
     let kind = headers.get(ERROR_TYPE_HEADER);
-    let code = field(["code", "type", "status"]).or(kind.and_then(|it| it.to_str().ok()));
-    let message = field(["message", "Message", "detail"]).or(error.as_str());
-    let lower = |it: Option<&str>| it.unwrap_or_default().to_ascii_lowercase();
-    (lower(code), lower(message))
+    let kind = kind.and_then(|it| it.to_str().ok());
+    Complaint::new(status.as_u16().into(), kind, body)
 }
 
 pub(super) fn refuses_key(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> bool {
