@@ -17,6 +17,7 @@ mod operators;
 mod overload;
 mod overview;
 mod replay;
+mod warnings;
 
 pub use self::branch::*;
 pub use self::delegate::*;
@@ -30,6 +31,7 @@ pub use self::operators::*;
 pub use self::overload::*;
 pub use self::overview::*;
 pub use self::replay::*;
+pub use self::warnings::*;
 
 use std::time::Duration;
 use weir_admission::limits::{BATCH_OPERATIONS_MAX, RETRY_IN_MAX};

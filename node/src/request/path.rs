@@ -212,9 +212,10 @@ impl<'a> Path<'a> {
         let target = operation.target().ok_or_else(|| internal("no target"))?;
         let shard = shards.shard_of(target);
         if let Operation::Worker(WorkerOperation::Admit(ask)) = &operation
-            && ask.routing.is_some()
+            && let Some(routing) = &ask.routing
         {
             require_routing(shards, shard, &operation)?;
+            shards.warn_of_unknown_upstreams(&ask.target, &routing.upstreams);
         }
         Ok(Prepared {
             shard,

@@ -7,7 +7,7 @@
 //! [`Shards`] also carries what a node keeps beside the replicated state: the `demand` of each region, the targets that have
 //! lately drawn a 429 (`throttles`), and the `profiles` by which it parses the responses of providers. `liveness` tells
 //! whether a shard that does not answer is slow or lost, `bookings` warns of prices that are guesses, and `refusals` has each
-//! tenant's last rejection.
+//! tenant's last rejection. `unknown_upstreams` warns of names that a policy lacks.
 
 pub mod batch;
 mod bookings;
@@ -19,6 +19,7 @@ mod profiles;
 mod recording;
 mod refusals;
 mod throttles;
+mod unknown_upstreams;
 
 pub use self::profiles::LoadedProfiles;
 pub use self::recording::Recordings;
@@ -30,6 +31,7 @@ use self::bookings::Bookings;
 use self::counted::Counted;
 use self::liveness::Liveness;
 use self::throttles::Throttles;
+use self::unknown_upstreams::CheckedLists;
 use crate::access::Access;
 use crate::overload::Overload;
 use crate::shards::batch::{Accepted, Batcher, Completion, Refused, SubmitError};
@@ -61,6 +63,7 @@ pub struct Shards {
     refusals: Arc<BTreeMap<ShardId, Refusals>>,
     liveness: Liveness,
     throttles: Throttles,
+    checked_lists: CheckedLists,
 }
 
 impl Shards {
@@ -113,6 +116,7 @@ impl Shards {
             refusals,
             liveness: Liveness::default(),
             throttles: Throttles::default(),
+            checked_lists: CheckedLists::default(),
         }
     }
 
