@@ -3,6 +3,7 @@ package weir
 import (
 	"bytes"
 	"context"
+	"errors"
 	"io"
 	"net/http"
 	"runtime"
@@ -22,9 +23,9 @@ type scan struct {
 	left  int64              // bytes until the announced length, or negative
 }
 
-// releaseWith leaves the outcome and the use to the response.
-func (g *Grant) releaseWith(response *wire.Response) {
-	g.call.release(Result{}, response)
+// releaseWith leaves to the response what the result does not say.
+func (g *Grant) releaseWith(result Result, response *wire.Response) {
+	g.call.release(result, response)
 	runtime.KeepAlive(g)
 }
 
@@ -38,7 +39,10 @@ func (s *scan) feed(chunk []byte) {
 }
 
 // release returns what it has sent, or nil if it has done so before.
-func (s *scan) release(hasEnded bool) *wire.Response {
+func (s *scan) release(hasEnded bool) *wire.Response { return s.finish(hasEnded, false) }
+
+// finish is release for a body that may be broken off by its upstream, and not by its reader.
+func (s *scan) finish(hasEnded, isBroken bool) *wire.Response {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.parts == nil {
@@ -50,7 +54,12 @@ func (s *scan) release(hasEnded bool) *wire.Response {
 		s.client.warnOnce("a call has started a batch or other background work, whose use is not billed until you report it: " +
 			"keep weir.HandleOf(response), and within 48 hours pass it to Client.Release with the Usage, Model and ServiceTier")
 	}
-	s.grant.releaseWith(parts)
+	var result Result
+	if isBroken && parts.Partial && parts.Error == "" && s.grant.Upstream() != "" {
+		// Without the outcome, the circuit breaker would take it for a success that its reader has closed.
+		result.Outcome = OutcomeFailed
+	}
+	s.grant.releaseWith(result, parts)
 	return parts
 }
 
@@ -61,8 +70,9 @@ func (s *scan) follow(ctx context.Context, response *http.Response) {
 		s.release(true)
 		return
 	}
-	breakOff := func() { s.release(false) }
-	scanned := &body{inner: response.Body, scan: s, stop: context.AfterFunc(ctx, breakOff)}
+	breakOff := func() { s.finish(false, errors.Is(ctx.Err(), context.DeadlineExceeded)) }
+	isLeft := func() bool { return errors.Is(ctx.Err(), context.Canceled) }
+	scanned := &body{inner: response.Body, scan: s, isLeft: isLeft, stop: context.AfterFunc(ctx, breakOff)}
 	runtime.AddCleanup(scanned, func(stop func() bool) {
 		stop()
 		breakOff()
@@ -103,23 +113,25 @@ type body struct {
 	inner io.ReadCloser
 	scan  *scan
 	stop  func() bool // watching the context
+	// isLeft reports whether the caller has hung up, which also fails a read.
+	isLeft func() bool
 }
 
 func (b *body) Read(into []byte) (int, error) {
 	size, err := b.inner.Read(into)
 	if b.scan.feed(into[:size]); err != nil {
-		b.end(err == io.EOF)
+		b.end(err == io.EOF, err != io.EOF && !b.isLeft())
 	}
 	runtime.KeepAlive(b)
 	return size, err
 }
 
 func (b *body) Close() error {
-	b.end(false)
+	b.end(false, false)
 	return b.inner.Close()
 }
 
-func (b *body) end(hasEnded bool) {
+func (b *body) end(hasEnded, isBroken bool) {
 	b.stop()
-	b.scan.release(hasEnded)
+	b.scan.finish(hasEnded, isBroken)
 }

@@ -278,3 +278,29 @@ func TestAnUpstreamIsBlamedAsInTheOtherClients(t *testing.T) {
 		same(t, []any{line, result.isRefusal(response), Result{}.isRefusal(response)}, []any{line, parts[0] == "yes", parts[0] == "yes"})
 	}
 }
+
+func TestABodyThatItsUpstreamBreaksOffHasFailedAndIsBilledLikeAClosedOne(t *testing.T) {
+	t.Parallel()
+	const text = `data: {"choices":[{"delta":{"content":"12345678"}}]}` + "\n\n"
+	base := serve(t, func(w http.ResponseWriter, _ *http.Request) {
+		io.WriteString(w, text)
+		http.NewResponseController(w).Flush()
+		panic(http.ErrAbortHandler)
+	})
+	prices := map[string]string{}
+	for verdict, size := range map[string]int{"failed": len(text) + 1, "ok": len(text)} {
+		r := newRig(t, strings.Replace(priced, `provider = "any"`, twoUpstreams, 1), Options{})
+		call := r.modelCall("acme")
+		call.Upstreams = both
+		grant := r.admit(call)
+		response, err := (&http.Client{Transport: grant.Transport(nil)}).Post(base, "application/json", strings.NewReader("{}"))
+		same(t, err, nil)
+		_, err = io.ReadFull(response.Body, make([]byte, size))
+		same(t, err != nil, verdict == "failed")
+		response.Body.Close()
+		receipt, err := grant.Wait(t.Context())
+		same(t, []any{err, grant.call.receipt.Verdict, receipt.PriceUSD != ""}, []any{nil, verdict, true})
+		prices[verdict] = receipt.PriceUSD
+	}
+	same(t, prices["failed"], prices["ok"])
+}

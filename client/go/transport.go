@@ -192,9 +192,9 @@ func (t *Transport) send(request *http.Request, grant *Grant, answers int64) (re
 			hasFailed := err != nil && !isLeft && !wire.IsShortage(err)
 			grant.Release(Result{Outcome: OutcomeNotSent, ConnectionFailed: hasFailed})
 		case isLeft && t.Client.nodes.Level.IsAtLeast5():
-			grant.releaseWith(&wire.Response{Partial: true, Error: wire.CallerLeft})
+			grant.releaseWith(Result{}, &wire.Response{Partial: true, Error: wire.CallerLeft})
 		default:
-			grant.releaseWith(&wire.Response{Partial: true})
+			grant.releaseWith(Result{}, &wire.Response{Partial: true})
 		}
 	}()
 	sentAt := time.Now()

@@ -1,5 +1,6 @@
 """The HTTP client that sends on the grant of its block, and what a block reports of an SDK's error without it."""
 
+import asyncio
 import json
 from collections.abc import Iterator
 from contextlib import suppress
@@ -7,8 +8,8 @@ from typing import Any
 
 import openai
 import pytest
-from scripted_provider import ANSWER, EVENTS, POLICY, TOKENS, Provider, Reply, error, event, throttle
-from servers import Cluster, free_port
+from scripted_provider import ANSWER, EVENTS, POLICY, TOKENS, Broken, Provider, Reply, error, event, throttle
+from servers import Cluster, eventually, free_port
 
 import weir_client
 from weir_client import Call, Deferral, Invalid, Outcome, Throttled, http, usage_of
@@ -175,3 +176,76 @@ def test_an_sdks_refusal_holds_and_charges_a_typed_target_as_throttled_does(
         assert (grant.outcome, held.retry_in > 10) == (Outcome("throttled", 30), True)
         used.append(weir.used(call.target))
     assert used[0] == used[1]
+
+
+def test_a_stream_that_breaks_off_has_failed_and_is_billed_like_a_closed_one(
+    weir: Cluster, client: Client, provider: Provider, sdk: Any
+) -> None:
+    def broken() -> Iterator[bytes]:
+        yield PIECE
+        raise Broken
+
+    policy = POLICY % "" + '[[target.upstream]]\nname = "east"\nprofile = "openai"\n'
+    provider.script, found = [Reply(200, broken(), EVENTS), Reply(200, [PIECE], EVENTS)], []
+    for read in (list, next):
+        call = Call(weir.target_with(policy), tenant="acme", cost=COST, labels={"model": "m"}, upstreams=["east"])
+        with suppress(Exception), client.admit(call) as grant:
+            read(sdk.create(**CHAT, stream=True))
+        found.append((grant.verdict().kind, charged(client, call)))
+    assert found == [("failed", found[1][1]), ("ok", found[1][1])]
+
+
+@pytest.mark.parametrize(("how", "state"), [("cancel", "up"), ("timeout", "down")])
+async def test_a_timeout_counts_against_an_upstream_and_a_cancel_does_not(
+    weir: Cluster, provider: Provider, routed: Call, how: str, state: str
+) -> None:
+    client = weir_client.Client(weir.seeds, mode="closed", try_timeout=5, answer_within=10)
+    provider.script, timeouts = [Reply(before=provider.silence) for _ in range(5)], []
+
+    async def send() -> None:
+        pinned = Call(routed.target, cost=COST, upstreams=["east"])
+        async with client.admit(pinned), http.async_granted_client() as sender, asyncio.timeout(None) as timeout:
+            timeouts.append(timeout)
+            await sender.post(f"{provider.url}/v1/chat/completions", json=CHAT, timeout=None)
+
+    tasks = [asyncio.create_task(send()) for _ in range(5)]
+    await asyncio.to_thread(eventually, lambda: len(provider.requests) == 5, "all calls sent")
+    for task, timeout in zip(tasks, timeouts, strict=True):
+        if how == "cancel":
+            task.cancel()
+        else:
+            timeout.reschedule(0)
+    await asyncio.wait(tasks)
+    assert all(it.cancelled() or isinstance(it.exception(), TimeoutError) for it in tasks)
+    await client.flush()
+    async with client.admit(Call(routed.target, cost=COST, upstreams=BOTH, avoid=["west"])) as grant:
+        assert grant.upstream == {"up": "east", "down": "west"}[state]
+
+
+def test_a_deployment_that_is_gone_is_down_and_a_callers_mistake_counts_for_nothing(
+    client: Client, provider: Provider, sdk: Any, routed: Call
+) -> None:
+    went = []
+    for code, message in [("model_not_found", "The model `typo` does not exist"), ("DeploymentNotFound", "No.")]:
+        for _ in range(5):
+            provider.script = [error(404, code, message)]
+            pinned = Call(routed.target, cost=COST, labels=routed.labels, upstreams=["east"])
+            with pytest.raises(openai.NotFoundError), client.admit(pinned):
+                sdk.create(**CHAT)
+        client.flush()
+        with client.admit(routed.target, cost=COST, labels=routed.labels, upstreams=BOTH, avoid=["west"]) as grant:
+            went.append(grant.upstream)
+    assert went == ["east", "west"]
+
+
+def test_a_cancelled_call_is_billed_like_one_that_has_timed_out(weir: Cluster, client: Client) -> None:
+    policy, bills = POLICY % "" + 'prices.model."*" = { input_tokens = "1", output_tokens = "10" }\n', []
+    for has_timed_out in (True, False):
+        cost, most = {"tokens": 500, "input_tokens": 100, "output_tokens": 1}, {"output_tokens": 400}
+        labels = {"provider": "openai", "model": "m"}
+        call = Call(weir.target_with(policy), tenant="acme", cost=cost, cost_max=most, labels=labels)
+        with client.admit(call) as grant:
+            grant._give_up(has_timed_out=has_timed_out)
+        bills.append((grant.price(), charged(client, call)))
+    assert bills[0] == bills[1]
+    assert all(bills[0])

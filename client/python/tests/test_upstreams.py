@@ -15,6 +15,7 @@ from servers import Cluster, eventually, free_port
 
 from weir_client import Call, Deferral, Invalid, Outcome, Throttled, WeirError, granted_upstream, outcome_of
 from weir_client._engine import Deferred, Gated
+from weir_client._upstream import avoiding_failed, running
 from weir_client.sync import Client
 
 BOTH = ["east", "west"]
@@ -205,3 +206,14 @@ def test_an_engines_retry_avoids_the_upstream_that_has_failed(weir: Cluster) -> 
         gate.try_run(("retried", 0), None)
     gate.try_run(("retried", 1), None)
     assert set(went) == set(BOTH)
+
+
+def test_a_later_run_avoids_where_an_earlier_one_still_hangs_and_is_no_probe(weir: Cluster) -> None:
+    call, client = Call(weir.routed_target(), cost=ONE, upstreams=BOTH), patient(weir)
+    with client.admit(call) as grant, running(grant, call.id):
+        assert avoiding_failed(call, call.id).avoid == (grant.upstream,)
+    assert avoiding_failed(call, call.id).avoid is None
+    elsewhere = avoiding_failed(replace(call, id="next"), call.id, is_first_run=False)
+    assert elsewhere.avoid
+    assert set(elsewhere.avoid).isdisjoint(BOTH)
+    assert upstream_of(client, elsewhere) in BOTH

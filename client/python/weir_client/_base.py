@@ -228,6 +228,8 @@ class BaseGrant:
     _entered: Token[BaseGrant | None] | None = None
     _sender: object = None
     """Set once a client of `http.granted_client` has taken the grant for its request."""
+    _is_left = False
+    """True once that request was cancelled before its response. Only the end of the block shows if a timeout did so."""
 
     def __init__(self, client: BaseClient, target: str, guard: _native.Guard, span: AskSpan | None) -> None:
         self._client = client
@@ -257,7 +259,9 @@ class BaseGrant:
                 if error is not None or self._is_reading:
                     self._end_stream(self)
             elif not self._guard.released:
-                if error is None:
+                if self._is_left:
+                    self._give_up(has_timed_out=isinstance(error, TimeoutError))
+                elif error is None:
                     self.settle()
                 else:
                     self._fail(error)
@@ -300,10 +304,17 @@ class BaseGrant:
             self._report(status, response_of(self._target, status, headers, error_body_of(error), None), True)
             self.outcome = outcome
         elif outcome == FAILED and self.upstream is not None and is_unanswered(error):
+            self._give_up(has_timed_out=True)
+        else:
+            self.release(outcome)
+
+    def _give_up(self, *, has_timed_out: bool) -> None:
+        """Releases a call without an answer at its estimate. Its upstream is not to blame if its caller has left."""
+        if has_timed_out:
             # Without a response, the circuit breaker would not count it.
             self._report(0, _native.Response(0, [], 0.0), False)
         else:
-            self.release(outcome)
+            self.release(FAILED)
 
     @property
     def name(self) -> str | None:
@@ -501,6 +512,16 @@ class BaseGrant:
             self._status = status
             self.outcome = OK if 0 < status < 400 else THROTTLED if status in THROTTLED_STATUSES else FAILED
             self._ended()
+
+    def _report_broken(self, status: int, response: _native.Response) -> None:
+        """Reports a body that its upstream has broken off. It is billed for what has arrived."""
+        if self.upstream is None or status >= 400 or self._guard.released:
+            self._report(status, response, False)
+            return
+        # Without this, the circuit breaker would take it for a success that its reader has closed.
+        response.fail()
+        self._report(status, response, False)
+        self.outcome = FAILED
 
     def detach(self) -> str | None:
         """Gives up the grant for its name, which any process can pass to `Client.resume` or `Client.release`.

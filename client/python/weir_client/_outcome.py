@@ -149,6 +149,12 @@ def is_unanswered(error: BaseException) -> bool:
     return found and refusal_of(error) is None
 
 
+def is_cancellation(error: BaseException) -> bool:
+    """True if the caller's own side has interrupted a call, which says nothing about the provider."""
+    # What Temporal raises in a cancelled thread is an `Exception`.
+    return not isinstance(error, Exception) or "CancelledError" in _kinds_of(error)
+
+
 def is_shortage(error: BaseException) -> bool:
     """True if this process has lacked file descriptors or memory, which says nothing about the provider."""
     return any(isinstance(it, OSError) and it.errno in _SHORTAGES for it in _causes(error))

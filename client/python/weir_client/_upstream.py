@@ -15,6 +15,9 @@ from ._limits import AVOIDED_MAX, FAILED_TASKS_MAX
 if TYPE_CHECKING:
     from ._base import BaseGrant
 
+# No upstream has this name. A call that avoids any name is never the probe of an upstream that is down.
+_NO_PROBE = "(retry)"
+
 _granted: ContextVar[str | None] = ContextVar("weir_upstream", default=None)
 # By task, the latest last. Each step is atomic, and unlike a lock that is safe across forks.
 _failed: OrderedDict[str, tuple[str, ...]] = OrderedDict()
@@ -29,9 +32,13 @@ def granted_upstream() -> str | None:
     return _granted.get()
 
 
-def avoiding_failed(call: Call, task: str) -> Call:
-    """The call, which also avoids the upstreams that have failed earlier runs of its task in this process."""
-    if not call.upstreams or not (failed := _failed.get(task)):
+def avoiding_failed(call: Call, task: str, *, is_first_run: bool = True) -> Call:
+    """The call, which also avoids the upstreams that have not served earlier runs of its task in this process.
+
+    A later run may be the task's last, so it is no probe even if the earlier ones were elsewhere.
+    """
+    failed = _failed.get(task) or (() if is_first_run or call.avoid else (_NO_PROBE,))
+    if not call.upstreams or not failed:
         return call
     return replace(call, avoid=list(dict.fromkeys([*failed, *(call.avoid or ())]))[:AVOIDED_MAX])
 
@@ -50,15 +57,19 @@ def running(grant: BaseGrant, task: str) -> Iterator[None]:
     """Around a gated function: sets what `granted_upstream` tells, releases the grant, and notes if the call failed."""
     upstream = grant.upstream
     token = _granted.set(upstream)
+    if upstream is not None:
+        # Before the call, because an engine starts the next run after a timeout even if this one still hangs.
+        _failed[task] = tuple(dict.fromkeys([*_failed.pop(task, ()), upstream]))
+        if len(_failed) > FAILED_TASKS_MAX:
+            with suppress(KeyError):
+                _failed.popitem(last=False)
+    has_returned = False
     try:
         with grant:
             yield
+        has_returned = True
     finally:
         _granted.reset(token)
-        if upstream is not None:
-            earlier = _failed.pop(task, ())
-            if grant.outcome is not None and grant.outcome.kind != "ok":
-                _failed[task] = tuple(dict.fromkeys([*earlier, upstream]))
-            if len(_failed) > FAILED_TASKS_MAX:
-                with suppress(KeyError):
-                    _failed.popitem(last=False)
+        # A stream that a timeout has interrupted is released as served, for what has arrived.
+        if has_returned and (grant.outcome is None or grant.outcome.kind == "ok"):
+            _failed.pop(task, None)

@@ -168,6 +168,15 @@ impl Middleware for WeirMiddleware {
     }
 }
 
+/// A call that waits for its response. If it is dropped meanwhile, its caller has left, which counts against no upstream.
+struct Waiting(Running);
+
+impl Drop for Waiting {
+    fn drop(&mut self) {
+        self.0.abandon(0);
+    }
+}
+
 /// Sends one try of a request that asks for so many `answers`. The response's body releases it.
 async fn send(
     guard: Guard,
@@ -177,9 +186,11 @@ async fn send(
     next: Next<'_>,
 ) -> reqwest_middleware::Result<Response> {
     let handle = guard.handle();
-    let (running, method) = (Running::new(guard), request.method().clone());
+    let (mut waiting, method) = (Waiting(Running::new(guard)), request.method().clone());
     let sent_at = Instant::now();
-    let response = match next.run(request, extensions).await {
+    let answered = next.run(request, extensions).await;
+    let running = waiting.0.take();
+    let response = match answered {
         Ok(response) => response,
         Err(error) => {
             if error.is_connect() {

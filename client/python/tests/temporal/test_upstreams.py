@@ -1,14 +1,16 @@
 """Routed activities."""
 
+import asyncio
 from typing import Any
 
 import pytest
+from temporalio import exceptions
 
 from weir_client import WrongType
 from weir_client.temporal import Gate, granted_upstream
 from weir_client.temporal._messages import Header
 
-from .rig import ANSWER, Rig, both_ways, until
+from .rig import ANSWER, Rig, both_ways, failure, until
 
 ONE = {"requests": 1}
 
@@ -33,6 +35,27 @@ async def test_a_sleeping_activity_moves_and_learns_its_upstream(rig: Rig, way: 
             assert blocked() == 1
         assert await handle.result() == [ANSWER]
     assert (learned, blocked()) == (["west"], 0)
+
+
+async def test_the_timeouts_of_activities_mark_a_hanging_upstream_down(rig: Rig) -> None:
+    target, went = rig.weir.routed_target(), []
+
+    async def hang() -> None:
+        went.append(granted_upstream())
+        await asyncio.Event().wait()
+
+    def is_down() -> bool:
+        [east] = (it for it in rig.weir.ctl("target", target)["upstreams"] if it["name"] == "east")
+        return "down" in str(east).lower()
+
+    rig.script = [hang] * 5
+    pinned = {"target": target, "cost": ONE, "upstreams": ["east"]}
+    async with rig.worker():
+        jobs = [await rig.start(rig.job(pinned, attempts=1, timeouts={"start_to_close": 2})) for _ in range(5)]
+        await until(is_down)
+        for job in jobs:
+            assert isinstance(await failure(job), exceptions.TimeoutError)
+    assert went == ["east"] * 5
 
 
 def test_a_gate_keeps_its_upstreams_through_a_header() -> None:

@@ -8,6 +8,7 @@ from typing import Any
 
 from .. import _native
 from .._base import OK, BaseGrant
+from .._outcome import is_cancellation
 from .._wait import in_thread
 from ..errors import WeirError
 from ._limits import DECODE_BYTES, ERROR_BYTES_MAX, EXTEND_EVERY_S
@@ -78,6 +79,9 @@ class Body:
                 yield chunk
                 self._passed(chunk)
             self._release(ended=True)
+        except Exception as error:
+            self._break_off(error)
+            raise
         finally:
             self._release(ended=False)
 
@@ -91,6 +95,9 @@ class Body:
                 yield chunk
                 self._passed(chunk)
             self._release(ended=True)
+        except Exception as error:
+            self._break_off(error)
+            raise
         finally:
             self._release(ended=False)
             # Or the event loop would have to, once the generator is collected.
@@ -171,6 +178,10 @@ class Body:
     def _passed(self, chunk: bytes) -> None:
         if self._decoder is not None and not self._decoder.is_used:
             self._decoder.scan(chunk)
+
+    def _break_off(self, error: Exception) -> None:
+        if self._grant is not None and not is_cancellation(error):
+            self._grant._report_broken(self._status, self._scanner)
 
     def _release(self, *, ended: bool) -> None:
         grant, self._grant = self._grant, None

@@ -10,7 +10,7 @@ from typing import Any
 from .. import _native
 from .._base import BaseClient, BaseGrant
 from .._names import integer_of
-from .._outcome import is_shortage
+from .._outcome import is_cancellation, is_shortage
 from .._slot import Ask, current_slot
 from ..errors import DeadlinePassed, Rejected, WeirError
 from ._body import Body
@@ -168,7 +168,7 @@ class Exchange:
 def release_unanswered(library: Any, grant: BaseGrant, error: BaseException) -> bool:
     """Releases the grant of a request that has got no response. True if the request was certainly not sent."""
     if not isinstance(error, tuple(getattr(library, name) for name in _NOT_SENT)):
-        grant._report(0, _native.Response(0, [], 0.0), False)
+        grant._give_up(has_timed_out=not is_cancellation(error))
         return False
     if isinstance(error, library.ConnectError | library.ConnectTimeout) and not is_shortage(error):
         grant.connection_failed()

@@ -6,7 +6,7 @@ from typing import Any
 
 from .. import _native
 from .._base import BaseGrant, entered_grant
-from .._outcome import outcome_of_status
+from .._outcome import is_cancellation, outcome_of_status
 from ..errors import Invalid
 from ._body import Body
 from ._exchange import final, follow, release_unanswered
@@ -50,7 +50,10 @@ class _Send:
 
     def failed(self, error: BaseException) -> None:
         """No response came."""
-        release_unanswered(self._gate.library, self._grant, error)
+        if is_cancellation(error):
+            self._grant._is_left = True
+        else:
+            release_unanswered(self._gate.library, self._grant, error)
 
     def answered(self, response: Any) -> Body | None:
         """Hands the grant to the response's body. `None` if that was read before, and the grant is released."""

@@ -43,7 +43,7 @@ class ActivityInbound(ActivityInboundInterceptor):
         if attempt is None or grant is None:
             return await self._without_gate(input, header)
         try:
-            with holding(grant, attempt.call_id):
+            with holding(grant, attempt):
                 result = await self.next.execute_activity(input)
                 settle_by(self._usage, result)
                 return result

@@ -85,7 +85,7 @@ class Attempt:
             affinity=gate.affinity,
             id="/".join([*(quote(part)[:ID_PART_CHARS] for part in ids), digest[:16]]),
         )
-        self._call = avoiding_failed(call, call.id)
+        self._call = avoiding_failed(call, call.id, is_first_run=info.attempt == 1 and not self.header.waited_s)
         return self._call
 
     @property
@@ -115,6 +115,12 @@ class Attempt:
     def timeout(self) -> float:
         """Of this attempt."""
         return min(_seconds(self.info.start_to_close_timeout), self.time_left() + self.in_slot())
+
+    def has_timed_out(self) -> bool:
+        """True if a cancellation of this attempt stands for its timeout, and not for a wish of its workflow."""
+        details = activity.cancellation_details()
+        # The answer to a late heartbeat only says that the attempt is unknown.
+        return (details is not None and details.timed_out) or self.in_slot() >= self.timeout()
 
     def heartbeat(self) -> None:
         """Repeats the last details, so that the activity's progress is kept."""

@@ -9,8 +9,10 @@ from decimal import Decimal
 
 from .._asyncio import Grant
 from .._measure import Measure, settle_with
+from .._outcome import is_cancellation
 from .._upstream import running
 from ..errors import WeirError
+from ._attempt import Attempt
 from ._limits import EXTEND_EVERY_S
 
 _log = logging.getLogger("weir_client.temporal")
@@ -40,12 +42,18 @@ def settle_by(usage: Measure, result: object) -> None:
 
 
 @contextmanager
-def holding(grant: Grant, call_id: str) -> Iterator[None]:
+def holding(grant: Grant, attempt: Attempt) -> Iterator[None]:
     """Keeps the grant alive and within reach of `settle` and `granted_upstream`, and releases it at the end."""
     token, extending = _held.set(grant), asyncio.create_task(_keep(grant))
     try:
-        with running(grant, call_id):
-            yield
+        with running(grant, attempt.call_id):
+            try:
+                yield
+            except BaseException as error:
+                is_unanswered = grant.upstream is not None and grant.outcome is None
+                if is_unanswered and is_cancellation(error) and attempt.has_timed_out():
+                    grant._give_up(has_timed_out=True)
+                raise
     finally:
         extending.cancel()
         _held.reset(token)

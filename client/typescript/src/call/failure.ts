@@ -2,7 +2,7 @@
 
 import { WeirError } from "../errors.js";
 import { servesModels } from "../provider/endpoint.js";
-import { errorInStream, MISSING, type ProviderResponse, responseOfError } from "../provider/response.js";
+import { errorInStream, LEFT, MISSING, type ProviderResponse, responseOfError } from "../provider/response.js";
 import { causesOf } from "../transport/reply.js";
 import { isObject, objectOf, textOf, type Json } from "../util/index.js";
 import type { Ending } from "./release.js";
@@ -149,19 +149,25 @@ function urlOf({ url, config, options, rawResponse }: Json): URL | undefined {
   return typeof given === "string" && URL.canParse(given) ? new URL(given) : undefined;
 }
 
-function isUnanswered(error: unknown): boolean {
+/** True for a timeout or a failure of the network. */
+export function isUnanswered(error: unknown): boolean {
   if (!(error instanceof Error) || error instanceof WeirError) return false;
   // The SDKs of OpenAI and Anthropic name a timeout only by its class.
   const isTimeout = [error.name, error.constructor.name].some((it) => it.endsWith("TimeoutError"));
   return isTimeout || causesOf(error).some((it) => UNANSWERED.test(it));
 }
 
+/** True for an answer that its upstream has broken off. */
+const isBroken = ({ outcome, response }: Ending): boolean =>
+  outcome === "failed" && response?.partial === true && response.headers_after_ms !== undefined;
+
 /** True if a further attempt of a call that has ended like this should avoid its upstream. */
 export function blamesUpstream({ connectionFailed, isRefused, outcome, response }: Ending): boolean {
-  if (connectionFailed === true || isRefused === true) return true;
+  if (connectionFailed === true || isRefused === true || isBroken({ outcome, response })) return true;
+  if (response === LEFT) return false;
   return outcome === "throttled" || (response ? isUpstreams(statusOf(response), response.error) : false);
 }
 
 /** True if the upstream may still serve and bill a call that has ended like this. */
-export const mayGoOn = ({ response }: Ending): boolean =>
-  response !== undefined && TIMEOUTS.includes(statusOf(response));
+export const mayGoOn = (ending: Ending): boolean =>
+  isBroken(ending) || (ending.response !== undefined && TIMEOUTS.includes(statusOf(ending.response)));

@@ -160,6 +160,11 @@ export class Grant implements AsyncDisposable {
   }
 
   /** @internal */
+  leave(): void {
+    this.#running.leave();
+  }
+
+  /** @internal */
   end(ending: Ending): Promise<Released> {
     forgotten?.unregister(this);
     return this.#running.end(ending);

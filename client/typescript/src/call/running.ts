@@ -3,6 +3,7 @@
 import { WeirError } from "../errors.js";
 import { EXTEND_EVERY_MS, RETRY_MAX_MS } from "../limits.js";
 import { obviousVerdict } from "../provider/obvious.js";
+import { LEFT } from "../provider/response.js";
 import { hasStatus } from "../transport/outbox.js";
 import { after } from "../util/time.js";
 import type { Attempt, Granted, Terms } from "./attempt.js";
@@ -19,6 +20,7 @@ export class Running {
   readonly #parts: Parts;
   /** How late the call was when it last had the chance to be sent; `undefined` if that was too late. */
   #lateMs: number | undefined;
+  #isLeft = false;
   #stopBeat: (() => void) | undefined;
   #stopConfirmation: (() => void) | undefined;
 
@@ -72,9 +74,19 @@ export class Running {
     return this.end(ending);
   }
 
+  /**
+   * Ends a call whose request was aborted before its response. An SDK aborts in the same way at its own timeout, which
+   * counts against the upstream. Only its error tells that, so this gives the error the time to end the call first.
+   */
+  leave(): void {
+    this.#isLeft = true;
+    after(0, () => void this.end({ response: LEFT }));
+  }
+
   /** Only the first ending counts. */
-  end(ending: Ending): Promise<Released> {
+  end(given: Ending): Promise<Released> {
     if (this.released) return this.released;
+    const ending = this.#isLeft && !given.response ? { response: LEFT } : given;
     this.ending = ending;
     this.stopTimers();
     const { terms } = this;

@@ -24,7 +24,7 @@ import {
   WAIT_IN_PLACE_MS,
 } from "../limits.js";
 import { obviousVerdict } from "../provider/obvious.js";
-import { responseOfAnswer } from "../provider/response.js";
+import { MISSING, responseOfAnswer } from "../provider/response.js";
 import * as check from "../util/check.js";
 import { Recent } from "../util/index.js";
 import { within } from "../util/time.js";
@@ -44,6 +44,9 @@ export interface EngineOptions {
 
 export type Fate<T> = { readonly value: T } | { readonly sleep: Sleep } | { readonly refused: WeirError };
 
+/** No upstream has this name. A call that avoids any name is never the probe of an upstream that is down. */
+const NO_PROBE = "(retry)";
+
 const current = new AsyncLocalStorage<TaskSlot>();
 
 /** The grant of the gated task that calls this, for its `upstream`, or for `settle`, `notSent` or `renew`. */
@@ -60,7 +63,7 @@ export class Engine {
   readonly #usage: EngineOptions["usage"];
   /** The 429s of each task that this process has seen. */
   readonly #throttles = new Recent<number>(SPENT_MAX);
-  /** The upstreams that have failed each task in this process, which its next run avoids. */
+  /** The upstreams that have not served each task in this process, which its next run avoids. */
   readonly #failed = new Recent<readonly string[]>(SPENT_MAX);
 
   /** `others` are the adapter's own options. */
@@ -80,32 +83,34 @@ export class Engine {
     const slot = new TaskSlot(task, this.#outageMaxMs, this.#throttles);
     let call: Gate | undefined;
     try {
-      call = gate === undefined ? undefined : avoiding(checkGate(gate), this.#failed.get(task.key));
+      call = gate === undefined ? undefined : avoiding(checkGate(gate), this.#failed.get(task.key), task.isFirstRun);
       if (call) slot.grant = await slot.admit(this.weir, call, task.signal);
     } catch (error) {
       if (slot.sleep) return { sleep: slot.sleep };
       if (error instanceof WeirError) return { refused: error };
       throw error;
     }
+    // Before the call, because an engine starts the next run after a timeout even if this one still hangs.
+    this.#noteUpstream(task.key, slot.grant?.upstream);
     try {
       const value = await current.run(slot, work);
       void slot.grant?.end(this.#endingOf(value));
+      if (slot.grant?.failedUpstream === undefined) this.#failed.delete(task.key);
       // The task has caught the error of a deferral, and has not made its call.
       return slot.sleep ? { sleep: slot.sleep } : { value };
     } catch (error) {
-      if (slot.grant && call) await failed(slot, call, slot.grant, error);
+      if (slot.grant && call) await failed(task, slot, call, slot.grant, error);
       if (slot.sleep) return { sleep: slot.sleep };
       const refused = ownRefusalOf(error);
       if (refused) return { refused };
       throw error;
     } finally {
-      this.#noteUpstream(task.key, slot.grant);
+      this.#noteUpstream(task.key, slot.grant?.failedUpstream);
       slot.end();
     }
   }
 
-  #noteUpstream(key: string, grant: Grant | undefined): void {
-    const upstream = grant?.failedUpstream;
+  #noteUpstream(key: string, upstream: string | undefined): void {
     if (upstream === undefined) return;
     const others = this.#failed.get(key)?.filter((it) => it !== upstream) ?? [];
     this.#failed.set(key, [...others, upstream].slice(-UPSTREAMS_MAX));
@@ -128,15 +133,21 @@ export function checkGate(gate: Gate): Gate {
   return gate;
 }
 
-/** The gate, which also avoids these upstreams. That leaves its id, and so its place in the queue, as it is. */
-function avoiding(gate: Gate, names: readonly string[] | undefined): Gate {
-  if (!names || !gate.upstreams) return gate;
-  return { ...gate, avoid: gate.upstreams.filter((it) => names.includes(it) || gate.avoid?.includes(it)) };
+/**
+ * The gate, which also avoids these upstreams. That leaves its id, and so its place in the queue, as it is. A later run may
+ * be the task's last, so it is no probe even if the earlier ones were in other processes.
+ */
+function avoiding(gate: Gate, names: readonly string[] | undefined, isFirstRun: boolean): Gate {
+  if (!gate.upstreams || (!names && isFirstRun)) return gate;
+  const avoid = gate.upstreams.filter((it) => names?.includes(it) === true || gate.avoid?.includes(it));
+  return { ...gate, avoid: avoid.length > 0 ? avoid : [NO_PROBE] };
 }
 
-async function failed(slot: TaskSlot, call: Gate, grant: Grant, error: unknown): Promise<void> {
+async function failed(task: Task, slot: TaskSlot, call: Gate, grant: Grant, error: unknown): Promise<void> {
   const { upstream } = grant;
-  const ending = endingOfError(error, upstream !== undefined);
+  const told = endingOfError(error, upstream !== undefined);
+  const isUnanswered = upstream !== undefined && told.outcome === "failed" && task.hasTimedOut?.() === true;
+  const ending = isUnanswered ? { response: MISSING } : told;
   const released = grant.end(ending);
   if (!ending.response) return;
   const { verdict, retryInMs } = (await within(VERDICT_MS, released)) ?? obviousVerdict(ending.response);

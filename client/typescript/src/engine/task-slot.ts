@@ -17,6 +17,8 @@ export interface Task {
   /** The longest wait in place. */
   readonly waitMs: number;
   readonly isFirstRun: boolean;
+  /** True once the engine has cancelled the run because of its timeout. */
+  readonly hasTimedOut?: () => boolean;
   readonly ticket?: string | undefined;
   /** The time left of the engine's timeout for all runs. */
   readonly deadlineMs?: number | undefined;

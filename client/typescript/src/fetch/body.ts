@@ -114,12 +114,16 @@ export class Body {
       else if (!this.#ended) this.#scanner?.feed(chunk);
       return chunk;
     } catch (error) {
-      this.#end(false);
+      // An abort or a cancel by the caller has ended the call before.
+      this.#end(false, true);
       throw error;
     }
   }
 
-  #end(isComplete: boolean): { readonly response: ProviderResponse; readonly released: Promise<Released> } {
+  #end(
+    isComplete: boolean,
+    isBroken = false,
+  ): { readonly response: ProviderResponse; readonly released: Promise<Released> } {
     if (this.#ended) return this.#ended;
     this.#stopListening?.();
     const found = this.#scanner?.finish(isComplete);
@@ -135,6 +139,10 @@ export class Body {
       ...(this.#startsWork && { background: true }),
     };
     if (response.background) this.#context.warnOnce(BACKGROUND);
-    return (this.#ended = { response, released: this.#grant.end({ response }) });
+    // Without the outcome, the circuit breaker would take it for a success that its reader has closed.
+    const hasFailed =
+      isBroken && this.#grant.upstream !== undefined && this.status < 400 && response.partial && !found?.error;
+    const released = this.#grant.end({ response, outcome: hasFailed ? "failed" : undefined });
+    return (this.#ended = { response, released });
   }
 }

@@ -5,7 +5,7 @@
  * The `fetch` for a grant only sends and releases.
  */
 
-import { unsentOf } from "../call/failure.js";
+import { isUnanswered, unsentOf } from "../call/failure.js";
 import type { Grant } from "../call/grant.js";
 import type { Call } from "../call/index.js";
 import type { Weir } from "../client.js";
@@ -147,7 +147,9 @@ async function sent(grant: Grant, reading: Reading, send: () => Promise<Response
   try {
     return new Body(await send(), grant, reading, sentAt);
   } catch (error) {
-    void grant.end(unsentOf(error) ?? { response: MISSING });
+    const unsent = unsentOf(error);
+    if (!unsent && request.signal?.aborted && !isUnanswered(request.signal.reason)) grant.leave();
+    else void grant.end(unsent ?? { response: MISSING });
     throw error;
   }
 }

@@ -17,6 +17,9 @@ export interface ProviderResponse extends Found {
 /** For a call that may have been sent, and got no response. It counts for its estimate. */
 export const MISSING: ProviderResponse = { status: 0, partial: true };
 
+/** The same for a call that its caller has given up before any timeout. It counts against no upstream. */
+export const LEFT: ProviderResponse = { ...MISSING, error: "caller_left" };
+
 /** The response as a cluster before feature level 5 takes it. */
 export function forOlderCluster(response: ProviderResponse): ProviderResponse {
   const { status, headers, headers_after_ms, error, partial } = response;

@@ -10,7 +10,7 @@ import { invalid, RejectedError, type WeirError } from "../errors.js";
 import { DURATION_MAX_MS, POLICY_TRY_MS, TASK_PAUSE_MS } from "../limits.js";
 import * as check from "../util/check.js";
 import { isObject, parsed, textOf } from "../util/index.js";
-import { within } from "../util/time.js";
+import { now, within } from "../util/time.js";
 import { DEFERRED, HEADER, type Asleep, type Header } from "./messages.js";
 
 export interface TemporalOptions extends EngineOptions {
@@ -93,12 +93,16 @@ function taskOf(
     DURATION_MAX_MS,
   );
   const deadlineMs = leftMs(info) ?? Infinity;
+  const timesOutAt = now() + Math.min(info.startToCloseTimeoutMs || Infinity, deadlineMs);
   const task = {
     key: header?.key ?? `${info.workflowExecution?.runId ?? info.activityRunId ?? ""}/${info.activityId}`,
     signal: context.cancellationSignal,
     // The timeout was chosen for the call, so a wait gets only a part of it.
     waitMs: spendsAttempt(info, header) ? timeoutMs / 2 : Math.min(waitInPlaceMs, timeoutMs / 10),
     isFirstRun: info.attempt === 1 && header?.key === undefined,
+    // The answer to a late heartbeat only says that the attempt is unknown.
+    hasTimedOut: () =>
+      context.cancellationSignal.aborted && (context.cancellationDetails?.timedOut === true || now() >= timesOutAt),
     ticket: header?.ticket,
     deadlineMs: deadlineMs <= DURATION_MAX_MS ? deadlineMs : undefined,
     lacksPriority: false,
