@@ -128,3 +128,21 @@ test("the guide's program runs", async () => {
   writeFileSync(join(cwd, "workflows.ts"), workflows);
   assert.match(await runProgram(cwd, main, { 7233: port }), /^Hello!$/m);
 });
+
+test("the guide's recipe for deployments runs", async () => {
+  const [cwd, [workflows = "", main = ""], [recipe = ""]] = [
+    project(),
+    programs("Temporal"),
+    programs("Several deployments"),
+  ];
+  const name = await target(
+    [],
+    'provider = "any"\nupstream = [{ name = "east", profile = "openai" }, { name = "west", profile = "openai" }]',
+  );
+  const program = main
+    .replace(/^const gate = .*$/m, () => recipe.replace('"deployments"', JSON.stringify(name)))
+    .replace(/^ {2}activities: .*$/m, "  activities: { callLlm },")
+    .replace("agent-1", "agent-2");
+  writeFileSync(join(cwd, "workflows.ts"), workflows);
+  assert.match(await runProgram(cwd, program, { 7233: port }), /^(east|west): \w/m);
+});
