@@ -64,7 +64,7 @@ type Error struct {
 	Spent bool
 	// RefuseWith is 402 if the limit is spent and has refuse_with = 402. A [Transport] then answers with that status.
 	RefuseWith int
-	// Credit is true if the spent limit is credit, which only a top-up renews, whatever RetryIn says.
+	// Credit is true if the spent limit is credit, which never resets, whatever RetryIn says.
 	Credit bool
 	// Restored is true if the limit counts as used up because the cluster was restored from a backup.
 	Restored bool

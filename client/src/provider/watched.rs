@@ -87,6 +87,13 @@ impl Running {
         }
     }
 
+    /// Says that the upstream has broken its answer off, which counts for its circuit breaker. What has arrived is billed.
+    pub fn broke_off(&mut self) {
+        if let Some(response) = self.response_mut() {
+            response.has_failed = true;
+        }
+    }
+
     /// Has the call released as if its stream had begun with this `event`, which is an error. What a provider has announced before
     /// it failed without any output is then not billed.
     pub fn keep_only_error(&mut self, event: &[u8]) {

@@ -30,7 +30,7 @@ export class WeirError extends Error {
   readonly spent: boolean | undefined;
   /** 402 if the limit is spent and has `refuse_with = 402`. A gated `fetch` then answers with that status. */
   readonly refuseWith: number | undefined;
-  /** True if the spent limit is credit, which only a top-up renews, whatever `retryInMs` says. */
+  /** True if the spent limit is credit, which never resets, whatever `retryInMs` says. */
   readonly credit: boolean;
   /** True if the limit counts as used up because the cluster was restored from a backup. */
   readonly restored: boolean;

@@ -257,6 +257,24 @@ def test_a_dead_upstream_fails_no_call_and_soon_gets_none(rig: Rig) -> None:
     assert 5 <= rig.gateway.metric("upstream_failures_total", upstream="dead") <= 8
 
 
+def test_an_upstream_that_breaks_every_stream_after_its_first_output_is_marked_down(rig: Rig) -> None:
+    def estimated() -> int:
+        return rig.weir.ledger("routed", tenant=rig.tenant)[1]
+
+    def break_one() -> None:
+        before, (caller, sent) = estimated(), rig.hold(request, after_steps=3)
+        assert caller.read(1)
+        sent.break_off()
+        with pytest.raises(BROKEN):
+            caller.answer()
+        eventually(lambda: estimated() > before, "what has arrived is billed")
+
+    request = call("pair", "openai stream")
+    for _ in range(5):
+        break_one()
+    assert upstream_of(rig, request) == "spare"
+
+
 def test_the_errors_of_one_keys_tenants_do_not_mark_an_upstream_down_for_other_keys(rig: Rig) -> None:
     request, other_key = call("pair"), rig.weir.key(unique("other"), "--tenants", "t-*")
     for number in range(5):

@@ -38,7 +38,7 @@ use weir_client::provider::watched::{Framing, Running, Watched};
 pub(crate) struct Flight {
     pub(super) worker: Arc<Worker>,
     pub(super) upstream: Arc<Upstream>,
-    is_routed: bool,
+    pub(super) is_routed: bool,
     read_to_end: bool,
     pub(super) is_stream: bool,
     pub(super) api: Api,

@@ -205,6 +205,8 @@ impl Relay {
             let (shared, upstream) = (&flight.worker.shared, &flight.upstream.name);
             if self.may_move && reason == BROKE {
                 body.running().blame_upstream();
+            } else if flight.is_routed {
+                body.running().broke_off();
             }
             Flight::release(&flight.worker, body.running());
             shared.metrics.count_broken(Breaker::Upstream);
