@@ -18,6 +18,15 @@ pub(super) type AccountKey = u128;
 /// An odd multiplier with evenly mixed bits, which spreads small ids over the whole range of account keys.
 const SPREAD: u128 = 0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835;
 
+/// The multiplier that undoes [`SPREAD`]. Each step of Newton's method doubles the number of bits that are right.
+const GATHER: u128 = {
+    let mut inverse = SPREAD;
+    while SPREAD.wrapping_mul(inverse) != 1 {
+        inverse = inverse.wrapping_mul(2u128.wrapping_sub(SPREAD.wrapping_mul(inverse)));
+    }
+    inverse
+};
+
 /// Which calls some limits count together. `only` selects the calls, and `each` divides them into one account for each
 /// tenant or label value. Limits with equal settings have the same scope.
 #[derive(Clone, Debug)]
@@ -213,6 +222,12 @@ impl Scope {
 /// accounts, each key is this value XOR the hash of the account's owner.
 pub(super) fn shared_account(scope: u64) -> AccountKey {
     u128::from(scope).wrapping_add(1).wrapping_mul(SPREAD)
+}
+
+/// True if this is the [`shared_account`] of some scope, even of one that is gone. Any other key is a keyed hash, which passes
+/// with a chance of 2^-64.
+pub(super) fn is_shared_account(key: AccountKey) -> bool {
+    u64::try_from(key.wrapping_mul(GATHER)).is_ok()
 }
 
 impl Accounts {

@@ -43,6 +43,7 @@ impl Accounts {
         AccountsView {
             limits: limits.collect(),
             accounts: self.table.len() as u64,
+            unnamed: self.unnamed(),
             blocked: self.queues.blocked(),
             tenants_with_terms: self.terms.len() as u64,
             ..AccountsView::default()

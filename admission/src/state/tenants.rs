@@ -31,9 +31,10 @@ impl State {
         Some(target.accounts().tenant_names(from, most))
     }
 
-    /// True if some tenant's account may be missing from [`State::tenant_names`] and [`State::members`].
-    pub fn has_unnamed_accounts(&self, target: &TargetName) -> bool {
-        (self.targets.get(target)).is_some_and(|it| it.accounts().has_unnamed())
+    /// The number of accounts from rules without names that nothing has named since. They give no notices, and are missing from
+    /// [`State::tenant_names`] and [`State::members`]. Takes constant time.
+    pub fn unnamed_accounts(&self, target: &TargetName) -> u64 {
+        (self.targets.get(target)).map_or(0, |it| it.accounts().unnamed())
     }
 
     /// A tenant's terms, and what it has left at `now` in the limits with `each = "tenant"`.

@@ -11,6 +11,8 @@ pub struct AccountsView {
     pub limits: Vec<ScopedUse>,
     /// Number of accounts with use, up to [`ACCOUNTS_MAX`](crate::limits::ACCOUNTS_MAX).
     pub accounts: u64,
+    /// See [`State::unnamed_accounts`](crate::State::unnamed_accounts).
+    pub unnamed: u64,
     /// Number of calls that wait for an account. They are not in the target's queue, nor among its `waiting` ones.
     pub blocked: u64,
     /// Number of tenants with [`Terms`].

@@ -8,7 +8,7 @@ use super::Setup;
 use super::counter::{Counter, Gauge};
 use super::debit::Debit;
 use super::limit::Tracked;
-use super::scope::AccountKey;
+use super::scope::{AccountKey, is_shared_account};
 use super::tenants::AccountTerms;
 use crate::collections::by_tenant::{ByTenant, Capacity};
 use crate::collections::digest_map::{DigestMap, Epoch, Record};
@@ -28,6 +28,8 @@ pub(super) struct Table {
     checks: PagedQueue<(Time, AccountKey)>,
     /// The accounts that have names. Not stored.
     by_tenant: ByTenant,
+    /// The number of accounts that [lack their names](Account::lacks_names). Not stored.
+    unnamed: usize,
     /// The accounts with a notice that is due, and some whose notices have ceased to be true. Not stored.
     due: BTreeSet<AccountKey>,
     /// The accounts that the present operation has changed; `None` if no limit gives notices. Not stored.
@@ -40,7 +42,7 @@ stored_fields!(Table { accounts, checks });
 #[derive(Debug, Default)]
 pub(super) struct Account {
     counters: Box<[Kept]>,
-    /// `None` for an account of all tenants, and for one that was last charged under rules without names.
+    /// `None` for an account of all tenants, and for one from rules without names that nothing has named since.
     names: Option<Box<Names>>,
     epoch: Epoch,
 }
@@ -87,6 +89,13 @@ impl Account {
         self.names.as_deref()
     }
 
+    /// True if the account with this key has a tenant's use from rules without names. One with only slots does not count, since
+    /// a deleted tenant leaves such accounts too, and they end with their calls.
+    fn lacks_names(&self, key: AccountKey) -> bool {
+        let has_use = |kept: &Kept| kept.counter.kind() != ScopedKind::Slots;
+        self.names.is_none() && !is_shared_account(key) && self.counters.iter().any(has_use)
+    }
+
     pub(super) fn all_kept(&self) -> &[Kept] {
         &self.counters
     }
@@ -129,6 +138,21 @@ impl Table {
         &self.by_tenant
     }
 
+    /// The number of accounts that [lack their names](Account::lacks_names).
+    pub(super) fn unnamed(&self) -> usize {
+        self.unnamed
+    }
+
+    /// Finds that number by visiting all accounts.
+    fn count_unnamed(&self) -> usize {
+        let mut count = 0usize;
+        self.accounts.all(|key, account| {
+            count = count.saturating_add(account.lacks_names(key).into());
+            true
+        });
+        count
+    }
+
     /// The accounts that may have a notice that is due.
     pub(super) fn due(&self) -> &BTreeSet<AccountKey> {
         &self.due
@@ -160,6 +184,10 @@ impl Table {
             self.accounts
                 .all(|_, account| account.counters.iter().all(suits)),
             "counters have their limits' kinds",
+        )?;
+        ensure(
+            self.unnamed == self.count_unnamed(),
+            "accounts without names are counted",
         )?;
         let mut named = 0usize;
         let is_indexed = self.accounts.all(|key, account| {
@@ -206,13 +234,37 @@ impl Table {
             (self.checks).push_back((now.after(check_every(limit.shape.per)), key));
             Account::default()
         });
-        if let Some((tenant, value)) = names.filter(|_| account.names.is_none()) {
-            let (tenant, value) = (self.by_tenant.insert(tenant, key), value.cloned());
-            account.names = Some(Box::new(Names { tenant, value }));
+        if account.names.is_none() && !limit.is_shared {
+            let lacked = account.lacks_names(key);
+            if let Some((tenant, value)) = names {
+                let (tenant, value) = (self.by_tenant.insert(tenant, key), value.cloned());
+                account.names = Some(Box::new(Names { tenant, value }));
+            }
+            account.kept_mut(now, limit)?;
+            self.unnamed = recounted(self.unnamed, lacked, account.lacks_names(key));
         }
         let kept = account.kept_mut(now, limit)?;
         let gauge = kept.advance(now, limit, terms);
         Some((kept, gauge))
+    }
+
+    /// Gives an account its tenant and its value, if it exists and [lacks them](Account::lacks_names). It is then compared with
+    /// its thresholds at the end of the operation.
+    pub(super) fn name(
+        &mut self,
+        key: AccountKey,
+        tenant: &TenantName,
+        value: Option<&LabelValue>,
+    ) {
+        // Reading first keeps an account that does not change out of the next checkpoint.
+        if self.get(key).is_some_and(|it| it.lacks_names(key))
+            && let Some(account) = self.accounts.get_mut(key)
+        {
+            let (tenant, value) = (self.by_tenant.insert(tenant, key), value.cloned());
+            account.names = Some(Box::new(Names { tenant, value }));
+            self.unnamed = recounted(self.unnamed, true, false);
+            self.note_change(key);
+        }
     }
 
     /// The account with this key, which is created if it is missing, even if the table is full: the slots of a running
@@ -321,6 +373,7 @@ impl Table {
     /// Removes an account's names, and all its counters but those of slots, which running calls hold. The sweep does the rest.
     pub(super) fn close(&mut self, key: AccountKey) {
         if let Some(account) = self.accounts.get_mut(key) {
+            self.unnamed = recounted(self.unnamed, account.lacks_names(key), false);
             account.retain(|kept| kept.counter.kind() == ScopedKind::Slots);
             if let Some(names) = account.names.take() {
                 self.by_tenant.remove(&names.tenant, key);
@@ -332,6 +385,7 @@ impl Table {
     /// Applies `change` to every account, in arbitrary order.
     pub(super) fn change_each(&mut self, change: impl FnMut(&mut Account)) {
         self.accounts.change_each(change);
+        self.unnamed = self.count_unnamed();
     }
 
     /// Cleans up the next account in the schedule of checks, if its time has come: drops its counters that have no use,
@@ -342,11 +396,13 @@ impl Table {
         };
         let mut longest = None;
         if let Some(account) = self.accounts.get_mut(key) {
+            let lacked = account.lacks_names(key);
             account.retain(|kept| {
                 let counting = (setup.limit(kept.limit)).filter(|limit| kept.is_needed(now, limit));
                 longest = longest.max(counting.map(|limit| limit.shape.per));
                 counting.is_some()
             });
+            self.unnamed = recounted(self.unnamed, lacked, account.lacks_names(key));
         }
         match longest {
             Some(per) => self.checks.push_back((now.after(check_every(per)), key)),
@@ -363,6 +419,7 @@ impl Table {
 /// Methods for what is not stored.
 impl Table {
     pub(super) fn restore(&mut self) {
+        self.unnamed = self.count_unnamed();
         for (key, account) in self.accounts.sorted() {
             if let Some(names) = account.names() {
                 self.by_tenant.insert(&names.tenant, key);
@@ -403,6 +460,11 @@ impl Table {
             self.due.remove(&key);
         }
     }
+}
+
+/// A `count` of accounts after a change of one, which `was` among them before and `is` afterwards.
+fn recounted(count: usize, was: bool, is: bool) -> usize {
+    count.saturating_add(is.into()).saturating_sub(was.into())
 }
 
 /// The time between two checks of whether an account is still in use: its limit's period `per`, clamped to between

@@ -39,6 +39,7 @@ impl Accounts {
         if !self.table.has_room(new.len(), Some(caller.tenant)) {
             return Err(TenantRefusal::Full(TenantTable::Accounts));
         }
+        self.name_own(caller);
         for step in &steps {
             self.apply(now, caller, step);
         }

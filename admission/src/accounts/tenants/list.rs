@@ -1,7 +1,6 @@
 //! Lists the tenants that have terms or accounts, and the members of one of them.
 
 use super::Whose;
-use crate::accounts::scope::shared_account;
 use crate::accounts::{Accounts, Caller};
 use crate::types::time::Time;
 use crate::{Labels, LimitLeft, Page, Policy, TenantName, TenantView, ValueCap};
@@ -15,11 +14,9 @@ impl Accounts {
         BTreeSet::from_iter(all).into_iter().take(most).collect()
     }
 
-    /// See [`State::has_unnamed_accounts`](crate::State::has_unnamed_accounts).
-    pub(crate) fn has_unnamed(&self) -> bool {
-        let shared = self.setup.scopes.iter().filter(|it| it.each.is_none());
-        let shared = shared.filter_map(|it| self.table.get(shared_account(it.id)));
-        self.table.len() > self.table.by_tenant().len().saturating_add(shared.count())
+    /// See [`State::unnamed_accounts`](crate::State::unnamed_accounts).
+    pub(crate) fn unnamed(&self) -> u64 {
+        self.table.unnamed() as u64
     }
 
     /// See [`State::tenant`](crate::State::tenant).

@@ -14,6 +14,7 @@
 mod adjust;
 mod clear;
 mod list;
+mod naming;
 mod terms;
 mod update;
 mod value_caps;

@@ -54,11 +54,16 @@ impl Accounts {
             digest,
             labels: &update.labels,
         };
+        self.name_own(caller);
         for key in self.own_accounts(caller) {
             self.reset_in(policy, key, is_reset);
             self.follow_terms(now, policy, key);
         }
-        for key in self.accounts_of_values(policy, update) {
+        for (key, labels) in self.accounts_of_values(policy, update) {
+            self.name_own(Caller {
+                labels: &labels,
+                ..caller
+            });
             self.follow_terms(now, policy, key);
         }
         Ok(TenantOutcome::Updated(terms))
@@ -71,14 +76,19 @@ impl Accounts {
         scopes.map(key).collect()
     }
 
-    /// The keys of the accounts whose caps an update sets or removes one by one.
-    fn accounts_of_values(&self, policy: &Policy, update: &UpdateTenant) -> Vec<AccountKey> {
+    /// The keys of the accounts whose caps an update sets or removes one by one, each with the label that selects it.
+    fn accounts_of_values(
+        &self,
+        policy: &Policy,
+        update: &UpdateTenant,
+    ) -> Vec<(AccountKey, Labels)> {
         let digest = self.digest_of(&update.tenant);
         let keys = update.value_caps.keys().filter_map(|(name, value)| {
             let mut limits = self.setup.limits.iter().zip(&policy.scoped_limits);
             let (tracked, limit) = limits.find(|(_, limit)| limit.name == *name)?;
             let labels = Labels::new(vec![(limit.member_label()?.clone(), value.clone())])?;
-            Some(self.account_in(self.setup.scope(tracked)?, &update.tenant, digest, &labels))
+            let key = self.account_in(self.setup.scope(tracked)?, &update.tenant, digest, &labels);
+            Some((key, labels))
         });
         keys.collect()
     }

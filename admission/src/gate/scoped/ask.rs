@@ -46,12 +46,13 @@ impl Target {
         let call = self.call(ask.id.key, ask.member, &scoped.route, &claim);
         let progress = self.progress(now, &call);
         let plan = self.plan(now, ask, &call, &progress);
+        let caller = (call.route).caller(self.policies.settings(), ask.member.tenant);
+        if !matches!(plan, Plan::Grant(_)) {
+            self.accounts.name_route(caller, call.route);
+        }
         if let Some(limit) = progress.longest.and_then(|wait| wait.longest.limit) {
             self.accounts.count_held(limit);
             if !ask.is_for_many {
-                let caller = call
-                    .route
-                    .caller(self.policies.settings(), ask.member.tenant);
                 (self.accounts).note_refusal(now, caller, call.route, &claim.charge.units);
             }
         }

@@ -23,6 +23,7 @@ impl Script {
                 limit: LimitName::new(&args[0].value)?,
             })),
             "tenants" => self.tenants(),
+            "unnamed" => format!("{} unnamed", self.state.unnamed_accounts(&target())),
             // `members TENANT`
             "members" => {
                 let page = (self.state).members(&target(), &tenant()?, ALL, self.state.now());

@@ -171,7 +171,7 @@ impl<'a> Survey<'a> {
             began: now,
             wall: state.wall_time(now),
             oldest_version: versions.last().map_or(0, |it| it.age),
-            unnamed: state.has_unnamed_accounts(name).then(|| Unnamed::of(&view)),
+            unnamed: (state.unnamed_accounts(name) > 0).then(|| Unnamed::of(&view)),
         };
         *work += WORK_PER_TARGET * survey.budgets.len() as u64;
         for shared in &view.accounts.limits {
