@@ -6,7 +6,8 @@ use weir_admission::DimensionName;
 use weir_proto::v1 as wire;
 
 /// Follows each remedy that names these keys. A file is checked without its cluster, whose level is thus unknown.
-const NEEDS_LEVEL: &str = "estimate and reserve_max in a limit need feature level 5";
+const NEEDS_LEVEL: &str =
+    "if the cluster is still below feature level 5, run `weir ctl upgrade` first";
 
 /// A sentence for each likely mistake.
 pub(super) fn of(policy: &wire::Policy, limits: &[wire::ScopedLimit]) -> Vec<String> {

@@ -107,6 +107,13 @@ fn warn(plan: &Planned) {
     }
 }
 
+/// Prints the warnings that follow from a policy alone.
+fn warn_of_file(target: &FileTarget) {
+    for warning in target.warnings() {
+        eprintln!("warning: {}: {warning}", target.name);
+    }
+}
+
 /// Warns of the profiles of upstreams that are not built in. Only a node can tell whether it has them, and `--check` asks none.
 fn warn_of_profiles(target: &FileTarget) {
     for upstream in &target.policy.upstreams {
@@ -143,9 +150,7 @@ async fn apply_targets(
 ) -> Result<(String, Exit), CtlError> {
     for target in &targets {
         eprint!("{}", show::import_notes(&target.notes));
-        for warning in target.warnings() {
-            eprintln!("warning: {}: {warning}", target.name);
-        }
+        warn_of_file(target);
     }
     if args.check {
         targets.iter().for_each(warn_of_profiles);
@@ -212,6 +217,9 @@ pub(in crate::ctl) async fn rollback(
     };
     let in_force = find_version(&args.target, &versions, None)?;
     let wanted = find_version(&args.target, &versions, Some(args.version))?;
+    // A stored policy has all its defaults filled in, so the warnings are those of the file that `export` prints for it.
+    let file = weir_policy::parse(&show::exported(&args.target, wanted, Form::Table));
+    file.iter().flatten().for_each(warn_of_file);
     let policy = wanted.policy.clone().unwrap_or_default();
     let (version, old) = (in_force.version, in_force.policy.as_ref());
     let mut planned = Planned::new(args.target, version, old, policy);
