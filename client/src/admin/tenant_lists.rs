@@ -32,7 +32,11 @@ impl Client {
     /// # Errors
     /// [`Error::TargetUnknown`]; [`Error::Invalid`] for a wrong page size or token, and before feature level 5.
     pub async fn tenants(&self, query: TenantQuery) -> Result<TenantPage, Error> {
+        let (target, is_first) = (query.0.target.clone(), query.0.page_token.is_empty());
         let page = self.list_tenants(query.0).await?;
+        for warning in page.warnings.iter().filter(|_| is_first) {
+            tracing::warn!(%target, "{warning}");
+        }
         Ok(TenantPage {
             tenants: page.tenants.into_iter().map(summary).collect(),
             next_page_token: if_set(page.next_page_token),
@@ -66,6 +70,9 @@ impl Client {
                 of_limit.insert(it.value, it.cap.unwrap_or(0));
             }
             if page.next_page_token.is_empty() {
+                for warning in &page.warnings {
+                    tracing::warn!(%target, "{warning}");
+                }
                 (members.accounts)
                     .sort_by(|one, next| (&one.name, &one.value).cmp(&(&next.name, &next.value)));
                 return Ok(members);

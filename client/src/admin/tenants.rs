@@ -83,7 +83,19 @@ impl Client {
             tenant: tenant.to_owned(),
             drop_credit,
         };
-        Ok(self.ask_leader(target, request).await?.existed)
+        let answer = self.send_delete_tenant(request).await?;
+        for warning in &answer.warnings {
+            tracing::warn!(%target, "{warning}");
+        }
+        Ok(answer.existed)
+    }
+
+    /// Like [`Client::delete_tenant`], with the messages of the schema. It logs no warnings.
+    pub async fn send_delete_tenant(
+        &self,
+        request: wire::DeleteTenantRequest,
+    ) -> Result<wire::DeleteTenantResponse, Error> {
+        self.ask_leader(&request.target.clone(), request).await
     }
 
     /// Forgets the use of a limit that we enforce, whether tenants share it or each has an account. What was added to its caps

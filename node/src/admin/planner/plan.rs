@@ -74,10 +74,12 @@ impl Planned {
         plan
     }
 
-    /// Adds the warnings about what the `current` target has beside its policy: the terms of its tenants, and its holds.
+    /// Adds the warnings about what the `current` target has beside its policy: its tenants' terms and accounts, and its holds.
     pub fn warn_of_state(&mut self, current: &wire::Target) {
         let terms = warnings::of_terms(current, &self.policy).into_iter();
         self.warnings.extend(terms.map(Warning::OfEffect));
+        let unnamed = warnings::of_unnamed(current, &self.policy);
+        self.warnings.extend(unnamed.map(Warning::OfEffect));
         let mut accounts = current.provider_accounts.iter();
         let is_held = current.held_for_us > 0 || accounts.any(|it| it.held_for_us > 0);
         if is_held && self.changes.is_empty() {

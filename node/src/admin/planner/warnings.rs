@@ -2,6 +2,7 @@
 //! [`FileTarget::warnings`](weir_policy::FileTarget::warnings).
 
 use crate::admin::cluster::summary::without_webhook;
+use crate::admin::targets::unnamed::Omission;
 use std::collections::BTreeSet;
 use weir_admission::{DimensionName, TargetName, pool_of};
 use weir_policy::{followed_limits, has_prices, write_span};
@@ -80,8 +81,18 @@ fn removed_upstreams(old: &wire::Policy, new: &wire::Policy) -> Option<String> {
 
 /// True if any limit of a policy has a threshold for notices.
 pub(super) fn asks_for_notices(policy: &wire::Policy) -> bool {
-    let mut limits = policy.scoped_limits.iter();
-    limits.any(|it| !it.notify_at.is_empty() || it.notify_below.is_some())
+    policy.scoped_limits.iter().any(gives_notices)
+}
+
+fn gives_notices(limit: &wire::ScopedLimit) -> bool {
+    !limit.notify_at.is_empty() || limit.notify_below.is_some()
+}
+
+/// The sentence for a `new` policy that asks for notices of tenants or members, if some accounts lack the names for that.
+pub(super) fn of_unnamed(old: &wire::Target, new: &wire::Policy) -> Option<String> {
+    let mut limits = new.scoped_limits.iter();
+    let warning = Omission::Notices.warning(old.accounts.as_ref()?.unnamed);
+    warning.filter(|_| limits.any(|it| it.each.is_some() && gives_notices(it)))
 }
 
 /// The sentence for a policy that asks for notices, if any of these `nodes` could not send them.

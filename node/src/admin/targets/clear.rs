@@ -3,6 +3,7 @@
 use super::change::dropping;
 use super::submit::{Intent, TargetChange};
 use super::tenant_trail::TenantChange;
+use super::unnamed::Omission;
 use crate::access::{Caller, Method};
 use crate::admin::Admin;
 use crate::admin::audit::as_intended;
@@ -42,7 +43,10 @@ impl Admin {
         self.require_rules(target, &Operation::from(walk.clone()))
             .await?;
         if !before.is_known {
-            return Ok(wire::DeleteTenantResponse { existed: false });
+            return Ok(wire::DeleteTenantResponse {
+                existed: false,
+                warnings: self.left_out(target, Omission::Clearing),
+            });
         }
         if !request.drop_credit {
             self.check_no_credit(&caller, &walk).await?;
@@ -63,7 +67,10 @@ impl Admin {
             this.walk_tenant(&walk, deadline).await?;
             let (target, tenant) = (&walk.target, &walk.tenant);
             tracing::info!(%target, %tenant, %principal, had, "tenant deleted");
-            Ok::<_, WireError>(wire::DeleteTenantResponse { existed: true })
+            Ok::<_, WireError>(wire::DeleteTenantResponse {
+                existed: true,
+                warnings: this.left_out(target, Omission::Clearing),
+            })
         };
         self.tenant_trail.record(change, perform, as_intended).await
     }

@@ -6,7 +6,7 @@
 //!
 //! Changes of one tenant are far more frequent, so they neither wait for each other nor get audit records of their own
 //! (`tenant_trail`). They set its terms (`tenants`), `adjust` its accounts, or `clear` them. `amounts` checks their units, and
-//! `tenant_lists` reads them page by page.
+//! `tenant_lists` reads them page by page. `unnamed` warns of the accounts that these cannot find.
 
 mod adjust;
 mod amounts;
@@ -20,6 +20,7 @@ pub mod summary;
 mod tenant_lists;
 mod tenant_trail;
 mod tenants;
+pub(super) mod unnamed;
 
 pub(super) use self::read::write_view;
 pub(super) use self::submit::TargetLocks;

@@ -3,6 +3,7 @@
 //! A shard decides no call while it is read. So a list begins with one read that a quorum confirms, and then takes the rest
 //! from this node's replica in bounded steps.
 
+use super::unnamed::Omission;
 use crate::access::{Caller, Method};
 use crate::admin::Admin;
 use crate::limits::{TENANT_NAMES_PER_STEP, TENANTS_PER_STEP};
@@ -57,8 +58,15 @@ impl Admin {
             yield_now().await;
         }
         let next = names.get(tenants.len());
+        // The leader remembers refusals by name, whatever the accounts know.
+        let warnings = if request.refused {
+            Vec::new()
+        } else {
+            self.left_out(target, Omission::Tenants)
+        };
         Ok(wire::ListTenantsResponse {
             tenants,
+            warnings,
             next_page_token: next.map(tenant_token).unwrap_or_default(),
         })
     }
@@ -113,7 +121,10 @@ impl Admin {
             Some((page, caps))
         });
         let (page, caps) = found.ok_or_else(|| self.unknown(&caller, target))?;
-        Ok(write_members(&page, &caps))
+        Ok(wire::ListTenantMembersResponse {
+            warnings: self.left_out(target, Omission::Members),
+            ..write_members(&page, &caps)
+        })
     }
 
     /// Checks that this node leads a target whose accounts know their names. Its replica then has all that was answered before.

@@ -4,6 +4,7 @@ use super::amounts::{Amount, check_amounts, is_same_name};
 use super::clear::partly_done;
 use super::summary::stays_closed;
 use super::tenant_trail::TenantChange;
+use super::unnamed::Omission;
 use crate::access::{Caller, Method};
 use crate::admin::Admin;
 use crate::admin::audit::as_intended;
@@ -107,6 +108,12 @@ impl Admin {
             let recorded = self.tenant_trail.record(change, perform, as_intended);
             recorded.await?
         };
+        if request.all_values {
+            warnings.extend(self.left_out(target, Omission::Clearing));
+        }
+        if update.billing_day.is_some() {
+            warnings.extend(self.left_out(target, Omission::BillingDay));
+        }
         Ok(wire::UpdateTenantResponse { warnings, ..answer })
     }
 

@@ -345,6 +345,7 @@ pub(super) fn write_view(view: &AccountsView) -> v1::Accounts {
         reversed_pico_usd: view.reversed.to_string(),
         open_bookings: view.open_bookings,
         adjustments: view.adjustments,
+        unnamed: view.unnamed,
     }
 }
 

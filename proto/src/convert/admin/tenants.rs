@@ -349,6 +349,7 @@ pub fn write_members(page: &Page<LimitLeft>, caps: &[ValueCap]) -> v1::ListTenan
     v1::ListTenantMembersResponse {
         accounts: page.items.iter().map(write_left).collect(),
         value_caps: caps.iter().map(write).collect(),
+        warnings: Vec::new(),
         next_page_token: page.next.map(token).unwrap_or_default(),
     }
 }

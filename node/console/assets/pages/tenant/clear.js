@@ -1,12 +1,13 @@
 // The dialogs that reset a tenant's use in one target, and that delete it there.
 
 import { field, select } from "../../components/controls.js";
-import { CreditLoss, confirmDialog } from "../../components/dialog.js";
+import { CreditLoss, STAY, confirmDialog } from "../../components/dialog.js";
 import { Form } from "../../components/form.js";
+import { notice } from "../../components/notice.js";
 import { name } from "../../components/text.js";
 import { post, remove } from "../../lib/api.js";
 import { component, h } from "../../lib/dom.js";
-import { figure } from "../../lib/format.js";
+import { figure, sentence } from "../../lib/format.js";
 import { isSuspended, memberLabel, ownLimits } from "./limits.js";
 
 /** @import { TenantInTarget } from "../../../types/api.js" */
@@ -69,9 +70,13 @@ function balances(within) {
 
 export const deleteDialog = component(() => {
   const loss = new CreditLoss();
+  /** What the node has said about the deletion. The dialog stays to show it. @type {string[]} */
+  let warnings = [];
   return (/** @type {ChangeProps} */ { tenant, within, onchanged, onclose }) => {
-    const change = () =>
-      remove("v1/tenant", { target: within.target, tenant, drop_credit: loss.isAccepted }).then(onchanged);
+    const change = async () => {
+      ({ warnings } = await remove("v1/tenant", { target: within.target, tenant, drop_credit: loss.isAccepted }));
+      return warnings.length > 0 ? STAY : onchanged();
+    };
     const text = h(
       "div",
       { class: "stack" },
@@ -83,7 +88,8 @@ export const deleteDialog = component(() => {
         ". Its rows in the ledger stay until they are taken.",
       ),
       h("p", null, "The name can call again as a new tenant, so have its keys revoked."),
-      loss.view(balances(within), "Nothing was deleted yet."),
+      warnings.length === 0 && loss.view(balances(within), "Nothing was deleted yet."),
+      warnings.map((it) => notice({ tone: "warn", title: "The tenant is deleted", role: "status" }, sentence(it))),
     );
     const onconfirm = () => loss.attempt(change);
     return confirmDialog({
@@ -92,8 +98,12 @@ export const deleteDialog = component(() => {
       action: "Delete",
       danger: true,
       disabled: loss.isPending,
+      isDone: warnings.length > 0,
       onconfirm,
-      onclose,
+      onclose: () => {
+        onclose();
+        return warnings.length > 0 && onchanged();
+      },
     });
   };
 });

@@ -9,7 +9,7 @@ import { cursorPager, table } from "../../components/table.js";
 import { badge, name, tenantLink, twoLines } from "../../components/text.js";
 import { Cursor } from "../../lib/cursor.js";
 import { h } from "../../lib/dom.js";
-import { NONE, ago, amount, count, plural } from "../../lib/format.js";
+import { NONE, ago, amount, count, plural, sentence } from "../../lib/format.js";
 import { lackOf } from "./limits.js";
 
 /** @import { ReadOverviewResponse, TenantSummary } from "../../../types/api.js" */
@@ -89,7 +89,10 @@ export function tenantList(page) {
           about: ["Those with terms or accounts in ", name(target()), ", by name"],
           footer: all.pager(),
         },
-        loaded(all.poll, (it) => (it.tenants.length > 0 ? tenants("All tenants", target(), it.tenants) : none)),
+        loaded(all.poll, (it) => [
+          it.warnings.map((text) => notice({ tone: "warn" }, sentence(text))),
+          it.tenants.length > 0 ? tenants("All tenants", target(), it.tenants) : it.warnings.length === 0 && none,
+        ]),
       ),
     ];
   };

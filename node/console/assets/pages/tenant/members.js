@@ -2,13 +2,13 @@
 
 import { card } from "../../components/card.js";
 import { button, searchBox } from "../../components/controls.js";
-import { loaded } from "../../components/notice.js";
+import { loaded, notice } from "../../components/notice.js";
 import { cursorPager, pager, table } from "../../components/table.js";
 import { badge, meter, name, twoLines } from "../../components/text.js";
 import { get } from "../../lib/api.js";
 import { Cursor, filledPage } from "../../lib/cursor.js";
 import { h } from "../../lib/dom.js";
-import { amount, figure } from "../../lib/format.js";
+import { amount, figure, sentence } from "../../lib/format.js";
 import { session } from "../../lib/session.js";
 import { isUsedUp, leftOf, limitsIn, memberLabel } from "./limits.js";
 import { reset } from "./quota.js";
@@ -58,7 +58,7 @@ export function members(page, tenant, chosen) {
       { ...whose, labels: Object.fromEntries(labels.map((it) => [it, member])) },
       signal,
     );
-    return { accounts: limits.filter(memberLabel), next_page_token: "", caps };
+    return { accounts: limits.filter(memberLabel), next_page_token: "", caps, warnings: [] };
   };
   const key = () =>
     labelsIn(chosen()).length > 0 ? JSON.stringify([target(), page.param("member"), cursor.token(target())]) : null;
@@ -81,7 +81,10 @@ export function members(page, tenant, chosen) {
           ],
           footer: !page.param("member") && cursorPager(cursor, next_page_token, poll.isLoading),
         },
-        loaded(poll, (it) => (it.accounts.length > 0 ? accounts(within, it, poll.at, edit) : none)),
+        loaded(poll, (it) => [
+          it.warnings.map((text) => notice({ tone: "warn" }, sentence(text))),
+          it.accounts.length > 0 ? accounts(within, it, poll.at, edit) : it.warnings.length === 0 && none,
+        ]),
       ),
       caps.length > 0 &&
         card(

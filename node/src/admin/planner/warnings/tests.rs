@@ -181,3 +181,30 @@ fn a_home_that_is_not_followed_is_explained() {
         assert_eq!(warning(place, home), "", "{place} {home:?}");
     }
 }
+
+#[test]
+fn notices_of_tenants_draw_a_warning_while_accounts_lack_names() {
+    let warning = |unnamed: u64, each: Option<&str>, notify_at: &[u32]| {
+        let old = wire::Target {
+            accounts: Some(wire::Accounts {
+                unnamed,
+                ..wire::Accounts::default()
+            }),
+            ..wire::Target::default()
+        };
+        let new = wire::Policy {
+            scoped_limits: vec![wire::ScopedLimit {
+                each: each.map(str::to_owned),
+                notify_at: notify_at.to_vec(),
+                ..wire::ScopedLimit::default()
+            }],
+            ..wire::Policy::default()
+        };
+        of_unnamed(&old, &new)
+    };
+    let said = warning(7, Some("tenant"), &[80]).unwrap();
+    assert!(said.contains("7 accounts from before"), "{said}");
+    assert_eq!(warning(0, Some("tenant"), &[80]), None);
+    assert_eq!(warning(7, None, &[80]), None);
+    assert_eq!(warning(7, Some("tenant"), &[]), None);
+}

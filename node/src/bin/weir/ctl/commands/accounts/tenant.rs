@@ -139,7 +139,7 @@ pub(in crate::ctl) async fn tenant(
         quota = client.quota(QuotaQuery::new(target, tenant)).await?;
     }
     warn(tenant, &warnings);
-    let (value_caps, members) = members(client, &args, &quota).await?;
+    let (value_caps, members) = members(client, &args, &quota, form).await?;
     let shown = TenantTerms {
         target,
         tenant,
@@ -200,10 +200,16 @@ async fn delete(client: &Client, args: &TenantArgs, form: Form) -> Result<String
     };
     let question = format!("delete tenant {tenant:?} at {target:?}{loss}?");
     confirm::unless(args.yes, &question)?;
-    let existed = client
-        .delete_tenant(target, tenant, args.drop_credit)
-        .await?;
-    Ok(show::tenant_deleted(target, tenant, existed, form))
+    let request = wire::DeleteTenantRequest {
+        target: target.clone(),
+        tenant: tenant.clone(),
+        drop_credit: args.drop_credit,
+    };
+    let answer = client.send_delete_tenant(request).await?;
+    for warning in &answer.warnings {
+        eprintln!("warning: {warning}");
+    }
+    Ok(show::tenant_deleted(target, tenant, answer.existed, form))
 }
 
 /// The label whose values are the members in a limit; `None` if it has none.
@@ -216,6 +222,7 @@ async fn members(
     client: &Client,
     args: &TenantArgs,
     quota: &Quota,
+    form: Form,
 ) -> Result<(Vec<wire::ValueCap>, Option<Vec<LimitLeft>>), CtlError> {
     let mut request = wire::ListTenantMembersRequest {
         target: args.target.clone(),
@@ -247,6 +254,13 @@ async fn members(
         let page = client.list_members(request.clone()).await?;
         all.accounts.extend(page.accounts);
         request.page_token = page.next_page_token;
+    }
+    for warning in all.warnings.iter().filter(|_| args.members) {
+        eprintln!("warning: {warning}");
+    }
+    if all.accounts.is_empty() && !all.warnings.is_empty() && form == Form::Table {
+        // An empty table would deny that any member has an account.
+        return Ok((all.value_caps, None));
     }
     (all.accounts).sort_by(|one, other| (&one.value, &one.name).cmp(&(&other.value, &other.name)));
     let accounts = Quota::from(wire::GetQuotaResponse {

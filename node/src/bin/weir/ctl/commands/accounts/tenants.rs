@@ -50,6 +50,13 @@ pub(in crate::ctl) async fn list(
         all.extend(page.tenants.into_iter().map(ListedTenant::from));
         request.page_token = page.next_page_token;
         if request.page_token.is_empty() {
+            for warning in &page.warnings {
+                eprintln!("warning: {warning}");
+            }
+            if all.is_empty() && !page.warnings.is_empty() && form == Form::Table {
+                // An empty table would deny that such tenants have accounts.
+                return Ok("no tenant to list\n".to_owned());
+            }
             return Ok(show::tenants(&request, &all, form));
         }
     }

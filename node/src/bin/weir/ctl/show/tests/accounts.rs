@@ -60,6 +60,7 @@ fn a_target() -> wire::Target {
             reversed_pico_usd: "2000000000000".into(),
             open_bookings: 5,
             adjustments: 2,
+            unnamed: 0,
         }),
         ..wire::Target::default()
     }
