@@ -8,3 +8,7 @@ pub const PATH_KEYS_MAX: usize = 4;
 pub const TIER_BYTES_MAX: usize = 64;
 /// Bytes of generated text that count as one token where a response has no count. That is the usual mean for English.
 pub const BYTES_PER_TOKEN: u64 = 4;
+
+/// Tokens of output that a stream's first event may count before any has been sent. Anthropic's counts the few with which
+/// the model has begun. A higher count without any text stands for hidden reasoning, which is billed.
+pub(crate) const ANNOUNCED_OUTPUT_MAX: u64 = 32;

@@ -1,8 +1,16 @@
 //! How a call has ended, by all that its response tells.
 
 use crate::ended::GATEWAY_TIMEOUTS;
+use crate::limits::ANNOUNCED_OUTPUT_MAX;
 use crate::{Ended, Tables, Tier, Usage};
 use weir_admission::Verdict;
+
+/// The codes of error events by which a provider names a failure of its own. The quotes keep a message from passing for one.
+#[rustfmt::skip]
+const OWN_FAILURES: [&str; 8] = [
+    "\"api_error\"", "\"server_error\"", "\"overloaded_error\"", "\"rate_limit_error\"", "\"timeout_error\"", "\"billing_error\"",
+    "\"INTERNAL\"", "\"UNAVAILABLE\"",
+];
 
 /// The parts of a provider's response that decide the bill.
 #[derive(Clone, Copy, Debug, Default)]
@@ -13,6 +21,8 @@ pub struct Reply<'a> {
     pub is_cut: bool,
     /// What the provider did with the call. With a status below 400, any verdict but `Ok` stands for an error event.
     pub verdict: Verdict,
+    /// The beginning of an error's body or event.
+    pub error: &'a str,
     /// The usage object as JSON, or a body that has one.
     pub usage: &'a str,
     /// The headers that count tokens, with names in any case. Others are passed over.
@@ -51,6 +61,7 @@ impl Tables {
         if usage.is_none_or(|it| it.unsplit == it.total()) {
             usage = self.read_headers(reply.headers).or(usage);
         }
+        usage = usage.filter(|it| !reply.has_only_announced(it));
         if let Some(usage) = usage
             .as_mut()
             .filter(|_| reply.allows_output == Some(false))
@@ -67,6 +78,22 @@ impl Tables {
 }
 
 impl Reply<'_> {
+    /// True if a stream has told this `usage` at its start, and its provider has then failed before any output. A refusal of the
+    /// request itself is no such failure, since a caller can provoke it after the provider has worked.
+    fn has_only_announced(&self, usage: &Usage) -> bool {
+        let is_own_failure = match self.verdict {
+            Verdict::Ok | Verdict::TooLarge => false,
+            Verdict::Failed => OWN_FAILURES.iter().any(|it| self.error.contains(*it)),
+            Verdict::Throttled | Verdict::Overloaded | Verdict::Exhausted | Verdict::Unpaid => true,
+        };
+        is_own_failure
+            && (100..400).contains(&self.status)
+            && self.output_bytes == Some(0)
+            && !usage.is_final
+            && usage.output <= ANNOUNCED_OUTPUT_MAX
+            && !usage.has_use_beside_tokens()
+    }
+
     pub(crate) fn tier(&self, usage: Option<&Usage>) -> Tier {
         let named = Tier::all_in(self.service_tier).next();
         let named = named.filter(|it| !it.is_standard());

@@ -96,6 +96,11 @@ impl Usage {
 
     /// False if all numbers are 0.
     pub(crate) fn has_use(&self) -> bool {
+        self.total() > 0 || self.has_use_beside_tokens()
+    }
+
+    /// True if the call has used a tool, seconds or pages, or has a stated cost.
+    pub(crate) fn has_use_beside_tokens(&self) -> bool {
         let others = [
             self.web_searches,
             self.server_tool_calls,
@@ -105,7 +110,7 @@ impl Usage {
             self.pages,
             self.cost_pico_usd,
         ];
-        self.total() > 0 || others.into_iter().flatten().any(|it| it > 0)
+        others.into_iter().flatten().any(|it| it > 0)
     }
 
     /// For a call that cannot have output: takes a sum alone for input, and a missing count of the output for 0.

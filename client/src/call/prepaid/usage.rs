@@ -101,6 +101,7 @@ impl UsageReader {
                 provider::Verdict::Exhausted => Verdict::Exhausted,
                 provider::Verdict::TooLarge => Verdict::TooLarge,
             },
+            error: &response.error,
             usage: &response.usage,
             headers: &headers,
             service_tier: &response.service_tier,

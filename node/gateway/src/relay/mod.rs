@@ -224,7 +224,9 @@ impl Relay {
     fn leave(&mut self) -> Option<Breaker> {
         let (flight, mut body) = self.call.take()?;
         let is_released = body.running().response().is_none();
-        let by = (!is_released).then(|| Breaker::of_leaving(&flight.worker.shared));
+        // SDKs close a stream at its error event.
+        let by =
+            (!is_released && !self.has_error).then(|| Breaker::of_leaving(&flight.worker.shared));
         if let Some(by) = by {
             flight.worker.shared.metrics.count_broken(by);
         }

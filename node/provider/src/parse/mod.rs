@@ -123,6 +123,7 @@ impl Profile {
             // SDKs close a stream at its error event.
             is_cut: raw.partial && !(is_served && error.is_some()),
             verdict: response.verdict,
+            error: raw.error,
             usage: raw.usage,
             headers: &counts,
             service_tier: raw.service_tier,
