@@ -3,9 +3,11 @@
 
 use crate::admin::cluster::summary::without_webhook;
 use crate::admin::targets::unnamed::Omission;
+use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use weir_admission::{DimensionName, TargetName, pool_of};
 use weir_policy::{followed_limits, has_prices, write_span};
+use weir_proto::money;
 use weir_proto::spelling::Spellings;
 use weir_proto::v1 as wire;
 use weir_text::plural::{named, quoted};
@@ -51,7 +53,73 @@ pub(super) fn of_change(old: Option<&wire::Policy>, new: &wire::Policy) -> Vec<S
     );
     warnings.extend(other_ledger_label(old, new));
     warnings.extend(old.and_then(|old| removed_upstreams(old, new)));
+    warnings.extend(old.into_iter().flat_map(|old| other_credit_caps(old, new)));
     warnings
+}
+
+/// The sentences for credit whose caps change, which also changes the balances of existing tenants. The rules for this are in
+/// `admission/src/accounts/table/kept.rs`.
+fn other_credit_caps(old: &wire::Policy, new: &wire::Policy) -> Vec<String> {
+    fn credit(policy: &wire::Policy) -> impl Iterator<Item = &wire::ScopedLimit> {
+        let limits = policy.scoped_limits.iter();
+        limits.filter(|it| it.calendar() == wire::CalendarUnit::Never && it.each.is_some())
+    }
+    let mut warnings = Vec::new();
+    for limit in credit(new).filter(|it| !it.begins_empty) {
+        let alike = credit(old).filter(|it| {
+            it.dimension == limit.dimension && it.each == limit.each && it.only == limit.only
+        });
+        // A limit that is renamed keeps its accounts.
+        let Some(former) = alike.max_by_key(|it| it.name == limit.name) else {
+            continue;
+        };
+        let caps = paired_caps(former, limit);
+        let amount = |units: u64| match limit.dimension == DimensionName::MICRO_USD {
+            true => money::micro_usd(units),
+            false => units.to_string(),
+        };
+        for direction in [Ordering::Greater, Ordering::Less] {
+            let mut changed = caps
+                .iter()
+                .filter(|(_, from, to)| to.cmp(from) == direction);
+            let Some((whose, from, to)) = changed.next() else {
+                continue;
+            };
+            let change = format!("from {} to {}", amount(*from), amount(*to));
+            let (name, difference) = (&limit.name, amount(from.abs_diff(*to)));
+            let mut warning = match direction {
+                Ordering::Greater => format!(
+                    "the cap of credit {name:?}{whose} rises {change}, so each existing tenant with that cap gains up to \
+                     {difference} too, and keeps it for good once it is charged or adjusted"
+                ),
+                Ordering::Less | Ordering::Equal => format!(
+                    "the cap of credit {name:?}{whose} falls {change}, so each tenant with that cap loses up to {difference}, \
+                     unless it was charged or adjusted while the higher cap held"
+                ),
+            };
+            if changed.next().is_some() {
+                warning.push_str("; the same holds for its other caps that change this way");
+            }
+            warnings.push(warning);
+        }
+    }
+    warnings
+}
+
+/// Each cap of a limit before and after a change, with words that say whose it is. A cap that is not listed is the usual one.
+fn paired_caps(old: &wire::ScopedLimit, new: &wire::ScopedLimit) -> Vec<(String, u64, u64)> {
+    let mut caps = vec![(String::new(), old.cap, new.cap)];
+    for (words, before, after) in [
+        ("in the tier", &old.tier_caps, &new.tier_caps),
+        ("for", &old.caps, &new.caps),
+    ] {
+        for name in BTreeSet::from_iter(before.keys().chain(after.keys())) {
+            let from = before.get(name).copied().unwrap_or(old.cap);
+            let to = after.get(name).copied().unwrap_or(new.cap);
+            caps.push((format!(" {words} {name:?}"), from, to));
+        }
+    }
+    caps
 }
 
 /// The sentence for upstreams that leave a policy. If others come at the same time, they may only have been renamed.

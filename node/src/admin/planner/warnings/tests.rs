@@ -208,3 +208,34 @@ fn notices_of_tenants_draw_a_warning_while_accounts_lack_names() {
     assert_eq!(warning(7, None, &[80]), None);
     assert_eq!(warning(7, Some("tenant"), &[]), None);
 }
+
+#[test]
+fn another_cap_of_credit_draws_a_warning_about_existing_tenants() {
+    let policy = |calendar: wire::CalendarUnit, cap: u64, of_tier: u64| wire::Policy {
+        scoped_limits: vec![wire::ScopedLimit {
+            name: "credit".to_owned(),
+            dimension: DimensionName::MICRO_USD.to_owned(),
+            each: Some("tenant".to_owned()),
+            calendar: calendar.into(),
+            cap: cap * 1_000_000,
+            tier_caps: [("pro".to_owned(), of_tier * 1_000_000)].into(),
+            ..wire::ScopedLimit::default()
+        }],
+        ..wire::Policy::default()
+    };
+    let credit = |cap, of_tier| policy(wire::CalendarUnit::Never, cap, of_tier);
+    for (new, part) in [
+        (credit(7, 9), "rises from $5.00 to $7.00, so each existing"),
+        (credit(0, 9), "loses up to $5.00, unless it was charged"),
+        (
+            credit(5, 8),
+            "in the tier \"pro\" falls from $9.00 to $8.00",
+        ),
+    ] {
+        let said = of_change(Some(&credit(5, 9)), &new);
+        assert!(matches!(&said[..], [it] if it.contains(part)), "{said:?}");
+    }
+    assert!(of_change(Some(&credit(5, 9)), &credit(5, 9)).is_empty());
+    let monthly = |cap| policy(wire::CalendarUnit::Month, cap, 9);
+    assert!(of_change(Some(&monthly(5)), &monthly(7)).is_empty());
+}
