@@ -41,6 +41,8 @@ pub struct Usage {
     pub(crate) image_tool_output: Option<u64>,
     pub(crate) seconds: Option<u64>,
     pub(crate) pages: Option<u64>,
+    /// The tokens of the shortest and of the longest prompt, if the object lists each time that the model has run.
+    pub(crate) step_prompts: Option<(u64, u64)>,
     /// True if the object has only the output, as the last event of some streams does.
     pub(crate) lacks_input: bool,
     /// True if the object has neither a usable count of the output nor a total from which that follows.
@@ -56,6 +58,11 @@ impl Usage {
     pub fn total(&self) -> u64 {
         let kinds = [self.input, self.cache_read, self.cache_write, self.output];
         kinds.into_iter().fold(self.unsplit, u64::saturating_add)
+    }
+
+    /// Tokens of input, cached ones included.
+    pub(crate) fn prompt(&self) -> u64 {
+        (self.input.saturating_add(self.cache_read)).saturating_add(self.cache_write)
     }
 
     /// The units of a kind, without those of the kinds that descend from it.

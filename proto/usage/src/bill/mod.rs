@@ -62,7 +62,12 @@ pub fn bill(
     let actual = Amounts::new(list).unwrap_or_default();
     let tier = ended.map_or_else(Tier::default, |it| it.tier);
     let region = ended.map_or_else(Tier::default, |it| it.region);
-    let rates = pricing.map(|it| Rates::new(it, tier, region, known.sum(Kind::Input), &names));
+    let input = known.sum(Kind::Input);
+    // The steps say nothing about an input that the caller has replaced.
+    let usage = ended.and_then(|it| it.usage.as_ref());
+    let steps = usage.and_then(|it| it.step_prompts.filter(|_| it.prompt() == input));
+    let prompts = steps.unwrap_or((input, input));
+    let rates = pricing.map(|it| Rates::new(it, tier, region, prompts, &names));
     if let Some(rates) = &rates {
         let call = Call {
             ended,
@@ -167,7 +172,9 @@ impl Call<'_> {
                 billing.estimated = Some(EstimateCause::NoUsage);
             }
         }
-        let is_guess = details.is_some_and(|it| it.estimated) || self.lacks_price();
+        let is_guess = details.is_some_and(|it| it.estimated)
+            || self.lacks_price()
+            || self.rates.differs_by_step();
         if is_guess && (price > 0 || !is_unserved) {
             billing.estimated.get_or_insert(EstimateCause::DefaultPrice);
         }

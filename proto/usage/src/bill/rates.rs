@@ -17,8 +17,9 @@ pub(super) struct Rates<'a> {
     pub(super) pricing: &'a Pricing<'a>,
     tier: Tier,
     region: Tier,
-    /// Tokens of input, cached ones included.
+    /// Tokens of input, cached ones included. Of a call with several steps, those of the longest.
     prompt: u64,
+    shortest_prompt: u64,
     kinds: ByKind<Option<u64>>,
     /// The price of any token, which is added to that of its kind.
     pub(super) tokens: Option<u64>,
@@ -32,7 +33,7 @@ impl<'a> Rates<'a> {
         pricing: &'a Pricing<'a>,
         tier: Tier,
         region: Tier,
-        prompt: u64,
+        (shortest_prompt, prompt): (u64, u64),
         names: &Names<'_>,
     ) -> Rates<'a> {
         let mut rates = Rates {
@@ -40,6 +41,7 @@ impl<'a> Rates<'a> {
             tier,
             region,
             prompt,
+            shortest_prompt,
             kinds: ByKind::default(),
             tokens: None,
             requests: None,
@@ -113,6 +115,12 @@ impl<'a> Rates<'a> {
             !tier.is_standard() && (tier.has_list_prices() || conditions.clone().next().is_some())
         };
         (tier_matters && !has_row(tier)) || (region.is_one_region() && !has_row(region))
+    }
+
+    /// True if a row for long prompts holds for only some of the call's steps. All of them get its prices.
+    pub(super) fn differs_by_step(&self) -> bool {
+        let rows = |prompt: u64| tables(self.pricing, self.tier, self.region, prompt).count();
+        self.shortest_prompt < self.prompt && rows(self.shortest_prompt) < rows(self.prompt)
     }
 
     /// True if a kind or one of its descendants costs anything.

@@ -121,6 +121,8 @@ usage_format! {
         unpriced,
         /// Objects of the same form whose numbers are added. All of these count.
         add,
+        /// Objects of the same form, one for each time that the model has run. Each has a prompt of its own, which may be long.
+        steps,
     }
 }
 

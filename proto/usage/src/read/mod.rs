@@ -91,6 +91,7 @@ impl Tables {
                 others.for_each(|other| usage.add(&other));
             });
         }
+        usage.step_prompts = step_prompts(format, object, usage.prompt());
         usage.is_final = format.is_final;
         usage.has_unpriced = (format.unpriced.chunks(1)).any(|it| count(it, object) > Some(0));
         usage.region = tier(&format.region, object);
@@ -104,6 +105,21 @@ impl Tables {
         // Gateways that do not know the usage send zeros.
         Some(usage).filter(Usage::has_use)
     }
+}
+
+/// The shortest and the longest prompt of a call's steps; `None` unless they account for `all` its tokens of input.
+fn step_prompts(format: &UsageFormat, object: Tree<'_>, all: u64) -> Option<(u64, u64)> {
+    let (mut sum, mut shortest, mut longest) = (0_u64, u64::MAX, 0_u64);
+    for field in format.steps.iter() {
+        field.visit(object, &mut |it| {
+            for step in it.items().filter_map(|it| read_as(format, it)) {
+                let prompt = step.prompt();
+                sum = sum.saturating_add(prompt);
+                (shortest, longest) = (shortest.min(prompt), longest.max(prompt));
+            }
+        });
+    }
+    (sum > 0 && sum >= all).then_some((shortest, longest))
 }
 
 fn number(fields: &[Field], object: Tree<'_>) -> Option<f64> {
