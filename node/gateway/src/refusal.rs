@@ -75,6 +75,8 @@ pub enum Cause {
     UpstreamUnreachable,
     /// The upstream refuses the gateway's own key.
     UpstreamRefusedKey,
+    /// The upstream says that the gateway's account is unpaid, or has used up its quota.
+    UpstreamRefusedAccount,
     /// The upstream has been silent for too long.
     UpstreamSilent,
 }
@@ -105,6 +107,7 @@ impl Cause {
             Cause::Internal => "internal",
             Cause::UpstreamUnreachable => "upstream_unreachable",
             Cause::UpstreamRefusedKey => "upstream_refused_key",
+            Cause::UpstreamRefusedAccount => "upstream_refused_account",
             Cause::UpstreamSilent => "upstream_silent",
         }
     }
@@ -123,7 +126,10 @@ impl Cause {
             Cause::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
             Cause::Encoding => StatusCode::UNSUPPORTED_MEDIA_TYPE,
             Cause::Upgrade => StatusCode::UPGRADE_REQUIRED,
-            Cause::NoRoom(_) | Cause::WaitOver | Cause::TenantBusy => StatusCode::TOO_MANY_REQUESTS,
+            Cause::NoRoom(_)
+            | Cause::WaitOver
+            | Cause::TenantBusy
+            | Cause::UpstreamRefusedAccount => StatusCode::TOO_MANY_REQUESTS,
             Cause::Misconfigured | Cause::Internal => StatusCode::INTERNAL_SERVER_ERROR,
             Cause::UpstreamUnreachable | Cause::UpstreamRefusedKey => StatusCode::BAD_GATEWAY,
             Cause::Overloaded | Cause::Draining | Cause::ClusterSilent => {
@@ -137,7 +143,9 @@ impl Cause {
     fn is_passing(self) -> bool {
         let is_lasting = matches!(
             self,
-            Cause::Misconfigured | Cause::NoRoom(RejectReason::NeverFits)
+            Cause::Misconfigured
+                | Cause::UpstreamRefusedAccount
+                | Cause::NoRoom(RejectReason::NeverFits)
         );
         !is_lasting && matches!(self.status().as_u16(), 408 | 429 | 500..)
     }
@@ -167,6 +175,19 @@ impl Refusal {
     pub fn retry_after(mut self, wait: Duration) -> Refusal {
         self.retry_after = Some(wait);
         self
+    }
+
+    /// Stands for an error about the gateway's account at `upstream`, whose text would tell the caller to buy credit. `wait` is
+    /// zero unless the provider names one.
+    pub(crate) fn of_account(upstream: &str, wait: Duration) -> Refusal {
+        let message = format!(
+            "the upstream {upstream:?} says that the gateway's account is unpaid or has used up its quota. Your budget is not at \
+             fault; the gateway's operator has to pay or to raise the quota, and can then run `weir ctl resume`"
+        );
+        Refusal {
+            retry_after: Some(wait).filter(|it| !it.is_zero()),
+            ..Refusal::new(Cause::UpstreamRefusedAccount, message)
+        }
     }
 
     /// The refusal of a call whose admission to `target` has failed.

@@ -104,6 +104,21 @@ def test_a_failed_call_goes_to_another_upstream_and_is_billed_once(rig: Rig, sta
     rig.weir.expect_bill(rig.mock.invoice, "routed", tenant=rig.tenant)
 
 
+@pytest.mark.parametrize("status", [400, 402, 429])
+def test_a_refusal_of_the_gateways_bill_does_not_tell_the_caller_to_pay(rig: Rig, status: int) -> None:
+    # Such a refusal holds the calls of its target, so this one has a target of its own.
+    name = unique("unpaid")
+    rig.weir.apply(target(name, more=PRIORITIES))
+    rig.use_own_gateway(({"prefix": "/unpaid/v1", "target": name}, {}))
+    rig.mock.script(error(status, "Your credit balance is too low. Please purchase credits."))
+    answer = rig.send(ask().at("/unpaid/v1/chat/completions"))
+    message = refused(answer, 429)
+    assert "Your budget is not at fault" in message
+    assert "purchase" not in message
+    assert answer.headers["x-weir-reason"] == "upstream_refused_account"
+    assert answer.headers["x-should-retry"] == "false"
+
+
 def test_a_call_whose_connection_breaks_before_the_answer_goes_to_another(rig: Rig) -> None:
     caller, sent = rig.hold(call("pair"))
     sent.break_off()

@@ -55,6 +55,7 @@ pub(super) fn with_pin(mut refusal: Refusal, tries: &Tries) -> Refusal {
             | Cause::WaitOver
             | Cause::UpstreamUnreachable
             | Cause::UpstreamRefusedKey
+            | Cause::UpstreamRefusedAccount
     );
     if let Some(upstream) = tries.pinned_to().filter(|_| is_of_upstream) {
         refusal.message = format!(

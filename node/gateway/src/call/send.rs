@@ -270,6 +270,11 @@ impl Try<'_> {
                 None,
             );
         }
+        // A plain API's 402 may be about the caller's own payment.
+        let spent = receipt.filter(|it| it.verdict == Verdict::Exhausted && self.api != Api::Http);
+        if let Some(spent) = spent {
+            return (Err(Refusal::of_account(name, spent.retry_in)), retry, None);
+        }
         let text = text.map(|it| self.cleaned(it, &parts));
         if let Some(keeper) = self
             .prepared
