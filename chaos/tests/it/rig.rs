@@ -202,7 +202,8 @@ impl Rig {
             let numbers = BTreeSet::from_iter(self.groups().await.iter().map(|it| it.rules));
             numbers.first().copied().filter(|_| numbers.len() == 1)
         });
-        Rules::from_number(number.await).unwrap()
+        // The status of the first release has no such field, which reads as 0.
+        Rules::from_number(number.await.max(1)).unwrap()
     }
 
     /// Puts the policy; putting the same one again changes nothing.
