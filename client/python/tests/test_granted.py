@@ -13,7 +13,7 @@ from servers import Cluster, eventually, free_port
 
 import weir_client
 from weir_client import Call, Deferral, Invalid, Outcome, Throttled, http, usage_of
-from weir_client._engine import Gated
+from weir_client._engine import Gated, fits_nowhere
 from weir_client.sync import Client
 
 BOTH = ["east", "west"]
@@ -249,3 +249,27 @@ def test_a_cancelled_call_is_billed_like_one_that_has_timed_out(weir: Cluster, c
         bills.append((grant.price(), charged(client, call)))
     assert bills[0] == bills[1]
     assert all(bills[0])
+
+
+def test_a_second_request_ends_a_gated_function_with_a_final_error(client: Client, sdk: Any, metered: Call) -> None:
+    gate = Gated(lambda: [sdk.create(**CHAT) for _ in range(2)], client, metered, None, 5)
+    with pytest.raises(Invalid, match="give each request an activity") as raised:
+        gate.try_run("twice", None)
+    assert not raised.value.retryable
+
+
+@pytest.mark.parametrize("is_routed", [True, False])
+def test_a_call_that_is_too_large_tries_each_upstream_once(
+    client: Client, provider: Provider, sdk: Any, routed: Call, metered: Call, is_routed: bool
+) -> None:
+    message = "Request too large for m on tokens per min (TPM): Limit 30000, Requested 90000."
+    provider.script, went = [error(429, "rate_limit_exceeded", message)] * 3, []
+
+    def chat() -> None:
+        went.append(str(weir_client.granted_upstream()))
+        sdk.create(**CHAT)
+
+    with pytest.raises(openai.RateLimitError) as raised:
+        Gated(chat, client, routed if is_routed else metered, None, 5).try_run("large", None)
+    assert fits_nowhere(raised.value)
+    assert sorted(went) == (BOTH if is_routed else ["None"])

@@ -10,10 +10,13 @@ from typing import Any
 from . import Call, Client, Deferral, WrongType, sync
 from ._base import BaseGrant
 from ._measure import Measure, settle_with
+from ._outcome import grant_misuse_in, has_status
 from ._place import Place, held_ticket
-from ._upstream import avoiding_failed, running
+from ._upstream import avoiding_failed, moves_on, running
 
 _log = logging.getLogger("weir_client")
+# The attribute that marks a provider's error as final. The error keeps its class, by which callers catch it.
+_TOO_LARGE = "_weir_too_large"
 
 Describe = Call | Callable[..., Call]
 """A call, or a function that makes one from the gated function's arguments. Its id is replaced by the engine's."""
@@ -22,6 +25,16 @@ Describe = Call | Callable[..., Call]
 def id_of(key: object) -> str:
     """The same for equal keys, in any process. The ids of engines can be longer than those of calls."""
     return hashlib.blake2b(ascii(key).encode(), digest_size=16).hexdigest()
+
+
+def fits_nowhere(error: BaseException) -> bool:
+    """True for a provider's error, or one raised from it, about a call that is too large for all its upstreams."""
+    return any(hasattr(it, _TOO_LARGE) for it in (error, error.__cause__))
+
+
+def _is_refused(grant: BaseGrant, error: Exception) -> bool:
+    """False if the function has dealt with the provider's error itself, as by sending a retry."""
+    return grant._status >= 400 and has_status(error, grant._status)
 
 
 @dataclass(frozen=True)
@@ -58,22 +71,49 @@ class Gated:
             raise WrongType(f"client must be a weir_client.{name} for {self.function.__name__}", field="client")
 
     def try_run(self, key: object, ticket: str | None, /, *args: Any, **kwargs: Any) -> Any:
-        """The function's result, or `Deferred`. Equal keys have the same place in the queue, in any process."""
-        call = self._describe(key, args, kwargs)
-        answer = self.client.try_admit(call, ticket, wait=self.wait)
-        if isinstance(answer, Deferral):
-            return Deferred(answer.retry_in, Place.of(call, answer), held_ticket(answer))
-        with running(answer, self._task(key)):
-            return self._settle(answer, self.function(*args, **kwargs))
+        """The function's result, or `Deferred`. Equal keys have the same place in the queue, in any process.
+
+        A call that is too large for its upstream goes to each other one at once, since the engine's next run may be in
+        another process. A granted client's refusal is raised as the `Invalid` that it stands for.
+        """
+        while True:
+            call = self._describe(key, args, kwargs)
+            answer = self.client.try_admit(call, ticket, wait=self.wait)
+            if isinstance(answer, Deferral):
+                return Deferred(answer.retry_in, Place.of(call, answer), held_ticket(answer))
+            try:
+                with running(answer, self._task(key)):
+                    return self._settle(answer, self.function(*args, **kwargs))
+            except Exception as error:
+                is_too_large = _is_refused(answer, error) and answer.verdict().kind == "too_large"
+                self._raise_unless_moved(key, call, answer, error, is_too_large=is_too_large)
+            ticket = None
 
     async def try_run_async(self, key: object, ticket: str | None, /, *args: Any, **kwargs: Any) -> Any:
         """As `try_run`."""
-        call = self._describe(key, args, kwargs)
-        answer = await self.client.try_admit(call, ticket, wait=self.wait)
-        if isinstance(answer, Deferral):
-            return Deferred(answer.retry_in, Place.of(call, answer), held_ticket(answer))
-        with running(answer, self._task(key)):
-            return self._settle(answer, await self.function(*args, **kwargs))
+        while True:
+            call = self._describe(key, args, kwargs)
+            answer = await self.client.try_admit(call, ticket, wait=self.wait)
+            if isinstance(answer, Deferral):
+                return Deferred(answer.retry_in, Place.of(call, answer), held_ticket(answer))
+            try:
+                with running(answer, self._task(key)):
+                    return self._settle(answer, await self.function(*args, **kwargs))
+            except Exception as error:
+                is_too_large = _is_refused(answer, error) and (await answer.verdict()).kind == "too_large"
+                self._raise_unless_moved(key, call, answer, error, is_too_large=is_too_large)
+            ticket = None
+
+    def _raise_unless_moved(
+        self, key: object, call: Call, grant: BaseGrant, error: Exception, *, is_too_large: bool
+    ) -> None:
+        if (misuse := grant_misuse_in(error)) is not None:
+            raise misuse from error
+        if is_too_large:
+            if moves_on(call, grant.upstream, self._task(key)):
+                return
+            vars(error)[_TOO_LARGE] = True
+        raise error
 
     def _describe(self, key: object, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Call:
         call = self.call(*args, **kwargs) if callable(self.call) else self.call

@@ -15,7 +15,7 @@ from urllib.error import URLError
 from ._endpoint import is_about_provider
 from ._limits import RETRY_AFTER_MAX_S
 from ._refusal import kept_in, read_from
-from .errors import WeirError
+from .errors import Invalid, WeirError
 
 # 529 is how some providers say that they are overloaded.
 THROTTLED_STATUSES = (429, 529)
@@ -200,6 +200,17 @@ def refusal_of(failure: object) -> WeirError | None:
     holders = list(_causes(failure)) if isinstance(failure, BaseException) else [failure]
     found = (read(holder) for read in (kept_in, read_from) for holder in holders)
     return next((error for error in found if error is not None), None)
+
+
+def grant_misuse_in(error: BaseException) -> Invalid | None:
+    """The refusal by a granted client behind an SDK's exception, if every further run would end with it too."""
+    found = refusal_of(error)
+    return found if isinstance(found, Invalid) and found.field == "grant" and not found.retryable else None
+
+
+def has_status(error: BaseException, status: int) -> bool:
+    """True if an exception, or one of its causes, is about a response with this status."""
+    return any((answer := _answer_in(it)) is not None and answer[0] == status for it in _causes(error))
 
 
 def _causes(error: BaseException) -> Iterator[BaseException]:

@@ -21,6 +21,8 @@ _NO_PROBE = "(retry)"
 _granted: ContextVar[str | None] = ContextVar("weir_upstream", default=None)
 # By task, the latest last. Each step is atomic, and unlike a lock that is safe across forks.
 _failed: OrderedDict[str, tuple[str, ...]] = OrderedDict()
+# Likewise, the upstreams for which a task's call is too large.
+_too_small: OrderedDict[str, tuple[str, ...]] = OrderedDict()
 
 
 def granted_upstream() -> str | None:
@@ -40,7 +42,28 @@ def avoiding_failed(call: Call, task: str, *, is_first_run: bool = True) -> Call
     failed = _failed.get(task) or (() if is_first_run or call.avoid else (_NO_PROBE,))
     if not call.upstreams or not failed:
         return call
-    return replace(call, avoid=list(dict.fromkeys([*failed, *(call.avoid or ())]))[:AVOIDED_MAX])
+    too_small = _too_small.get(task, ())
+    avoid = list(dict.fromkeys([*too_small, *failed, *(call.avoid or ())]))
+    if too_small and set(avoid).issuperset(call.upstreams):
+        # An upstream that has failed otherwise may still serve the call.
+        avoid = list(too_small)
+    return replace(call, avoid=avoid[:AVOIDED_MAX])
+
+
+def moves_on(call: Call, upstream: str | None, task: str) -> bool:
+    """Notes that a task's call is too large for this upstream. True if it lists another that has not said so."""
+    if upstream is not None and has_other(replace(call, avoid=_too_small.get(task)), upstream):
+        _note(_too_small, task, upstream)
+        return True
+    _too_small.pop(task, None)
+    return False
+
+
+def _note(tasks: OrderedDict[str, tuple[str, ...]], task: str, upstream: str) -> None:
+    tasks[task] = tuple(dict.fromkeys([*tasks.pop(task, ()), upstream]))
+    if len(tasks) > FAILED_TASKS_MAX:
+        with suppress(KeyError):
+            tasks.popitem(last=False)
 
 
 def has_other(call: Call, upstream: str | None) -> bool:
@@ -59,10 +82,7 @@ def running(grant: BaseGrant, task: str) -> Iterator[None]:
     token = _granted.set(upstream)
     if upstream is not None:
         # Before the call, because an engine starts the next run after a timeout even if this one still hangs.
-        _failed[task] = tuple(dict.fromkeys([*_failed.pop(task, ()), upstream]))
-        if len(_failed) > FAILED_TASKS_MAX:
-            with suppress(KeyError):
-                _failed.popitem(last=False)
+        _note(_failed, task, upstream)
     has_returned = False
     try:
         with grant:
@@ -73,3 +93,4 @@ def running(grant: BaseGrant, task: str) -> Iterator[None]:
         # A stream that a timeout has interrupted is released as served, for what has arrived.
         if has_returned and (grant.outcome is None or grant.outcome.kind == "ok"):
             _failed.pop(task, None)
+            _too_small.pop(task, None)

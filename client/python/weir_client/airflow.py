@@ -9,7 +9,7 @@ from airflow.sdk import get_current_context
 from airflow.sdk.exceptions import AirflowFailException, AirflowRescheduleException
 
 from . import WeirError, sync
-from ._engine import Deferred, Describe, Gated
+from ._engine import Deferred, Describe, Gated, fits_nowhere
 from ._measure import Measure
 from ._refusal import wants_payment
 
@@ -28,7 +28,7 @@ def gated(
     """Runs a task when Weir admits it. Put it directly below `@task`: a rescheduled task starts from the top.
 
     Deferrals do not count against `retries`. An error of Weir that is not retryable fails the task at once,
-    and so does a spent limit with `refuse_with = 402`.
+    and so do a spent limit with `refuse_with = 402` and a call that is too large for all its upstreams.
 
     Args:
         client: It may be made at the top of the DAG's file: it connects only when a task runs.
@@ -55,6 +55,10 @@ def gated(
                 if error.retryable and not wants_payment(error):
                     raise
                 raise AirflowFailException(str(error)) from error
+            except Exception as error:
+                if fits_nowhere(error):
+                    raise AirflowFailException(str(error)) from error
+                raise
             finally:
                 # The task's process may end without running exit handlers.
                 client.flush()

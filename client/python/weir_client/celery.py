@@ -20,7 +20,7 @@ from celery.worker import state
 
 from . import Call, Deferral, Invalid, Throttled, WrongType, _process, sync
 from ._base import BaseClient, BaseGrant
-from ._engine import Deferred, Describe, Gated, id_of
+from ._engine import Deferred, Describe, Gated, fits_nowhere, id_of
 from ._limits import SECONDS_MAX
 from ._measure import Measure
 from ._names import is_bool
@@ -237,6 +237,8 @@ def _as_throttled(task: Any, client: sync.Client, error: Exception) -> Throttled
     """A library's 429 as `Throttled`, if the task is retried for that and says nothing about the library's error."""
     retried, final = (tuple(getattr(task, name, ())) for name in ("autoretry_for", "dont_autoretry_for"))
     if not issubclass(Throttled, retried) or isinstance(error, (TaskPredicate, *retried, *final)):
+        return None
+    if fits_nowhere(error):
         return None
     outcome = client._classify(error)
     return Throttled(outcome.retry_after, outcome.dimension) if outcome.kind == "throttled" else None

@@ -13,7 +13,7 @@ from typing import Any, TypeVar, cast
 from dbos import DBOS
 
 from . import Client, Throttled, WeirError, sync
-from ._engine import Deferred, Describe, Gated
+from ._engine import Deferred, Describe, Gated, fits_nowhere
 from ._measure import Measure
 from ._place import is_turned_away
 from ._sleepers import Sleepers
@@ -66,7 +66,9 @@ def gated(
 
 
 def _should_retry(error: BaseException) -> bool:
-    return not isinstance(error, WeirError) or (error.retryable and not is_turned_away(error))
+    if isinstance(error, WeirError):
+        return error.retryable and not is_turned_away(error)
+    return not fits_nowhere(error)
 
 
 def _ended(ids: list[str]) -> Iterator[str]:
@@ -110,7 +112,7 @@ def _storable_errors(gate: Gated) -> Iterator[None]:
             pickle.loads(pickle.dumps(error))
         except Exception:
             outcome = gate.client._classify(error)
-            if outcome.kind == "throttled":
+            if outcome.kind == "throttled" and not fits_nowhere(error):
                 raise Throttled(outcome.retry_after, outcome.dimension) from error
             raise RuntimeError(f"{type(error).__name__}: {error}") from error
         raise

@@ -8,7 +8,7 @@ from typing import Any, Concatenate, ParamSpec, TypeVar, cast
 from restate import Context, RunOptions, TerminalError
 
 from . import Client, Rejected, WeirError
-from ._engine import Deferred, Describe, Gated
+from ._engine import Deferred, Describe, Gated, fits_nowhere
 from ._measure import Measure
 from ._place import Place, details_of, is_turned_away
 
@@ -37,6 +37,7 @@ def gated(
     policy. An error of Weir that is not retryable is a `TerminalError` with status 422. A call that is rejected with
     `queue_max`, `shed` or `models_full` is one with status 429, with `cause`, `limit` and `retry_in` as metadata.
     So is one whose credit is spent. If the limit has `refuse_with = 402`, that is the status.
+    A call that is too large for all its upstreams is one with status 413.
 
     Args:
         client: The client of the service's process.
@@ -64,6 +65,10 @@ def gated(
                 if error.retryable:
                     raise
                 raise TerminalError(str(error), status_code=422) from error
+            except Exception as error:
+                if fits_nowhere(error):
+                    raise TerminalError(str(error), status_code=413) from error
+                raise
             if isinstance(result, Deferred):
                 # As a failure, so that results keep their own type and serialization.
                 metadata = _metadata({_PLACE: result.place and result.place.text(), _TICKET: result.ticket})

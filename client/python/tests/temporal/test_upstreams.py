@@ -3,10 +3,12 @@
 import asyncio
 from typing import Any
 
+import openai
 import pytest
+from scripted_provider import Provider, error
 from temporalio import exceptions
 
-from weir_client import WrongType
+from weir_client import WrongType, http
 from weir_client.temporal import Gate, granted_upstream
 from weir_client.temporal._messages import Header
 
@@ -56,6 +58,28 @@ async def test_the_timeouts_of_activities_mark_a_hanging_upstream_down(rig: Rig)
         for job in jobs:
             assert isinstance(await failure(job), exceptions.TimeoutError)
     assert went == ["east"] * 5
+
+
+@pytest.mark.parametrize(("is_large", "kind"), [(True, "RateLimitError"), (False, "WeirInvalid")])
+async def test_an_activity_that_can_never_succeed_is_not_retried(
+    rig: Rig, provider: Provider, is_large: bool, kind: str
+) -> None:
+    message = "Request too large for m on tokens per min (TPM): Limit 30000, Requested 90000."
+    provider.script, went = [error(429, "rate_limit_exceeded", message)] * 3 if is_large else [], []
+    sdk = openai.AsyncOpenAI(base_url=f"{provider.url}/v1", api_key="k", http_client=http.async_granted_client())
+
+    async def ask_twice() -> None:
+        went.append(granted_upstream())
+        for _ in range(2):
+            await sdk.chat.completions.create(model="m", messages=[])
+
+    rig.script = [ask_twice] * 3
+    async with sdk, rig.worker():
+        job = rig.job({"target": rig.weir.routed_target(), "cost": ONE, "upstreams": ["east", "west"]})
+        found = await failure(await rig.start(job))
+    assert isinstance(found, exceptions.ApplicationError)
+    assert (found.type, found.non_retryable) == (kind, True)
+    assert len(went) == len(set(went)) == (2 if is_large else 1)
 
 
 def test_a_gate_keeps_its_upstreams_through_a_header() -> None:

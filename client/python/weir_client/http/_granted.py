@@ -17,7 +17,10 @@ _NO_GRANT = (
     "a granted client needs a grant: send from a gated activity, task or step, or inside `with client.admit(...)`, in "
     "the same process, and in a thread that has a copy of that context. To ask for each request, use http.client"
 )
-_USED = "a grant permits one request, and is used or released: ask for a new one, and give an SDK max_retries=0"
+_USED = (
+    "a grant permits one request, and is used or released: give each request an activity, task, step or grant of its "
+    "own, and give an SDK max_retries=0"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +48,10 @@ class _Send:
             return refusal(gate.library, request.url.host, Invalid(_NO_GRANT, field="grant"), is_estimated=False)
         # `setdefault` is atomic, so of two threads only one gets the grant.
         if grant._guard.released or grant.outcome is not None or vars(grant).setdefault("_sender", own) is not own:
-            return refusal(gate.library, grant._target, Invalid(_USED, field="grant"), is_estimated=False)
+            # After a failed request this is an SDK's retry, which a new grant may get through.
+            is_retry = grant.outcome is not None and grant.outcome.kind != "ok"
+            error = Invalid(_USED, field="grant", retryable=is_retry)
+            return refusal(gate.library, grant._target, error, is_estimated=False)
         return cls(gate, grant, request)
 
     def failed(self, error: BaseException) -> None:

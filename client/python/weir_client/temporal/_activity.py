@@ -8,10 +8,11 @@ from temporalio.exceptions import ApplicationError
 from temporalio.worker import ActivityInboundInterceptor, ActivityOutboundInterceptor, ExecuteActivityInput
 
 from .._measure import Measure
+from .._outcome import grant_misuse_in
 from ..errors import Invalid, WeirError, WrongType
 from ._admitter import Admitter
 from ._attempt import Attempt
-from ._failure import failure_of
+from ._failure import failure_of, final_failure_of
 from ._gate import Gate
 from ._limits import PAUSE_S, THROTTLES_MAX
 from ._messages import Header
@@ -48,7 +49,14 @@ class ActivityInbound(ActivityInboundInterceptor):
                 settle_by(self._usage, result)
                 return result
         except Exception as error:
-            if grant.outcome and grant.outcome.kind == "throttled":
+            if (misuse := grant_misuse_in(error)) is not None:
+                raise failure_of(misuse) from error
+            if grant._status >= 400 and (await grant.verdict()).kind == "too_large":
+                if not attempt.moves_on(grant.upstream):
+                    raise final_failure_of(error) from error
+                if _may_ask_again(attempt, error):
+                    raise attempt.sleep(0, f"the call is too large for {grant.upstream}", throttled=True) from error
+            elif grant.outcome and grant.outcome.kind == "throttled":
                 pause = 0.0 if attempt.can_leave(grant.upstream) else grant.outcome.retry_after or PAUSE_S
                 if pause < attempt.time_left() and _may_ask_again(attempt, error):
                     raise attempt.sleep(pause, "the provider refused the call", throttled=True) from error

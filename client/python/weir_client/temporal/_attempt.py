@@ -16,7 +16,7 @@ from temporalio.exceptions import ApplicationError, ApplicationErrorCategory
 from .._call import Call
 from .._names import name_of
 from .._place import Place
-from .._upstream import avoiding_failed, has_other
+from .._upstream import avoiding_failed, has_other, moves_on
 from ._gate import ROUTING_FIELDS, Gate
 from ._limits import ID_PART_CHARS, SLEEP_MIN_S
 from ._messages import DEFERRED, Header, Sleep
@@ -96,6 +96,10 @@ class Attempt:
     def can_leave(self, upstream: str | None) -> bool:
         """True if the call may find another upstream than this one, which has not failed it."""
         return self._call is not None and has_other(self._call, upstream)
+
+    def moves_on(self, upstream: str | None) -> bool:
+        """Notes that the call is too large for this upstream. True if it may find another."""
+        return self._call is not None and moves_on(self._call, upstream, self._call.id)
 
     def in_slot(self) -> float:
         return time.monotonic() - self._began
