@@ -95,7 +95,7 @@ def test_two_keys_both_get_calls(tmp_path: Path, base: int) -> None:
 
 def test_reserved_capacity_spills_over_until_the_budget_is_spent(tmp_path: Path, base: int) -> None:
     # The guide's own call then fills the deployment for a minute.
-    with recipe(1, tmp_path, base, {"cap = 3_000": "cap = 1"}) as it:
+    with recipe(1, tmp_path, base, {'"10s", cap = 500': '"60s", cap = 1'}) as it:
         assert it.call() == (200, "on-demand", "gpt-5")
         it.change_policy('"$500"', '"$0.00001"')
         assert it.call(headers={"x-weir-wait-ms": "3000"})[:2] == (429, "")
