@@ -67,3 +67,29 @@ test("a task's next run avoids the upstream at which an earlier one still hangs"
   assert.deepEqual(await engine.run({ ...task, isFirstRun: true }, gate, next), { value: { value: "second" } });
   assert.deepEqual(await next(), { value: "first" });
 });
+
+test("a task is final after a second request on its grant, or once it is too large for each upstream", async (t) => {
+  const { weir } = new Probe(t);
+  const engine = new Engine(weir, {}, []);
+  const message = "Request too large for m on tokens per min (TPM): Limit 30000, Requested 90000.";
+  for (const [status, expected] of [
+    [200, ["first refused"]],
+    [429, ["first sleep", "second tooLarge"]],
+  ] as const) {
+    const body = JSON.stringify(status === 200 ? {} : { error: { message, code: "rate_limit_exceeded" } });
+    const baseURL = await serve(t, (_, response) =>
+      response.writeHead(status, { "content-type": "application/json" }).end(body),
+    );
+    const gate = { target: await target([], POLICY), cost: ONE, upstreams };
+    for (const [run, end] of expected.entries()) {
+      let went: string | undefined;
+      const task = { key: `final-${status}`, signal: undefined, waitMs: 10_000, isFirstRun: run === 0 };
+      const fate = await engine.run(task, gate, async () => {
+        went = currentGrant().upstream;
+        const sdk = new OpenAI({ apiKey: "none", maxRetries: 0, baseURL, fetch: weir.fetchFor(currentGrant()) });
+        for (let sent = 0; sent < 2; sent++) await sdk.chat.completions.create({ model: "m", messages: [] });
+      });
+      assert.equal([went, ...Object.keys(fate)].join(" "), end);
+    }
+  }
+});

@@ -21,7 +21,7 @@ export interface GatedOptions<J> extends EngineOptions {
 
 /**
  * Wraps the processor of a `Worker`. A job whose call is refused fails with an `UnrecoverableError`, whose `cause` is the
- * `WeirError`.
+ * `WeirError`. So does one whose call is too large for all its upstreams, with the provider's error as the `cause`.
  *
  * @throws InvalidError if an option is unknown or wrong.
  */
@@ -43,6 +43,8 @@ export function gated<J extends Job, R>(
       processor(job, token, signal),
     );
     if ("value" in fate) return fate.value;
+    if ("tooLarge" in fate)
+      throw Object.assign(new UnrecoverableError(String(fate.tooLarge)), { cause: fate.tooLarge });
     if ("refused" in fate) {
       const error = new UnrecoverableError(`Weir did not admit the call: ${fate.refused.message}`);
       throw Object.assign(error, { cause: fate.refused });

@@ -54,6 +54,12 @@ export class Grant implements AsyncDisposable {
     return ending && blamesUpstream(ending) ? this.upstream : undefined;
   }
 
+  /** @internal True once the call has ended without being served. */
+  get hasFailed(): boolean {
+    const { outcome = "ok", response } = this.#running.ending ?? {};
+    return outcome !== "ok" || (response !== undefined && (response.status === 0 || response.status >= 400));
+  }
+
   /** The units that were charged. */
   get charged(): Units {
     return { ...this.#running.terms.charged };
@@ -154,7 +160,8 @@ export class Grant implements AsyncDisposable {
   /** @internal Throws unless the grant is open, and no request was sent under it. */
   beginRequest(): void {
     if (this.#isSent || this.#running.released) {
-      throw invalid("grant", "permits one request, and is used or released; ask for a new one");
+      const remedy = "give each request an activity, job or grant of its own, and give an SDK maxRetries: 0";
+      throw invalid("grant", `permits one request, and is used or released; ${remedy}`);
     }
     this.#isSent = true;
   }

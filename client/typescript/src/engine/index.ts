@@ -7,12 +7,13 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { endingOfError } from "../call/failure.js";
 import type { Grant } from "../call/grant.js";
 import { checked, type Call, type Units } from "../call/index.js";
-import { endingOf, type Ending } from "../call/release.js";
+import { endingOf, type Ending, type Verdict } from "../call/release.js";
 import { hasOther, ROUTING_FIELDS } from "../call/routing.js";
 import { Weir } from "../client.js";
-import { invalid, WeirError } from "../errors.js";
+import { invalid, InvalidError, WeirError } from "../errors.js";
 import { ownRefusalOf } from "../fetch/refusal.js";
 import { slots } from "../fetch/slot.js";
+import { layersOf } from "../fetch/wrapped.js";
 import {
   DURATION_MAX_MS,
   OUTAGE_MAX_MS,
@@ -42,7 +43,9 @@ export interface EngineOptions {
   readonly usage?: ((result: never) => Units | undefined) | undefined;
 }
 
-export type Fate<T> = { readonly value: T } | { readonly sleep: Sleep } | { readonly refused: WeirError };
+/** `tooLarge` is what the task threw when its call was too large for all its upstreams. No retry helps. */
+export type Fate<T> =
+  { readonly value: T } | { readonly sleep: Sleep } | { readonly refused: WeirError } | { readonly tooLarge: unknown };
 
 /** No upstream has this name. A call that avoids any name is never the probe of an upstream that is down. */
 const NO_PROBE = "(retry)";
@@ -65,6 +68,8 @@ export class Engine {
   readonly #throttles = new Recent<number>(SPENT_MAX);
   /** The upstreams that have not served each task in this process, which its next run avoids. */
   readonly #failed = new Recent<readonly string[]>(SPENT_MAX);
+  /** Those among them for which the task's call is too large. */
+  readonly #tooSmall = new Recent<readonly string[]>(SPENT_MAX);
 
   /** `others` are the adapter's own options. */
   constructor(weir: Weir, options: EngineOptions, others: readonly string[]) {
@@ -83,7 +88,7 @@ export class Engine {
     const slot = new TaskSlot(task, this.#outageMaxMs, this.#throttles);
     let call: Gate | undefined;
     try {
-      call = gate === undefined ? undefined : avoiding(checkGate(gate), this.#failed.get(task.key), task.isFirstRun);
+      call = gate === undefined ? undefined : this.#avoiding(checkGate(gate), task);
       if (call) slot.grant = await slot.admit(this.weir, call, task.signal);
     } catch (error) {
       if (slot.sleep) return { sleep: slot.sleep };
@@ -95,19 +100,40 @@ export class Engine {
     try {
       const value = await current.run(slot, work);
       void slot.grant?.end(this.#endingOf(value));
-      if (slot.grant?.failedUpstream === undefined) this.#failed.delete(task.key);
+      if (slot.grant?.failedUpstream === undefined)
+        for (const it of [this.#failed, this.#tooSmall]) it.delete(task.key);
       // The task has caught the error of a deferral, and has not made its call.
       return slot.sleep ? { sleep: slot.sleep } : { value };
     } catch (error) {
-      if (slot.grant && call) await failed(task, slot, call, slot.grant, error);
+      // After a failed request, the second is an SDK's retry, which a new grant may get through.
+      const misuse = slot.grant?.hasFailed ? undefined : grantMisuseIn(error);
+      if (slot.grant && call && (await failed(task, slot, call, slot.grant, error)) === "too_large") {
+        if (!this.#movesOn(task.key, call, slot.grant.upstream)) return { tooLarge: error };
+        slot.sleepAfterThrottle(SLEEP_MIN_MS);
+      }
       if (slot.sleep) return { sleep: slot.sleep };
-      const refused = ownRefusalOf(error);
+      const refused = ownRefusalOf(error) ?? misuse;
       if (refused) return { refused };
       throw error;
     } finally {
       this.#noteUpstream(task.key, slot.grant?.failedUpstream);
       slot.end();
     }
+  }
+
+  #avoiding(gate: Gate, { key, isFirstRun }: Task): Gate {
+    const [call, tooSmall] = [avoiding(gate, this.#failed.get(key), isFirstRun), this.#tooSmall.get(key)];
+    // An upstream that has failed otherwise may still serve the call.
+    return tooSmall && gate.upstreams?.every((it) => call.avoid?.includes(it)) ? { ...gate, avoid: tooSmall } : call;
+  }
+
+  /** Notes that a task's call is too large for this upstream. True if it lists another that has not said so. */
+  #movesOn(key: string, { upstreams }: Gate, upstream: string | undefined): boolean {
+    const avoid = this.#tooSmall.get(key) ?? [];
+    this.#tooSmall.delete(key);
+    if (upstream === undefined || !hasOther({ upstreams, avoid }, upstream)) return false;
+    this.#tooSmall.set(key, [...avoid, upstream]);
+    return true;
   }
 
   #noteUpstream(key: string, upstream: string | undefined): void {
@@ -143,15 +169,29 @@ function avoiding(gate: Gate, names: readonly string[] | undefined, isFirstRun: 
   return { ...gate, avoid: avoid.length > 0 ? avoid : [NO_PROBE] };
 }
 
-async function failed(task: Task, slot: TaskSlot, call: Gate, grant: Grant, error: unknown): Promise<void> {
+/** The error of `fetchFor` about a second request, which an SDK reports as a failed connection. */
+function grantMisuseIn(error: unknown): InvalidError | undefined {
+  const layers: unknown[] = layersOf(error);
+  return layers.filter((it) => it instanceof InvalidError).find((it) => it.field === "grant");
+}
+
+/** Releases the grant, and lets a throttled task sleep. Returns the verdict, if the error has a response. */
+async function failed(
+  task: Task,
+  slot: TaskSlot,
+  call: Gate,
+  grant: Grant,
+  error: unknown,
+): Promise<Verdict | undefined> {
   const { upstream } = grant;
   const told = endingOfError(error, upstream !== undefined);
   const isUnanswered = upstream !== undefined && told.outcome === "failed" && task.hasTimedOut?.() === true;
   const ending = isUnanswered ? { response: MISSING } : told;
   const released = grant.end(ending);
-  if (!ending.response) return;
+  if (!ending.response) return undefined;
   const { verdict, retryInMs } = (await within(VERDICT_MS, released)) ?? obviousVerdict(ending.response);
-  if (verdict !== "throttled") return;
+  if (verdict !== "throttled") return verdict;
   // The provider's wait concerns one upstream.
   slot.sleepAfterThrottle(hasOther(call, upstream) ? SLEEP_MIN_MS : retryInMs || TASK_PAUSE_MS);
+  return verdict;
 }

@@ -40,6 +40,7 @@ export function weirInterceptor(weir: Weir, options: TemporalOptions = {}): Acti
         const fate = await engine.run(task, gateOf(gates.get(info.activityType), input.args), () => next(input));
         if ("value" in fate) return fate.value;
         if ("sleep" in fate) throw deferral(weir, info, task, fate.sleep, header);
+        if ("tooLarge" in fate) throw finalFailureOf(fate.tooLarge);
         // The policy could not be read in time to turn the key into a name.
         if (task.lacksPriority && fate.refused.field === "priority") {
           throw deferral(
@@ -154,4 +155,10 @@ function failureOf(error: WeirError): ApplicationFailure {
     nonRetryable: true,
     details: [{ reason, field, limit, retryInMs }],
   });
+}
+
+/** An activity's own error as Temporal would convert it, but without a retry. */
+function finalFailureOf(error: unknown): ApplicationFailure {
+  const { message, type, details } = ApplicationFailure.fromError(error);
+  return ApplicationFailure.nonRetryable(message, type, ...(details ?? []));
 }
