@@ -88,6 +88,10 @@ func (c *Client) deliver(ctx context.Context, by *lane, within time.Duration, pa
 	for try := 0; try < c.round() || time.Now().Before(until); try, turns = try+1, by.repeats {
 		isFinal := false
 		hadTurn := inTurn(ctx, turns, func() {
+			// A shutdown cancels the contexts one by one, so a turn can come free before this one is cancelled.
+			if isFinal = c.background.Err() != nil; isFinal {
+				return
+			}
 			request.Timeout = c.options.TryTimeout << min(try/c.round(), tryDoublingsMax)
 			if reply = c.nodes.Send(ctx, &tried, request); reply.Outcome == wire.Distrusted {
 				distrusts, distrust = distrusts+1, reply
