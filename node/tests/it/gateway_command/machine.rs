@@ -163,20 +163,25 @@ async fn one_machine_keeps_keys_and_spend_through_every_end_and_grows_to_three()
     assert_charged(options, &data, 3).await;
 }
 
-/// Takes the steps of "From one machine to three" in docs/operate/gateway.md. Returns the nodes, and options for the new two.
-async fn grow(dir: &Path, data: &Path, port: u16) -> (Vec<Process>, Options) {
-    let (network, certs) = (Network::unused(), dir.join("certs").display().to_string());
-    let address = |id: u64, port: Port| network.host(id).of(port);
+/// Runs the manual's `weir certs`, with the nodes' addresses in place of its host names.
+async fn make_certs(dir: &str, client_address: impl Fn(u64) -> String) {
     let mut manual = include_str!("../../../../docs/operate/gateway.md").lines();
     let recipe = manual.find_map(|it| it.trim().strip_prefix("weir certs --dir certs "));
     let mut flags = recipe.unwrap().to_owned();
     for id in 1..=3 {
-        let client: SocketAddr = address(id, Port::Client).parse().unwrap();
+        let client: SocketAddr = client_address(id).parse().unwrap();
         flags = flags.replace(&format!("weir-{id}"), &client.ip().to_string());
     }
-    let mut command = vec!["certs", "--dir", &certs];
+    let mut command = vec!["certs", "--dir", dir];
     command.extend(flags.split(' '));
     assert_eq!(run(&command).await.0, 0);
+}
+
+/// Takes the steps of "From one machine to three" in docs/operate/gateway.md. Returns the nodes, and options for the new two.
+async fn grow(dir: &Path, data: &Path, port: u16) -> (Vec<Process>, Options) {
+    let (network, certs) = (Network::unused(), dir.join("certs").display().to_string());
+    let address = |id: u64, port: Port| network.host(id).of(port);
+    make_certs(&certs, |id| address(id, Port::Client)).await;
     let read = |name: &str| fs::read_to_string(data.join(name)).unwrap();
     let (old, ca) = (format!("127.0.0.1:{port}"), format!("{certs}/ca.crt"));
     let mut nodes = Vec::new();
