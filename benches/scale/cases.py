@@ -269,6 +269,14 @@ ELSEWHERE = {
         "node/gateway/tests/test_waiting.py",
         "test_a_call_is_sent_three_times_at_most",
     ),
+    "Lists of upstreams that a node checks for unknown names": (
+        "node/src/shards/unknown_upstreams.rs",
+        "each_list_is_due_once_in_a_period_that_has_room",
+    ),
+    "Answers that are read on without their callers": (
+        "node/gateway/tests/test_read_to_end.py",
+        "test_only_a_quarter_as_many_answers_as_connections_are_read_on",
+    ),
     "Silence of an upstream": (GATEWAY_TESTS, "test_nobody_can_stay_silent_for_long"),
     "Silence of a reader": (GATEWAY_TESTS, "test_a_caller_that_stops_reading_stops_its_upstream_and_is_cut_off"),
     "The body of an upstream's error": (GATEWAY_TESTS, "test_an_error_that_is_too_long_keeps_only_its_status"),

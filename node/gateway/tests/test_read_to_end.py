@@ -86,3 +86,14 @@ def test_a_stream_that_does_not_end_in_time_is_closed_and_billed_as_an_estimate(
     sent = leave(rig, ask("openai stream", unique("own")), 3)
     eventually(lambda: sent.is_abandoned, "the upstream is closed", PATIENCE_S, every=0.005)
     assert rig.weir.estimated(rig.tenant) > 0
+
+
+def test_only_a_quarter_as_many_answers_as_connections_are_read_on(rig: Rig) -> None:
+    gateway = use_gateway(rig, limits={"connections_max": 16})
+    *read_on, further = [leave(rig, ask("openai stream", unique("own")), 3) for _ in range(5)]
+    eventually(lambda: further.is_abandoned, "the fifth upstream is closed", PATIENCE_S, every=0.005)
+    assert rig.weir.estimated(rig.tenant) > 0
+    assert not any(it.is_abandoned for it in read_on)
+    eventually(lambda: "raise limits.connections_max" in gateway.log(), "the warning", PATIENCE_S)
+    for sent in read_on:
+        sent.finish()
