@@ -55,30 +55,43 @@ async fn http_as(
     )
 }
 
+/// Waits until the gRPC health and `/readyz` of a node both say `is_ready`, and returns the text of the latter.
+///
+/// A new cluster spreads its leaders, and each move makes a node unready for a moment, so a single look proves nothing.
+async fn readiness_becomes(cluster: &Cluster, node: NodeId, is_ready: bool) -> String {
+    let expected = match is_ready {
+        true => (ServingStatus::Serving, 200),
+        false => (ServingStatus::NotServing, 503),
+    };
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        let serving = health(cluster, node, ADMISSION_SERVICE).await;
+        let (status, _, text) = http(cluster, node, "/readyz").await;
+        if (serving, status) == expected {
+            return text;
+        }
+        assert!(Instant::now() < deadline, "{serving:?}, {status}: {text}");
+        sleep(Duration::from_millis(50)).await;
+    }
+}
+
 #[tokio::test]
 async fn a_node_is_healthy_while_every_shard_knows_its_leader() {
     let mut cluster = start_with_target(3).await;
     let nodes: Vec<NodeId> = cluster.nodes().map(|(node, _)| node).collect();
     for node in &nodes {
         assert_eq!(health(&cluster, *node, "").await, ServingStatus::Serving);
-        assert_eq!(
-            health(&cluster, *node, ADMISSION_SERVICE).await,
-            ServingStatus::Serving
-        );
         assert_eq!(http(&cluster, *node, "/livez").await.0, 200);
-        assert_eq!(http(&cluster, *node, "/readyz").await.0, 200);
+        assert_eq!(
+            readiness_becomes(&cluster, *node, true).await.trim(),
+            "ready"
+        );
     }
     let (survivor, others) = nodes.split_first().unwrap();
     for other in others {
         cluster.kill(*other).await.unwrap();
     }
-    let deadline = Instant::now() + PATIENCE;
-    while health(&cluster, *survivor, ADMISSION_SERVICE).await != ServingStatus::NotServing {
-        assert!(Instant::now() < deadline, "ready without a quorum");
-        sleep(Duration::from_millis(50)).await;
-    }
-    let (status, _, text) = http(&cluster, *survivor, "/readyz").await;
-    assert_eq!(status, 503);
+    let text = readiness_becomes(&cluster, *survivor, false).await;
     assert!(text.starts_with("no leader known for"), "{text}");
     assert_eq!(
         health(&cluster, *survivor, "").await,
