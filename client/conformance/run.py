@@ -41,6 +41,10 @@ class Run:
         waits = sum(getattr(it, "for_ms", 0) + getattr(it, "ms", 0) for it in self.scenario.steps)
         return waits / 1000 + self.scenario.nodes * len(self.scenario.steps) / 4
 
+    def has_deadline(self) -> bool:
+        """True if a step fails because something comes late. Such a run would measure the crowd of the others."""
+        return any(getattr(it, "first_within_ms", None) for it in self.scenario.steps)
+
 
 async def play(run: Run, directory: Path, starts: asyncio.Semaphore) -> tuple[bool, str]:
     """Whether the run went as it should, and what failed."""
@@ -84,6 +88,14 @@ async def report(run: Run, jobs: asyncio.Semaphore, starts: asyncio.Semaphore) -
     return good
 
 
+async def failures_of(runs: list[Run], jobs: int, starts: int) -> list[str]:
+    """Plays the runs, `jobs` at a time, of which `starts` may be starting, and names those that failed."""
+    bounds = asyncio.Semaphore(jobs), asyncio.Semaphore(starts)
+    async with asyncio.TaskGroup() as group:
+        tasks = [group.create_task(report(run, *bounds)) for run in runs]
+    return [f"{run.scenario.name} ({run.program.name})" for run, it in zip(runs, tasks, strict=True) if not it.result()]
+
+
 def flaw_runs(scenarios: list[Scenario]) -> list[Run]:
     """A run for each flaw, and runs without one, which show that the flaw alone makes the difference."""
     runs = []
@@ -120,12 +132,9 @@ async def main() -> bool:
         parser.error("nothing to run; give --driver NAME=COMMAND")
     runs.sort(key=Run.effort, reverse=True)
     begun = time.monotonic()
-    jobs, starts = asyncio.Semaphore(arguments.jobs), asyncio.Semaphore(STARTS_PER_PROCESSOR * processors)
-    async with asyncio.TaskGroup() as group:
-        tasks = [group.create_task(report(run, jobs, starts)) for run in runs]
-    failed = [
-        f"{run.scenario.name} ({run.program.name})" for run, it in zip(runs, tasks, strict=True) if not it.result()
-    ]
+    crowd, timed = [it for it in runs if not it.has_deadline()], [it for it in runs if it.has_deadline()]
+    failed = await failures_of(crowd, arguments.jobs, STARTS_PER_PROCESSOR * processors)
+    failed += await failures_of(timed, min(arguments.jobs, processors), 1)
     print(f"\n{len(runs) - len(failed)} of {len(runs)} runs passed in {time.monotonic() - begun:.0f} s")
     if failed:
         print("Failed:", ", ".join(failed))
