@@ -25,6 +25,7 @@ FLAW_PATIENCE_S = 2.0
 # Runs mostly wait, but their processes are costly to start. So only this many for each processor start at a time.
 STARTS_PER_PROCESSOR = 2
 RUNS_PER_PROCESSOR = 10
+TIMED_RUNS_PER_PROCESSOR = 2
 LOG_LINES_SHOWN = 8
 
 
@@ -41,9 +42,10 @@ class Run:
         waits = sum(getattr(it, "for_ms", 0) + getattr(it, "ms", 0) for it in self.scenario.steps)
         return waits / 1000 + self.scenario.nodes * len(self.scenario.steps) / 4
 
-    def has_deadline(self) -> bool:
-        """True if a step fails because something comes late. Such a run would measure the crowd of the others."""
-        return any(getattr(it, "first_within_ms", None) for it in self.scenario.steps)
+    def is_timed(self) -> bool:
+        """True if a step judges when things arrive. Among many other runs, it would judge the runner's own stalls."""
+        judged = ("first_within_ms", "first_asks_max", "pause_kept")
+        return any(getattr(step, name, None) for step in self.scenario.steps for name in judged)
 
 
 async def play(run: Run, directory: Path, starts: asyncio.Semaphore) -> tuple[bool, str]:
@@ -132,9 +134,9 @@ async def main() -> bool:
         parser.error("nothing to run; give --driver NAME=COMMAND")
     runs.sort(key=Run.effort, reverse=True)
     begun = time.monotonic()
-    crowd, timed = [it for it in runs if not it.has_deadline()], [it for it in runs if it.has_deadline()]
+    crowd, timed = [it for it in runs if not it.is_timed()], [it for it in runs if it.is_timed()]
     failed = await failures_of(crowd, arguments.jobs, STARTS_PER_PROCESSOR * processors)
-    failed += await failures_of(timed, min(arguments.jobs, processors), 1)
+    failed += await failures_of(timed, min(arguments.jobs, TIMED_RUNS_PER_PROCESSOR * processors), 1)
     print(f"\n{len(runs) - len(failed)} of {len(runs)} runs passed in {time.monotonic() - begun:.0f} s")
     if failed:
         print("Failed:", ", ".join(failed))
