@@ -26,6 +26,8 @@ const EVERY_MS = 15_000;
 /** @param {TenantInTarget | undefined} within */
 const labelsIn = (within) => [...new Set(within?.quota?.limits.map(memberLabel))].filter(Boolean);
 
+const none = () => h("p", { class: "muted" }, "No member has use that counts now.");
+
 /** @param {Page} page @param {string} tenant @param {() => TenantInTarget | undefined} chosen */
 export function members(page, tenant, chosen) {
   const cursor = new Cursor();
@@ -69,7 +71,6 @@ export function members(page, tenant, chosen) {
     if (!poll.isLive) return undefined;
     const { caps = [], next_page_token = "" } = poll.data ?? {};
     const offset = capsOffset < caps.length ? capsOffset : 0;
-    const none = h("p", { class: "muted" }, "No member has use that counts now.");
     return [
       card(
         {
@@ -83,7 +84,7 @@ export function members(page, tenant, chosen) {
         },
         loaded(poll, (it) => [
           it.warnings.map((text) => notice({ tone: "warn" }, sentence(text))),
-          it.accounts.length > 0 ? accounts(within, it, poll.at, edit) : it.warnings.length === 0 && none,
+          it.accounts.length > 0 ? accounts(within, it, poll.at, edit) : it.warnings.length === 0 && none(),
         ]),
       ),
       caps.length > 0 &&
