@@ -179,7 +179,12 @@ test("a file with another target, or with several, says what it does", async (t)
 test("a target is made from a template, and replaces no other unawares", async (t) => {
   for (const { text } of TEMPLATES) {
     const { targets } = await api.post<{ targets: { warnings: string[] }[] }>("policy", text, { dry_run: true });
-    assert.deepEqual(targets[0]?.warnings, []);
+    // A label in the ledger concerns the programs that read it, however good the policy is.
+    const expected = text.includes("ledger_label") ? ["the ledger's rows are split"] : [];
+    assert.deepEqual(
+      targets[0]?.warnings.map((it) => it.split(" by ")[0]),
+      expected,
+    );
   }
   const { target, tab, replace, apply } = await open(t);
   const name = unique();

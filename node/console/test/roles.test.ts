@@ -84,8 +84,11 @@ test("a client that is bound to a tenant has one page, with only that tenant", a
 test("a confined observer learns nothing of other tenants and targets", async (t) => {
   const tab = await as(t, { roles: ["observer"], bound_tenant: "ours", targets: ["shop/*"] });
   const all = disclosed(tab);
+  const own = PAGES.find((it) => it.name === "tenant");
+  assert.ok(own);
   for (const page of PAGES) {
-    await visit(tab, page);
+    // One who is bound to a tenant gets its page in place of the list of all.
+    await visit(tab, page.name === "tenants" ? { ...page, data: own.data } : page);
     assert.doesNotMatch(await all(), /rival|secret\/|\b[79]770000\b|\$[79]\.77/, page.name);
   }
 });

@@ -83,8 +83,8 @@ test("a principal that is bound to a tenant sees only its history, and as a clie
   await tab.sees(new RegExp(`^Admitted in 1 h\\s*${own} calls?$`));
   assert.ok(!(await tab.page.locator("body").innerText()).includes("globex"));
 
-  // The page learns of the change from the refusal.
-  tab.expectFailures(/^403 v1\/history/);
+  // The page learns of the change from the refusal of any of its polls.
+  tab.expectFailures(/^403 v1\/(history|overview)/);
   await root.post("access", { set_principal: { name: "acme's own", roles: ["ROLE_CLIENT"] } });
   // This hastens the next poll. A click could come too late, after the page has gone.
   await tab.page.evaluate(() => dispatchEvent(new Event("online")));
