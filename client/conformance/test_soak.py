@@ -173,12 +173,22 @@ def test_sliding_agrees_with_the_runner() -> None:
 
 
 def test_a_quota_allows_for_late_arrivals_once_and_not_in_each_period() -> None:
-    assert windows.sliding_starts([0.9, 10.1, 20.1, 30.1], 10, 1, lag=1).calls == 1
-    assert windows.sliding_starts([0, 9.6, 19.2, 28.8], 10, 1, lag=1).calls == 2
+    assert windows.sliding_starts([0.9, 10.1, 20.1, 30.1], 10, 1, lag=lambda _: 1).calls == 1
+    assert windows.sliding_starts([0, 9.6, 19.2, 28.8], 10, 1, lag=lambda _: 1).calls == 2
+
+
+def test_a_burst_lets_a_quotas_calls_be_later_but_no_more(record: Record) -> None:
+    times = record.calls[Stream("quota", "a")].arrived
+    set_calls(record, "quota", [it + 3 if 50 < it < 51 else it for it in times])
+    assert failures(record) == [("cap", "quota, quota of a")]
+    record.spans, record.refusals = [Span("burst", 48, 53)], [1]
+    assert failures(record) == []
+    add_calls(record, "quota", 1, 55)
+    assert failures(record) == [("cap", "quota, quota of a")]
 
 
 def test_a_late_arrival_counts_in_the_earlier_fixed_window_only_if_that_has_room() -> None:
-    slack = windows.Slack(lag=1, in_flight=1)
+    slack = windows.Slack(lag=lambda _: 1, in_flight=1)
     assert windows.fixed([5, 10.5, 12, 13], 10, 2, slack).calls == 2
     assert windows.fixed([4, 5, 10.5, 12, 13], 10, 2, slack).calls == 3
     assert windows.fixed([10.4, 10.5, 12, 13], 10, 2, slack).calls == 3

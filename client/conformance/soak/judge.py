@@ -13,6 +13,8 @@ from .record import Calls, Counts, Finding, Record, Stream
 # A tenant's own limit counts starts, and the provider sees arrivals, which are later by the reply window and the send
 # spread. Limits that the provider enforces get no such allowance.
 START_LAG_S = 1.0
+# In an overload, nodes and clients lengthen the reply window. The protocol allows up to a period.
+OVERLOADED_START_LAG_S = PERIOD_S
 # A leader reads the wall clock once a minute, and NTP may slew it by 30 ms in between. A start may also be granted a
 # horizon of 30 ms ahead.
 RESET_LEAD_S = 0.06
@@ -25,20 +27,26 @@ USED_MIN = 0.5
 PREPAID_MIN = 0.5
 
 
-def peak_of(cap: Cap, calls: Calls, workers: int) -> windows.Peak:
+def start_lag(record: Record) -> windows.Lag:
+    """Goes by the injected bursts, and not by the reply windows that Weir names."""
+    bursts = [(it.begin, it.end + OVERLOADED_START_LAG_S) for it in record.during("burst")]
+    return lambda at: OVERLOADED_START_LAG_S if any(begin <= at <= end for begin, end in bursts) else START_LAG_S
+
+
+def peak_of(cap: Cap, calls: Calls, workers: int, lag: windows.Lag) -> windows.Peak:
     if not calls.arrived:
         return windows.Peak(0, 0)
     match cap.kind:
         case "sliding" if cap.each:
-            return windows.sliding_starts(calls.arrived, cap.per_s, cap.calls, START_LAG_S)
+            return windows.sliding_starts(calls.arrived, cap.per_s, cap.calls, lag)
         case "sliding":
             return windows.sliding([it for it in calls.arrived if it >= cap.after_s], cap.per_s)
         case "bucket":
             return windows.bucket(calls.arrived, cap.calls / cap.per_s)
         case "fixed":
             begin = calls.arrived_unix[0] - calls.arrived[0]
-            slack = windows.Slack(START_LAG_S, RESET_LEAD_S, workers, begin) if cap.each else windows.Slack()
-            peak = windows.fixed(calls.arrived_unix, cap.per_s, cap.calls, slack)
+            slack = windows.Slack(lambda at: lag(at - begin), RESET_LEAD_S, workers, begin)
+            peak = windows.fixed(calls.arrived_unix, cap.per_s, cap.calls, slack if cap.each else windows.Slack())
             return peak._replace(at=peak.at - begin)
         case "slots":
             return windows.slots(calls.arrived, calls.answered)
@@ -96,7 +104,7 @@ def cap_of(record: Record, target: Target, cap: Cap, tenants: Sequence[str]) -> 
     if cap.upstream:
         streams = [it.only(lambda _, upstream: upstream == cap.upstream) for it in streams]
     known = list(histories(record, cap, streams))
-    peak = windows.highest([peak_of(cap, it, target.workers) for it in known])
+    peak = windows.highest([peak_of(cap, it, target.workers, start_lag(record)) for it in known])
     yield kept(record, subject, peak, cap.depth or cap.calls, cap.per_s)
     if cap.lowered:
         peak = peak_while_lowered(record, cap, known[-1].arrived)

@@ -83,7 +83,7 @@ class Span(NamedTuple):
 
     `quiet`: the load has stopped. `outage`: a majority is dead. `lost`: from the backup until the cluster's end.
     `restore`: from then until a new cluster runs. `used up`: its limits still count what the backup may have missed.
-    `lowered`: the lower caps are certainly in force. `burst`: the nodes are overloaded, which excuses nothing.
+    `lowered`: the lower caps are certainly in force. `burst`: the nodes are overloaded, which excuses no cap.
     """
 
     kind: SpanKind

@@ -2,8 +2,11 @@
 
 import math
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
+
+# How long before a given arrival its call may have started.
+Lag = Callable[[float], float]
 
 
 class Peak(NamedTuple):
@@ -26,7 +29,7 @@ def sliding(times: Sequence[float], per: float) -> Peak:
     return highest(peaks)
 
 
-def sliding_starts(times: Sequence[float], per: float, cap: int, lag: float) -> Peak:
+def sliding_starts(times: Sequence[float], per: float, cap: int, lag: Lag) -> Peak:
     """As `sliding`, for the starts of calls that arrived up to `lag` later.
 
     Each call gets the earliest start that its arrival and the cap allow, so no other choice could fit if this does not.
@@ -36,7 +39,7 @@ def sliding_starts(times: Sequence[float], per: float, cap: int, lag: float) -> 
     for at in times:
         # The microsecond keeps rounding from putting both calls into one window.
         room_at = starts[-cap] + per + 1e-6 if len(starts) >= cap else -math.inf
-        starts.append(min(at, max(at - lag, room_at, *starts[-1:])))
+        starts.append(min(at, max(at - lag(at), room_at, *starts[-1:])))
     return sliding(starts, per)
 
 
@@ -52,7 +55,7 @@ def bucket(times: Sequence[float], rate: float) -> Peak:
 class Slack(NamedTuple):
     """How far from its arrival a call may have been counted."""
 
-    lag: float = 0
+    lag: Lag = lambda _: 0
     lead: float = 0
     in_flight: int = 0
     """The most calls that can be on their way at a reset."""
@@ -69,7 +72,8 @@ def fixed(unix_times: Sequence[float], per: float, cap: int, slack: Slack) -> Pe
     carried_back: Counter[int] = Counter()
     peaks = []
     for at in unix_times:
-        earlier, window, later = (int(it // per) for it in (max(at - slack.lag, slack.since), at, at + slack.lead))
+        earliest = max(at - slack.lag(at), slack.since)
+        earlier, window, later = (int(it // per) for it in (earliest, at, at + slack.lead))
         if earlier < window and windows[earlier] < cap and carried_back[earlier] < slack.in_flight:
             carried_back[earlier] += 1
             window = earlier
