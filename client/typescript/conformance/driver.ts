@@ -6,6 +6,7 @@ import { Agent, request } from "node:https";
 import { createInterface } from "node:readline";
 import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
+import { createSecureContext } from "node:tls";
 import { DeniedError, InvalidError, Weir, WeirError, type Call, type Grant, type Mode, type Units } from "weir-client";
 
 interface Command {
@@ -46,7 +47,8 @@ function callOf({ call }: Command): Call {
 /** The global `fetch` cannot present a certificate. This one does, for requests such as the client makes. */
 function fetchWithTls(command: Command): typeof fetch {
   const [ca, cert, key] = [command.ca, command.cert, command.key].map((file) => file && readFileSync(file));
-  const agent = new Agent({ keepAlive: true, ca, cert, key });
+  // Node would otherwise parse the files again for each connection, and stall when a crowd connects.
+  const agent = new Agent({ keepAlive: true, secureContext: createSecureContext({ ca, cert, key }) });
   return async (url, init) => {
     const { method, headers, body, signal } = init as RequestInit & { body?: string; signal: AbortSignal };
     const options = { agent, method, signal, headers: Object.fromEntries(new Headers(headers)) };
