@@ -43,8 +43,8 @@ class Run:
         return waits / 1000 + self.scenario.nodes * len(self.scenario.steps) / 4
 
     def is_timed(self) -> bool:
-        """True if a step judges when things arrive. Among many other runs, it would judge the runner's own stalls."""
-        judged = ("first_within_ms", "first_asks_max", "pause_kept")
+        """True if a step judges when or how often things arrive. Among many other runs, it would judge their stalls."""
+        judged = ("first_within_ms", "first_asks_max", "pause_kept", "asks")
         return any(getattr(step, name, None) for step in self.scenario.steps for name in judged)
 
 
