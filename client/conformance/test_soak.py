@@ -179,7 +179,7 @@ def test_a_quota_allows_for_late_arrivals_once_and_not_in_each_period() -> None:
 
 def test_a_burst_lets_a_quotas_calls_be_later_but_no_more(record: Record) -> None:
     times = record.calls[Stream("quota", "a")].arrived
-    set_calls(record, "quota", [it + 3 if 50 < it < 51 else it for it in times])
+    set_calls(record, "quota", [it + 2 if 50 < it < 51 else it for it in times])
     assert failures(record) == [("cap", "quota, quota of a")]
     record.spans, record.refusals = [Span("burst", 48, 53)], [1]
     assert failures(record) == []

@@ -13,8 +13,8 @@ from .record import Calls, Counts, Finding, Record, Stream
 # A tenant's own limit counts starts, and the provider sees arrivals, which are later by the reply window and the send
 # spread. Limits that the provider enforces get no such allowance.
 START_LAG_S = 1.0
-# In an overload, nodes and clients lengthen the reply window. The protocol allows up to a period.
-OVERLOADED_START_LAG_S = PERIOD_S
+# An overloaded node raises the reply window to 2 s, to which the send spread adds. That outlasts a burst for a while.
+OVERLOADED_START_LAG_S = 2.25
 # A leader reads the wall clock once a minute, and NTP may slew it by 30 ms in between. A start may also be granted a
 # horizon of 30 ms ahead.
 RESET_LEAD_S = 0.06
@@ -29,7 +29,7 @@ PREPAID_MIN = 0.5
 
 def start_lag(record: Record) -> windows.Lag:
     """Goes by the injected bursts, and not by the reply windows that Weir names."""
-    bursts = [(it.begin, it.end + OVERLOADED_START_LAG_S) for it in record.during("burst")]
+    bursts = [(it.begin, it.end + PERIOD_S) for it in record.during("burst")]
     return lambda at: OVERLOADED_START_LAG_S if any(begin <= at <= end for begin, end in bursts) else START_LAG_S
 
 
