@@ -98,6 +98,8 @@ pub const UNRELEASED_MEMORY_MIN: Micros = 600 * SECOND;
 pub const LAPSE_HORIZONS: u64 = 4;
 /// Burst while others wait, in horizons.
 pub const BUSY_BURST_HORIZONS: u64 = 4;
+/// The longest round trip that distance explains. A pacer makes up for a longer one only within its burst after idle time.
+pub const ROUND_TRIP_MAX: Micros = 500_000;
 /// How long a lapsed ticket keeps its place at least.
 pub const EXPIRE_MIN: Micros = 10 * SECOND;
 /// How long a lapsed ticket keeps its place at most. Until then it counts towards the bounds on tickets, and most

@@ -301,6 +301,15 @@ impl Rules {
     }
 }
 
+/// Version 5, for overloaded nodes.
+impl Rules {
+    /// What a pacer makes up for a slow caller is bounded by its burst after idle time, or by the longest real round trip. Before,
+    /// it grew with the reply window, so that a backlog was served in bursts, with a standstill in every period.
+    pub(crate) const fn bounds_credit_of_slow_callers(self) -> bool {
+        self.includes(Rules::V5)
+    }
+}
+
 /// Version 5, for the memory of busy targets.
 impl Rules {
     /// The schedule of expiries drops the log entries whose grants have all ended. Before, it kept each for ten minutes or

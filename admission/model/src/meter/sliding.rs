@@ -169,7 +169,8 @@ impl Meter {
         } else {
             idle.min(4 * ns(horizon))
         };
-        let slow = busy.max(ns(2 * window.unwrap_or(0)) / 3) + self.cap_time(units);
+        let round_trip = (ns(2 * window.unwrap_or(0)) / 3).min(idle.max(ns(SECOND / 2)));
+        let slow = busy.max(round_trip) + self.cap_time(units);
         slow.min(ns(self.limit.burst.unwrap_or(u64::MAX)))
     }
 }

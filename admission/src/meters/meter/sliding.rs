@@ -13,7 +13,7 @@ use super::pacer::Pacer;
 use super::window::Window;
 use super::{Need, Pace, Spec};
 use crate::estimate::{Cost, Counted};
-use crate::limits::{BUSY_BURST_HORIZONS, PACED_PERIOD_MAX, RECALL_TAKES};
+use crate::limits::{BUSY_BURST_HORIZONS, PACED_PERIOD_MAX, RECALL_TAKES, ROUND_TRIP_MAX};
 use crate::meters::margin::{Margin, Start};
 use crate::types::time::{Time, nanos};
 use crate::types::units::at;
@@ -36,8 +36,8 @@ pub(super) struct Sliding {
 pub(super) struct Credit {
     /// The credit, in nanoseconds of cap time.
     burst: i128,
-    /// True if the credit also makes up for the slowness of the caller.
-    for_slow_caller: bool,
+    /// If the credit also makes up for the slowness of the caller, the longest round trip that it covers, in nanoseconds.
+    round_trip_max: Option<i128>,
 }
 
 impl Sliding {
@@ -137,9 +137,16 @@ impl Sliding {
             Some(_) | None => idle,
         };
         let for_slow_caller = pace.busy.is_some() && pace.rules.paces_for_slow_callers();
+        // An overloaded node gives reply windows of seconds. So much credit would be spent at once, and a period later the
+        // log would let nothing start for as long, again and again.
+        let round_trip_max = if pace.rules.bounds_credit_of_slow_callers() {
+            idle.max(nanos(ROUND_TRIP_MAX))
+        } else {
+            i128::MAX
+        };
         Credit {
             burst,
-            for_slow_caller,
+            round_trip_max: for_slow_caller.then_some(round_trip_max),
         }
     }
 
@@ -153,11 +160,11 @@ impl Sliding {
     ) {
         let cap_time = spec.cap_time(counted.paced);
         let mut saved = credit.burst;
-        if credit.for_slow_caller {
+        if let Some(round_trip_max) = credit.round_trip_max {
             // Slow callers come for their starts a round trip late, which is about two thirds of their window. The pace
             // may make up for that and for one missed start, but not beyond a burst that the policy names.
             let round_trip = nanos(start.within.unwrap_or(0)).saturating_mul(2) / 3;
-            saved = saved.max(round_trip).saturating_add(cap_time);
+            saved = (saved.max(round_trip.min(round_trip_max))).saturating_add(cap_time);
             saved = saved.min(spec.limit.burst.map_or(saved, nanos));
         }
         self.pacer
@@ -268,4 +275,54 @@ fn allowance(logged: u128, need: Need, most: u64) -> u64 {
         .saturating_mul(u128::from(need.sigmas_milli))
         .div_ceil(1_000);
     u64::try_from(wanted).unwrap_or(most).min(most)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::meters::meter::Meter;
+    use crate::{DimensionName, LimitName, Micros, Policy, Rules};
+
+    const MS: Micros = 1_000;
+
+    /// How many calls with this reply window start at once while others wait, under a cap of 100 for each second of the period.
+    fn starts_at_once(rules: Rules, per: Micros, within: Micros) -> usize {
+        let (name, dimension) = (LimitName::new("limit"), DimensionName::new("requests"));
+        let limit = Limit {
+            enforced_by: EnforcedBy::Us,
+            ..Limit::new(name.unwrap(), dimension.unwrap(), per / (10 * MS), per)
+        };
+        let mut meter = Meter::new(limit, 0, &Policy::default());
+        let (at, within) = (Time::ZERO.after(per), Some(within));
+        let pace = Pace {
+            largest: &Default::default(),
+            busy: Some(30 * MS),
+            rules,
+        };
+        let need = Need {
+            cost: 1,
+            ..Need::default()
+        };
+        let mut starts = 0;
+        while meter.earliest(at, need) == at {
+            meter.charge(Start { at, within }, Counted::exact(1), pace);
+            starts += 1;
+        }
+        starts
+    }
+
+    #[test]
+    fn a_long_reply_window_gives_no_more_credit_than_idleness_or_a_real_round_trip() {
+        // One call starts without credit, and one makes up for a missed start.
+        for (per_ms, within_ms, before, now) in [
+            (5_000, 3_000, 202, 52),
+            (1_000, 450, 32, 32),
+            (2_000, 1_500, 102, 52),
+            (10_000, 3_000, 202, 102),
+            (60_000, 3_000, 202, 202),
+        ] {
+            let starts = |rules| starts_at_once(rules, per_ms * MS, within_ms * MS);
+            assert_eq!((starts(Rules::V4), starts(Rules::V5)), (before, now));
+        }
+    }
 }
