@@ -87,6 +87,8 @@ export const WINDOW_MIN_MS = 50;
 export const WINDOW_MAX_MS = 10_000;
 /** Recent answers from which that time is chosen. */
 export const WINDOW_SAMPLES = 16;
+/** The longest `send_spread` that a policy has by default. A call that is later still than its window draws a warning. */
+export const SEND_SPREAD_USUAL_MS = 100;
 /** Late grants in a row after which `tryAdmit` defers, and `admit` pauses and warns. */
 export const LATE_IN_A_ROW_MAX = 4;
 /** The node's bound for the requests of one attempt. */

@@ -231,3 +231,34 @@ test("a running call is confirmed once, and extended until its release", async (
     [],
   );
 });
+
+test("a call that a busy event loop holds up is said to be that late, and later calls ask for more time", async (t) => {
+  const [probe, name] = [new Probe(t), await target([SLOT])];
+  const block = (ms: number) => void Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+  let windowMs = 0;
+  probe.fault = async ({ path }, pass) => {
+    const response = await pass();
+    if (path !== "/v1/admit" || !response.ok) return response;
+    return Response.json({ ...((await response.json()) as object), send_within_ms: windowMs });
+  };
+  // Other work takes this long in the turn of the loop in which the request would connect.
+  const call = (busyMs: number) =>
+    probe.weir.run({ target: name, cost: ONE }, async () => {
+      setImmediate(block, busyMs);
+      await sleep(busyMs + 20);
+    });
+  const stalls = () => probe.warnings.filter((it) => it.includes("send_spread")).length;
+  windowMs = 10_000;
+  await call(400);
+  await call(400);
+  assert.equal(stalls(), 0);
+  windowMs = 1000;
+  await call(1200);
+  const lates = (await probe.releases()).map((it) => it.sent_late_ms as number | undefined);
+  assert.deepEqual(
+    lates.map((it) => it && it >= 400),
+    [true, true, undefined],
+  );
+  assert.ok((probe.bodies("admit").at(-1)?.send_within_ms as number) >= 800);
+  assert.equal(stalls(), 1);
+});

@@ -1,6 +1,7 @@
 /**
  * One call. It is checked here, and an `attempt` asks for it until it has the terms of a `grant` or gives the caller a
  * `ticket`. `trail` numbers its requests, `release` says how it ended, and `window` learns how long answers take.
+ * `departure` measures how late it leaves the process.
  * With its `handle`, another process can release it. `routing` has what concerns upstreams, and `failure` reads errors.
  */
 

@@ -7,6 +7,7 @@ import { LEFT } from "../provider/response.js";
 import { hasStatus } from "../transport/outbox.js";
 import { after } from "../util/time.js";
 import type { Attempt, Granted, Terms } from "./attempt.js";
+import { Departure } from "./departure.js";
 import type { Parts } from "./parts.js";
 import { endingOf, release, warnOfUnused, type Ending, type Released, type Result } from "./release.js";
 
@@ -18,8 +19,8 @@ export class Running {
   /** How the call has ended, once it is released. */
   ending: Ending | undefined;
   readonly #parts: Parts;
-  /** How late the call was when it last had the chance to be sent; `undefined` if that was too late. */
-  #lateMs: number | undefined;
+  /** From when the call last had the chance to be sent; `undefined` if that was too late. */
+  #departure: Departure | undefined;
   #isLeft = false;
   #stopBeat: (() => void) | undefined;
   #stopConfirmation: (() => void) | undefined;
@@ -44,7 +45,7 @@ export class Running {
     if (terms.confirmAfterMs !== undefined) {
       // Not while `renew` could still let the call go later than it is said to have gone.
       const dueMs = Math.max(terms.confirmAfterMs, terms.sendWithinMs + 2);
-      this.#stopConfirmation = after(dueMs, () => void this.#extend(terms, this.#lateMs), true);
+      this.#stopConfirmation = after(dueMs, () => void this.#extend(terms, this.#departure?.lateMs()), true);
     }
     return true;
   }
@@ -52,9 +53,10 @@ export class Running {
   isCurrent(): boolean {
     if (this.released) return false;
     if (!("grant" in this.terms)) return true;
-    const lateMs = this.terms.lateMs();
-    this.#lateMs = lateMs <= this.terms.sendWithinMs ? lateMs : undefined;
-    return this.#lateMs !== undefined;
+    this.#departure?.cancel();
+    const isInTime = this.terms.lateMs() <= this.terms.sendWithinMs;
+    this.#departure = isInTime ? new Departure(this.#parts, this.terms) : undefined;
+    return isInTime;
   }
 
   stopTimers(): void {
@@ -91,7 +93,8 @@ export class Running {
     this.stopTimers();
     const { terms } = this;
     if ("grant" in terms) {
-      const held = { grant: terms.grant, target: this.attempt.call.target, lateMs: this.#lateMs };
+      if (ending.outcome === "not_sent") this.#departure?.cancel();
+      const held = { grant: terms.grant, target: this.attempt.call.target, lateMs: this.#departure?.lateMs() };
       return (this.released = this.#parts.outbox.track(release(this.#parts, held, ending)));
     }
     terms.end(ending);
@@ -109,7 +112,7 @@ export class Running {
       "abandoned",
       "a grant was never released; use run or `await using`, and read or cancel every body",
     );
-    this.#lateMs = undefined;
+    this.#departure = undefined;
     void this.end({ outcome: "failed" });
   }
 
