@@ -42,6 +42,8 @@ def describe(prompt: str) -> Call:
         return Call(target, tenant=uuid.UUID(int=7), cost={"tokens": importlib.import_module("numpy").int64(100)})
     if case == "routed":
         return Call(target, cost={"requests": 1}, upstreams=["east", "west"], avoid=["east"])
+    if case == "large":
+        return Call(target, cost={"requests": 1}, upstreams=["east", "west"])
     if case == "held":
         if is_first(case):
             with sync.Client(SEEDS) as client, client.admit(target, cost={"turns": 1}, labels={"case": case}):
@@ -56,6 +58,10 @@ def describe(prompt: str) -> Call:
 
 def complete(prompt: str) -> dict[str, Any]:
     _, case = prompt.split()
+    if case == "large":
+        with (HERE / "upstreams").open("a") as upstreams:
+            print(granted_upstream(), file=upstreams)
+        refused_by_sdk(case)
     with (HERE / "calls").open("a") as calls:
         print(case, file=calls)
     if case == "routed":
@@ -72,7 +78,7 @@ def refused_by_sdk(case: str) -> None:
     sdk = importlib.import_module("anthropic" if case == "anthropic" else "openai")
     options = {"base_url": os.environ["PROVIDER"], "api_key": "unused", "max_retries": 0}
     api = sdk.Anthropic(**options).messages if case == "anthropic" else sdk.OpenAI(**options).chat.completions
-    api.create(model="any", max_tokens=1, messages=[{"role": "user", "content": "hello"}])
+    api.create(model="any", max_tokens=1, messages=[{"role": "user", "content": case}])
 
 
 def used(response: dict[str, Any]) -> dict[str, int]:

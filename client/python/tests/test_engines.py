@@ -30,6 +30,7 @@ from weir_client import Call, Client, Deferral, Invalid, Outcome, Throttled, Wro
 
 T = TypeVar("T")
 SDKS = ["openai", "anthropic"]
+TOO_LARGE = "Request too large for m on tokens per min"
 
 Submit = Callable[[str], Callable[[], Any]]
 """Starts a task with a prompt, and returns what waits for its result."""
@@ -90,6 +91,16 @@ class App:
         self.expect_tokens(refused, len(SDKS) * (100 + 7))
         assert submit(f"{self.weir.routed_target()} routed")()["text"] == "west"
 
+    def upstreams(self) -> list[str]:
+        """Where the case `large` was sent, sorted."""
+        return sorted((self.directory / "upstreams").read_text().split())
+
+    def check_too_large(self, submit: Submit) -> None:
+        """Each example has retries left, which a call that is too large for both upstreams must not use."""
+        with pytest.raises(Exception, match=TOO_LARGE):
+            submit(f"{self.weir.routed_target()} large")()
+        assert self.upstreams() == ["east", "west"]
+
     def check_plain_values(self, submit: Submit) -> None:
         """A UUID as tenant, numpy's integer as cost, and no priority."""
         target = self.weir.target({"requests": 10, "tokens": 1000}, "10m", priorities={"only": 1})
@@ -111,11 +122,12 @@ class Refusal(Exception):
 
 
 class Refusing(BaseHTTPRequestHandler):
-    """A provider that answers 429, in a form that both SDKs read."""
+    """A provider that answers 429, in a form that both SDKs read. It finds the prompt `large` too large."""
 
     def do_POST(self) -> None:
-        self.rfile.read(int(self.headers["content-length"]))
-        body = json.dumps({"type": "error", "error": {"type": "rate_limit_error", "message": "slow down"}}).encode()
+        prompt = json.loads(self.rfile.read(int(self.headers["content-length"])))["messages"][0]["content"]
+        message = f"{TOO_LARGE} (TPM): Limit 30000, Requested 90000." if prompt == "large" else "slow down"
+        body = json.dumps({"type": "error", "error": {"type": "rate_limit_error", "message": message}}).encode()
         self.send_response(429)
         for name, value in {"content-type": "application/json", "retry-after-ms": "100"}.items():
             self.send_header(name, value)
@@ -148,8 +160,9 @@ def test_celery(app: App) -> None:
     flags = ["--concurrency=1", "--max-tasks-per-child=4", "--without-mingle"]
     app.start("celery", "--app", "celery_tasks", "worker", *flags, BROKER=broker)
     with Celery(broker=broker, backend=broker) as sender:
-        # The deferred task has no retries left.
         send: Any = functools.partial(sender.send_task, "celery_tasks.ask")
+        app.check_too_large(lambda prompt: send([prompt]).get)
+        # The deferred task has no retries left.
         app.check(lambda prompt: send([prompt], retries=3 * ("held" in prompt)).get)
 
         app.check_cancel("revoked", lambda prompt: send([prompt]), AsyncResult.revoke)
@@ -376,7 +389,7 @@ def test_restate(app: App) -> None:
 
         def result() -> Any:
             response = http.post(url, json=prompt, headers=key)
-            if response.status_code == 422:
+            if response.status_code in (413, 422):
                 raise ValueError(response.text)
             return response.raise_for_status().json()
 
@@ -397,6 +410,7 @@ def test_restate(app: App) -> None:
         kill_the_service()
         http.patch(f"http://{admin}/invocations/{invocation}/cancel").raise_for_status()
 
+    app.check_too_large(submit)
     app.check(submit, kill_the_service)
     app.check_cancel("revoked", send, cancel_in_another_process)
     app.check_plain_values(submit)
@@ -425,6 +439,7 @@ def test_dbos(app: App, monkeypatch: pytest.MonkeyPatch, asynchronous: bool) -> 
     # Enqueueing is the one way to start both kinds of workflow from here.
     workflow: Any = ask if asynchronous else example["ask"]
     start: Any = functools.partial(DBOS.enqueue_workflow, "unlimited", workflow)
+    app.check_too_large(lambda prompt: start(prompt).get_result)
     app.check(lambda prompt: start(prompt).get_result)
     with pytest.raises(Throttled):
         once(f"{app.target()} broke")
@@ -454,11 +469,11 @@ def test_airflow(app: App) -> None:
         "AIRFLOW__CORE__LOAD_EXAMPLES": "false",
         "AIRFLOW__CORE__PARALLELISM": "1",
     }
-    held, free, refused = app.held_target(15), app.target(), app.target()
+    held, free, refused, routed = app.held_target(15), app.target(), app.target(), app.weir.routed_target()
     assert app.start("airflow", "db", "migrate", **env).wait() == 0
     app.start("airflow", "api-server", "--apps=execution", "--host=127.0.0.1", f"--port={port}", **env)
     assert app.start("airflow", "dags", "reserialize", **env).wait() == 0
-    for target, case in [(held, "held"), (free, "free"), (free, "huge"), (refused, "openai")]:
+    for target, case in [(held, "held"), (free, "free"), (free, "huge"), (refused, "openai"), (routed, "large")]:
         flags = ["--run-id", case, "--conf", json.dumps({"prompt": f"{target} {case}"})]
         assert app.start("airflow", "dags", "trigger", "chat", *flags, **env).wait() == 0
     eventually(lambda: listens(port), "the API server listens")
@@ -466,14 +481,18 @@ def test_airflow(app: App) -> None:
 
     with closing(sqlite3.connect(app.directory / "home/airflow.db", timeout=30)) as database:
         ended = "select run_id, state, try_number from task_instance where state in ('success', 'failed')"
-        eventually(lambda: len(database.execute(ended).fetchall()) == 4, "all tasks ended", within=180)
+        eventually(lambda: len(database.execute(ended).fetchall()) == 5, "all tasks ended", within=180)
         assert sorted(database.execute(ended)) == [
             ("free", "success", 1),
             ("held", "success", 1),
             ("huge", "failed", 1),
+            ("large", "failed", 1),
             ("openai", "success", 2),
         ]
         assert database.execute("select * from task_reschedule").fetchall()
+    assert app.upstreams() == ["east", "west"]
+    [log] = app.directory.glob("home/logs/dag_id=chat/run_id=large/*/*.log")
+    assert TOO_LARGE in log.read_text()
     assert [call for call in app.calls() if call != "openai"] == ["free", "held"]
     app.expect_tokens(refused, 100 + 7)
     app.expect_tokens(held, 7)

@@ -55,7 +55,8 @@ def gated(
     """Runs a task when Weir admits it. Put it directly below `@app.task`.
 
     Deferrals do not count against `max_retries`. A task that is called directly or eagerly waits in place.
-    With `autoretry_for=(Throttled,)` it is retried after every 429, whichever library raised it.
+    With `autoretry_for=(Throttled,)` it is retried after every 429, whichever library raised it, unless its
+    call is too large for all its upstreams.
 
     Args:
         client: It may be made before the worker forks.

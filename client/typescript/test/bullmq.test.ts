@@ -6,7 +6,21 @@ import { Queue, Worker, type Job } from "bullmq";
 import OpenAI from "openai";
 import { currentGrant, gated, type Processor } from "weir-client/bullmq";
 import { programs, project, runProgram } from "./support/guide.ts";
-import { freePort, limit, ONE, Probe, SLOT, start, stop, target, until, used, waiting } from "./support/index.ts";
+import {
+  freePort,
+  limit,
+  ONE,
+  Probe,
+  SLOT,
+  start,
+  stop,
+  target,
+  tooSmall,
+  until,
+  UPSTREAMS,
+  used,
+  waiting,
+} from "./support/index.ts";
 
 const connection = { host: "127.0.0.1", port: await freePort() };
 const valkey = start("valkey-server", ["--bind", connection.host, "--port", String(connection.port), "--save", ""]);
@@ -82,6 +96,17 @@ test("a 429 spends no attempt, and a refusal is not retried", async (t) => {
   await until(() => ended.length === 2, "both jobs");
   assert.match(ended[0]?.failedReason ?? "", /^Weir did not admit/);
   assert.deepEqual([ended[0]?.attemptsMade, ended[1]?.failedReason, await used(weir, name)], [1, undefined, [6]]);
+});
+
+test("a job that is too large tries each upstream once, and is not retried", async (t) => {
+  const [{ weir }, { name, url, paths }] = [new Probe(t), await tooSmall(t)];
+  const sdk = new OpenAI({ apiKey: "none", baseURL: url, maxRetries: 0 });
+  const work = () => sdk.post(`/${currentGrant().upstream ?? ""}`);
+  const { queue, ended } = serve(t, gated(weir, { gate: { target: name, cost: ONE, upstreams: UPSTREAMS } }, work));
+  const job = await queue.add("large", {}, { attempts: 3 });
+  await until(async () => ended.length > 0 && (await job.isFailed()), "the job's end");
+  assert.deepEqual([paths.sort(), ended.map((it) => it.attemptsMade)], [["/east", "/west"], [1]]);
+  assert.match(ended[0]?.failedReason ?? "", /429 Request too large/);
 });
 
 test("the guide's program runs", async () => {

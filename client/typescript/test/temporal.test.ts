@@ -6,10 +6,24 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import { Client, Connection, type WorkflowHandle } from "@temporalio/client";
 import { bundleWorkflowCode, DefaultLogger, NativeConnection, Runtime, Worker } from "@temporalio/worker";
+import OpenAI from "openai";
 import { Weir } from "weir-client";
-import { weirPlugin } from "weir-client/temporal";
+import { currentGrant, weirPlugin } from "weir-client/temporal";
 import { programs, project, runProgram } from "./support/guide.ts";
-import { freePort, limit, ONE, SLOT, start, stop, target, until, used, waiting } from "./support/index.ts";
+import {
+  freePort,
+  limit,
+  ONE,
+  SLOT,
+  start,
+  stop,
+  target,
+  tooSmall,
+  until,
+  UPSTREAMS,
+  used,
+  waiting,
+} from "./support/index.ts";
 import type { call, Work } from "./support/workflows.ts";
 
 const port = await freePort();
@@ -20,7 +34,11 @@ Runtime.install({ logger });
 
 const weir = new Weir({ ungatedAfterMs: 60_000, tryTimeoutMs: 10_000 });
 const ran: string[] = [];
-const gate = (work: Work) => ({ target: work.target, cost: { requests: work.requests ?? 1 } });
+const gate = (work: Work) => ({
+  target: work.target,
+  cost: { requests: work.requests ?? 1 },
+  upstreams: work.upstreams,
+});
 const plugins = [weirPlugin(weir, { activities: { gated: gate }, waitInPlaceMs: 100 })];
 const workflowBundle = await bundleWorkflowCode({
   workflowsPath: join(import.meta.dirname, "support/workflows.ts"),
@@ -30,6 +48,8 @@ const workflowBundle = await bundleWorkflowCode({
 await until(() => server.output().includes(`:${port}`), "Temporal");
 
 function activity(work: Work): Promise<string> {
+  if (work.url)
+    return new OpenAI({ apiKey: "none", baseURL: work.url, maxRetries: 0 }).post(`/${currentGrant().upstream ?? ""}`);
   ran.push(work.name);
   return work.fails ? Promise.reject(new Error("a real failure")) : Promise.resolve(work.name);
 }
@@ -121,6 +141,15 @@ test("refusals are not retried, and a cancel gives up the place", async () => {
   await assert.rejects(handle.result());
   await weir.flush(30_000);
   assert.deepEqual([await waiting(work.target), ran], [0, []]);
+});
+
+test("an activity that is too large tries each upstream once, and is not retried", async (t) => {
+  const { name, url, paths } = await tooSmall(t);
+  const work = { name: "large", target: name, upstreams: UPSTREAMS, url };
+  const handle = await begin(["gated", work, { retry: { maximumAttempts: 3, initialInterval: 10 } }]);
+  const failure = await handle.result().catch((error: unknown) => error);
+  assert.deepEqual([paths.sort(), typeOf(failure)], [["/east", "/west"], "RateLimitError"]);
+  assert.match((failure as { cause: { cause: Error } }).cause.cause.message, /^429 Request too large/);
 });
 
 test("the guide's program runs", async () => {

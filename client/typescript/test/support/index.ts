@@ -84,6 +84,22 @@ export async function target(limits: string[], more = ""): Promise<string> {
   return name;
 }
 
+export const UPSTREAMS = ["east", "west"];
+
+/** A target with `UPSTREAMS`, and the URL of a provider for both that finds every call too large and notes its path. */
+export async function tooSmall(t: TestContext): Promise<{ name: string; url: string; paths: string[] }> {
+  const message = "Request too large for m on tokens per min (TPM): Limit 30000, Requested 90000.";
+  const paths: string[] = [];
+  const url = await serve(t, (request, response) => {
+    paths.push(request.url ?? "");
+    response.writeHead(429, { "content-type": "application/json" });
+    response.end(JSON.stringify({ error: { message, code: "rate_limit_exceeded" } }));
+  });
+  const rate = 'limit = [{ dimension = "requests", per = "1s", start_cap = 1000 }]';
+  const upstreams = UPSTREAMS.map((it) => `{ name = "${it}", ${rate} }`).join(", ");
+  return { name: await target([], `provider = "any"\nupstream = [${upstreams}]`), url, paths };
+}
+
 export async function waiting(name: string): Promise<number> {
   const response = await fetch(`http://${process.env.WEIR_SERVER?.split(",")[0] ?? ""}/v1/target?target=${name}`);
   const { target } = (await response.json()) as { target: { waiting: number; accounts?: { blocked: number } | null } };

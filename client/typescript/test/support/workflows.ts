@@ -7,6 +7,9 @@ export interface Work {
   readonly target: string;
   readonly requests?: number;
   readonly fails?: boolean;
+  readonly upstreams?: readonly string[];
+  /** The provider to call, with the granted upstream as the path. */
+  readonly url?: string;
 }
 
 type Activities = Record<"gated" | "free", (work: Work) => Promise<string>>;
