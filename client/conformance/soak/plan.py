@@ -168,10 +168,12 @@ def targets(clients: Sequence[str], proxies: Sequence[str], percent: int = 100) 
     unbinding = Cap("requests", "sliding", scaled(1_000), binds=False)
     return [
         # The name and the dimensions are those of Envoy's example. It has no prices, since a grant that a dying node
-        # owes to Envoy keeps its charge. That also lets it lend blocks to another region.
+        # owes to Envoy keeps its charge.
         Target("demo/chat", [*clients, *proxies], [sliding], limits=[limit(sliding), tokens], priced=False),
         Target("bucket", clients, [bucket]),
-        Target("fixed", clients, [fixed]),
+        # With instant answers, one client could use up a window while the others look for a leader. The fair queue
+        # would then rightly hold it for several periods, which the judge could not tell from a stall.
+        Target("fixed", clients, [fixed], takes_s=1),
         Target("quota", clients, [quota]),
         Target("slots", clients, [slots], workers=8, takes_s=2),
         Target("budget", clients, [budget, unbinding], limits=[money, limit(unbinding)]),
@@ -188,3 +190,9 @@ def prepaid(client: str) -> Target:
 def crowd(clients: Sequence[str]) -> Target:
     """It has calls only in a burst, and then more at once than a node lets wait for a slow processor."""
     return Target(CROWD, [*clients, *GATEWAYS], [Cap("sliding", "sliding", 300, binds=False)], workers=80)
+
+
+def lender(client: str) -> Target:
+    """It adds 25 calls a second. While calls wait, a smaller cap would leave no block for the far gateway's region."""
+    sliding = Cap("sliding", "sliding", 250)
+    return Target("lender", [client, FAR_GATEWAY], [sliding], workers=8, takes_s=0.25, priced=False)

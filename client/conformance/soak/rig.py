@@ -11,7 +11,7 @@ from decimal import Decimal
 from pathlib import Path
 
 from runner import Failure
-from runner.cluster import PATIENCE_S, Cluster
+from runner.cluster import PATIENCE_S, POLL_S, Cluster
 
 from . import store
 from .flatness import MIB
@@ -124,8 +124,18 @@ class Rig:
         self.backed_up_at = self.provider.now()
         self.tell("took a backup")
 
+    async def outlive_prepaid_grants(self) -> None:
+        """Calls could still start on a grant of the lost cluster. The judge would take them for the new one's."""
+        until = self.provider.now() + SETTLE_MAX_S
+        for target in (it for it in self.record.targets if it.prepaid):
+            while (state := await self.cluster.ctl("target", target.name))["grants"] or state["waiting"]:
+                if self.provider.now() > until:
+                    raise Failure(f"{target.name} keeps grants or waiting calls although the load has stopped")
+                await asyncio.sleep(POLL_S)
+
     async def restore(self) -> None:
         """Loses the cluster, and restores the backup on one node. The load must have stopped."""
+        await self.outlive_prepaid_grants()
         self.record.spans.append(Span("lost", self.backed_up_at, self.provider.now()))
         async with self.span("restore"):
             await self.cluster.restore(self.directory / "weir.backup", SURVIVOR, "--trust-above", f"{TRUST_ABOVE_S}s")

@@ -53,7 +53,11 @@ async def set_up(stack: AsyncExitStack, directory: Path, programs: Sequence[Prog
             raise Failure(f"no driver has the feature {feature}; add Python's")
     names = list(clients)
     targets = plan.targets(names, [plan.ENVOY, *plan.GATEWAYS], settings.percent)
-    targets += [plan.crowd(names), *mix.targets(names, having(clients, "prepaid"), settings.seed)]
+    targets += [
+        plan.crowd(names),
+        plan.lender(names[0]),
+        *mix.targets(names, having(clients, "prepaid"), settings.seed),
+    ]
     await cluster.apply("".join(it.policy() for it in targets))
     record = Record(
         targets, settings.seconds, int((settings.seconds - RESTORE_S) // settings.kill_every_s), settings.seed
