@@ -363,7 +363,8 @@ async fn forwarding_is_bounded_in_time_and_in_requests() {
     let late = handler.admit(&within(0), plain_ask("late")).await;
     assert_eq!(late.unwrap_err().reason, Reason::DeadlineExceeded);
 
-    // These are waiting for the link to open when they are dropped.
+    // These are waiting for the link to open when they are dropped. Without the cut, the nodes' threads could open it sooner.
+    network.cut_off("eu");
     let calls = Vec::from_iter((0..REPORT_CALLS_MAX).map(|n| ungated(TARGET, &n.to_string())));
     let mut reports = Vec::new();
     for _ in 0..FORWARD_OPERATIONS_MAX / REPORT_CALLS_MAX {
@@ -374,6 +375,7 @@ async fn forwarding_is_bounded_in_time_and_in_requests() {
     let surplus = handler.admit(&patient, plain_ask("surplus")).await;
     assert_eq!(surplus.unwrap_err().reason, Reason::Overloaded);
     drop(reports);
+    network.heal();
     admit_eventually(handler, &patient, "a").await.unwrap();
     assert_eq!(tokens_used(&ops, TARGET).await, 10);
 

@@ -23,9 +23,24 @@ fn using(tokens: u64) -> Value {
 /// Kills all nodes but the first, once that has all that they have decided.
 pub(super) async fn lose_quorum(cluster: &mut Cluster) {
     cluster.settled(PATIENCE).await.unwrap();
-    for node in [NodeId(2), NodeId(3)] {
+    let lost = [NodeId(2), NodeId(3)];
+    // In an outage node 1 decides by its own replicas, and a follower hears of a commit later than the caller does.
+    for ahead in lost.map(|node| applied(cluster, node)) {
+        let caught_up = async || {
+            let mut pairs = std::iter::zip(applied(cluster, NodeId(1)), &ahead);
+            pairs.all(|(own, other)| own >= *other).then_some(())
+        };
+        eventually("node 1 to catch up", caught_up).await;
+    }
+    for node in lost {
         cluster.kill(node).await.unwrap();
     }
+}
+
+/// The index of the last entry that a node has applied in each shard.
+fn applied(cluster: &Cluster, node: NodeId) -> Vec<u64> {
+    let groups = cluster.shards(node).unwrap().groups().all();
+    groups.map(|it| it.peek_at(|index, _| index)).collect()
 }
 
 #[tokio::test]
