@@ -300,7 +300,7 @@ pub const STARVATION_LIMIT_MAX: u32 = 10_000;
 /// Calls of several weighted priorities that a strict call counts as ahead of it, since they are merged one by one.
 /// With more, its wait is underestimated, and its caller asks once more.
 pub const STARVATION_TURNS_MAX: u64 = 64;
-/// Accounts with use, per target: about 200 MB. Beyond it, calls that would open another are rejected.
+/// Accounts with use, per target: about 360 MB. Beyond it, calls that would open another are rejected.
 pub const ACCOUNTS_MAX: usize = 1 << 20;
 /// Accounts up to which a new policy opens more, for copies of use. The rest of the table is left to new tenants.
 pub const ACCOUNTS_COPIED_MAX: usize = ACCOUNTS_MAX / 4 * 3;
