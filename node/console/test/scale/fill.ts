@@ -30,6 +30,19 @@ async function times(count: number, work: (index: number) => Promise<unknown>): 
   await Promise.all(Array.from({ length: AT_ONCE }, worker));
 }
 
+/** So many reports at once can overload a node. One that it refuses is sent again, as a client would. */
+async function report(api: Api, calls: readonly object[]): Promise<void> {
+  await until(async () => {
+    try {
+      await api.post("report", { calls });
+      return true;
+    } catch (error) {
+      if (String(error).includes('"reason":"OVERLOADED"')) return false;
+      throw error;
+    }
+  }, "room for a report");
+}
+
 /** Each tenant has a call at the busy target, and one at another. */
 export async function fill(api: Api, targets: number, tenants: number): Promise<void> {
   const other = (index: number) => `pool-${(index % targets) % 100}/model-${index % targets}`;
@@ -52,7 +65,7 @@ export async function fill(api: Api, targets: number, tenants: number): Promise<
   );
   calls.sort((a, b) => a.target.localeCompare(b.target));
   await times(Math.ceil(calls.length / CALLS_PER_REPORT), (index) =>
-    api.post("report", { calls: calls.slice(index * CALLS_PER_REPORT, (index + 1) * CALLS_PER_REPORT) }),
+    report(api, calls.slice(index * CALLS_PER_REPORT, (index + 1) * CALLS_PER_REPORT)),
   );
 
   const day = (after: number) => new Date(Date.now() + after * 86_400_000).toISOString().slice(0, 10);
