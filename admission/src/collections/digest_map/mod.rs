@@ -6,46 +6,15 @@
 //!
 //! The iteration order of a hash table must never affect replicated state. The table is therefore private to
 //! this module: records are accessed by key, listed in order of digest, or all changed in the same way.
-#![expect(
-    clippy::disallowed_types,
-    reason = "this module is what keeps the table's order from showing"
-)]
+
+mod segments;
 
 use crate::Rules;
 use crate::encoding::checkpoint::{Copied, EncodedRecords, Incremental};
 use crate::encoding::codec::{Canonical, DecodeError, Reader, Writer, transient};
 use crate::planted::Bug;
-use std::collections::HashMap;
-use std::collections::hash_map::Entry;
+use segments::{Segments, Walk};
 use std::fmt;
-use std::hash::{BuildHasherDefault, Hasher};
-
-/// Smaller tables are never shrunk.
-const SHRINK_CAPACITY_MIN: usize = 1024;
-/// A table is shrunk when fewer than one slot in this many is used, so the removals before it pay for moving
-/// the records.
-const SHRINK_SLOTS_PER_RECORD: usize = 8;
-
-/// Uses a digest as its own hash.
-#[derive(Clone, Copy, Debug, Default)]
-struct Digest(u64);
-
-impl Hasher for Digest {
-    fn finish(&self) -> u64 {
-        self.0
-    }
-
-    fn write(&mut self, bytes: &[u8]) {
-        // Digests use `write_u128`. This is a fallback for any other key.
-        for byte in bytes {
-            self.0 = self.0.rotate_left(8) ^ u64::from(*byte);
-        }
-    }
-
-    fn write_u128(&mut self, digest: u128) {
-        self.0 = digest as u64;
-    }
-}
 
 /// A record that knows the last checkpoint that covers it.
 pub(crate) trait Record: Canonical {
@@ -72,7 +41,7 @@ transient!(Epoch);
 /// A [checkpoint](crate::encoding::checkpoint) copies the records of one moment, some at a time. All changes go through
 /// this type, which copies a record before its first change.
 pub(crate) struct DigestMap<V> {
-    records: HashMap<u128, Box<V>, BuildHasherDefault<Digest>>,
+    records: Segments<Box<V>>,
     /// Number of the last checkpoint. It wraps, so a record would have to stay untouched for 2^32 checkpoints
     /// to be missed.
     checkpoint: u32,
@@ -83,14 +52,14 @@ pub(crate) struct DigestMap<V> {
 struct Progress {
     number: u32,
     /// Records that may still have to be copied.
-    remaining: Vec<u128>,
+    remaining: Walk,
     encoded: EncodedRecords<u128>,
 }
 
 impl<V> Default for DigestMap<V> {
     fn default() -> Self {
         DigestMap {
-            records: HashMap::default(),
+            records: Segments::default(),
             checkpoint: 0,
             progress: None,
         }
@@ -109,13 +78,13 @@ impl<V> DigestMap<V> {
     }
 
     pub(crate) fn get(&self, digest: u128) -> Option<&V> {
-        self.records.get(&digest).map(|record| &**record)
+        self.records.get(digest).map(|record| &**record)
     }
 
     /// All records in order of digest. Sorts them, so it is too slow for every operation.
     pub(crate) fn sorted(&self) -> impl Iterator<Item = (u128, &V)> {
-        let records = self.records.iter();
-        let mut records: Vec<_> = records.map(|(digest, v)| (*digest, &**v)).collect();
+        let mut records = Vec::with_capacity(self.len());
+        records.extend(self.records.iter().map(|(digest, v)| (*digest, &**v)));
         if !Bug::UnorderedIteration.is_planted() {
             records.sort_unstable_by_key(|(digest, _)| *digest);
         }
@@ -124,7 +93,7 @@ impl<V> DigestMap<V> {
 
     /// Visits all records, in arbitrary order: the result must not depend on it.
     pub(crate) fn visit_each<'a>(&'a self, visit: impl FnMut(&'a V)) {
-        self.records.values().map(Box::as_ref).for_each(visit);
+        self.records.iter().map(|(_, v)| &**v).for_each(visit);
     }
 
     /// True if `holds` is true for every record.
@@ -137,7 +106,7 @@ impl<V> DigestMap<V> {
 impl<V: Record> DigestMap<V> {
     /// One record, for writing.
     pub(crate) fn get_mut(&mut self, digest: u128) -> Option<&mut V> {
-        let record = self.records.get_mut(&digest)?;
+        let record = self.records.get_mut(digest)?;
         if let Some(progress) = &mut self.progress {
             progress.copy(digest, &mut **record);
         }
@@ -146,40 +115,29 @@ impl<V: Record> DigestMap<V> {
 
     /// One record, for writing; created if it is missing.
     pub(crate) fn get_or_insert_with(&mut self, digest: u128, new: impl FnOnce() -> V) -> &mut V {
-        match self.records.entry(digest) {
-            Entry::Occupied(entry) => {
-                let record = entry.into_mut();
-                if let Some(progress) = &mut self.progress {
-                    progress.copy(digest, &mut **record);
-                }
-                record
-            }
-            Entry::Vacant(entry) => {
-                let mut record = Box::new(new());
-                *record.epoch() = Epoch(self.checkpoint);
-                entry.insert(record)
-            }
+        let record = self.records.get_or_insert_with(digest, || {
+            let mut record = Box::new(new());
+            *record.epoch() = Epoch(self.checkpoint);
+            record
+        });
+        if let Some(progress) = &mut self.progress {
+            progress.copy(digest, &mut **record);
         }
+        record
     }
 
     pub(crate) fn remove(&mut self, digest: u128) {
-        let Some(mut record) = self.records.remove(&digest) else {
+        let Some(mut record) = self.records.remove(digest) else {
             return;
         };
         if let Some(progress) = &mut self.progress {
             progress.copy(digest, &mut *record);
         }
-        let (records, capacity) = (self.records.len(), self.records.capacity());
-        if capacity > SHRINK_CAPACITY_MIN
-            && records.saturating_mul(SHRINK_SLOTS_PER_RECORD) < capacity
-        {
-            self.records.shrink_to(records.saturating_mul(2));
-        }
     }
 
     /// Changes all records, in arbitrary order: the change to one must not depend on another.
     pub(crate) fn change_each(&mut self, mut change: impl FnMut(&mut V)) {
-        for (digest, record) in &mut self.records {
+        for (digest, record) in self.records.iter_mut() {
             if let Some(progress) = &mut self.progress {
                 progress.copy(*digest, &mut **record);
             }
@@ -193,7 +151,7 @@ impl<V: Record> Incremental for DigestMap<V> {
         self.checkpoint = self.checkpoint.wrapping_add(1);
         self.progress = Some(Box::new(Progress {
             number: self.checkpoint,
-            remaining: self.records.keys().copied().collect(),
+            remaining: self.records.walk(),
             encoded: EncodedRecords::new(format, self.len()),
         }));
     }
@@ -203,14 +161,14 @@ impl<V: Record> Incremental for DigestMap<V> {
             return true;
         };
         while *budget > 0
-            && let Some(digest) = progress.remaining.pop()
+            && let Some(digest) = progress.remaining.next(&self.records)
         {
             *budget = budget.saturating_sub(1);
-            if let Some(record) = self.records.get_mut(&digest) {
+            if let Some(record) = self.records.get_mut(digest) {
                 progress.copy(digest, &mut **record);
             }
         }
-        progress.remaining.is_empty()
+        progress.remaining.is_done()
     }
 
     fn end_checkpoint(&mut self) -> Option<Copied> {
@@ -360,20 +318,5 @@ mod tests {
             }
             prop_assert_eq!(bytes(&table), bytes(&twin));
         }
-    }
-
-    #[test]
-    fn removals_free_memory() {
-        let mut table = DigestMap::default();
-        let digest = |number: u64| u128::from(number.wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        for number in 0..100_000u64 {
-            table.get_or_insert_with(digest(number), Number::default);
-        }
-        for number in 0..99_000u64 {
-            table.remove(digest(number));
-        }
-        assert_eq!(table.len(), 1_000);
-        let capacity = table.records.capacity();
-        assert!(capacity <= 8 * 1_024, "capacity {capacity}");
     }
 }
