@@ -27,11 +27,11 @@ pub mod config;
 mod gateway;
 mod keys;
 pub mod limits;
-/// Public only for the fuzzer.
+// Public only for the fuzzer.
 #[doc(hidden)]
 pub mod refusal;
 mod relay;
-/// Public only for the fuzzer.
+// Public only for the fuzzer.
 #[doc(hidden)]
 pub mod request;
 mod server;

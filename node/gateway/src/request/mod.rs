@@ -4,7 +4,7 @@
 //! has stored at the provider. Providers read requests in different ways, so whatever one of them could read otherwise than the
 //! gateway does is refused or removed. Everything else passes as it came.
 //!
-//! [`route_of`], [`key_of`] and [`wishes_of`] need only the head. [`decode`] and [`prepare`] follow once the body has arrived.
+//! [`route_of`], [`key_of`] and [`wishes_of`] need only the head. [`decode()`] and [`prepare`] follow once the body has arrived.
 
 // `path` makes a path safe to compare, `defaults` knows those of each API, and `endpoint` says what one asks for. `query`, `headers` and
 // `body` each check their part, and `prepared` puts them together with the `costs` and the `choice` of upstreams.

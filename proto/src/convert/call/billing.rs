@@ -63,7 +63,7 @@ fn write_prices(prices: &UnitPrices) -> BTreeMap<String, u64> {
     named.collect()
 }
 
-/// Reverses [`write`]. What has an invalid name is left out, since no call can have used it.
+/// Reverses [`write()`]. What has an invalid name is left out, since no call can have used it.
 pub fn read(message: &v1::BillingRules) -> BillingRules {
     let expected = message.forecast.iter().filter_map(|it| {
         Some(Expected {
