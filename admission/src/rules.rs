@@ -358,6 +358,12 @@ impl Rules {
         self.includes(Rules::V5)
     }
 
+    /// In a provider's limit with a typed cap, a success whose response names no use keeps its charge. Before, headers that
+    /// showed a lower total refunded it if the provider counts reservations, so that more than the cap could start.
+    pub(crate) const fn keeps_unnamed_use_under_typed_caps(self) -> bool {
+        self.includes(Rules::V5)
+    }
+
     /// In a change of the policy, each limit inherits from its predecessors. Before, the first limit of the same shape took
     /// the use of an old one, and every new limit inherited from one that left.
     pub const fn inherits_from_predecessors(self) -> bool {

@@ -73,9 +73,10 @@ impl Providers {
         // Settle only an ordinary call here. A prepaid grant is settled by its steps, which report the sums of all its
         // calls.
         if sent.charge.calls == 0 {
-            account.settle(now, sent, counts.then_some(response));
+            let counted = counts.then_some((response, rules));
+            account.settle(now, sent, counted);
             if response.verdict != Verdict::Ok {
-                account.keep_pace(now, sent, counts.then_some(response));
+                account.keep_pace(now, sent, counted);
             }
         }
         account.record_response(now, sent, response, setup, rules);
@@ -147,10 +148,10 @@ impl ProviderAccountState {
 
     /// Delays the next start by the time that the refunded units of a failed call would have taken at the limit's pace.
     /// Otherwise the next call would start at once, and the more calls the provider refused, the more it would get.
-    fn keep_pace(&mut self, now: Time, sent: Sent<'_>, response: Option<&Response>) {
+    fn keep_pace(&mut self, now: Time, sent: Sent<'_>, response: Option<(&Response, Rules)>) {
         for limit in self.debited(sent.debit) {
             let charged = at(&sent.charge.units, limit.index);
-            let counted = response.map_or(0, |response| limit.counted(response, charged));
+            let counted = response.map_or(0, |(it, rules)| limit.counted(it, charged, rules));
             // A confined caller could delay all others by large calls that cost it nothing.
             let most = if sent.is_confined { 1 } else { u64::MAX };
             limit
@@ -161,17 +162,17 @@ impl ProviderAccountState {
 
     /// Replaces a call's charge in each limit by what the provider has counted according to its response. Without a
     /// response, the whole charge is refunded. A call that the provider refused is not recorded as served.
-    fn settle(&mut self, now: Time, sent: Sent<'_>, response: Option<&Response>) {
+    fn settle(&mut self, now: Time, sent: Sent<'_>, response: Option<(&Response, Rules)>) {
         let Sent { start, charge, .. } = sent;
         for limit in self.debited(sent.debit) {
             let charged = at(&charge.units, limit.index);
-            let counted = response.map_or(0, |response| limit.counted(response, charged));
+            let counted = response.map_or(0, |(it, rules)| limit.counted(it, charged, rules));
             let meters = &mut limit.meter.meters;
             match response {
                 Some(_) => meters.settle(now, start, charge, &[counted; _], sent.late),
                 None => meters.refund(now, start, charge),
             }
-            let is_served = response.is_some_and(|it| !it.verdict.is_refusal());
+            let is_served = response.is_some_and(|(it, _)| !it.verdict.is_refusal());
             let served = if is_served { counted } else { 0 };
             let (per, running) = (limit.known.per, charge.at(limit.index).cost.units);
             limit.history.replace(now, per, start.at, running, served);
@@ -183,13 +184,15 @@ impl Followed {
     /// The units that this limit finally counts for a call that was `charged` these units and got this response: the
     /// use that the response names, or else the charge. It is at least the charge if the response is partial. So it is
     /// for a success if the provider counts reservations, unless its headers show a lower total use.
-    fn counted(&self, response: &Response, charged: u64) -> u64 {
+    fn counted(&self, response: &Response, charged: u64, rules: Rules) -> u64 {
         let counted = response.counted.get(&self.known.dimension);
         if response.is_partial {
             counted.unwrap_or(0).max(charged)
         } else if self.counts_reservations() && response.verdict == Verdict::Ok {
+            // Headers alone must not lift a cap of the policy, whatever the provider has counted.
+            let is_typed = self.known.cap.is_some() && rules.keeps_unnamed_use_under_typed_caps();
             counted
-                .unwrap_or(0)
+                .unwrap_or(if is_typed { charged } else { 0 })
                 .max(charged.min(self.shown_use(response)))
         } else {
             counted.unwrap_or(charged)
