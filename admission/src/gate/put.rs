@@ -5,12 +5,19 @@ use crate::calls::AdmissionKey;
 use crate::queue::TenantQueue;
 use crate::queue::ticket::Presence;
 use crate::types::time::Time;
-use crate::{Micros, Policy, Principal, Rules};
+use crate::{Calendar, Micros, Policy, Principal, Rules};
 
 impl Target {
     /// Puts a valid policy of the author `by` in force. Use, tags and places are kept, later charges follow
-    /// the new caps, and a hold after a Retry-After ends.
-    pub(crate) fn put(&mut self, now: Time, secret: u128, policy: Policy, by: &Principal) {
+    /// the new caps, and a hold after a Retry-After ends. `calendar` is the shard's last one with its time, if that is recent.
+    pub(crate) fn put(
+        &mut self,
+        now: Time,
+        secret: u128,
+        policy: Policy,
+        by: &Principal,
+        calendar: Option<(Time, &Calendar)>,
+    ) {
         let mut positions_by_call = self.leave_accounts(now);
         let crossings = self.crossings(now, &policy);
         let freed = self.dimensions.assign(&policy);
@@ -18,8 +25,14 @@ impl Target {
             .put(now, &policy, &self.dimensions, &self.traffic, self.rules);
         if self.rules.has_accounts() {
             let policies = (self.policies.settings(), &policy);
-            self.accounts
-                .put(now, secret, policies, &self.dimensions, &self.traffic);
+            self.accounts.put(
+                now,
+                secret,
+                policies,
+                &self.dimensions,
+                &self.traffic,
+                calendar,
+            );
         }
         if !freed.is_empty() {
             self.traffic.clear_dimensions(freed);
@@ -47,6 +60,9 @@ impl Target {
         }
         self.enter_accounts(now, &positions_by_call);
         self.accounts.review_changed(now, self.policies.settings());
+        if let Some((at, calendar)) = calendar {
+            self.set_calendar(now, at, calendar);
+        }
     }
 
     /// Puts a ticket back in the queue with its share of the new caps, or drops it if its priority is gone. One that

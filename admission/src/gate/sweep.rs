@@ -140,7 +140,13 @@ mod tests {
         };
         // Newer rules spare the grants of such a small tenant.
         let mut target = Target::new(Rules::V4);
-        target.put(Time::ZERO, 0, policy, &Principal::new("admin").unwrap());
+        target.put(
+            Time::ZERO,
+            0,
+            policy,
+            &Principal::new("admin").unwrap(),
+            None,
+        );
         let mut cost = [0; crate::limits::DIMENSIONS_MAX];
         cost[0] = 1;
         let ask = Ask {

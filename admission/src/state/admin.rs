@@ -154,12 +154,10 @@ impl State {
             };
         }
         self.deleted.retain(|(_, name)| *name != put.target);
-        target.put(now, secret, put.policy.clone(), &put.principal);
         // Without any fixed window, leaders propose no calendars, and the last one may be far off by now.
-        let is_recent = |(at, _): &&(Time, _)| now.since(*at) <= 2 * CALENDAR_EVERY;
-        if let Some((at, calendar)) = self.calendar.as_ref().filter(is_recent) {
-            target.set_calendar(now, *at, calendar);
-        }
+        let calendar = self.calendar.as_ref().map(|(at, calendar)| (*at, calendar));
+        let calendar = calendar.filter(|(at, _)| now.since(*at) <= 2 * CALENDAR_EVERY);
+        target.put(now, secret, put.policy.clone(), &put.principal, calendar);
         PolicyOutcome::Put {
             version: target.policies().version(),
             changed: true,

@@ -11,6 +11,29 @@ impl Tracked {
     fn has_resets(&self) -> bool {
         self.shape.kind == ScopedKind::Fixed && !self.shape.is_credit()
     }
+
+    /// Sets the wall clock of this limit's window, and of that of each billing day, if it resets at all.
+    pub(super) fn set_clocks(
+        &mut self,
+        now: Time,
+        calendar: (Time, &Calendar),
+        ends_downtime: bool,
+    ) {
+        if !self.has_resets() {
+            return;
+        }
+        let (mut window, mut by_day) = (self.window, std::mem::take(&mut self.by_day));
+        window.set_clock(now, calendar, ends_downtime, self.rhythm());
+        for (day, window) in &mut by_day {
+            let period = self.shape.period_from(*day);
+            let rhythm = Rhythm {
+                calendar: period.as_ref(),
+                ..self.rhythm()
+            };
+            window.set_clock(now, calendar, ends_downtime, rhythm);
+        }
+        (self.window, self.by_day) = (window, by_day);
+    }
 }
 
 impl Accounts {
@@ -58,17 +81,7 @@ impl Accounts {
         for tracked in self.setup.limits.iter_mut().filter(|it| it.has_resets()) {
             let ends_downtime = calendar.ends_downtime && !tracked.is_provided;
             has_reset |= ends_downtime;
-            let (mut window, mut by_day) = (tracked.window, std::mem::take(&mut tracked.by_day));
-            window.set_clock(now, (at, calendar), ends_downtime, tracked.rhythm());
-            for (day, window) in &mut by_day {
-                let period = tracked.shape.period_from(*day);
-                let rhythm = Rhythm {
-                    calendar: period.as_ref(),
-                    ..tracked.rhythm()
-                };
-                window.set_clock(now, (at, calendar), ends_downtime, rhythm);
-            }
-            (tracked.window, tracked.by_day) = (window, by_day);
+            tracked.set_clocks(now, (at, calendar), ends_downtime);
             // Use that a restore has lost lies in this window or an earlier one, so the limit can open at the next
             // reset. That does not hold if the reset is overdue.
             for day in Vec::from_iter(tracked.by_day.keys().copied().map(Some).chain([None])) {

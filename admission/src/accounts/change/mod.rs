@@ -26,7 +26,7 @@ use super::{Accounts, Setup};
 use crate::limits::{HORIZON_MAX, SCOPED_LIMITS_MAX, SWEEP_PER_OPERATION_MAX, WINDOW_KNOB_MAX};
 use crate::meters::{Dimensions, Traffic};
 use crate::types::time::Time;
-use crate::{Kind, Micros, Policy, Rules, ScopedKind, ScopedLimit};
+use crate::{Calendar, Kind, Micros, Policy, Rules, ScopedKind, ScopedLimit};
 use claims::{Unclaimed, claim_all};
 use reply_windows::with_limits;
 use std::cmp::Reverse;
@@ -46,7 +46,8 @@ impl Accounts {
 
     /// Replaces the scoped limits of the `former` policy by those of `policy`, carries their use over, and drops all
     /// account queues. `dimensions` must already be those of the new policy, and `traffic` is the whole target's record
-    /// of starts. `secret`, the key for hashing names, is used only if none is set yet.
+    /// of starts. `secret`, the key for hashing names, is used only if none is set yet. `calendar` is the shard's last
+    /// one with its time, if that is recent.
     ///
     /// It takes time linear in the number of accounts if a limit with `each` changes its kind, its period or its scope.
     pub(crate) fn put(
@@ -56,6 +57,7 @@ impl Accounts {
         (former, policy): (&Policy, &Policy),
         dimensions: &Dimensions,
         traffic: &Traffic,
+        calendar: Option<(Time, &Calendar)>,
     ) {
         self.setup.secret.get_or_insert(secret);
         self.setup.retired.retain(|(until, _)| *until > now);
@@ -110,6 +112,12 @@ impl Accounts {
             let lost = tracked.put_meter(now, &meter, dimensions, is_unknown.then_some(traffic));
             tracked.follow(limit, dimensions);
             tracked.open_billing_days(&self.setup.billing_days);
+            // A retired limit has missed the calendars too. A reset that it learned of later would wipe out what it inherits.
+            if let Some(calendar) = calendar.filter(|_| !is_new && !was_in_force)
+                && self.rules.inherits_from_predecessors()
+            {
+                tracked.set_clocks(now, calendar, false);
+            }
             let others = others.unwrap_or(0).saturating_add(lost);
             self.inherit(now, (&mut tracked, limit.cap), &replaced, others);
             for other in overlapping() {
@@ -253,7 +261,7 @@ impl Accounts {
             // The former policy can be empty here. Its names only match old limits to new ones, and there are no new
             // ones.
             let none = Policy::default();
-            self.put(now, secret, (&none, &none), dimensions, traffic);
+            self.put(now, secret, (&none, &none), dimensions, traffic, None);
         }
     }
 
