@@ -278,13 +278,19 @@ impl Model {
             .retain(|_, target| target.policy.is_some() || target.use_expires_at() > now);
         self.sweep_next();
         let mut outcomes = Vec::new();
-        for (offset, operation) in (0..).zip(batch) {
-            let target = operation.target();
-            if let Some(target) = target.and_then(|name| self.targets.get_mut(name)) {
-                target.sweep();
+        let is_run = |one: &Operation, next: &Operation| {
+            one.as_worker().and(next.as_worker()).is_some() && one.target() == next.target()
+        };
+        // Each operation pays for a sweep. Those of a run of calls to one target all come before its first.
+        for run in batch.chunk_by(is_run) {
+            if let Some(target) = run[0].target().and_then(|name| self.targets.get_mut(name)) {
+                run.iter().for_each(|_| target.sweep());
             }
-            let id = GrantId { index, offset };
-            outcomes.push(self.one(id, operation).unwrap_or_else(Outcome::Refused));
+            for operation in run {
+                let offset = outcomes.len() as u32;
+                let outcome = self.one(GrantId { index, offset }, operation);
+                outcomes.push(outcome.unwrap_or_else(Outcome::Refused));
+            }
         }
         outcomes
     }

@@ -6,6 +6,7 @@ mod cap;
 mod checkpoint;
 mod credit;
 mod inheritance;
+mod kept_use;
 mod lapse;
 mod late;
 mod loans;

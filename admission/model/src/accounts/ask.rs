@@ -62,7 +62,7 @@ impl Auditor {
         }
         // An ask waits for no more calls than the answer shows, unless a pace holds it.
         let (is_alone, may_be_larger) = (self.waiting.is_empty(), ask.calls > 1);
-        let ask = &self.sized(ask, answer)?;
+        let ask = &self.sized(ask, &caller, answer)?;
         match answer {
             AdmitOutcome::Admitted(admitted) => self.admitted(ask, &caller, admitted)?,
             AdmitOutcome::Deferred(it) if may_be_larger && !self.is_quota(it.limit.as_ref()) => {}
@@ -136,17 +136,12 @@ impl Auditor {
     }
 
     /// The ask for the calls that it got, or for one.
-    fn sized(&self, ask: &Admit, answer: &AdmitOutcome) -> Result<Admit, String> {
+    fn sized(&self, ask: &Admit, caller: &Caller, answer: &AdmitOutcome) -> Result<Admit, String> {
         let mut sized = Admit {
             calls: 0,
             ..ask.clone()
         };
-        if let AdmitOutcome::Admitted(Admitted {
-            calls,
-            extend_every,
-            ..
-        }) = *answer
-        {
+        if let AdmitOutcome::Admitted(Admitted { calls, .. }) = *answer {
             let mut above = self
                 .policy
                 .priorities
@@ -157,10 +152,15 @@ impl Auditor {
                 .prices_of(&ask.labels)
                 .is_some_and(|it| it.is_default && it.value.is_some())
                 && self.policy.prices.values().any(|it| it.len() > 1);
-            let is_allowed = self.policy.prepaid
-                && extend_every == 0
-                && !above.any(|it| it.strict)
-                && !is_unpriced;
+            // A call that may take a slot is not prepaid, even if its estimate takes none.
+            let ranges = self.ranges(caller, &ask.cost, &ask.cost_max);
+            let may_take_slot = self.accounts(caller).iter().any(|(limit, _)| {
+                limit.kind == ScopedKind::Slots
+                    && (ranges.get(&limit.dimension).upper > 0
+                        || *self.cost(ask, caller, &limit.dimension).end() > 0)
+            });
+            let is_allowed =
+                self.policy.prepaid && !may_take_slot && !above.any(|it| it.strict) && !is_unpriced;
             same(
                 "that it is prepaid",
                 calls > 0,

@@ -39,7 +39,7 @@ enum Counter {
 }
 
 /// What a limit counts of a call.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 pub(super) struct Counted {
     pub(super) paced: u64,
     /// Units and variance.
@@ -251,6 +251,10 @@ impl Meter {
         new: Counted,
     ) {
         let dates = windows.map(|window| self.date(start, window));
+        // A heartbeat that corrects nothing does not begin the log by ends.
+        if (dates[0], old) == (dates[1], new) {
+            return;
+        }
         let before = self.spent;
         if let Some(log) = self.by_ends_for(new) {
             log.correct(now, dates, (old.early, 0), (new.early, 0));

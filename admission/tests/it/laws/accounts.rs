@@ -8,10 +8,9 @@ use crate::history::{
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 use weir_admission::{
-    AdminOperation, AdminOutcome, Admit, AdmitOutcome, Calendar, CallOutcome, Extend,
-    ExtendOutcome, GrantId, Labels, LimitLeft, Operation, Outcome, Policy, PolicyOutcome,
-    Principal, Release, Rules, ScopedKind, ScopedLimit, Stamp, State, SystemOperation, TargetName,
-    UpdateTenant, WorkerOperation, WorkerOutcome,
+    AdminOperation, Admit, AdmitOutcome, Calendar, CallOutcome, Extend, ExtendOutcome, GrantId,
+    Labels, LimitLeft, Operation, Outcome, Principal, Release, Rules, Stamp, State,
+    SystemOperation, TargetName, UpdateTenant, WorkerOperation, WorkerOutcome,
 };
 use weir_model::Auditor;
 
@@ -47,7 +46,7 @@ pub(super) fn judged(
 }
 
 /// Applies an entry. `judge` gets the first of its operations that `is_judged`, with a copy of the state before it.
-fn at_first(
+pub(super) fn at_first(
     state: &mut State,
     entry: &Entry,
     is_judged: impl Fn(&Operation) -> bool,
@@ -82,72 +81,11 @@ fn quotas(state: &State, name: &TargetName) -> Vec<Vec<LimitLeft>> {
     accounts.filter_map(quota).collect()
 }
 
-fn used(state: &State, name: &TargetName) -> Vec<Vec<u64>> {
+pub(super) fn used(state: &State, name: &TargetName) -> Vec<Vec<u64>> {
     let quotas = quotas(state, name).into_iter();
     quotas
         .map(|limits| limits.iter().map(|it| it.used).collect())
         .collect()
-}
-
-/// The position of the only limit of a policy that counts the same units as this one.
-fn counterpart(policy: &Policy, limit: &ScopedLimit) -> Option<usize> {
-    let of = |it: &ScopedLimit| {
-        (
-            it.each.clone(),
-            it.only.clone(),
-            it.dimension.clone(),
-            it.kind == ScopedKind::Slots,
-        )
-    };
-    let mut same = (0..policy.scoped_limits.len())
-        .filter(|place| of(&policy.scoped_limits[*place]) == of(limit));
-    same.next().filter(|_| same.next().is_none())
-}
-
-/// True if the change follows the rules for limits of the whole target: a shared bucket lacks at most its depth, and
-/// the starts in a shared window keep their times under a shorter period.
-fn converts_itself(old: &ScopedLimit, new: &ScopedLimit) -> bool {
-    let is_shorter = [old.kind, new.kind] == [ScopedKind::Sliding; 2]
-        && (new.per < old.per || new.enforced_by != old.enforced_by);
-    new.each.is_none() && (new.kind == ScopedKind::Bucket || is_shorter)
-}
-
-fn put_frees_nothing(mut state: State, put: &Operation) -> Result<(), TestCaseError> {
-    let name = put.target().unwrap();
-    let Some(old) = state.policy(name).cloned() else {
-        return Ok(());
-    };
-    let before = used(&state, name);
-    let outcome = state
-        .apply(0, state.now(), std::slice::from_ref(put))
-        .remove(0);
-    let is_invalid = matches!(
-        &outcome,
-        Outcome::Admin(AdminOutcome::Policy(PolicyOutcome::Invalid { .. }))
-    );
-    prop_assert!(!is_invalid, "{:?}", outcome);
-    let (new, after) = (state.policy(name).unwrap(), used(&state, name));
-    for limit in &new.scoped_limits {
-        if let Some((from, to)) = counterpart(&old, limit).zip(counterpart(new, limit))
-            && !converts_itself(&old.scoped_limits[from], limit)
-        {
-            for (before, after) in before.iter().zip(&after) {
-                let least = before[from].min(if limit.each.is_some() {
-                    u64::MAX
-                } else {
-                    limit.cap
-                });
-                prop_assert!(
-                    after[to] >= least,
-                    "{}: {:?} became {:?}",
-                    limit.name,
-                    before,
-                    after
-                );
-            }
-        }
-    }
-    Ok(())
 }
 
 fn answer(state: &mut State, admit: &Admit, now: u64) -> Option<AdmitOutcome> {
@@ -435,13 +373,6 @@ proptest! {
             prop_assert_eq!(state.check_balance(), Ok(()));
             Ok(())
         })?;
-    }
-
-    #[test]
-    fn no_new_policy_frees_use(history in either(Scope::Accounts, 60)) {
-        let mut state = State::default();
-        let is_put = |it: &Operation| matches!(it, Operation::Admin(AdminOperation::PutPolicy(_)));
-        judged(&history, |entry| at_first(&mut state, entry, is_put, put_frees_nothing))?;
     }
 
     #[test]

@@ -30,6 +30,8 @@ struct Sent {
     send_spread: Option<u64>,
     reserved: Amounts,
     units: Amounts,
+    /// The part of the units that falls to throttled calls which the provider counts.
+    refused: Amounts,
     /// Its charge and its number of calls, if it is prepaid. They may arrive anywhere in its window.
     prepaid: Option<(Amounts, u32)>,
     /// The provider certainly did not count the call.
@@ -126,6 +128,7 @@ impl Fleet {
                     reply_window: admitted.reply_window,
                     reserved: admitted.charged.clone(),
                     units: admitted.charged.clone(),
+                    refused: Amounts::default(),
                     prepaid: (admitted.calls > 0)
                         .then(|| (admitted.charged.clone(), admitted.calls)),
                     send_spread,
@@ -180,11 +183,13 @@ impl Fleet {
         if let Some((step, (charged, calls))) = release.prepaid.as_ref().zip(sent.prepaid.as_ref())
         {
             let refunded = u64::from(if rejected_counts { 0 } else { step.throttled });
-            let each = |name| charged.get(name).unwrap() / u64::from(*calls);
-            let used = sent.units.iter().map(|(name, units)| {
-                let told = release.actual.get(name).unwrap() + step.running.get(name).unwrap();
-                (name.clone(), units.min(told - refunded * each(name)))
-            });
+            let told =
+                |name: &_| release.actual.get(name).unwrap() + step.running.get(name).unwrap();
+            let each = |name: &_| charged.get(name).unwrap() / u64::from(*calls);
+            let used = sent
+                .units
+                .iter()
+                .map(|(name, units)| (name.clone(), units.min(told(name) - refunded * each(name))));
             let reserved = sent.reserved.iter().map(|(name, units)| {
                 (
                     name.clone(),
@@ -195,6 +200,11 @@ impl Fleet {
                 Amounts::new(used.collect()).unwrap(),
                 Amounts::new(reserved.collect()).unwrap(),
             );
+            let refused = sent.units.iter().map(|(name, units)| {
+                let served = told(name) - u64::from(step.throttled) * each(name);
+                (name.clone(), units.saturating_sub(served))
+            });
+            sent.refused = Amounts::new(refused.collect()).unwrap();
             return;
         }
         match release.outcome {
@@ -206,14 +216,17 @@ impl Fleet {
                 });
                 sent.units = Amounts::new(least.collect()).unwrap();
             }
-            CallOutcome::Throttled { .. } => sent.void |= !rejected_counts,
-            CallOutcome::NotSent => sent.void = true,
+            CallOutcome::Throttled { .. } if rejected_counts => sent.refused = sent.units.clone(),
+            CallOutcome::Throttled { .. } | CallOutcome::NotSent => sent.void = true,
         }
     }
 
     /// The calls that count under a limit, by start.
     fn counted(&self, target: &TargetName, limit: &Limit) -> Vec<Arrival> {
         let usual = (limit.per / 600).clamp(10_000, 100_000);
+        // A throttled call is billed no tokens, so only a provider's limit may count any for it.
+        let follows_bill =
+            limit.enforced_by == EnforcedBy::Us && limit.dimension.as_str() == "tokens";
         let mut counted = Vec::new();
         for sent in self
             .0
@@ -227,6 +240,11 @@ impl Fleet {
                 late
             };
             let units = match limit.provider_counts {
+                ProviderCounts::Use if follows_bill => {
+                    (sent.units.get(&limit.dimension)).map(|units| {
+                        units.saturating_sub(sent.refused.get(&limit.dimension).unwrap_or(0))
+                    })
+                }
                 ProviderCounts::Use => sent.units.get(&limit.dimension),
                 ProviderCounts::Reservation => sent.reserved.get(&limit.dimension),
             };
