@@ -364,6 +364,12 @@ impl Rules {
         self.includes(Rules::V5)
     }
 
+    /// An account queue is checked when the end of a call moves the turn of its priority. Before, a call that this had put
+    /// first stayed blocked until something else changed in the account.
+    pub(crate) const fn checks_reordered_queues(self) -> bool {
+        self.includes(Rules::V5)
+    }
+
     /// In a change of the policy, each limit inherits from its predecessors. Before, the first limit of the same shape took
     /// the use of an old one, and every new limit inherited from one that left.
     pub const fn inherits_from_predecessors(self) -> bool {

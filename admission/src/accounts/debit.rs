@@ -5,15 +5,14 @@ use super::scope::{AccountKey, shared_account};
 use super::slots::Lease;
 use super::{AccountPlace, AccountRoute, Accounts, Caller, Stop, Waiter};
 use crate::encoding::codec::canonical;
-use crate::estimate::{Charge, Counted, Counting, Forecast, Holding, Uses};
+use crate::estimate::{Charge, Counted, Counting, Forecast, Uses};
 use crate::ledger::Bill;
 use crate::limits::{HEARTBEATS_PER_TTL, WALL_SKEW};
 use crate::meters::Start;
 use crate::providers::{self, Party, Sent};
 use crate::queue::order::Sums;
-use crate::queue::{Ending, QueueKey};
 use crate::types::time::Time;
-use crate::types::units::{Share, Units, at};
+use crate::types::units::{Units, at};
 use crate::{
     Admitted, GrantId, LabelName, LabelValue, Labels, LimitName, Micros, Policy, ProviderCounts,
     ScopedKind,
@@ -384,32 +383,6 @@ impl Accounts {
             }
             debit.units = new.paced;
             self.queues.account_changed(now, debit.account);
-        }
-    }
-
-    /// Corrects a tenant's turn in the fair order of each account queue in which a granted call had a place, from the
-    /// call's estimated share of the capacity to its real one. `ending` says whether the call is over or waits again.
-    ///
-    /// `used` has the units that the call used, their dominant share of the limits of the whole target, and how long
-    /// the call held its slots. With `None`, the tenant gets the call's whole share back.
-    pub(crate) fn correct_shares(
-        &mut self,
-        caller: Caller<'_>,
-        tenant: QueueKey,
-        debits: &mut Debits,
-        used: Option<(&Units, Share, Holding)>,
-        ending: Ending,
-    ) {
-        for place in &mut debits.places {
-            let share = used.map_or(Share::NONE, |(units, least, held)| {
-                self.share(caller, place.stop, units, least, held)
-            });
-            if let Some(order) = self.queues.order_mut(place.stop.queue) {
-                order.correct(tenant, share.minus(place.share), ending);
-            }
-            if ending == Ending::Over {
-                place.share = share;
-            }
         }
     }
 

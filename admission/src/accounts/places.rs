@@ -1,7 +1,7 @@
 //! How a call takes places in account queues, gives them up, and is served from them.
 
 use super::counter::product;
-use super::{Accounts, Caller, QueueId, Stop};
+use super::{Accounts, Caller, Debits, QueueId, Stop};
 use crate::encoding::codec::canonical;
 use crate::estimate::{Bounds, Charge, Holding};
 use crate::limits::PROVIDER_CREDIT_NS;
@@ -303,6 +303,40 @@ impl Accounts {
                     self.rules,
                 );
                 order.end_grant(now, member.queue, Share::NONE, Ending::Over);
+            }
+        }
+    }
+
+    /// Corrects a tenant's turn in the fair order of each account queue in which a granted call had a place, from the
+    /// call's estimated share of the capacity to its real one. `ending` says whether the call is over or waits again.
+    ///
+    /// `used` has the units that the call used, their dominant share of the limits of the whole target, and how long
+    /// the call held its slots. With `None`, the tenant gets the call's whole share back.
+    pub(crate) fn correct_shares(
+        &mut self,
+        now: Time,
+        caller: Caller<'_>,
+        tenant: QueueKey,
+        debits: &mut Debits,
+        used: Option<(&Units, Share, Holding)>,
+        ending: Ending,
+    ) {
+        for place in &mut debits.places {
+            let share = used.map_or(Share::NONE, |(units, least, held)| {
+                self.share(caller, place.stop, units, least, held)
+            });
+            if let Some(order) = self.queues.order_mut(place.stop.queue) {
+                order.correct(tenant, share.minus(place.share), ending);
+            }
+            // The priority's turn moves too, so other calls may be first now, even if the account's use is unchanged.
+            if share != place.share
+                && caller.policy.priorities.len() > 1
+                && self.rules.checks_reordered_queues()
+            {
+                self.queues.check_by(place.stop.queue, now);
+            }
+            if ending == Ending::Over {
+                place.share = share;
             }
         }
     }

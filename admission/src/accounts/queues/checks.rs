@@ -31,7 +31,7 @@ impl Queues {
     }
 
     /// Makes sure that the account queue `id`, if it exists, is checked at `at` or earlier for which of its calls fit.
-    pub(super) fn check_by(&mut self, id: QueueId, at: Time) {
+    pub(in crate::accounts) fn check_by(&mut self, id: QueueId, at: Time) {
         if self
             .by_id
             .get(id)

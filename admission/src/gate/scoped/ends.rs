@@ -84,7 +84,7 @@ impl Target {
         if !debits.places.is_empty() {
             let used = used.map(|used| (used, self.meters.share(used), held));
             self.as_caller(grant.queue, debits, |accounts, caller, debits| {
-                accounts.correct_shares(caller, grant.queue, debits, used, ending);
+                accounts.correct_shares(now, caller, grant.queue, debits, used, ending);
             });
         }
     }
