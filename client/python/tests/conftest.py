@@ -1,5 +1,6 @@
 """Clusters for tests. The program is WEIR_BIN, by default the workspace's debug build."""
 
+import gc
 from collections.abc import Iterator
 
 import pytest
@@ -8,6 +9,16 @@ from scripted_provider import Provider, provider_server
 from servers import Cluster, cluster
 
 from weir_client import Call
+
+
+@pytest.fixture(scope="module", autouse=True)
+def short_collections() -> None:
+    """Keeps the garbage collector away from what is already loaded.
+
+    A pass over all imported SDKs stops every thread for a second, and for several on a busy machine. Temporal takes
+    that for a deadlock, and runs a local activity again.
+    """
+    gc.freeze()
 
 
 @pytest.fixture(scope="session")

@@ -209,12 +209,13 @@ async def test_a_call_that_times_out_stays_charged_and_its_retry_asks_again(rig:
     ids=str,
 )
 async def test_a_worker_that_shuts_down_hands_its_waits_over(rig: Rig, way: Way, grace_s: int) -> None:
-    rig.holds = [3]
+    rig.holds = [50]
     async with rig.worker({"graceful_shutdown_timeout": timedelta(seconds=grace_s)}, wait_in_place=60):
         handle = await rig.start(rig.job(**way))
         await until(lambda: rig.client.stats().deferred >= 2)
     assert not rig.calls
     await rig.shows(waiting=1)
+    rig.weir.ctl("resume", rig.target)
     async with rig.worker():
         assert await handle.result() == [ANSWER]
     assert rig.calls == ["hello"]
