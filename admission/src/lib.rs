@@ -93,6 +93,7 @@ mod view;
 
 pub use encoding::codec::DecodeError;
 pub use estimate::{Booked, Expected, Forecast, KnownEnd};
+pub use meters::provider_margin;
 pub use operation::{
     AdjustTenant, AdminOperation, AdminOutcome, Admit, AdmitOutcome, Admitted, AskName, Billing,
     BranchId, Calendar, CalendarPeriod, CallOutcome, CancelOutcome, Certainty, Clearing, Deferred,

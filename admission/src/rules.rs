@@ -319,8 +319,23 @@ impl Rules {
     }
 }
 
-/// Version 5, for tenants with small weights.
+/// Version 5, for token buckets with short bursts.
 impl Rules {
+    /// A provider's bucket whose burst is shorter than its margin starts at most its depth within any margin. Before, calls
+    /// that bunched up on their way could find it short.
+    pub(crate) const fn spaces_shallow_buckets(self) -> bool {
+        self.includes(Rules::V5)
+    }
+}
+
+/// Version 5, for fair queues.
+impl Rules {
+    /// A new call that is rejected for its deadline leaves the tag of its priority alone. Before, it could forfeit the credit
+    /// of a caller that had overslept.
+    pub(crate) const fn keeps_credit_through_rejections(self) -> bool {
+        self.includes(Rules::V5)
+    }
+
     /// The credit of a waiting tenant counts at its own weight, if that is below the default. Before, it counted at the default,
     /// so a tenant with a hundredth of that weight could catch up only a hundredth of the credit.
     pub(crate) const fn credits_at_own_weight(self) -> bool {
@@ -379,7 +394,8 @@ impl Rules {
 
 /// Version 5, for services that sell credit to customers whom they do not trust.
 impl Rules {
-    /// An account with `each` stores its tenant and its value, so that tenants and members can be listed.
+    /// An account with `each` stores its tenant and its value, so that tenants and members can be listed. A call from before
+    /// its reset or deletion changes none of its windows.
     pub const fn names_accounts(self) -> bool {
         self.includes(Rules::V5)
     }

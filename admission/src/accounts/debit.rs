@@ -8,7 +8,7 @@ use crate::encoding::codec::canonical;
 use crate::estimate::{Charge, Counted, Counting, Forecast, Uses};
 use crate::ledger::Bill;
 use crate::limits::{HEARTBEATS_PER_TTL, WALL_SKEW};
-use crate::meters::Start;
+use crate::meters::{Spacing, Start};
 use crate::providers::{self, Party, Sent};
 use crate::queue::order::Sums;
 use crate::types::time::Time;
@@ -207,7 +207,7 @@ impl Accounts {
         let (units, mut mark) = (at(&charge.units, tracked.index), Default::default());
         if let Some(shared) = &mut tracked.meter {
             let busy = (self.queues.blocked_at(stop) > 0).then_some(caller.policy.horizon);
-            shared.charge(now, start, charge, busy);
+            shared.charge(now, start, charge, busy, Spacing::of(self.rules));
         } else {
             // Find how late the call may arrive by the provider's clock. Our reset is delayed by `WALL_SKEW` in case
             // that clock is behind ours, and it may as well be ahead by as much, so the skew counts twice.
@@ -379,7 +379,12 @@ impl Accounts {
                     change(counting.in_meter(limit, index))
                 }),
                 None if new.paced == old.paced => continue,
-                None => (self.table).correct(now, (tracked, holder), debit, start.at, new.paced),
+                None => (self.table).correct(
+                    (now, self.rules),
+                    (tracked, holder),
+                    debit,
+                    (start.at, new.paced),
+                ),
             }
             debit.units = new.paced;
             self.queues.account_changed(now, debit.account);

@@ -107,9 +107,12 @@ impl Accounts {
                     .meters
                     .revise(now, (start, late), |_, _| Some((old, new))),
                 None if new.paced == old.paced => continue,
-                None => self
-                    .table
-                    .correct(now, (tracked, holder), debit, start.at, new.paced),
+                None => self.table.correct(
+                    (now, self.rules),
+                    (tracked, holder),
+                    debit,
+                    (start.at, new.paced),
+                ),
             }
             debit.units = new.paced;
             self.queues.account_changed(now, debit.account);

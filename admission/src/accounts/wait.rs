@@ -10,6 +10,7 @@ use super::tenants::AccountTerms;
 use super::{AccountPositions, AccountRoute, Accounts, Caller, Stop, Waiter};
 use crate::estimate::{Bounds, Charge};
 use crate::limits::CREDIT_WAIT;
+use crate::meters::Spacing;
 use crate::planted::Bug;
 use crate::providers::Obstacle;
 use crate::queue::Among;
@@ -348,8 +349,9 @@ impl Accounts {
         if let Some(shared) = &tracked.meter {
             // A meter can have `spent_until` too, if it has replaced a limit that a restore had marked as used up.
             let is_closed = tracked.spent_until > open && at(&charge.units, tracked.index) > 0;
+            let spacing = Spacing::of(self.rules);
             return shared
-                .earliest(now, caller.policy, charge, &ahead.units)
+                .earliest(now, caller.policy, charge, &ahead.units, spacing)
                 .max(if is_closed { tracked.spent_until } else { open });
         }
         let terms = self.terms((tracked, limit), caller);

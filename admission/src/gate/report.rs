@@ -6,7 +6,7 @@ use crate::accounts::{Basis, Debits};
 use crate::calls::{AdmissionState, AskId, Reported};
 use crate::estimate::{Bounds, Uses};
 use crate::ledger::{BookingKey, Detail, Entry, OpenBooking};
-use crate::meters::{Pace, Start};
+use crate::meters::{Pace, Spacing, Start};
 use crate::queue::Member;
 use crate::types::time::Time;
 use crate::types::units::{Units, at};
@@ -337,6 +337,7 @@ impl Target {
             largest: self.traffic.largest(),
             busy,
             rules: self.rules,
+            spacing: Spacing::of(self.rules),
         };
         self.meters.charge_ungated(now, start, of_limit, pace);
     }

@@ -3,7 +3,7 @@
 use super::dimensions::NO_INDEX;
 use super::meter::Meter;
 use super::set::Retired;
-use super::{Dimensions, MeterSet, Pace, Traffic};
+use super::{Dimensions, MeterSet, Pace, Spacing, Traffic};
 use crate::limits::LIMITS_MAX;
 use crate::types::time::Time;
 use crate::{InitialUse, Limit, Policy, ProviderCounts, Rules};
@@ -96,6 +96,7 @@ impl MeterSet {
                 largest: traffic.largest(),
                 busy: None,
                 rules,
+                spacing: Spacing::of(rules),
             };
             meter.charge_ungated(now, now, used.saturating_sub(meter.used(now)), pace);
         }

@@ -51,22 +51,36 @@ canonical!(Margin {
     drift
 });
 
+/// The margin of a provider's limit with the period `per`, under a policy with this `reply_window` and `send_spread`: how much
+/// closer together calls may arrive than they start. All are in microseconds.
+pub fn provider_margin(
+    per: Micros,
+    reply_window: Option<Micros>,
+    send_spread: Option<Micros>,
+) -> Micros {
+    Margin::of_provider(per, reply_window, send_spread).total(EnforcedBy::Provider)
+}
+
 impl Margin {
     /// The margin of a limit under a policy.
     pub(super) fn of(policy: &Policy, limit: &Limit) -> Margin {
-        let share = limit.per.checked_div(600).unwrap_or(0);
-        let reply_window = policy.reply_window.unwrap_or(share.clamp(12_000, 250_000));
+        let margin = Margin::of_provider(limit.per, policy.reply_window, policy.send_spread);
         match limit.enforced_by {
             EnforcedBy::Us => Margin {
-                reply_window,
                 spread: 0,
                 drift: 0,
+                ..margin
             },
-            EnforcedBy::Provider => Margin {
-                reply_window,
-                spread: policy.send_spread.unwrap_or(share.clamp(10_000, 100_000)),
-                drift: limit.per.saturating_mul(CLOCK_RATE_PPM).div_ceil(1_000_000),
-            },
+            EnforcedBy::Provider => margin,
+        }
+    }
+
+    fn of_provider(per: Micros, reply_window: Option<Micros>, spread: Option<Micros>) -> Margin {
+        let share = per.checked_div(600).unwrap_or(0);
+        Margin {
+            reply_window: reply_window.unwrap_or(share.clamp(12_000, 250_000)),
+            spread: spread.unwrap_or(share.clamp(10_000, 100_000)),
+            drift: per.saturating_mul(CLOCK_RATE_PPM).div_ceil(1_000_000),
         }
     }
 

@@ -51,9 +51,11 @@ pub(crate) mod set;
 mod shared;
 pub(crate) mod traffic;
 
+pub use margin::provider_margin;
+
 pub(crate) use dimensions::Dimensions;
 pub(crate) use margin::Start;
-pub(crate) use meter::Pace;
+pub(crate) use meter::{Pace, Spacing};
 pub(crate) use portion::{Availability, Sizing, freed_in};
 pub(crate) use set::{Demand, Earliest, MeterSet};
 pub(crate) use shared::SharedMeter;

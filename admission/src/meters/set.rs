@@ -3,7 +3,7 @@
 use super::dimensions::NO_INDEX;
 use super::meter::{Meter, Need};
 use super::portion::Sizing;
-use super::{Dimensions, Pace, Start, Traffic};
+use super::{Dimensions, Pace, Spacing, Start, Traffic};
 use crate::encoding::codec::{canonical, stored_fields};
 use crate::estimate::{Bounds, Charge, Counted};
 use crate::invariant::{Checked, ensure};
@@ -51,6 +51,7 @@ pub(crate) struct Demand<'a> {
     /// True if the call waits only for room under the caps: not for an even pace, nor for calls that were granted
     /// before.
     pub(crate) unpaced: bool,
+    pub(crate) spacing: Spacing,
 }
 
 impl Demand<'_> {
@@ -68,6 +69,7 @@ impl Demand<'_> {
             room: at(&self.room, meter.dimension_index),
             sigmas_milli: self.sigmas_milli,
             skip_pacer: self.unpaced,
+            spacing: self.spacing,
         }
     }
 }

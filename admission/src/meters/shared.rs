@@ -1,6 +1,6 @@
 //! One limit that counts only some calls of a target, with the margins and the pacing that a provider's limit needs.
 
-use super::{Demand, Dimensions, MeterSet, Pace, Start, Traffic};
+use super::{Demand, Dimensions, MeterSet, Pace, Spacing, Start, Traffic};
 use crate::encoding::codec::{Canonical, DecodeError, Reader, Writer};
 use crate::estimate::Charge;
 use crate::types::time::Time;
@@ -28,6 +28,7 @@ impl SharedMeter {
         policy: &Policy,
         charge: &Charge,
         ahead: &Units,
+        spacing: Spacing,
     ) -> Time {
         let demand = Demand {
             charge,
@@ -35,6 +36,7 @@ impl SharedMeter {
             room: Units::default(),
             sigmas_milli: policy.estimate_sigmas_milli,
             unpaced: false,
+            spacing,
         };
         self.meters.earliest(now, now, &demand).start
     }
@@ -47,16 +49,18 @@ impl SharedMeter {
         start: Start,
         charge: &Charge,
         busy: Option<Micros>,
+        spacing: Spacing,
     ) {
         self.meters.expire(now);
         self.traffic.record_grant(start.at, &charge.of_one());
-        self.meters.charge(start, charge, pace(&self.traffic, busy));
+        let pace = pace(&self.traffic, busy, spacing);
+        self.meters.charge(start, charge, pace);
     }
 
     /// Charges a call that started without a grant.
     pub(crate) fn charge_ungated(&mut self, now: Time, start: Time, units: &Units) {
         self.traffic.record_cost(units);
-        let pace = pace(&self.traffic, None);
+        let pace = pace(&self.traffic, None, Spacing::Refill);
         (self.meters).charge_ungated(now, start, |_, index| at(units, index), pace);
     }
 }
@@ -116,11 +120,12 @@ impl SharedMeter {
     }
 }
 
-fn pace(traffic: &Traffic, busy: Option<Micros>) -> Pace<'_> {
+fn pace(traffic: &Traffic, busy: Option<Micros>, spacing: Spacing) -> Pace<'_> {
     Pace {
         largest: traffic.largest(),
         busy,
         rules: Rules::V4,
+        spacing,
     }
 }
 

@@ -16,7 +16,7 @@ use crate::limits::{
     PROVIDER_USUAL_PERIOD, REPORTERS_MAX, UNITS_MAX, UNRELEASED_MEMORY_MIN,
     UNSERVED_ACCOUNT_MEMORY, WINDOW_KNOB_MAX,
 };
-use crate::meters::{Dimensions, Start};
+use crate::meters::{Dimensions, Spacing, Start};
 use crate::queue::order::Sums;
 use crate::types::time::Time;
 use crate::types::units::{Share, Units, at};
@@ -97,7 +97,7 @@ impl ProviderAccountState {
         let open = self.hold.earliest(now, ahead.count);
         let mut earliest = (open, (open > now).then_some(Obstacle::Hold));
         for limit in self.bounded() {
-            let start = limit.meter.earliest(now, policy, charge, &ahead.units);
+            let start = (limit.meter).earliest(now, policy, charge, &ahead.units, Spacing::Refill);
             if start > earliest.0 {
                 earliest = (start, Some(Obstacle::Limit(limit.id)));
             }
@@ -256,7 +256,7 @@ impl ProviderAccountState {
             // even. If all limits did so, each call would wait for the one in which it happens to be largest, and no
             // cap would be fully used.
             let busy = (is_wanted && binding == Some(limit.id)).then_some(policy.horizon);
-            limit.meter.charge(now, start, charge, busy);
+            (limit.meter).charge(now, start, charge, busy, Spacing::Refill);
             limit.meter.bound_debt(now);
             let (per, units) = (limit.known.per, charge.at(limit.index).cost.units);
             limit.history.replace(now, per, start.at, 0, units);

@@ -5,6 +5,7 @@ use super::limit::{Context, Followed};
 use super::setup::Setup;
 use super::{AccountKey, Providers};
 use crate::estimate::Charge;
+use crate::meters::Spacing;
 use crate::queue::order::Sums;
 use crate::types::time::Time;
 use crate::types::units::at;
@@ -92,7 +93,8 @@ impl ProviderAccountState {
         ahead: &Sums,
     ) -> Vec<LimitAhead> {
         let explain = |limit: &Followed| {
-            let earliest = limit.meter.earliest(now, policy, charge, &ahead.units);
+            let earliest =
+                (limit.meter).earliest(now, policy, charge, &ahead.units, Spacing::Refill);
             LimitAhead {
                 name: limit.known.name.clone(),
                 dimension: limit.known.dimension.clone(),

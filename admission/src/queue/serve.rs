@@ -52,6 +52,18 @@ impl FairQueue {
         }
     }
 
+    /// The tag of a priority, which [taking a place](FairQueue::take_place) may move.
+    pub(crate) fn tag_of(&self, rank: Rank) -> Option<Tag> {
+        self.priority(rank).map(|priority| priority.tag)
+    }
+
+    /// Gives a priority the `tag` back that it had before a place was taken and at once given up.
+    pub(crate) fn restore_tag(&mut self, rank: Rank, tag: Tag) {
+        if let Some(priority) = self.priorities.get_mut(rank.0) {
+            priority.tag = tag;
+        }
+    }
+
     /// Adds a ticket. A blocked one only keeps its tenant from being forgotten.
     pub(crate) fn enter(&mut self, key: QueueKey, ticket: &Ticket) {
         // A call whose grant is undone may return to an account queue that older calls have begun anew.

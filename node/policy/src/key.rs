@@ -169,6 +169,6 @@ fn default(row: &Row) -> Option<String> {
 }
 
 /// A duration in the reference, which writes no time at all in seconds.
-fn span(us: Micros) -> String {
+pub(crate) fn span(us: Micros) -> String {
     if us == 0 { "0s".into() } else { write_span(us) }
 }

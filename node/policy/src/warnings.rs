@@ -14,12 +14,13 @@ mod upstreams;
 
 pub(crate) use self::dropped::of as of_dropped_prices;
 pub use self::names::literal_tenant;
+use crate::key::span;
 use crate::limit::{TIER, is_ours, limits_of};
 use crate::priority::FilePriority;
 use crate::setting::{exceptions, is_budget};
 use crate::upstream::{followed_limits, has_prices, priced_dimensions, priced_label};
 use std::collections::BTreeSet;
-use weir_admission::{DimensionName, LabelName, Micros};
+use weir_admission::{DimensionName, LabelName, Micros, provider_margin};
 use weir_proto::money;
 use weir_proto::v1 as wire;
 
@@ -50,6 +51,7 @@ pub(crate) fn of(target: &str, policy: &wire::Policy, slips: &[String]) -> Vec<S
             .into_iter()
             .chain(money)
             .chain(period_of(limit))
+            .chain(depth_of(limit, policy))
             .chain(credit::of(limit, policy));
         let of_limit = of_limit.chain(names_of(limit, policy));
         let of_limit = of_limit.chain(names::of_limit(limit, i >= capped, policy));
@@ -147,6 +149,21 @@ fn period_of(limit: &wire::ScopedLimit) -> Option<String> {
         )),
         _ => None,
     }
+}
+
+/// All calls that start within a margin may reach the provider together, so they have to fit into its bucket.
+fn depth_of(limit: &wire::ScopedLimit, policy: &wire::Policy) -> Option<String> {
+    let is_providers_bucket = limit.kind() == wire::ScopedKind::Bucket && !is_ours(limit);
+    let per = limit.per_us.filter(|_| is_providers_bucket)?;
+    let burst = limit.burst_us.unwrap_or(per);
+    let margin = provider_margin(per, policy.reply_window_us, policy.send_spread_us);
+    (burst < margin).then(|| {
+        format!(
+            "calls may arrive {} closer together than they start, which is more than the burst of {}, so at most a third of the cap is used; shorten reply_window and send_spread",
+            span(margin),
+            span(burst)
+        )
+    })
 }
 
 fn money_of(limit: &wire::ScopedLimit, policy: &wire::Policy) -> Option<String> {

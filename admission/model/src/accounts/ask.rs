@@ -463,6 +463,14 @@ impl Auditor {
                 continue;
             };
             self.starts[place].reported = units;
+            // A reset ends a window for the calls that it has counted. One that had used nothing counts from now.
+            if start.is_reset && limit.kind != ScopedKind::Bucket {
+                if start.reported == 0 {
+                    self.starts[place].is_reset = units == 0;
+                } else if limit.each.is_some() {
+                    continue;
+                }
+            }
             let (more, mut less) = (
                 units.saturating_sub(start.reported),
                 start.reported.saturating_sub(units),

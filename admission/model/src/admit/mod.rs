@@ -199,7 +199,7 @@ impl Target {
             return refusal;
         }
         let waiting = self.calls.get(&ask.call).and_then(Call::ticket).cloned();
-        let fresh = waiting.is_none();
+        let (fresh, class_tag) = (waiting.is_none(), self.classes[ask.class].tag);
         let ticket = waiting.unwrap_or_else(|| self.new_ticket(ask));
 
         let charge = self.charge_of(ask);
@@ -227,6 +227,7 @@ impl Target {
                 self.punctual = 0;
             }
             self.rewind_finish(&ask.queue, &ticket);
+            self.classes[ask.class].tag = class_tag;
             self.deactivate(&ask.call);
             return refusal;
         }

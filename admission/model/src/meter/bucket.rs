@@ -25,6 +25,13 @@ impl Meter {
         ns(burst.saturating_sub(self.margin))
     }
 
+    /// A call takes as large a part of the margin as of the bucket, if that is longer than its refill.
+    fn spaced(&self, units: u64) -> u64 {
+        let burst = u128::from(self.limit.burst.unwrap_or(self.limit.per).max(1));
+        let spaced = (u128::from(units) * u128::from(self.margin)).div_ceil(burst);
+        units.max(spaced.try_into().unwrap_or(u64::MAX))
+    }
+
     pub(super) fn earliest_bucket(&self, now: u64, need: &Need, coming: &OnTheirWay) -> u64 {
         let cost = self.cap_time(need.cost);
         if let Some((&first, _)) = coming.0.first_key_value()
@@ -33,7 +40,7 @@ impl Meter {
             return self.swept(first).earliest(now.max(first), need);
         }
         // What exceeds the bucket's depth has to flow in first.
-        let beyond = (cost - self.depth()).max(0);
+        let beyond = (cost - self.depth()).max(self.cap_time(self.spaced(need.cost) - need.cost));
         now.max(us(self.spent
             + self.cap_time(need.ahead + coming.units())
             + cost
@@ -48,6 +55,7 @@ impl Meter {
     }
 
     pub(super) fn charge_bucket(&mut self, start: u64, window: Option<u64>, units: u64) {
+        let units = self.spaced(units);
         match self.arrives_by(start, window) {
             Some(until) => self.coming().send(until, units),
             None => self.take(start, units),

@@ -124,7 +124,10 @@ impl<'a> Heir<'a> {
     /// The cap that a tenant will have in this limit, which has these own `caps` and `past` ones so far.
     pub(super) fn cap(&self, caps: &OwnCaps, past: &PastCaps) -> Option<u64> {
         let is_its = |it: &&PastCap| it.is_for(self.limit);
-        if let Some(before) = past.before_change.iter().find(is_its) {
+        // A limit that stays as it is does not return, although an earlier cap of 0 would fit it in any period.
+        if let Some(before) = past.before_change.iter().find(is_its)
+            && !self.keeps_caps()
+        {
             return before.cap;
         }
         let lowest = self.passed(caps).map(|(_, cap)| cap).min();

@@ -17,7 +17,7 @@ use crate::encoding::codec::{canonical, stored_fields};
 use crate::invariant::{Checked, ensure};
 use crate::limits::{ACCOUNTS_MAX, TENANT_MEMORY, TTL_MIN};
 use crate::types::time::Time;
-use crate::{LabelValue, Micros, ScopedKind, TenantName};
+use crate::{LabelValue, Micros, Rules, ScopedKind, TenantName};
 use std::collections::BTreeSet;
 
 /// All accounts of a target's scoped limits, by their keys, with the schedule for removing those that have no use left.
@@ -316,32 +316,36 @@ impl Table {
         }
     }
 
-    /// Changes an earlier charge, `debit`, to `units`, for a call that started at `start`. If the account's counter was
-    /// reset or created anew since the charge, only an increase is applied. Even that is dropped if the account is gone
-    /// and the table has no room for it, or if its tenant was deleted.
+    /// Changes an earlier charge, `debit`, to `units`, for a call that started at `start`.
+    ///
+    /// If the account's counter was reset or created anew since the charge, only an increase is applied, provided that the
+    /// table has room for the account. In a window of a named account not even that: the call belongs to the time before a
+    /// reset or the deletion of its tenant.
     pub(super) fn correct(
         &mut self,
-        now: Time,
+        (now, rules): (Time, Rules),
         (limit, holder): (&mut Tracked, Holder<'_>),
-        debit: &Debit,
-        start: Time,
-        units: u64,
+        debit: &mut Debit,
+        (start, units): (Time, u64),
     ) {
         let (since, mark) = debit.mark;
-        // A window keeps its counter while that counts any charge, so without one the call is past or its tenant is gone.
+        // A window keeps its counter for as long as that contains any charge.
         let is_window = matches!(limit.shape.kind, ScopedKind::Fixed | ScopedKind::Sliding);
-        let is_gone = || {
-            self.get(holder.key)
-                .and_then(|it| it.kept(limit.id))
-                .is_none()
+        let is_past = || {
+            let kept = self.get(holder.key).and_then(|it| it.kept(limit.id));
+            kept.is_none_or(|it| it.since != since || !it.is_current(limit))
         };
-        if is_window && holder.names.is_some() && debit.units > 0 && is_gone() {
+        if is_window && holder.names.is_some() && debit.units > 0 && is_past() {
             return;
         }
         if let Some((kept, gauge)) = self.open(now, limit, holder)
             && (kept.since == since || units > debit.units)
         {
             kept.correct(&gauge, (start, mark), debit.units, units);
+            // All of the call's use is now in this counter, where a later correction has to find it.
+            if is_window && debit.units == 0 && rules.corrects_bookings() {
+                debit.mark = (kept.since, mark);
+            }
         }
     }
 

@@ -7,7 +7,7 @@ use crate::limits::{
     HEADROOM_AUTO_PART, HEADROOM_MEMORY_MIN, HORIZON_MAX, LARGE_GUESS_PART, LEARNING_SLEEP,
     LEARNING_SLEEP_PER_PLACE, RETRY_IN_MAX, SUSPECT_SLEEP_MIN,
 };
-use crate::meters::{Demand, Earliest, Start};
+use crate::meters::{Demand, Earliest, Spacing, Start};
 use crate::queue::order::Sums;
 use crate::queue::ticket::{Place, Ticket};
 use crate::queue::{Among, Rank};
@@ -209,6 +209,7 @@ impl Target {
             room,
             sigmas_milli: policy.estimate_sigmas_milli,
             unpaced,
+            spacing: Spacing::of(self.rules),
         }
     }
 

@@ -28,7 +28,7 @@ use crate::collections::by_tenant::Capacity;
 use crate::estimate::{Bounds, Charge, Experience};
 use crate::grants::Grant;
 use crate::limits::{TICKETS_PER_TARGET_MAX, TICKETS_PER_TENANT_MAX};
-use crate::meters::{Pace, Start};
+use crate::meters::{Pace, Spacing, Start};
 use crate::queue::ticket::{Place, Ticket};
 use crate::queue::{Event, Member, TenantQueue};
 use crate::types::time::Time;
@@ -106,6 +106,7 @@ impl Target {
             self.drop_ticket(now, ask.id.key);
             return Err(never);
         }
+        let priority_tag = (ask.deadline).and_then(|_| self.fair_queue.tag_of(ask.member.rank));
         let claim = self.enqueue(now, ask)?;
         let earliest_start = self.earliest_start(now, ask, &claim);
         // Only now, so that the earliest start is the one that a wake or a dry run has seen.
@@ -128,6 +129,11 @@ impl Target {
             }
             EarliestStart::AfterDeadline(deadline) => {
                 self.give_up(now, ask, &claim);
+                if let Some(tag) = priority_tag
+                    && self.rules.keeps_credit_through_rejections()
+                {
+                    self.fair_queue.restore_tag(ask.member.rank, tag);
+                }
                 Err(deadline)
             }
         }
@@ -282,6 +288,7 @@ impl Target {
             largest: self.traffic.largest(),
             busy: self.busy(),
             rules: self.rules,
+            spacing: Spacing::of(self.rules),
         };
         self.meters.charge(start, charge, pace);
     }

@@ -11,11 +11,45 @@ use super::{Need, Spec};
 use crate::limits::UNITS_MAX;
 use crate::meters::margin::{Margin, Start};
 use crate::types::time::{Time, nanos};
-use crate::{Limit, Micros};
+use crate::{Limit, Micros, Rules};
 use std::collections::BTreeMap;
 
 /// Dates are rounded up to this, so that a bucket has at most 2 750 of them: a horizon and a reply window.
 const DATE_STEP: Micros = 4_000;
+
+/// How far apart the calls of a bucket start whose burst is shorter than its margin.
+///
+/// All calls that start within a margin may arrive together, so such a bucket cannot be used at its full rate.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Spacing {
+    /// By the time in which their cost flows in.
+    #[default]
+    Refill,
+    /// So far that the calls within any margin fit into the bucket together.
+    Margin,
+}
+
+impl Spacing {
+    pub(crate) fn of(rules: Rules) -> Spacing {
+        if rules.spaces_shallow_buckets() {
+            Spacing::Margin
+        } else {
+            Spacing::Refill
+        }
+    }
+
+    /// The units whose cap time has to pass before and after the start of a call that costs `units`.
+    pub(super) fn widened(self, spec: &Spec, units: u64) -> u64 {
+        let burst = spec.limit.burst.unwrap_or(spec.limit.per);
+        if self == Spacing::Refill || burst >= spec.total_margin() {
+            return units;
+        }
+        let widened = u128::from(units)
+            .saturating_mul(spec.total_margin().into())
+            .div_ceil(burst.max(1).into());
+        u64::try_from(widened).unwrap_or(u64::MAX)
+    }
+}
 
 /// The use of a bucket.
 #[derive(Clone, Debug)]
@@ -65,7 +99,8 @@ impl Bucket {
                 .saturating_add(spec.cap_time(*units));
             (from, aside) = (from.max(*date), aside.saturating_sub(*units));
         }
-        let beyond = cost.saturating_sub(depth).max(0);
+        let gap = (need.spacing.widened(spec, need.cost)).saturating_sub(need.cost);
+        let beyond = cost.saturating_sub(depth).max(spec.cap_time(gap));
         let before = spec.cap_time(need.ahead.saturating_add(aside));
         from.max(Time::from_nanos(
             spent

@@ -33,6 +33,8 @@ use bucket::Bucket;
 use sliding::Sliding;
 use spec::Spec;
 
+pub(crate) use bucket::Spacing;
+
 /// A limit and its use.
 #[derive(Debug)]
 pub(super) struct Meter {
@@ -74,6 +76,7 @@ pub(super) struct Need {
     pub(super) sigmas_milli: u32,
     /// True for a priority that is behind its share and has nothing ahead: it skips the pacer.
     pub(super) skip_pacer: bool,
+    pub(super) spacing: Spacing,
 }
 
 /// The inputs that decide how much credit a paced limit may have saved up at a start.
@@ -84,6 +87,7 @@ pub(crate) struct Pace<'a> {
     /// The horizon, if other calls wait.
     pub(crate) busy: Option<Micros>,
     pub(crate) rules: Rules,
+    pub(crate) spacing: Spacing,
 }
 
 /// Questions.
@@ -208,7 +212,10 @@ impl Meter {
                 let credit = Sliding::credit(&self.spec, self.dimension_index, pace);
                 sliding.charge(&self.spec, (start, date), counted, credit);
             }
-            Counter::Bucket(bucket) => bucket.charge(&self.spec, start, counted.cost.units),
+            Counter::Bucket(bucket) => {
+                let units = pace.spacing.widened(&self.spec, counted.cost.units);
+                bucket.charge(&self.spec, start, units);
+            }
         }
     }
 

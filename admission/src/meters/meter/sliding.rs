@@ -298,6 +298,7 @@ mod tests {
             largest: &Default::default(),
             busy: Some(30 * MS),
             rules,
+            spacing: Default::default(),
         };
         let need = Need {
             cost: 1,

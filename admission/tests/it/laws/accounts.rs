@@ -365,7 +365,8 @@ proptest! {
             // An update has only the accounts of its labels checked. Callers of the others find out when they return.
             for operation in &entry.batch {
                 if let Operation::Admin(AdminOperation::UpdateTenant(update)) = operation {
-                    let again = [0, 1].map(|id| UpdateTenant { labels: user(id), ..*update.clone() }.into());
+                    let again = [user(0), user(1), Labels::NONE]
+                        .map(|labels| UpdateTenant { labels, reset: Default::default(), ..*update.clone() }.into());
                     state.apply(0, state.now(), &again);
                 }
             }

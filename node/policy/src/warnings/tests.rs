@@ -62,3 +62,21 @@ fn keys_that_take_effect_draw_none() {
         assert_eq!(warnings(target, limit, "input tokens"), [""; 0], "{target}");
     }
 }
+
+#[test]
+fn a_providers_bucket_that_is_shallower_than_its_margin_draws_a_warning() {
+    let (slow, bucket) = ("reply_window = \"2s\"", "kind = \"bucket\"");
+    let ours = format!("{bucket}\nenforced_by = \"us\"");
+    for (target, limit, expected) in [
+        (slow, bucket, 2),
+        ("", bucket, 0),
+        (slow, "", 0),
+        (slow, &ours, 0),
+    ] {
+        let warnings = warnings(target, limit, "requests");
+        let shallow = warnings
+            .iter()
+            .filter(|it| it.contains("more than the burst of 1s"));
+        assert_eq!(shallow.count(), expected, "{warnings:?}");
+    }
+}
