@@ -214,14 +214,19 @@ impl State {
         Some(self.targets.get(target)?.ledger_page(from, most))
     }
 
-    /// The periods that a [`Calendar`](crate::Calendar) has to have; `None` if no target has a fixed window. Linear in
-    /// the number of targets.
+    /// The periods that a [`Calendar`](crate::Calendar) has to have; `None` if no target has a fixed window, or keeps
+    /// one for a rollback. Linear in the number of targets.
     pub fn calendar_periods(&self) -> Option<BTreeSet<CalendarPeriod>> {
         let targets = self.targets.iter().map(|(_, target)| target);
         let mut targets = targets
             .filter(|it| it.accounts().needs_calendar())
             .peekable();
-        targets.peek()?;
+        if targets.peek().is_none() {
+            let mut all = self.targets.iter().map(|(_, target)| target.accounts());
+            return all
+                .any(|it| it.may_need_calendar(self.now.into()))
+                .then(BTreeSet::new);
+        }
         let periods = |it: &Target| {
             it.accounts()
                 .calendar_periods(it.policies().settings(), None)

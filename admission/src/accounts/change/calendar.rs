@@ -42,6 +42,11 @@ impl Accounts {
         self.setup.limits.iter().any(Tracked::has_resets)
     }
 
+    /// True if a rollback could still bring such a window back, which then has to know the wall time at once.
+    pub(crate) fn may_need_calendar(&self, now: Time) -> bool {
+        (self.setup.retired.iter()).any(|(until, it)| *until > now && it.has_resets())
+    }
+
     /// The periods whose boundaries the leader must supply under a `policy`, once some tenant has a `new_day` as its billing
     /// day. They may repeat.
     pub(crate) fn calendar_periods(

@@ -63,6 +63,7 @@ impl Script {
             "assume_spent" => self.state.assume_spent(seconds(&args[0].value)?),
             "calls" => return self.calls(args),
             "calendar" => return self.calendar(args),
+            "wants_calendar" => return Ok(self.state.calendar_periods().is_some().to_string()),
             "tenant" => return Ok(self.apply(update(args)?)),
             "quota" => return self.quota(args),
             "accounts" => return Ok(self.accounts()),
