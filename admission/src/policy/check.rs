@@ -24,7 +24,7 @@ impl Policy {
     pub fn violations(&self) -> Vec<Violation> {
         let mut report = Report::default();
         self.check(&mut report);
-        super::scoped::check_together(self, &mut report);
+        super::agreement::check_together(self, &mut report);
         super::provider::check_together(self, &mut report);
         super::upstream::check_together(self, &mut report);
         report.violations

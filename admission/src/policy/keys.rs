@@ -9,18 +9,21 @@
 //!
 //! Rows are stored in their order. A new one goes at the end of its table, and a released one never changes.
 
+use super::agreement::{
+    burst_within_period, can_go_on_alone, check_tiers, has_a_bound, has_no_weight, is_strict,
+    limits_few_dimensions, strict_ones_first,
+};
 use super::table::KeyRange::{
     Choice, Flag, Map, Name, Number, Tables, Time, TimeUpTo, UniqueName, Units, Weights,
 };
 use super::table::{choices, keys};
-use super::{PriceDetails, ProviderLimit, ScopedLimit, Upstream, prices, scoped};
+use super::{PriceDetails, ProviderLimit, ScopedLimit, Upstream, prices};
 use crate::limits::{
-    AFFINITY_WAIT_DEFAULT, ALONE_FOR_MAX, ALONE_PERIOD_MAX, ALONE_PERIOD_MIN, CALLER_DURATION_MAX,
-    DIMENSIONS_MAX, HORIZON_DEFAULT, HORIZON_MAX, HORIZON_MIN, LIMITS_MAX, PERIOD_MAX, PERIOD_MIN,
-    PRIORITIES_MAX, ROUTING_WAIT_MAX, SCOPED_LIMITS_MAX, SHARE_MAX, SIGMAS_MILLI_DEFAULT,
-    SIGMAS_MILLI_MAX, SLOW_AFTER_MAX, SLOW_AFTER_MIN, STARVATION_LIMIT_MAX, TENANT_WEIGHT_DEFAULT,
-    TENANT_WEIGHTS_MAX, TICKETS_PER_TARGET_MAX, UNITS_MAX, UPSTREAMS_MAX, WEIGHT_MAX,
-    WINDOW_KNOB_MAX,
+    AFFINITY_WAIT_DEFAULT, ALONE_FOR_MAX, CALLER_DURATION_MAX, HORIZON_DEFAULT, HORIZON_MAX,
+    HORIZON_MIN, LIMITS_MAX, PERIOD_MAX, PERIOD_MIN, PRIORITIES_MAX, ROUTING_WAIT_MAX,
+    SCOPED_LIMITS_MAX, SHARE_MAX, SIGMAS_MILLI_DEFAULT, SIGMAS_MILLI_MAX, SLOW_AFTER_MAX,
+    SLOW_AFTER_MIN, STARVATION_LIMIT_MAX, TENANT_WEIGHT_DEFAULT, TENANT_WEIGHTS_MAX,
+    TICKETS_PER_TARGET_MAX, UNITS_MAX, UPSTREAMS_MAX, WEIGHT_MAX, WINDOW_KNOB_MAX,
 };
 use crate::{
     DimensionName, LabelName, LabelValue, LimitName, Micros, PriorityName, ProviderName,
@@ -151,7 +154,7 @@ keys! {
             since: V4,
             range: Map("up to 64 tiers with 10000 tenants in all, each in one tier"),
             default: BTreeMap::new() => "{}",
-            also: scoped::check_tiers,
+            also: check_tiers,
         }
         /// The most calls that may wait for limits that all tenants share. With 0, a call that cannot start now is
         /// rejected.
@@ -500,61 +503,4 @@ impl Policy {
             || self.provider.is_some()
             || (self.limits.iter()).any(|it| it.estimate.is_some() || it.reserve_max.is_some())
     }
-}
-
-// The checks that involve several keys. Each returns the rules that are broken.
-
-fn strict_ones_first(policy: &Policy) -> Option<String> {
-    let is_in_order = policy
-        .priorities
-        .is_sorted_by_key(|priority| !priority.strict);
-    (!is_in_order).then(|| "must list strict priorities before the others".into())
-}
-
-fn has_no_weight(priority: &Priority) -> Option<String> {
-    (priority.strict && priority.weight > 1)
-        .then(|| "excludes a weight; remove one of the two".into())
-}
-
-fn is_strict(priority: &Priority) -> Option<String> {
-    (priority.starvation_limit.is_some() && !priority.strict).then(|| "needs strict = true".into())
-}
-
-fn has_a_bound(policy: &Policy) -> Option<String> {
-    let has_places = policy.queue_max.is_some_and(|max| max > 0);
-    (policy.when_full != WhenFull::Refuse && !has_places)
-        .then(|| "needs a queue_max above 0".into())
-}
-
-fn limits_few_dimensions(policy: &Policy) -> Option<String> {
-    if policy.limits.is_empty() && policy.scoped_limits.is_empty() && policy.provider.is_none() {
-        return Some(format!("must have 1 to {LIMITS_MAX} limits, has 0"));
-    }
-    let dimensions = policy.dimensions().len();
-    (dimensions > DIMENSIONS_MAX)
-        .then(|| format!("must name at most {DIMENSIONS_MAX} dimensions, has {dimensions}"))
-}
-
-fn burst_within_period(limit: &Limit) -> Option<String> {
-    (limit.burst? > limit.per).then(|| "must be at most per_us".into())
-}
-
-fn can_go_on_alone(policy: &Policy) -> Vec<String> {
-    let mut broken = Vec::new();
-    if policy.alone_for == 0 {
-        return broken;
-    }
-    if policy.blocks != Blocks::On {
-        broken.push("needs blocks".into());
-    } else if !policy.lends_blocks() {
-        broken.push("excludes scoped limits, strict priorities, queue_max, prices, a provider and a limit's own estimate, which only the leader can decide".into());
-    }
-    let periods = ALONE_PERIOD_MIN..=ALONE_PERIOD_MAX;
-    let suits = |limit: &Limit| limit.kind.allows_going_alone() && periods.contains(&limit.per);
-    if !policy.limits.iter().all(suits) {
-        broken.push(format!(
-            "needs only sliding limits, over {ALONE_PERIOD_MIN} microseconds to {ALONE_PERIOD_MAX} microseconds"
-        ));
-    }
-    broken
 }

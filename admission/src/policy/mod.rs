@@ -7,7 +7,7 @@
 //! | From the row | follows | in |
 //! |---|---|---|
 //! | name, type, default | the field of `Policy`, `Limit` or `Priority`, and their `new` | `table.rs` |
-//! | `range`, `also` | `Policy::violations` and its texts | `check.rs` |
+//! | `range`, `also` | `Policy::violations` and its texts | `check.rs`, `agreement.rs` |
 //! | position, `since`, default | the stored bytes, and `Policy::rules_needed` | `stored.rs` |
 //! | all of it, with its comment | `Policy::KEYS`, which gives policy files and their reference | `weir-policy` |
 //!
@@ -45,6 +45,7 @@
 //! `versions.rs` keeps a target's policy in force together with earlier ones and their authors, so that operators can
 //! compare them and roll back. `inheritance.rs` says what the limits of one version take from those of the one before.
 
+mod agreement;
 mod check;
 mod credit;
 mod inheritance;

@@ -1,19 +1,17 @@
-//! The keys of a limit that counts in accounts, and the checks of a policy that has such limits or prices.
+//! The keys of a limit that counts in accounts, and their checks.
 //!
 //! The rows have the parts that `keys.rs` describes.
 
-use super::check::Report;
 use super::credit;
 use super::table::KeyRange::{Choice, Flag, Map, Name, Number, Time, TimeUpTo, UniqueName, Units};
 use super::table::{choices, keys};
 use crate::limits::{
-    BILLING_DAY_MAX, BLOCKED_MAX, CAP_EXCEPTIONS_MAX, PERIOD_MAX, PERIOD_MIN,
-    POLICY_ENTRIES_BYTES_MAX, PROVIDER_WINDOW_MIN, TIER_TENANTS_MAX, TIERS_MAX, TTL_MAX, TTL_MIN,
+    BILLING_DAY_MAX, BLOCKED_MAX, PERIOD_MAX, PERIOD_MIN, PROVIDER_WINDOW_MIN, TTL_MAX, TTL_MIN,
     UNITS_MAX,
 };
 use crate::{
     DimensionName, EnforcedBy, Estimate, InitialUse, LabelName, LabelValue, LimitName, Micros,
-    Policy, ProviderCounts, TierName, ZoneName,
+    ProviderCounts, TierName, ZoneName,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -381,136 +379,4 @@ fn can_burst(limit: &ScopedLimit) -> Option<String> {
     refuse_if(burst > per, "must be at most per_us").or((burst < least).then(|| {
         format!("must be at least {least} microseconds: with {burst} microseconds a bucket holds less than one unit")
     }))
-}
-
-// The checks of a policy.
-
-pub(super) fn check_tiers(policy: &Policy) -> Option<String> {
-    let mut seen = BTreeSet::new();
-    let mut tenants = policy.tiers.values().flatten();
-    if let Some(twice) = tenants.find(|tenant| !seen.insert(*tenant)) {
-        return Some(format!(
-            "must have each tenant in one tier, {twice:?} is in two"
-        ));
-    }
-    (policy.tiers.len() > TIERS_MAX || seen.len() > TIER_TENANTS_MAX).then(|| {
-        format!("must have at most {TIERS_MAX} tiers and {TIER_TENANTS_MAX} tenants; give others their tiers with weir ctl tenant")
-    })
-}
-
-/// Checks that the scoped limits agree with the rest of the policy.
-pub(super) fn check_together(policy: &Policy, report: &mut Report<'_>) {
-    let is_priority = |value: &LabelValue| {
-        policy
-            .priorities
-            .iter()
-            .any(|it| it.name.as_str() == value.as_str())
-    };
-    let mut exceptions = 0usize;
-    for (i, limit) in policy.scoped_limits.iter().enumerate() {
-        let mut refuse = |key, rule| report.refuse(format_args!("scoped_limits[{i}].{key}"), rule);
-        if policy.limits.iter().any(|other| other.name == limit.name) {
-            refuse(
-                "name",
-                format!(
-                    "must be unique, {:?} appears twice (the default is the dimension)",
-                    limit.name
-                ),
-            );
-        }
-        if let Some(tier) = limit
-            .tier_caps
-            .keys()
-            .find(|tier| !policy.tiers.contains_key(tier))
-        {
-            refuse(
-                "tier_caps",
-                format!("names the tier {tier:?}; add it to the target's tiers, even if empty"),
-            );
-        }
-        let priorities = limit
-            .selector()
-            .filter(|(label, _)| label.as_str() == LabelName::PRIORITY);
-        if let Some(unknown) =
-            priorities.and_then(|(_, values)| values.iter().find(|it| !is_priority(it)))
-        {
-            refuse(
-                "only",
-                format!("names the priority {unknown:?}, which the target does not have"),
-            );
-        }
-        exceptions = exceptions.saturating_add(limit.caps.len());
-        if exceptions > CAP_EXCEPTIONS_MAX && !limit.caps.is_empty() {
-            refuse(
-                "caps",
-                format!(
-                    "must be at most {CAP_EXCEPTIONS_MAX} in all limits; set others with weir ctl tenant"
-                ),
-            );
-        }
-    }
-    check_reserve_max(policy, report);
-    // The released keys alone always fit.
-    if policy.scoped_entry_bytes() > 0 && policy.entry_bytes() > POLICY_ENTRIES_BYTES_MAX {
-        let rule = format!(
-            "must take at most {POLICY_ENTRIES_BYTES_MAX} bytes together with tiers, prices and tenant_weights; use fewer or shorter names"
-        );
-        let is_for_upstreams = policy.upstream_bytes() > POLICY_ENTRIES_BYTES_MAX / 2;
-        let key = if is_for_upstreams {
-            "upstreams"
-        } else {
-            "scoped_limits"
-        };
-        report.refuse(key, rule);
-    }
-}
-
-fn check_reserve_max(policy: &Policy, report: &mut Report<'_>) {
-    let plain = policy.limits.iter().map(|it| (it.estimate, it.reserve_max));
-    let scoped = (policy.scoped_limits.iter()).map(|it| (it.estimate, it.reserve_max));
-    let all = (plain.enumerate().map(|it| ("limits", it)))
-        .chain(scoped.enumerate().map(|it| ("scoped_limits", it)));
-    for (list, (i, (estimate, reserve_max))) in all {
-        if reserve_max.is_some() && estimate.unwrap_or(policy.estimate) != Estimate::Reserve {
-            let rule = "needs estimate = \"reserve\"".to_owned();
-            report.refuse(format_args!("{list}[{i}].reserve_max"), rule);
-        }
-    }
-}
-
-/// Bytes of an entry beside its name: a length, and a number at its widest.
-const ENTRY_BYTES: usize = 12;
-
-fn bytes_of<'a>(names: impl Iterator<Item = &'a str>) -> usize {
-    names.fold(0, |sum, name| {
-        sum.saturating_add(name.len()).saturating_add(ENTRY_BYTES)
-    })
-}
-
-impl Policy {
-    fn entry_bytes(&self) -> usize {
-        let weights = bytes_of(self.tenant_weights.keys().map(|name| name.as_str()));
-        weights.saturating_add(self.scoped_entry_bytes())
-    }
-
-    /// Bytes of the entries in tiers, caps, selectors and prices, and of the upstreams.
-    pub(super) fn scoped_entry_bytes(&self) -> usize {
-        let tiers = self.tiers.values().flatten().map(|name| name.as_str());
-        let limits = self.scoped_limits.iter().flat_map(|limit| {
-            let values = limit.caps.keys().chain(limit.only.values().flatten());
-            values
-                .map(LabelValue::as_str)
-                .chain(limit.tier_caps.keys().map(TierName::as_str))
-        });
-        let prices = self.prices.values().flatten().flat_map(|(value, prices)| {
-            prices
-                .keys()
-                .map(DimensionName::as_str)
-                .chain([value.as_str()])
-        });
-        let models = self.provider_limits.iter();
-        let models = models.flat_map(|limit| limit.only.values().flatten().map(LabelValue::as_str));
-        let entries = bytes_of(tiers.chain(limits).chain(prices).chain(models));
-        (entries.saturating_add(self.price_detail_bytes())).saturating_add(self.upstream_bytes())
-    }
 }

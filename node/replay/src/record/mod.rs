@@ -11,6 +11,7 @@
 //! - While the node is over its bound, the largest log shrinks. So a busy target displaces only itself, until all are equal.
 
 mod buffer;
+mod encoding;
 pub(crate) mod event;
 mod log;
 

@@ -1,6 +1,6 @@
 //! Reads what the leader answers a node that has asked it on a worker's behalf.
 
-use super::admit::never_fits;
+use super::rejection::never_fits;
 use super::release::read_receipt;
 use crate::call;
 use crate::convert::amounts;

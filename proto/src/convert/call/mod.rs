@@ -11,6 +11,7 @@ pub mod cancel;
 pub mod extend;
 pub mod link;
 pub mod prepaid;
+mod rejection;
 pub mod release;
 pub mod renew;
 pub mod report;
