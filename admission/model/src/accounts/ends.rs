@@ -113,7 +113,8 @@ impl Auditor {
         let end = never_released(&nothing);
         let grant = self.book_call(id, &end);
         self.correct_late(id, |it| {
-            let reserved = it.charged * u64::from(!grant.guessed.contains(it.dimension));
+            let keeps = it.reserves || !grant.guessed.contains(it.dimension);
+            let reserved = it.charged * u64::from(keeps);
             Some(grant.billed(&end, it.dimension).max(reserved))
         });
     }
