@@ -10,6 +10,9 @@
 //! Hence `W_k / w_k - W_j / w_j <= call_k / w_k + (H + L) / w_j` at all times. The same holds among
 //! priorities. `L` is measured from outside, as the longest delay of a start beyond what the calls before it
 //! explain at the pace of the cap.
+//!
+//! The argument is about calls that start in order. One that finds the cap idle may pass callers that sleep, so it
+//! is left out of `W_k` until its tenant's next start. By then the others must have caught up.
 
 use crate::history::{cases, target};
 use crate::make;
@@ -41,6 +44,8 @@ struct Fleet {
 #[derive(Default)]
 struct Served {
     of: BTreeMap<(usize, usize), u64>,
+    /// The share of each tenant's last call if that found the cap idle, and else 0.
+    unordered: BTreeMap<(usize, usize), u64>,
     spent_ns: u64,
     lag_ns: u64,
 }
@@ -83,11 +88,13 @@ impl Fleet {
 
     fn judge(&self, served: &Served) -> Result<(), TestCaseError> {
         let early = HORIZON * 1_000 + served.lag_ns;
+        let unordered = |tenant| served.unordered.get(&tenant).copied().unwrap_or(0);
         for (place, (_, tenants)) in self.priorities.iter().enumerate() {
             let lanes: Vec<Lane> = (0..tenants.len())
                 .map(|tenant| Lane {
                     weight: tenants[tenant].0,
                     served: served.of.get(&(place, tenant)).copied().unwrap_or(0),
+                    unordered: unordered((place, tenant)),
                     call: self.share((place, tenant)),
                 })
                 .collect();
@@ -103,6 +110,7 @@ impl Fleet {
                 Lane {
                     weight: *weight,
                     served: each().map(of).sum(),
+                    unordered: each().map(|tenant| unordered((place, tenant))).sum(),
                     call: each()
                         .map(|tenant| self.share((place, tenant)))
                         .max()
@@ -119,6 +127,7 @@ impl Fleet {
 struct Lane {
     weight: u32,
     served: u64,
+    unordered: u64,
     call: u64,
 }
 
@@ -127,7 +136,7 @@ fn balanced(lanes: &[Lane], early: u64) -> Result<(), TestCaseError> {
         for j in lanes {
             // Multiplied by both weights to avoid division.
             let (w_k, w_j) = (i128::from(k.weight), i128::from(j.weight));
-            let ahead = i128::from(k.served) * w_j - i128::from(j.served) * w_k;
+            let ahead = i128::from(k.served - k.unordered) * w_j - i128::from(j.served) * w_k;
             let bound = i128::from(k.call) * w_j + i128::from(early) * w_k;
             prop_assert!(
                 ahead <= bound,
@@ -228,6 +237,9 @@ impl Run<'_> {
                 let served = &mut self.served;
                 let start_ns = start * 1_000;
                 served.lag_ns = served.lag_ns.max(start_ns.saturating_sub(served.spent_ns));
+                let found_idle = admitted.start_in == 0;
+                let unordered = self.fleet.share(tenant) * u64::from(found_idle);
+                served.unordered.insert(tenant, unordered);
                 let pace = cost * self.period * 1_000 / CAP;
                 served.spent_ns = served.spent_ns.max(start_ns) + pace;
                 *served.of.entry(tenant).or_default() += self.fleet.share(tenant);
@@ -318,5 +330,12 @@ fn a_priority_that_is_overtaken_keeps_its_claim() {
 #[test]
 fn a_large_call_that_is_early_delays_nobody_ahead_of_it() {
     let priorities = vec![(2, vec![(10, 1), (1, 10)]), (1, vec![(1, 7), (10, 1)])];
+    run(&Fleet { priorities }).unwrap();
+}
+
+/// Later small calls push a large one of the other priority back, so the cap is free before the next callers are due.
+#[test]
+fn a_caller_whose_turn_comes_sooner_than_it_was_told_catches_up() {
+    let priorities = vec![(3, vec![(2, 1), (1, 10)]), (5, vec![(1, 11), (2, 9)])];
     run(&Fleet { priorities }).unwrap();
 }
