@@ -12,7 +12,7 @@ use crate::types::time::Time;
 use crate::types::units::{Units, at};
 use crate::{
     Amounts, Billing, Booked, CallOutcome, EstimateCause, Forecast, GrantId, Labels, Limit, Micros,
-    Refusal, ReleaseOutcome, ReportOutcome,
+    Policy, Refusal, ReleaseOutcome, ReportOutcome,
 };
 
 /// A call sent ungated, with its names resolved.
@@ -45,6 +45,18 @@ impl Target {
     pub(crate) fn has_booked(&self, admission: u128, attempt: u64) -> bool {
         let attempt = BookingKey::of_attempt(admission, attempt);
         self.bookings.is_finished(attempt) || self.bookings.key_of(attempt).is_some()
+    }
+
+    /// See [`State::policy_of_report`](crate::State::policy_of_report).
+    pub(crate) fn policy_of_report(&self, admission: u128, attempt: u64) -> Option<&Policy> {
+        let key = (self.bookings).key_of(BookingKey::of_attempt(admission, attempt));
+        let open = key.and_then(|key| self.bookings.get(key));
+        // Nothing has been reported yet of a grant that has expired.
+        let reported = open.filter(|it| it.booked.estimated != Some(EstimateCause::Expired));
+        match reported.and_then(|it| it.debits.basis.as_ref()) {
+            Some(basis) => self.policies.at_version(basis.policy_version),
+            None => self.policies.in_force(),
+        }
     }
 
     /// Charges an ungated call once, or corrects what an earlier report or a grant of its attempt was booked at.

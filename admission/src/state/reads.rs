@@ -8,7 +8,7 @@ use crate::types::time::Time;
 use crate::{
     Admit, Booking, CalendarPeriod, DimensionName, Explanation, GrantId, LabelValue, Labels,
     LedgerPage, LedgerTotals, LimitName, Policy, PolicyVersion, PricingBasis, PriorityName, Quota,
-    QuotaChange, Refusal, Stamp, TargetName, TargetView, TenantCalls, TenantName, WallTime,
+    QuotaChange, Refusal, Report, Stamp, TargetName, TargetView, TenantCalls, TenantName, WallTime,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -53,6 +53,13 @@ impl State {
     /// accounts.
     pub fn pricing_basis(&self, target: &TargetName, grant: GrantId) -> Option<PricingBasis<'_>> {
         self.targets.get(target)?.pricing_basis(grant)
+    }
+
+    /// The policy by which a leader prices a reported call: that of the estimate which the report corrects, or else the one in
+    /// force. `None` if there is neither.
+    pub fn policy_of_report(&self, report: &Report) -> Option<&Policy> {
+        let key = admission_key(self.secret(), &report.tenant, &report.admission_id);
+        (self.targets.get(&report.target)?).policy_of_report(key, report.attempt)
     }
 
     /// All that the last log entry has booked, in order, with the calls whose grants have expired. Empty under rules that

@@ -177,7 +177,7 @@ impl Caller {
         };
         scene.amend(&started, |it| it.end = Some(keeper));
         if started.ending == Ending::Repeated {
-            scene.wait_for_repeat().await;
+            scene.wait_for_repeat(&started).await;
             self.tell(&handle, last).await;
         }
     }

@@ -131,7 +131,7 @@ impl Caller {
             scene.wait_for_end(&started).await;
             let keeper = self.settle(resumed()?, last).await;
             if started.ending == Ending::Repeated {
-                scene.wait_for_repeat().await;
+                scene.wait_for_repeat(&started).await;
                 self.settle(resumed()?, last).await;
             }
             keeper

@@ -14,7 +14,7 @@
 //! | 58 | The `operator` doubles all prices, which must not concern any call. |
 //! | 60 | The nodes' clocks [leap](LEAP), and all grants that are left expire. |
 //! | 63 | The operator takes the ledger, as it has done all along, so that corrections become refunds. |
-//! | 64 | Late releases and repeated reports arrive. |
+//! | 64 | Late and repeated releases and reports arrive. |
 //! | 68 | The operator closes the books, and reads the spend. |
 
 mod ending;

@@ -158,18 +158,23 @@ impl Scene {
     pub(super) async fn wait_for_end(&self, started: &Started) {
         let is_late = started.ending == Ending::Late
             || (started.ending == Ending::Background && self.draw(0..2) == 0);
-        match (is_late, started.route.is_gated()) {
+        // A caller that reports by itself has told the cluster of a late call's start, which fixes the prices.
+        let has_prices = started.route.is_gated() || started.route == Route::HttpReported;
+        match (is_late, has_prices) {
             (false, _) => self.pause_ms(1..100).await,
             (true, true) => self.wait_until(LATE_ENDS).await,
-            // A report gets the prices of the moment.
+            // The report of its start may be lost, and a first report gets the prices of the moment.
             (true, false) => self.wait_until(UNGATED_CALLS_END).await,
         }
     }
 
     /// Waits until it is time to repeat a call's end: at once, or long after all retries have ended.
-    pub(super) async fn wait_for_repeat(&self) {
-        if self.draw(0..3) > 0 {
-            self.wait_until(LATE_ENDS).await;
+    pub(super) async fn wait_for_repeat(&self, started: &Started) {
+        match (self.draw(0..3), started.route == Route::HttpUngated) {
+            (0, _) => {}
+            (_, false) => self.wait_until(LATE_ENDS).await,
+            // If a node has lost the first end, this becomes the call's first report.
+            (_, true) => self.wait_until(UNGATED_CALLS_END).await,
         }
     }
 

@@ -219,7 +219,7 @@ impl Setting {
         let day = day_before(wall(shards), report.age);
         peek(shards, end.target, |state| {
             let terms = Terms {
-                policy: state.policy(end.target)?,
+                policy: state.policy_of_report(report)?,
                 labels: &report.labels,
                 day,
                 has_cost: &|name| report.cost_max.get(name).or(report.cost.get(name)) > Some(0),
