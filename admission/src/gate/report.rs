@@ -12,7 +12,7 @@ use crate::types::time::Time;
 use crate::types::units::{Units, at};
 use crate::{
     Amounts, Billing, Booked, CallOutcome, EstimateCause, Forecast, GrantId, Labels, Limit, Micros,
-    Policy, Refusal, ReleaseOutcome, ReportOutcome,
+    Policy, Refusal, ReleaseOutcome, Report, ReportOutcome,
 };
 
 /// A call sent ungated, with its names resolved.
@@ -48,15 +48,32 @@ impl Target {
     }
 
     /// See [`State::policy_of_report`](crate::State::policy_of_report).
-    pub(crate) fn policy_of_report(&self, admission: u128, attempt: u64) -> Option<&Policy> {
-        let key = (self.bookings).key_of(BookingKey::of_attempt(admission, attempt));
-        let open = key.and_then(|key| self.bookings.get(key));
-        // Nothing has been reported yet of a grant that has expired.
-        let reported = open.filter(|it| it.booked.estimated != Some(EstimateCause::Expired));
-        match reported.and_then(|it| it.debits.basis.as_ref()) {
+    pub(crate) fn policy_of_report(&self, admission: u128, report: &Report) -> Option<&Policy> {
+        // The grant of a call that went elsewhere is refunded, and its policy may not know the other upstream.
+        let named = self.policies.settings().upstream_of(&report.labels);
+        let is_its = |it: &&Debits| named.zip(it.upstream()).is_none_or(|(a, b)| a.name == *b);
+        let debits = self.debits_of_attempt(admission, report.attempt);
+        match debits.filter(is_its).and_then(|it| it.basis.as_ref()) {
             Some(basis) => self.policies.at_version(basis.policy_version),
             None => self.policies.in_force(),
         }
+    }
+
+    /// The charges of the open booking or the live grant that a report of this attempt would settle.
+    fn debits_of_attempt(&self, admission: u128, attempt: u64) -> Option<&Debits> {
+        let of_attempt = BookingKey::of_attempt(admission, attempt);
+        if let Some(key) = self.bookings.key_of(of_attempt) {
+            return Some(&self.bookings.get(key)?.debits);
+        }
+        let newest = || match self.calls.get(admission)?.state {
+            AdmissionState::Granted(id) => Some(id),
+            AdmissionState::Inactive | AdmissionState::Waiting(_) | AdmissionState::Reported => {
+                None
+            }
+        };
+        let id = self.bookings.replaced(of_attempt).or_else(newest)?;
+        let grant = self.grants.live(id)?;
+        (grant.basis()?.attempt == attempt).then_some(grant.debits.as_deref()?)
     }
 
     /// Charges an ungated call once, or corrects what an earlier report or a grant of its attempt was booked at.

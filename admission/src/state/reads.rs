@@ -55,11 +55,11 @@ impl State {
         self.targets.get(target)?.pricing_basis(grant)
     }
 
-    /// The policy by which a leader prices a reported call: that of the estimate which the report corrects, or else the one in
-    /// force. `None` if there is neither.
+    /// The policy by which a leader prices a reported call: that of the grant or the estimate which the report settles, or else
+    /// the one in force. `None` if there is neither.
     pub fn policy_of_report(&self, report: &Report) -> Option<&Policy> {
         let key = admission_key(self.secret(), &report.tenant, &report.admission_id);
-        (self.targets.get(&report.target)?).policy_of_report(key, report.attempt)
+        (self.targets.get(&report.target)?).policy_of_report(key, report)
     }
 
     /// All that the last log entry has booked, in order, with the calls whose grants have expired. Empty under rules that
