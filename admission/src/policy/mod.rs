@@ -47,6 +47,7 @@
 
 mod agreement;
 mod check;
+mod choices;
 mod credit;
 mod inheritance;
 mod keys;
@@ -59,11 +60,11 @@ mod upstream;
 pub(crate) mod versions;
 
 pub use check::Violation;
-pub(crate) use inheritance::Inheritance;
-pub use keys::{
-    Blocks, EnforcedBy, Estimate, Headroom, InitialUse, Kind, Limit, Policy, Prices, Priority,
-    ProviderCounts, WhenFull,
+pub use choices::{
+    Blocks, EnforcedBy, Estimate, Headroom, InitialUse, Kind, ProviderCounts, WhenFull,
 };
+pub(crate) use inheritance::Inheritance;
+pub use keys::{Limit, Policy, Prices, Priority};
 pub use prices::{PriceDetails, PriceEntry, PriceRow, UnitPrices};
 pub use provider::{ProviderLimit, ProviderWindow};
 pub use scoped::{CalendarUnit, ScopedKind, ScopedLimit};

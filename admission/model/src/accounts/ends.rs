@@ -1,6 +1,6 @@
 //! Follows single calls to their ends: releases, reports, expiries and late corrections.
 
-use super::ask::Counts;
+use super::charges::Counts;
 use super::ledger::Sums;
 use super::money::MICRO_USD;
 use super::{Auditor, Caller, Grant, Verdict, holds, same};

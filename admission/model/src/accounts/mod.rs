@@ -19,6 +19,7 @@
 
 mod additions;
 mod ask;
+mod charges;
 mod costs;
 mod counting;
 mod ends;

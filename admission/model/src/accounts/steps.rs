@@ -1,6 +1,6 @@
 //! Follows the steps of prepaid grants into their accounts and the ledger.
 
-use super::ask::Counts as LimitCounts;
+use super::charges::Counts as LimitCounts;
 use super::ledger::Sums;
 use super::money::MICRO_USD;
 use super::{Auditor, Grant, Verdict};
