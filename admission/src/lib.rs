@@ -102,7 +102,7 @@ pub use operation::{
     PutPolicy, Reading, Refusal, Rejected, Release, ReleaseOutcome, Released, Renew, RenewOutcome,
     Report, ReportOutcome, ResetLimit, Response, Routing, SystemOperation, SystemOutcome,
     TakeLedger, TakeOutcome, TenantOutcome, TenantRefusal, TenantTable, Terms, Threshold, Transfer,
-    UpdateTenant, Verdict, WalkTenant, WallTime, WorkerOperation, WorkerOutcome,
+    UnwakeInherited, UpdateTenant, Verdict, WalkTenant, WallTime, WorkerOperation, WorkerOutcome,
 };
 pub use policy::{
     Blocks, CalendarUnit, EnforcedBy, Estimate, Headroom, InitialUse, Key, KeyDefault, KeyRange,

@@ -27,7 +27,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use weir_admission::{
     AdminOperation, AdmitOutcome, CalendarPeriod, DeletePolicy, DimensionName, Extend, GrantId,
     LedgerPage, NoticeKey, Operation, Outcome, Policy, PutPolicy, Release, Rules, Stamp, State,
-    SystemOperation, TargetName, WorkerOperation, WorkerOutcome,
+    SystemOperation, TargetName, UnwakeInherited, WorkerOperation, WorkerOutcome,
 };
 
 /// Name pools. The first target is that of the golden scripts.
@@ -230,6 +230,10 @@ impl<'a> Plan<'a> {
                 billing: step.billing(),
             }),
             Kind::Cancel => Operation::Worker(WorkerOperation::Cancel(Box::new(step.ask_name()))),
+            Kind::Resume if step.has(Step::OTHER) => Operation::from(UnwakeInherited {
+                target: step.target(),
+                until: Stamp::from_micros(self.clock.now.saturating_sub(step.number.into())),
+            }),
             Kind::Unwake => Operation::Worker(WorkerOperation::Unwake(Box::new(step.ask_name()))),
             Kind::Extend => Operation::from(Extend {
                 target: step.target(),

@@ -326,3 +326,8 @@ const _: () = assert!(PEER_CHUNK_BYTES < PEER_MESSAGE_BYTES);
 const _: () =
     assert!(COALESCE_BYTES + LOG_READ_BYTES + 2 * STORED_BATCH_BYTES_MAX <= PEER_MESSAGE_BYTES);
 const _: () = assert!(STORED_BATCH_BYTES_MAX <= IN_FLIGHT_BYTES);
+/// How long a new leader lets waiting callers ask again, before it stops keeping room for those whom it cannot wake: twice the
+/// time over which they spread these asks.
+pub const UNWAKE_AFTER: Duration = Duration::from_secs(1);
+/// The pause between two entries that do so for one target. Each reads all its tickets, and the rest of the time is for the callers.
+pub const UNWAKE_PAUSE: Duration = Duration::from_millis(20);

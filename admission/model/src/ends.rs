@@ -232,6 +232,7 @@ impl Target {
             share: grant.share,
             due: self.now,
             sleeps_until: None,
+            active_from: self.now,
             lapsed: Some(self.now),
         };
         self.settle(&grant, (None, false), None, false);

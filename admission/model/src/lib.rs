@@ -174,6 +174,8 @@ struct Ticket {
     due: u64,
     /// When its caller counts as active, until a sweep has seen that time.
     sleeps_until: Option<u64>,
+    /// The same time, which no sweep clears.
+    active_from: u64,
     /// When it is dropped, if it is not in the queue.
     lapsed: Option<u64>,
 }
@@ -361,6 +363,14 @@ impl Model {
             }
             Operation::System(SystemOperation::Tick) => {
                 self.targets.values_mut().for_each(Target::tick);
+                Ok(Outcome::System(SystemOutcome::Noted))
+            }
+            Operation::System(SystemOperation::UnwakeInherited(_)) if self.rules < Rules::V5 => {
+                Err(Refusal::RulesTooOld)
+            }
+            Operation::System(SystemOperation::UnwakeInherited(it)) => {
+                self.in_force(&it.target)?
+                    .unwake_inherited(it.until.as_micros());
                 Ok(Outcome::System(SystemOutcome::Noted))
             }
             // Histories have none of these.

@@ -10,7 +10,9 @@ use super::scoped::listed;
 use crate::Micros;
 use crate::accounts::AccountPositions;
 use crate::calls::{AdmissionKey, AdmissionState, AskId};
-use crate::limits::{BUSY_BURST_HORIZONS, EXPIRE_MAX, EXPIRE_MIN, LAPSE_HORIZONS};
+use crate::limits::{
+    BUSY_BURST_HORIZONS, EXPIRE_MAX, EXPIRE_MIN, LAPSE_HORIZONS, UNWAKES_PER_OPERATION_MAX,
+};
 use crate::queue::ticket::{Presence, Ticket};
 use crate::queue::{QueueKey, TenantQueue};
 use crate::types::time::Time;
@@ -159,6 +161,42 @@ impl Target {
         if let Some(admission) = self.calls.get(id.key)
             && id.owner.may_act_for(admission.owner)
             && (admission.attempt, admission.ask) == (id.attempt, id.ask)
+        {
+            self.expect_by_timer(now, id.key);
+        }
+    }
+
+    /// The serial numbers and keys of the tickets that have been active since `until` or longer, and are not due yet.
+    ///
+    /// A ticket does not say why it is active. So a large call on a timer is among them while its room builds up, and
+    /// has that room kept again from its next ask on.
+    pub(crate) fn inherited(
+        &self,
+        now: Time,
+        until: Time,
+    ) -> impl Iterator<Item = (u64, AdmissionKey)> {
+        self.calls
+            .keyed_tickets()
+            .filter_map(move |(key, queue, ticket)| {
+                let is_inherited = ticket.presence == Presence::Active
+                    && ticket.active_from <= until
+                    && now < ticket.due
+                    && self.fair_queue.tenant(queue)?.rank().is_some();
+                is_inherited.then_some((ticket.place.serial, key))
+            })
+    }
+
+    /// See [`UnwakeInherited`](crate::UnwakeInherited). Linear in the number of tickets.
+    pub(crate) fn unwake_inherited(&mut self, now: Time, until: Time) {
+        let mut inherited = Vec::from_iter(self.inherited(now, until));
+        inherited.sort_unstable();
+        for (_, key) in inherited.into_iter().take(UNWAKES_PER_OPERATION_MAX) {
+            self.expect_by_timer(now, key);
+        }
+    }
+
+    fn expect_by_timer(&mut self, now: Time, key: AdmissionKey) {
+        if let Some(admission) = self.calls.get(key)
             && let Some(ticket) = admission.ticket()
             && ticket.presence != Presence::Lapsed
             && let Some(rank) = self
@@ -172,7 +210,7 @@ impl Target {
             let due = ticket.due.min(now.after(sleep));
             let is_early = wait.is_some_and(|wait| wait.is_cut_short());
             let active_from = self.expected_from(Return { due, is_early });
-            self.reschedule(now, id.key, self.appointment(now, due, active_from));
+            self.reschedule(now, key, self.appointment(now, due, active_from));
         }
     }
 

@@ -36,7 +36,7 @@ pub use prepaid::PrepaidUse;
 pub use renewal::{BranchId, Lent, Renew, RenewOutcome};
 pub use response::{Certainty, Reading, Response, Verdict};
 pub use routing::{LeftOut, Routing};
-pub use system::{SystemOperation, SystemOutcome};
+pub use system::{SystemOperation, SystemOutcome, UnwakeInherited};
 pub use tenant::{
     AdjustTenant, Clearing, ResetLimit, TenantOutcome, TenantRefusal, TenantTable, Terms, Transfer,
     UpdateTenant, WalkTenant,
@@ -163,6 +163,7 @@ nest! {
     WalkTenant => Operation::Admin(AdminOperation::WalkTenant);
     ResetLimit => Operation::Admin(AdminOperation::ResetLimit);
     Delivered => Operation::System(SystemOperation::Delivered);
+    UnwakeInherited => Operation::System(SystemOperation::UnwakeInherited);
     TakeLedger => Operation::Admin(AdminOperation::TakeLedger);
     Calendar => Operation::System(SystemOperation::Calendar);
     Released => Outcome::Worker(WorkerOutcome::Release);

@@ -1,6 +1,6 @@
 //! What nodes send on behalf of the cluster, and what they are told.
 
-use crate::{Calendar, Delivered, Renew, RenewOutcome, Rules, TargetName};
+use crate::{Calendar, Delivered, Renew, RenewOutcome, Rules, Stamp, TargetName};
 
 /// An operation that no user asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,6 +18,21 @@ pub enum SystemOperation {
     Tick,
     /// Record that notices were delivered. Needs [`Rules::V5`].
     Delivered(Box<Delivered>),
+    /// Expect callers back by timer whom only an earlier leader could wake. Needs [`Rules::V5`].
+    UnwakeInherited(Box<UnwakeInherited>),
+}
+
+/// An [unwake](crate::WorkerOperation::Unwake) for the tickets that a leader has inherited.
+///
+/// Only the leader that deferred a caller can wake it, and can tell when it has gone. The next leader does not even know its
+/// name, so it selects the tickets by time. One operation changes the oldest
+/// [`UNWAKES_PER_OPERATION_MAX`](crate::limits::UNWAKES_PER_OPERATION_MAX).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UnwakeInherited {
+    /// The target.
+    pub target: TargetName,
+    /// The last stamp before the leader's term.
+    pub until: Stamp,
 }
 
 impl SystemOperation {
@@ -26,6 +41,7 @@ impl SystemOperation {
         match self {
             SystemOperation::Renew(renew) => Some(&renew.target),
             SystemOperation::Delivered(delivered) => Some(&delivered.target),
+            SystemOperation::UnwakeInherited(unwake) => Some(&unwake.target),
             SystemOperation::Seed(_)
             | SystemOperation::Upgrade(_)
             | SystemOperation::Calendar(_)
@@ -39,7 +55,7 @@ impl SystemOperation {
             SystemOperation::Seed(_) | SystemOperation::Upgrade(_) => Rules::V1,
             SystemOperation::Renew(_) => Rules::V3,
             SystemOperation::Calendar(_) | SystemOperation::Tick => Rules::V4,
-            SystemOperation::Delivered(_) => Rules::V5,
+            SystemOperation::Delivered(_) | SystemOperation::UnwakeInherited(_) => Rules::V5,
         }
     }
 }
@@ -53,6 +69,6 @@ pub enum SystemOutcome {
     Upgraded,
     /// The answer to [`SystemOperation::Renew`].
     Renew(RenewOutcome),
-    /// The answer to [`SystemOperation::Calendar`], [`SystemOperation::Tick`] and [`SystemOperation::Delivered`].
+    /// The answer to all other operations.
     Noted,
 }

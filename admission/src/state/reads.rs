@@ -8,7 +8,8 @@ use crate::types::time::Time;
 use crate::{
     Admit, Booking, CalendarPeriod, DimensionName, Explanation, GrantId, LabelValue, Labels,
     LedgerPage, LedgerTotals, LimitName, Policy, PolicyVersion, PricingBasis, PriorityName, Quota,
-    QuotaChange, Refusal, Report, Stamp, TargetName, TargetView, TenantCalls, TenantName, WallTime,
+    QuotaChange, Refusal, Report, Rules, Stamp, TargetName, TargetView, TenantCalls, TenantName,
+    UnwakeInherited, WallTime,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -145,6 +146,22 @@ impl State {
         self.targets
             .get(target)
             .map_or_else(Vec::new, |target| target.near(now, most))
+    }
+
+    /// What a leader has yet to propose for the tickets that it has inherited, if its term began after `until`: the operation for
+    /// the first target that needs one, by name and not before `from`. Linear in the number of tickets.
+    pub fn next_unwake(&self, until: Stamp, from: Option<&TargetName>) -> Option<UnwakeInherited> {
+        if !self.rules.includes(Rules::V5) {
+            return None;
+        }
+        let mut targets = self
+            .targets
+            .iter()
+            .filter(|(name, target)| Some(*name) >= from && target.has_policy());
+        let (name, _) =
+            targets.find(|(_, it)| it.inherited(self.now.into(), until.into()).next().is_some())?;
+        let target = name.clone();
+        Some(UnwakeInherited { target, until })
     }
 
     /// The policy in force and up to [`FORMER_POLICIES_MAX`](crate::limits::FORMER_POLICIES_MAX) earlier

@@ -40,6 +40,12 @@ impl State {
                 (self.with_policy(&it.target)?).note_deliveries(now, &it.notices);
                 Ok(SystemOutcome::Noted)
             }
+            SystemOperation::UnwakeInherited(it) => {
+                self.sweep(&it.target);
+                let now = Time::from(self.now);
+                (self.with_policy(&it.target)?).unwake_inherited(now, it.until.into());
+                Ok(SystemOutcome::Noted)
+            }
             SystemOperation::Renew(renew) => self.extend_loan(renew).map(SystemOutcome::Renew),
         }
     }

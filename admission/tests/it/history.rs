@@ -167,6 +167,11 @@ pub(crate) enum Act {
         which: Which,
         stranger: bool,
     },
+    /// A leader was elected this many microseconds ago.
+    UnwakeInherited {
+        target: usize,
+        age: u64,
+    },
     Extend {
         grant: usize,
         late: Option<u64>,
@@ -425,6 +430,10 @@ fn act(scope: Scope) -> BoxedStrategy<Act> {
         which,
         stranger,
     });
+    let age = prop_oneof![0..2u64, 0..2_000_000u64];
+    let inherited =
+        (0..TARGETS, age).prop_map(|(target, age)| Act::UnwakeInherited { target, age });
+    let unwake = prop_oneof![2 => unwake, 1 => inherited];
     let extend = (0..8usize, late()).prop_map(|(grant, late)| Act::Extend { grant, late });
     let report = report(scope);
     let expect = || prop_oneof![4 => Just(None), 1 => (0..4u64).prop_map(Some)];

@@ -122,6 +122,14 @@ impl goldenscript::Runner for Script {
             })),
             "cancel" => self.apply(Operation::Worker(WorkerOperation::Cancel(ask_name(args)?))),
             "unwake" => self.apply(Operation::Worker(WorkerOperation::Unwake(ask_name(args)?))),
+            // `elected until=SECONDS`: a leader whose term began after that time looks for tickets that it has inherited
+            "elected" => {
+                let until = Stamp::from_micros(duration(args, "until")?.ok_or("needs until")?);
+                match self.state.next_unwake(until, None) {
+                    Some(unwake) => self.apply(unwake.into()),
+                    None => "nothing to propose".into(),
+                }
+            }
             "report" => self.apply(report(args)?),
             "resume" => self.apply(Operation::Admin(AdminOperation::Resume(target()))),
             "renew" => self.apply(self.renew(args)?),

@@ -130,7 +130,7 @@ impl Step {
     pub const RESPONDS: u8 = 0x04;
     /// For releases and reports: they say how to bill the call.
     pub const BILLED: u8 = 0x10;
-    /// For [`Kind::Account`] and [`Kind::Time`]: the second of their operations.
+    /// For [`Kind::Account`], [`Kind::Resume`] and [`Kind::Time`]: the second of their operations.
     pub const OTHER: u8 = 0x40;
     /// For [`Kind::Account`]: an adjustment, a walk, the reset of a limit or a delivery of notices, by the priority's bits.
     pub const CREDIT: u8 = 0x20;

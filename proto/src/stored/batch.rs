@@ -2,6 +2,7 @@
 
 use super::fault::Fault;
 use super::reader::Reader;
+use super::values::Stored;
 use super::writer::{Buffer, Discard, UpperBound, Writer};
 use super::{StoredError, codec, operations};
 use crate::limits::STORED_BATCH_BYTES_MAX;
@@ -108,12 +109,7 @@ pub fn decode_batch(bytes: &[u8]) -> Result<(Stamp, Vec<Operation>), StoredError
 }
 
 fn read_head(r: &mut Reader<'_>) -> Result<(Stamp, usize), Fault> {
-    let us = r.u64("stamp")?;
-    let stamp = Stamp::from_micros(us);
-    if stamp.as_micros() != us {
-        let rule = format!("must be at most {}", Stamp::MAX.as_micros());
-        return Err(Fault::invalid("stamp", rule));
-    }
+    let stamp = Stamp::read(r, "stamp")?;
     Ok((stamp, r.length("operations", BATCH_OPERATIONS_MAX)?))
 }
 

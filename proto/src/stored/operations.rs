@@ -10,7 +10,8 @@ use super::writer::{Output, Writer};
 use weir_admission::{
     AdjustTenant, AdminOperation, Admit, AskName, BranchId, Calendar, CalendarPeriod, DeletePolicy,
     Delivered, Extend, LedgerRow, Operation, PrepaidUse, Release, Renew, Report, ResetLimit,
-    Routing, Rules, SystemOperation, TakeLedger, UpdateTenant, WalkTenant, WorkerOperation,
+    Routing, Rules, SystemOperation, TakeLedger, UnwakeInherited, UpdateTenant, WalkTenant,
+    WorkerOperation,
 };
 
 /// Defines `write` and `read` from rows of: number, first format, pattern. Errors call the value as the pattern does.
@@ -65,6 +66,7 @@ kinds! {
     17, since V5: Admin(AdminOperation::WalkTenant(walk));
     18, since V5: Admin(AdminOperation::ResetLimit(reset));
     19, since V5: System(SystemOperation::Delivered(delivered));
+    20, since V5: System(SystemOperation::UnwakeInherited(unwake));
 }
 
 // A put is in `policy.rs`.
@@ -99,6 +101,7 @@ fields! {
     WalkTenant { target, tenant, clearing, from }
     ResetLimit { target, limit }
     Delivered { target, notices }
+    UnwakeInherited { target, until }
     TakeLedger { target, number, rows }
     LedgerRow { tenant, value, calls, settled, estimated; V5: refund, label }
     #[check(check_calendar)]

@@ -8,7 +8,7 @@ use weir_admission::limits::{
 };
 use weir_admission::{
     Amounts, CallOutcome, DimensionName, GrantId, LabelName, LabelValue, LimitName, Principal,
-    PriorityName, RegionName, Rules, TargetName, TenantName, TierName, ZoneName,
+    PriorityName, RegionName, Rules, Stamp, TargetName, TenantName, TierName, ZoneName,
 };
 
 /// A value that a batch can hold.
@@ -290,6 +290,22 @@ impl Stored for CallOutcome {
             NOT_SENT => CallOutcome::NotSent,
             _ => return Err(Fault::malformed(field, "is unknown")),
         })
+    }
+}
+
+impl Stored for Stamp {
+    fn write(&self, w: &mut Writer<impl Output>) {
+        self.as_micros().write(w);
+    }
+
+    fn read(r: &mut Reader<'_>, field: &'static str) -> Result<Self, Fault> {
+        let us = r.u64(field)?;
+        let stamp = Stamp::from_micros(us);
+        if stamp.as_micros() != us {
+            let rule = format!("must be at most {}", Stamp::MAX.as_micros());
+            return Err(Fault::invalid(field, rule));
+        }
+        Ok(stamp)
     }
 }
 

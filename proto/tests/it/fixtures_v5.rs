@@ -6,8 +6,8 @@ use weir_admission::{
     AdjustTenant, Admit, Billing, Calendar, CalendarPeriod, CalendarUnit, CallOutcome, Clearing,
     DeletePolicy, Delivered, Estimate, EstimateCause, Labels, Limit, NoticeKey, Operation, Policy,
     PrepaidBill, PriceDetails, PriceRow, ProviderLimit, PutPolicy, Release, Report, ResetLimit,
-    Response, Routing, Rules, ScopedLimit, SystemOperation, TakeLedger, Transfer, UpdateTenant,
-    Upstream, Verdict, WalkTenant, WorkerOperation,
+    Response, Routing, Rules, ScopedLimit, Stamp, SystemOperation, TakeLedger, Transfer,
+    UnwakeInherited, UpdateTenant, Upstream, Verdict, WalkTenant, WorkerOperation,
 };
 
 macro_rules! name {
@@ -19,6 +19,10 @@ macro_rules! name {
 /// Each new field and key, and all older fixtures in this format.
 pub(crate) fn batches_v5() -> Vec<Fixture> {
     let upgrade = Operation::System(SystemOperation::Upgrade(Rules::V5));
+    let unwake = UnwakeInherited {
+        target: name!(TargetName, "llm"),
+        until: Stamp::from_micros(7),
+    };
     let older = batches_v4().into_iter().flat_map(|batch| batch.operations);
     vec![
         batch("release_billed", 1, releases()),
@@ -31,6 +35,7 @@ pub(crate) fn batches_v5() -> Vec<Fixture> {
         batch("further_fields", 8, further_fields()),
         batch("put_credit", 9, vec![put_credit().into()]),
         batch("routing", 10, routing()),
+        batch("unwake_inherited", 11, vec![unwake.into()]),
     ]
 }
 

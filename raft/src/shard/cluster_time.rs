@@ -18,7 +18,7 @@ pub(crate) struct Anchor {
     /// The term.
     pub(crate) term: u64,
     /// The last stamp before the term.
-    stamp: Stamp,
+    pub(crate) stamp: Stamp,
     /// When that stamp was applied or loaded on this node, on the local clock.
     at: Duration,
 }

@@ -1,7 +1,7 @@
-//! What a leader proposes because time passes: calendars for fixed windows, and ticks while slots are held or a
-//! booking is due.
+//! What a leader proposes because time passes: calendars for fixed windows, ticks while slots are held or a booking is
+//! due, and unwakes for the callers that have not come back after an election.
 //!
-//! The rules read no clock, so both enter the log as operations. A shard with none of these gets no entry. Its leader
+//! The rules read no clock, so all enter the log as operations. A shard with none of these gets no entry. Its leader
 //! looks at its targets once a minute, after a put or a new billing day, and at most once a second while its log grows.
 //!
 //! Cluster time stands still while a shard is down. So the first calendar of a term says that it ends a downtime, and the
@@ -9,7 +9,7 @@
 
 use super::Group;
 use crate::ProposeError;
-use crate::limits::{BOOKING_TICK_PAUSE, CALENDAR_RETRY_AFTER};
+use crate::limits::{BOOKING_TICK_PAUSE, CALENDAR_RETRY_AFTER, UNWAKE_AFTER, UNWAKE_PAUSE};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
@@ -36,6 +36,7 @@ impl Group {
                 () = self.keep_calendar(&mut told_in), if leads => {}
                 () = self.keep_ticking(), if leads => {}
                 () = self.keep_booking(), if leads => {}
+                () = self.take_over_queues(), if leads => {}
             }
         }
     }
@@ -130,6 +131,29 @@ impl Group {
                 sleep_until(self.consensus().next_check()).await;
             }
         }
+    }
+
+    /// Stops keeping room for the callers of earlier terms that have not asked this leader in time. Never returns.
+    async fn take_over_queues(&self) {
+        loop {
+            sleep(UNWAKE_AFTER).await;
+            // Errors are normal around an election.
+            if self.unwake_inherited().await.is_ok() {
+                return std::future::pending().await;
+            }
+        }
+    }
+
+    async fn unwake_inherited(&self) -> Result<(), ProposeError> {
+        let until = self.leader_term().await?.anchor.stamp;
+        let mut from = None;
+        while let Some(unwake) = self.peek(|state| state.next_unwake(until, from.as_ref())) {
+            if from.replace(unwake.target.clone()).as_ref() == Some(&unwake.target) {
+                sleep(UNWAKE_PAUSE).await;
+            }
+            self.submit(vec![unwake.into()]).await?.await?;
+        }
+        Ok(())
     }
 
     /// Proposes a tick, and waits until it is applied.

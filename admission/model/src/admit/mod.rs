@@ -159,6 +159,7 @@ impl Target {
             units,
             due: 0,
             sleeps_until: None,
+            active_from: self.now,
             lapsed: None,
         }
     }
@@ -239,16 +240,17 @@ impl Target {
         let back_in = patience.unwrap_or(self.sleep(&outlook, &charge));
         let answer = self.deferred(outlook, back_in, Some(ticket.serial));
         self.recall_for(&charge.units, self.now + back_in);
-        let active_in = match (ask.admit.wake, fresh) {
-            (true, _) => 0,
-            (false, true) => back_in + unexpected,
-            (false, false) => back_in.saturating_sub(self.head_start(&charge)),
+        let active_from = match (ask.admit.wake, fresh) {
+            (true, _) => self.now,
+            (false, true) => self.now + back_in + unexpected,
+            (false, false) => (self.now + back_in).saturating_sub(self.head_start(&charge)),
         };
         let ticket = Ticket {
             share: self.share(&charge.units),
             units: charge.units,
             due: self.now + answer.retry_in,
-            sleeps_until: (active_in > 0).then_some(self.now + active_in),
+            sleeps_until: (active_from > self.now).then_some(active_from),
+            active_from,
             lapsed: None,
             ..ticket
         };

@@ -4,7 +4,7 @@ use super::Ask;
 use crate::ends::may_act;
 use crate::meter::Meter;
 use crate::order::Outlook;
-use crate::{Charge, Has, SECOND, Target, of};
+use crate::{CallName, Charge, Has, SECOND, Target, of};
 use weir_admission::{AskName, Deferred, EnforcedBy, Extent};
 
 impl Target {
@@ -16,24 +16,50 @@ impl Target {
         };
         let is_its_ask = may_act(&unwake.principal, &call.owner)
             && (call.attempt, call.ask) == (unwake.attempt, unwake.ask);
+        if is_its_ask {
+            self.return_by_timer(&name);
+        }
+    }
+
+    /// The same for all who have been active since `until` and are not due, oldest first.
+    pub(crate) fn unwake_inherited(&mut self, until: u64) {
+        let mut inherited = Vec::new();
+        for (name, call) in &self.calls {
+            if let Some(ticket) = call.ticket()
+                && ticket.sleeps_until.is_none()
+                && ticket.active_from <= until
+                && ticket.due > self.now
+            {
+                inherited.push((ticket.serial, name.clone()));
+            }
+        }
+        inherited.sort();
+        for (_, name) in &inherited {
+            self.return_by_timer(name);
+        }
+    }
+
+    fn return_by_timer(&mut self, name: &CallName) {
+        let call = &self.calls[name];
         let (Some(ticket), Some(queue)) = (call.ticket(), call.queue.clone()) else {
             return;
         };
         let Some(class) = self.class(&queue.1) else {
             return;
         };
-        if !is_its_ask || ticket.lapsed.is_some() {
+        if ticket.lapsed.is_some() {
             return;
         }
         let charge = Charge::exact(ticket.units.clone());
         let outlook = self.outlook(class, ticket, &charge);
         let due = self.now + self.sleep(&outlook, &charge);
         let unexpected = self.unexpected_for(&outlook, &charge);
-        if let Some(call) = self.calls.get_mut(&name)
+        if let Some(call) = self.calls.get_mut(name)
             && let Has::Ticket(ticket) = &mut call.has
         {
             ticket.due = ticket.due.min(due);
-            ticket.sleeps_until = Some(ticket.due + unexpected).filter(|due| *due > self.now);
+            ticket.active_from = ticket.due + unexpected;
+            ticket.sleeps_until = Some(ticket.active_from).filter(|due| *due > self.now);
         }
     }
 

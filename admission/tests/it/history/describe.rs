@@ -92,7 +92,9 @@ fn operation_text(operation: &Operation) -> String {
             | AdminOperation::WalkTenant(_)
             | AdminOperation::ResetLimit(_),
         )
-        | Operation::System(SystemOperation::Delivered(_)) => format!("{operation:?}"),
+        | Operation::System(SystemOperation::Delivered(_) | SystemOperation::UnwakeInherited(_)) => {
+            format!("{operation:?}")
+        }
         Operation::System(SystemOperation::Tick) => "tick".into(),
     }
 }

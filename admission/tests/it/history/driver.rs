@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use weir_admission::{
     AdminOperation, Admit, AdmitOutcome, Amounts, AskName, BranchId, CallOutcome, DeletePolicy,
     Extend, GrantId, Labels, Operation, Outcome, Policy, Principal, PriorityName, PutPolicy,
-    Release, Report, Stamp, State, SystemOperation, TargetName, WorkerOperation, WorkerOutcome,
+    Release, Report, Stamp, State, SystemOperation, TargetName, UnwakeInherited, WorkerOperation,
+    WorkerOutcome,
 };
 
 const SECOND: u64 = 1_000_000;
@@ -117,6 +118,13 @@ impl<'a> Driver<'a> {
         }
     }
 
+    fn unwake_inherited(&self, place: usize, age: u64) -> Operation {
+        Operation::from(UnwakeInherited {
+            target: target(place),
+            until: Stamp::from_micros(self.now.saturating_sub(age)),
+        })
+    }
+
     fn operation(&mut self, act: &Act) -> Option<Operation> {
         Some(match act {
             Act::Ask { .. } => self.ask(act)?.into(),
@@ -145,6 +153,7 @@ impl<'a> Driver<'a> {
             } => Operation::Worker(WorkerOperation::Unwake(
                 self.ask_name(*call, *which, *stranger),
             )),
+            Act::UnwakeInherited { target: place, age } => self.unwake_inherited(*place, *age),
             Act::Extend { grant, late } => {
                 let (target, grant, _) = self.grant(*grant)?;
                 Operation::from(Extend {

@@ -154,7 +154,7 @@ pub(crate) fn frees_capacity(operation: &Operation) -> bool {
         | Operation::Worker(WorkerOperation::Extend(_) | WorkerOperation::Unwake(_))
         | Operation::System(SystemOperation::Renew(_))
         | Operation::System(SystemOperation::Calendar(_) | SystemOperation::Tick)
-        | Operation::System(SystemOperation::Delivered(_))
+        | Operation::System(SystemOperation::Delivered(_) | SystemOperation::UnwakeInherited(_))
         | Operation::Worker(WorkerOperation::Report(_)) => true,
         Operation::Worker(WorkerOperation::Admit(_))
         | Operation::Admin(_)
