@@ -262,7 +262,7 @@ fn of(units: &Units, dimension: &DimensionName) -> u64 {
 
 impl Model {
     /// A shard under the third rules, until an operation upgrades it. It answers only for plain limits without branches,
-    /// under policies that reserve the upper bound of a cost. There, those rules differ only in never suspecting a sleeper.
+    /// under policies that reserve the upper bound of a cost, and whose buckets have bursts longer than their margins.
     pub fn under_third_rules() -> Model {
         Model {
             rules: Rules::V3,

@@ -4,7 +4,7 @@
 //! part of the weights, and its tenant's tag by its share over the tenant's weight relative to the default
 //! one.
 
-use super::meter::Need;
+use super::meter::{Backlog, Need};
 use super::{Charge, Class, Target, Ticket, Units, of};
 use weir_admission::{Headroom, LimitName, PriorityName, TenantName};
 
@@ -271,7 +271,10 @@ impl Target {
         charge: &Charge,
         billed: &Charge,
     ) {
-        let waiting = self.any_active().then(|| self.policy().horizon);
+        let waiting = self.any_active().then(|| Backlog {
+            horizon: self.policy().horizon,
+            bounds_round_trips: self.bills,
+        });
         for (dimension, units) in &charge.of_one() {
             let largest = self.largest.entry(dimension.clone()).or_default();
             *largest = (*largest).max(*units);

@@ -4,7 +4,7 @@ use super::logs::{Entry, Log, Shards};
 use super::{Check, Findings, Run, is_judged_apart};
 use weir_admission::limits::PERIOD_MIN;
 use weir_admission::{
-    AdminOperation, Limit, Operation, Policy, Priority, PutPolicy, Stamp, SystemOperation,
+    AdminOperation, Limit, Operation, Policy, Priority, PutPolicy, Rules, Stamp, SystemOperation,
 };
 use weir_model::Model;
 
@@ -76,7 +76,9 @@ fn replay(run: &Run<'_>, log: &Log) -> Option<String> {
             operation.clone()
         }
     };
-    let mut model = if run.setting.begins_at_level_3 {
+    let to_level_4 = Operation::System(SystemOperation::Upgrade(Rules::V4));
+    let has_level_4 = (log.batches()).any(|(_, entry)| entry.operations.contains(&to_level_4));
+    let mut model = if run.setting.begins_at_level_3 || has_level_4 {
         Model::under_third_rules()
     } else {
         Model::default()

@@ -228,7 +228,9 @@ impl Target {
                 self.punctual = 0;
             }
             self.rewind_finish(&ask.queue, &ticket);
-            self.classes[ask.class].tag = class_tag;
+            if self.bills {
+                self.classes[ask.class].tag = class_tag;
+            }
             self.deactivate(&ask.call);
             return refusal;
         }

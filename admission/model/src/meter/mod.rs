@@ -71,6 +71,14 @@ fn us(ns: i128) -> u64 {
     us.max(0) as u64
 }
 
+/// How a pacer behaves while other calls wait.
+#[derive(Clone, Copy)]
+pub(crate) struct Backlog {
+    pub(crate) horizon: u64,
+    /// True from the fifth rules on, which make up only for a round trip of a realistic length.
+    pub(crate) bounds_round_trips: bool,
+}
+
 impl Meter {
     /// A limit with full credit and an empty log.
     pub(super) fn new(limit: &Limit, policy: &Policy) -> Meter {
@@ -203,7 +211,7 @@ impl Meter {
         window: Option<u64>,
         counted: Counted,
         largest_call: u64,
-        waiting: Option<u64>,
+        waiting: Option<Backlog>,
     ) {
         let (units, variance) = counted.logged;
         if units == 0 && variance == 0 {

@@ -1,6 +1,6 @@
 //! A sliding limit: a log of all starts, and an even pace.
 
-use super::{Meter, Need, ns, us};
+use super::{Backlog, Meter, Need, ns, us};
 use crate::SECOND;
 
 /// Bins per period. A start counts until its whole bin is a period old.
@@ -144,13 +144,13 @@ impl Meter {
         fits(log, allowance).max(by_ends) + rounds * self.period()
     }
 
-    /// The largest credit at a start of these `units`, in nanoseconds. `waiting` is the horizon if other calls wait.
+    /// The largest credit at a start of these `units`, in nanoseconds.
     pub(super) fn credit(
         &self,
         window: Option<u64>,
         units: u64,
         largest_call: u64,
-        waiting: Option<u64>,
+        waiting: Option<Backlog>,
     ) -> i128 {
         let budget = self.limit.per > 3_600 * SECOND;
         let idle = match self.limit.burst {
@@ -161,15 +161,18 @@ impl Meter {
                 ns(self.limit.per / 10).max(call).min(ns(self.limit.per))
             }
         };
-        let Some(horizon) = waiting else {
+        let Some(backlog) = waiting else {
             return idle;
         };
         let busy = if budget {
             idle
         } else {
-            idle.min(4 * ns(horizon))
+            idle.min(4 * ns(backlog.horizon))
         };
-        let round_trip = (ns(2 * window.unwrap_or(0)) / 3).min(idle.max(ns(SECOND / 2)));
+        let mut round_trip = ns(2 * window.unwrap_or(0)) / 3;
+        if backlog.bounds_round_trips {
+            round_trip = round_trip.min(idle.max(ns(SECOND / 2)));
+        }
         let slow = busy.max(round_trip) + self.cap_time(units);
         slow.min(ns(self.limit.burst.unwrap_or(u64::MAX)))
     }
