@@ -481,11 +481,11 @@ async fn send_report(shared: Arc<Shared>, batch: Batch) -> Subtask {
             ungated.unanswered(&batch.keys, error.may_have_happened(), sent_at, now)
         }
         Err(error) => {
-            let reported = ungated.refused(&batch.keys);
-            if reported.lost > 0 {
+            // A larger report is split, and tried again.
+            if batch.keys.len() == 1 {
                 tracing::warn!(%error, "an ungated call cannot be reported");
             }
-            reported
+            ungated.refused(&batch.keys)
         }
     };
     drop(ungated);

@@ -272,7 +272,10 @@ impl Ungated {
                 (true, false) => Told::Ended,
                 (false, _) => Told::Use,
             });
-            if !call.running {
+            if call.running {
+                // An unanswered report from before the upgrade to level 5 has closed it.
+                record.call.reopen();
+            } else {
                 record.call.close();
             }
             batch.until = batch.until.into_iter().chain(record.repeat_until).min();

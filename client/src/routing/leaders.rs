@@ -25,6 +25,8 @@ pub(crate) struct Routes {
     any: Address,
     /// Nodes that recently did not answer.
     suspects: BTreeMap<Address, Suspicion>,
+    /// True if the last routes [may be those of an empty node](may_be_empty), so that another has to be asked.
+    are_doubtful: bool,
 }
 
 #[derive(Debug)]
@@ -60,6 +62,12 @@ fn drawn_id(routes: &RoutesResponse) -> &str {
         "" => &routes.cluster_id,
         drawn => drawn,
     }
+}
+
+/// True if the node has neither a drawn id nor a leader. One that has lost its directory answers so, with the founding members
+/// and the first feature level.
+fn may_be_empty(routes: &RoutesResponse) -> bool {
+    drawn_id(routes) == routes.cluster_id && routes.routes.iter().all(|it| it.leader == 0)
 }
 
 #[derive(Clone, Debug)]
@@ -103,6 +111,7 @@ impl Routes {
         let seeds: Vec<Address> = seeds.iter().map(|seed| Arc::from(seed.as_str())).collect();
         let any = seeds.first()?.clone();
         Some(Routes {
+            are_doubtful: false,
             seeds,
             known: None,
             guesses: BTreeMap::new(),
@@ -162,12 +171,16 @@ impl Routes {
         if nodes.is_empty() {
             return Err(RoutesError::NoNodes);
         }
+        self.are_doubtful = may_be_empty(routes);
         if let Some(known) = self
             .known
             .as_ref()
             .filter(|it| it.drawn_id != drawn_id(routes))
         {
             known.check_successor(routes)?;
+            if self.are_doubtful {
+                return Ok(());
+            }
             // The terms of the new cluster say nothing about those of the cluster before.
             self.guesses.clear();
         }
@@ -194,8 +207,8 @@ impl Routes {
         self.guesses.retain(|_, guess| is_member(&guess.address));
         self.suspects
             .retain(|address, _| is_member(address) || self.seeds.contains(address));
-        // A level never falls, but a node may lag behind.
-        let is_same = |it: &&Known| it.drawn_id == drawn_id(routes);
+        // A level never falls, but a node may lag behind, or not even have heard of the drawn id yet.
+        let is_same = |it: &&Known| [&*it.drawn_id, &*it.cluster_id].contains(&drawn_id(routes));
         let before = self
             .known
             .as_ref()
@@ -304,6 +317,14 @@ impl Routes {
     /// Records that `from` answered.
     pub(crate) fn answered(&mut self, from: &Address) {
         self.suspects.remove(from);
+    }
+
+    /// Records that `by` has committed a request, and so is not empty. True if the routes are to be fetched again, from it.
+    pub(crate) fn committed(&mut self, by: &Address) -> bool {
+        if self.are_doubtful {
+            self.any = by.clone();
+        }
+        std::mem::take(&mut self.are_doubtful)
     }
 
     /// Records that `by` has decided an ask, and so leads the shard.

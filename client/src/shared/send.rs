@@ -158,7 +158,13 @@ impl Shared {
     }
 
     fn answered(&self, address: &Address, has_committed: bool) {
-        lock(&self.routes).answered(address);
+        let mut routes = lock(&self.routes);
+        routes.answered(address);
+        let wants_routes = has_committed && routes.committed(address);
+        drop(routes);
+        if wants_routes {
+            self.want_routes();
+        }
         self.connections.answered(address, has_committed);
         self.branch_answered(address);
         if has_committed {

@@ -107,6 +107,8 @@ pub(crate) struct World {
     /// Whether releases need an outcome, as with nodes from before responses.
     pub(crate) needs_outcome: bool,
     pub(crate) feature_level: u32,
+    /// The nodes whose routes are those of an empty directory.
+    pub(crate) empty: Vec<u64>,
     /// What the answers to releases say of the price, and of the names in `actual`.
     pub(crate) estimated: weir_proto::v1::EstimateCause,
     pub(crate) ignored: u32,
@@ -223,6 +225,7 @@ impl Fake {
             verdict: (Verdict::Unspecified, 0),
             needs_outcome: false,
             feature_level: 0,
+            empty: Vec::new(),
             estimated: Default::default(),
             ignored: 0,
             grants_ended: false,
@@ -816,7 +819,11 @@ impl LivenessService for Node {
 impl ClusterService for Node {
     async fn routes(&self, _: Request<RoutesRequest>) -> Result<Response<RoutesResponse>, Status> {
         let world = self.world();
-        let leader = world.believed().unwrap_or(0);
+        let (leader, feature_level) = if world.empty.contains(&self.id) {
+            (0, 1)
+        } else {
+            (world.believed().unwrap_or(0), world.feature_level)
+        };
         let ids = 1..=world.addresses.len() as u64;
         let nodes = ids.map(|node_id| NodeAddress {
             region: String::new(),
@@ -832,7 +839,7 @@ impl ClusterService for Node {
             cluster_id: world.cluster_id.clone(),
             drawn_id: String::new(),
             restored_at_ms: 0,
-            feature_level: world.feature_level,
+            feature_level,
             shards: SHARDS,
             nodes: nodes.collect(),
             routes: routes.collect(),

@@ -163,3 +163,15 @@ async fn a_failed_call_passes_its_whole_response_on() {
     let response = release.response.unwrap();
     assert_eq!((response.status, response.partial), (200, false));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_starts_at_an_empty_node_learns_the_feature_level_from_the_leader() {
+    for leader in 1..=3 {
+        let (fake, client) = start();
+        fake.world().leader = Some(leader);
+        fake.world().empty = Vec::from_iter((1..=3).filter(|it| *it != leader));
+        let _guard = admitted(&client).await;
+        tokio::time::sleep(SECOND).await;
+        assert!(client.bills_calls(), "node {leader} leads");
+    }
+}

@@ -131,6 +131,10 @@ impl UngatedCall {
         self.0.is_closed.store(true, Ordering::Relaxed);
     }
 
+    pub(super) fn reopen(&self) {
+        self.0.is_closed.store(false, Ordering::Relaxed);
+    }
+
     pub(super) fn is_closed(&self) -> bool {
         self.0.is_closed.load(Ordering::Relaxed)
     }

@@ -352,3 +352,17 @@ async fn responses_beyond_their_bound_keep_only_their_status() {
     );
     assert_eq!(ungated.response_bytes, 0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_end_of_a_call_counts_if_the_cluster_was_upgraded_between_two_tries_to_report_it() {
+    let (now, mut ungated) = (Instant::now(), Ungated::default());
+    let call = running(&mut ungated, 1);
+    let before = ungated.next_report(&target("a"), false, now).unwrap();
+    ungated.unanswered(&before.keys, false, now, now);
+    let after = ungated.next_report(&target("a"), true, now).unwrap();
+    ungated.answered(&after.keys, &[ReportStatus::Charged]);
+
+    assert_eq!(ungated.end(&call, ended(CallOutcome::Ok, 7)), Kept::Yes);
+    let last = ungated.next_report(&target("a"), true, now).unwrap();
+    assert_eq!(tokens(&last), [7]);
+}

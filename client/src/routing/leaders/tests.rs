@@ -294,3 +294,24 @@ fn a_cluster_with_a_new_id_is_followed_only_if_it_took_the_place_of_the_old_one(
         assert_eq!(&*routes.node_for(Some(SHARD)) == "c:1", followed, "{what}");
     }
 }
+
+#[test]
+fn only_a_cluster_with_another_drawn_id_lowers_the_feature_level() {
+    let at = |feature_level, drawn_id: &str, leader| RoutesResponse {
+        feature_level,
+        drawn_id: drawn_id.into(),
+        ..answer("x", &NODES, &[(0, leader, 6)])
+    };
+    for (what, next, level) in [
+        ("a node that lags", at(4, "drawn", 2), 5),
+        ("an empty node", at(1, "x", 0), 5),
+        ("a node that is joining", at(1, "x", 2), 5),
+        ("a cluster that was founded anew", at(4, "new", 2), 4),
+    ] {
+        let mut routes = routes();
+        routes.learn(&at(5, "drawn", 2)).unwrap();
+        routes.learn(&next).unwrap();
+        assert_eq!(routes.feature_level(), level, "{what}");
+        assert_eq!(&*routes.node_for(Some(SHARD)), "b:1", "{what}");
+    }
+}
