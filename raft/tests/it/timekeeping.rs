@@ -1,12 +1,13 @@
 //! Leaders tell their shards the wall time and keep the log alive, but only if fixed windows or slots need it.
+//! They also take over the queues of their predecessors.
 
 use crate::world::{World, admit, eventually, put, target};
 use std::sync::Arc;
 use std::time::Duration;
-use weir_admission::limits::{TICK_EVERY, TTL_MIN};
+use weir_admission::limits::{TICK_EVERY, TTL_MIN, UNWAKES_PER_OPERATION_MAX};
 use weir_admission::{
-    AdminOperation, CalendarUnit, EnforcedBy, LimitName, Operation, ScopedKind, ScopedLimit, State,
-    ZoneName,
+    AdminOperation, CalendarUnit, EnforcedBy, LimitName, Operation, ScopedKind, ScopedLimit, Stamp,
+    State, WorkerOperation, ZoneName,
 };
 use weir_raft::{Clock, MonotonicClock, NodeId};
 
@@ -161,4 +162,39 @@ async fn the_log_ticks_only_while_slots_are_held() {
     })
     .await;
     assert!(ticked_at >= granted_at + TICK_EVERY);
+}
+
+fn admit_with_wake(name: &str, id: u64) -> Operation {
+    let mut operation = admit(name, id);
+    let Operation::Worker(WorkerOperation::Admit(ask)) = &mut operation else {
+        panic!("{operation:?}");
+    };
+    ask.wake = true;
+    operation
+}
+
+#[tokio::test]
+async fn a_new_leader_unwakes_all_callers_of_the_old_one_and_none_of_its_own() {
+    let mut world = cluster([NOON; 3]).await;
+    for name in ["a", "b", "c"] {
+        world.commit(0, vec![put(name, 1), admit(name, 1)]).await;
+    }
+    let crowd = (2..).take(UNWAKES_PER_OPERATION_MAX + 1);
+    let crowd = Vec::from_iter(crowd.map(|id| admit_with_wake("a", id)));
+    for asks in crowd.chunks(256) {
+        world.commit(0, asks.to_vec()).await;
+    }
+    world.commit(0, vec![admit_with_wake("b", 2)]).await;
+    let first_with_wakes = |state: &State| Some(state.next_unwake(Stamp::MAX, None)?.target);
+    let old = world.leader(0).await;
+    assert_eq!(
+        world.group(old, 0).peek(first_with_wakes),
+        Some(target("a"))
+    );
+
+    world.kill(old).await;
+    world.commit(0, vec![admit_with_wake("c", 2)]).await;
+    let group = world.group(world.leader(0).await, 0);
+    let only_its_own = async || (group.peek(first_with_wakes)? == target("c")).then_some(());
+    eventually("the unwakes", only_its_own).await;
 }
