@@ -35,13 +35,15 @@ async fn it_connects_to_no_other_node_before_its_time_and_takes_the_wait_for_no_
         |fake| fake.net.set(address(1), Link::Dropped),
         |_| (),
     ];
-    for fail in failures {
+    // The wait begins when the client notices the failure, and it bears mere silence for a second.
+    let noticed_after = [0, 1, 0].map(Duration::from_secs);
+    for (fail, noticed_after) in failures.into_iter().zip(noticed_after) {
         let (fake, client, running) = in_a_crowd().await;
         fail(&fake);
         fake.elect(3);
-        let begun = Instant::now();
+        let begun = Instant::now() + noticed_after;
         let early = async {
-            tokio::time::sleep(MOVE_AFTER - Duration::from_millis(1)).await;
+            tokio::time::sleep_until(begun + MOVE_AFTER - Duration::from_millis(1)).await;
             sessions_elsewhere(&fake)
         };
         let (call, settled) = (call(), running.settle(Outcome::Ok, [("requests", 1)]));
