@@ -330,6 +330,12 @@ impl Rules {
 
 /// Version 5, for fair queues.
 impl Rules {
+    /// A new leader stops keeping room for callers whom only its predecessors could wake. Before, those who had gone kept a
+    /// cap idle until they were due.
+    pub(crate) const fn unwakes_inherited_tickets(self) -> bool {
+        self.includes(Rules::V5)
+    }
+
     /// A new call that is rejected for its deadline leaves the tag of its priority alone. Before, it could forfeit the credit
     /// of a caller that had overslept.
     pub(crate) const fn keeps_credit_through_rejections(self) -> bool {

@@ -8,7 +8,7 @@ use crate::types::time::Time;
 use crate::{
     Admit, Booking, CalendarPeriod, DimensionName, Explanation, GrantId, LabelValue, Labels,
     LedgerPage, LedgerTotals, LimitName, Policy, PolicyVersion, PricingBasis, PriorityName, Quota,
-    QuotaChange, Refusal, Report, Rules, Stamp, TargetName, TargetView, TenantCalls, TenantName,
+    QuotaChange, Refusal, Report, Stamp, TargetName, TargetView, TenantCalls, TenantName,
     UnwakeInherited, WallTime,
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -151,7 +151,7 @@ impl State {
     /// What a leader has yet to propose for the tickets that it has inherited, if its term began after `until`: the operation for
     /// the first target that needs one, by name and not before `from`. Linear in the number of tickets.
     pub fn next_unwake(&self, until: Stamp, from: Option<&TargetName>) -> Option<UnwakeInherited> {
-        if !self.rules.includes(Rules::V5) {
+        if !self.rules.unwakes_inherited_tickets() {
             return None;
         }
         let mut targets = self
