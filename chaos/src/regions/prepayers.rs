@@ -16,7 +16,7 @@ use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 use turmoil::net::TcpStream;
-use weir_client::{Call, Client, Mode, Options, Outcome, wire};
+use weir_client::{Call, Client, Error, Mode, Options, Outcome, wire};
 use weir_kit::http::Connection;
 use weir_kit::stats::worst_window;
 
@@ -91,6 +91,8 @@ fn policy(plan: &Plan, lends: bool) -> wire::Policy {
         (limit.cap, limit.per_us) = (CAP, micros(PERIOD));
     }
     policy.priorities.truncate(1);
+    // Going on alone needs a longer period, and blocks at all times.
+    policy.alone_for_us = None;
     policy.queue_max = (!lends).then_some(10_000);
     policy
 }
@@ -113,15 +115,19 @@ fn bursts() -> impl Iterator<Item = (u32, Duration)> {
 pub(super) async fn change_policies(plan: Plan, options: Options) -> turmoil::Result {
     let client = Client::new(options)?;
     let put = async |lends| {
-        while (client.put_target(TARGET, policy(&plan, lends), None).await).is_err() {
+        while let Err(error) = client.put_target(TARGET, policy(&plan, lends), None).await {
+            if matches!(error, Error::Invalid { .. }) {
+                return Err(error);
+            }
             sleep(PERIOD).await;
         }
+        Ok(())
     };
-    put(false).await;
+    put(false).await?;
     for (_, begins) in bursts().filter(|(burst, _)| burst % LENDS_EVERY == 1) {
         for (after, lends) in [(BURST / 2, true), (BURST * 7 / 8, false)] {
             sleep_until(begins + after).await;
-            put(lends).await;
+            put(lends).await?;
         }
     }
     Ok(())
