@@ -6,6 +6,7 @@ use crate::accounts::{Basis, Debits};
 use crate::calls::{AdmissionState, AskId, Reported};
 use crate::estimate::{Bounds, Uses};
 use crate::ledger::{BookingKey, Detail, Entry, OpenBooking};
+use crate::limits::UNRELEASED_MEMORY_MIN;
 use crate::meters::{Pace, Spacing, Start};
 use crate::queue::Member;
 use crate::types::time::Time;
@@ -41,10 +42,15 @@ impl<'a> Ungated<'a> {
 }
 
 impl Target {
-    /// True if a report of this attempt would be taken for a repetition or a correction of an earlier one.
-    pub(crate) fn has_booked(&self, admission: u128, attempt: u64) -> bool {
+    /// See [`State::has_ended`](crate::State::has_ended).
+    pub(crate) fn has_ended(&self, now: Time, admission: u128, attempt: u64) -> bool {
         let attempt = BookingKey::of_attempt(admission, attempt);
-        self.bookings.is_finished(attempt) || self.bookings.key_of(attempt).is_some()
+        let key = self.bookings.key_of(attempt);
+        let Some(open) = key.and_then(|it| self.bookings.get(it)) else {
+            return self.bookings.is_finished(attempt);
+        };
+        open.booked.estimated != Some(EstimateCause::Running)
+            || now.since(open.start.at) >= UNRELEASED_MEMORY_MIN
     }
 
     /// See [`State::policy_of_report`](crate::State::policy_of_report).

@@ -93,7 +93,8 @@ impl State {
     }
 
     /// True if this attempt of the call with this id was reported, or booked at an estimate, and that is still remembered.
-    pub fn has_booked(
+    /// A call that is booked as running has not ended for as long as a grant of it would live.
+    pub fn has_ended(
         &self,
         target: &TargetName,
         tenant: &TenantName,
@@ -102,7 +103,7 @@ impl State {
     ) -> bool {
         let key = admission_key(self.secret(), tenant, id);
         let target = self.targets.get(target);
-        target.is_some_and(|target| target.has_booked(key, attempt))
+        target.is_some_and(|target| target.has_ended(self.now.into(), key, attempt))
     }
 
     /// True if the call with this id has a place in the queue, or a grant that is live or still remembered.

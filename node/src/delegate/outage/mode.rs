@@ -143,9 +143,9 @@ impl Admitting<'_> {
         (!waits).then(|| Admission::Deferred(deferred, self.ticket()))
     }
 
-    /// The attempt `first`. If this node's replica remembers that from an earlier outage, the id is used again for another call,
-    /// which gets the next free one. A repeated request finds the same.
-    fn unbooked_attempt(&self, first: u64) -> u64 {
+    /// The attempt `first`. If this node's replica remembers its end, the id is used again for another call, which gets the
+    /// next free one. A repeated request finds the same, also if its lost answer has been booked as a running call since.
+    fn unended_attempt(&self, first: u64) -> u64 {
         let terms = &self.terms;
         let (target, tenant) = (&terms.target, &terms.tenant);
         let names = (TargetName::new(target), TenantName::new(tenant));
@@ -158,7 +158,7 @@ impl Admitting<'_> {
             let tenant = policy.map_or_else(|| named.clone(), |it| tenant_under(it, &named));
             let id = terms.admission_id.as_bytes();
             let mut attempts = (0..ID_REUSES_MAX).map(|it| first.wrapping_add(it).max(1));
-            attempts.find(|it| !state.has_booked(&target, &tenant, id, *it))
+            attempts.find(|it| !state.has_ended(&target, &tenant, id, *it))
         });
         free.unwrap_or_else(|| self.delegate.draw().max(1))
     }
@@ -174,7 +174,7 @@ impl Admitting<'_> {
         if self.delegate.corrects_reports() {
             self.delegate.report_later(&self.watch, self.caller, left);
         }
-        ungated.call.attempt = self.unbooked_attempt(!self.terms.attempt);
+        ungated.call.attempt = self.unended_attempt(!self.terms.attempt);
     }
 
     fn let_through(&self, upstream: Option<String>) -> Permit {
@@ -193,7 +193,7 @@ impl Admitting<'_> {
             tenant: terms.tenant,
             priority: terms.priority,
             admission_id: terms.admission_id,
-            attempt: self.unbooked_attempt(terms.attempt),
+            attempt: self.unended_attempt(terms.attempt),
             labels: terms.labels,
             cost: terms.cost,
             cost_max: terms.cost_max,

@@ -154,6 +154,29 @@ async fn an_id_from_an_earlier_outage_is_charged_again_but_a_repeated_request_is
 }
 
 #[tokio::test]
+async fn a_request_that_is_repeated_in_the_next_outage_is_charged_once() {
+    let mut cluster = start_configured(3, PRICED, hasty).await;
+    let job = with(chat("acme"), json!({"id": "job"}));
+    for (is_heard, settled) in [(false, 0), (true, 2000)] {
+        let node = Caller::of(&cluster, NodeId(1));
+        lose_quorum(&mut cluster).await;
+        // So that no ask with the id is left in the log.
+        node.ungated("other").await;
+        let admitted = node.post("admit", &job).await.ok();
+        if is_heard {
+            node.release(&admitted, served()).await;
+        }
+        for id in [2, 3] {
+            cluster.restart(NodeId(id)).await.unwrap();
+        }
+        await_reports(&cluster).await;
+        let booked = booked(&operator(&cluster), "acme").await;
+        assert_eq!(booked[..2], [1, settled]);
+        assert_eq!(booked[2] == 0, is_heard, "{booked:?}");
+    }
+}
+
+#[tokio::test]
 async fn reports_outlast_their_node_and_their_token() {
     let mut cluster = start_configured(3, PRICED, hasty).await;
     let ops = secure(&cluster).await;
