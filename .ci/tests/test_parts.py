@@ -87,7 +87,7 @@ def test_a_failure_fails_the_run_and_stops_no_other_part(run, part, call):
 
 
 def test_an_interrupted_run_lets_its_suite_clean_up_and_starts_no_other(run, tmp_path):
-    (tmp_path / ".ci/console").write_text(
+    (tmp_path / ".ci/typescript").write_text(
         """trap 'echo cleaned up >>"$CALLS"; exit 2' INT
         read -r _ _ _ _ group _ </proc/$$/stat
         read -r _ _ _ script _ </proc/$group/stat
@@ -95,16 +95,16 @@ def test_an_interrupted_run_lets_its_suite_clean_up_and_starts_no_other(run, tmp
         for _ in {1..300}; do sleep 0.1; done
         """
     )
-    status, _, calls = run("run", "console", "go")
+    status, _, calls = run("run", "typescript", "go")
     assert status != 0
     assert calls == ["cargo test --workspace --locked --no-run", "cleaned up"]
 
 
 def test_the_parts_of_a_killed_job_fail(run, tmp_path):
-    (tmp_path / ".ci/console").write_text("kill -KILL 0")
-    status, results, _ = run("run", "console", "go", "docs")
+    (tmp_path / ".ci/typescript").write_text("kill -KILL 0")
+    status, results, _ = run("run", "typescript", "go", "docs")
     assert status == 1
-    assert [results[it] for it in ("console", "go", "docs")] == ["FAILED", "FAILED", "ok"]
+    assert [results[it] for it in ("typescript", "go", "docs")] == ["FAILED", "FAILED", "ok"]
 
 
 def test_no_test_runs_after_a_failed_build(run):
