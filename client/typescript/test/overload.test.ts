@@ -223,6 +223,7 @@ test("no request outlasts the closing of the client", async (t) => {
     if (init?.signal) open.push(init.signal);
     return new Promise((_, reject) => init?.signal?.addEventListener("abort", () => reject(new Error("aborted"))));
   };
+  const unreleased: unknown[] = [];
   // With releases, some of which wait for their first turn, and without. A read of the policy and a probe hang in both.
   for (const releases of [300, 0]) {
     open.length = 0;
@@ -239,9 +240,10 @@ test("no request outlasts the closing of the client", async (t) => {
       [open.length, open.filter((it) => !it.aborted).length, weir.stats().releasesDropped],
       [sent, 0, releases],
     );
-    // Until here it must not be collected, which would release it.
-    assert.ok(grants[0]);
+    unreleased.push(grants[0]);
   }
+  // Until here none must be collected, since its release would count as a request of the next client.
+  assert.equal(unreleased.length, 2);
 });
 
 test("an ungated call that ends after the client is closed is reported", async (t) => {
