@@ -232,7 +232,10 @@ impl Meter {
                 let credit = Sliding::credit(&self.spec, self.dimension_index, pace);
                 sliding.charge_ungated(&self.spec, now, start, units, credit);
             }
-            Counter::Bucket(bucket) => bucket.charge_ungated(&self.spec, now, start, units),
+            Counter::Bucket(bucket) => {
+                let units = pace.spacing.widened(&self.spec, units);
+                bucket.charge_ungated(&self.spec, now, start, units);
+            }
         }
     }
 
