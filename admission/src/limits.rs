@@ -83,7 +83,7 @@ pub(crate) const PREFETCH_MAX: usize = 64;
 pub(crate) const QUEUE_DIGESTS_MAX: usize = 8;
 /// Expired records of each kind that one operation sweeps. Bounds the cost of an operation.
 pub const SWEEP_PER_OPERATION_MAX: usize = 64;
-/// Inherited tickets that one operation changes. Each costs about as much as an ask, and a full queue at once would stall a
+/// Inherited tickets that one operation changes. The wait of each is worked out anew, and a full queue at once could stall a
 /// leader that has only just been elected.
 pub const UNWAKES_PER_OPERATION_MAX: usize = 4_096;
 
