@@ -9,6 +9,19 @@ use crate::{PrepaidCalls, PriorityName, Settlement, TenantName};
 /// Where one operation leaves its settlement; `None` if nobody reads it. No decision depends on it.
 pub(crate) type Journal<'a> = Option<&'a mut Option<Settlement>>;
 
+impl Settlement {
+    /// Adds the change that the same operation has made to another charge of the call.
+    pub(super) fn include(&mut self, other: Settlement) {
+        for (dimension, units) in other.change {
+            match self.change.iter_mut().find(|it| it.0 == dimension) {
+                Some((_, sum)) => *sum = sum.saturating_add(units),
+                None => self.change.push((dimension, units)),
+            }
+        }
+        self.change.retain(|(_, units)| *units != 0);
+    }
+}
+
 impl Target {
     /// Records that the charge of a grant becomes `used`. Call it while the grant still counts in its tenant's queue.
     pub(super) fn record(&self, journal: Journal<'_>, grant: &Grant, used: &Units) {

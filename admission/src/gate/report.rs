@@ -5,15 +5,16 @@ use super::{CallEnd, Journal, Scoped, Target};
 use crate::accounts::{Basis, Debits};
 use crate::calls::{AdmissionState, AskId, Reported};
 use crate::estimate::{Bounds, Uses};
+use crate::grants::Grant;
 use crate::ledger::{BookingKey, Detail, Entry, OpenBooking};
-use crate::limits::UNRELEASED_MEMORY_MIN;
 use crate::meters::{Pace, Spacing, Start};
 use crate::queue::Member;
+use crate::types::owner::Owner;
 use crate::types::time::Time;
 use crate::types::units::{Units, at};
 use crate::{
-    Amounts, Billing, Booked, CallOutcome, EstimateCause, Forecast, GrantId, Labels, Limit, Micros,
-    Policy, Refusal, ReleaseOutcome, Report, ReportOutcome,
+    Amounts, Booked, CallOutcome, EstimateCause, Forecast, GrantId, Labels, Limit, Micros, Policy,
+    Refusal, ReleaseOutcome, Report, ReportOutcome, Settlement,
 };
 
 /// A call sent ungated, with its names resolved.
@@ -30,17 +31,6 @@ pub(crate) struct Ungated<'a> {
     pub(crate) age: Micros,
 }
 
-impl<'a> Ungated<'a> {
-    /// The end of a grant that this call has not used.
-    fn unused_grant(&self) -> CallEnd<'a> {
-        CallEnd {
-            outcome: CallOutcome::NotSent,
-            billing: Billing::default(),
-            ..self.end
-        }
-    }
-}
-
 impl Target {
     /// See [`State::has_ended`](crate::State::has_ended).
     pub(crate) fn has_ended(&self, now: Time, admission: u128, attempt: u64) -> bool {
@@ -49,8 +39,31 @@ impl Target {
         let Some(open) = key.and_then(|it| self.bookings.get(it)) else {
             return self.bookings.is_finished(attempt);
         };
-        open.booked.estimated != Some(EstimateCause::Running)
-            || now.since(open.start.at) >= UNRELEASED_MEMORY_MIN
+        !open.is_running(now)
+    }
+
+    /// The key of this attempt's booking, if its call is taken to run at `now`.
+    pub(crate) fn running(&self, now: Time, admission: u128, attempt: u64) -> Option<BookingKey> {
+        let key = (self.bookings).key_of(BookingKey::of_attempt(admission, attempt))?;
+        self.bookings.get(key)?.is_running(now).then_some(key)
+    }
+
+    /// Reverses the booking of a running call whose attempt has asked again, got this grant, and was sent with it. Its caller has
+    /// then never heard that it was let through. The ask alone does not prove that, since it may have been held up on its way.
+    pub(super) fn reverse_unheard(
+        &mut self,
+        now: Time,
+        (grant, owner): (&Grant, Owner),
+        end: &CallEnd<'_>,
+    ) -> Option<Settlement> {
+        if self.bookings.open_count() == 0 || end.outcome == CallOutcome::NotSent {
+            return None;
+        }
+        let key = self.running(grant.start.at, grant.admission, grant.basis()?.attempt)?;
+        let mut reversal = None;
+        // The booking of another principal is of another call, and stays.
+        (self.correct(now, key, owner, &end.unsent(), Some(&mut reversal))).ok()?;
+        reversal
     }
 
     /// See [`State::policy_of_report`](crate::State::policy_of_report).
@@ -180,7 +193,7 @@ impl Target {
             let released = self.release(now, id, call.id.owner, call.end, journal)?;
             return Ok(released.outcome);
         };
-        self.release(now, id, call.id.owner, call.unused_grant(), None)?;
+        self.release(now, id, call.id.owner, call.end.unsent(), None)?;
         self.charge_ungated(now, call, &refunded, journal);
         Ok(ReleaseOutcome::Applied)
     }
@@ -205,7 +218,7 @@ impl Target {
             return Ok(corrected.outcome);
         };
         let refunded = (self.dimensions).each(|it| open.counted.get(it).unwrap_or(0));
-        self.correct(now, key, call.id.owner, &call.unused_grant(), None)?;
+        self.correct(now, key, call.id.owner, &call.end.unsent(), None)?;
         self.charge_ungated(now, call, &refunded, journal);
         Ok(ReleaseOutcome::Applied)
     }

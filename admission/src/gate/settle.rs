@@ -39,6 +39,15 @@ impl<'a> CallEnd<'a> {
         }
     }
 
+    /// The end of a grant or a booking that this call has not used.
+    pub(super) fn unsent(&self) -> CallEnd<'a> {
+        CallEnd {
+            outcome: CallOutcome::NotSent,
+            billing: Billing::default(),
+            ..*self
+        }
+    }
+
     /// True if the call may have used more than `actual` says, even in the dimensions that this has.
     pub(super) fn is_incomplete(&self) -> bool {
         let is_cut = self.billing.estimated == Some(EstimateCause::Partial);
@@ -76,7 +85,7 @@ impl Target {
         id: GrantId,
         owner: Owner,
         end: CallEnd<'_>,
-        journal: Journal<'_>,
+        mut journal: Journal<'_>,
     ) -> Result<Released, Refusal> {
         let mut grant = match self.grants.release(now, id, owner) {
             Ok(grant) => grant,
@@ -90,33 +99,50 @@ impl Target {
             return Ok(self.release_all(now, id, &mut grant, end, journal));
         }
         self.bookings.forget_replaced(id, &grant);
-        let ceiling = self.ceiling_of(now, &grant, &end);
-        let believed = ceiling.map(|it| self.believed(&grant, &end, it));
+        let reversal = self.reverse_unheard(now, (&grant, owner), &end);
+        let price = self.end_grant(now, id, &mut grant, end, journal.as_deref_mut());
+        if let (Some(reversal), Some(Some(settlement))) = (reversal, journal) {
+            settlement.include(reversal);
+        }
+        Ok(Released::new(ReleaseOutcome::Applied, price))
+    }
+
+    /// Books and settles the released grant of one call. Returns its price, if it has one.
+    fn end_grant(
+        &mut self,
+        now: Time,
+        id: GrantId,
+        grant: &mut Grant,
+        end: CallEnd<'_>,
+        journal: Journal<'_>,
+    ) -> Option<Booked> {
+        let ceiling = self.ceiling_of(now, grant, &end);
+        let believed = ceiling.map(|it| self.believed(grant, &end, it));
         self.follow_response(
             now,
-            &mut grant,
+            grant,
             &believed.as_ref().map_or(end, |it| it.end(&end)),
         );
         if let CallOutcome::Throttled { retry_after } = end.outcome {
-            self.hold_after_429(now, &grant, retry_after);
+            self.hold_after_429(now, grant, retry_after);
             self.fair_queue
                 .count_calls(grant.queue, Event::Throttled, 1);
         }
         // What is known of a call that broke off or goes on is only a lower bound for the provider's limits.
         let is_partial = end.response.is_some_and(|it| it.is_partial)
             || (grant.basis().is_some() && end.is_incomplete());
-        let beyond = is_partial.then(|| self.beyond_charge(&grant, &end));
+        let beyond = is_partial.then(|| self.beyond_charge(grant, &end));
         let (known, actual) = beyond
             .as_ref()
             .map_or((end.known, end.actual), |(known, actual)| (known, actual));
-        let billed = self.book_release(now, id, &grant, &end, actual);
+        let billed = self.book_release(now, id, grant, &end, actual);
         let price = billed.booked.map(|it| self.as_answered(it));
         if end.outcome == CallOutcome::Ok && !is_partial {
-            self.learn_use(now, &grant, &end, (billed.booked, ceiling));
+            self.learn_use(now, grant, &end, (billed.booked, ceiling));
         }
-        let Some(mut used) = self.used(&grant, known, end.outcome) else {
-            self.refund(now, &mut grant, Ending::Over, journal);
-            return Ok(Released::new(ReleaseOutcome::Applied, price));
+        let Some(mut used) = self.used(grant, known, end.outcome) else {
+            self.refund(now, grant, Ending::Over, journal);
+            return price;
         };
         if let Some(price) = price {
             used = self.with_money(&used, price.micro_usd());
@@ -130,23 +156,17 @@ impl Target {
             of_tenant,
             is_open: cause.is_some(),
         });
-        self.settle(
-            now,
-            &mut grant,
-            (&used, own.as_ref()),
-            end.sent_late,
-            journal,
-        );
+        self.settle(now, grant, (&used, own.as_ref()), end.sent_late, journal);
         if let Some((cause, own)) = cause.zip(own) {
             self.keep_open(
                 now,
                 id,
-                &mut grant,
+                grant,
                 (billed, cause),
                 (&own.of_tenant, &own.shared),
             );
         }
-        Ok(Released::new(ReleaseOutcome::Applied, price))
+        price
     }
 
     /// Lets the estimates learn from a call that was served, and whose response was whole. A use above its `ceiling`

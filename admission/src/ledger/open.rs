@@ -18,11 +18,13 @@ use crate::collections::hash::sip128;
 use crate::encoding::codec::{canonical, canonical_newtype, stored_fields};
 use crate::grants::Grant;
 use crate::invariant::{Checked, ensure};
-use crate::limits::{BOOKING_MEMORY, FINISHED_CALLS_MAX, OPEN_BOOKINGS_MAX, RELEASED_MEMORY};
+use crate::limits::{
+    BOOKING_MEMORY, FINISHED_CALLS_MAX, OPEN_BOOKINGS_MAX, RELEASED_MEMORY, UNRELEASED_MEMORY_MIN,
+};
 use crate::meters::Start;
 use crate::planted::Bug;
 use crate::types::time::Time;
-use crate::{Amounts, Booked, GrantId, PriorityName, TenantName};
+use crate::{Amounts, Booked, EstimateCause, GrantId, PriorityName, TenantName};
 use std::collections::BTreeSet;
 
 /// The digest of a grant, or of one attempt of a call.
@@ -71,6 +73,14 @@ pub(crate) struct OpenBooking {
     /// The least that those of them count which count reservations; empty if the policy has no such limit.
     pub(crate) reserved: Amounts,
     pub(crate) debits: Debits,
+}
+
+impl OpenBooking {
+    /// True if the call was reported as running, and a grant of it would still live at `now`.
+    pub(crate) fn is_running(&self, now: Time) -> bool {
+        self.booked.estimated == Some(EstimateCause::Running)
+            && now.since(self.start.at) < UNRELEASED_MEMORY_MIN
+    }
 }
 
 /// The record of an open booking. It is boxed, since a hash table has room for up to twice its records.

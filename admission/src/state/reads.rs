@@ -106,6 +106,19 @@ impl State {
         target.is_some_and(|target| target.has_ended(self.now.into(), key, attempt))
     }
 
+    /// True if this attempt of the call with this id is booked as running, and [has not ended](State::has_ended).
+    pub fn is_running(
+        &self,
+        target: &TargetName,
+        tenant: &TenantName,
+        id: &[u8],
+        attempt: u64,
+    ) -> bool {
+        let key = admission_key(self.secret(), tenant, id);
+        let target = self.targets.get(target);
+        target.is_some_and(|target| target.running(self.now.into(), key, attempt).is_some())
+    }
+
     /// True if the call with this id has a place in the queue, or a grant that is live or still remembered.
     pub fn is_under_way(&self, target: &TargetName, tenant: &TenantName, id: &[u8]) -> bool {
         let key = admission_key(self.secret(), tenant, id);

@@ -99,6 +99,7 @@ pub const ID_REUSES_MAX: u64 = 16;
 /// Ids of former clusters whose grants are read after a restore. Each costs a signature for a text that is refused.
 pub const FORMER_CLUSTERS_MAX: usize = 8;
 /// When a call that a spent limit holds during an outage is to ask again, at the latest: the cluster may be back by then.
+/// The repetition of an ungated request waits as long, which bounds its asks.
 pub const HELD_RETRY: Duration = Duration::from_secs(1);
 
 /// Prepaid calls that have started on this node and are not yet released, of about 300 bytes each. Further calls ask singly.

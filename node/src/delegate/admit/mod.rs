@@ -31,7 +31,7 @@ use super::{Delegate, micros};
 use crate::access::{Caller, Share};
 use crate::error::{internal, malformed};
 use crate::limits::{
-    ASK_PAUSE_MAX, ASK_PAUSE_MIN, FAILOVER_AFTER, RETRY_HINT_MAX, SEND_WITHIN_MAX,
+    ASK_PAUSE_MAX, ASK_PAUSE_MIN, FAILOVER_AFTER, HELD_RETRY, RETRY_HINT_MAX, SEND_WITHIN_MAX,
 };
 use crate::wakes::Sleeper;
 use futures::future::OptionFuture;
@@ -370,6 +370,9 @@ impl<'a> Admitting<'a> {
             Decision::Deferred(deferred) => Some(Admission::Deferred(deferred, self.ticket())),
             Decision::Rejected(rejected) => {
                 let is_stale = rejected.reason() == v1::RejectReason::Stale;
+                if is_stale && self.repeats_ungated() {
+                    return Ok(Next::Answer(self.put_off().await));
+                }
                 let leaps = is_stale && self.identity.leap(self.delegate.wall());
                 (!leaps).then(|| Admission::Rejected(self.explained(rejected)))
             }
@@ -378,6 +381,30 @@ impl<'a> Admitting<'a> {
             self.end_retry();
         }
         Ok(admission.map_or(Next::Ask, Next::Answer))
+    }
+
+    /// The answer to a request that [repeats an ungated one](Admitting::repeats_ungated), while the rules take it for stale.
+    ///
+    /// A refusal would make its caller begin another attempt, which would be booked beside the first. The node does not ask again
+    /// by itself, since the request may instead be an old one that nobody waits for.
+    async fn put_off(&self) -> Admission {
+        let retry_at = Instant::now() + HELD_RETRY;
+        if self.deadline_at.is_some_and(|at| at < retry_at) {
+            return Admission::Rejected(v1::Rejected {
+                reason: v1::RejectReason::Deadline.into(),
+                message: "this attempt was let through in an outage, and has to wait a few seconds"
+                    .into(),
+                earliest_in_us: micros(HELD_RETRY),
+                ..v1::Rejected::default()
+            });
+        }
+        // The caller of a long poll asks again at once.
+        sleep_until(retry_at.min(self.wait_until)).await;
+        let deferred = v1::Deferred {
+            retry_in_us: micros(HELD_RETRY),
+            ..v1::Deferred::default()
+        };
+        Admission::Deferred(deferred, self.ticket())
     }
 
     /// Adds the limit that a call has missed its deadline for. The rules name only some, but this is the usual 429 of a proxy.

@@ -10,7 +10,8 @@ use crate::operation::normalize::tenant_under;
 use std::collections::BTreeMap;
 use tokio::time::Instant;
 use weir_admission::{
-    AdjustTenant, DimensionName, LabelName, Quota, ScopedKind, TargetName, TenantName, Transfer,
+    AdjustTenant, DimensionName, LabelName, Quota, ScopedKind, State, TargetName, TenantName,
+    Transfer,
 };
 use weir_client::spent::Hold;
 use weir_config::OutageMode;
@@ -92,18 +93,14 @@ impl Admitting<'_> {
     /// The newest adjustments of the call's tenant, as far as this node's replica has them. With each comes what is now
     /// left in the accounts that its labels select.
     fn last_adjustments(&self) -> Option<Vec<(AdjustTenant, Quota)>> {
-        let target = TargetName::new(&self.terms.target).ok()?;
-        let named = TenantName::new(&self.terms.tenant).ok()?;
-        let replica = self.delegate.shards.replica(self.watch.shard)?;
-        replica.peek(|state| {
-            let tenant = tenant_under(state.policy(&target)?, &named);
-            let page = state.adjustments(&target, &tenant, (0, HELD_ADJUSTMENTS_MAX))?;
+        self.peek(|state, target, tenant| {
+            let page = state.adjustments(target, tenant, (0, HELD_ADJUSTMENTS_MAX))?;
             let with_quota = page.items.into_iter().map(|it| {
-                let quota = state.quota(&target, &tenant, None, &it.labels, state.now())?;
+                let quota = state.quota(target, tenant, None, &it.labels, state.now())?;
                 Some((it.clone(), quota))
             });
             with_quota.collect()
-        })
+        })?
     }
 
     /// The answer that the cluster would give to a call that is known not to fit yet.
@@ -146,21 +143,34 @@ impl Admitting<'_> {
     /// The attempt `first`. If this node's replica remembers its end, the id is used again for another call, which gets the
     /// next free one. A repeated request finds the same, also if its lost answer has been booked as a running call since.
     fn unended_attempt(&self, first: u64) -> u64 {
-        let terms = &self.terms;
-        let (target, tenant) = (&terms.target, &terms.tenant);
-        let names = (TargetName::new(target), TenantName::new(tenant));
-        let replica = self.delegate.shards.replica(self.watch.shard);
-        let (Some(replica), (Ok(target), Ok(named))) = (replica, names) else {
-            return first.max(1);
-        };
-        let free = replica.peek(|state| {
+        let id = self.terms.admission_id.as_bytes();
+        let free = self.peek(|state, target, tenant| {
+            let mut attempts = (0..ID_REUSES_MAX).map(|it| first.wrapping_add(it).max(1));
+            attempts.find(|it| !state.has_ended(target, tenant, id, *it))
+        });
+        (free.unwrap_or(Some(first)))
+            .unwrap_or_else(|| self.delegate.draw())
+            .max(1)
+    }
+
+    /// True if the request repeats one that a node has let through and reported as running, so that its answer was lost.
+    pub(in crate::delegate) fn repeats_ungated(&self) -> bool {
+        let (id, attempt) = (self.terms.admission_id.as_bytes(), self.terms.attempt);
+        !self.fails_over
+            && self.peek(|state, target, tenant| state.is_running(target, tenant, id, attempt))
+                == Some(true)
+    }
+
+    /// Reads this node's replica, with the call's target and its tenant as the rules know it. `None` without a replica.
+    fn peek<T>(&self, read: impl FnOnce(&State, &TargetName, &TenantName) -> T) -> Option<T> {
+        let target = TargetName::new(&self.terms.target).ok()?;
+        let named = TenantName::new(&self.terms.tenant).ok()?;
+        let replica = self.delegate.shards.replica(self.watch.shard)?;
+        Some(replica.peek(|state| {
             let policy = state.policy(&target);
             let tenant = policy.map_or_else(|| named.clone(), |it| tenant_under(it, &named));
-            let id = terms.admission_id.as_bytes();
-            let mut attempts = (0..ID_REUSES_MAX).map(|it| first.wrapping_add(it).max(1));
-            attempts.find(|it| !state.has_ended(&target, &tenant, id, *it))
-        });
-        free.unwrap_or_else(|| self.delegate.draw().max(1))
+            read(state, &target, &tenant)
+        }))
     }
 
     /// Reports the attempt of a routed call as not sent, and gives the call another, which a repeated request finds too.

@@ -177,6 +177,36 @@ async fn a_request_that_is_repeated_in_the_next_outage_is_charged_once() {
 }
 
 #[tokio::test]
+async fn a_request_that_is_repeated_after_the_outage_is_charged_once() {
+    let mut cluster = start_configured(3, PRICED, hasty).await;
+    let node = Caller::of(&cluster, NodeId(1));
+    let job = with(chat("acme"), json!({"id": "job"}));
+    lose_quorum(&mut cluster).await;
+    // So that no ask with the id is left in the log.
+    node.ungated("other").await;
+    assert_eq!(node.post("admit", &job).await.ok()["ungated"], true);
+    for id in [2, 3] {
+        cluster.restart(NodeId(id)).await.unwrap();
+    }
+    await_reports(&cluster).await;
+    assert_eq!(booked(&operator(&cluster), "acme").await, [1, 0, 11_000]);
+
+    let job = with(job, json!({"wait_ms": 5000}));
+    let mut answer = node.post("admit", &job).await;
+    // Each deferral takes a second, and the attempt is stale for 15.
+    for _ in 0..30 {
+        if answer.status != 429 {
+            break;
+        }
+        answer = node.post("admit", &job).await;
+    }
+    let admitted = answer.ok();
+    assert_ne!(admitted["ungated"], true);
+    node.release(&admitted, served()).await;
+    assert_eq!(booked(&operator(&cluster), "acme").await[1..], [2000, 0]);
+}
+
+#[tokio::test]
 async fn reports_outlast_their_node_and_their_token() {
     let mut cluster = start_configured(3, PRICED, hasty).await;
     let ops = secure(&cluster).await;
