@@ -2,14 +2,15 @@
 
 use super::Shared;
 use crate::Error;
-use crate::limits::{MOVE_AFTER_MAX, RETRY_MAX};
+use crate::limits::{MOVE_AFTER_MAX, PROBE_MIN, RETRY_MAX, TRY_STRETCH_MAX};
 use crate::options::Timeout;
+use crate::routing::leaders::Address;
 use crate::routing::shard_table::ShardKey;
 use crate::transport::failure::{Cause, Failure};
 use crate::transport::retry::{Next, RetryState};
 use crate::transport::rpc::Rpc;
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use weir_admission::{ShardId, TargetName};
 use weir_proto::v1::ReleaseRequest;
 
@@ -97,7 +98,7 @@ impl Shared {
                 }
             }
             match next {
-                Next::Send(pause) => tokio::time::sleep(pause).await,
+                Next::Send(pause) => sleep(pause).await,
                 Next::Stop => {
                     return Err(Failure {
                         may_have_happened,
@@ -162,7 +163,39 @@ impl Shared {
         }
         let shard = self.shard_at(destination);
         let address = self.node_serving::<R>(shard);
-        let sent = self.send(shard, &address, message, timeout).await;
+        let sent = if R::MUST_ARRIVE && timeout > TRY_STRETCH_MAX {
+            Box::pin(self.send_until_overtaken(shard, &address, message, timeout)).await
+        } else {
+            self.send(shard, &address, message, timeout).await
+        };
         sent.inspect_err(|failure| self.delivery_failed::<R>(shard, &address, failure))
+    }
+
+    /// Like [`Shared::send`], but gives up after the longest usual try if the client has since reached the shard in another way.
+    /// A longer timeout is meant for a slow node. On a dead connection it would keep a call's slots taken and its budget reserved.
+    async fn send_until_overtaken<R: Rpc>(
+        &self,
+        shard: ShardKey,
+        address: &Address,
+        message: &R,
+        timeout: Duration,
+    ) -> Result<R::Answer, Failure> {
+        // First polled after the request is sent, and so after its connection is made.
+        let overtaken = async {
+            let sent_at = Instant::now();
+            let has_moved = || {
+                self.node_serving::<R>(shard) != *address
+                    || self.connections.is_newer(address, sent_at)
+            };
+            sleep(TRY_STRETCH_MAX).await;
+            while self.shard_table.heard_at(shard) <= sent_at || !has_moved() {
+                sleep(PROBE_MIN).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            sent = self.send(shard, address, message, timeout) => sent,
+            () = overtaken => Err(Failure::overtaken()),
+        }
     }
 }

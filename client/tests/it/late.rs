@@ -89,6 +89,36 @@ async fn a_shutdown_waits_for_kept_releases_once_their_shard_has_answered() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_release_leaves_a_dead_connection_once_calls_are_gated_again() {
+    let mut delays = Vec::new();
+    for tenths in (5..80).step_by(5) {
+        let (fake, _) = start();
+        // A release gets so long after slow answers, when the retry budget is used up.
+        let options = fake.options().try_timeout(8 * SECOND);
+        let client = Client::new(options.answer_within(SECOND / 2)).unwrap();
+        let guard = admitted(&client).await;
+        fake.net.set_all(Link::Dropped);
+        drop(guard);
+        let back = async {
+            sleep(tenths * SECOND / 10).await;
+            fake.net.set_all(Link::Up);
+        };
+        let gated = async {
+            while admitted(&client).await.is_ungated() {
+                sleep(SECOND / 10).await;
+            }
+        };
+        tokio::join!(gated, back);
+        let since = Instant::now();
+        while client.stats().releases_pending > 0 {
+            sleep(SECOND / 100).await;
+        }
+        delays.push(since.elapsed());
+    }
+    assert!(delays.iter().all(|it| *it < SECOND * 5 / 2), "{delays:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_release_is_given_up_after_a_day() {
     let (fake, client) = start();
     let guard = admitted(&client).await;

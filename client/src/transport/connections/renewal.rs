@@ -64,6 +64,11 @@ impl Connections {
         }
     }
 
+    /// True if the node's present connection was made after `at`.
+    pub(crate) fn is_newer(&self, address: &Address, at: Instant) -> bool {
+        (lock(&self.open).nodes.get(address)).is_some_and(|it| it.created_at > at)
+    }
+
     /// Replaces the node's connection if several tries and a ping have gone unanswered, and nothing else has come.
     pub(crate) fn replace_if_dead(&self, address: &Address) {
         let mut open = lock(&self.open);

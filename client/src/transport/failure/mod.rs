@@ -140,6 +140,14 @@ impl Failure {
         Failure::new(Cause::CutShort, "the session was full or had ended")
     }
 
+    /// The try was given up, because its shard answers over another connection.
+    pub(crate) fn overtaken() -> Failure {
+        Failure::sent(
+            Cause::CutShort,
+            "no answer over a connection that is no longer used",
+        )
+    }
+
     pub(crate) fn invalid_answer() -> Failure {
         Failure::sent(
             Cause::Silent(Silence::Node),
