@@ -333,6 +333,7 @@ impl Auditor {
         Grant {
             call: (ask.tenant.clone(), ask.admission_id.clone()),
             attempt: ask.attempt,
+            principal: Some(ask.principal.clone()),
             start,
             charged: admitted.charged.clone(),
             teaches: teaches

@@ -3,12 +3,16 @@
 use super::charges::Counts;
 use super::ledger::Sums;
 use super::money::MICRO_USD;
-use super::{Auditor, Caller, Grant, Verdict, holds, same};
+use super::{Auditor, CallName, Caller, Grant, Verdict, holds, same};
 use crate::billed::{End, TWO_DAYS};
+use crate::ends::may_act;
 use weir_admission::{
     Amounts, Billing, CallOutcome, DimensionName, EstimateCause, GrantId, Release, ReleaseOutcome,
     Released, Report, ReportOutcome,
 };
+
+/// How long a call that is booked as running is taken to run: ten minutes.
+const RUNS_FOR: u64 = 600 * crate::SECOND;
 
 /// A booking that can be corrected.
 #[derive(Clone, Copy)]
@@ -148,6 +152,33 @@ impl Auditor {
         is_news
     }
 
+    /// The open booking of an attempt that has started last.
+    fn open_booking(&self, call: &CallName, attempt: u64) -> Option<GrantId> {
+        let open = self.grants.iter().filter(|(_, it)| it.open.is_some());
+        let its = open.filter(|(_, it)| (&it.call, it.attempt) == (call, attempt));
+        its.max_by_key(|(_, it)| it.start).map(|(id, _)| *id)
+    }
+
+    /// An attempt is sent once. So if that was with this grant, the running call that is booked for it was not.
+    fn reverse_unheard(&mut self, release: &Release) {
+        let grant = &self.grants[&release.grant];
+        let is_sent = grant.calls == 0 && release.outcome != CallOutcome::NotSent;
+        let unheard = self.open_booking(&grant.call, grant.attempt).filter(|id| {
+            let booked = &self.grants[id];
+            let is_own = (booked.principal.iter()).all(|it| may_act(&release.principal, it));
+            let runs = booked.open.is_some_and(|it| it.stage == 2);
+            is_sent && is_own && runs && grant.start < booked.start + RUNS_FOR
+        });
+        if let Some(id) = unheard {
+            let unsent = End {
+                outcome: CallOutcome::NotSent,
+                actual: &Amounts::default(),
+                billing: Billing::default(),
+            };
+            self.correct_booking(id, &unsent);
+        }
+    }
+
     fn hold(&mut self, outcome: CallOutcome) {
         if let CallOutcome::Throttled { retry_after } = outcome {
             self.held_until = self.held_until.max(self.now + retry_after);
@@ -173,6 +204,7 @@ impl Auditor {
             .is_some_and(|at| self.now < at + TWO_DAYS);
         let expected = match (grant.expires, grant.open) {
             (Some(_), _) => {
+                self.reverse_unheard(release);
                 self.finish(id, &end);
                 ReleaseOutcome::Applied
             }
@@ -223,8 +255,7 @@ impl Auditor {
             .grants
             .iter()
             .filter(|(_, it)| (&it.call, it.attempt) == (&attempt.0, attempt.1));
-        let open = its.clone().filter(|(_, it)| it.open.is_some());
-        let open = open.max_by_key(|(_, it)| it.start).map(|(id, _)| *id);
+        let open = self.open_booking(&attempt.0, attempt.1);
         let is_found = |it: &Grant| !it.is_superseded || (it.has_forecast && it.calls == 0);
         let live = its
             .clone()
@@ -268,6 +299,7 @@ impl Auditor {
         let grant = Grant {
             call: (report.tenant.clone(), report.admission_id.clone()),
             attempt: report.attempt,
+            principal: Some(report.principal.clone()),
             start,
             ranges: self.ranges(&caller, &report.cost, &report.cost_max),
             prices: self.prices_of_report(report),

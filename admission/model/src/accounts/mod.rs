@@ -35,8 +35,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use weir_admission::{
     AdjustTenant, AdminOperation, AdminOutcome, Amounts, Booked, Calendar, CancelOutcome,
     DimensionName, GrantId, LabelValue, Labels, LedgerRow, Operation, Outcome, Policy,
-    PolicyOutcome, PriorityName, Quota, ScopedKind, ScopedLimit, SystemOperation, TargetName,
-    TenantName, Terms, WorkerOperation, WorkerOutcome,
+    PolicyOutcome, Principal, PriorityName, Quota, ScopedKind, ScopedLimit, SystemOperation,
+    TargetName, TenantName, Terms, WorkerOperation, WorkerOutcome,
 };
 
 /// What is wrong, if anything.
@@ -100,6 +100,7 @@ type AccountKey = (usize, Option<TenantName>, Option<LabelValue>);
 struct Grant {
     call: CallName,
     attempt: u64,
+    principal: Option<Principal>,
     /// True once another attempt of its call has asked.
     is_superseded: bool,
     caller: Caller,
@@ -140,6 +141,7 @@ impl Grant {
         Grant {
             call: (caller.tenant.clone(), Box::default()),
             attempt: 0,
+            principal: None,
             is_superseded: false,
             caller: caller.clone(),
             start: 0,
