@@ -12,9 +12,10 @@
 //! ```
 //!
 //! `call` has the question and its answers, `turn` what holds an ask back, and `start` the way from a grant to a permit.
-//! `recheck` ends a long poll whose caller loses its rights.
+//! `long_poll` has the sleep of a request that waits, and `recheck` ends one whose caller loses its rights.
 
 mod call;
+mod long_poll;
 mod recheck;
 mod start;
 mod turn;
@@ -22,22 +23,20 @@ mod turn;
 pub(crate) use self::call::{Admission, Call, Permit, Upstreams};
 
 use self::call::{check_ticket, check_times};
+use self::long_poll::LongPoll;
 use self::turn::{Retry, Turn};
 use super::identity::Identity;
 use super::outage::{Watch, is_silence};
 use super::proxied::starts_too_late;
 use super::seal::Ticket;
 use super::{Delegate, micros};
-use crate::access::{Caller, Share};
+use crate::access::Caller;
 use crate::error::{internal, malformed};
-use crate::limits::{
-    ASK_PAUSE_MAX, ASK_PAUSE_MIN, FAILOVER_AFTER, HELD_RETRY, RETRY_HINT_MAX, SEND_WITHIN_MAX,
-};
-use crate::wakes::Sleeper;
+use crate::limits::{ASK_PAUSE_MAX, ASK_PAUSE_MIN, FAILOVER_AFTER, SEND_WITHIN_MAX};
 use futures::future::OptionFuture;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{OwnedSemaphorePermit, SemaphorePermit};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep, sleep_until};
 use weir_admission::TargetName;
 use weir_proto::call::Cancel;
@@ -87,32 +86,6 @@ enum Next {
     Sleep(Duration),
     /// It asks again at once.
     Ask,
-}
-
-/// The state that only a request which waits needs.
-struct LongPoll<'a> {
-    sleeper: Sleeper,
-    _room: SemaphorePermit<'a>,
-    _share: Share,
-}
-
-impl<'a> LongPoll<'a> {
-    /// Takes the room for a long poll, and listens for the wakes of its attempt.
-    fn begin(
-        delegate: &'a Delegate,
-        caller: &Caller,
-        watch: &Watch,
-        attempt: u64,
-    ) -> Result<LongPoll<'a>, WireError> {
-        let share = delegate.poll_shares.take(caller.holder(), 1)?;
-        let room = delegate.polls.try_acquire().map_err(|_| too_many_polls())?;
-        delegate.metrics.long_polls.inc();
-        Ok(LongPoll {
-            sleeper: delegate.handler.sleepers().listen(watch.shard, attempt),
-            _room: room,
-            _share: share,
-        })
-    }
 }
 
 impl Delegate {
@@ -383,30 +356,6 @@ impl<'a> Admitting<'a> {
         Ok(admission.map_or(Next::Ask, Next::Answer))
     }
 
-    /// The answer to a request that [repeats an ungated one](Admitting::repeats_ungated), while the rules take it for stale.
-    ///
-    /// A refusal would make its caller begin another attempt, which would be booked beside the first. The node does not ask again
-    /// by itself, since the request may instead be an old one that nobody waits for.
-    async fn put_off(&self) -> Admission {
-        let retry_at = Instant::now() + HELD_RETRY;
-        if self.deadline_at.is_some_and(|at| at < retry_at) {
-            return Admission::Rejected(v1::Rejected {
-                reason: v1::RejectReason::Deadline.into(),
-                message: "this attempt was let through in an outage, and has to wait a few seconds"
-                    .into(),
-                earliest_in_us: micros(HELD_RETRY),
-                ..v1::Rejected::default()
-            });
-        }
-        // The caller of a long poll asks again at once.
-        sleep_until(retry_at.min(self.wait_until)).await;
-        let deferred = v1::Deferred {
-            retry_in_us: micros(HELD_RETRY),
-            ..v1::Deferred::default()
-        };
-        Admission::Deferred(deferred, self.ticket())
-    }
-
     /// Adds the limit that a call has missed its deadline for. The rules name only some, but this is the usual 429 of a proxy.
     fn explained(&self, mut rejected: v1::Rejected) -> v1::Rejected {
         // The message about credit or a restore names its limit, and says more.
@@ -430,28 +379,6 @@ impl<'a> Admitting<'a> {
             );
         }
         rejected
-    }
-
-    /// Sleeps after a deferral, until a wake or until it is time to answer the long poll.
-    async fn sleep(&mut self, retry_in: Duration) {
-        let Some(LongPoll { sleeper, .. }) = &mut self.poll else {
-            return;
-        };
-        let mut until = self.wait_until.min(Instant::now() + retry_in);
-        let ahead = self.deadline_at.filter(|at| Instant::now() < *at);
-        until = ahead.map_or(until, |at| at.min(until));
-        loop {
-            let spread = tokio::select! {
-                biased;
-                spread = sleeper.woken() => spread,
-                () = sleep_until(until) => return,
-                () = self.delegate.stopping.cancelled() => return,
-            };
-            if spread.is_zero() {
-                return;
-            }
-            until = until.min(Instant::now() + self.delegate.part_of(spread));
-        }
     }
 
     /// Pauses after an ask without a decision, with backoff and jitter.
@@ -512,11 +439,6 @@ impl Drop for Admitting<'_> {
             self.give_up();
         }
     }
-}
-
-fn too_many_polls() -> WireError {
-    let message = "this node holds as many long polls as it can; ask another, or without wait_ms";
-    WireError::new(Reason::Overloaded, message).retry_after(RETRY_HINT_MAX)
 }
 
 /// The error for a call whose shard does not answer.

@@ -8,7 +8,7 @@ use crate::delegate::seal::{Grant, Ungated};
 use crate::limits::{HELD_ADJUSTMENTS_MAX, HELD_RETRY, ID_REUSES_MAX};
 use crate::operation::normalize::tenant_under;
 use std::collections::BTreeMap;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 use weir_admission::{
     AdjustTenant, DimensionName, LabelName, Quota, ScopedKind, State, TargetName, TenantName,
     Transfer,
@@ -159,6 +159,30 @@ impl Admitting<'_> {
         !self.fails_over
             && self.peek(|state, target, tenant| state.is_running(target, tenant, id, attempt))
                 == Some(true)
+    }
+
+    /// The answer to a request that [repeats an ungated one](Admitting::repeats_ungated), while the rules take it for stale.
+    ///
+    /// A refusal would make its caller begin another attempt, which would be booked beside the first. The node does not ask again
+    /// by itself, since the request may instead be an old one that nobody waits for.
+    pub(in crate::delegate) async fn put_off(&self) -> Admission {
+        let retry_at = Instant::now() + HELD_RETRY;
+        if self.deadline_at.is_some_and(|at| at < retry_at) {
+            return Admission::Rejected(v1::Rejected {
+                reason: v1::RejectReason::Deadline.into(),
+                message: "this attempt was let through in an outage, and has to wait a few seconds"
+                    .into(),
+                earliest_in_us: micros(HELD_RETRY),
+                ..v1::Rejected::default()
+            });
+        }
+        // The caller of a long poll asks again at once.
+        sleep_until(retry_at.min(self.wait_until)).await;
+        let deferred = v1::Deferred {
+            retry_in_us: micros(HELD_RETRY),
+            ..v1::Deferred::default()
+        };
+        Admission::Deferred(deferred, self.ticket())
     }
 
     /// Reads this node's replica, with the call's target and its tenant as the rules know it. `None` without a replica.
