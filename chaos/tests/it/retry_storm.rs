@@ -112,9 +112,9 @@ struct Second {
 
 impl Second {
     /// True if no fewer calls are served, with no more retries, than a busy machine explains.
-    fn is_like(&self, before: &Second) -> bool {
-        self.admitted * 2 >= before.admitted
-            && self.repeated <= before.repeated + before.admitted / 20
+    fn is_like(&self, control: &Second) -> bool {
+        self.admitted * 2 >= control.admitted
+            && self.repeated <= control.repeated + control.admitted / 20
     }
 }
 
@@ -178,12 +178,16 @@ async fn pause_repeatedly(rig: &Rig, nodes: &[u64], runs: Duration) -> u32 {
 
 #[tokio::test]
 async fn a_retry_storm_is_bounded_and_ends_with_its_cause() {
-    let mut rig = Rig::start(400, Duration::from_secs(1)).await;
+    let (cap, per) = (400, Duration::from_secs(1));
+    let mut rig = Rig::start(cap, per).await;
+    // A cluster without a storm shows what is normal in the same second, since the machine's other work comes and goes.
+    let control = rig.start_beside(cap, per).await;
     let leader = rig.cluster.leader(TARGET).await.unwrap();
     let mut followers = rig.cluster.ids();
     followers.retain(|id| *id != leader);
-    let calm = Clients::new("calm", &rig.cluster);
-    let before = calm.run_for_a_second(&rig, "before").await;
+    let calm = Clients::new("calm", &control.cluster);
+    // Its clients connect now, so that this does not slow them in the comparison.
+    calm.run_for_a_second(&control, "before").await;
 
     // New clients, without a saved retry budget.
     let clients = Clients::new("storm", &rig.cluster);
@@ -220,14 +224,16 @@ async fn a_retry_storm_is_bounded_and_ends_with_its_cause() {
     assert!(expired >= EXPIRED_MIN, "{expired} calls were dropped");
 
     for turn in 0.. {
-        let after = clients
-            .run_for_a_second(&rig, &format!("after.{turn}"))
-            .await;
+        let when = format!("after.{turn}");
+        let (after, normal) = tokio::join!(
+            clients.run_for_a_second(&rig, &when),
+            calm.run_for_a_second(&control, &when)
+        );
         println!(
-            "{before:?} before, {after:?} {:?} after",
+            "{normal:?} in the control, {after:?} {:?} after",
             ended_at.elapsed()
         );
-        if after.is_like(&before) {
+        if after.is_like(&normal) {
             break;
         }
         assert!(ended_at.elapsed() < NORMAL_WITHIN, "not back to normal");

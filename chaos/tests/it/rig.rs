@@ -7,6 +7,7 @@ pub(crate) use billing::Billing;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::task::JoinSet;
@@ -80,7 +81,7 @@ pub(crate) struct Rig {
     pub(crate) client: Client,
     pub(crate) recorder: Recorder,
     pub(crate) caps: Vec<Cap>,
-    _exclusive: MutexGuard<'static, ()>,
+    exclusive: Arc<MutexGuard<'static, ()>>,
 }
 
 pub(crate) struct Load {
@@ -112,8 +113,22 @@ impl Rig {
     }
 
     /// Like [`Rig::start`], with a cluster that is not started yet.
-    pub(crate) async fn start_on(mut cluster: Cluster, cap: u64, per: Duration) -> Rig {
-        let exclusive = exclusive().await;
+    pub(crate) async fn start_on(cluster: Cluster, cap: u64, per: Duration) -> Rig {
+        Rig::start_holding(Arc::new(exclusive().await), cluster, cap, per).await
+    }
+
+    /// Like [`Rig::start`], for a control that runs at the same time as this cluster.
+    pub(crate) async fn start_beside(&self, cap: u64, per: Duration) -> Rig {
+        let cluster = Cluster::new(program(), SHARDS).unwrap();
+        Rig::start_holding(Arc::clone(&self.exclusive), cluster, cap, per).await
+    }
+
+    async fn start_holding(
+        exclusive: Arc<MutexGuard<'static, ()>>,
+        mut cluster: Cluster,
+        cap: u64,
+        per: Duration,
+    ) -> Rig {
         cluster.start().await.unwrap();
         let client = cluster.client().unwrap();
         let limit = |limit: &str, cap, per: Duration| Cap {
@@ -131,7 +146,7 @@ impl Rig {
             client,
             recorder: Recorder::new(),
             caps,
-            _exclusive: exclusive,
+            exclusive,
         };
         let put = rig.put().await;
         assert_eq!((put.version, put.changed), (1, true));
