@@ -1,5 +1,6 @@
 """The runner itself: its arithmetic, its messages about wrong files, and drivers that misbehave."""
 
+import asyncio
 import os
 import random
 import re
@@ -9,9 +10,11 @@ import subprocess
 import sys
 import time
 from pathlib import Path
+from types import ModuleType
 
 import pytest
 
+from drivers import early, python
 from drivers.faulty import FLAWS
 from runner import Failure
 from runner.cluster import PATIENCE_S
@@ -33,6 +36,22 @@ def test_the_fullest_window_is_that_of_a_naive_count() -> None:
     for _ in range(200):
         times = sorted(rng.randrange(30) for _ in range(rng.randrange(20)))
         assert fullest_window(times, 5) == max(sum(start <= it < start + 5 for it in times) for start in range(30))
+
+
+@pytest.mark.parametrize("driver", [early, python])
+def test_a_call_is_sent_before_other_tasks_can_delay_it(driver: ModuleType) -> None:
+    async def call(provider: socket.socket) -> None:
+        calling = asyncio.create_task(driver.get(f"http://127.0.0.1:{provider.getsockname()[1]}/a"))
+        # The call gets one turn of the event loop, and then this task blocks it.
+        await asyncio.sleep(0)
+        with provider.accept()[0] as connection:
+            connection.settimeout(PATIENCE_S)
+            assert connection.recv(4096).startswith(b"GET /a ")
+        await calling
+
+    with socket.create_server(("127.0.0.1", 0)) as provider:
+        provider.settimeout(PATIENCE_S)
+        asyncio.run(call(provider))
 
 
 def test_every_flaw_has_a_step_that_catches_it() -> None:

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import socket
 import sys
 from collections import Counter
 from typing import Any
@@ -13,13 +14,14 @@ Json = dict[str, Any]
 
 
 async def get(url: str) -> None:
+    """The request leaves before any other task runs, so that a busy event loop uses none of the send spread."""
     parts = urlsplit(url)
-    reader, writer = await asyncio.open_connection(parts.hostname, parts.port)
-    try:
-        writer.write(f"GET {parts.path} HTTP/1.1\r\nhost: {parts.netloc}\r\nconnection: close\r\n\r\n".encode())
-        await reader.read()
-    finally:
-        writer.close()
+    with socket.socket() as connection:
+        connection.connect((parts.hostname, parts.port))
+        connection.sendall(f"GET {parts.path} HTTP/1.1\r\nhost: {parts.netloc}\r\nconnection: close\r\n\r\n".encode())
+        connection.setblocking(False)
+        while await asyncio.get_running_loop().sock_recv(connection, 4096):
+            pass
 
 
 def answer(command: Json, **fields: int) -> None:

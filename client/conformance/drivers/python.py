@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import socket
 import sys
 import time
 from collections import Counter
@@ -35,14 +36,19 @@ def call_of(command: Json) -> Call:
 
 
 async def get(url: str) -> bytes:
-    """The whole response."""
-    parts = urlsplit(url)
-    reader, writer = await asyncio.open_connection(parts.hostname, parts.port)
-    try:
-        writer.write(f"GET {parts.path} HTTP/1.1\r\nhost: {parts.netloc}\r\nconnection: close\r\n\r\n".encode())
-        return await reader.read()
-    finally:
-        writer.close()
+    """The whole response. The request leaves before any other task runs.
+
+    A connection by asyncio takes several turns of the event loop, which under load can outlast the send spread. The
+    blocking calls do not wait for the provider, since the kernel accepts connections on loopback by itself.
+    """
+    parts, response = urlsplit(url), b""
+    with socket.socket() as connection:
+        connection.connect((parts.hostname, parts.port))
+        connection.sendall(f"GET {parts.path} HTTP/1.1\r\nhost: {parts.netloc}\r\nconnection: close\r\n\r\n".encode())
+        connection.setblocking(False)
+        while chunk := await asyncio.get_running_loop().sock_recv(connection, 4096):
+            response += chunk
+    return response
 
 
 async def run(grant: Grant, command: Json) -> None:
