@@ -4,9 +4,10 @@ use super::{UNKNOWN_GRANT, sweep};
 use crate::history::{Entry, TARGETS, any_history, cases, describe, target};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
+use weir_admission::limits::UNRELEASED_MEMORY_MIN;
 use weir_admission::{
-    AdmitOutcome, GrantId, Operation, Outcome, Stamp, State, SystemOperation, WorkerOperation,
-    WorkerOutcome,
+    AdmitOutcome, GrantId, Operation, Outcome, Policy, Stamp, State, SystemOperation,
+    WorkerOperation, WorkerOutcome,
 };
 
 /// Applies operations to a new state, in the same entries or one per entry. Grant ids are translated:
@@ -83,6 +84,12 @@ impl Rerun {
     }
 }
 
+/// About how long a grant lasts under a policy, in microseconds.
+fn lifetime(policy: &Policy) -> u64 {
+    let periods = policy.limits.iter().map(|limit| limit.per);
+    periods.fold(UNRELEASED_MEMORY_MIN, u64::max)
+}
+
 proptest! {
     #![proptest_config(cases(160))]
 
@@ -104,6 +111,12 @@ proptest! {
         seed in any::<prop::sample::Index>(),
     ) {
         let (mut entries, _) = history.run();
+        // Expiries are checked in the order of the grants. One of a shorter lifetime waits for those before it, or until
+        // the schedule is compacted, which depends on the number of entries.
+        if history.policies.iter().any(|it| lifetime(it) != lifetime(&history.policies[0])) {
+            let first_expiry = entries[0].now + UNRELEASED_MEMORY_MIN;
+            entries.retain(|entry| entry.now < first_expiry);
+        }
         // A seed changes all digests, wherever it is in the log.
         entries[0].batch[0] = sweep(&target(0));
         let mut operations: Vec<_> = entries.iter_mut().flat_map(|entry| &mut entry.batch).collect();
