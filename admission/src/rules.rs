@@ -391,6 +391,12 @@ impl Rules {
         self.includes(Rules::V5)
     }
 
+    /// The first call of another queue of an account keeps a call from becoming eligible, but does not block it again.
+    /// Before, the turn could pass back and forth between the queues, and never be with a caller when it asked.
+    pub(crate) const fn keeps_turns_of_eligible_calls(self) -> bool {
+        self.includes(Rules::V5)
+    }
+
     /// In a change of the policy, each limit inherits from its predecessors. Before, the first limit of the same shape took
     /// the use of an old one, and every new limit inherited from one that left.
     pub const fn inherits_from_predecessors(self) -> bool {

@@ -107,6 +107,11 @@ impl AccountPositions {
             .map(|place| place.stop)
     }
 
+    /// True if the call has a place in this account queue, and is not blocked there.
+    pub(crate) fn is_eligible_in(&self, queue: QueueId) -> bool {
+        self.place_in(queue).is_some() && self.blocked_at().is_none_or(|at| at.queue != queue)
+    }
+
     pub(crate) fn place_in(&self, queue: QueueId) -> Option<&AccountPlace> {
         self.places.iter().find(|place| place.stop.queue == queue)
     }

@@ -264,8 +264,8 @@ impl Accounts {
     }
 
     /// Sums the costs and the number of the calls that go before this call in the account `stop.account`: those ahead
-    /// in its own queue, and the first call of one other queue of that account if it has precedence. `among` says
-    /// whether sleeping callers count. A call without a place in `positions` counts as a new one.
+    /// in its own queue and, until the call is eligible, the first call of one other queue of that account if that has
+    /// precedence. `among` says whether sleeping callers count. A call without a place in `positions` counts as a new one.
     pub(super) fn ahead(
         &self,
         waiter: &Waiter<'_>,
@@ -283,6 +283,10 @@ impl Accounts {
                 let tag = place.map_or_else(next, |place| place.tag);
                 order.ahead(member.rank, Place { tag, serial }, among)
             });
+        let is_eligible = positions.is_some_and(|it| it.is_eligible_in(stop.queue));
+        if is_eligible && self.rules.keeps_turns_of_eligible_calls() {
+            return ahead;
+        }
         if let Some(units) = self.queues.head_before(
             stop,
             precedence(waiter.caller.policy, member.rank, serial),

@@ -12,6 +12,7 @@ mod late;
 mod loans;
 mod no_effect;
 mod prepaid;
+mod progress;
 mod providers;
 mod replay;
 mod restrict;

@@ -89,9 +89,7 @@ impl Target {
         let positions = ticket
             .filter(|it| it.presence != Presence::Lapsed)
             .and_then(|it| it.positions.as_deref());
-        let is_eligible = positions.is_some_and(|it| {
-            it.place_in(queue).is_some() && it.blocked_at().is_none_or(|at| at.queue != queue)
-        });
+        let is_eligible = positions.is_some_and(|it| it.is_eligible_in(queue));
         !is_eligible && self.fair_queue.returns().are_punctual()
     }
 

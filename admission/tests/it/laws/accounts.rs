@@ -6,19 +6,15 @@ use crate::history::{
     target, tenant,
 };
 use proptest::prelude::*;
-use std::collections::BTreeMap;
 use weir_admission::{
-    AdminOperation, Admit, AdmitOutcome, Calendar, CallOutcome, Extend, ExtendOutcome, GrantId,
-    Labels, LimitLeft, Operation, Outcome, Principal, Release, Rules, Stamp, State,
-    SystemOperation, TargetName, UpdateTenant, WorkerOperation, WorkerOutcome,
+    AdminOperation, Admit, AdmitOutcome, Extend, ExtendOutcome, GrantId, Labels, LimitLeft,
+    Operation, Outcome, Principal, Rules, Stamp, State, SystemOperation, TargetName, UpdateTenant,
+    WorkerOperation, WorkerOutcome,
 };
 use weir_model::Auditor;
 
 /// Sweeps that the small queues of a history need at most to come to rest.
 const SWEEPS_MAX: usize = 8;
-/// Asks in which 16 calls have to come to an end.
-const ASKS_MAX: usize = 20_000;
-const MINUTE: u64 = 60_000_000;
 
 pub(super) fn copy(state: &State) -> State {
     State::decode(&state.encode()).unwrap()
@@ -99,7 +95,7 @@ fn answer(state: &mut State, admit: &Admit, now: u64) -> Option<AdmitOutcome> {
 }
 
 /// The same ask by a new call.
-fn anew(ask: &Operation) -> Admit {
+pub(super) fn anew(ask: &Operation) -> Admit {
     let Operation::Worker(WorkerOperation::Admit(admit)) = ask else {
         panic!("{ask:?} is no ask");
     };
@@ -112,7 +108,7 @@ fn anew(ask: &Operation) -> Admit {
     }
 }
 
-fn is_ask(operation: &Operation) -> bool {
+pub(super) fn is_ask(operation: &Operation) -> bool {
     matches!(operation, Operation::Worker(WorkerOperation::Admit(_)))
 }
 
@@ -171,94 +167,6 @@ fn blocked_calls_delay_nobody(mut state: State, ask: &Operation) -> Result<(), T
         }
     }
     Ok(())
-}
-
-/// All callers of a history have died. New ones make its last asks again, return when they are told, and take 4 s.
-fn every_call_gets_an_end(history: &History) -> Result<(), TestCaseError> {
-    let (entries, mut state) = history.run();
-    let asks = entries
-        .iter()
-        .flat_map(|entry| &entry.batch)
-        .filter(|it| is_ask(it));
-    let mut due = BTreeMap::<_, Operation>::new();
-    for (number, ask) in (0..16u8).zip(asks.rev()) {
-        let admit = Admit {
-            admission_id: [number].into(),
-            deadline: None,
-            wake: number % 3 == 0,
-            ..anew(ask)
-        };
-        due.insert((state.now().as_micros(), number), admit.into());
-    }
-    state.apply(0, state.now(), &[Calendar::default().into()]);
-    for index in (entries.len() as u64 + 1..).take(ASKS_MAX) {
-        let Some(((now, number), operation)) = due.pop_first() else {
-            return Ok(());
-        };
-        let outcome = state
-            .apply(
-                index,
-                Stamp::from_micros(now),
-                std::slice::from_ref(&operation),
-            )
-            .remove(0);
-        let (
-            Operation::Worker(WorkerOperation::Admit(mut admit)),
-            Outcome::Worker(WorkerOutcome::Admit(answer)),
-        ) = (operation, outcome)
-        else {
-            continue;
-        };
-        match answer {
-            AdmitOutcome::Deferred(deferred) => {
-                admit.ask += 1;
-                // No two timers are alike. In perfect lockstep, and without wakes, the callers of two queues of one
-                // account can each find the other's head awake whenever they ask.
-                let late = 200 * u64::from(number);
-                due.insert(
-                    (now + deferred.retry_in + late, number),
-                    Operation::from(*admit),
-                );
-            }
-            AdmitOutcome::Admitted(admitted) => {
-                let release = Release {
-                    target: admit.target,
-                    principal: admit.principal,
-                    grant: admitted.grant.unwrap(),
-                    actual: admitted.charged,
-                    outcome: CallOutcome::Ok,
-                    sent_late: None,
-                    response: None,
-                    prepaid: None,
-                    billing: Default::default(),
-                };
-                due.insert((now + 4_000_000, number), release.into());
-            }
-            AdmitOutcome::Rejected(_) => {}
-        }
-    }
-    let log: String = entries.iter().map(describe).collect();
-    Err(TestCaseError::fail(
-        log + &explain_all(&state, due.values()),
-    ))
-}
-
-/// Why these asks still wait.
-fn explain_all<'a>(state: &State, operations: impl Iterator<Item = &'a Operation>) -> String {
-    let waiting = operations.filter_map(|operation| {
-        let WorkerOperation::Admit(ask) = operation.as_worker()? else {
-            return None;
-        };
-        let explained = state.explain(ask).ok()?;
-        let Admit { admission_id, tenant, priority, labels, wake, .. } = &**ask;
-        let limits = explained.scoped_limits.iter().map(|it| (&it.name, it.used, it.ahead));
-        Some(format!(
-            "{admission_id:?} {tenant} {priority} {labels:?} wake {wake} still waits: {:?}, used and ahead {:?}\n",
-            explained.outcome,
-            Vec::from_iter(limits)
-        ))
-    });
-    waiting.collect()
 }
 
 fn has_ended(state: &State, grant: GrantId) -> bool {
@@ -386,20 +294,6 @@ proptest! {
     fn calls_that_wait_for_their_own_accounts_change_no_answer_to_others(history in history(Scope::Accounts, 20)) {
         let mut state = State::default();
         judged(&history, |entry| at_first(&mut state, entry, is_ask, blocked_calls_delay_nobody))?;
-    }
-
-    #[test]
-    fn calls_that_keep_asking_are_admitted_or_rejected(mut history in either(Scope::Accounts, 30)) {
-        for policy in &mut history.policies {
-            policy.hold_max = Some(MINUTE);
-            for limit in policy.limits.iter_mut().filter(|limit| limit.per > MINUTE) {
-                (limit.per, limit.burst) = (MINUTE, None);
-            }
-            for limit in policy.scoped_limits.iter_mut().filter(|limit| limit.calendar.is_some()) {
-                (limit.per, limit.calendar, limit.zone) = (Some(MINUTE), None, None);
-            }
-        }
-        every_call_gets_an_end(&history)?;
     }
 
     /// Rules 3 refuse most of the policies, so the first is made plain.

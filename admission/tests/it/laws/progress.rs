@@ -1,0 +1,226 @@
+//! A caller that keeps asking is admitted or rejected in the end, whichever accounts it shares with others.
+
+use super::accounts::{anew, either, is_ask};
+use crate::history::{History, Scope, TENANTS, cases, describe, labels, tenant};
+use crate::make;
+use proptest::prelude::*;
+use std::collections::BTreeMap;
+use weir_admission::{
+    Admit, AdmitOutcome, Calendar, CallOutcome, Deferred, DimensionName, EnforcedBy, LabelName,
+    LabelValue, LimitName, Operation, Outcome, Policy, Release, ScopedKind, ScopedLimit, Stamp,
+    State, WorkerOperation, WorkerOutcome,
+};
+
+/// Asks in which 16 calls have to come to an end.
+const ASKS_MAX: usize = 20_000;
+const ASKS_SHOWN: usize = 16;
+const MINUTE: u64 = 60_000_000;
+const PRIORITIES: [&str; 3] = ["high", "mid", "low"];
+/// The largest cost of a call, and the smallest cap.
+const COST_MAX: u64 = 3;
+
+/// Each caller's next operation, by its time and the caller's number.
+type Due = BTreeMap<(u64, u8), Operation>;
+
+/// Lets callers return when they are told, and take 4 s for a call. Each one's timer is `drift` microseconds slower than
+/// that of the one before. Fails with the last asks if some never end.
+fn serve_all(mut state: State, first_index: u64, mut due: Due, drift: u64) -> Result<(), String> {
+    state.apply(0, state.now(), &[Calendar::default().into()]);
+    let mut last_asks = String::new();
+    for (index, left) in (first_index..).zip((0..ASKS_MAX).rev()) {
+        let Some(((now, number), operation)) = due.pop_first() else {
+            return Ok(());
+        };
+        let outcome = state
+            .apply(
+                index,
+                Stamp::from_micros(now),
+                std::slice::from_ref(&operation),
+            )
+            .remove(0);
+        let (
+            Operation::Worker(WorkerOperation::Admit(mut admit)),
+            Outcome::Worker(WorkerOutcome::Admit(answer)),
+        ) = (operation, outcome)
+        else {
+            continue;
+        };
+        match answer {
+            AdmitOutcome::Deferred(deferred) => {
+                admit.ask += 1;
+                if left < ASKS_SHOWN {
+                    last_asks += &explain(&state, &admit, &deferred);
+                }
+                let late = drift * u64::from(number);
+                due.insert(
+                    (now + deferred.retry_in + late, number),
+                    Operation::from(*admit),
+                );
+            }
+            AdmitOutcome::Admitted(admitted) => {
+                let release = Release {
+                    target: admit.target,
+                    principal: admit.principal,
+                    grant: admitted.grant.unwrap(),
+                    actual: admitted.charged,
+                    outcome: CallOutcome::Ok,
+                    sent_late: None,
+                    response: None,
+                    prepaid: None,
+                    billing: Default::default(),
+                };
+                due.insert((now + 4_000_000, number), release.into());
+            }
+            AdmitOutcome::Rejected(_) => {}
+        }
+    }
+    Err(last_asks)
+}
+
+/// An ask and its answer, with the use of each account and the cost that is ahead there.
+fn explain(state: &State, ask: &Admit, deferred: &Deferred) -> String {
+    let Admit {
+        admission_id,
+        tenant,
+        priority,
+        labels,
+        cost,
+        ..
+    } = ask;
+    let limits = state.explain(ask).unwrap().scoped_limits;
+    let limits = Vec::from_iter(limits.iter().map(|it| (&it.name, it.used, it.ahead)));
+    let now = state.now().as_micros();
+    format!(
+        "\n{now} {admission_id:?} {tenant} {priority} {labels:?} {cost:?} {limits:?} {deferred:?}"
+    )
+}
+
+/// All callers of a history have died, and new ones make its last asks again.
+fn every_call_gets_an_end(history: &History, drift: u64) -> Result<(), TestCaseError> {
+    let (entries, state) = history.run();
+    let asks = entries
+        .iter()
+        .flat_map(|entry| &entry.batch)
+        .filter(|it| is_ask(it));
+    let mut due = Due::new();
+    for (number, ask) in (0..16u8).zip(asks.rev()) {
+        let admit = Admit {
+            admission_id: [number].into(),
+            deadline: None,
+            wake: number % 3 == 0,
+            ..anew(ask)
+        };
+        due.insert((state.now().as_micros(), number), admit.into());
+    }
+    serve_all(state, entries.len() as u64 + 1, due, drift).map_err(|waiting| {
+        let log: String = entries.iter().map(describe).collect();
+        TestCaseError::fail(log + &waiting)
+    })
+}
+
+/// A limit that a few calls fill, for `each` value of a label or `only` for some models.
+fn tight_limit(
+    name: &'static str,
+    each: Option<&'static str>,
+    only: &'static [&str],
+) -> impl Strategy<Value = ScopedLimit> {
+    let kinds = prop::sample::select(&[ScopedKind::Sliding, ScopedKind::Bucket, ScopedKind::Fixed]);
+    let caps = prop::sample::select(&[COST_MAX, COST_MAX + 1, 99]);
+    let periods = prop::sample::select(&[MINUTE / 6, MINUTE, 2 * MINUTE]);
+    (kinds, caps, periods).prop_map(move |(kind, cap, per)| {
+        let models = only.iter().map(|it| LabelValue::new(it).unwrap()).collect();
+        let filter = (!only.is_empty()).then(|| (LabelName::new("model").unwrap(), models));
+        let (name, dimension) = (LimitName::new(name), DimensionName::new("requests"));
+        ScopedLimit {
+            kind,
+            per: Some(per),
+            each: each.map(|it| LabelName::new(it).unwrap()),
+            only: filter.into_iter().collect(),
+            enforced_by: EnforcedBy::Us,
+            ..ScopedLimit::new(name.unwrap(), dimension.unwrap(), cap)
+        }
+    })
+}
+
+/// A policy under which the calls of one account go on to different others, so that it has several queues.
+fn forking_policy() -> impl Strategy<Value = Policy> {
+    let limits = vec![
+        tight_limit("own", Some("tenant"), &[]),
+        tight_limit("first", None, &["m0", "m1"]),
+        tight_limit("second", None, &["m1", "m2"]),
+    ];
+    (limits, [1..10u32, 1..10, 1..10], prop::bool::weighted(0.2)).prop_map(
+        |(scoped_limits, weights, is_strict)| {
+            let priorities = Vec::from_iter(PRIORITIES.into_iter().zip(weights));
+            let mut policy = Policy {
+                scoped_limits,
+                ..make::policy(Vec::new(), &priorities)
+            };
+            if is_strict {
+                (policy.priorities[0].strict, policy.priorities[0].weight) = (true, 1);
+            }
+            policy
+        },
+    )
+}
+
+/// A first ask and its time.
+fn arrival() -> impl Strategy<Value = (u64, Admit)> {
+    let times = prop_oneof![Just(0), 0..MINUTE];
+    let tenants = prop_oneof![Just(0), 0..TENANTS];
+    (
+        times,
+        tenants,
+        prop::sample::select(&PRIORITIES),
+        0..6usize,
+        1..=COST_MAX,
+    )
+        .prop_map(|(at, of, priority, model, cost)| {
+            let admit = Admit {
+                tenant: tenant(of),
+                priority: make::priority(priority),
+                labels: labels(model),
+                ..crate::branch::ask(0, cost)
+            };
+            (at, admit)
+        })
+}
+
+proptest! {
+    #![proptest_config(cases(256))]
+
+    #[test]
+    fn calls_that_keep_asking_are_admitted_or_rejected(mut history in either(Scope::Accounts, 30)) {
+        for policy in &mut history.policies {
+            policy.hold_max = Some(MINUTE);
+            for limit in policy.limits.iter_mut().filter(|limit| limit.per > MINUTE) {
+                (limit.per, limit.burst) = (MINUTE, None);
+            }
+            for limit in policy.scoped_limits.iter_mut().filter(|limit| limit.calendar.is_some()) {
+                (limit.per, limit.calendar, limit.zone) = (Some(MINUTE), None, None);
+            }
+        }
+        every_call_gets_an_end(&history, 0)?;
+        every_call_gets_an_end(&history, 200)?;
+    }
+}
+
+proptest! {
+    // About one case in a thousand has queues that could wait for each other.
+    #![proptest_config(cases(4_000))]
+
+    #[test]
+    fn callers_on_timers_in_the_queues_of_one_account_all_get_their_turn(
+        policy in forking_policy(),
+        arrivals in prop::collection::vec(arrival(), 4..=16),
+        drift in prop::sample::select(&[0, 200]),
+    ) {
+        let mut state = State::default();
+        let put = state.apply(0, state.now(), &[make::put("api/x", policy)]);
+        prop_assert!(matches!(put[..], [Outcome::Admin(_)]), "{put:?}");
+        let due = (0..).zip(arrivals).map(|(number, (at, admit))| {
+            ((at, number), Admit { admission_id: [number].into(), ..admit }.into())
+        });
+        serve_all(state, 1, due.collect(), drift).map_err(TestCaseError::fail)?;
+    }
+}
