@@ -391,9 +391,9 @@ impl Rules {
         self.includes(Rules::V5)
     }
 
-    /// The first call of another queue of an account keeps a call from becoming eligible, but does not block it again.
+    /// In a limit of which nothing is used, an eligible call does not give way to the first call of another queue.
     /// Before, the turn could pass back and forth between the queues, and never be with a caller when it asked.
-    pub(crate) const fn keeps_turns_of_eligible_calls(self) -> bool {
+    pub(crate) const fn keeps_turns_in_unused_limits(self) -> bool {
         self.includes(Rules::V5)
     }
 

@@ -16,8 +16,11 @@
 //!
 //! Calls share a queue only if all their later accounts are the same too. Otherwise calls for a model that is used up
 //! would fill their tenant's quota, and keep it from other models. The queues of one account take turns by leaving room
-//! for the oldest of their first calls. A call that is eligible already does not give way: which call is first changes
-//! whenever callers sleep or are blocked further on, so the turn could pass back and forth without a grant.
+//! for the oldest of their first calls.
+//!
+//! Which call that is changes whenever callers sleep or are blocked further on, so the turn could pass back and forth
+//! without a grant. A call that is eligible therefore stays so while nothing is used of the contested limits. After one
+//! grant it gives way again, or the small calls of several queues could together take the room of a large one.
 //!
 //! # Parts
 //!

@@ -211,7 +211,7 @@ impl Accounts {
         let mut limits = Vec::new();
         for stop in &route.stops {
             let (ahead, account) = (
-                self.ahead(waiter, *stop, positions, Among::All),
+                self.ahead(now, waiter, *stop, positions, Among::All),
                 self.table.get(stop.account),
             );
             if stop.is_providers() {

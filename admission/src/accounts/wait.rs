@@ -238,7 +238,7 @@ impl Accounts {
         stop: Stop,
         positions: Option<&AccountPositions>,
     ) -> AccountWait {
-        let all = self.ahead(waiter, stop, positions, Among::All);
+        let all = self.ahead(now, waiter, stop, positions, Among::All);
         let longest = self.delay(now, waiter.caller, stop, waiter.charge, &all);
         let mut shortest = longest;
         if longest.until_grant > 0
@@ -247,7 +247,7 @@ impl Accounts {
                 .order(stop.queue)
                 .is_some_and(|order| order.is_anyone_sleeping())
         {
-            let active = self.ahead(waiter, stop, positions, Among::Active);
+            let active = self.ahead(now, waiter, stop, positions, Among::Active);
             let delay = self.delay(now, waiter.caller, stop, waiter.charge, &active);
             // Leaving out sleepers does not always shorten the wait: without them, another priority may put later calls
             // first.
@@ -264,17 +264,18 @@ impl Accounts {
     }
 
     /// Sums the costs and the number of the calls that go before this call in the account `stop.account`: those ahead
-    /// in its own queue and, until the call is eligible, the first call of one other queue of that account if that has
-    /// precedence. `among` says whether sleeping callers count. A call without a place in `positions` counts as a new one.
+    /// in its own queue, and the first call of one other queue of that account if the call has to give way to it. `among`
+    /// says whether sleeping callers count. A call without a place in `positions` counts as a new one.
     pub(super) fn ahead(
         &self,
+        now: Time,
         waiter: &Waiter<'_>,
         stop: Stop,
         positions: Option<&AccountPositions>,
         among: Among,
     ) -> Sums {
         let Waiter { member, serial, .. } = *waiter;
-        let mut ahead = self
+        let ahead = self
             .queues
             .order(stop.queue)
             .map_or_else(Sums::default, |order| {
@@ -283,22 +284,40 @@ impl Accounts {
                 let tag = place.map_or_else(next, |place| place.tag);
                 order.ahead(member.rank, Place { tag, serial }, among)
             });
-        let is_eligible = positions.is_some_and(|it| it.is_eligible_in(stop.queue));
-        if is_eligible && self.rules.keeps_turns_of_eligible_calls() {
+        let before = precedence(waiter.caller.policy, member.rank, serial);
+        let Some(units) = self.queues.head_before(stop, before, ahead.count == 0) else {
             return ahead;
-        }
-        if let Some(units) = self.queues.head_before(
-            stop,
-            precedence(waiter.caller.policy, member.rank, serial),
-            ahead.count == 0,
-        ) {
-            ahead.add(&Sums {
-                units: *units,
-                share: 0,
-                count: 1,
+        };
+        let mut with_head = Sums {
+            units: *units,
+            share: 0,
+            count: 1,
+        };
+        with_head.add(&ahead);
+        let keeps_turn = self.rules.keeps_turns_in_unused_limits()
+            && positions.is_some_and(|it| it.is_eligible_in(stop.queue))
+            && self.waits_only_for_unused(now, waiter, stop, &with_head);
+        if keeps_turn { ahead } else { with_head }
+    }
+
+    /// True if some limits of the account `stop.account` have no room for a call behind those `ahead`, and nothing is
+    /// used of any of them. Time then makes no more room, and only a grant can end the wait.
+    fn waits_only_for_unused(
+        &self,
+        now: Time,
+        waiter: &Waiter<'_>,
+        stop: Stop,
+        ahead: &Sums,
+    ) -> bool {
+        let Waiter { caller, charge, .. } = *waiter;
+        let account = self.table.get(stop.account);
+        let full = self
+            .enforced(caller.policy, stop)
+            .filter(|&(_, tracked, limit)| {
+                let start = self.earliest(now, caller, (tracked, limit), account, charge, ahead);
+                start.since(now) > tracked.reach(caller.policy)
             });
-        }
-        ahead
+        full.map(|(_, tracked, _)| tracked.used(now, account)).max() == Some(0)
     }
 
     fn delay(

@@ -23,13 +23,18 @@ const COST_MAX: u64 = 3;
 type Due = BTreeMap<(u64, u8), Operation>;
 
 /// Lets callers return when they are told, and take 4 s for a call. Each one's timer is `drift` microseconds slower than
-/// that of the one before. Fails with the last asks if some never end.
-fn serve_all(mut state: State, first_index: u64, mut due: Due, drift: u64) -> Result<(), String> {
+/// that of the one before. Returns the number of rejections, or the last asks if some calls never end.
+fn serve_all(
+    mut state: State,
+    first_index: u64,
+    mut due: Due,
+    drift: u64,
+) -> Result<usize, String> {
     state.apply(0, state.now(), &[Calendar::default().into()]);
-    let mut last_asks = String::new();
+    let (mut rejected, mut last_asks) = (0, String::new());
     for (index, left) in (first_index..).zip((0..ASKS_MAX).rev()) {
         let Some(((now, number), operation)) = due.pop_first() else {
-            return Ok(());
+            return Ok(rejected);
         };
         let outcome = state
             .apply(
@@ -71,7 +76,7 @@ fn serve_all(mut state: State, first_index: u64, mut due: Due, drift: u64) -> Re
                 };
                 due.insert((now + 4_000_000, number), release.into());
             }
-            AdmitOutcome::Rejected(_) => {}
+            AdmitOutcome::Rejected(_) => rejected += 1,
         }
     }
     Err(last_asks)
@@ -115,7 +120,8 @@ fn every_call_gets_an_end(history: &History, drift: u64) -> Result<(), TestCaseE
     serve_all(state, entries.len() as u64 + 1, due, drift).map_err(|waiting| {
         let log: String = entries.iter().map(describe).collect();
         TestCaseError::fail(log + &waiting)
-    })
+    })?;
+    Ok(())
 }
 
 /// A limit that a few calls fill, for `each` value of a label or `only` for some models.
@@ -134,6 +140,7 @@ fn tight_limit(
         ScopedLimit {
             kind,
             per: Some(per),
+            burst: (kind == ScopedKind::Bucket).then_some(per),
             each: each.map(|it| LabelName::new(it).unwrap()),
             only: filter.into_iter().collect(),
             enforced_by: EnforcedBy::Us,
@@ -221,6 +228,7 @@ proptest! {
         let due = (0..).zip(arrivals).map(|(number, (at, admit))| {
             ((at, number), Admit { admission_id: [number].into(), ..admit }.into())
         });
-        serve_all(state, 1, due.collect(), drift).map_err(TestCaseError::fail)?;
+        let rejected = serve_all(state, 1, due.collect(), drift).map_err(TestCaseError::fail)?;
+        prop_assert_eq!(rejected, 0);
     }
 }

@@ -6,7 +6,7 @@ use proptest::prelude::*;
 use std::collections::BTreeMap;
 use weir_admission::limits::UNRELEASED_MEMORY_MIN;
 use weir_admission::{
-    AdmitOutcome, GrantId, Operation, Outcome, Policy, Stamp, State, SystemOperation,
+    AdminOperation, AdmitOutcome, GrantId, Operation, Outcome, Stamp, State, SystemOperation,
     WorkerOperation, WorkerOutcome,
 };
 
@@ -84,10 +84,17 @@ impl Rerun {
     }
 }
 
-/// About how long a grant lasts under a policy, in microseconds.
-fn lifetime(policy: &Policy) -> u64 {
-    let periods = policy.limits.iter().map(|limit| limit.per);
-    periods.fold(UNRELEASED_MEMORY_MIN, u64::max)
+/// True if a target is given a policy under which grants expire sooner than under an earlier one.
+fn shortens_lifetimes(entries: &[Entry]) -> bool {
+    let mut lifetimes = BTreeMap::new();
+    entries.iter().flat_map(|it| &it.batch).any(|operation| {
+        let Operation::Admin(AdminOperation::PutPolicy(put)) = operation else {
+            return false;
+        };
+        let periods = put.policy.limits.iter().map(|limit| limit.per);
+        let lifetime = periods.fold(UNRELEASED_MEMORY_MIN, u64::max);
+        lifetimes.insert(&put.target, lifetime) > Some(lifetime)
+    })
 }
 
 proptest! {
@@ -113,7 +120,7 @@ proptest! {
         let (mut entries, _) = history.run();
         // Expiries are checked in the order of the grants. One of a shorter lifetime waits for those before it, or until
         // the schedule is compacted, which depends on the number of entries.
-        if history.policies.iter().any(|it| lifetime(it) != lifetime(&history.policies[0])) {
+        if shortens_lifetimes(&entries) {
             let first_expiry = entries[0].now + UNRELEASED_MEMORY_MIN;
             entries.retain(|entry| entry.now < first_expiry);
         }
