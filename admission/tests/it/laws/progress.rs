@@ -1,4 +1,4 @@
-//! A caller that keeps asking is admitted or rejected in the end, whichever accounts it shares with others.
+//! Under limits whose use expires, a caller that keeps asking is admitted or rejected in the end.
 
 use super::accounts::{anew, either, is_ask};
 use crate::history::{History, Scope, TENANTS, cases, describe, labels, tenant};
@@ -213,7 +213,7 @@ proptest! {
 }
 
 proptest! {
-    // About one case in a thousand has queues that could wait for each other.
+    // Few cases have queues that could wait for each other, and each case is quick.
     #![proptest_config(cases(4_000))]
 
     #[test]
