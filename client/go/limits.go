@@ -52,6 +52,8 @@ const (
 	logProbeEvery = 4
 	// A timer that fires this late shows that this process stood still, and says nothing about the cluster.
 	stallMin = 200 * time.Millisecond
+	// A probe that fails this soon was refused. Repeating three such probes puts an outage off by little.
+	refusedWithin = 100 * time.Millisecond
 	// The pause of a call that a spent limit holds. It need not hurry, but is back before its place expires.
 	heldMin, heldMax = 2 * time.Second, 5 * time.Second
 )

@@ -110,6 +110,42 @@ func TestTwoFrozenNodesOfFiveAreNoOutage(t *testing.T) {
 	}
 }
 
+func TestNodesThatRefusedAreProbedAgainBeforeAnOutage(t *testing.T) {
+	t.Parallel()
+	// Each node refuses its first probe. The one that is probed first stays down, and the others then have a quorum.
+	var probes, evidence atomic.Int64
+	var three []string
+	for range 3 {
+		var first atomic.Int64
+		three = append(three, serve(t, func(w http.ResponseWriter, request *http.Request) {
+			if request.URL.Path != "/v1/liveness" || first.CompareAndSwap(0, probes.Add(1)) || first.Load() == 1 {
+				problem(w, 503, `"reason": "NO_QUORUM"`)
+				return
+			}
+			io.WriteString(w, `{"quorum_age_ms": 20}`)
+			evidence.Add(1)
+		}))
+	}
+	client := open(t, Options{Servers: three})
+	go client.Admit(t.Context(), Call{Target: "t", Cost: one})
+	eventually(t, "evidence or an outage", func() bool { return evidence.Load()+client.Stats().Outages > 0 })
+	same(t, client.Stats().Outages, int64(0))
+}
+
+func TestNodesThatMayHangAreProbedBeforeTheOutageIsDue(t *testing.T) {
+	t.Parallel()
+	five := []string{"127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3", "127.0.0.1:4", "127.0.0.1:5"}
+	client, now := open(t, Options{Servers: five, UngatedAfter: time.Hour, TryTimeout: 10 * time.Second}), time.Now()
+	client.breakers.Missed("t", now.Add(-59*time.Minute), now)
+	p := prober{Client: client, probedAt: now}
+	for node, latest := range []time.Duration{45 * time.Second, 55 * time.Second} {
+		client.breakers.ProbeFailed("t", node, false, now)
+		if pause := p.pause(client.breakers.Call("t", now)); pause > latest || pause < latest-time.Since(now) {
+			t.Errorf("after %d failed probes the pause is %v, not %v", node+1, pause, latest)
+		}
+	}
+}
+
 func TestAnOutageDoesNotWaitForAnAskThatHangs(t *testing.T) {
 	t.Parallel()
 	node := serve(t, func(w http.ResponseWriter, request *http.Request) {

@@ -60,12 +60,16 @@ func (p *prober) pause(state outage.State) time.Duration {
 	if last.Before(state.SilentSince) {
 		last = state.SilentSince
 	} else if !p.hasLived {
-		// Three nodes that hang have to be probed in time.
+		// Another node may know of a quorum, also behind the same address.
 		gap -= part / 2
 	}
 	pause := min(time.Until(last)+gap, p.untilOut(state)+between(part/10, part/5))
 	if p.hasLived {
 		return max(pause, time.Until(p.probedAt)+probeMin)
+	}
+	if state.Unprobed > 0 {
+		// Each of these nodes may hang for a timeout, and the last for half of one. That must not put the outage off.
+		return min(pause, p.untilOut(state)-time.Duration(2*state.Unprobed-1)*p.options.TryTimeout/2)
 	}
 	return pause
 }
@@ -107,7 +111,8 @@ func (p *prober) once(state outage.State) {
 	case reply.Outcome != wire.Silent:
 		p.heard(target, true)
 	case !p.overslept(due):
-		if p.breakers.ProbeFailed(target, p.node, errors.Is(reply.Err, errNoEvidence), time.Now()) {
+		isUp := errors.Is(reply.Err, errNoEvidence) || time.Since(p.probedAt) < min(refusedWithin, timeout/2)
+		if p.breakers.ProbeFailed(target, p.node, isUp, time.Now()) {
 			p.outageBegan(target, reply.Err)
 		}
 	}

@@ -32,6 +32,8 @@ export const TRY_TIMEOUT_MS = 1000;
 export const UNGATED_AFTER_MS = 3000;
 /** A timeout that fires this late shows that this process stood still, and says nothing about the node. */
 export const STALL_MS = 200;
+/** A probe that fails this soon was refused. Repeating three such probes puts an outage off by little. */
+export const REFUSED_WITHIN_MS = 100;
 /** How far late answers lengthen the timeout of a request: a little more than a node with a slow disk waits for its log. */
 export const SLOW_TRY_MAX_MS = 2750;
 /** One long poll. A node that hangs is noticed after it, before the call's place expires. */

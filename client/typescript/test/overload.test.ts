@@ -107,6 +107,7 @@ test("what an outage needs", () => {
     "three nodes must be silent": "miss 0 0, fail 0 4, fail 1 5, fail 1 6, fail 2 7 *",
     "a missed ask makes no node silent": "miss 2 0, fail 0 4, fail 1 5, fail 2 6 *",
     "a node that is up counts at the end": "old 2 1, fail 0 2, fail 1 3, old 2 3.1 *",
+    "a refusal counts at the end": "fail 0 1, fail 1 2, refused 2 2.5, fail 0 3.1, refused 2 3.2 *",
     "recent evidence begins anew": "fail 2 1, lived 1.9 2, fail 0 5, fail 1 5, fail 2 5 *",
     "old evidence moves the start": "fail 1 1, fail 2 2, lived 1 2.5, fail 0 3.9, fail 0 4 *",
     "a stall of the process is cut": "fail 0 1, fail 2 1, stall 10 11.5, fail 1 12.9, fail 2 13 *",
@@ -118,12 +119,23 @@ test("what an outage needs", () => {
       const [ms, at] = [1000 * Number(value), 1000 * Number(seconds)];
       if (kind === "miss") breaker.missed(at, new Error());
       else if (kind === "fail") breaker.probeFailed(at, value, new Error());
+      else if (kind === "refused") breaker.probeFailed(at, value, new Error(), true);
       else if (kind === "old") breaker.probeFailed(at, value, undefined);
       else if (kind === "lived") breaker.lived(ms, at);
       else breaker.stalled(ms, at);
       assert.equal(breaker.hasBegun, event.endsWith("*"), `${claim}: ${event}`);
     }
   }
+});
+
+test("nodes that may hang are probed before the outage is due", () => {
+  const breaker = new Breaker(0, settingsOf({ servers: FIVE, ungatedAfterMs: 60_000, tryTimeoutMs: 1000 }));
+  const latest = FIVE.map((node) => {
+    const before = breaker.probeBy;
+    breaker.probeFailed(20_000, node, new Error());
+    return before;
+  });
+  assert.deepEqual(latest, [Infinity, 58_500, 59_500, Infinity, Infinity]);
 });
 
 test("the time for which the process stands still is no part of a silence", async (t) => {

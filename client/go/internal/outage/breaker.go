@@ -32,7 +32,7 @@ type breaker struct {
 
 type failure struct {
 	at   time.Time
-	isUp bool // the node answered, but had no recent evidence of a quorum
+	isUp bool // its host refused the probe at once, or the node answered without recent evidence of a quorum
 }
 
 // NewBreakers takes the silence that is an outage, and the number of nodes.
@@ -54,12 +54,20 @@ type State struct {
 	SilentSince, OutSince time.Time
 	// IsReturning is true in an outage whose last probe was answered.
 	IsReturning bool
+	// Unprobed is how many further nodes have to be probed before an outage can begin. It is 0 until a probe has failed.
+	Unprobed int
 }
 
 // IsOut reports whether the mode decides.
 func (s State) IsOut() bool { return !s.OutSince.IsZero() }
 
-func (it *breaker) state() State { return State{it.silentSince, it.outSince, it.probesAnswered > 0} }
+func (b *Breakers) state(it *breaker) State {
+	state := State{SilentSince: it.silentSince, OutSince: it.outSince, IsReturning: it.probesAnswered > 0}
+	if len(it.failures) > 0 {
+		state.Unprobed = max(min(b.nodes, silentNodesMin)-len(it.failures), 0)
+	}
+	return state
+}
 
 // Call notes that a call needs the target.
 func (b *Breakers) Call(target string, now time.Time) State {
@@ -67,7 +75,7 @@ func (b *Breakers) Call(target string, now time.Time) State {
 	defer b.mu.Unlock()
 	it := b.of(target)
 	it.calledAt = now
-	return it.state()
+	return b.state(it)
 }
 
 // Missed notes that an answer has been owed since the given time. That alone begins no outage, since the nodes
@@ -84,8 +92,8 @@ func (b *Breakers) Missed(target string, since, now time.Time) (needsProber bool
 	return needsProber
 }
 
-// counts reports whether a failure speaks for an outage. A node that was up may have seen an election end since, so its word
-// counts only if it covers the whole silence.
+// counts reports whether a failure speaks for an outage. A node that was up may have seen a restart or an election end since,
+// so its word counts only if it covers the whole silence.
 func (b *Breakers) counts(it *breaker, failed failure) bool {
 	return !failed.isUp || failed.at.Sub(it.silentSince) >= b.after
 }
@@ -109,8 +117,8 @@ func (b *Breakers) NextProbed(target string, preferred int, now time.Time) int {
 	return next
 }
 
-// ProbeFailed notes a probe that got no answer, or from a node that is up no recent evidence of a quorum. It reports whether
-// that began an outage.
+// ProbeFailed notes a probe that got no answer, or from a node that is up a refusal or no recent evidence of a quorum. It
+// reports whether that began an outage.
 func (b *Breakers) ProbeFailed(target string, node int, isUp bool, now time.Time) (began bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -189,7 +197,7 @@ func (b *Breakers) KeepsProbing(target string, now time.Time) (State, bool) {
 	if it.silentSince.IsZero() || now.Sub(it.calledAt) > probeIdle {
 		*it = breaker{heardAt: it.heardAt, calledAt: it.calledAt}
 	}
-	return it.state(), it.isProbed
+	return b.state(it), it.isProbed
 }
 
 // Out counts the targets that are out.

@@ -15,7 +15,7 @@ import type { Settings } from "../options.js";
 
 interface Failure {
   readonly at: number;
-  /** True if the node answered, but had no recent evidence of a quorum. */
+  /** True if its host refused the probe at once, or the node answered without recent evidence of a quorum. */
   readonly isUp: boolean;
 }
 
@@ -45,6 +45,18 @@ export class Breaker {
   /** The time from which the silence can be an outage. */
   get dueAt(): number {
     return this.since + this.#settings.ungatedAfterMs;
+  }
+
+  /** When a failed probe must be followed, so that each unprobed node has a timeout before `dueAt`, and the last half of one. */
+  get probeBy(): number {
+    const unprobed = this.#silentNodesMin - this.#failures.size;
+    return this.#failures.size > 0 && unprobed > 0
+      ? this.dueAt - (unprobed - 0.5) * this.#settings.tryTimeoutMs
+      : Infinity;
+  }
+
+  get #silentNodesMin(): number {
+    return Math.min(SILENT_NODES_MIN, this.#settings.servers.length);
   }
 
   /** Notes a request without an answer. That alone begins no outage, since the nodes may only be slow. */
@@ -77,18 +89,18 @@ export class Breaker {
     return ranked.reduce((best, it) => (rank(it) < rank(best) ? it : best));
   }
 
-  /** A node that was up may have seen an election end since, so its word counts only if it covers the whole silence. */
+  /** A node that was up may have seen a restart or an election end since, so its word counts only if it covers the whole silence. */
   #counts(failure: Failure): boolean {
     return !failure.isUp || failure.at >= this.dueAt;
   }
 
   /** Notes a probe that has failed, or without an error has shown no recent evidence. True if that begins the outage. */
-  probeFailed(at: number, node: string, error: Error | undefined): boolean {
+  probeFailed(at: number, node: string, error: Error | undefined, isRefused = false): boolean {
     this.missed(at, error ?? this.error ?? new Error(`${node} knows of no quorum`));
-    this.#failures.set(node, { at, isUp: !error });
+    this.#failures.set(node, { at, isUp: isRefused || !error });
     // One node that hangs can use up all of the time, while the others would answer.
     const silentNodes = [...this.#failures.values()].filter((it) => this.#counts(it)).length;
-    const areEnough = silentNodes >= Math.min(SILENT_NODES_MIN, this.#settings.servers.length);
+    const areEnough = silentNodes >= this.#silentNodesMin;
     if (++this.#failedProbes < PROBES_TO_BEGIN || !areEnough || at < this.dueAt || this.hasBegun) return false;
     return (this.hasBegun = true);
   }

@@ -1,7 +1,15 @@
 /** Finds out whether the quorum of a silent target lives, with one probe at a time, for as long as the silence lasts. */
 
 import type { Named } from "../call/index.js";
-import { LOG_PROBE_EVERY, PROBE_EVERY_MS, PROBES_TO_END, RECENT_MS, SILENCE_PARTS, STALL_MS } from "../limits.js";
+import {
+  LOG_PROBE_EVERY,
+  PROBE_EVERY_MS,
+  PROBES_TO_END,
+  RECENT_MS,
+  REFUSED_WITHIN_MS,
+  SILENCE_PARTS,
+  STALL_MS,
+} from "../limits.js";
 import type { Settings } from "../options.js";
 import type { NodeRequest, Nodes } from "../transport/index.js";
 import { hasStatus } from "../transport/outbox.js";
@@ -59,9 +67,9 @@ export class Prober {
     const [breaker, { ungatedAfterMs, tryTimeoutMs }] = [this.#breaker, this.#settings];
     const partMs = ungatedAfterMs / SILENCE_PARTS;
     for (let [probedAt, notBefore, hasFailed] = [breaker.since, 0, false]; !breaker.hasBegun && this.#isWanted();) {
-      // After a failure the pause is shorter, so that three nodes that hang are probed in time.
+      // After a failure the pause is shorter, since another node may know of a quorum, also behind the same address.
       const pauseMs = jittered(partMs) + (hasFailed ? 0 : partMs / 2);
-      const nextAt = Math.min(probedAt + pauseMs, breaker.dueAt + jittered(partMs / 5));
+      const nextAt = Math.min(probedAt + pauseMs, breaker.dueAt + jittered(partMs / 5), breaker.probeBy);
       await this.#pause(Math.max(nextAt, notBefore) - now());
       if (!this.#isWanted()) return;
       probedAt = now();
@@ -69,12 +77,13 @@ export class Prober {
       const timeoutMs = Math.min(Math.max(breaker.dueAt - probedAt, tryTimeoutMs / 2), tryTimeoutMs);
       const [url, found] = await this.#probe(timeoutMs, false);
       if (!this.#isWanted()) return;
+      const isRefused = now() - probedAt < Math.min(REFUSED_WITHIN_MS, timeoutMs / 2);
       if (found.kind === "answer") {
         this.#watcher.ended(now());
       } else if (found.kind === "evidence" && breaker.lived(found.at, now())) {
         if (breaker.isCalm(now())) this.#watcher.ended(found.at);
         notBefore = probedAt + RECENT_MS;
-      } else if (!this.#wasStalled(probedAt + timeoutMs) && this.#failed(url, found)) {
+      } else if (!this.#wasStalled(probedAt + timeoutMs) && this.#failed(url, found, isRefused)) {
         this.#watcher.began();
       }
       hasFailed = this.#url === undefined;
@@ -114,9 +123,9 @@ export class Prober {
   }
 
   /** Moves on to the next node. True if the outage begins. */
-  #failed(url: string, found: Finding): boolean {
+  #failed(url: string, found: Finding, isRefused = false): boolean {
     this.#url = undefined;
-    return this.#breaker.probeFailed(now(), url, found.kind === "nothing" ? found.error : undefined);
+    return this.#breaker.probeFailed(now(), url, found.kind === "nothing" ? found.error : undefined, isRefused);
   }
 
   /** With `usesLog`, a node that has no recent evidence is also asked for a decision. */
