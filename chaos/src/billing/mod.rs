@@ -52,7 +52,7 @@ const UNGATED_CALLS_END: Duration = Duration::from_secs(54);
 const PRICES_CHANGE: Duration = Duration::from_secs(58);
 const ESTIMATES_TAKEN: Duration = Duration::from_secs(63);
 const LATE_ENDS: Duration = Duration::from_secs(64);
-const BOOKS_CLOSE: Duration = Duration::from_secs(68);
+pub(crate) const BOOKS_CLOSE: Duration = Duration::from_secs(68);
 
 /// The host of most callers, and that of a process which is killed while it prepays.
 const HOSTS: [&str; 2] = ["billed", "billed-killed"];

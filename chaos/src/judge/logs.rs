@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 use weir_admission::limits::LEDGER_PAGE_MAX;
 use weir_admission::{
     Booking, GrantId, Labels, LedgerPage, LimitName, Operation, Outcome, Stamp, State, TargetName,
@@ -63,7 +64,7 @@ pub struct Entry {
     pub accounts: Vec<Accounts>,
     /// All that it has booked.
     pub bookings: Vec<(TargetName, Booking)>,
-    /// The books of the billed callers' target, if the entry has an operator's change of it.
+    /// The books of the billed callers' target, if the entry has an operator's change of it, or any after their closing.
     pub books: Option<Books>,
 }
 
@@ -86,15 +87,17 @@ pub struct Used {
 }
 
 impl Books {
-    /// `None` unless one of these operations is an operator's, and concerns the target.
+    /// `None` unless one of these operations concerns the target, and is an operator's or comes after the books have closed.
     fn of(state: &State, operations: &[Operation], log: &Log, now: Stamp) -> Option<Books> {
+        // A caller that keeps trying removed nodes can be that late, and the last books must include its call.
+        let is_late = Duration::from_micros(now_us()) >= billing::BOOKS_CLOSE;
         let changes = operations
             .iter()
-            .filter(|it| matches!(it, Operation::Admin(_)));
+            .filter(|it| is_late || matches!(it, Operation::Admin(_)));
         let mut targets = changes.filter_map(Operation::target);
         let target = targets.find(|it| it.as_str() == billing::TARGET)?;
         let earlier = log.entries.values().flat_map(|it| &it.operations);
-        let own = earlier.filter(|it| it.target() == Some(target));
+        let own = (earlier.chain(operations)).filter(|it| it.target() == Some(target));
         let mut quotas = BTreeMap::new();
         for tenant in BTreeSet::from_iter(own.filter_map(tenant_of)) {
             let quota = state.quota(target, tenant, None, &Labels::NONE, now)?;

@@ -8,6 +8,7 @@ use crate::sim::Exit;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use weir_admission::ShardId;
+use weir_raft::catalog::MemberState;
 use weir_raft::limits::PURGE_ENTRIES;
 use weir_raft::{Group, Groups, NodeId, Reachability, Role};
 
@@ -126,16 +127,27 @@ pub(super) async fn check_recovery(stage: &Stage, plan: &Plan, shard: ShardId) {
             .replicas(shard)
             .map(|node| stage.positions(node, shard))
     };
-    let shown = || format!("shard {}: {:?}", shard.0, all().collect::<Vec<_>>());
+    let shown = || {
+        let each = stage.members().map(|it| (it, stage.positions(it, shard)));
+        format!("shard {}: {:?}", shard.0, BTreeMap::from_iter(each))
+    };
     let agreed = || {
         let leader = stage.cluster.leader(shard);
-        // A node that is still joining or leaving need not know.
+        // A node that is still joining or leaving need not know, but must not take itself for the leader.
+        let catalog = leader.and_then(|it| stage.cluster.catalog(it));
+        let is_leaving = |node| {
+            let state = catalog
+                .as_ref()
+                .map(|it| Some(it.members.get(&node)?.state));
+            matches!(state, Some(None | Some(MemberState::Leaving { .. })))
+        };
         let knows = |node| {
             stage
                 .positions(node, shard)
                 .map_or(plan.changes_members(), |it| it.leader == leader)
         };
-        leader.is_some() && stage.members().all(knows)
+        let leads = |node| (stage.positions(node, shard)).is_some_and(|it| it.leader == Some(node));
+        leader.is_some() && (stage.members()).all(|it| knows(it) || (is_leaving(it) && !leads(it)))
     };
     stage.sleep_until(FAULTS.end).await;
     if !stage.within(LEADER_WITHIN, agreed).await {

@@ -62,6 +62,9 @@ impl<'a> Register<'a> {
         let (is_newest, may_be_forgotten) =
             (ask.ask > attempt.ask, at.now_us >= attempt.known_until_us);
         (attempt.ask, attempt.known_until_us) = (ask.ask, at.now_us + RELEASED_MEMORY);
+        if may_be_forgotten {
+            attempt.forgotten = attempt.charge;
+        }
         let stays_charged = charge.is_some_and(|charge| {
             if is_newest && charge.status == Status::Open {
                 charge.end(Status::Refunded, at.now_us);
@@ -74,7 +77,7 @@ impl<'a> Register<'a> {
             "an old ask is decided anew",
         )?;
         require(
-            may_be_forgotten || !stays_charged,
+            !stays_charged || attempt.forgotten == attempt.charge,
             Check::OneEffect,
             "an attempt that was sent is decided anew",
         )

@@ -74,6 +74,8 @@ struct Attempt {
     charge: Option<Position>,
     /// Until this cluster time, Weir must recognise its messages.
     known_until_us: u64,
+    /// The charge that it had when an ask came after that time. Weir cannot recall that charge at the next asks either.
+    forgotten: Option<Position>,
 }
 
 /// Where and when an operation was applied.
