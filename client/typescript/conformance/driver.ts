@@ -1,13 +1,14 @@
 /** The driver of this package for the conformance suite. client/conformance/README.md has the protocol. */
 
 import { readFileSync } from "node:fs";
-import { get, type IncomingMessage } from "node:http";
+import type { Agent as HttpAgent, IncomingMessage } from "node:http";
 import { Agent, request } from "node:https";
 import { createInterface } from "node:readline";
 import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { createSecureContext } from "node:tls";
 import { DeniedError, InvalidError, Weir, WeirError, type Call, type Grant, type Mode, type Units } from "weir-client";
+import { callProvider, connectedAgent } from "./provider.ts";
 
 interface Command {
   seq: number;
@@ -74,15 +75,14 @@ function open(command: Command): Answer {
   return { result: "ok", features: ["tls"] };
 }
 
-async function send(grant: Grant, { url, end, actual }: Command): Promise<Answer> {
+async function send(grant: Grant, { url, end, actual }: Command, agent?: HttpAgent): Promise<Answer> {
   const { ungated, upstream } = grant;
   if (end === "not_sent" || end === "connection_failed") {
     if (end === "not_sent") grant.notSent();
     else grant.connectionFailed();
     return { result: "not_sent", ungated, upstream };
   }
-  const address = upstream === undefined ? url : `${url}/${upstream}`;
-  await new Promise((resolve, reject) => get(address, (it) => resolve(text(it))).on("error", reject));
+  await callProvider(upstream === undefined ? url : `${url}/${upstream}`, agent);
   const remaining = Object.fromEntries(grant.remaining.map((it) => [it.limit, it.remaining]));
   const answer = { result: "sent", ungated, upstream, remaining };
   if (end === "throw") throw new OwnError("the driver's own", { cause: answer });
@@ -93,9 +93,10 @@ async function send(grant: Grant, { url, end, actual }: Command): Promise<Answer
 async function fleet(command: Command): Promise<Answer> {
   const [signal, counts] = [AbortSignal.timeout(command.for_ms), { sent: 0, errors: 0 }];
   const loop = async (): Promise<void> => {
+    using agent = await connectedAgent(command.url);
     while (!signal.aborted) {
       try {
-        await weir.run(callOf(command), (grant) => send(grant, command), { signal });
+        await weir.run(callOf(command), (grant) => send(grant, command, agent), { signal });
         counts.sent++;
       } catch (error) {
         if (error === signal.reason) return;
