@@ -68,10 +68,7 @@ impl Shared {
 async fn watch(client: Weak<Shared>, leader: Address, witness: Address) {
     while let Some(shared) = client.upgrade() {
         let forwards = shared.is_out_of_reach(&leader, &witness).await;
-        let has_forwarded = shared
-            .connections
-            .forwards
-            .swap(forwards, Ordering::Relaxed);
+        let has_forwarded = shared.connections.set_forwarding(forwards);
         if !forwards {
             shared.watches_leader.store(false, Ordering::Relaxed);
             return;

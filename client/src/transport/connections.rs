@@ -38,7 +38,7 @@ pub(crate) struct Connections {
     runtime: Handle,
     pub(crate) dialer: Dialer,
     /// True while a leader is out of reach. Workers' requests are then unary calls that a node has to forward.
-    pub(crate) forwards: AtomicBool,
+    forwards: AtomicBool,
     transport: Transport,
     rng: Arc<ClientRng>,
     wakes: Arc<WakeRegistry>,

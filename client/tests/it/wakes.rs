@@ -1,6 +1,6 @@
 //! Calls that wait in a session are woken, but do not depend on it.
 
-use super::fake::{Act, Fake, admit, numbers};
+use super::fake::{Act, Evidence, Fake, address, admit, numbers};
 use super::net::Link;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -267,9 +267,33 @@ async fn a_waiting_call_notices_that_its_leader_has_vanished() {
         let client = fake.client();
         let waits = wait(&client);
         asked(&fake, 1).await;
-        fake.net.set(super::fake::address(1), link);
+        fake.net.set(address(1), link);
         fake.elect(2);
         let waited = waits.await.unwrap();
         assert!(waited < Duration::from_secs(17), "{link:?}: {waited:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_whose_ask_was_forwarded_can_be_woken_once_the_leader_is_back() {
+    let fake = Fake::start();
+    fake.world().evidence = Evidence::Always;
+    fake.world().forwards = true;
+    let client = fake.client();
+    client.admit_wait(&call()).await.unwrap().detach();
+    fake.net.set(address(1), Link::Dead);
+    fake.script(|_| defer());
+    let waits = wait(&client);
+    let attempt = asked(&fake, 2).await;
+    let wants_wake = || fake.world().asks.last().unwrap().wake;
+    sleep(LONG / 10).await;
+    assert!(!wants_wake());
+    fake.net.set(address(1), Link::Up);
+    sleep(LONG / 2).await;
+    assert!(wants_wake());
+    fake.script(|_| admit());
+    fake.wake(attempt, 0);
+    let woken_at = Instant::now();
+    waits.await.unwrap();
+    assert!(woken_at.elapsed() < Duration::from_millis(100), "{:?}", woken_at.elapsed());
 }

@@ -3,6 +3,7 @@
 use super::{Connections, SendPath};
 use crate::Transport;
 use crate::clock::Moment;
+use crate::limits::RESUME_SPREAD;
 use crate::lock::lock;
 use crate::routing::leaders::Address;
 use crate::transport::credentials::Channel;
@@ -20,6 +21,9 @@ use tonic::codegen::Service as _;
 use tonic::metadata::MetadataValue;
 use weir_proto::FORWARD_HEADER;
 use weir_proto::frame::AskAnswer;
+
+/// Stands for the session of an ask that is forwarded instead. Real sessions are numbered from 1.
+const FORWARDING: u64 = u64::MAX;
 
 /// A request between [`Connections::begin`] and [`Connections::finish`].
 pub(crate) enum Sending {
@@ -93,11 +97,16 @@ impl Connections {
             Ok(found) => found,
             Err(failure) => return Sending::Failed(Box::new(failure)),
         };
-        let fits_session = R::IN_SESSIONS && !message.is_unary() && !self.is_forwarded::<R>();
-        let path = if self.transport == Transport::Session && fits_session {
-            self.path(connection, next_session, asked_at)
-        } else {
+        let fits_session = R::IN_SESSIONS && !message.is_unary();
+        let path = if self.transport != Transport::Session || !fits_session {
             SendPath::Unary
+        } else if self.is_forwarded::<R>() {
+            if let Some(attempt) = message.waiter() {
+                self.wakes.set_session(attempt, FORWARDING);
+            }
+            SendPath::Unary
+        } else {
+            self.path(connection, next_session, asked_at)
         };
         let channel = connection.channel.clone();
         drop(open);
@@ -142,6 +151,21 @@ impl Connections {
         ))
         .await;
         sent.map_err(|failure| self.explain(failure, address, &channel))
+    }
+
+    /// Turns forwarding on or off, and returns whether it was on.
+    ///
+    /// A forwarded ask gets no wake, so its call could sleep for a minute past its turn. When forwarding ends, such calls
+    /// ask again in a session.
+    pub(crate) fn set_forwarding(&self, forwards: bool) -> bool {
+        // `begin` chooses and records a path under this lock, so no forwarded ask is missed.
+        let open = lock(&self.open);
+        let has_forwarded = self.forwards.swap(forwards, Ordering::Relaxed);
+        drop(open);
+        if has_forwarded && !forwards {
+            self.wakes.session_ended(FORWARDING, RESUME_SPREAD);
+        }
+        has_forwarded
     }
 
     fn is_forwarded<R: Rpc>(&self) -> bool {
