@@ -397,6 +397,12 @@ impl Rules {
         self.includes(Rules::V5)
     }
 
+    /// A blocked call whose caller sleeps stays blocked until the caller is due. Before, a top-up or a new
+    /// policy moved it on, and it then held up other tenants for up to a minute.
+    pub(crate) const fn holds_back_blocked_sleepers(self) -> bool {
+        self.includes(Rules::V5)
+    }
+
     /// In a change of the policy, each limit inherits from its predecessors. Before, the first limit of the same shape took
     /// the use of an old one, and every new limit inherited from one that left.
     pub const fn inherits_from_predecessors(self) -> bool {

@@ -107,6 +107,13 @@ impl AccountPositions {
             .map(|place| place.stop)
     }
 
+    /// The index of the call's place for the account `stop.account`, in whichever of its queues.
+    pub(crate) fn index_of(&self, stop: Stop) -> Option<usize> {
+        self.places
+            .iter()
+            .position(|it| it.stop.account == stop.account)
+    }
+
     /// True if the call has a place in this account queue, and is not blocked there.
     pub(crate) fn is_eligible_in(&self, queue: QueueId) -> bool {
         self.place_in(queue).is_some() && self.blocked_at().is_none_or(|at| at.queue != queue)

@@ -2,7 +2,7 @@
 //!
 //! A deferred caller keeps its place, but not the capacity that passes while it sleeps. Its ticket is *sleeping* until
 //! the caller is due back, *active* until it is late, then *lapsed*, and in the end dropped. A caller that can be woken
-//! is active all along.
+//! is active all along. A ticket that an account blocks may be [*awaited*](Presence::Awaited) before it is active.
 
 use super::Target;
 use super::ask::{Ask, Claim};
@@ -57,14 +57,30 @@ impl Appointment {
         }
     }
 
-    /// The ticket for a claim.
+    /// This appointment for a blocked call on a timer, which is awaited from `active_from` until it is due.
+    pub(super) fn of_blocked_sleeper(self, now: Time) -> Appointment {
+        if (self.active_from..self.due).contains(&now) {
+            return Appointment {
+                presence: Presence::Awaited,
+                check_at: self.due,
+                ..self
+            };
+        }
+        self
+    }
+
+    /// The ticket for a claim. Only a blocked one can be awaited, so any other sleeps instead, as all do while the
+    /// policy changes.
     pub(super) fn ticket(self, claim: &Claim, positions: Option<Box<AccountPositions>>) -> Ticket {
         let Appointment {
             due,
-            presence,
-            check_at,
+            mut presence,
+            mut check_at,
             active_from,
         } = self;
+        if presence == Presence::Awaited && !positions.as_ref().is_some_and(|it| it.is_blocked) {
+            (presence, check_at) = (Presence::Sleeping, active_from);
+        }
         Ticket {
             place: claim.place,
             units: claim.charge.units,
@@ -204,7 +220,7 @@ impl Target {
                 .tenant(admission.queue)
                 .and_then(TenantQueue::rank)
         {
-            // A blocked caller was told the time for its timer in the first place.
+            // A blocked caller keeps the time that it was told.
             let wait = (!ticket.is_blocked()).then(|| self.wait_of(now, rank, ticket));
             let sleep = wait.as_ref().map_or(Micros::MAX, |wait| self.sleep(wait));
             let due = ticket.due.min(now.after(sleep));
@@ -231,12 +247,18 @@ impl Target {
             return false;
         };
         let late_at = ticket.due.after(self.lapse());
+        let is_held_back = ticket.is_blocked() && self.rules.holds_back_blocked_sleepers();
         let next = match ticket.presence {
             Presence::Sleeping if now < ticket.active_from => {
                 (Presence::Sleeping, ticket.active_from)
             }
-            Presence::Sleeping | Presence::Active if now < late_at => (Presence::Active, late_at),
-            Presence::Sleeping | Presence::Active => {
+            Presence::Sleeping | Presence::Awaited if now < ticket.due && is_held_back => {
+                (Presence::Awaited, ticket.due)
+            }
+            Presence::Sleeping | Presence::Awaited | Presence::Active if now < late_at => {
+                (Presence::Active, late_at)
+            }
+            Presence::Sleeping | Presence::Awaited | Presence::Active => {
                 self.fair_queue.returns_mut().lapsed();
                 (
                     Presence::Lapsed,
@@ -250,6 +272,15 @@ impl Target {
         };
         self.change_ticket(now, key, |ticket| (ticket.presence, ticket.check_at) = next);
         true
+    }
+
+    /// Takes a call out of all queues before its caller is due. It keeps its places for as long as it was told.
+    pub(super) fn lapse_early(&mut self, now: Time, key: AdmissionKey) {
+        let kept_for = self.place_until(0);
+        self.change_ticket(now, key, |ticket| {
+            (ticket.presence, ticket.check_at) =
+                (Presence::Lapsed, ticket.due.max(now).after(kept_for));
+        });
     }
 
     /// Changes the times or the presence of a ticket.

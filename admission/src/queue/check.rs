@@ -39,6 +39,10 @@ impl FairQueue {
                 *blocked = blocked.saturating_add(1);
                 continue;
             }
+            ensure(
+                ticket.presence != Presence::Awaited,
+                "only blocked tickets are awaited",
+            )?;
             queued = queued.saturating_add(u64::from(ticket.presence != Presence::Lapsed));
             active = active.saturating_add(u64::from(ticket.presence == Presence::Active));
             *tickets = tickets.saturating_add(1);

@@ -29,7 +29,7 @@ pub(crate) struct Ticket {
     /// postpones it leaves this as it is.
     pub(crate) check_at: Time,
     pub(crate) presence: Presence,
-    /// When a sleeping ticket becomes active.
+    /// When a sleeping ticket becomes active, or awaited.
     pub(crate) active_from: Time,
     /// The call's position in the queue of each account that counts it; `None` under a policy without accounts.
     pub(crate) positions: Option<Box<AccountPositions>>,
@@ -51,9 +51,13 @@ pub(crate) enum Presence {
     Active,
     /// The caller sleeps, or has died. Others may use the capacity that passes meanwhile.
     Sleeping,
-    /// The ticket has left the queue, because its caller is late or its cost no longer fits. It keeps its place for a
-    /// while.
+    /// The ticket has left the queue, because its caller is late, its cost no longer fits, or a new policy has taken it
+    /// from the account for which its sleeping caller waited. It keeps its place for a while.
     Lapsed,
+    /// The call is blocked, and its caller sleeps but has returned before. Others leave room in the account that blocks
+    /// it, or small calls would starve a large one. It goes no further until it is due, even if a top-up makes it fit:
+    /// nobody can wake its caller, so it would keep from other tenants what it cannot use.
+    Awaited,
 }
 
 canonical!(Place { serial, tag });
@@ -63,4 +67,4 @@ canonical!(Ticket {
     share,
     due,
     check_at, presence; V2: active_from; V4: positions });
-canonical_tags!(Presence, "the presence of a caller" { Active = 0, Lapsed = 1, Sleeping = 2 });
+canonical_tags!(Presence, "the presence of a caller" { Active = 0, Lapsed = 1, Sleeping = 2, Awaited = 3 });

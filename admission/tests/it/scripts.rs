@@ -7,6 +7,7 @@ mod accounts;
 mod bills;
 mod prepaid;
 mod providers;
+mod sleepers;
 mod tenants;
 mod upstreams;
 

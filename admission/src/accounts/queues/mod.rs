@@ -29,8 +29,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// queue's calls have to pass after it.
 pub(crate) type QueueId = u128;
 
-/// Whether a call in an account's queue fits into that account. A call that does not fit and whose caller sleeps has
-/// neither standing, and is not looked at until its caller asks again.
+/// Whether a call in an account's queue fits into that account. A blocked call whose ticket is sleeping has no
+/// standing, and is not looked at until that changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Standing {
     /// The call fits into the account behind the calls ahead, so it also has a place in the queue of its next account,
@@ -38,6 +38,8 @@ pub(crate) enum Standing {
     Eligible,
     /// The call does not fit into the account yet, and its caller is active: it can be woken, or is due to ask again.
     Blocked,
+    /// The call is blocked, and stays so until its caller is due: see [`Presence::Awaited`].
+    Awaited,
 }
 
 /// Orders calls across the queues of one account; the smaller value goes first. It is the rank of the call's priority
@@ -76,7 +78,7 @@ struct Members {
     /// tickets have lapsed.
     count: u64,
     /// The keys of the queue's calls, ordered by whether they fit into the account, by priority and by place. It omits
-    /// calls whose tickets have lapsed, and blocked calls whose callers sleep.
+    /// calls that have no standing.
     by_place: BTreeMap<(Standing, Rank, Key), AdmissionKey>,
     /// Those of the blocked ones that could move to another upstream.
     movable: BTreeMap<(Rank, Key), AdmissionKey>,
@@ -160,7 +162,7 @@ pub(crate) struct Listed<'a> {
 impl Listed<'_> {
     /// How the call counts in the account queue `queue` if its caller has this `presence`: whether it fits there, and
     /// its presence there. A call that fits counts as active even while its caller sleeps. The standing is `None` for a
-    /// lapsed ticket, and for a blocked call whose caller sleeps.
+    /// lapsed ticket, and for a sleeping one that is blocked there.
     fn within(&self, queue: QueueId, presence: Presence) -> (Option<Standing>, Presence) {
         let is_blocked = self
             .positions
@@ -169,7 +171,8 @@ impl Listed<'_> {
         match (presence, is_blocked) {
             (Presence::Lapsed, _) | (Presence::Sleeping, true) => (None, presence),
             (Presence::Active, true) => (Some(Standing::Blocked), presence),
-            (Presence::Active | Presence::Sleeping, false) => {
+            (Presence::Awaited, true) => (Some(Standing::Awaited), Presence::Active),
+            (Presence::Active | Presence::Sleeping | Presence::Awaited, false) => {
                 (Some(Standing::Eligible), Presence::Active)
             }
         }
@@ -267,7 +270,7 @@ impl Queues {
     }
 
     /// For each priority in the account queue `id`, the keys of the first and the last of its calls that have this
-    /// `standing` (eligible or blocked). Priorities without such a call are skipped.
+    /// `standing`. Priorities without such a call are skipped.
     pub(crate) fn ends(
         &self,
         id: QueueId,

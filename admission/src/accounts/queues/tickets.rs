@@ -75,8 +75,8 @@ impl Queues {
         }
     }
 
-    /// Updates a waiting call in its account queues when its caller changes between active, sleeping and lapsed, and
-    /// schedules an immediate check of which calls fit in those queues.
+    /// Updates a waiting call in its account queues when its presence changes, and schedules an immediate check of
+    /// which calls fit in those queues.
     pub(crate) fn update(&mut self, now: Time, listed: Listed<'_>, from: Presence, to: Presence) {
         self.shift(listed, from, to);
         for place in &listed.positions.places {
@@ -152,7 +152,9 @@ impl Queues {
             .filter(|_| blocked_at.is_none_or(|stop| stop.is_shared))
         {
             match to {
-                Presence::Active | Presence::Sleeping => backlog.insert((rank, serial), key),
+                Presence::Active | Presence::Sleeping | Presence::Awaited => {
+                    backlog.insert((rank, serial), key)
+                }
                 Presence::Lapsed => backlog.remove(&(rank, serial)),
             };
         }

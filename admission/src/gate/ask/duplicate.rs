@@ -66,7 +66,9 @@ impl Target {
             let wait = self.wait_of(now, ask.member.rank, ticket);
             let retry_in = match ticket.presence {
                 Presence::Lapsed => self.sleep(&wait),
-                Presence::Active | Presence::Sleeping => ticket.due.since(now).max(RETRY_IN_MIN),
+                Presence::Active | Presence::Sleeping | Presence::Awaited => {
+                    ticket.due.since(now).max(RETRY_IN_MIN)
+                }
             };
             return Some(AdmitOutcome::Deferred(self.deferred(
                 &wait,

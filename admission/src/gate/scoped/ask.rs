@@ -96,8 +96,11 @@ impl Target {
                     None => self.meters.time_to_free(claim.charge.certain()),
                 };
                 let due = now.after(answer.retry_in);
-                let appointment =
+                let mut appointment =
                     self.appointment_of(now, ask, &claim, Return { due, is_early }, building);
+                if blocked_at.is_some() && !ask.wake && self.rules.holds_back_blocked_sleepers() {
+                    appointment = appointment.of_blocked_sleeper(now);
+                }
                 self.keep_places(now, &call, blocked_at, appointment);
                 self.fair_queue.count(ask.member.rank, Event::Deferred);
                 Ok(AdmitOutcome::Deferred(Deferred {
@@ -155,7 +158,9 @@ impl Target {
         let target_wait = self.wait(now, ask.member.rank, claim.place, &claim.charge);
         let retry_in = match ticket.presence {
             Presence::Lapsed => RETRY_IN_MIN,
-            Presence::Active | Presence::Sleeping => ticket.due.since(now).max(RETRY_IN_MIN),
+            Presence::Active | Presence::Sleeping | Presence::Awaited => {
+                ticket.due.since(now).max(RETRY_IN_MIN)
+            }
         };
         let answer = self.deferred_by(now, ask, &self.progress(now, &call), &target_wait, retry_in);
         Some(AdmitOutcome::Deferred(Deferred {

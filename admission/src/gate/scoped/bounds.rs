@@ -75,11 +75,13 @@ impl Target {
 
     /// Takes a call out of all queues. Its ticket stays until its caller is due back, to be told.
     pub(super) fn shed(&mut self, now: Time, key: AdmissionKey) {
-        let (kept_for, mut woken) = (self.place_until(0), None);
+        let active = self
+            .calls
+            .ticket(key)
+            .filter(|it| it.presence == Presence::Active);
+        let woken = active.map(|it| it.place.serial);
+        self.lapse_early(now, key);
         self.change_ticket(now, key, |ticket| {
-            woken = (ticket.presence == Presence::Active).then_some(ticket.place.serial);
-            (ticket.presence, ticket.check_at) =
-                (Presence::Lapsed, ticket.due.max(now).after(kept_for));
             if let Some(positions) = &mut ticket.positions {
                 positions.is_shed = true;
             }

@@ -7,8 +7,8 @@
 //! - `routing/` chooses the upstream of a routed call before that, and moves it while it waits.
 //! - `reservations.rs` says in which dimensions a call is charged its upper bound.
 //! - `bounds.rs` says whether one more call may wait, and sheds another for it.
-//! - `places.rs` moves a ticket along its route: when its caller asks, when the policy changes, and when the sweep finds
-//!   that a blocked call fits or an eligible one no longer does.
+//! - `places.rs` moves a ticket along its route: when its caller asks, and when the sweep finds that a blocked call
+//!   fits or an eligible one no longer does. `requeue.rs` does so when the policy changes.
 //! - `ends.rs` frees a grant's slots and turns when it ends, `bookings.rs` books its price, and `corrections.rs`
 //!   replaces an estimate when the truth comes late.
 //! - `confined.rs` bounds what a caller that is not trusted can claim of shared limits.
@@ -25,6 +25,7 @@ mod corrections;
 mod crossing;
 mod ends;
 mod places;
+mod requeue;
 mod reservations;
 mod response;
 mod routing;

@@ -17,7 +17,6 @@ use crate::queue::Member;
 use crate::queue::ticket::{Presence, Ticket};
 use crate::types::time::Time;
 use crate::{Labels, Micros};
-use std::collections::BTreeMap;
 
 /// How far a call gets on its route.
 pub(super) struct Progress {
@@ -238,7 +237,13 @@ impl Target {
     }
 
     /// Moves a waiting call as far as it gets now, forwards or back.
-    fn reroute(&mut self, now: Time, key: AdmissionKey, labels: &Labels, routed: Option<&Routed>) {
+    pub(super) fn reroute(
+        &mut self,
+        now: Time,
+        key: AdmissionKey,
+        labels: &Labels,
+        routed: Option<&Routed>,
+    ) {
         if let Some(routed) = routed {
             return self.reroute_routed(now, key, (labels, routed));
         }
@@ -249,69 +254,6 @@ impl Target {
                 .map(|(position, _)| position);
             target.keep_places(now, call, blocked_at, appointment);
         });
-    }
-
-    /// Before a change of the policy: puts all tickets into the target's queue alone, and returns their account positions.
-    pub(in crate::gate) fn leave_accounts(
-        &mut self,
-        now: Time,
-    ) -> BTreeMap<AdmissionKey, AccountPositions> {
-        let mut positions_by_call = BTreeMap::new();
-        if !self.policies.settings().has_accounts() {
-            return positions_by_call;
-        }
-        for key in self.waiting_by_age() {
-            let Some(positions) = self
-                .calls
-                .ticket(key)
-                .and_then(|it| it.positions.as_deref())
-            else {
-                continue;
-            };
-            let positions = positions.clone();
-            self.with_waiting(key, &positions.labels, |target, call, appointment| {
-                target.leave_places(now, call, true);
-                target.add_ticket(
-                    now,
-                    key,
-                    call.member.queue,
-                    appointment.ticket(call.claim, None),
-                );
-            });
-            positions_by_call.insert(key, positions);
-        }
-        positions_by_call
-    }
-
-    /// After a change of the policy, enters all tickets into the queues of their new accounts, oldest first. A ticket
-    /// from a policy without accounts has no labels until its caller returns.
-    pub(in crate::gate) fn enter_accounts(
-        &mut self,
-        now: Time,
-        positions_by_call: &BTreeMap<AdmissionKey, AccountPositions>,
-    ) {
-        self.adopt_grants(now);
-        if self.policies.settings().has_accounts() {
-            for key in self.waiting_by_age() {
-                let old = positions_by_call.get(&key);
-                let routed = old.and_then(|it| it.routed.as_deref());
-                self.reroute(now, key, old.map_or(&Labels::NONE, |it| &it.labels), routed);
-                if self.calls.ticket(key).is_none() {
-                    continue;
-                }
-                self.change_ticket(now, key, |ticket| {
-                    if let Some(positions) = &mut ticket.positions {
-                        positions.is_shed = old.is_some_and(|it| it.is_shed);
-                    }
-                });
-            }
-        }
-    }
-
-    fn waiting_by_age(&self) -> Vec<AdmissionKey> {
-        let mut keys = self.all_waiting();
-        keys.sort_by_cached_key(|key| self.calls.ticket(*key).map(|ticket| ticket.place.serial));
-        keys
     }
 }
 
@@ -445,9 +387,9 @@ impl Target {
         if !self.accounts.routes_fork() {
             return None;
         }
-        let ends = queues
-            .ends(id, Standing::Eligible)
-            .chain(queues.ends(id, Standing::Blocked));
+        let ends = [Standing::Eligible, Standing::Blocked, Standing::Awaited]
+            .into_iter()
+            .flat_map(|standing| queues.ends(id, standing));
         let first = ends.filter_map(|[key, _]| {
             let admission = self.calls.get(key)?;
             listed(&self.fair_queue, key, admission.queue, admission.ticket()?)
