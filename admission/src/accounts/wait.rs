@@ -438,9 +438,30 @@ impl Accounts {
             .since(now)
     }
 
+    /// How long before a blocked sleeper is due the account `stop.account` begins to keep room for it.
+    ///
+    /// That is at once if several queues contest limits of which nothing is used. Their first calls would otherwise change
+    /// as callers fall asleep, and each caller could find the turn with another queue whenever it asks.
+    pub(crate) fn awaited_for(
+        &self,
+        now: Time,
+        waiter: &Waiter<'_>,
+        stop: Stop,
+        positions: Option<&AccountPositions>,
+    ) -> Micros {
+        let ahead = || self.ahead(now, waiter, stop, positions, Among::All);
+        if self.rules.holds_back_blocked_sleepers()
+            && self.queues.has_several_of(stop.account)
+            && self.waits_only_for_unused(now, waiter, stop, &ahead())
+        {
+            return Micros::MAX;
+        }
+        self.time_to_free(waiter, stop)
+    }
+
     /// The longest time, in microseconds, that any limit of the account `stop.account` or of the whole target takes to
     /// allow the call's lowest possible cost at an even rate.
-    pub(crate) fn time_to_free(&self, waiter: &Waiter<'_>, stop: Stop) -> Micros {
+    fn time_to_free(&self, waiter: &Waiter<'_>, stop: Stop) -> Micros {
         let share = self.share(
             waiter.caller,
             stop,

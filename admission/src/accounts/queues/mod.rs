@@ -218,6 +218,12 @@ impl Queues {
         self.by_account.contains_key(&account)
     }
 
+    pub(super) fn has_several_of(&self, account: AccountKey) -> bool {
+        self.by_account
+            .get(&account)
+            .is_some_and(|it| it.queues.len() > 1)
+    }
+
     pub(super) fn blocked_on(&self, account: AccountKey) -> u64 {
         let siblings = self.by_account.get(&account);
         siblings.map_or(0, |siblings| siblings.blocked)
@@ -276,14 +282,38 @@ impl Queues {
         id: QueueId,
         standing: Standing,
     ) -> impl Iterator<Item = [AdmissionKey; 2]> {
+        self.placed_ends(id, standing).map(|(_, ends)| ends)
+    }
+
+    /// For each priority in the account queue `id`, the first of its blocked and its awaited calls together. Which call
+    /// that is must not change when a caller becomes due, or the turn could leave the queue just as that caller asks.
+    pub(crate) fn first_blocked(&self, id: QueueId) -> impl Iterator<Item = AdmissionKey> {
+        let members = self.by_id.get(id).map(|queue| &queue.members.by_place);
+        let before = move |standing, other| {
+            self.placed_ends(id, standing)
+                .filter_map(move |((rank, place), [first, _])| {
+                    let mut ahead = members?.range((other, rank, Key::FIRST)..(other, rank, place));
+                    ahead.next().is_none().then_some(first)
+                })
+        };
+        before(Standing::Blocked, Standing::Awaited)
+            .chain(before(Standing::Awaited, Standing::Blocked))
+    }
+
+    /// Like [`Queues::ends`], with the priority and the place of each first call.
+    fn placed_ends(
+        &self,
+        id: QueueId,
+        standing: Standing,
+    ) -> impl Iterator<Item = ((Rank, Key), [AdmissionKey; 2])> {
         let members = self.by_id.get(id).map(|queue| &queue.members.by_place);
         let mut from = std::ops::Bound::Included((standing, Rank::FIRST, Key::FIRST));
         std::iter::from_fn(move || {
             let mut rest = members?.range((from, std::ops::Bound::Unbounded));
-            let (&(_, rank, _), first) = rest.next().filter(|((of, ..), _)| *of == standing)?;
+            let (&(_, rank, at), first) = rest.next().filter(|((of, ..), _)| *of == standing)?;
             let (place, last) = members?.range(..=(standing, rank, Key::LAST)).next_back()?;
             from = std::ops::Bound::Excluded(*place);
-            Some([*first, *last])
+            Some(((rank, at), [*first, *last]))
         })
     }
 

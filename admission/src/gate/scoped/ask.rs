@@ -90,9 +90,15 @@ impl Target {
                     self.shed(now, victim);
                 }
                 let building = || match progress.blocked {
-                    Some((_, wait)) => self
-                        .accounts
-                        .time_to_free(&call.waiter(self.policies.settings()), wait.stop),
+                    Some((_, wait)) => {
+                        let positions = self
+                            .calls
+                            .ticket(call.key)
+                            .and_then(|it| it.positions.as_deref());
+                        let waiter = call.waiter(self.policies.settings());
+                        self.accounts
+                            .awaited_for(now, &waiter, wait.stop, positions)
+                    }
                     None => self.meters.time_to_free(claim.charge.certain()),
                 };
                 let due = now.after(answer.retry_in);

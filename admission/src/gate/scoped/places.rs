@@ -387,10 +387,8 @@ impl Target {
         if !self.accounts.routes_fork() {
             return None;
         }
-        let ends = [Standing::Eligible, Standing::Blocked, Standing::Awaited]
-            .into_iter()
-            .flat_map(|standing| queues.ends(id, standing));
-        let first = ends.filter_map(|[key, _]| {
+        let eligible = queues.ends(id, Standing::Eligible).map(|[first, _]| first);
+        let first = eligible.chain(queues.first_blocked(id)).filter_map(|key| {
             let admission = self.calls.get(key)?;
             listed(&self.fair_queue, key, admission.queue, admission.ticket()?)
         });

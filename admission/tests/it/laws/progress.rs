@@ -18,22 +18,27 @@ const MINUTE: u64 = 60_000_000;
 const PRIORITIES: [&str; 3] = ["high", "mid", "low"];
 /// The largest cost of a call, and the smallest cap.
 const COST_MAX: u64 = 3;
+/// A budget whose period outlasts all asks, and in which a call is a small part of a minute's worth.
+const BUDGET: u64 = 1_000_000;
+const BUDGET_PERIOD: u64 = 30 * 24 * 60 * MINUTE;
 
 /// Each caller's next operation, by its time and the caller's number.
 type Due = BTreeMap<(u64, u8), Operation>;
 
 /// Lets callers return when they are told, and take 4 s for a call. Each one's timer is `drift` microseconds slower than
-/// that of the one before. Returns the number of rejections, or the last asks if some calls never end.
+/// that of the one before. Returns the number of rejections, or the last asks if some calls never end. It stops early
+/// once grants have taken `enough` requests.
 fn serve_all(
     mut state: State,
     first_index: u64,
     mut due: Due,
     drift: u64,
+    mut enough: u64,
 ) -> Result<usize, String> {
     state.apply(0, state.now(), &[Calendar::default().into()]);
     let (mut rejected, mut last_asks) = (0, String::new());
     for (index, left) in (first_index..).zip((0..ASKS_MAX).rev()) {
-        let Some(((now, number), operation)) = due.pop_first() else {
+        let Some(((now, number), operation)) = due.pop_first().filter(|_| enough > 0) else {
             return Ok(rejected);
         };
         let outcome = state
@@ -63,6 +68,7 @@ fn serve_all(
                 );
             }
             AdmitOutcome::Admitted(admitted) => {
+                enough = enough.saturating_sub(admit.cost.iter().map(|(_, units)| units).sum());
                 let release = Release {
                     target: admit.target,
                     principal: admit.principal,
@@ -117,7 +123,7 @@ fn every_call_gets_an_end(history: &History, drift: u64) -> Result<(), TestCaseE
         };
         due.insert((state.now().as_micros(), number), admit.into());
     }
-    serve_all(state, entries.len() as u64 + 1, due, drift).map_err(|waiting| {
+    serve_all(state, entries.len() as u64 + 1, due, drift, u64::MAX).map_err(|waiting| {
         let log: String = entries.iter().map(describe).collect();
         TestCaseError::fail(log + &waiting)
     })?;
@@ -193,6 +199,39 @@ fn arrival() -> impl Strategy<Value = (u64, Admit)> {
         })
 }
 
+/// Applies the operations `before`, and serves the arrivals without a rejection.
+fn serve_arrivals(
+    before: &[Operation],
+    arrivals: Vec<(u64, Admit)>,
+    drift: u64,
+    enough: u64,
+) -> Result<(), TestCaseError> {
+    let mut state = State::default();
+    for outcome in state.apply(0, state.now(), before) {
+        let is_applied = matches!(
+            outcome,
+            Outcome::Admin(_)
+                | Outcome::System(_)
+                | Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(_)))
+        );
+        prop_assert!(is_applied, "{outcome:?}");
+    }
+    let due = (0..).zip(arrivals).map(|(number, (at, admit))| {
+        (
+            (at, number),
+            Admit {
+                admission_id: [number].into(),
+                ..admit
+            }
+            .into(),
+        )
+    });
+    let rejected =
+        serve_all(state, 1, due.collect(), drift, enough).map_err(TestCaseError::fail)?;
+    prop_assert_eq!(rejected, 0);
+    Ok(())
+}
+
 proptest! {
     #![proptest_config(cases(256))]
 
@@ -222,13 +261,28 @@ proptest! {
         arrivals in prop::collection::vec(arrival(), 4..=16),
         drift in prop::sample::select(&[0, 200]),
     ) {
-        let mut state = State::default();
-        let put = state.apply(0, state.now(), &[make::put("api/x", policy)]);
-        prop_assert!(matches!(put[..], [Outcome::Admin(_)]), "{put:?}");
-        let due = (0..).zip(arrivals).map(|(number, (at, admit))| {
-            ((at, number), Admit { admission_id: [number].into(), ..admit }.into())
-        });
-        let rejected = serve_all(state, 1, due.collect(), drift).map_err(TestCaseError::fail)?;
-        prop_assert_eq!(rejected, 0);
+        serve_arrivals(&[make::put("api/x", policy)], arrivals, drift, u64::MAX)?;
+    }
+
+    /// No time makes room in this budget, so only the order of the queues can end a wait.
+    #[test]
+    fn callers_on_timers_use_up_the_rest_of_a_budget(
+        mut policy in forking_policy(),
+        mut arrivals in prop::collection::vec(arrival(), 4..=16),
+        rest in COST_MAX..20,
+        drift in prop::sample::select(&[0, 200]),
+    ) {
+        let own = &mut policy.scoped_limits[0];
+        (own.kind, own.per, own.burst, own.cap) = (ScopedKind::Fixed, Some(BUDGET_PERIOD), None, BUDGET);
+        for (_, admit) in &mut arrivals {
+            admit.tenant = tenant(0);
+        }
+        let spent = Admit {
+            tenant: tenant(0),
+            priority: make::priority(PRIORITIES[0]),
+            ..crate::branch::ask(0, BUDGET - rest)
+        };
+        let before = [make::put("api/x", policy), Calendar::default().into(), spent.into()];
+        serve_arrivals(&before, arrivals, drift, rest - COST_MAX + 1)?;
     }
 }
