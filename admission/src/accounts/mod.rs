@@ -31,7 +31,7 @@
 //! | `limit.rs`, `window.rs` | what a limit keeps for all its accounts, such as the end of a fixed window |
 //! | `table/`, `counter.rs`, `balance.rs` | the use of each account, and what it has left |
 //! | `notices.rs` | which thresholds an account has passed |
-//! | `wait.rs`, `wait/costs.rs` | when a call fits, and what its limits say about its cost |
+//! | `wait.rs`, `wait/` | when a call fits, who goes before it, and what its limits say about its cost |
 //! | `queues/`, `places.rs` | who waits, and in which order |
 //! | `debit.rs`, `slots.rs` | what a grant has charged, and when its slots lapse |
 //! | `prepaid.rs` | how many calls one grant may have, and what its steps correct |

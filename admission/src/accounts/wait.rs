@@ -1,10 +1,10 @@
 //! Computes when a call fits into an account, behind the calls ahead of it in the account's queue.
 
+mod ahead;
 mod costs;
 
 use super::counter::Need;
 use super::limit::Tracked;
-use super::queues::precedence;
 use super::table::Account;
 use super::tenants::AccountTerms;
 use super::{AccountPositions, AccountRoute, Accounts, Caller, Stop, Waiter};
@@ -15,7 +15,6 @@ use crate::planted::Bug;
 use crate::providers::Obstacle;
 use crate::queue::Among;
 use crate::queue::order::Sums;
-use crate::queue::ticket::Place;
 use crate::types::time::Time;
 use crate::types::units::{Units, at};
 use crate::{EnforcedBy, Extent, Micros, Policy, Rejected, ScopedKind, ScopedLimit};
@@ -263,63 +262,6 @@ impl Accounts {
         }
     }
 
-    /// Sums the costs and the number of the calls that go before this call in the account `stop.account`: those ahead
-    /// in its own queue, and the first call of one other queue of that account if the call has to give way to it. `among`
-    /// says whether sleeping callers count. A call without a place in `positions` counts as a new one.
-    pub(super) fn ahead(
-        &self,
-        now: Time,
-        waiter: &Waiter<'_>,
-        stop: Stop,
-        positions: Option<&AccountPositions>,
-        among: Among,
-    ) -> Sums {
-        let Waiter { member, serial, .. } = *waiter;
-        let ahead = self
-            .queues
-            .order(stop.queue)
-            .map_or_else(Sums::default, |order| {
-                let place = positions.and_then(|positions| positions.place_in(stop.queue));
-                let next = || order.next_place(member, self.rules).tag;
-                let tag = place.map_or_else(next, |place| place.tag);
-                order.ahead(member.rank, Place { tag, serial }, among)
-            });
-        let before = precedence(waiter.caller.policy, member.rank, serial);
-        let Some(units) = self.queues.head_before(stop, before, ahead.count == 0) else {
-            return ahead;
-        };
-        let mut with_head = Sums {
-            units: *units,
-            share: 0,
-            count: 1,
-        };
-        with_head.add(&ahead);
-        let keeps_turn = self.rules.keeps_turns_in_unused_limits()
-            && positions.is_some_and(|it| it.is_eligible_in(stop.queue))
-            && self.waits_only_for_unused(now, waiter, stop, &with_head);
-        if keeps_turn { ahead } else { with_head }
-    }
-
-    /// True if some limits of the account `stop.account` have no room for a call behind those `ahead`, and nothing is
-    /// used of any of them. Time then makes no more room, and only a grant can end the wait.
-    fn waits_only_for_unused(
-        &self,
-        now: Time,
-        waiter: &Waiter<'_>,
-        stop: Stop,
-        ahead: &Sums,
-    ) -> bool {
-        let Waiter { caller, charge, .. } = *waiter;
-        let account = self.table.get(stop.account);
-        let full = self
-            .enforced(caller.policy, stop)
-            .filter(|&(_, tracked, limit)| {
-                let start = self.earliest(now, caller, (tracked, limit), account, charge, ahead);
-                start.since(now) > tracked.reach(caller.policy)
-            });
-        full.map(|(_, tracked, _)| tracked.used(now, account)).max() == Some(0)
-    }
-
     fn delay(
         &self,
         now: Time,
@@ -436,40 +378,6 @@ impl Accounts {
         resets
             .fold(self.start(now, caller, wait, charge), Time::max)
             .since(now)
-    }
-
-    /// How long before a blocked sleeper is due the account `stop.account` begins to keep room for it.
-    ///
-    /// That is at once if several queues contest limits of which nothing is used. Their first calls would otherwise change
-    /// as callers fall asleep, and each caller could find the turn with another queue whenever it asks.
-    pub(crate) fn awaited_for(
-        &self,
-        now: Time,
-        waiter: &Waiter<'_>,
-        stop: Stop,
-        positions: Option<&AccountPositions>,
-    ) -> Micros {
-        let ahead = || self.ahead(now, waiter, stop, positions, Among::All);
-        if self.rules.holds_back_blocked_sleepers()
-            && self.queues.has_several_of(stop.account)
-            && self.waits_only_for_unused(now, waiter, stop, &ahead())
-        {
-            return Micros::MAX;
-        }
-        self.time_to_free(waiter, stop)
-    }
-
-    /// The longest time, in microseconds, that any limit of the account `stop.account` or of the whole target takes to
-    /// allow the call's lowest possible cost at an even rate.
-    fn time_to_free(&self, waiter: &Waiter<'_>, stop: Stop) -> Micros {
-        let share = self.share(
-            waiter.caller,
-            stop,
-            waiter.charge.certain(),
-            waiter.share,
-            waiter.holding,
-        );
-        share.as_nanos().unsigned_abs() / 1_000
     }
 
     /// Describes `policy.scoped_limits[position]` for the answer to a call that it defers: which calls it counts

@@ -7,7 +7,7 @@ use crate::calls::AdmissionKey;
 use crate::gate::Target;
 use crate::gate::ask::earliest_start::{EarliestStart, Wait};
 use crate::gate::ask::{Ask, Claim};
-use crate::gate::waiting::Return;
+use crate::gate::waiting::{Appointment, Return};
 use crate::limits::{HOLDING_START, RETRY_IN_MIN, WAKE_GRACE};
 use crate::meters::Start;
 use crate::queue::Event;
@@ -89,24 +89,11 @@ impl Target {
                 if let Some(victim) = victim {
                     self.shed(now, victim);
                 }
-                let building = || match progress.blocked {
-                    Some((_, wait)) => {
-                        let positions = self
-                            .calls
-                            .ticket(call.key)
-                            .and_then(|it| it.positions.as_deref());
-                        let waiter = call.waiter(self.policies.settings());
-                        self.accounts
-                            .awaited_for(now, &waiter, wait.stop, positions)
-                    }
-                    None => self.meters.time_to_free(claim.charge.certain()),
+                let back = Return {
+                    due: now.after(answer.retry_in),
+                    is_early,
                 };
-                let due = now.after(answer.retry_in);
-                let mut appointment =
-                    self.appointment_of(now, ask, &claim, Return { due, is_early }, building);
-                if blocked_at.is_some() && !ask.wake && self.rules.holds_back_blocked_sleepers() {
-                    appointment = appointment.of_blocked_sleeper(now);
-                }
+                let appointment = self.appointment_after(now, ask, &call, &progress, back);
                 self.keep_places(now, &call, blocked_at, appointment);
                 self.fair_queue.count(ask.member.rank, Event::Deferred);
                 Ok(AdmitOutcome::Deferred(Deferred {
@@ -119,6 +106,32 @@ impl Target {
                 Err(rejected)
             }
         }
+    }
+
+    /// The appointment of a call that has made this `progress`, and whose caller is told to come `back`.
+    fn appointment_after(
+        &self,
+        now: Time,
+        ask: &Ask<'_>,
+        call: &Call<'_>,
+        progress: &Progress,
+        back: Return,
+    ) -> Appointment {
+        let building = || match progress.blocked {
+            Some((_, wait)) => {
+                let ticket = self.calls.ticket(call.key);
+                let positions = ticket.and_then(|it| it.positions.as_deref());
+                let waiter = call.waiter(self.policies.settings());
+                self.accounts
+                    .awaited_for(now, &waiter, wait.stop, positions)
+            }
+            None => self.meters.time_to_free(call.claim.charge.certain()),
+        };
+        let appointment = self.appointment_of(now, ask, call.claim, back, building);
+        if progress.blocked.is_some() && !ask.wake && self.rules.holds_back_blocked_sleepers() {
+            return appointment.of_blocked_sleeper(now);
+        }
+        appointment
     }
 
     /// The answer to a dry run.
