@@ -3,6 +3,7 @@
 use crate::Micros;
 use crate::accounts::queues::precedence;
 use crate::accounts::{AccountPositions, Accounts, Stop, Waiter};
+use crate::limits::RETRY_IN_MAX;
 use crate::queue::Among;
 use crate::queue::order::Sums;
 use crate::queue::ticket::Place;
@@ -66,9 +67,25 @@ impl Accounts {
         full.map(|(_, tracked, _)| tracked.used(now, account)).max() == Some(0)
     }
 
+    /// True if the account `stop.account` has room for a call, but not also for those `ahead`, and time does not change that
+    /// within a caller's longest sleep. That is so at the end of a budget, and under a limit that few calls fill.
+    fn waits_only_for_turn(
+        &self,
+        now: Time,
+        waiter: &Waiter<'_>,
+        stop: Stop,
+        ahead: &Sums,
+    ) -> bool {
+        let delay = |ahead| self.delay(now, waiter.caller, stop, waiter.charge, ahead);
+        let (behind, nobody) = (delay(ahead), Sums::default());
+        let is_long = behind.until_grant > RETRY_IN_MAX && !behind.is_for_slots;
+        (is_long && delay(&nobody).until_grant == 0)
+            || self.waits_only_for_unused(now, waiter, stop, ahead)
+    }
+
     /// How long before a blocked sleeper is due the account `stop.account` begins to keep room for it.
     ///
-    /// That is at once if several queues contest limits of which nothing is used. Their first calls would otherwise change
+    /// That is at once if several queues contest room to which time adds nothing. Their first calls would otherwise change
     /// as callers fall asleep, and each caller could find the turn with another queue whenever it asks.
     pub(crate) fn awaited_for(
         &self,
@@ -80,7 +97,7 @@ impl Accounts {
         let ahead = || self.ahead(now, waiter, stop, positions, Among::All);
         if self.rules.holds_back_blocked_sleepers()
             && self.queues.has_several_of(stop.account)
-            && self.waits_only_for_unused(now, waiter, stop, &ahead())
+            && self.waits_only_for_turn(now, waiter, stop, &ahead())
         {
             return Micros::MAX;
         }

@@ -16,6 +16,8 @@ const ASKS_MAX: usize = 20_000;
 const ASKS_SHOWN: usize = 16;
 const MINUTE: u64 = 60_000_000;
 const PRIORITIES: [&str; 3] = ["high", "mid", "low"];
+/// The number for which [`labels`] names no model.
+const NO_MODEL: usize = 5;
 /// The largest cost of a call, and the smallest cap.
 const COST_MAX: u64 = 3;
 /// A budget whose period outlasts all asks, and in which a call is a small part of a minute's worth.
@@ -177,6 +179,16 @@ fn forking_policy() -> impl Strategy<Value = Policy> {
     )
 }
 
+/// The first ask of a call, for the tenant and the model with these numbers.
+fn call(of: usize, priority: &str, model: usize, cost: u64) -> Admit {
+    Admit {
+        tenant: tenant(of),
+        priority: make::priority(priority),
+        labels: labels(model),
+        ..crate::branch::ask(0, cost)
+    }
+}
+
 /// A first ask and its time.
 fn arrival() -> impl Strategy<Value = (u64, Admit)> {
     let times = prop_oneof![Just(0), 0..MINUTE];
@@ -188,15 +200,7 @@ fn arrival() -> impl Strategy<Value = (u64, Admit)> {
         0..6usize,
         1..=COST_MAX,
     )
-        .prop_map(|(at, of, priority, model, cost)| {
-            let admit = Admit {
-                tenant: tenant(of),
-                priority: make::priority(priority),
-                labels: labels(model),
-                ..crate::branch::ask(0, cost)
-            };
-            (at, admit)
-        })
+        .prop_map(|(at, of, priority, model, cost)| (at, call(of, priority, model, cost)))
 }
 
 /// Applies the operations `before`, and serves the arrivals without a rejection.
@@ -232,6 +236,61 @@ fn serve_arrivals(
     Ok(())
 }
 
+fn budget_kind() -> impl Strategy<Value = ScopedKind> {
+    prop::sample::select(&[ScopedKind::Fixed, ScopedKind::Sliding])
+}
+
+/// Serves the arrivals from the `rest` of one tenant's budget. No time makes room in it, so only the order of the queues
+/// can end a wait.
+fn use_up_budget(
+    mut policy: Policy,
+    mut arrivals: Vec<(u64, Admit)>,
+    (kind, rest): (ScopedKind, u64),
+    drift: u64,
+) -> Result<(), TestCaseError> {
+    let own = &mut policy.scoped_limits[0];
+    (own.kind, own.per, own.burst, own.cap) = (kind, Some(BUDGET_PERIOD), None, BUDGET);
+    for (_, admit) in &mut arrivals {
+        admit.tenant = tenant(0);
+    }
+    let spent = call(0, PRIORITIES[0], NO_MODEL, BUDGET - rest);
+    let before = [
+        make::put("api/x", policy),
+        Calendar::default().into(),
+        spent.into(),
+    ];
+    serve_arrivals(&before, arrivals, drift, rest - COST_MAX + 1)
+}
+
+/// Variations of a case in which four calls for two models contest both the rest of a budget and a limit that takes one
+/// of them. Fewer than one in 100,000 cases that are drawn freely lets the turn go round among such calls.
+fn near_circle() -> impl Strategy<Value = (Policy, Vec<(u64, Admit)>)> {
+    // The time, the priority, the model and the cost of each call.
+    let calls = [
+        (30_463_062, "high", 0, 2),
+        (0, "mid", 0, 2),
+        (0, "low", 2, 3),
+        (51_965_641, "low", NO_MODEL, 2),
+        (41_217_851, "high", 1, 3),
+        (31_170_753, "low", 0, 2),
+        (25_787_093, "mid", 2, 1),
+        (0, "low", 1, 3),
+        (49_886_565, "mid", 0, 3),
+        (0, "low", NO_MODEL, 3),
+        (0, "low", 2, 1),
+    ];
+    let arrivals = calls.map(|(at, priority, model, cost)| {
+        prop_oneof![6 => Just((at, call(0, priority, model, cost))), 1 => arrival()]
+    });
+    let policy = forking_policy().prop_map(|mut policy| {
+        let first = &mut policy.scoped_limits[1];
+        (first.kind, first.cap) = (ScopedKind::Sliding, COST_MAX + 1);
+        (first.per, first.burst) = (Some(2 * MINUTE), None);
+        policy
+    });
+    (policy, Vec::from(arrivals))
+}
+
 proptest! {
     #![proptest_config(cases(256))]
 
@@ -264,26 +323,25 @@ proptest! {
         serve_arrivals(&[make::put("api/x", policy)], arrivals, drift, u64::MAX)?;
     }
 
-    /// No time makes room in this budget, so only the order of the queues can end a wait.
     #[test]
-    #[ignore = "known fault: in rare cases callers on timers leave the rest of a budget unused"]
     fn callers_on_timers_use_up_the_rest_of_a_budget(
-        mut policy in forking_policy(),
-        mut arrivals in prop::collection::vec(arrival(), 4..=16),
-        rest in COST_MAX..20,
+        policy in forking_policy(),
+        arrivals in prop::collection::vec(arrival(), 4..=16),
+        budget in (budget_kind(), COST_MAX..20),
         drift in prop::sample::select(&[0, 200]),
     ) {
-        let own = &mut policy.scoped_limits[0];
-        (own.kind, own.per, own.burst, own.cap) = (ScopedKind::Fixed, Some(BUDGET_PERIOD), None, BUDGET);
-        for (_, admit) in &mut arrivals {
-            admit.tenant = tenant(0);
-        }
-        let spent = Admit {
-            tenant: tenant(0),
-            priority: make::priority(PRIORITIES[0]),
-            ..crate::branch::ask(0, BUDGET - rest)
-        };
-        let before = [make::put("api/x", policy), Calendar::default().into(), spent.into()];
-        serve_arrivals(&before, arrivals, drift, rest - COST_MAX + 1)?;
+        use_up_budget(policy, arrivals, budget, drift)?;
+    }
+}
+
+proptest! {
+    #![proptest_config(cases(500))]
+
+    #[test]
+    fn callers_on_timers_do_not_pass_the_turn_in_a_circle(
+        (policy, arrivals) in near_circle(),
+        budget in (budget_kind(), prop_oneof![Just(19), 15..24u64]),
+    ) {
+        use_up_budget(policy, arrivals, budget, 0)?;
     }
 }
