@@ -20,8 +20,8 @@
 //!
 //! Which call that is changes whenever callers sleep or are blocked further on, so the turn could pass back and forth
 //! without a grant. A call that is eligible therefore stays so while nothing is used of the contested limits. After one
-//! grant it gives way again, or the small calls of several queues could together take the room of a large one. For the
-//! same reason, a blocked call that waits only for its turn counts in its queue while its caller sleeps.
+//! grant it gives way again, or the small calls of several queues could together take the room of a large one.
+//! A caller that falls asleep does not pass the turn on either, while the limits are unused or only their last room is left.
 //!
 //! # Parts
 //!

@@ -114,6 +114,12 @@ impl AccountPositions {
             .position(|it| it.stop.account == stop.account)
     }
 
+    /// The index of the place at which the call is blocked, unless it has passed a shared account to get there.
+    pub(crate) fn blocked_before_shared(&self) -> Option<usize> {
+        let (_, passed) = self.places.split_last().filter(|_| self.is_blocked)?;
+        (!passed.iter().any(|it| it.stop.is_shared)).then_some(passed.len())
+    }
+
     /// True if the call has a place in this account queue, and is not blocked there.
     pub(crate) fn is_eligible_in(&self, queue: QueueId) -> bool {
         self.place_in(queue).is_some() && self.blocked_at().is_none_or(|at| at.queue != queue)

@@ -69,8 +69,7 @@ impl Appointment {
         self
     }
 
-    /// The ticket for a claim. Only a blocked one can be awaited, so any other sleeps instead, as all do while the
-    /// policy changes.
+    /// The ticket for a claim. Only a blocked one can be awaited, so any other sleeps instead.
     pub(super) fn ticket(self, claim: &Claim, positions: Option<Box<AccountPositions>>) -> Ticket {
         let Appointment {
             due,
@@ -125,7 +124,7 @@ impl Target {
         }
     }
 
-    /// The appointment of a caller that is told to come `back`. `building` is how long its cost takes to become free.
+    /// The appointment of a caller that is told to come `back`. `building` is how long before that others leave room for it.
     pub(super) fn appointment_of(
         &self,
         now: Time,
@@ -184,8 +183,8 @@ impl Target {
 
     /// The serial numbers and keys of the tickets that have been active since `until` or longer, and are not due yet.
     ///
-    /// A ticket does not say why it is active. So a large call on a timer is among them while its room builds up, and
-    /// has that room kept again from its next ask on.
+    /// A ticket does not say why it is active. So a large call on a timer is among them while its room builds up, unless it is
+    /// [awaited](Presence::Awaited), and has that room kept again from its next ask on.
     pub(crate) fn inherited(
         &self,
         now: Time,

@@ -229,6 +229,12 @@ impl Queues {
         siblings.map_or(0, |siblings| siblings.blocked)
     }
 
+    /// The cost of the foremost head (first call) among an account's queues; `None` if none has a head.
+    pub(super) fn first_head(&self, account: AccountKey) -> Option<Units> {
+        let (_, id) = self.by_account.get(&account)?.queues.first()?;
+        Some(self.by_id.get(*id)?.head?.units)
+    }
+
     /// The cost for which a call must leave room in the account `stop.account`: that of the foremost head (first call)
     /// among the account's other queues. `None` if no such head goes before the call, whose precedence is `before`.
     ///

@@ -67,26 +67,29 @@ impl Accounts {
         full.map(|(_, tracked, _)| tracked.used(now, account)).max() == Some(0)
     }
 
-    /// True if the account `stop.account` has room for a call, but not also for those `ahead`, and time does not change that
-    /// within a caller's longest sleep. That is so at the end of a budget, and under a limit that few calls fill.
-    fn waits_only_for_turn(
-        &self,
-        now: Time,
-        waiter: &Waiter<'_>,
-        stop: Stop,
-        ahead: &Sums,
-    ) -> bool {
-        let delay = |ahead| self.delay(now, waiter.caller, stop, waiter.charge, ahead);
-        let (behind, nobody) = (delay(ahead), Sums::default());
-        let is_long = behind.until_grant > RETRY_IN_MAX && !behind.is_for_slots;
-        (is_long && delay(&nobody).until_grant == 0)
-            || self.waits_only_for_unused(now, waiter, stop, ahead)
+    /// True if the account `stop.account` has room for a call, but not also for those `ahead` within a caller's longest
+    /// sleep, as at the end of a budget. A wait for slots is only an estimate, and does not count. Nor does a wait behind a
+    /// first call that has no room itself, which no order of the queues would end.
+    fn contests_last_room(&self, now: Time, waiter: &Waiter<'_>, stop: Stop, ahead: &Sums) -> bool {
+        let delay = |ahead: &Sums| self.delay(now, waiter.caller, stop, waiter.charge, ahead);
+        let in_order = delay(ahead);
+        // With the call's own cost, this adds up to the larger of that and the first call's, in each dimension.
+        let mut excess = Sums {
+            units: self.queues.first_head(stop.account).unwrap_or_default(),
+            ..Sums::default()
+        };
+        for (units, own) in excess.units.iter_mut().zip(&waiter.charge.units) {
+            *units = units.saturating_sub(*own);
+        }
+        in_order.until_grant > RETRY_IN_MAX
+            && !in_order.is_for_slots
+            && delay(&excess).until_grant == 0
     }
 
     /// How long before a blocked sleeper is due the account `stop.account` begins to keep room for it.
     ///
-    /// That is at once if several queues contest room to which time adds nothing. Their first calls would otherwise change
-    /// as callers fall asleep, and each caller could find the turn with another queue whenever it asks.
+    /// That is its whole sleep, `Micros::MAX`, if several queues contest room to which time adds nothing. Their first calls
+    /// would otherwise change as callers fall asleep, and each caller could find the turn with another queue whenever it asks.
     pub(crate) fn awaited_for(
         &self,
         now: Time,
@@ -94,12 +97,13 @@ impl Accounts {
         stop: Stop,
         positions: Option<&AccountPositions>,
     ) -> Micros {
-        let ahead = || self.ahead(now, waiter, stop, positions, Among::All);
-        if self.rules.holds_back_blocked_sleepers()
-            && self.queues.has_several_of(stop.account)
-            && self.waits_only_for_turn(now, waiter, stop, &ahead())
-        {
-            return Micros::MAX;
+        if self.rules.holds_back_blocked_sleepers() && self.queues.has_several_of(stop.account) {
+            let ahead = self.ahead(now, waiter, stop, positions, Among::All);
+            if self.waits_only_for_unused(now, waiter, stop, &ahead)
+                || self.contests_last_room(now, waiter, stop, &ahead)
+            {
+                return Micros::MAX;
+            }
         }
         self.time_to_free(waiter, stop)
     }

@@ -63,6 +63,7 @@ impl Target {
             let (Some(old), Some(ticket)) = (old, self.calls.ticket(key)) else {
                 continue;
             };
+            // `leave_accounts` has turned the awaited tickets into sleeping ones.
             if let Some(stop) = old.blocked_at()
                 && ticket.presence == Presence::Sleeping
                 && self.rules.holds_back_blocked_sleepers()
@@ -78,11 +79,12 @@ impl Target {
     }
 
     /// After a change of the policy, blocks a sleeper again at the account for which it has `waited`, since others would
-    /// wait for it anywhere further on. Its ticket lapses if it has no place in that account any more.
+    /// wait for it anywhere further on. Without a place in that account, it stays where it is blocked now if it has passed no
+    /// shared account to get there. Otherwise its ticket lapses.
     fn hold_back(&mut self, now: Time, key: AdmissionKey, waited: Stop) {
         let positions = self.calls.ticket(key).and_then(|it| it.positions.clone());
-        let Some((at, positions)) = positions.and_then(|it| Some((it.index_of(waited)?, it)))
-        else {
+        let held_at = |it: &AccountPositions| it.index_of(waited).or(it.blocked_before_shared());
+        let Some((at, positions)) = positions.and_then(|it| Some((held_at(&it)?, it))) else {
             return self.lapse_early(now, key);
         };
         self.with_waiting(key, &positions.labels, |target, call, appointment| {
