@@ -397,6 +397,12 @@ impl Rules {
         self.includes(Rules::V5)
     }
 
+    /// An account queue keeps its turn while the first call of any priority has passed all accounts. Before, a call that
+    /// overtook the queue's oldest one in a later account lost the turn for both.
+    pub(crate) const fn keeps_turns_of_moving_queues(self) -> bool {
+        self.includes(Rules::V5)
+    }
+
     /// A blocked call whose caller sleeps stays blocked until the caller is due. Before, a top-up or a new
     /// policy moved it on, and it then held up other tenants for up to a minute.
     pub(crate) const fn holds_back_blocked_sleepers(self) -> bool {

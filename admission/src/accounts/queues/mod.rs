@@ -11,7 +11,6 @@ pub(crate) use moves::Walk;
 
 use super::scope::AccountKey;
 use super::{AccountPositions, Stop};
-use crate::Policy;
 use crate::calls::AdmissionKey;
 use crate::collections::digest_map::{DigestMap, Epoch, Record};
 use crate::collections::paged_queue::PagedQueue;
@@ -23,6 +22,7 @@ use crate::queue::ticket::{Presence, Ticket};
 use crate::queue::{FairQueue, QueueKey, Rank};
 use crate::types::time::Time;
 use crate::types::units::Units;
+use crate::{Policy, Rules};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Identifies a queue of calls that wait for one account. It is a hash of that account and of all accounts that the
@@ -47,7 +47,7 @@ pub(crate) enum Standing {
 pub(super) type Precedence = (Rank, u64);
 
 /// The first call of an account queue, as its precedence and its cost. The account's other queues leave room for it if
-/// it goes before their calls. A queue has no head while its first call is blocked at a later account.
+/// it goes before their calls. A queue has no head while it waits for a later account: see [`Head::among`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Head {
     precedence: Precedence,
@@ -373,22 +373,31 @@ impl Queues {
 
 impl Head {
     /// Chooses the head of the account queue `id`, the call for which other queues leave room, from the `first` calls
-    /// of its priorities: strict priorities first, then the oldest. `None` if there is no call, or it is blocked at a
-    /// later account.
-    pub(crate) fn among<'a>(
+    /// of its priorities: strict priorities first, then the oldest.
+    ///
+    /// If that call is blocked at a later account, one that has passed all accounts stands in for it. That one may be what
+    /// blocks it, and would otherwise lose the queue its turn by using it. `None` if there is no such call.
+    pub(crate) fn among<'a, Calls: Iterator<Item = Listed<'a>>>(
         policy: &Policy,
+        rules: Rules,
         id: QueueId,
-        first: impl Iterator<Item = Listed<'a>>,
+        first: impl Fn() -> Calls,
     ) -> Option<Head> {
         let of = |listed: &Listed<'_>| precedence(policy, listed.rank, listed.ticket.place.serial);
-        let foremost = first.min_by_key(of)?;
-        let is_stuck = foremost
-            .positions
-            .blocked_at()
-            .is_some_and(|stop| stop.queue != id);
-        (!is_stuck).then(|| Head {
+        let foremost = first().min_by_key(of)?;
+        let blocked_at = foremost.positions.blocked_at();
+        let call = if blocked_at.is_none_or(|stop| stop.queue == id) {
+            foremost
+        } else if rules.keeps_turns_of_moving_queues() {
+            first()
+                .filter(|it| !it.positions.is_blocked)
+                .min_by_key(of)?
+        } else {
+            return None;
+        };
+        Some(Head {
             precedence: of(&foremost),
-            units: foremost.ticket.units,
+            units: call.ticket.units,
         })
     }
 }

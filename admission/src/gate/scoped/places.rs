@@ -387,11 +387,15 @@ impl Target {
         if !self.accounts.routes_fork() {
             return None;
         }
-        let eligible = queues.ends(id, Standing::Eligible).map(|[first, _]| first);
-        let first = eligible.chain(queues.first_blocked(id)).filter_map(|key| {
-            let admission = self.calls.get(key)?;
-            listed(&self.fair_queue, key, admission.queue, admission.ticket()?)
-        });
-        Head::among(self.policies.settings(), id, first)
+        let eligible = || queues.ends(id, Standing::Eligible).map(|[first, _]| first);
+        let first = || {
+            eligible()
+                .chain(queues.first_blocked(id))
+                .filter_map(|key| {
+                    let admission = self.calls.get(key)?;
+                    listed(&self.fair_queue, key, admission.queue, admission.ticket()?)
+                })
+        };
+        Head::among(self.policies.settings(), self.rules, id, first)
     }
 }

@@ -262,11 +262,21 @@ fn use_up_budget(
     serve_arrivals(&before, arrivals, drift, rest - COST_MAX + 1)
 }
 
-/// Variations of a case in which four calls for two models contest both the rest of a budget and a limit that takes one
-/// of them. Fewer than one in 100,000 cases that are drawn freely lets the turn go round among such calls.
-fn near_circle() -> impl Strategy<Value = (Policy, Vec<(u64, Admit)>)> {
-    // The time, the priority, the model and the cost of each call.
-    let calls = [
+/// A case in which calls for two models contest both the rest of a budget and a limit that takes only one of them, so that
+/// the turn could go round among them. Fewer than one in 100,000 cases that are drawn freely is like that.
+struct Circle {
+    rest: u64,
+    /// The kind, the cap and the period of the limit for both models.
+    first: (ScopedKind, u64, u64),
+    /// The time, the priority, the model and the cost of each call.
+    calls: &'static [(u64, &'static str, usize, u64)],
+}
+
+/// The oldest call is blocked by the budget, and its caller falls asleep.
+const AROUND_A_SLEEPER: Circle = Circle {
+    rest: 19,
+    first: (ScopedKind::Sliding, 4, 2 * MINUTE),
+    calls: &[
         (30_463_062, "high", 0, 2),
         (0, "mid", 0, 2),
         (0, "low", 2, 3),
@@ -278,17 +288,43 @@ fn near_circle() -> impl Strategy<Value = (Policy, Vec<(u64, Admit)>)> {
         (49_886_565, "mid", 0, 3),
         (0, "low", NO_MODEL, 3),
         (0, "low", 2, 1),
-    ];
-    let arrivals = calls.map(|(at, priority, model, cost)| {
-        prop_oneof![6 => Just((at, call(0, priority, model, cost))), 1 => arrival()]
-    });
-    let policy = forking_policy().prop_map(|mut policy| {
-        let first = &mut policy.scoped_limits[1];
-        (first.kind, first.cap) = (ScopedKind::Sliding, COST_MAX + 1);
-        (first.per, first.burst) = (Some(2 * MINUTE), None);
-        policy
-    });
-    (policy, Vec::from(arrivals))
+    ],
+};
+
+/// The oldest call is overtaken by one of its own queue, and so blocked by the limit.
+const AROUND_AN_OVERTAKEN_CALL: Circle = Circle {
+    rest: 9,
+    first: (ScopedKind::Fixed, 3, MINUTE),
+    calls: &[
+        (11_393_693, "high", 1, 3),
+        (0, "low", 1, 2),
+        (0, "high", 1, 1),
+        (0, "high", 1, 1),
+        (7_697_945, "mid", 0, 1),
+        (56_604_173, "high", 0, 3),
+        (38_381_947, "mid", 1, 3),
+    ],
+};
+
+impl Circle {
+    /// Policies, arrivals and rests of the budget that differ a little from this case.
+    fn variations(self) -> impl Strategy<Value = (Policy, Vec<(u64, Admit)>, u64)> {
+        let Circle {
+            rest,
+            first: (kind, cap, per),
+            calls,
+        } = self;
+        let arrivals = calls.iter().map(|&(at, priority, model, cost)| {
+            prop_oneof![6 => Just((at, call(0, priority, model, cost))), 1 => arrival()]
+        });
+        let policy = forking_policy().prop_map(move |mut policy| {
+            let first = &mut policy.scoped_limits[1];
+            (first.kind, first.cap, first.per, first.burst) = (kind, cap, Some(per), None);
+            policy
+        });
+        let rests = prop_oneof![Just(rest), rest - 4..=rest + 4];
+        (policy, Vec::from_iter(arrivals), rests)
+    }
 }
 
 proptest! {
@@ -335,13 +371,13 @@ proptest! {
 }
 
 proptest! {
-    #![proptest_config(cases(500))]
+    #![proptest_config(cases(1_000))]
 
     #[test]
     fn callers_on_timers_do_not_pass_the_turn_in_a_circle(
-        (policy, arrivals) in near_circle(),
-        budget in (budget_kind(), prop_oneof![Just(19), 15..24u64]),
+        (policy, arrivals, rest) in prop_oneof![AROUND_A_SLEEPER.variations(), AROUND_AN_OVERTAKEN_CALL.variations()],
+        kind in budget_kind(),
     ) {
-        use_up_budget(policy, arrivals, budget, 0)?;
+        use_up_budget(policy, arrivals, (kind, rest), 0)?;
     }
 }
