@@ -263,7 +263,7 @@ fn use_up_budget(
 }
 
 /// A case in which calls for two models contest both the rest of a budget and a limit that takes only one of them, so that
-/// the turn could go round among them. Fewer than one in 100,000 cases that are drawn freely is like that.
+/// the turn could go round among them. Such cases are too rare for a usual run to draw one.
 struct Circle {
     rest: u64,
     /// The kind, the cap and the period of the limit for both models.
