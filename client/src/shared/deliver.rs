@@ -97,14 +97,15 @@ impl Shared {
                     next = Next::Stop;
                 }
             }
-            match next {
-                Next::Send(pause) => sleep(pause).await,
-                Next::Stop => {
-                    return Err(Failure {
-                        may_have_happened,
-                        ..failure
-                    });
-                }
+            if let Next::Send(pause) = next {
+                sleep(pause).await;
+            }
+            // A timer can end late. A try without any time would take effect, and yet count as failed.
+            if next == Next::Stop || Instant::now() >= until {
+                return Err(Failure {
+                    may_have_happened,
+                    ..failure
+                });
             }
             self.counters.retries.add(1);
             reason = Some(failure.message);

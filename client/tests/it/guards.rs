@@ -5,7 +5,7 @@ use super::net::Link;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
-use weir_client::limits::JOBS_IN_FLIGHT_MAX;
+use weir_client::limits::{JOBS_IN_FLIGHT_MAX, RETRY_MAX};
 use weir_client::{
     Call, Cancellation, Client, Error, Extension, Grant, Guard, Options, OptionsError, Outcome,
     Settlement,
@@ -218,6 +218,23 @@ async fn an_extension_is_retried() {
         }
     );
     assert_eq!(fake.world().extends.len(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_retry_follows_a_pause_that_ends_too_late() {
+    let fake = Fake::start();
+    let client = fake.client();
+    let guard = admitted(&client).await;
+    fake.world().leader = None;
+    let stall = async {
+        moments().await;
+        let retries = client.stats().retries;
+        tokio::time::advance(RETRY_MAX).await;
+        retries
+    };
+    let (extended, retries_in_time) = tokio::join!(biased; guard.extend(), stall);
+    assert!(extended.is_err() && retries_in_time > 0);
+    assert_eq!(client.stats().retries, retries_in_time);
 }
 
 #[tokio::test(start_paused = true)]
