@@ -6,6 +6,7 @@
 use super::fake_sessions::Opened;
 use super::net::{Link, Net};
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -174,6 +175,7 @@ pub(crate) struct Granted {
 pub(crate) struct Fake {
     pub(crate) net: Net,
     world: Arc<Mutex<World>>,
+    next_seed: Arc<AtomicU64>,
 }
 
 #[derive(Clone)]
@@ -262,6 +264,7 @@ impl Fake {
         Fake {
             net: Net::default(),
             world: Arc::new(Mutex::new(world)),
+            next_seed: Arc::new(first_seed().into()),
         }
     }
 
@@ -302,8 +305,10 @@ impl Fake {
         self.script(move |_| acts.next().unwrap_or_else(admit));
     }
 
+    /// The options of one more client, which has a seed of its own.
     pub(crate) fn options(&self) -> Options {
         Options::new(NODES)
+            .random_seed(self.next_seed.fetch_add(1, Ordering::Relaxed))
             .connector(self.net.connector())
             .transport(super::TRANSPORT)
     }
@@ -327,6 +332,13 @@ impl Fake {
         self.net.set(address(dead), Link::Dead);
         dead
     }
+}
+
+/// The clients' jitter follows the seed of all generated tests, so that a failure can be repeated.
+fn first_seed() -> u64 {
+    let seed = std::env::var("PROPTEST_RNG_SEED").map_or(1_u64, |it| it.parse().unwrap());
+    // Far from the small seeds that tests give to other clients of the same cluster.
+    seed.rotate_left(32)
 }
 
 pub(crate) fn address(node: u64) -> &'static str {
