@@ -7,7 +7,7 @@ use data_encoding::BASE64URL_NOPAD;
 use prost::Message;
 use serde_json::Value;
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
@@ -26,12 +26,46 @@ pub(super) struct Wire {
     pub(super) scene: Rc<Scene>,
     /// A connection that is kept alive, by node.
     idle: RefCell<BTreeMap<usize, Connection<TcpStream>>>,
+    /// Nodes that took no connection after the faults were over, such as those that have left the cluster.
+    unreachable: RefCell<BTreeSet<usize>>,
 }
 
 impl Wire {
     pub(super) fn new(scene: Rc<Scene>) -> Rc<Wire> {
-        let idle = RefCell::default();
-        Rc::new(Wire { scene, idle })
+        Rc::new(Wire {
+            scene,
+            idle: RefCell::default(),
+            unreachable: RefCell::default(),
+        })
+    }
+
+    /// A random node, but an unreachable one only if all are. A caller could otherwise draw those until the run ends, and
+    /// the judge would blame the cluster for a call that it was not asked about.
+    fn draw_node(&self) -> Option<usize> {
+        let all = 0..self.scene.setting.endpoints.len();
+        let mut unreachable = self.unreachable.borrow_mut();
+        if unreachable.len() == all.len() {
+            unreachable.clear();
+        }
+        let drawn = self.scene.draw(0..(all.len() - unreachable.len()) as u64);
+        all.filter(|node| !unreachable.contains(node))
+            .nth(usize::try_from(drawn).ok()?)
+    }
+
+    /// The idle connection to a node, or a new one. `None` if none is made within [`PATIENCE`].
+    async fn connection_to(&self, node: usize) -> Option<Connection<TcpStream>> {
+        if let Some(connection) = self.idle.borrow_mut().remove(&node) {
+            return Some(connection);
+        }
+        let address = self.scene.setting.endpoints.get(node)?;
+        let was_healed = self.scene.is_healed();
+        if let Ok(Ok(stream)) = timeout(PATIENCE, connect(address)).await {
+            return Some(Connection::over(stream, address));
+        }
+        if was_healed {
+            self.unreachable.borrow_mut().insert(node);
+        }
+        None
     }
 
     /// Sends once to a random node, and returns when that was and the answer. Hangs up if none comes within `patience`.
@@ -41,16 +75,8 @@ impl Wire {
         body: Value,
         patience: Duration,
     ) -> Option<(Instant, HttpReply)> {
-        let endpoints = &self.scene.setting.endpoints;
-        let node = usize::try_from(self.scene.draw(0..endpoints.len() as u64)).ok()?;
-        let (address, idle) = (endpoints.get(node)?, self.idle.borrow_mut().remove(&node));
-        let mut connection = match idle {
-            Some(connection) => connection,
-            None => {
-                let stream = timeout(PATIENCE, connect(address)).await.ok()?.ok()?;
-                Connection::over(stream, address)
-            }
-        };
+        let node = self.draw_node()?;
+        let mut connection = self.connection_to(node).await?;
         let (text, sent_at) = (body.to_string(), Instant::now());
         let id = self.scene.posted(node, path, body);
         let answer = timeout(patience, connection.post(path, &text)).await;
