@@ -162,6 +162,12 @@ impl<W> GrantCache<W> {
         self.grants.charge_of(&self.key, permit)
     }
 
+    /// Notes that a call which has just started may be sent as late as `sent_by`. Its grant then counts until that time, or
+    /// for its whole reply window if that ends sooner.
+    pub fn note_sent_by(&mut self, permit: &Permit, sent_by: Micros) {
+        self.grants.note_sent_by(permit, sent_by);
+    }
+
     /// The grant on which the call runs.
     pub fn grant_of(&self, permit: &Permit) -> Option<v1::Grant> {
         self.grants.id_of(permit)

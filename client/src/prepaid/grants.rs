@@ -225,6 +225,12 @@ impl Grants {
         true
     }
 
+    pub(super) fn note_sent_by(&mut self, permit: &Permit, sent_by: Micros) {
+        if let Some(live) = self.live.get_mut(&permit.serial) {
+            live.last_sent_at = live.last_sent_at.max(sent_by);
+        }
+    }
+
     pub(super) fn id_of(&self, permit: &Permit) -> Option<v1::Grant> {
         Some(self.live.get(&permit.serial)?.id)
     }

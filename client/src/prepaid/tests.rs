@@ -78,11 +78,18 @@ impl World {
         let seen = self.seen(permit);
         assert!(now <= seen.starts_at + WINDOW, "sent after the window");
         assert!(seen.last_step.is_none(), "sent after a step");
-        seen.last_sent_at = now;
+        seen.last_sent_at = seen.last_sent_at.max(now);
     }
 
     fn started(&mut self, permit: Permit, tokens: u64) {
         self.sent(&permit);
+        // Some calls are those of a proxy, whose answer waits at the node.
+        if tokens.is_multiple_of(7) {
+            let sent_by = self.now + WINDOW / 2;
+            self.cache.note_sent_by(&permit, sent_by);
+            let seen = self.seen(&permit);
+            seen.last_sent_at = sent_by.min(seen.starts_at + WINDOW);
+        }
         let part = self.cache.charged(&permit)["tokens"];
         assert_eq!(part, 3 * tokens, "the estimate is the bound");
         let seen = self.seen(&permit);

@@ -54,11 +54,12 @@ pub(super) fn starts_too_late(admitted: &v1::Admitted) -> v1::Rejected {
 }
 
 impl Delegate {
-    /// Names a proxy's call, and gives it its deadline.
+    /// Marks a call as a proxy's, names it, and gives it its deadline.
     ///
     /// Each request is a new attempt. Otherwise a user who repeats an `id` would have the earlier charge taken back, although that
     /// call was sent. Without an id nobody can return to a place, so the call only gets one if it can start within its wait.
     pub(crate) fn name_proxied(&self, call: &mut Call, id: Option<String>) {
+        call.is_proxied = true;
         call.deadline = id.is_none().then_some(call.wait);
         call.naming = Naming {
             attempt: id.is_some().then(|| self.random_name()),

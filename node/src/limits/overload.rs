@@ -42,6 +42,8 @@ pub const RETURN_WITHIN: Duration = Duration::from_secs(15);
 pub const WINDOW_PER_LAG: u32 = 16;
 /// The shortest reply window at a node that is short of processor time: the longest that clients wait for an answer by default.
 pub const SLOW_REPLY_WINDOW: Duration = Duration::from_secs(2);
+/// The most that a node allows for its answer to a proxy to leave. The other half of [`SLOW_REPLY_WINDOW`] is for the decision.
+pub const ANSWER_DELAY_MAX: Duration = Duration::from_secs(1);
 /// An HTTP client gets a time to return with each refusal while it has at most so many asks under way. One that has more is no
 /// crowd, and would use up the times of all others.
 pub const RETURNS_PER_CLIENT_MAX: u32 = 8;

@@ -56,6 +56,11 @@ impl Limit {
         usual * WINDOW_PER_LAG
     }
 
+    /// The longest lag of this interval and the last few.
+    pub(super) fn peak_lag(&self) -> Duration {
+        (self.recent_lags.into_iter()).fold(self.interval.lag_max, Duration::max)
+    }
+
     /// Takes in an observation. Returns true if the lag has been above its target for a whole interval, which sets a limit.
     ///
     /// That time counts from the first observation, and not from the start of the lag. A process that has stood still thus

@@ -33,8 +33,9 @@ use self::limit::Limit;
 use self::load::{Counts, ShardLoad, UNLIMITED};
 use self::returns::Returns;
 use crate::limits::{
-    ASKS_IN_FLIGHT_LOW, ASKS_IN_FLIGHT_MIN, FORWARDED_ASKS_FACTOR, LAG_SAMPLE_EVERY,
-    OVERLOAD_ENDS_AFTER, OVERLOAD_INTERVAL, OVERLOAD_WARNING_EVERY, UNDER_WAY_FACTOR,
+    ANSWER_DELAY_MAX, ASKS_IN_FLIGHT_LOW, ASKS_IN_FLIGHT_MIN, FORWARDED_ASKS_FACTOR,
+    LAG_SAMPLE_EVERY, OVERLOAD_ENDS_AFTER, OVERLOAD_INTERVAL, OVERLOAD_WARNING_EVERY,
+    UNDER_WAY_FACTOR,
 };
 use crate::telemetry::metrics::OverloadMetrics;
 use std::ops::RangeInclusive;
@@ -86,6 +87,7 @@ struct Shared {
     overloaded_since_us: AtomicU64,
     observe_at_us: AtomicU64,
     reply_window_min_us: AtomicU64,
+    peak_lag_us: AtomicU64,
     control: Mutex<Control>,
     metrics: OverloadMetrics,
 }
@@ -131,6 +133,7 @@ impl Overload {
             overloaded_since_us: AtomicU64::new(0),
             observe_at_us: AtomicU64::new(0),
             reply_window_min_us: AtomicU64::new(0),
+            peak_lag_us: AtomicU64::new(0),
             control: Mutex::new(Control {
                 limit: Limit::default(),
                 returns: Returns::default(),
@@ -156,6 +159,12 @@ impl Overload {
     /// How late the slowest event loop has lately run a task, and so about how long a request has waited to be read.
     pub(crate) fn lag(&self) -> Duration {
         self.0.lag_at(Instant::now())
+    }
+
+    /// How long an answer that is ready now may wait to be written, judged by the longest recent lag.
+    pub(crate) fn answer_delay(&self) -> Duration {
+        let peak = Duration::from_micros(self.0.peak_lag_us.load(Relaxed));
+        peak.max(self.lag()).min(ANSWER_DELAY_MAX)
     }
 
     /// The line of the thread that calls this, which must serve clients.
@@ -319,8 +328,9 @@ impl Overload {
         for turns in &shared.turns {
             turns.switch(limit.is_some());
         }
-        let window_us = u64::try_from(control.limit.reply_window_min().as_micros());
-        (shared.reply_window_min_us).store(window_us.unwrap_or(u64::MAX), Relaxed);
+        let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
+        (shared.reply_window_min_us).store(micros(control.limit.reply_window_min()), Relaxed);
+        (shared.peak_lag_us).store(micros(control.limit.peak_lag()), Relaxed);
         (shared.metrics).observed(lag, shared.in_flight.total(), limit);
     }
 

@@ -45,6 +45,18 @@ fn fill(overload: &Overload, way: (Source, ShardId), is_under_way: bool) -> Vec<
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_delay_of_answers_outlasts_a_lag_for_a_while() {
+    let overload = start(1).await;
+    assert_eq!(overload.answer_delay(), Duration::ZERO);
+    stand_still(5 * ANSWER_DELAY_MAX).await;
+    sleep(3 * OVERLOAD_INTERVAL).await;
+    assert_eq!(overload.lag(), Duration::ZERO);
+    assert_eq!(overload.answer_delay(), ANSWER_DELAY_MAX);
+    sleep(5 * OVERLOAD_INTERVAL).await;
+    assert_eq!(overload.answer_delay(), Duration::ZERO);
+}
+
+#[tokio::test(start_paused = true)]
 async fn slow_answers_and_a_single_pause_cause_no_shedding() {
     let overload = start(1).await;
     let waiting = fill(&overload, FIRST, false);

@@ -1,5 +1,6 @@
-//! An overloaded node refuses requests at once.
+//! An overloaded node refuses requests at once, and allows for its own lag.
 
+use crate::process::WEIR;
 use crate::support::*;
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
@@ -7,7 +8,7 @@ use weir_admission::{
     Admit, Amounts, DimensionName, Operation, Principal, PriorityName, TargetName, TenantName,
 };
 use weir_node::dev::{Cluster, ClusterOptions};
-use weir_node::limits::SUBMISSION_OPERATIONS_MAX;
+use weir_node::limits::{LAG_SAMPLE_IDLE_EVERY, SUBMISSION_OPERATIONS_MAX};
 use weir_node::shards::Shards;
 use weir_node::shards::batch::SubmitError;
 use weir_proto::error::Reason;
@@ -210,4 +211,37 @@ async fn without_a_quorum_calls_fail_quickly() {
         break;
     }
     cluster.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_node_that_lags_counts_the_call_of_a_proxy_for_longer() {
+    // The long reply window of the other tests' policies would space the calls by itself.
+    const ONE_PER_PERIOD: &str = "
+        [[target]]
+        name = 't'
+        priority = [{ name = 'high', weight = 1 }]
+        limit = [{ dimension = 'requests', cap = 1, per = '2s', initial_use = 'empty' }]";
+    const PERIOD: Duration = Duration::from_secs(2);
+    // A node remembers a lag for longer than this, so a slow decision cannot fail the test.
+    const LAG: Duration = Duration::from_millis(400);
+    let mut cluster = weir_kit::Cluster::founded_by(1, WEIR, 1).unwrap();
+    cluster.start().await.unwrap();
+    let client = cluster.client().unwrap();
+    let policy = weir_policy::parse(ONE_PER_PERIOD).unwrap().remove(0).policy;
+    let put = async || Ok(client.put_target(TARGET, policy.clone(), None).await?);
+    cluster.retry(PATIENCE, put).await.unwrap();
+    let (node, http) = (cluster.node(1).unwrap(), reqwest::Client::new());
+    let url = format!("http://{}/v1/check", cluster.address(1));
+
+    node.pause().unwrap();
+    // The lag counts from when the next sample is due.
+    tokio::time::sleep(LAG + 2 * LAG_SAMPLE_IDLE_EVERY).await;
+    let resumed_at = Instant::now();
+    node.resume().unwrap();
+    for _ in 0..2 {
+        let check = (http.get(&url).header("weir-target", TARGET)).header("weir-wait-ms", "60000");
+        assert_eq!(check.send().await.unwrap().status(), 200);
+    }
+    let second_after = resumed_at.elapsed();
+    assert!(second_after >= PERIOD + LAG, "{second_after:?}");
 }

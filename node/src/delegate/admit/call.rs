@@ -31,6 +31,8 @@ pub(crate) struct Call {
     pub(crate) send_within: Duration,
     /// True if the caller would rather try another node than wait out an election, and has an outage mode of its own.
     pub(crate) fails_over: bool,
+    /// True if the caller is a proxy, which sends the call however late the answer comes.
+    pub(crate) is_proxied: bool,
     /// The last moment at which an answer is of use. A call that is not started by then is refused, and keeps no charge.
     pub(crate) answer_by: Option<Instant>,
     /// True to learn only whether the call would be admitted. Its permit has no grant.

@@ -58,6 +58,7 @@ pub(super) struct Admitting<'a> {
     pub(super) send_within: Duration,
     pub(super) fails_over: bool,
     pub(super) is_never_released: bool,
+    is_proxied: bool,
     answer_by: Option<Instant>,
     poll: Option<LongPoll<'a>>,
     /// The time that the node needs for itself in the reply window, if a grant has shown that the usual one is too short.
@@ -177,6 +178,7 @@ impl<'a> Admitting<'a> {
             send_within: call.send_within.max(send_within_min),
             fails_over: call.fails_over,
             is_never_released: call.is_never_released,
+            is_proxied: call.is_proxied,
             answer_by: call.answer_by,
             own_delay: Duration::ZERO,
             late_grants: 0,
@@ -228,7 +230,7 @@ impl<'a> Admitting<'a> {
     ) -> Result<Next, WireError> {
         let (asked_at, held_before) = (Instant::now(), self.cancels_on_drop);
         let waits = self.poll.is_some() && asked_at < self.wait_until;
-        let window = self.send_within + self.watch.own_delay().max(self.own_delay);
+        let window = self.time_to_send() + self.watch.own_delay().max(self.own_delay);
         let decided = self.ask(asked_at, waits, window).await;
         drop(room);
         let error = match decided {

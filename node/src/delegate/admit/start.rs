@@ -30,6 +30,18 @@ impl Admitting<'_> {
         same.cloned().unwrap_or(upstream)
     }
 
+    /// The time that the call needs from a permit given now until it is sent.
+    ///
+    /// On a busy node the answer waits for its connection's task. A client notices that and asks again, but a proxy does not,
+    /// so its call has to count for that time too.
+    pub(in crate::delegate) fn time_to_send(&self) -> Duration {
+        if !self.is_proxied {
+            return self.send_within;
+        }
+        let delay = self.delegate.shards.overload().answer_delay();
+        self.send_within.max(delay)
+    }
+
     /// Sleeps until a grant's start. `None` if too little of its reply window is left then; the next ask undoes it.
     pub(super) async fn start(
         &mut self,
@@ -45,10 +57,17 @@ impl Admitting<'_> {
         let at = Instant::now();
         let late = (at - asked_at).saturating_sub(start_in);
         let window = Duration::from_micros(admitted.reply_window_us);
-        let left = window.saturating_sub(late).min(self.send_within);
+        let needed = self.time_to_send();
+        let left = window.saturating_sub(late).min(needed);
         // A window that is shorter than wanted cannot grow, so what is left of it has to do.
         let is_bounded = micros(window) < micros(wanted);
-        if left == self.send_within || (is_bounded && left >= SEND_WITHIN_MIN) {
+        let least = if needed > self.send_within {
+            // The window may be too short only for the node's lag, which must not cost a proxy its own time.
+            self.send_within.min(window / 2)
+        } else {
+            SEND_WITHIN_MIN
+        };
+        if left == needed || (is_bounded && left >= least) {
             admitted.upstream = self.as_listed(admitted.upstream);
             let grant = Grant {
                 target: self.terms.target.clone(),

@@ -118,6 +118,8 @@ impl Admitting<'_> {
                 return None;
             }
         };
+        // Asking singly instead would add to the very lag that delays a proxy's answer.
+        (state.cache).note_sent_by(&permit, now + micros(self.time_to_send()));
         delegate.metrics.prepaid.calls.inc();
         let admitted = v1::Admitted {
             charged: state.cache.charged(&permit),
