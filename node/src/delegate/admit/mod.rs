@@ -12,19 +12,22 @@
 //! ```
 //!
 //! `call` has the question and its answers, `turn` what holds an ask back, and `start` the way from a grant to a permit.
-//! `long_poll` has the sleep of a request that waits, and `recheck` ends one whose caller loses its rights.
+//! `window` says when a grant is too late. `long_poll` has the sleep of a request that waits, and `recheck` ends one whose
+//! caller loses its rights.
 
 mod call;
 mod long_poll;
 mod recheck;
 mod start;
 mod turn;
+mod window;
 
 pub(crate) use self::call::{Admission, Call, Permit, Upstreams};
 
 use self::call::{check_ticket, check_times};
 use self::long_poll::LongPoll;
 use self::turn::{Retry, Turn};
+use self::window::WantedWindow;
 use super::identity::Identity;
 use super::outage::{Watch, is_silence};
 use super::proxied::starts_too_late;
@@ -230,7 +233,11 @@ impl<'a> Admitting<'a> {
     ) -> Result<Next, WireError> {
         let (asked_at, held_before) = (Instant::now(), self.cancels_on_drop);
         let waits = self.poll.is_some() && asked_at < self.wait_until;
-        let window = self.time_to_send() + self.watch.own_delay().max(self.own_delay);
+        let window = WantedWindow {
+            own_delay: self.watch.own_delay().max(self.own_delay),
+            send_within: self.send_within,
+            for_lag: self.time_to_send() - self.send_within,
+        };
         let decided = self.ask(asked_at, waits, window).await;
         drop(room);
         let error = match decided {
@@ -280,7 +287,7 @@ impl<'a> Admitting<'a> {
         &mut self,
         now: Instant,
         waits: bool,
-        window: Duration,
+        window: WantedWindow,
     ) -> Result<Decision, WireError> {
         // The rules take 0 for no deadline. A start within the horizon is never too late for them.
         let left = |at: Instant| micros(at.saturating_duration_since(now)).max(1);
@@ -288,7 +295,7 @@ impl<'a> Admitting<'a> {
             ask: self.identity.next_ask(),
             deadline_us: self.deadline_at.map_or(0, left),
             wake: waits,
-            answer_within_us: micros(window),
+            answer_within_us: micros(window.total()),
             ..self.terms.clone()
         };
         if let Some(poll) = &mut self.poll {
@@ -317,7 +324,7 @@ impl<'a> Admitting<'a> {
         decision: Decision,
         asked_at: Instant,
         waits: bool,
-        window: Duration,
+        window: WantedWindow,
     ) -> Result<Next, WireError> {
         (self.pause, self.undecided_since, self.last_failure) = (ASK_PAUSE_MIN, None, None);
         // A grant is a success only if it can be used.

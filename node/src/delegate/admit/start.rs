@@ -1,9 +1,9 @@
 //! From a grant to a permit: sleeps out its start delay, and judges whether it can still be used.
 
-use super::{Admitting, Permit, Retry};
+use super::{Admitting, Permit, Retry, WantedWindow};
 use crate::delegate::micros;
 use crate::delegate::seal::Grant;
-use crate::limits::{ASK_PAUSE_MAX, LATE_GRANTS_MAX, RETRY_HINT_MAX, SEND_WITHIN_MIN};
+use crate::limits::{ASK_PAUSE_MAX, LATE_GRANTS_MAX, RETRY_HINT_MAX};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use weir_proto::error::{Reason, WireError};
@@ -47,7 +47,7 @@ impl Admitting<'_> {
         &mut self,
         mut admitted: v1::Admitted,
         asked_at: Instant,
-        wanted: Duration,
+        wanted: WantedWindow,
     ) -> Result<Option<Permit>, WireError> {
         self.cancels_on_drop = true;
         let start_in = Duration::from_micros(admitted.start_in_us);
@@ -57,17 +57,7 @@ impl Admitting<'_> {
         let at = Instant::now();
         let late = (at - asked_at).saturating_sub(start_in);
         let window = Duration::from_micros(admitted.reply_window_us);
-        let needed = self.time_to_send();
-        let left = window.saturating_sub(late).min(needed);
-        // A window that is shorter than wanted cannot grow, so what is left of it has to do.
-        let is_bounded = micros(window) < micros(wanted);
-        let least = if needed > self.send_within {
-            // The window may be too short only for the node's lag, which must not cost a proxy its own time.
-            self.send_within.min(window / 2)
-        } else {
-            SEND_WITHIN_MIN
-        };
-        if left == needed || (is_bounded && left >= least) {
+        if let Some(left) = wanted.left_of(window, late, self.time_to_send()) {
             admitted.upstream = self.as_listed(admitted.upstream);
             let grant = Grant {
                 target: self.terms.target.clone(),
@@ -92,7 +82,7 @@ impl Admitting<'_> {
             return Err(WireError::new(Reason::Overloaded, message).retry_after(RETRY_HINT_MAX));
         }
         (self.own_delay, self.retry) = (late * 2, Retry::Due);
-        if is_bounded {
+        if wanted.exceeds(window) {
             // Asking at once would make the answers later still.
             sleep(self.delegate.part_of(ASK_PAUSE_MAX)).await;
         }
