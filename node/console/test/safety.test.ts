@@ -104,6 +104,8 @@ test("a page of another origin can neither change anything nor frame the console
     page.on("console", (it) => logged.push(it.text()));
     await page.goto(other);
     await until(() => logged.some((it) => it.includes("frame-ancestors")), "the refusal of the frame");
+    // The browser names a frame only once its error page has come, which may be after the message.
+    await until(() => page.frame("framed") !== null, "the frame's error page");
     assert.equal(await page.frame("framed")?.locator("#app").count(), 0);
 
     const answer = page.waitForResponse(`${api.url}v1/policy`);
