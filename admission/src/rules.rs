@@ -409,6 +409,12 @@ impl Rules {
         self.includes(Rules::V5)
     }
 
+    /// A call that is blocked behind others that do not start asks less and less often. Before, a full bucket could tell
+    /// it to return every millisecond for as long as the calls ahead were held further on, or their callers slept.
+    pub(crate) const fn backs_off_behind_held_calls(self) -> bool {
+        self.includes(Rules::V5)
+    }
+
     /// In a change of the policy, each limit inherits from its predecessors. Before, the first limit of the same shape took
     /// the use of an old one, and every new limit inherited from one that left.
     pub const fn inherits_from_predecessors(self) -> bool {

@@ -47,6 +47,18 @@ impl Accounts {
         if keeps_turn { ahead } else { with_head }
     }
 
+    /// True if time makes no more room for a call in the account `stop.account`, until a call ahead of it starts or leaves.
+    pub(crate) fn waits_for_a_grant(
+        &self,
+        now: Time,
+        waiter: &Waiter<'_>,
+        stop: Stop,
+        positions: Option<&AccountPositions>,
+    ) -> bool {
+        let ahead = self.ahead(now, waiter, stop, positions, Among::All);
+        self.waits_only_for_unused(now, waiter, stop, &ahead)
+    }
+
     /// True if some limits of the account `stop.account` have no room for a call behind those `ahead`, and nothing is
     /// used of any of them. Time then makes no more room, and only a grant can end the wait.
     fn waits_only_for_unused(

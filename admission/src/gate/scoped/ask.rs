@@ -230,7 +230,8 @@ impl Target {
                     .longest
                     .map_or(0, |it| it.shortest.time)
                     .max(target_wait.expected);
-                let (retry_in, is_early) = self.retry_blocked(&wait, later, ask);
+                let backoff_max = self.backoff_max(now, call, &wait, later);
+                let (retry_in, is_early) = self.retry_blocked(&wait, later, backoff_max, ask);
                 (
                     self.deferred_by(now, ask, progress, &target_wait, retry_in),
                     is_early,
@@ -408,7 +409,13 @@ impl Target {
     /// When a blocked caller should return. Only an operation makes its call eligible, and there may be no other than its
     /// own ask. So even one that can be woken comes in time, unless it waits for a release. True if that is
     /// [early](Return::is_early). `later` is the longest wait anywhere on its route.
-    fn retry_blocked(&self, wait: &AccountWait, later: Micros, ask: &Ask<'_>) -> (Micros, bool) {
+    fn retry_blocked(
+        &self,
+        wait: &AccountWait,
+        later: Micros,
+        backoff_max: Micros,
+        ask: &Ask<'_>,
+    ) -> (Micros, bool) {
         let (longest, shortest) = (wait.longest, wait.shortest);
         let sleep = if ask.wake && longest.is_for_slots {
             longest.time.saturating_mul(2).saturating_add(WAKE_GRACE)
@@ -430,12 +437,36 @@ impl Target {
         let least = if longest.is_for_slots {
             backoff.max(later / 2)
         } else {
-            0
+            backoff.min(backoff_max)
         };
         let sleep = sleep.max(least);
         let most = self.return_within(shortest.time, longest.time);
         let most = most.min(self.accounts.sleep_while_rising(wait).unwrap_or(most));
         (sleep.min(most).max(RETRY_IN_MIN), sleep > most)
+    }
+
+    /// How far a caller backs off that is blocked behind others. Its `wait` assumes that they start on time, and gets no
+    /// shorter while they do not. `later` is the longest wait anywhere on its route.
+    fn backoff_max(&self, now: Time, call: &Call<'_>, wait: &AccountWait, later: Micros) -> Micros {
+        if wait.ahead == 0 || !self.rules.backs_off_behind_held_calls() {
+            return 0;
+        }
+        // The caller has to return well before its start, since it has yet to take its later places.
+        let held = if later > wait.longest.time {
+            later / 2
+        } else {
+            0
+        };
+        let positions = (self.calls.ticket(call.key)).and_then(|it| it.positions.as_deref());
+        let waiter = call.waiter(self.policies.settings());
+        if self
+            .accounts
+            .waits_for_a_grant(now, &waiter, wait.stop, positions)
+        {
+            // The callers ahead may come at any moment, so this one stays within the lateness that they are allowed.
+            return held.max(self.lapse());
+        }
+        held
     }
 
     fn expected(&self, shortest: Micros, longest: Micros) -> Micros {

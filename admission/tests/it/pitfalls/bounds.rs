@@ -9,8 +9,8 @@ use weir_admission::limits::{
 };
 use weir_admission::{
     AccountsView, Admit, AdmitOutcome, DimensionName, EnforcedBy, LabelName, LabelValue, Labels,
-    LimitName, Operation, Outcome, Policy, Rejected, Report, ScopedKind, ScopedLimit, Stamp, State,
-    SystemOperation, TakeLedger, WorkerOutcome,
+    LimitName, Operation, Outcome, Policy, Rejected, Report, Rules, ScopedKind, ScopedLimit, Stamp,
+    State, SystemOperation, TakeLedger, WorkerOutcome,
 };
 
 const SECOND: u64 = 1_000_000;
@@ -175,6 +175,55 @@ fn nobody_polls_for_slots_that_are_kept_for_a_call_in_the_queue() {
     };
     assert_eq!(shard.view().blocked, 1);
     assert!(blocked.retry_in >= 10 * SECOND, "{blocked:?}");
+}
+
+#[test]
+fn nobody_polls_a_bucket_that_is_kept_for_a_call_in_the_queue() {
+    const CAP: u64 = 1_000;
+    const PERIOD: u64 = 60 * SECOND;
+    // The number of asks of a small call, while a large one of its tenant sleeps a whole period for the target.
+    let asks_under = |rules, wake, later_cap| {
+        let bucket = ScopedLimit {
+            kind: ScopedKind::Bucket,
+            per: Some(SECOND),
+            each: Some(LabelName::new("tenant").unwrap()),
+            ..limit("rate", CAP)
+        };
+        let with_cap = |cap| Policy {
+            scoped_limits: vec![bucket.clone()],
+            ..policy(vec![crate::make::limit("calls", cap, PERIOD)], &[("p", 1)])
+        };
+        let mut shard = Shard {
+            state: State::with_rules(rules),
+            index: 0,
+        };
+        shard.apply(0, &[put("t", with_cap(CAP))]);
+        for of in ["running", "waiting"] {
+            let mut large = shard.call(of);
+            large.cost = amounts(&[("calls", CAP)]);
+            shard.apply(0, &[large.into()]);
+        }
+        shard.apply(SECOND, &[put("t", with_cap(later_cap))]);
+        let (mut now, mut small) = (SECOND, shard.call("waiting"));
+        small.wake = wake;
+        while now < PERIOD {
+            let outcome = shard.apply(now, &[small.clone().into()]).remove(0);
+            let Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Deferred(deferred))) = outcome
+            else {
+                panic!("{outcome:?}");
+            };
+            now += deferred.retry_in;
+            small.ask += 1;
+        }
+        small.ask
+    };
+    // Under a raised cap, only the large call's sleep is in the way.
+    for (later_cap, asks_max) in [(CAP, 500), (100_000 * CAP, 1_000)] {
+        for wake in [false, true] {
+            let [old, new] = [Rules::V4, Rules::NEWEST].map(|it| asks_under(it, wake, later_cap));
+            assert!(old > 50_000 && new < asks_max, "{later_cap}: {old} {new}");
+        }
+    }
 }
 
 #[test]
