@@ -7,6 +7,7 @@
 //! - `routing/` chooses the upstream of a routed call before that, and moves it while it waits.
 //! - `reservations.rs` says in which dimensions a call is charged its upper bound.
 //! - `bounds.rs` says whether one more call may wait, and sheds another for it.
+//! - `retry.rs` says when a blocked caller should return.
 //! - `places.rs` moves a ticket along its route: when its caller asks, and when the sweep finds that a blocked call
 //!   fits or an eligible one no longer does. `requeue.rs` does so when the policy changes.
 //! - `ends.rs` frees a grant's slots and turns when it ends, `bookings.rs` books its price, and `corrections.rs`
@@ -28,6 +29,7 @@ mod places;
 mod requeue;
 mod reservations;
 mod response;
+mod retry;
 mod routing;
 
 pub(super) use self::confined::{Ceiling, Claimed};

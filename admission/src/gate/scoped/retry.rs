@@ -1,0 +1,88 @@
+//! When a caller that an account blocks is told to ask again.
+
+use super::Call;
+use crate::Micros;
+use crate::accounts::AccountWait;
+use crate::gate::Target;
+use crate::gate::ask::Ask;
+use crate::limits::{HOLDING_START, RETRY_IN_MIN, WAKE_GRACE};
+use crate::types::time::Time;
+
+impl Target {
+    /// When a blocked caller should return. Only an operation makes its call eligible, and there may be no other than its
+    /// own ask. So even one that can be woken comes in time, unless it waits for a release. True if that is
+    /// [early](crate::gate::waiting::Return::is_early). `later` is the longest wait anywhere on its route.
+    pub(super) fn retry_blocked(
+        &self,
+        wait: &AccountWait,
+        later: Micros,
+        backoff_max: Micros,
+        ask: &Ask<'_>,
+    ) -> (Micros, bool) {
+        let (longest, shortest) = (wait.longest, wait.shortest);
+        let sleep = if ask.wake && longest.is_for_slots {
+            longest.time.saturating_mul(2).saturating_add(WAKE_GRACE)
+        } else {
+            let expected = self.expected(shortest.time, longest.time);
+            // A meter grants ahead, so its callers can allow for their usual lateness. Others would come too early.
+            let is_paced = longest.until_grant < longest.time;
+            expected.saturating_sub(if is_paced {
+                self.fair_queue.returns().lateness()
+            } else {
+                0
+            })
+        };
+        // Slots may be kept for calls that wait further on, or held far longer than those of calls that have just failed
+        // at once. Polling for them all that time would flood the log.
+        let backoff = RETRY_IN_MIN
+            .saturating_mul(ask.id.ask.into())
+            .min(HOLDING_START);
+        let least = if longest.is_for_slots {
+            backoff.max(later / 2)
+        } else {
+            backoff.min(backoff_max)
+        };
+        let sleep = sleep.max(least);
+        let most = self.return_within(shortest.time, longest.time);
+        let most = most.min(self.accounts.sleep_while_rising(wait).unwrap_or(most));
+        (sleep.min(most).max(RETRY_IN_MIN), sleep > most)
+    }
+
+    /// How far a caller backs off that is blocked behind others. Its `wait` assumes that they start on time, and gets no
+    /// shorter while they do not. `later` is the longest wait anywhere on its route.
+    pub(super) fn backoff_max(
+        &self,
+        now: Time,
+        call: &Call<'_>,
+        wait: &AccountWait,
+        later: Micros,
+    ) -> Micros {
+        if wait.ahead == 0 || !self.rules.backs_off_behind_held_calls() {
+            return 0;
+        }
+        // The caller has to return well before its start, since it has yet to take its later places.
+        let held = if later > wait.longest.time {
+            later / 2
+        } else {
+            0
+        };
+        let positions = (self.calls.ticket(call.key)).and_then(|it| it.positions.as_deref());
+        let waiter = call.waiter(self.policies.settings());
+        if self
+            .accounts
+            .waits_for_a_grant(now, &waiter, wait.stop, positions)
+        {
+            // The callers ahead may come at any moment, so this one stays within the lateness that they are allowed.
+            return held.max(self.lapse());
+        }
+        held
+    }
+
+    fn expected(&self, shortest: Micros, longest: Micros) -> Micros {
+        shortest.saturating_add(
+            self.fair_queue
+                .returns()
+                .expected_part(longest.saturating_sub(shortest)),
+        )
+    }
+}
