@@ -79,11 +79,13 @@ impl Admitting<'_> {
         let (spent, call) = (&self.delegate.outages.spent, subject(terms));
         lock(spent).hold(call, None, now)?;
         let adjustments = self.last_adjustments().unwrap_or_default();
-        let wall = self.delegate.wall();
+        // Any time between the two readings shifts the answer against the top-up, which may be only a moment younger.
+        // In this order, a stall errs towards the customer who has paid.
+        let (wall, read_at) = (self.delegate.wall(), Instant::now());
         let mut spent = lock(spent);
         spent.forget_if(call, |hold| {
-            let learned_at =
-                micros(wall.saturating_sub(now.saturating_duration_since(hold.learned_at)));
+            let age = read_at.saturating_duration_since(hold.learned_at);
+            let learned_at = micros(wall.saturating_sub(age));
             let mut later = adjustments.iter().filter(|(it, _)| it.at > learned_at);
             later.any(|(it, quota)| makes_room(it, quota, hold, terms))
         });

@@ -14,14 +14,18 @@ const CREDIT: &str = "
     ]";
 const DOLLAR: i64 = 1_000_000;
 
-/// A check of a call that costs 50 cents.
+/// A check of a call that costs 50 cents, repeated while the node has no decision.
 async fn check(node: &Caller, tenant: &str) -> reqwest::Response {
     let request = (node.request("check"))
         .header("weir-target", TARGET)
         .header("weir-tenant", tenant)
         .header("weir-labels", "model=m")
         .header("weir-cost", "requests=1, input=500000");
-    request.send().await.unwrap()
+    let answer = async || {
+        let response = request.try_clone().unwrap().send().await.unwrap();
+        Some(response).filter(|it| it.status() != 503)
+    };
+    eventually("a decision", answer).await
 }
 
 async fn assert_payment_required(refused: reqwest::Response) {
@@ -101,6 +105,8 @@ async fn callers_learn_what_remains_and_when_to_pay_also_in_an_outage() {
     top_up(&client, "acme").await;
     for (node, left) in nodes.iter().zip([9_500_000, 9_000_000, 8_500_000]) {
         let credit = json!({"limit": "credit", "dimension": "micro_usd", "cap": 10_000_000, "remaining": left});
+        // With an id, a repeated request is not charged beside the first.
+        let priced = with(priced.clone(), json!({"id": left.to_string()}));
         assert_eq!(
             node.post("admit", &priced).await.ok()["remaining"][0],
             credit
@@ -112,19 +118,23 @@ async fn callers_learn_what_remains_and_when_to_pay_also_in_an_outage() {
     assert_eq!(passed.headers()["weir-remaining-usd"], "8.00");
     let requests = passed.headers()["ratelimit"].to_str().unwrap();
     assert!(requests.starts_with("\"monthly\";r=49"), "{requests}");
-    for tenant in ["broke", "late"] {
+    assert_payment_required(check(&node, "broke").await).await;
+    // Each pays a moment after its refusal, so that a node which misjudges their order now and then shows it.
+    let payers = Vec::from_iter((0..100).map(|it| format!("late-{it}")));
+    for tenant in &payers {
         assert_payment_required(check(&node, tenant).await).await;
+        top_up(&client, tenant).await;
     }
-    top_up(&client, "late").await;
 
     lose_quorum(&mut cluster).await;
-    let ungated = async || Some(check(&node, "late").await).filter(|it| it.status() != 503);
-    let ungated = eventually("the outage", ungated).await;
-    assert_eq!(
-        ungated.status(),
-        200,
-        "a top-up ends the node's memory of a refusal"
-    );
-    assert!(!ungated.headers().contains_key("weir-remaining-usd"));
+    for tenant in &payers {
+        let ungated = check(&node, tenant).await;
+        assert_eq!(
+            ungated.status(),
+            200,
+            "a top-up ends the node's memory of a refusal of {tenant}"
+        );
+        assert!(!ungated.headers().contains_key("weir-remaining-usd"));
+    }
     assert_payment_required(check(&node, "broke").await).await;
 }
