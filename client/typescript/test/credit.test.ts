@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import Anthropic from "@anthropic-ai/sdk";
 import OpenAI from "openai";
 import { DeniedError, refusalOf, RejectedError, UnavailableError, type WeirError } from "weir-client";
@@ -104,6 +105,20 @@ test("an outage repeats a 402, unless a call has been admitted since", async (t)
     assert.deepEqual([response.status, response.headers.get("retry-after")], [402, null]);
     assert.deepEqual([...shown(refusalOf(response)), refusalOf(response)?.credit], ["RejectedError", LIMIT, 402, true]);
   }
+});
+
+test("a grant that waited for its start does not end a refusal from that time", async (t) => {
+  const probe = touchy(t);
+  probe.fault = async () => {
+    const askedAt = performance.now();
+    plant(probe, SPENT);
+    await assert.rejects(probe.weir.admit(CALL), RejectedError);
+    await sleep(100);
+    return Response.json({ ...GRANT, waited_ms: performance.now() - askedAt });
+  };
+  assert.equal(await probe.weir.run(CALL, (grant) => grant.ungated), false);
+  probe.cut();
+  await assert.rejects(probe.weir.admit(CALL), { refuseWith: 402 });
 });
 
 test("credit that is only reserved needs no top-up", async (t) => {

@@ -255,7 +255,7 @@ export class Attempt {
       this.#refund(granted.grant);
       throw cannotRoute();
     }
-    outages.spent.admitted(chosen ? pinned(this.call, chosen) : this.call, askedAt + waitedMs, granted.charged);
+    outages.spent.admitted(chosen ? pinned(this.call, chosen) : this.call, askedAt, granted.charged);
     outages.decided(this.call);
     const lateMs = granted.lateMs();
     window.note(lateMs);

@@ -86,11 +86,14 @@ export class Spent {
     return waitMs;
   }
 
-  /** Notes a grant. What was learned since it was decided stays, and so does what it was not charged for. */
-  admitted(call: Named, decidedAt: number, charged: Readonly<Record<string, number>>): void {
+  /**
+   * Notes a grant. What was learned since its ask stays, because the grant may have taken the last of it. So does what
+   * it was not charged for.
+   */
+  admitted(call: Named, askedAt: number, charged: Readonly<Record<string, number>>): void {
     this.#calls.delete(keyOf(call));
     for (const [key, { learnedAt, dimension }] of this.#accountsOf(call)) {
-      if (learnedAt < decidedAt && (!dimension || own(charged, dimension))) this.#accounts.delete(key);
+      if (learnedAt < askedAt && (!dimension || own(charged, dimension))) this.#accounts.delete(key);
     }
   }
 
