@@ -15,6 +15,18 @@ async fn certs(ssl: &Openssl, flags: &[&str]) -> (i32, String) {
 }
 
 #[tokio::test]
+async fn new_keys_are_on_the_curve_with_quick_handshakes() {
+    let (ours, ssl) = (Authority::new().await, Openssl::new());
+    let (code, said) = ours.certs(&["--node", "1", "--client", "worker"]).await;
+    assert_eq!(code, 0, "{said}");
+    for file in ["ca.crt", "node-1.crt", "worker.crt"] {
+        ssl.write("made.crt", ours.read(file));
+        let text = ssl.text("x509 -in made.crt -noout -text");
+        assert!(text.contains("prime256v1"), "{text}");
+    }
+}
+
+#[tokio::test]
 async fn a_renewal_keeps_names_lifetime_and_mode_and_says_what_it_drops() {
     let ours = Authority::new().await;
     let issued = |stem| Issued::read(ours.pair(stem).0.as_ref()).unwrap();

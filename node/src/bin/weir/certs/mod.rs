@@ -108,7 +108,7 @@ pub(crate) fn run(args: &CertsArgs) -> anyhow::Result<Exit> {
     let mut issued = Vec::new();
     for (stem, holder) in nodes.chain(clients) {
         let terms = Terms::new(&paths(dir, &stem).0, &holder, args);
-        let key = KeyPair::generate()?;
+        let key = new_key()?;
         let cert = sign(&authority, &holder, &terms, &key)?;
         issued.push((stem, cert, key, terms.notes));
     }
@@ -175,7 +175,7 @@ fn authority(dir: &Path) -> anyhow::Result<Issuer> {
         let mut params = params(&name, Vec::new(), AUTHORITY_DAYS)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-        let key = KeyPair::generate()?;
+        let key = new_key()?;
         write_pair(dir, AUTHORITY, &params.self_signed(&key)?.pem(), &key)?;
         eprintln!(
             "created a new authority in {}; no running cluster trusts it yet",
@@ -200,6 +200,12 @@ fn params(name: &str, hosts: Vec<String>, days: u32) -> anyhow::Result<Certifica
     params.not_before = (now - BACKDATED).into();
     params.not_after = (now + DAY * days).into();
     Ok(params)
+}
+
+/// A key on P-256. OpenSSL takes over ten times as long with rcgen's default, P-384, so a client that opens many
+/// connections at once would stall, and send its granted calls late.
+fn new_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
 }
 
 /// The files of a certificate and of its key.
