@@ -152,6 +152,7 @@ EXCESSES = [
     Excess("policy file", 64 * GIB, inputs.policy_file, "policy.toml.*268435456 bytes"),
     Excess("tables in a policy", 4 * MIB, inputs.repeated("{a=1},"), "100000 dots"),
     Excess("numbers in a policy", 4 * MIB, inputs.repeated("1,"), "line 3.*limit", 768),
+    Excess("syntax errors in a policy", 4 * MIB, inputs.repeated("a\n"), "line 4, column 1", 768),
 ]
 
 REQUEST_TESTS, GATEWAY_TESTS = "node/gateway/src/request/tests/mod.rs", "node/gateway/tests/test_bounds.py"

@@ -5,10 +5,15 @@ use toml::de::DeTable;
 use toml_parser::Source;
 use toml_parser::lexer::TokenKind;
 
+/// The largest file whose syntax errors are explained. Finding a cause parses the file up to three times and keeps every
+/// error, which can take hundreds of times its size. Larger files come from programs, and rarely have such slips.
+const EXPLAINED_BYTES_MAX: usize = 256 * 1024;
+
 /// Decodes a file.
 ///
 /// # Errors
-/// It is not UTF-8, or has a syntax error with a known cause. Other errors are left to whoever parses the text.
+/// It is not UTF-8, or has at most 256 KiB and a syntax error with a known cause. Other errors are left to whoever parses
+/// the text.
 pub fn decode(bytes: &[u8]) -> Result<&str, String> {
     if let [0xff, 0xfe, ..] | [0xfe, 0xff, ..] = bytes {
         return Err("the file is UTF-16; save it as UTF-8".into());
@@ -17,6 +22,9 @@ pub fn decode(bytes: &[u8]) -> Result<&str, String> {
         let line = line_at(bytes, error.valid_up_to());
         format!("line {line}: not UTF-8; save the file as UTF-8")
     })?;
+    if text.len() > EXPLAINED_BYTES_MAX {
+        return Ok(text);
+    }
     explain_syntax(text).map_or(Ok(text), Err)
 }
 
@@ -158,6 +166,15 @@ mod tests {
             let error = decode(bytes).unwrap_err();
             assert!(error.starts_with(expected), "{error}");
         }
+    }
+
+    #[test]
+    fn a_large_file_is_left_to_the_parser() {
+        let mut text = "cap = 1,200\n".to_owned();
+        text += &"#".repeat(EXPLAINED_BYTES_MAX - text.len());
+        assert!(decode(text.as_bytes()).is_err());
+        text.push('#');
+        assert!(decode(text.as_bytes()).is_ok());
     }
 
     #[test]
