@@ -47,7 +47,7 @@ pub const APPLY_LISTED_PER_TARGET: usize = 4;
 /// Bytes that are reserved for the answer to a policy file, for each byte of the file. The answer lists every key of a new
 /// target, also those that the file leaves out.
 pub const APPLY_ANSWER_PER_BYTE: usize = 32;
-/// Policy files that a node parses at once, since each may take 450 MB. Further ones wait.
+/// Policy files that a node parses at once, since each may take 500 MiB. Further ones wait.
 pub const APPLY_PARSES_AT_ONCE: usize = 2;
 /// Mistakes of a policy file that an answer lists: more than anyone mends in one go.
 pub const APPLY_MISTAKES_MAX: usize = 100;
