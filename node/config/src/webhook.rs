@@ -164,7 +164,7 @@ pub(super) fn hide_secrets(message: &str) -> String {
     let mut shown = String::with_capacity(message.len());
     let mut is_hiding = false;
     for character in message.chars() {
-        is_hiding &= !character.is_whitespace() && character != '"';
+        is_hiding &= !character.is_ascii_whitespace() && character != '"';
         shown.push(if is_hiding { '*' } else { character });
         is_hiding |= shown.ends_with(WEBHOOK_SECRET_PREFIX) || shown.ends_with("://");
     }
@@ -184,6 +184,11 @@ mod tests {
             Ok((config, told)) => format!("{:?} {:?}", config.webhook, told.warnings()),
             Err(error) => error.to_string(),
         }
+    }
+
+    #[test]
+    fn a_no_break_space_does_not_end_a_secret() {
+        assert_eq!(super::hide_secrets("whsec_a\u{a0}b c"), "whsec_*** c");
     }
 
     #[test]
