@@ -244,6 +244,7 @@ ELSEWHERE = {
         "node/gateway/src/request/tests/encodings.rs",
         "the_window_and_the_frames_of_zstd_are_bounded",
     ),
+    "The gateway's file": ("node/tests/it/gateway_command/machine.rs", "the_file_is_bounded_with_and_without_a_node"),
     "A request's line and headers": (GATEWAY_TESTS, "test_the_default_bounds_of_a_request"),
     "A request's body, also after decoding": (GATEWAY_TESTS, "test_a_body_is_bounded_however_it_is_sent"),
     "All bodies that are held": (GATEWAY_TESTS, "test_the_bodies_of_one_tenant_and_of_all_are_bounded"),

@@ -176,6 +176,9 @@ pub const ACCOUNT_ID_BYTES_MIN: usize = 8;
 
 /// Bytes of the gateway's file. Thousands of models fit, and it ends the reading of an endless pipe.
 pub const CONFIG_FILE_BYTES_MAX: usize = 4 << 20;
+/// Dots and opening brackets in the gateway's file. Each can open a table, for which the parser takes nearly 2 kB, and a
+/// gateway parses its file again while it serves calls.
+pub const CONFIG_OPENINGS_MAX: usize = 100_000;
 /// Bytes of a file with secrets. It holds dozens of AWS's profiles with their session tokens.
 pub const KEY_FILE_BYTES_MAX: usize = 64 << 10;
 /// Default of `wait_max`. It stays below the 60 s after which boto3 and common load balancers give up.

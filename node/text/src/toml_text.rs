@@ -1,7 +1,7 @@
 //! The text of a configuration or policy file. Explains what editors, web pages and chats do to such files, where the
 //! TOML parser only says what it expected instead.
 
-use toml::de::DeTable;
+use toml::de::{DeTable, Error};
 use toml_parser::Source;
 use toml_parser::lexer::TokenKind;
 
@@ -26,6 +26,21 @@ pub fn decode(bytes: &[u8]) -> Result<&str, String> {
         return Ok(text);
     }
     explain_syntax(text).map_or(Ok(text), Err)
+}
+
+/// Parses a text.
+///
+/// # Errors
+/// The earliest error in the text. Above 256 KiB it is the first that the parser meets, which can be further down, since
+/// the parser checks the structure before the values. Printing the error quotes the text, which may hold secrets.
+pub fn parse(text: &str) -> Result<DeTable<'_>, Error> {
+    if text.len() > EXPLAINED_BYTES_MAX {
+        return Ok(DeTable::parse(text)?.into_inner());
+    }
+    let (document, errors) = DeTable::parse_recoverable(text);
+    let start = |error: &Error| error.span().map_or(usize::MAX, |it| it.start);
+    let earliest = errors.into_iter().min_by_key(start);
+    earliest.map_or(Ok(document.into_inner()), Err)
 }
 
 /// The dots and opening brackets outside strings and comments. The file has no more tables and arrays than that, and counting
@@ -56,9 +71,7 @@ fn line_at(bytes: &[u8], offset: usize) -> usize {
 
 /// The line of the first syntax error.
 fn first_wrong_line(text: &str) -> Option<usize> {
-    let (_, errors) = DeTable::parse_recoverable(text);
-    let offsets = errors.iter().filter_map(|error| Some(error.span()?.start));
-    Some(line_at(text.as_bytes(), offsets.min()?))
+    Some(line_at(text.as_bytes(), parse(text).err()?.span()?.start))
 }
 
 fn explain_syntax(text: &str) -> Option<String> {
@@ -166,6 +179,15 @@ mod tests {
             let error = decode(bytes).unwrap_err();
             assert!(error.starts_with(expected), "{error}");
         }
+    }
+
+    #[test]
+    fn only_a_small_file_is_searched_for_its_earliest_error() {
+        let mut text = "a = unquoted\n[unclosed\n".to_owned();
+        text += &"#".repeat(EXPLAINED_BYTES_MAX - text.len());
+        assert_eq!(first_wrong_line(&text), Some(1));
+        text.push('#');
+        assert_eq!(first_wrong_line(&text), Some(2));
     }
 
     #[test]

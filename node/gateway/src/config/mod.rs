@@ -26,7 +26,7 @@ mod url;
 pub use self::check::Comparison;
 pub(crate) use self::check::of_level;
 pub use self::cluster::Cluster;
-pub use self::reader::ConfigError;
+pub use self::reader::{ConfigError, decode};
 pub use self::route::{Allowed, Api, FIELDS, Route};
 pub(crate) use self::routing::PolicyUpstreams;
 pub use self::settings::{Bounds, ServerTls};
@@ -45,7 +45,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use weir_config::{LogConfig, TraceConfig};
-use weir_text::{file_arg, toml_text};
+use weir_text::file_arg;
 
 /// A documented file that names every key.
 pub const EXAMPLE: &str = include_str!("example.toml");
@@ -95,7 +95,7 @@ impl Config {
     pub fn load(path: &Path, insecure: bool) -> Result<Config, ConfigError> {
         let bytes = file_arg::read(path, CONFIG_FILE_BYTES_MAX)
             .map_err(|error| Place::of_file(path).error(format!("cannot be read: {error}")))?;
-        let text = toml_text::decode(&bytes).map_err(|it| Place::of_file(path).error(it))?;
+        let text = decode(&bytes).map_err(|it| Place::of_file(path).error(it))?;
         Config::parse(text, path, insecure)
     }
 

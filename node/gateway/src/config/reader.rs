@@ -1,6 +1,7 @@
 //! Typed access to the values of the file, each with its line and its key.
 
 use super::{keys, quote};
+use crate::limits::CONFIG_OPENINGS_MAX;
 use std::cell::RefCell;
 use std::ffi::{OsStr, OsString};
 use std::fmt::{self, Display};
@@ -76,6 +77,21 @@ impl Display for Place {
     }
 }
 
+/// Decodes a gateway's file, after counting its tables.
+///
+/// # Errors
+/// It may have too many tables, or [`toml_text::decode`] refuses it.
+pub fn decode(bytes: &[u8]) -> Result<&str, String> {
+    let openings = toml_text::openings(bytes);
+    if openings > CONFIG_OPENINGS_MAX {
+        return Err(format!(
+            "must have at most {CONFIG_OPENINGS_MAX} dots and opening brackets outside strings and comments, has {openings}; \
+             divide its routes among several gateways"
+        ));
+    }
+    toml_text::decode(bytes)
+}
+
 /// The file, its surroundings, and the warnings so far.
 pub(super) struct Source<'a> {
     file: &'a Path,
@@ -112,13 +128,12 @@ impl<'a> Source<'a> {
     /// The parser's own messages quote the line, so only their last sentence is used.
     pub(super) fn parse(&self) -> Result<DeTable<'a>, ConfigError> {
         let mut place = Place::of_file(self.file);
-        toml_text::decode(self.text.as_bytes()).map_err(|it| place.error(it))?;
-        let (document, errors) = DeTable::parse_recoverable(self.text);
-        let start = |error: &toml::de::Error| error.span().map(|it| it.start);
-        let Some(error) = errors.iter().min_by_key(|it| start(it)) else {
-            return Ok(document.into_inner());
+        decode(self.text.as_bytes()).map_err(|it| place.error(it))?;
+        let error = match toml_text::parse(self.text) {
+            Ok(document) => return Ok(document),
+            Err(error) => error,
         };
-        place.line = start(error).map(|it| self.line_at(it));
+        place.line = error.span().map(|it| self.line_at(it.start));
         let line = place.line.and_then(|it| self.text.lines().nth(it - 1));
         let key = line.and_then(|it| it.split(['=', ':']).next());
         let is_known = |key: &&str| keys::TABLES.iter().any(|it| it.1.contains(key));

@@ -90,6 +90,33 @@ async fn refuses_a_second_directory(dir: &Path, upstream: &str, busy_ports: &[&s
 }
 
 #[tokio::test]
+async fn the_file_is_bounded_with_and_without_a_node() {
+    let dir = tempfile::tempdir().unwrap();
+    file(dir.path(), "node.toml", "");
+    for (text, rule) in [
+        ("#".repeat((4 << 20) + 1), "at most 4194304 bytes"),
+        // Parsing it before counting would complain of the fence.
+        (
+            format!("```\n{}", "a.".repeat(100_001)),
+            "at most 100000 dots",
+        ),
+    ] {
+        let config = file(dir.path(), "gateway.toml", &text);
+        for flags in [
+            ["--config", &config],
+            ["--data", dir.path().to_str().unwrap()],
+        ] {
+            let output = gateway(&flags).output().await.unwrap();
+            let stderr = String::from_utf8_lossy(&output.stderr);
+            assert!(
+                !output.status.success() && stderr.contains(rule),
+                "{stderr}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
 async fn one_machine_keeps_keys_and_spend_through_every_end_and_grows_to_three() {
     let (temporary, mut provider) = (tempfile::tempdir().unwrap(), Provider::start().await);
     let (dir, port) = (temporary.path(), base_port());

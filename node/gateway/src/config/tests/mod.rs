@@ -51,6 +51,16 @@ fn file(top: &str, route: &str, upstream: &str) -> String {
 }
 
 #[test]
+fn the_tables_of_a_file_are_bounded() {
+    let told = |tables: usize| {
+        let text = format!("x = [{}]", "{ }, ".repeat(tables));
+        parse(&text, false).unwrap_err().to_string()
+    };
+    assert!(told(99_999).contains("x: there is no such key"));
+    assert!(told(100_000).contains("at most 100000 dots and opening brackets"));
+}
+
+#[test]
 fn each_mistake_has_its_place_and_its_remedy_and_shows_no_secret() {
     let mut count = 0;
     for case in include_str!("mistakes.txt").lines().skip(1) {

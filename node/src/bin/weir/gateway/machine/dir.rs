@@ -7,7 +7,7 @@ use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use tokio::time::{Instant, sleep};
-use weir_config::limits::TOML_FILE_BYTES_MAX;
+use weir_gateway::limits::CONFIG_FILE_BYTES_MAX;
 use weir_node::access::draw_token;
 use weir_node::config::Config as NodeConfig;
 use weir_node::{file_arg, toml_text};
@@ -103,12 +103,15 @@ impl Dir {
     /// The text of a file, if it exists.
     pub(super) fn read(&self, name: &str) -> Result<Option<String>, Failure> {
         let file = self.file(name);
-        let bytes = match file_arg::read(&file, TOML_FILE_BYTES_MAX) {
+        let bytes = match file_arg::read(&file, CONFIG_FILE_BYTES_MAX) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(failure_at(&file, &error)),
         };
-        let text = toml_text::decode(&bytes);
+        let text = match name {
+            GATEWAY_FILE => weir_gateway::config::decode(&bytes),
+            _ => toml_text::decode(&bytes),
+        };
         let text = text.map_err(|rule| Failure::usage(format!("{}: {rule}", file.display())))?;
         Ok(Some(text.to_owned()))
     }
