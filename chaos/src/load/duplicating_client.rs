@@ -7,6 +7,7 @@
 //! Its calls take turns in how they use reply windows, and the cap must hold for their mix.
 
 use anyhow::{Context, bail, ensure};
+use std::error::Error;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::metadata::AsciiMetadataValue;
@@ -308,14 +309,19 @@ fn is_stale(rejected: &weir_proto::v1::Rejected) -> bool {
     rejected.reason() == weir_proto::v1::RejectReason::Stale
 }
 
-/// True if a retry, perhaps at another node, may succeed. `Unknown` means a broken connection: nodes never send it.
+/// True if a retry, perhaps at another node, may succeed.
 fn is_not_now(status: &Status) -> bool {
-    matches!(
-        status.code(),
-        Code::Unavailable
-            | Code::DeadlineExceeded
-            | Code::Cancelled
-            | Code::ResourceExhausted
-            | Code::Unknown
-    )
+    // Only a status that the transport has made has a source. Its code can be `Internal`, as when a request crosses the
+    // `GOAWAY` of a node that stops.
+    let connection_broke = status.source().is_some();
+    // Nodes never send `Unknown`, so it means a broken connection too.
+    connection_broke
+        || matches!(
+            status.code(),
+            Code::Unavailable
+                | Code::DeadlineExceeded
+                | Code::Cancelled
+                | Code::ResourceExhausted
+                | Code::Unknown
+        )
 }
