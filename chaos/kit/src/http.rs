@@ -2,7 +2,8 @@
 
 use anyhow::{Context, ensure};
 use std::io::Write;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use std::task::{self, Waker};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::TcpStream;
 
 /// Room for a usual answer.
@@ -33,6 +34,15 @@ impl Connection {
         let stream = stream.with_context(|| format!("connecting to {address}"))?;
         stream.set_nodelay(true)?;
         Ok(Connection::over(stream, address))
+    }
+
+    /// True if an answer has begun to arrive, or the connection has ended. Does not wait, and reads nothing.
+    pub fn has_answer(&self) -> bool {
+        let mut context = task::Context::from_waker(Waker::noop());
+        let peeked = self
+            .stream
+            .poll_peek(&mut context, &mut ReadBuf::new(&mut [0]));
+        peeked.is_ready()
     }
 }
 

@@ -24,13 +24,42 @@ pub const WAVE: usize = 100;
 const WAIT: Duration = Duration::from_secs(120);
 /// Timeout for a wave to arrive, or for the queue to empty.
 const PATIENCE: Duration = Duration::from_secs(60);
+/// How long polls may be missing from the queue before the refused ones are sent again.
+const REPEAT_AFTER: Duration = Duration::from_millis(500);
 
 /// A cluster, and the polls at one of its nodes. Dropping it ends both.
 pub struct LongPolls {
-    /// In the order of their arrival, each with its tenant.
-    waiting: Vec<(usize, Connection)>,
+    /// In the order of their arrival.
+    waiting: Vec<LongPoll>,
     cluster: Cluster,
     node: u64,
+}
+
+/// One waiting call.
+struct LongPoll {
+    tenant: usize,
+    /// The request's JSON.
+    ask: String,
+    connection: Connection,
+}
+
+impl LongPoll {
+    async fn send(&mut self) -> anyhow::Result<()> {
+        self.connection.send("/v1/admit", &self.ask).await
+    }
+
+    /// Asks again if the node has refused for overload, as it does on a busy machine. Fails for any other answer.
+    async fn repeat_if_refused(&mut self) -> anyhow::Result<()> {
+        if !self.connection.has_answer() {
+            return Ok(());
+        }
+        let answer = self.connection.answer().await?;
+        ensure!(
+            answer.status == 503 && answer.body.contains("OVERLOADED"),
+            "answered while the target is full: {answer:?}"
+        );
+        self.send().await
+    }
 }
 
 /// What the calls got that were served first.
@@ -79,13 +108,17 @@ impl LongPolls {
             } else {
                 1 + number % (TENANTS - 1)
             };
-            let poll = json!({
+            let ask = json!({
                 "target": TARGET, "tenant": format!("tenant-{tenant}"), "priority": PRIORITY, "cost": {"requests": 1},
                 "id": format!("{number:032x}"), "wait_ms": WAIT.as_millis(),
             });
-            let mut connection = Connection::open(&address).await?;
-            connection.send("/v1/admit", &poll.to_string()).await?;
-            self.waiting.push((tenant, connection));
+            let mut poll = LongPoll {
+                tenant,
+                ask: ask.to_string(),
+                connection: Connection::open(&address).await?,
+            };
+            poll.send().await?;
+            self.waiting.push(poll);
             if (number + 1) % WAVE == 0 || number + 1 == count {
                 self.until_queued(number + 1).await?;
             }
@@ -97,7 +130,8 @@ impl LongPolls {
     /// Lets `per_s` calls start each second until `count` have. Then all others hang up, which has to empty the queue.
     pub async fn serve(&mut self, count: usize, per_s: u64) -> anyhow::Result<Served> {
         let mut calls = [0; TENANTS];
-        let polls = self.waiting.drain(..).map(|(tenant, mut connection)| {
+        let polls = self.waiting.drain(..).map(|poll| {
+            let (tenant, mut connection) = (poll.tenant, poll.connection);
             let turn = calls[tenant];
             calls[tenant] += 1;
             async move {
@@ -151,7 +185,16 @@ impl LongPolls {
             );
             Ok(())
         };
-        self.cluster.retry(PATIENCE, look).await
+        let deadline = Instant::now() + PATIENCE;
+        while let Err(error) = self.cluster.retry(REPEAT_AFTER, &look).await {
+            if Instant::now() >= deadline {
+                return Err(error);
+            }
+            for poll in &mut self.waiting {
+                poll.repeat_if_refused().await?;
+            }
+        }
+        Ok(())
     }
 }
 
