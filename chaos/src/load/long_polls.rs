@@ -187,10 +187,13 @@ impl LongPolls {
         };
         let deadline = Instant::now() + PATIENCE;
         while let Err(error) = self.cluster.retry(REPEAT_AFTER, &look).await {
+            // This fails with the last words of a node that has ended.
+            self.cluster.retry(Duration::ZERO, async || Ok(())).await?;
             if Instant::now() >= deadline {
                 return Err(error);
             }
-            for poll in &mut self.waiting {
+            // A poll of an earlier wave has been in the queue, and must not be refused any more.
+            for poll in self.waiting.iter_mut().skip(count.saturating_sub(WAVE)) {
                 poll.repeat_if_refused().await?;
             }
         }
