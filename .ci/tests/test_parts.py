@@ -65,7 +65,7 @@ def test_a_part_runs_alone_after_the_builds_that_it_needs(run):
         ["cargo deny --locked check bans licenses sources"],
     )
     assert run("run", "go", "go")[2] == ["cargo test --workspace --locked --no-run", "go"]
-    assert run("run", "conformance")[2] == ["cargo test --workspace --locked --no-run", "python build", "conformance"]
+    assert run("run", "python")[2] == ["cargo test --workspace --locked --no-run", "python build", "python -m not slow"]
 
 
 @pytest.mark.parametrize(
@@ -138,6 +138,12 @@ def test_each_script_runs_its_own_form_of_the_gateways_suite(run):
     assert run("run", "gateway")[2] == ["cargo test --workspace --locked --no-run", "gateway"]
     assert run("nightly", "gateway")[2] == ["gateway slow"]
     assert run("measure", "gateway")[2] == ["gateway bench"]
+
+
+@pytest.mark.parametrize("suite", ["conformance", "proxies"])
+def test_a_suite_that_is_only_checked_on_every_change_runs_nightly(run, suite):
+    assert [it for it in run("run", suite)[2] if not it.startswith("chrt")] == [f"{suite} check"]
+    assert suite in run("nightly", suite)[2]
 
 
 def test_a_measurement_never_fails_the_script(run):

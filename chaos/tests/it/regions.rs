@@ -37,6 +37,7 @@ fn the_first_priority_starts_on_blocks_while_the_others_share_the_rest() {
 }
 
 #[test]
+#[ignore = "simulates for long; .ci/nightly runs it"]
 fn the_cap_holds_through_faults_and_is_used_again() {
     let plan = Plan::stormy(1);
     let (figures, _) = play(&plan, plan.end - 2 * plan.per..plan.end);
@@ -45,6 +46,7 @@ fn the_cap_holds_through_faults_and_is_used_again() {
 }
 
 #[test]
+#[ignore = "simulates for long; .ci/nightly runs it"]
 fn a_region_that_is_cut_off_goes_on_only_if_it_may() {
     // Connected, it makes about 100 calls in 30 s.
     for (alone_for, expected) in [(0, 0..3), (60, 60..120)] {
@@ -59,6 +61,7 @@ fn a_region_that_is_cut_off_goes_on_only_if_it_may() {
 }
 
 #[test]
+#[ignore = "simulates for long; .ci/nightly runs it"]
 fn the_leader_follows_the_policy_or_else_the_demand() {
     for (home, expected) in [(Some(Eu), [Us, Eu]), (None, [Us, Au])] {
         let plan = Plan {
@@ -72,6 +75,7 @@ fn the_leader_follows_the_policy_or_else_the_demand() {
 }
 
 #[test]
+#[ignore = "simulates for long; .ci/nightly runs it"]
 fn the_cap_holds_for_prepaid_calls_while_the_policy_and_the_leader_change() {
     // Bursts begin every 17 s from 20 s on. The second has the changes of policy, and the next two a fault each. Two
     // more follow, since the far region gets only a few grants in one.

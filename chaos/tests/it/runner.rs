@@ -25,6 +25,7 @@ fn json(line: &str) -> (i32, Value) {
 }
 
 #[test]
+#[ignore = "simulates for long; .ci/nightly runs it"]
 fn a_run_that_passes_counts_its_faults_and_records_no_seed() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let line = "run --json --seeds 1 --faults kill,partition --failed-seeds";
@@ -46,6 +47,7 @@ fn a_run_that_passes_counts_its_faults_and_records_no_seed() {
 }
 
 #[test]
+#[ignore = "simulates for long; .ci/nightly runs it"]
 fn a_failure_names_the_command_that_repeats_it_exactly() {
     let (code, first) = json("replay 1 --faults crash-after-vote --bug vote-not-synced");
     let failure = &first["failures"][0];
@@ -63,6 +65,7 @@ fn a_failure_names_the_command_that_repeats_it_exactly() {
 }
 
 #[test]
+#[ignore = "simulates for long; .ci/nightly runs it"]
 fn throttled_nodes_shed_a_crowd_and_let_no_call_through() {
     let (code, summary) = json("replay 0 --scenario crowd-at-throttled-nodes");
     assert_eq!(code, 0, "{summary}");
@@ -74,6 +77,7 @@ fn throttled_nodes_shed_a_crowd_and_let_no_call_through() {
 }
 
 #[test]
+#[ignore = "simulates for long; .ci/nightly runs it"]
 fn a_fault_that_never_took_hold_fails_the_run() {
     use clap::ValueEnum;
     // Those that seeds have do not all fit into one minute.

@@ -1,12 +1,24 @@
 """One Temporal server for all tests that do not kill it."""
 
-from collections.abc import Iterator
+import asyncio
+from collections.abc import AsyncIterator, Iterator
+from pathlib import Path
 
 import pytest
 from servers import Cluster
 from temporalio.client import Client
 
 from .rig import Rig, Temporal
+
+# The files that show the plugin's main job. The others take minutes together.
+QUICK = {"test_charges.py", "test_first_program.py"}
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    for item in items:
+        if item.path.parent == Path(__file__).parent and item.path.name not in QUICK:
+            item.add_marker(pytest.mark.slow)
 
 
 @pytest.fixture(scope="package")
@@ -17,5 +29,9 @@ def temporal(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 
 
 @pytest.fixture
-async def rig(temporal: str, weir: Cluster) -> Rig:
-    return Rig(await Client.connect(temporal), weir)
+async def rig(temporal: str, weir: Cluster, request: pytest.FixtureRequest) -> AsyncIterator[Rig]:
+    rig = Rig(await Client.connect(temporal), weir)
+    yield rig
+    # A timeout leaves the test's task behind, and its own report shows only an idle event loop.
+    if any(getattr(task.get_coro(), "__name__", "") == request.function.__name__ for task in asyncio.all_tasks()):
+        await rig.print_waits()

@@ -135,6 +135,17 @@ class Rig(Interceptor):
         except AssertionError:
             pytest.fail(f"{self.state()} lacks {expected}")
 
+    async def print_waits(self) -> None:
+        """Shows where each task waits, and how far Temporal has got with each workflow."""
+        for task in asyncio.all_tasks():
+            task.print_stack()
+        print(f"{len(self.attempts)} attempts, {len(self.calls)} calls, sleeps: {self.sleeps}")
+        async for run in self.temporal.list_workflows(f"TaskQueue = '{self.queue}'"):
+            handle = self.temporal.get_workflow_handle(run.id)
+            async for event in handle.fetch_history_events():
+                print(run.id, event.event_time.ToDatetime(), event.WhichOneof("attributes"))
+            print((await handle.describe()).raw_description.pending_activities)
+
 
 class _Watch(ActivityInboundInterceptor):
     def __init__(self, next: ActivityInboundInterceptor, rig: Rig) -> None:
