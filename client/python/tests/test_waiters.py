@@ -68,7 +68,13 @@ def calls_of(weir: Cluster, *parts: str, host: str = "127.0.0.1") -> int:
 
 
 @pytest.mark.parametrize("library", PATCHES)
-@pytest.mark.parametrize("patched", ["before the import", "after the import", "after the first call", "never"])
+@pytest.mark.parametrize(
+    "patched",
+    [
+        "before the import",
+        *(pytest.param(it, marks=pytest.mark.slow) for it in ("after the import", "after the first call", "never")),
+    ],
+)
 def test_a_thousand_greenlets(weir: Cluster, library: str, patched: str) -> None:
     def patch(when: str) -> str:
         return PATCHES[library] if when == patched else ""
