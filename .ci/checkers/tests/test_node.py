@@ -66,7 +66,40 @@ REFERENCES = Sample(
 )
 FIXTURES = Sample(
     python("list_fixtures.py"),
-    {"raft/tests/fixtures/v1/log": "frozen", "admission/tests/fixtures/coverage.txt": "excused"},
+    {
+        "raft/tests/fixtures/v1/log": "frozen",
+        "admission/tests/fixtures/coverage.txt": "excused",
+        "node/history/src/row.rs": r"""
+    fn the_bytes_are_frozen() {
+        for it in rows {
+        }
+        let row = b"\x02\x01t";
+    }
+
+    fn damage_is_refused() {
+        let row = b"junk";
+    }
+""",
+    },
+)
+GATEWAY = Sample(
+    python("list_gateway.py"),
+    {
+        "node/gateway/src/config/keys.rs": """
+const TABLES: [(&str, &[&str]); 2] = [
+    ("", &[
+        "listen", "tls",
+    ]),
+    ("tls", &["cert", "key"]),
+];
+const SECRETS: [(&str, &[&str]); 1] = [
+    ("tls", &["password"]),
+];
+""",
+        "node/gateway/src/refusal.rs": 'Cause::NoRoute => "no_route",',
+        "node/gateway/src/call/mod.rs": 'headers.insert("x-weir-ungated", yes);',
+        "node/gateway/src/call/tests.rs": 'headers.insert("x-weir-ungated", no); get("x-weir-typo");',
+    },
 )
 
 
@@ -91,6 +124,11 @@ FIXTURES = Sample(
         (REFERENCES, "x-weir-tenant", "x-weir-user", "reads the header x-weir-tenant"),
         (REFERENCES, "404", "400", "404 for no_route"),
         (FIXTURES, "frozen", "thawed", "v1/log"),
+        (FIXTURES, "x02", "x03", r'freezes b"\x02\x01t"'),
+        (GATEWAY, '"listen", ', "", "the key listen"),
+        (GATEWAY, ', "key"', "", "the key tls.key"),
+        (GATEWAY, "no_route", "not_found", "the reason no_route"),
+        (GATEWAY, '"x-weir-ungated", yes', '"x-weir-open", yes', "the header x-weir-ungated"),
     ],
 )
 def test_a_break_is_named(sample: Sample, old: str, new: str, named: str) -> None:
@@ -105,7 +143,8 @@ def test_a_break_is_named(sample: Sample, old: str, new: str, named: str) -> Non
             REFERENCES,
             {"<NODES>": "<COUNT>", "Runs.": "Starts.", "on, off": "on, off, auto", "`target`": "`a`, `target`"},
         ),
-        (FIXTURES, {"excused": "covered"}),
+        (FIXTURES, {"excused": "covered", "junk": "rubbish"}),
+        (GATEWAY, {'"cert"': '"ca", "cert"', "password": "phrase", "NoRoute": "Lost", "typo": "slip"}),
     ],
 )
 def test_additions_and_private_changes_pass(sample: Sample, changes: dict[str, str]) -> None:
