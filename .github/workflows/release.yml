@@ -1,4 +1,4 @@
-# Makes and tries the packages on four platforms, and publishes them if a tag started it.
+# Makes and tries the packages on four platforms, and publishes them if a tag started it and all checks pass.
 # docs/internals/releasing.md says what has to be set up first.
 name: release
 
@@ -18,6 +18,13 @@ defaults:
     shell: bash
 
 jobs:
+  # A path that begins with ./ takes the workflow from this same commit, and checks that commit.
+  run:
+    uses: ./.github/workflows/run.yml
+
+  nightly:
+    uses: ./.github/workflows/nightly.yml
+
   build:
     strategy:
       matrix:
@@ -86,7 +93,7 @@ jobs:
   # Each registry has a job, so that one that failed can be run again alone.
   pypi:
     if: github.event_name == 'push'
-    needs: collect
+    needs: [collect, run, nightly]
     runs-on: ubuntu-24.04
     environment: release
     permissions:
@@ -102,7 +109,7 @@ jobs:
 
   npm:
     if: github.event_name == 'push'
-    needs: collect
+    needs: [collect, run, nightly]
     runs-on: ubuntu-24.04
     environment: release
     steps:
@@ -118,7 +125,7 @@ jobs:
 
   image-and-chart:
     if: github.event_name == 'push'
-    needs: collect
+    needs: [collect, run, nightly]
     runs-on: ubuntu-24.04
     environment: release
     permissions:

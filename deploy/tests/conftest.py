@@ -40,7 +40,8 @@ def engine():
         with server(Path(root), "dockerd", *paths, *network) as daemon:
             until(lambda: daemon.poll() is not None or engine_answers())
             if daemon.poll() is not None:
-                pytest.skip("no container engine starts: " + Path(root, "dockerd.log").read_text()[-300:])
+                give_up = pytest.fail if os.environ.get("WEIR_NEEDS_ENGINE") else pytest.skip
+                give_up("no container engine starts: " + Path(root, "dockerd.log").read_text()[-300:])
             yield
 
 
