@@ -62,11 +62,13 @@ class Gateway:
             text += f'mode = "closed"\nungated_after = "{PATIENCE_S:.0f}s"\nregion = "{FAR_REGION}"\n'
         return text + "".join(route(self.name, it, self._provider) for it in targets if self.name in it.tenants)
 
-    async def start(self, stack: AsyncExitStack, directory: Path, targets: Sequence[Target]) -> None:
+    async def start(
+        self, stack: AsyncExitStack, directory: Path, targets: Sequence[Target], program: str = WEIR
+    ) -> None:
         self._key = (await self._cluster.ctl("key", "create", self.name))["secret"]
         config = directory / f"{self.name}.toml"
         config.write_text(self._config(targets))
-        self.process = await spawn([WEIR, "gateway", "--config", str(config)], directory / f"{self.name}.log")
+        self.process = await spawn([program, "gateway", "--config", str(config)], directory / f"{self.name}.log")
         stack.push_async_callback(kill, self.process)
         until = time.monotonic() + PATIENCE_S
         while await status_of(self._admin, "/readyz") != 200:
