@@ -24,7 +24,7 @@ def run(tmp_path):
     copy, programs = tmp_path / ".ci", tmp_path / "bin"
     (copy / "tests").mkdir(parents=True)
     programs.mkdir()
-    for name in ("run", "nightly", "measure", "parts", "builds"):
+    for name in ("run", "nightly", "measure", "parts", "builds", "cached"):
         shutil.copy(CI / name, copy)
     installers = re.findall(r"^(\w+)\(\) ", (CI / "tools").read_text(), re.MULTILINE)
     (copy / "tools").write_text("".join(f"{it}() {{ :; }}\n" for it in installers))
@@ -32,12 +32,13 @@ def run(tmp_path):
         path.write_text(STAND_IN)
         path.chmod(0o755)
 
-    def run(script, *arguments, failing="^$"):
+    def run(script, *arguments, failing="^$", **variables):
         """The exit status, the result of each part, and the calls of tools. Calls that match `failing` fail."""
         calls = tmp_path / "calls"
         calls.write_text("")
         path = f"{programs}:{os.defpath}"
         env = {"PATH": path, "HOME": str(tmp_path), "CALLS": str(calls), "FAILING": failing, "WEIR_BIN": "/bin/true"}
+        env |= variables
         # Tests that were started in the background ignore interrupts, and the script would inherit that.
         command = ["env", "--default-signal=INT", "bash", copy / script, *arguments]
         done = subprocess.run(command, env=env, capture_output=True, text=True, check=False)
@@ -140,10 +141,46 @@ def test_each_script_runs_its_own_form_of_the_gateways_suite(run):
     assert run("measure", "gateway")[2] == ["gateway bench"]
 
 
-@pytest.mark.parametrize("suite", ["conformance", "proxies"])
-def test_a_suite_that_is_only_checked_on_every_change_runs_nightly(run, suite):
-    assert [it for it in run("run", suite)[2] if not it.startswith("chrt")] == [f"{suite} check"]
-    assert suite in run("nightly", suite)[2]
+def test_a_suite_that_is_only_checked_on_every_change_runs_nightly(run):
+    assert [it for it in run("run", "proxies")[2] if not it.startswith("chrt")] == ["proxies check"]
+    assert "proxies" in run("nightly", "proxies")[2]
+
+
+@pytest.mark.parametrize(
+    ("part", "calls"),
+    [
+        ("conformance", ["python build", "conformance check", "conformance"]),
+        ("console", ["console quick"]),
+        ("openapi", ["openapi"]),
+    ],
+)
+def test_a_suite_on_real_servers_runs_on_every_change(run, part, calls):
+    assert run("run", part)[2] == ["cargo test --workspace --locked --no-run", *calls]
+
+
+@pytest.mark.parametrize(
+    ("variables", "cache"),
+    [({}, "sccache"), ({"RUSTC_WRAPPER": "other"}, "other"), ({"RUSTC_WRAPPER": ""}, None)],
+)
+def test_code_is_compiled_through_a_cache_behind_the_workspaces_wrapper(run, tmp_path, variables, cache):
+    for name in ("sccache", "other", "rustc", "clippy-driver"):
+        shutil.copy(tmp_path / "bin/git", tmp_path / "bin" / name)
+    flags = "--test -C debug-assertions=on --emit=dep-info,link"
+    (tmp_path / "bin/cargo").write_text(
+        f"""#!/bin/sh
+        $RUSTC_WRAPPER rustc --emit=dep-info,metadata,link
+        $RUSTC_WRAPPER {CI.parent}/.cargo/rustc rustc {flags}
+        $RUSTC_WRAPPER rustc --emit=dep-info,metadata
+        $RUSTC_WRAPPER clippy-driver rustc --emit=link
+        """
+    )
+    compiler = f"{cache} rustc" if cache else "rustc"
+    assert run("run", "deny", **variables)[2] == [
+        f"{compiler} --emit=dep-info,metadata,link",
+        f"{compiler} {flags} -C opt-level=0",
+        "rustc --emit=dep-info,metadata",
+        "clippy-driver rustc --emit=link",
+    ]
 
 
 def test_a_measurement_never_fails_the_script(run):

@@ -2,23 +2,12 @@
 
 import asyncio
 from collections.abc import AsyncIterator, Iterator
-from pathlib import Path
 
 import pytest
 from servers import Cluster
 from temporalio.client import Client
 
 from .rig import Rig, Temporal
-
-# The files that show the plugin's main job. The others take minutes together.
-QUICK = {"test_charges.py", "test_first_program.py"}
-
-
-@pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    for item in items:
-        if item.path.parent == Path(__file__).parent and item.path.name not in QUICK:
-            item.add_marker(pytest.mark.slow)
 
 
 @pytest.fixture(scope="package")

@@ -60,6 +60,7 @@ def test_each_layer_of_the_papers_gate_binds(tmp_path: Path) -> None:
         assert [admitted("tenants", "a", 1, 1, asks=1), admitted("tenants", "b", 1, 1)] == [1, 50]
 
 
+@pytest.mark.slow
 def test_a_short_run_writes_a_page_that_stands_alone(tmp_path: Path) -> None:
     flags = [
         "--workloads=token-bound",
