@@ -9,12 +9,13 @@ import json
 import os
 import re
 import signal
+import socket
 import subprocess
 import sys
 import tarfile
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -22,7 +23,7 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from caller import Answer, Request, ask, bearer, fetch, get
-from servers import NOT_READY, eventually, free_port, launched, listens
+from servers import NOT_READY, eventually, free_port, launched
 from upstream import Mock, serving
 
 # The longest that a node can be told to keep the spend.
@@ -52,11 +53,13 @@ def secret(name: str) -> str:
 
 
 def node_port() -> int:
-    """A free port, whose next two are free too."""
+    """A free port, whose next two are free too. It is a multiple of three, so that no two such ranges overlap."""
     while True:
-        port = free_port()
-        if not listens(port + 1) and not listens(port + 2):
-            return port
+        if (port := free_port()) % 3 == 0:
+            with socket.socket() as second, socket.socket() as third, suppress(OSError):
+                second.bind(("127.0.0.1", port + 1))
+                third.bind(("127.0.0.1", port + 2))
+                return port
 
 
 @dataclass
