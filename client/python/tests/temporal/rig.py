@@ -4,7 +4,7 @@ import asyncio
 import uuid
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Any
 
@@ -29,6 +29,18 @@ WAYS: dict[str, dict[str, Any]] = {"retry": {}, "timer": {"attempts": 1}, "local
 each_way = pytest.mark.parametrize("way", WAYS.values(), ids=WAYS)
 both_ways = pytest.mark.parametrize("way", [WAYS["retry"], WAYS["timer"]], ids=["retry", "timer"])
 
+SETTINGS = [
+    # By default, every short timer takes a second.
+    'history.timerProcessorMaxTimeShift="50ms"',
+    # Temporal has one second to hand an attempt straight to a waiting worker. If it stalls meanwhile, it may record the
+    # start and tell nobody, so the attempt is lost until its timeout. These send every task through the backlog, from
+    # where it has ten seconds. See https://github.com/temporalio/temporal/issues/11733.
+    "matching.useNewMatcher=false",
+    'matching.backlogNegligibleAge="-1s"',
+    "matching.numTaskqueueReadPartitions=1",
+    "matching.numTaskqueueWritePartitions=1",
+]
+
 
 class Temporal(ExitStack):
     """Closing it kills the server."""
@@ -40,8 +52,7 @@ class Temporal(ExitStack):
 
     def start(self) -> None:
         command = ["temporal", "server", "start-dev", "--headless", "--ip=127.0.0.1", f"--port={self._port}"]
-        # By default, every short timer takes a second.
-        command += ['--dynamic-config-value=history.timerProcessorMaxTimeShift="50ms"', "--log-level=error"]
+        command += ["--log-level=error", *(f"--dynamic-config-value={it}" for it in SETTINGS)]
         self._log.write_text("")
         self.enter_context(running([*command, *self._flags], self._log))
         eventually(lambda: "Server:" in self._log.read_text(), "Temporal serves")
@@ -60,6 +71,11 @@ class Rig(Interceptor):
         """For each attempt in turn: seconds for which the target closes just before it, however late it comes."""
         self.script: list[Exception | Callable[[], Awaitable[object]]] = []
         """What the next runs of `chat` raise or do."""
+        self.last_sleep: int | None = None
+        """The attempt that ends in the sleep of this number first waits for its worker's shutdown.
+
+        Temporal loses an attempt that is on its way to a worker that shuts down. This keeps the next from setting out.
+        """
         self.attempts: list[activity.Info] = []
         self.sleeps: list[str] = []
         self.calls: list[object] = []
@@ -162,6 +178,9 @@ class _Watch(ActivityInboundInterceptor):
         except ApplicationError as error:
             if error.type == "WeirDeferred":
                 rig.sleeps.append(error.message)
+                if len(rig.sleeps) == rig.last_sleep:
+                    with suppress(asyncio.CancelledError):
+                        await activity.wait_for_worker_shutdown()
             raise
 
 

@@ -72,6 +72,7 @@ async def test_a_new_worker_in_an_outage_keeps_a_call_out_of_a_spent_budget(
 ) -> None:
     rig.target = rig.weir.target_with(BUDGET.replace("QUEUE", ""))
     shorten_sleeps(monkeypatch)
+    rig.last_sleep = 2
     async with rig.worker():
         await rig.run(rig.job(GATE))
         spent = await rig.start(rig.job(GATE, prompts=["spent"], **way))
