@@ -147,6 +147,7 @@ fn rejections_are_converted() {
             cause: Default::default(),
             own_limit: None,
             spent: None,
+            money: Some(false),
         }
     );
     let late = rejected(Rejected::Deadline {
@@ -460,11 +461,49 @@ fn a_cost_above_a_budget_is_in_dollars_also_behind_a_link() {
     else {
         panic!("{decision:?}")
     };
+    // A follower of version 1.1 passes dollars on only after exactly these words.
     let message = r#"the cost of $6.25 is above the cap of $5.00 of limit "budget""#;
     assert_eq!((&*rejected.message, rejected.cap), (message, 5_000_000));
+    assert_eq!(rejected.money, Some(true));
     let answer = Ok(call::Answer::Admit(decision));
     let sent = convert::session::write_answer(1, answer.clone());
     assert_eq!(convert::link::read_answer(sent, SHARD), Some(answer));
+}
+
+#[test]
+fn a_link_learns_of_money_from_the_field_and_only_from_an_older_leader_by_its_words() {
+    let dollars = r#"the cost of $6.25 is above the cap of $5.00 of limit "budget""#;
+    let units = r#"the cost of 6250000 is above the cap of 5000000 of limit "budget""#;
+    for (money, message, is_above_budget) in [
+        (Some(true), "too dear", true),
+        (Some(true), units, true),
+        (Some(false), "too dear", false),
+        (Some(false), dollars, false),
+        // What released leaders send.
+        (None, dollars, true),
+        (None, units, false),
+    ] {
+        let rejected = v1::Rejected {
+            reason: v1::RejectReason::NeverFits.into(),
+            limit: "budget".into(),
+            message: message.into(),
+            cap: 5_000_000,
+            cost: 6_250_000,
+            money,
+            ..v1::Rejected::default()
+        };
+        let sent = v1::SessionAnswer {
+            answer: Some(v1::session_answer::Answer::Admit(v1::AdmitResponse {
+                decision: Some(Decision::Rejected(rejected)),
+                ..v1::AdmitResponse::default()
+            })),
+            ..v1::SessionAnswer::default()
+        };
+        let Some(Ok(call::Answer::Admit(read))) = convert::link::read_answer(sent, SHARD) else {
+            panic!("{money:?} {message}")
+        };
+        assert_eq!(read.is_above_budget, is_above_budget, "{money:?} {message}");
+    }
 }
 
 #[test]

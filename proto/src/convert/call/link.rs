@@ -1,6 +1,5 @@
 //! Reads what the leader answers a node that has asked it on a worker's behalf.
 
-use super::rejection::never_fits;
 use super::release::read_receipt;
 use crate::call;
 use crate::convert::amounts;
@@ -75,14 +74,14 @@ fn read_admit(response: v1::AdmitResponse, shard: ShardId) -> Option<call::Decis
     })
 }
 
-/// True if a response rejects a call that can never fit a limit on money. Only its message tells that the numbers are
-/// money.
+/// True if a response rejects a call that can never fit a limit on money.
 fn is_above_budget(response: &v1::AdmitResponse) -> bool {
     let Some(Decision::Rejected(it)) = &response.decision else {
         return false;
     };
-    it.reason() == v1::RejectReason::NeverFits
-        && it.message == never_fits(&it.limit, it.cap, it.cost, true)
+    // A leader of version 1.1 tells it only by these words, which can no longer change. One of 1.0 never speaks of dollars.
+    let as_released = || it.message.starts_with("the cost of $");
+    it.reason() == v1::RejectReason::NeverFits && it.money.unwrap_or_else(as_released)
 }
 
 fn read_suspended(response: &v1::AdmitResponse) -> Option<Box<Extent>> {

@@ -44,7 +44,7 @@ fn table_full(room_in: Micros, cause: v1::QueueFullCause, message: &str) -> v1::
 }
 
 /// The message for a call whose cost is above the cap of a limit.
-pub(super) fn never_fits(limit: &str, cap: u64, cost: u64, is_money: bool) -> String {
+fn never_fits(limit: &str, cap: u64, cost: u64, is_money: bool) -> String {
     let [cap, cost] = [cap, cost].map(|units| {
         if is_money {
             money::micro_usd(units)
@@ -155,6 +155,7 @@ pub(super) fn write_rejected(rejected: &Rejected, is_above_budget: bool) -> v1::
                 limit: limit.to_string(),
                 cap: *cap,
                 cost: *cost,
+                money: Some(is_above_budget),
                 ..rejection(v1::RejectReason::NeverFits, &message)
             }
         }

@@ -66,6 +66,7 @@ fn decisions_show_what_to_do_next() {
         cause: Default::default(),
         own_limit: None,
         spent: None,
+        money: Some(false),
     }));
     check_both("rejected", |form| decision(&request(), &rejected, form));
     let late = wire::AdmitResponse {
