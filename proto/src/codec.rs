@@ -81,7 +81,7 @@ pub fn unparsable(error: prost::DecodeError) -> Status {
 }
 
 /// Sends `T` and receives `U`. It has no state, so it is its own encoder and decoder.
-pub(crate) struct Codec<T, U>(PhantomData<fn(T) -> U>);
+pub struct Codec<T, U>(PhantomData<fn(T) -> U>);
 
 impl<T, U> Default for Codec<T, U> {
     fn default() -> Self {

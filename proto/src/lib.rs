@@ -29,7 +29,7 @@
 
 pub mod address;
 pub mod call;
-mod codec;
+pub mod codec;
 pub mod convert;
 pub mod error;
 pub mod frame;

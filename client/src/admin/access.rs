@@ -1,17 +1,16 @@
 //! Requests about principals and the audit trail.
 
-use crate::transport::rpc::{rpc, too_old};
+use crate::transport::operator::operator_rpc;
+use crate::transport::rpc::too_old;
 use crate::wire::change_access_request::Change;
 use crate::{Client, Error, wire};
 use weir_admission::Rules;
-use weir_proto::v1::access_service_client::AccessServiceClient;
-use weir_proto::v1::audit_service_client::AuditServiceClient;
 
-rpc! {
-    AccessServiceClient.who_am_i(WhoAmIRequest) -> WhoAmIResponse, commits false, on error too_old;
-    AccessServiceClient.get_access(GetAccessRequest) -> GetAccessResponse, commits false, on error too_old;
-    AccessServiceClient.change_access(ChangeAccessRequest) -> ChangeAccessResponse, commits false, on error too_old;
-    AuditServiceClient.read_audit(ReadAuditRequest) -> ReadAuditResponse, commits false, on error too_old;
+operator_rpc! {
+    AccessService.WhoAmI(WhoAmIRequest) -> WhoAmIResponse, commits false, on error too_old;
+    AccessService.GetAccess(GetAccessRequest) -> GetAccessResponse, commits false, on error too_old;
+    AccessService.ChangeAccess(ChangeAccessRequest) -> ChangeAccessResponse, commits false, on error too_old;
+    AuditService.ReadAudit(ReadAuditRequest) -> ReadAuditResponse, commits false, on error too_old;
 }
 
 impl Client {

@@ -4,15 +4,15 @@ use super::endless_pages;
 use crate::limits::LIST_PAGES_MAX;
 use crate::lock::lock;
 use crate::outage::spent::Subject;
-use crate::transport::rpc::{rpc, too_old};
+use crate::transport::operator::operator_rpc;
+use crate::transport::rpc::too_old;
 use crate::{Client, Error, Quota, wire};
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
-use weir_proto::v1::tenants_service_client::TenantsServiceClient;
 
-rpc! {
-    TenantsServiceClient.adjust_tenant(AdjustTenantRequest) -> AdjustTenantResponse, commits true, on error too_old;
-    TenantsServiceClient.list_adjustments(ListAdjustmentsRequest) -> ListAdjustmentsResponse, commits false, on error too_old;
+operator_rpc! {
+    TenantsService.AdjustTenant(AdjustTenantRequest) -> AdjustTenantResponse, commits true, on error too_old;
+    TenantsService.ListAdjustments(ListAdjustmentsRequest) -> ListAdjustmentsResponse, commits false, on error too_old;
 }
 
 impl Client {

@@ -44,7 +44,8 @@ impl Client {
         &self,
         request: wire::ReleaseRequest,
     ) -> Result<wire::ReleaseResponse, Error> {
-        self.ask_leader(&request.target.clone(), request).await
+        let destination = Destination::Target(target_name(&request.target)?);
+        self.deliver(&destination, request).await
     }
 
     /// Sends a cancel. If an earlier try took effect and its answer was lost, the status is `NOTHING`.
@@ -52,7 +53,8 @@ impl Client {
         &self,
         request: wire::CancelRequest,
     ) -> Result<wire::CancelResponse, Error> {
-        self.ask_leader(&request.target.clone(), request).await
+        let destination = Destination::Target(target_name(&request.target)?);
+        self.deliver(&destination, request).await
     }
 }
 

@@ -3,18 +3,16 @@
 use crate::limits::ADMIN_FIRST_TIMEOUTS;
 use crate::routing::leaders::Address;
 use crate::shared::Destination;
-use crate::transport::rpc::rpc;
+use crate::transport::operator::operator_rpc;
 use crate::{Client, Error, wire};
 use tokio::task::JoinSet;
 use weir_admission::ShardId;
-use weir_proto::v1::cluster_service_client::ClusterServiceClient;
-use weir_proto::v1::liveness_service_client::LivenessServiceClient;
 
-rpc! {
-    ClusterServiceClient.routes(RoutesRequest) -> RoutesResponse, commits false;
-    LivenessServiceClient.liveness(LivenessRequest) -> LivenessResponse, commits false, on error crate::transport::rpc::too_old;
-    ClusterServiceClient.status(StatusRequest) -> StatusResponse, commits false;
-    ClusterServiceClient.transfer(TransferRequest) -> TransferResponse, commits false;
+operator_rpc! {
+    ClusterService.Routes(RoutesRequest) -> RoutesResponse, commits false;
+    LivenessService.Liveness(LivenessRequest) -> LivenessResponse, commits false, on error crate::transport::rpc::too_old;
+    ClusterService.Status(StatusRequest) -> StatusResponse, commits false;
+    ClusterService.Transfer(TransferRequest) -> TransferResponse, commits false;
 }
 
 impl Client {
@@ -58,7 +56,7 @@ impl Client {
             return Err(Error::Invalid { message });
         }
         let destination = Destination::Shard(ShardId(shard));
-        self.deliver(&destination, wire::TransferRequest { shard, to })
+        self.ask(&destination, wire::TransferRequest { shard, to })
             .await
             .map(|_| ())
     }

@@ -4,18 +4,17 @@ use crate::limits::{ADMIN_TIMEOUT, HISTORY_NODES_AT_ONCE};
 use crate::routing::leaders::Address;
 use crate::shared::Shared;
 use crate::transport::failure::Failure;
-use crate::transport::rpc::rpc;
+use crate::transport::operator::operator_rpc;
 use crate::{Client, Error, wire};
 use std::sync::Arc;
 use tokio::task::JoinSet;
 use weir_proto::convert::history::Sum;
-use weir_proto::v1::history_service_client::HistoryServiceClient;
 
 /// The released name of this module in log filters.
 const LOG: &str = "weir_client::history";
 
-rpc! {
-    HistoryServiceClient.read_history(ReadHistoryRequest) -> ReadHistoryResponse, commits false;
+operator_rpc! {
+    HistoryService.ReadHistory(ReadHistoryRequest) -> ReadHistoryResponse, commits false;
 }
 
 /// The merged history, and which nodes are missing.

@@ -1,18 +1,18 @@
 //! The virtual keys with which callers use a gateway.
 
-use crate::transport::rpc::{rpc, too_old};
+use crate::transport::operator::operator_rpc;
+use crate::transport::rpc::too_old;
 use crate::{Client, Error, wire};
 use ring::digest::{SHA256, digest};
 use ring::rand::{SecureRandom, SystemRandom};
 use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
-use weir_proto::v1::keys_service_client::KeysServiceClient;
 
-rpc! {
-    KeysServiceClient.look_up_key(LookUpKeyRequest) -> LookUpKeyResponse, commits false, on error too_old;
-    KeysServiceClient.create_key(CreateKeyRequest) -> CreateKeyResponse, commits false, on error too_old;
-    KeysServiceClient.list_keys(ListKeysRequest) -> ListKeysResponse, commits false, on error too_old;
-    KeysServiceClient.revoke_key(RevokeKeyRequest) -> RevokeKeyResponse, commits false, on error too_old;
+operator_rpc! {
+    KeysService.LookUpKey(LookUpKeyRequest) -> LookUpKeyResponse, commits false, on error too_old;
+    KeysService.CreateKey(CreateKeyRequest) -> CreateKeyResponse, commits false, on error too_old;
+    KeysService.ListKeys(ListKeysRequest) -> ListKeysResponse, commits false, on error too_old;
+    KeysService.RevokeKey(RevokeKeyRequest) -> RevokeKeyResponse, commits false, on error too_old;
 }
 
 impl Client {

@@ -4,11 +4,13 @@
 //! number once. So a take can be repeated, and of two programs that have read the same rows only one can take them. The
 //! other one's take looks to the rules like a repetition; it knows better, because it has not sent that take before.
 
-use super::endless_pages;
 use super::tenants::if_set;
+use super::{endless_pages, target_name};
 use crate::limits::{ANSWER_BYTES_MAX, LEDGER_READS_MAX, LIST_PAGES_MAX};
+use crate::shared::Destination;
 use crate::transport::failure::Failure;
-use crate::transport::rpc::{Rpc, rpc, too_old};
+use crate::transport::operator::operator_rpc;
+use crate::transport::rpc::{Rpc, too_old};
 use crate::{Channel, Client, Error, wire};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -16,8 +18,8 @@ use tonic::{Request, Response, Status};
 use weir_admission::limits::LEDGER_PAGE_MAX;
 use weir_proto::v1::accounts_service_client::AccountsServiceClient;
 
-rpc! {
-    AccountsServiceClient.read_ledger(ReadLedgerRequest) -> ReadLedgerResponse, commits false, on error too_old;
+operator_rpc! {
+    AccountsService.ReadLedger(ReadLedgerRequest) -> ReadLedgerResponse, commits false, on error too_old;
 }
 
 impl Client {
@@ -84,7 +86,8 @@ impl Client {
                 },
                 open_tries: ledger.open_tries.clone(),
             };
-            match self.ask_leader(target, take).await {
+            let leader = Destination::Target(target_name(target)?);
+            match self.deliver(&leader, take).await {
                 // Nothing but the try that was just answered can have happened.
                 Ok(answer) if answer.already && ledger.open_tries.load(Ordering::Relaxed) <= 1 => {
                     ledger.open_tries = Arc::default();

@@ -1,17 +1,17 @@
 //! Requests about members and placement.
 
-use crate::transport::rpc::{Rpc, rpc, too_old};
+use crate::transport::operator::{OperatorRpc, operator_rpc};
+use crate::transport::rpc::too_old;
 use crate::{Client, Error, wire};
-use weir_proto::v1::members_service_client::MembersServiceClient;
 
-rpc! {
-    MembersServiceClient.list_members(ListMembersRequest) -> ListMembersResponse, commits false, on error too_old;
-    MembersServiceClient.add_member(AddMemberRequest) -> AddMemberResponse, commits false, on error too_old;
-    MembersServiceClient.remove_member(RemoveMemberRequest) -> RemoveMemberResponse, commits false, on error too_old;
-    MembersServiceClient.replace_member(ReplaceMemberRequest) -> ReplaceMemberResponse, commits false, on error too_old;
-    MembersServiceClient.set_placement(SetPlacementRequest) -> SetPlacementResponse, commits false, on error too_old;
-    MembersServiceClient.set_home(SetHomeRequest) -> SetHomeResponse, commits false, on error too_old;
-    MembersServiceClient.upgrade(UpgradeRequest) -> UpgradeResponse, commits false, on error too_old;
+operator_rpc! {
+    MembersService.ListMembers(ListMembersRequest) -> ListMembersResponse, commits false, on error too_old;
+    MembersService.AddMember(AddMemberRequest) -> AddMemberResponse, commits false, on error too_old;
+    MembersService.RemoveMember(RemoveMemberRequest) -> RemoveMemberResponse, commits false, on error too_old;
+    MembersService.ReplaceMember(ReplaceMemberRequest) -> ReplaceMemberResponse, commits false, on error too_old;
+    MembersService.SetPlacement(SetPlacementRequest) -> SetPlacementResponse, commits false, on error too_old;
+    MembersService.SetHome(SetHomeRequest) -> SetHomeResponse, commits false, on error too_old;
+    MembersService.Upgrade(UpgradeRequest) -> UpgradeResponse, commits false, on error too_old;
 }
 
 /// A change returns once it is decided, with the cluster as it is then; [`Client::members`] shows how replicas move
@@ -89,7 +89,7 @@ impl Client {
             .await
     }
 
-    async fn ask_members<R: Rpc>(
+    async fn ask_members<R: OperatorRpc>(
         &self,
         request: R,
         membership: fn(R::Answer) -> Option<wire::Membership>,

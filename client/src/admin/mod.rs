@@ -1,7 +1,7 @@
 //! The requests of operators. Their answers are the messages of the schema ([`crate::wire`]), except for those about
 //! tenants, ledgers and keys, which applications use too.
 //!
-//! There is one file for each subject. It declares its RPCs with `rpc!`, and adds the methods that send them to [`Client`].
+//! There is one file for each subject. It declares its RPCs with `operator_rpc!`, and adds the methods that send them to [`Client`].
 //! A request about a target or a shard goes to that shard's leader, and most others to any node. The list of targets and the
 //! usage history are put together from the answers of several nodes, and say which are missing.
 //!
@@ -29,21 +29,54 @@ use crate::limits::{ADMIN_FIRST_TIMEOUTS, ADMIN_TIMEOUT, RETRY_MAX};
 use crate::options::Timeout;
 use crate::shared::Destination;
 use crate::transport::failure::Failure;
+use crate::transport::operator::{Committing, EncodedRequest, Opaque, OperatorRpc};
 use crate::transport::rpc::Rpc;
 use crate::{Client, Error};
+use std::pin::Pin;
 use tokio::time::Instant;
 use weir_admission::TargetName;
 
 impl Client {
-    async fn ask_leader<R: Rpc>(&self, target: &str, request: R) -> Result<R::Answer, Error> {
-        self.deliver(&Destination::Target(target_name(target)?), request)
+    async fn ask_leader<R: OperatorRpc>(
+        &self,
+        target: &str,
+        request: R,
+    ) -> Result<R::Answer, Error> {
+        self.ask(&Destination::Target(target_name(target)?), request)
             .await
     }
 
-    pub(crate) async fn ask_any_node<R: Rpc>(&self, request: R) -> Result<R::Answer, Error> {
-        self.deliver(&Destination::Any, request).await
+    pub(crate) async fn ask_any_node<R: OperatorRpc>(
+        &self,
+        request: R,
+    ) -> Result<R::Answer, Error> {
+        self.ask(&Destination::Any, request).await
     }
 
+    async fn ask<R: OperatorRpc>(
+        &self,
+        destination: &Destination,
+        request: R,
+    ) -> Result<R::Answer, Error> {
+        let delivered = self.deliver_encoded(destination, request.encoded()).await;
+        let answer = delivered.map_err(Failure::into_error)?;
+        R::decode_answer(&answer).map_err(|status| Failure::of(&status).into_error())
+    }
+
+    /// Neither generic nor async, so that it is compiled only once.
+    fn deliver_encoded<'a>(
+        &'a self,
+        destination: &'a Destination,
+        request: EncodedRequest,
+    ) -> Pin<Box<dyn Future<Output = Result<Opaque, Failure>> + Send + 'a>> {
+        if request.method.commits {
+            Box::pin(self.try_deliver(destination, Committing::<true>(request)))
+        } else {
+            Box::pin(self.try_deliver(destination, Committing::<false>(request)))
+        }
+    }
+
+    /// Like [`Client::ask`], for the few requests that are sent in a way of their own.
     pub(crate) async fn deliver<R: Rpc>(
         &self,
         destination: &Destination,

@@ -5,13 +5,13 @@ use crate::limits::{ADMIN_TIMEOUT, RETRY_MAX};
 use crate::options::Timeout;
 use crate::shared::Destination;
 use crate::transport::failure::Failure;
-use crate::transport::rpc::{rpc, too_old};
+use crate::transport::operator::operator_rpc;
+use crate::transport::rpc::too_old;
 use crate::{Client, Error, wire};
 use tokio::time::Instant;
-use weir_proto::v1::replay_service_client::ReplayServiceClient;
 
-rpc! {
-    ReplayServiceClient.replay(ReplayRequest) -> ReplayResponse, commits false, on error too_old;
+operator_rpc! {
+    ReplayService.Replay(ReplayRequest) -> ReplayResponse, commits false, on error too_old;
 }
 
 impl Client {

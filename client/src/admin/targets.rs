@@ -5,7 +5,8 @@ use crate::limits::{ADMIN_FIRST_TIMEOUTS, ADMIN_TIMEOUT, LIST_PAGES_MAX};
 use crate::routing::leaders::Address;
 use crate::shared::Destination;
 use crate::transport::failure::Failure;
-use crate::transport::rpc::{rpc, too_old};
+use crate::transport::operator::{OperatorRpc as _, operator_rpc};
+use crate::transport::rpc::too_old;
 use crate::{Client, Error, wire};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,22 +16,20 @@ use weir_admission::{AdminOperation, Operation, Policy, Rules, ShardId};
 use weir_proto::convert;
 use weir_proto::convert::needs::{needs_rules, policy_needs};
 use weir_proto::limits::PAGE_TARGETS_MAX;
-use weir_proto::v1::policies_service_client::PoliciesServiceClient;
-use weir_proto::v1::targets_service_client::TargetsServiceClient;
 
 /// The released name of this module in log filters.
 const LOG: &str = "weir_client::admin";
 
-rpc! {
-    TargetsServiceClient.put_target(PutTargetRequest) -> PutTargetResponse, commits true;
-    PoliciesServiceClient.put_targets(PutTargetsRequest) -> PutTargetsResponse, commits true, on error too_old;
-    PoliciesServiceClient.preview_target(PreviewTargetRequest) -> PreviewTargetResponse, commits false, on error too_old;
-    TargetsServiceClient.get_target(GetTargetRequest) -> GetTargetResponse, commits false;
-    TargetsServiceClient.list_targets(ListTargetsRequest) -> ListTargetsResponse, commits false;
-    TargetsServiceClient.delete_target(DeleteTargetRequest) -> DeleteTargetResponse, commits true;
-    TargetsServiceClient.resume_target(ResumeTargetRequest) -> ResumeTargetResponse, commits true;
-    TargetsServiceClient.list_versions(ListVersionsRequest) -> ListVersionsResponse, commits false;
-    TargetsServiceClient.explain(ExplainRequest) -> ExplainResponse, commits true;
+operator_rpc! {
+    TargetsService.PutTarget(PutTargetRequest) -> PutTargetResponse, commits true;
+    PoliciesService.PutTargets(PutTargetsRequest) -> PutTargetsResponse, commits true, on error too_old;
+    PoliciesService.PreviewTarget(PreviewTargetRequest) -> PreviewTargetResponse, commits false, on error too_old;
+    TargetsService.GetTarget(GetTargetRequest) -> GetTargetResponse, commits false;
+    TargetsService.ListTargets(ListTargetsRequest) -> ListTargetsResponse, commits false;
+    TargetsService.DeleteTarget(DeleteTargetRequest) -> DeleteTargetResponse, commits true;
+    TargetsService.ResumeTarget(ResumeTargetRequest) -> ResumeTargetResponse, commits true;
+    TargetsService.ListVersions(ListVersionsRequest) -> ListVersionsResponse, commits false;
+    TargetsService.Explain(ExplainRequest) -> ExplainResponse, commits true;
 }
 
 /// The targets of a cluster, and which shards are missing.
@@ -235,7 +234,7 @@ impl Client {
         request: wire::DeleteTargetRequest,
     ) -> Result<(), Error> {
         let destination = Destination::Target(target_name(&request.target)?);
-        match self.try_deliver(&destination, request).await {
+        match self.deliver_encoded(&destination, request.encoded()).await {
             Ok(_) => Ok(()),
             // An earlier try deleted it, and its answer was lost.
             Err(failure) => match (failure.may_have_happened, failure.into_error()) {

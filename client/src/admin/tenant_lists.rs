@@ -3,15 +3,15 @@
 use super::endless_pages;
 use super::tenants::{if_set, limit_left};
 use crate::limits::LIST_PAGES_MAX;
-use crate::transport::rpc::{rpc, too_old};
+use crate::transport::operator::operator_rpc;
+use crate::transport::rpc::too_old;
 use crate::{Client, Error, LimitLeft, Terms, wire};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use weir_proto::v1::tenants_service_client::TenantsServiceClient;
 
-rpc! {
-    TenantsServiceClient.list_tenants(ListTenantsRequest) -> ListTenantsResponse, commits false, on error too_old;
-    TenantsServiceClient.list_tenant_members(ListTenantMembersRequest) -> ListTenantMembersResponse, commits false, on error too_old;
+operator_rpc! {
+    TenantsService.ListTenants(ListTenantsRequest) -> ListTenantsResponse, commits false, on error too_old;
+    TenantsService.ListTenantMembers(ListTenantMembersRequest) -> ListTenantMembersResponse, commits false, on error too_old;
 }
 
 impl Client {

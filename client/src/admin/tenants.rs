@@ -1,18 +1,17 @@
 //! What one tenant has left at a target, and the terms that are set for it outside the policy.
 
-use crate::transport::rpc::{rpc, too_old};
+use crate::transport::operator::operator_rpc;
+use crate::transport::rpc::too_old;
 use crate::{Client, Error, wire};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use weir_admission::Rules;
-use weir_proto::v1::accounts_service_client::AccountsServiceClient;
-use weir_proto::v1::tenants_service_client::TenantsServiceClient;
 
-rpc! {
-    AccountsServiceClient.get_quota(GetQuotaRequest) -> GetQuotaResponse, commits false, on error too_old;
-    AccountsServiceClient.update_tenant(UpdateTenantRequest) -> UpdateTenantResponse, commits true, on error too_old;
-    TenantsServiceClient.delete_tenant(DeleteTenantRequest) -> DeleteTenantResponse, commits true, on error too_old;
-    TenantsServiceClient.reset_limit(ResetLimitRequest) -> ResetLimitResponse, commits true, on error too_old;
+operator_rpc! {
+    AccountsService.GetQuota(GetQuotaRequest) -> GetQuotaResponse, commits false, on error too_old;
+    AccountsService.UpdateTenant(UpdateTenantRequest) -> UpdateTenantResponse, commits true, on error too_old;
+    TenantsService.DeleteTenant(DeleteTenantRequest) -> DeleteTenantResponse, commits true, on error too_old;
+    TenantsService.ResetLimit(ResetLimitRequest) -> ResetLimitResponse, commits true, on error too_old;
 }
 
 impl Client {

@@ -1,6 +1,6 @@
 //! What the client has to know of a request in order to send it. The workers' requests are declared here.
 //!
-//! Those of operators are declared with `rpc!` in `admin`, each beside the method that sends it.
+//! Those of operators are declared with `operator_rpc!` in `admin`, each beside the method that sends it.
 
 use crate::Channel;
 use crate::call::CheckedCall;
@@ -138,7 +138,6 @@ impl Rpc for v1::AdmitRequest {
 /// Implements [`Rpc`] for requests of the schema, each by a method of a generated client.
 macro_rules! rpc {
     ($($client:ident . $method:ident ( $request:ident ) -> $answer:ident, commits $commits:literal
-        $(, on error $explain:expr)?
         $(, must arrive $must_arrive:literal)?
         $(, urgent $is_urgent:literal)?
         $(, purpose $purpose:ident)?
@@ -155,7 +154,7 @@ macro_rules! rpc {
                 channel: $crate::Channel,
             ) -> Result<tonic::Response<Self::Answer>, tonic::Status> {
                 let mut client = $client::new(channel).max_decoding_message_size($crate::limits::ANSWER_BYTES_MAX);
-                client.$method(request).await$(.map_err($explain))?
+                client.$method(request).await
             }
 
             $(
@@ -176,8 +175,6 @@ macro_rules! rpc {
         }
     )*};
 }
-
-pub(crate) use rpc;
 
 /// Turns `Unimplemented`, from an older program that lacks a service, into an error that says so. The refusal would
 /// otherwise pass for a node that does not answer.
