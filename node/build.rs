@@ -12,7 +12,8 @@ const VARIABLE: &str = "WEIR_BUILD_COMMIT";
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo:rerun-if-env-changed={VARIABLE}");
     let package = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR")?);
-    let root = package.parent().ok_or("the package is in no workspace")?;
+    let root = package.ancestors().nth(2);
+    let root = root.ok_or("the package is in no workspace")?;
     let given = std::env::var_os(VARIABLE).unwrap_or_default();
     let archived = include_str!("build/commit.txt");
     let found = commit::find(&given.to_string_lossy(), archived, root)

@@ -1,4 +1,4 @@
-//! `eprint!` and `eprintln!` for the library and the program, in place of the standard ones.
+//! `eprint!` and `eprintln!` for the libraries and the program, in place of the standard ones.
 //!
 //! Those panic if stderr is closed or full, so that `weir ctl apply ... 2>&1 | head -1` would end between two changes.
 //! These drop the message: there is nowhere left to report that, and the exit code still tells the result.

@@ -15,7 +15,7 @@ const QUIET: [(&str, LevelFilter); 4] = [
     ("raft_engine", LevelFilter::WARN),
 ];
 
-/// Beginnings of the names of the crates in this program that log.
+/// Beginnings of the names of the crates that log in this program, or did in a released one.
 const CRATES: &[&str] = &[
     "weir",
     "openraft",

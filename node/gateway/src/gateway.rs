@@ -6,6 +6,7 @@ use crate::limits::{
 };
 use crate::server::{self, Certificate, Lag, Listeners};
 use crate::shared::{Shared, Stages, Worker};
+use futures::future::BoxFuture;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -66,7 +67,12 @@ impl Gateway {
     ///
     /// # Errors
     /// A port, a file or a thread cannot be had.
-    pub async fn start(config: Config) -> Result<Gateway, StartError> {
+    // Boxed, or the caller's crate would compile the tasks that serve calls, and perhaps not optimize them.
+    pub fn start(config: Config) -> BoxFuture<'static, Result<Gateway, StartError>> {
+        Box::pin(Gateway::open(config))
+    }
+
+    async fn open(config: Config) -> Result<Gateway, StartError> {
         let config = Arc::new(config);
         let has_own_thread = config.threads.get() > SHARED_THREADS_MAX;
         let threads = config.threads.get() + usize::from(has_own_thread);

@@ -1,7 +1,7 @@
 //! What a node runs on: disk, clocks, randomness, threads and network.
 //!
 //! A node gets one [`Host`] when it starts, and reaches the machine in no other way; the `clippy.toml` of this crate and
-//! of weir-node see to that. So the same code runs on [a real machine](Host::real) and in a simulation. Timeouts use
+//! of the node see to that. So the same code runs on [a real machine](Host::real) and in a simulation. Timeouts use
 //! tokio's timer, which a simulation owns by owning the runtime.
 //!
 //! | part | on a real machine | in a simulation |

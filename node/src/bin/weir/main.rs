@@ -1,4 +1,7 @@
 //! `weir`: a node, a gateway, a local test cluster, and the operator's command line.
+//!
+//! Only the profile `dist` optimizes this crate. Whatever runs for each call belongs in a library, such as [`weir_runtime`], behind
+//! a function that is neither generic nor async: those would be compiled here.
 #![expect(
     clippy::disallowed_methods,
     reason = "commands are not part of a node, and have no host"
@@ -11,11 +14,9 @@ mod stderr;
 mod certs;
 mod command_line;
 mod ctl;
-mod demo;
 mod dev;
 mod gateway;
 mod manual;
-mod mock_api;
 mod output;
 #[cfg(test)]
 mod reference;
@@ -30,11 +31,7 @@ use weir_node::cli::{ServerArgs, block_on, serve};
 use weir_node::config::DEFAULT_CONFIG;
 use weir_node::exit::{EXIT_CODES, Exit};
 use weir_node::trace;
-
-/// A busy target creates and frees thousands of records per second in random order. This allocator places records of
-/// equal size side by side, which saves cache and TLB misses.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+use weir_runtime::demo;
 
 /// Distributed admission for fleets of workers that call rate-limited APIs.
 #[derive(Debug, Parser)]
@@ -90,7 +87,7 @@ fn main() -> ExitCode {
         Command::Demo(args) => block_on(async {
             // The demo kills a leader on purpose: its peers' warnings are noise.
             trace::init_from_env("error");
-            report(demo::run(args).await)
+            report(run_demo(args).await)
         }),
         Command::Server {
             print_default_config: true,
@@ -106,6 +103,11 @@ fn main() -> ExitCode {
         Command::Man { dir } => report(manual::pages(Cli::command(), dir.as_deref())),
     };
     exit.into()
+}
+
+async fn run_demo(args: demo::DemoArgs) -> anyhow::Result<Exit> {
+    output::print(demo::run(args).await?)?;
+    Ok(Exit::Success)
 }
 
 fn report(result: anyhow::Result<Exit>) -> Exit {

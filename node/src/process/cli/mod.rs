@@ -18,7 +18,7 @@ use crate::telemetry::metrics::SpanMetrics;
 use crate::telemetry::otlp::{Exporter, Service};
 use clap::ValueEnum as _;
 use futures::FutureExt as _;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, LocalBoxFuture};
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -89,6 +89,11 @@ pub fn serve_on(args: ServerArgs, host: Host, retention: Retention) -> Exit {
 
 /// Runs a command on a new runtime, and abandons the tasks that it leaves.
 pub fn block_on(command: impl Future<Output = Exit>) -> Exit {
+    block_on_boxed(Box::pin(command))
+}
+
+/// Not generic, so that the scheduler's loop is compiled once, and optimized even if the command is not.
+fn block_on_boxed(command: LocalBoxFuture<'_, Exit>) -> Exit {
     // This is a node's main thread. It starts the others once it has read its configuration.
     let runtime = weir_raft::host::runtime_builder().build();
     match runtime {

@@ -13,6 +13,7 @@ use self::send::Sender;
 use crate::limits::{OTLP_CLOSE_WITHIN, OTLP_EXPORT_WITHIN, OTLP_QUEUE_MAX};
 use crate::telemetry::metrics::SpanMetrics;
 use crate::telemetry::spans::RECEIVE;
+use futures::future::BoxFuture;
 use opentelemetry::trace::{SpanKind, TracerProvider};
 use opentelemetry::{Context, KeyValue};
 use opentelemetry_otlp::{RetryPolicy, SpanExporter, WithExportConfig, WithTonicConfig};
@@ -66,11 +67,20 @@ impl Exporter {
     ///
     /// # Errors
     /// The thread cannot be started, or the variables are invalid or unsupported.
+    // Boxed, or the caller's crate would compile the work for each span, and perhaps not optimize it.
+    pub fn start(
+        endpoint: &str,
+        service: Service,
+        metrics: SpanMetrics,
+    ) -> BoxFuture<'_, Result<Exporter, OtlpError>> {
+        Box::pin(Exporter::open(endpoint, service, metrics))
+    }
+
     #[expect(
         clippy::disallowed_methods,
         reason = "spans are exported by the process, not by a node"
     )]
-    pub async fn start(
+    async fn open(
         endpoint: &str,
         service: Service,
         metrics: SpanMetrics,

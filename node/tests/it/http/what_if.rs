@@ -140,7 +140,7 @@ async fn a_node_that_records_nothing_says_so() {
 async fn the_guides_commands_run() {
     let cluster = start(1).await;
     let caller = Caller::of(&cluster, NodeId(1));
-    let sample = include_str!("../../../src/bin/weir/dev/traffic/policies.toml");
+    let sample = include_str!("../../../runtime/src/traffic/policies.toml");
     caller.operate("POST policy", sample).await.ok();
     let cost = json!({"requests": 1, "input_tokens": 100});
     let fields = json!({"target": "demo/assistant", "priority": "batch", "cost": cost, "labels": {"model": "small"}});

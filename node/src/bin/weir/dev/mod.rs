@@ -2,20 +2,18 @@
 //!
 //! It starts a [`Cluster`], gives it two sample targets, prints a `greeting` with commands to paste, and serves until it is interrupted
 //! or a node fails. With `--regions` the nodes are far from each other (`regions`). Beside them it serves a mock LLM provider
-//! (`mock`), on the port that `provider` chooses, and a `gateway` in front of that. If asked, it runs a small fleet (`traffic`).
+//! ([`weir_runtime::mock`]), on the port that `provider` chooses, and a `gateway` in front of that. If asked, it runs a small fleet
+//! ([`weir_runtime::traffic`]).
 
 mod gateway;
 mod greeting;
-mod mock;
 mod provider;
 mod regions;
-mod traffic;
 
 use self::gateway::{DevGateway, GatewayArgs};
 use self::greeting::greeting;
 use self::provider::{Listening, ProviderArgs};
 use self::regions::RegionArgs;
-use self::traffic::Fleet;
 use crate::output;
 use anyhow::Context as _;
 use clap::builder::{PathBufValueParser, TypedValueParser as _};
@@ -28,8 +26,8 @@ use weir_node::exit::Exit;
 use weir_node::listen::BindError;
 use weir_node::plural::counted;
 use weir_node::{signals, trace};
-use weir_policy::FileTarget;
 use weir_proto::v1 as wire;
+use weir_runtime::traffic::{Fleet, create};
 
 /// A policy to try things out with.
 const SAMPLE: &str = include_str!("sample.toml");
@@ -253,17 +251,6 @@ async fn sample_target(client: &Client, file: &str) -> anyhow::Result<wire::Targ
     created.context("cannot apply the sample policy")?;
     let target = client.get_target(&name).await;
     target.context("cannot read the sample policy")
-}
-
-/// Creates a target, unless an earlier run has left it in the data directory, perhaps with another policy.
-async fn create(client: &Client, target: FileTarget) -> Result<(), weir_client::Error> {
-    match client
-        .put_target(&target.name, target.policy, Some(0))
-        .await
-    {
-        Ok(_) | Err(weir_client::Error::Conflict { .. }) => Ok(()),
-        Err(error) => Err(error),
-    }
 }
 
 /// Adds a hint to the most common error: a port in use.

@@ -1,9 +1,9 @@
 //! The port of the mock provider, and what `weir dev` says about it.
 
-use super::mock::{self, Settings};
 use anyhow::Context as _;
 use std::net::{Ipv4Addr, SocketAddr};
 use tokio::net::TcpListener;
+use weir_runtime::mock::{self, Settings};
 
 /// How far above the first node's client port the mock provider listens.
 const PORT_OFFSET: u16 = 100;

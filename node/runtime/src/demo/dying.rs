@@ -54,7 +54,7 @@ pub(crate) async fn run(plan: &Plan) -> anyhow::Result<Dying> {
     let caller = Caller {
         plan,
         client: cluster.client()?,
-        chats: [Chat::new(first.address())?, Chat::new(second.address())?],
+        chats: [Chat::new(first.address()), Chat::new(second.address())],
     };
     let (epoch, dead) = (second.epoch(), plan.seconds / 3..plan.seconds * 2 / 3);
     let death = async {

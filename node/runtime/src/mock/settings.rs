@@ -7,10 +7,11 @@ use serde_json::{Map, Value, json};
 /// The limits, speed and state of the mock provider. Each model has these limits to itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Settings {
-    pub(crate) requests_per_minute: u64,
+pub struct Settings {
+    /// The calls that a model may start in a minute.
+    pub requests_per_minute: u64,
     /// Anthropic's API has this limit twice, for input and for output.
-    pub(crate) tokens_per_minute: u64,
+    pub tokens_per_minute: u64,
     /// The bucket of requests holds what returns in this time. Real providers also enforce a limit per minute over
     /// shorter times.
     pub(super) burst_s: u64,

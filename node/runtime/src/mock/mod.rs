@@ -1,8 +1,8 @@
 //! The mock provider of `weir dev`: enough of OpenAI's and Anthropic's APIs for their SDKs, on loopback and without a key.
 //!
-//! This file routes requests. An endpoint of [`openai`] or [`anthropic`] reads the body as a [`call::Call`], [`provider`]
-//! counts it against the [`bucket`]s of its model, and the endpoint gives the [`answer`] or the refusal the shape of its
-//! API. `/mock` shows and changes the [`settings`], so that users can watch Weir follow.
+//! This file routes requests. An endpoint of `openai` or `anthropic` reads the body as a `call::Call`, `provider`
+//! counts it against the `bucket`s of its model, and the endpoint gives the `answer` or the refusal the shape of its
+//! API. `/mock` shows and changes the `settings`, so that users can watch Weir follow.
 //!
 //! There is no tokenizer: four bytes are a token. An answer's length is drawn and counted when its call arrives.
 
@@ -20,23 +20,27 @@ mod tests;
 use self::call::{Api, Body, Refusal};
 use self::limits::BODY_BYTES_MAX;
 use self::provider::{Provider, Refused};
-pub(super) use self::settings::Settings;
+pub use self::settings::Settings;
 use axum::extract::{DefaultBodyLimit, State};
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::serve::ListenerExt as _;
 use axum::{Json, Router};
+use futures::future::BoxFuture;
 use serde_json::{Value, json};
 use std::io;
 use tokio::net::TcpListener;
 
+/// The released name of this module in log filters.
+const LOG: &str = "weir::dev::mock";
+
 /// Serves until the future is dropped.
-pub(super) async fn serve(listener: TcpListener) -> io::Result<()> {
+pub fn serve(listener: TcpListener) -> BoxFuture<'static, io::Result<()>> {
     let listener = listener.tap_io(|stream| {
         // Otherwise the events of a stream would wait for each other.
         if let Err(error) = stream.set_nodelay(true) {
-            tracing::warn!(%error, "cannot set TCP_NODELAY");
+            tracing::warn!(target: LOG, %error, "cannot set TCP_NODELAY");
         }
     });
     let app = Router::new()
@@ -51,7 +55,7 @@ pub(super) async fn serve(listener: TcpListener) -> io::Result<()> {
         .method_not_allowed_fallback(unknown)
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
         .with_state(Provider::new());
-    axum::serve(listener, app).await
+    Box::pin(axum::serve(listener, app).into_future())
 }
 
 impl IntoResponse for Refused {

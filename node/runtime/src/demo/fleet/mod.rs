@@ -24,6 +24,9 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+/// The released name of this module in log filters.
+const LOG: &str = "weir::demo::fleet";
+
 /// The code that runs in a slot.
 pub(crate) trait Activity: Send + Sync + 'static {
     /// State that a call keeps between runs until it is done.
@@ -127,7 +130,7 @@ impl<A: Activity> Fleet<A> {
             .await
             .is_err()
         {
-            tracing::warn!("calls were still in flight when the fleet stopped");
+            tracing::warn!(target: LOG, "calls were still in flight when the fleet stopped");
         }
         self.shared.tally().figures(ended)
     }
@@ -198,7 +201,7 @@ impl<A: Activity> Shared<A> {
 
     fn enqueue(&self, workflow: Box<Workflow<A::Memory>>) {
         if let Err(error) = self.queue.try_send(workflow) {
-            tracing::error!(%error, "a workflow was queued twice");
+            tracing::error!(target: LOG, %error, "a workflow was queued twice");
         }
     }
 

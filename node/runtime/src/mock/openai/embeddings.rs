@@ -1,8 +1,8 @@
 //! `POST /v1/embeddings`.
 
-use crate::dev::mock::call::{Api, Body, Call, Refusal, Request, invalid};
-use crate::dev::mock::limits::{INPUTS_MAX, NUMBERS_MAX, VECTOR_LENGTH_MAX};
-use crate::dev::mock::provider::{Provider, Refused};
+use crate::mock::call::{Api, Body, Call, Refusal, Request, invalid};
+use crate::mock::limits::{INPUTS_MAX, NUMBERS_MAX, VECTOR_LENGTH_MAX};
+use crate::mock::provider::{Provider, Refused};
 use axum::extract::State;
 use axum::response::Response;
 use rand::rngs::StdRng;
@@ -21,7 +21,7 @@ struct Wanted {
     is_base64: bool,
 }
 
-pub(in crate::dev::mock) async fn create(
+pub(in crate::mock) async fn create(
     State(provider): State<Provider>,
     body: Body,
 ) -> Result<Response, Refused> {

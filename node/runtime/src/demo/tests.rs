@@ -196,7 +196,7 @@ fn short_plan() -> Plan {
 
 async fn run_paced(plan: &Plan) -> Measured {
     let provider = Provider::start(plan.provider.clone()).unwrap();
-    let chat = Chat::new(provider.address()).unwrap();
+    let chat = Chat::new(provider.address());
     // Two thirds of the cap leave room for timers that fire late and close together.
     let pacer = Pacer {
         chat,

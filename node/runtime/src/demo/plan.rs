@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 /// `weir demo`.
 #[derive(Clone, Debug, clap::Args)]
-pub(crate) struct DemoArgs {
+pub struct DemoArgs {
     /// Print one JSON object instead of tables.
     #[arg(long)]
     pub(crate) json: bool,

@@ -1,13 +1,13 @@
 //! `POST /v1/chat/completions`.
 
-use crate::dev::mock::answer::{Answer, created};
-use crate::dev::mock::call::{Api, Body, invalid};
-use crate::dev::mock::provider::{Provider, Refused};
+use crate::mock::answer::{Answer, created};
+use crate::mock::call::{Api, Body, invalid};
+use crate::mock::provider::{Provider, Refused};
 use axum::extract::State;
 use axum::response::Response;
 use serde_json::{Value, json};
 
-pub(in crate::dev::mock) async fn complete(
+pub(in crate::mock) async fn complete(
     State(provider): State<Provider>,
     body: Body,
 ) -> Result<Response, Refused> {

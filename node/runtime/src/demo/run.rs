@@ -14,13 +14,12 @@ use super::plan::{DemoArgs, Plan};
 use super::progress::report_until_end;
 use super::provider::Provider;
 use super::report::{Failover, Measured, Report, Summary, wrapped};
-use crate::output;
 use anyhow::Context as _;
+use futures::future::LocalBoxFuture;
 use serde::Serialize;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
-use weir_node::exit::Exit;
 use weir_node::signals;
 
 /// What `--json` prints.
@@ -32,8 +31,15 @@ struct Printed {
     dying: Dying,
 }
 
-/// Runs the fleets and prints the report on stdout; progress goes to stderr.
-pub(crate) async fn run(args: DemoArgs) -> anyhow::Result<Exit> {
+/// Runs the fleets and returns the report to print. Progress goes to stderr.
+///
+/// # Errors
+/// The demo cannot start or is interrupted, or its figures are not valid.
+pub fn run(args: DemoArgs) -> LocalBoxFuture<'static, anyhow::Result<String>> {
+    Box::pin(run_and_report(args))
+}
+
+async fn run_and_report(args: DemoArgs) -> anyhow::Result<String> {
     let plan = Plan::new(&args);
     eprintln!("{}\n", wrapped(&plan.words()));
     let (report, halving, dying) = tokio::select! {
@@ -47,23 +53,23 @@ pub(crate) async fn run(args: DemoArgs) -> anyhow::Result<Exit> {
         "the provider's records overflowed, so the run is not valid"
     );
     if args.json {
-        let summary = report.summary();
-        output::print(
-            serde_json::to_string_pretty(&Printed {
-                summary,
-                halving,
-                dying,
-            })? + "\n",
-        )?;
-    } else {
-        let (words, notes) = (wrapped(&report.words()), wrapped(&report.notes()));
-        output::print(format!("\n{}\n\n{words}\n\n{notes}\n", report.tables()))?;
-        let (table, words) = (halving.table(), wrapped(&halving.words()));
-        output::print(format!("\n{table}\n\n{words}\n"))?;
-        let (table, words) = (dying.table(), wrapped(&dying.words()));
-        output::print(format!("\n{table}\n\n{words}\n"))?;
+        let printed = Printed {
+            summary: report.summary(),
+            halving,
+            dying,
+        };
+        return Ok(serde_json::to_string_pretty(&printed)? + "\n");
     }
-    Ok(Exit::Success)
+    let parts = [
+        report.tables(),
+        wrapped(&report.words()),
+        wrapped(&report.notes()),
+        halving.table(),
+        wrapped(&halving.words()),
+        dying.table(),
+        wrapped(&dying.words()),
+    ];
+    Ok(format!("\n{}\n", parts.join("\n\n")))
 }
 
 async fn run_both(args: &DemoArgs, plan: &Plan) -> anyhow::Result<(Report, Halving, Dying)> {
@@ -80,7 +86,7 @@ async fn run_both(args: &DemoArgs, plan: &Plan) -> anyhow::Result<(Report, Halvi
 pub(crate) async fn run_ungated(plan: &Plan) -> anyhow::Result<Measured> {
     let provider =
         Provider::start(plan.provider.clone()).context("cannot start the mock provider")?;
-    let activity = Arc::new(Ungated::new(Chat::new(provider.address())?));
+    let activity = Arc::new(Ungated::new(Chat::new(provider.address())));
     let fleet = start(plan, &provider, &activity)?;
     report_until_end("ungated", plan, &provider).await;
     let (counts, asks) = (provider.counts(), activity.sends());
@@ -164,7 +170,7 @@ impl GatedRun {
             Provider::start(plan.provider.clone()).context("cannot start the mock provider")?;
         let gaps = Arc::new(GapWatch::new(Instant::now()));
         let clients = cluster.clients(plan.workload.workers)?;
-        let (chat, counts) = (Chat::new(provider.address())?, plan.provider.counts);
+        let (chat, counts) = (Chat::new(provider.address()), plan.provider.counts);
         let activity = Arc::new(Gated::new(gate, counts, chat, clients, Arc::clone(&gaps)));
         let fleet = start(plan, &provider, &activity)?;
         Ok(GatedRun {

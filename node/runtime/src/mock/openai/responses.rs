@@ -1,13 +1,13 @@
 //! `POST /v1/responses`.
 
-use crate::dev::mock::answer::{Answer, created, named_event};
-use crate::dev::mock::call::{Api, Body};
-use crate::dev::mock::provider::{Provider, Refused};
+use crate::mock::answer::{Answer, created, named_event};
+use crate::mock::call::{Api, Body};
+use crate::mock::provider::{Provider, Refused};
 use axum::extract::State;
 use axum::response::Response;
 use serde_json::{Value, json};
 
-pub(in crate::dev::mock) async fn create(
+pub(in crate::mock) async fn create(
     State(provider): State<Provider>,
     body: Body,
 ) -> Result<Response, Refused> {

@@ -30,6 +30,9 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+/// The released name of this module in log filters.
+const LOG: &str = "weir::demo::provider";
+
 /// Which tokens of a call count against the provider's limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum ProviderCounts {
@@ -128,7 +131,7 @@ impl Provider {
             .name("provider".into())
             .spawn(move || {
                 if let Err(error) = runtime.block_on(serve(listener, served, stopped)) {
-                    tracing::error!(%error, "the mock provider stopped");
+                    tracing::error!(target: LOG, %error, "the mock provider stopped");
                 }
             })?;
         Ok(Provider {
@@ -174,7 +177,7 @@ impl Drop for Provider {
         if let Some(thread) = self.thread.take()
             && thread.join().is_err()
         {
-            tracing::error!("the mock provider's thread panicked");
+            tracing::error!(target: LOG, "the mock provider's thread panicked");
         }
     }
 }
@@ -186,7 +189,7 @@ async fn serve(
 ) -> io::Result<()> {
     let listener = tokio::net::TcpListener::from_std(listener)?.tap_io(|stream| {
         if let Err(error) = stream.set_nodelay(true) {
-            tracing::warn!(%error, "cannot set TCP_NODELAY");
+            tracing::warn!(target: LOG, %error, "cannot set TCP_NODELAY");
         }
     });
     let app = Router::new()

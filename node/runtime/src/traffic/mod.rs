@@ -7,8 +7,10 @@ mod customers;
 mod workload;
 
 use self::workload::{FLOWS, Flow, Job, Provider};
+use crate::mock_client::MockClient;
 use anyhow::Context as _;
-use futures::future::join_all;
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, join_all};
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
 use serde_json::json;
@@ -18,6 +20,10 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use weir_client::provider::Response;
 use weir_client::{Call, Client, Error, Mode, Options, Outcome};
+use weir_policy::FileTarget;
+
+/// The released name of this module in log filters.
+const LOG: &str = "weir::dev::traffic";
 
 const POLICIES: &str = include_str!("policies.toml");
 /// The target whose workers are in every region.
@@ -30,17 +36,10 @@ const RETRY_AFTER: Duration = Duration::from_secs(2);
 const MOCK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The workers, ready to call.
-pub(super) struct Fleet {
+pub struct Fleet {
     /// The first is where the leaders are, and the others in one further region each.
     clients: Vec<Client>,
-    mock: Mock,
-}
-
-/// The way to the mock provider.
-#[derive(Clone)]
-struct Mock {
-    http: reqwest::Client,
-    url: String,
+    mock: MockClient,
 }
 
 impl Fleet {
@@ -48,7 +47,7 @@ impl Fleet {
     ///
     /// # Errors
     /// The cluster refuses them: its data is of an earlier release, or has access control turned on.
-    pub(super) async fn prepare(
+    pub async fn prepare(
         seeds: &[String],
         regions: impl IntoIterator<Item = &str>,
         mock: SocketAddr,
@@ -57,34 +56,26 @@ impl Fleet {
         let options = || Options::new(seeds).mode(Mode::Closed);
         let home = Client::new(options())?;
         let targets = weir_policy::parse(POLICIES).map_err(anyhow::Error::msg)?;
-        let created = targets.into_iter().map(|it| super::create(&home, it));
+        let created = targets.into_iter().map(|it| create(&home, it));
         let created = Result::<Vec<_>, _>::from_iter(join_all(created).await);
         created.context("--traffic cannot create its targets; try it without --data")?;
         // A user who tries things out may have changed that target in an earlier run.
         if let Err(error) = customers::prepare(&home).await {
-            tracing::warn!(%error, "the payments of the sample traffic have failed");
+            tracing::warn!(target: LOG, %error, "the payments of the sample traffic have failed");
         }
         let mut clients = vec![home];
         for region in regions {
             clients.push(Client::new(options().region(region))?);
         }
-        let http = reqwest::Client::builder().no_proxy().timeout(MOCK_TIMEOUT);
-        let mock = Mock {
-            http: http.build()?,
-            url: format!("http://{mock}/v1/chat/completions"),
-        };
+        let mock = MockClient::new(mock, MOCK_TIMEOUT);
         Ok(Fleet { clients, mock })
     }
 
     /// Calls until the future is dropped.
-    pub(super) async fn run(&self) {
-        join_all(
-            FLOWS
-                .iter()
-                .zip(0..)
-                .map(|(flow, seed)| self.feed(flow, seed)),
-        )
-        .await;
+    pub fn run(&self) -> BoxFuture<'_, ()> {
+        let flows = FLOWS.iter().zip(0..);
+        let feeds = join_all(flows.map(|(flow, seed)| self.feed(flow, seed)));
+        feeds.map(drop).boxed()
     }
 
     async fn feed(&self, flow: &'static Flow, seed: u64) {
@@ -105,15 +96,35 @@ impl Fleet {
                     && !std::mem::replace(&mut has_warned, true)
                 {
                     let target = flow.target;
-                    tracing::warn!(target, %error, "a call of the sample traffic has failed");
+                    tracing::warn!(target: LOG, target, %error, "a call of the sample traffic has failed");
                 }
             }
         }
     }
 }
 
+/// Creates a target, unless an earlier run has left it in the data directory, perhaps with another policy.
+///
+/// # Errors
+/// The cluster refuses the policy, or does not answer.
+pub async fn create(client: &Client, target: FileTarget) -> Result<(), Error> {
+    match client
+        .put_target(&target.name, target.policy, Some(0))
+        .await
+    {
+        Ok(_) | Err(Error::Conflict { .. }) => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
 /// Makes one call, from its first ask to its release. To be rejected or to wait too long is part of the picture, and no error.
-async fn call(client: Client, mock: Mock, flow: &Flow, job: Job, number: u64) -> Result<(), Error> {
+async fn call(
+    client: Client,
+    mock: MockClient,
+    flow: &Flow,
+    job: Job,
+    number: u64,
+) -> Result<(), Error> {
     let mut call = Call::new(flow.target, job.tenant, flow.priority);
     for &dimension in flow.dimensions {
         let [least, most] = [0, Job::OUTPUT_TOKENS_MAX].map(|it| job.units(dimension, it));
@@ -134,7 +145,7 @@ async fn call(client: Client, mock: Mock, flow: &Flow, job: Job, number: u64) ->
     };
     match flow.provider {
         Provider::Mock => {
-            let response = mock.send(job).await;
+            let response = send(&mock, job).await;
             let used = [("", 0); 0];
             guard.settle_response(response, used).await.map(drop)
         }
@@ -157,27 +168,16 @@ async fn call(client: Client, mock: Mock, flow: &Flow, job: Job, number: u64) ->
     }
 }
 
-impl Mock {
-    async fn send(&self, job: Job) -> Response {
-        // The mock provider counts four bytes as one token.
-        let prompt = "abc ".repeat(usize::try_from(job.input_tokens).unwrap_or_default());
-        let body = json!({
-            "model": job.model,
-            "messages": [{ "role": "user", "content": prompt }],
-            "max_tokens": Job::OUTPUT_TOKENS_MAX,
-        });
-        let began = Instant::now();
-        let Ok(answer) = self.http.post(&self.url).json(&body).send().await else {
-            return Response::missing();
-        };
-        let status = answer.status().as_u16();
-        let mut response = Response::new("POST", status, answer.headers(), began.elapsed());
-        if let Ok(body) = answer.bytes().await {
-            response.feed(&body);
-            response.end();
-        }
-        response
-    }
+async fn send(mock: &MockClient, job: Job) -> Response {
+    // The mock provider counts four bytes as one token.
+    let prompt = "abc ".repeat(usize::try_from(job.input_tokens).unwrap_or_default());
+    let body = json!({
+        "model": job.model,
+        "messages": [{ "role": "user", "content": prompt }],
+        "max_tokens": Job::OUTPUT_TOKENS_MAX,
+    });
+    let answer = mock.complete(&body).await;
+    answer.map_or_else(|_| Response::missing(), |it| it.response)
 }
 
 #[cfg(test)]

@@ -2,11 +2,11 @@
 
 use super::Call;
 use crate::demo::limits::HTTP_TIMEOUT;
+use crate::mock_client::MockClient;
 use serde::Deserialize;
 use serde_json::json;
 use std::net::SocketAddr;
 use std::time::Duration;
-use tokio::time::Instant;
 use weir_client::provider::Response;
 
 /// The released name of this module in log filters.
@@ -15,8 +15,7 @@ const LOG: &str = "weir::demo::chat";
 /// HTTP client of one worker process.
 #[derive(Clone, Debug)]
 pub(crate) struct Chat {
-    http: reqwest::Client,
-    url: String,
+    http: MockClient,
 }
 
 /// The provider's answer.
@@ -48,15 +47,10 @@ struct Usage {
 
 impl Chat {
     /// Connects on the first call and reuses connections.
-    pub(crate) fn new(provider: SocketAddr) -> reqwest::Result<Chat> {
-        let http = reqwest::Client::builder()
-            .timeout(HTTP_TIMEOUT)
-            .no_proxy()
-            .build()?;
-        Ok(Chat {
-            http,
-            url: format!("http://{provider}/v1/chat/completions"),
-        })
+    pub(crate) fn new(provider: SocketAddr) -> Chat {
+        Chat {
+            http: MockClient::new(provider, HTTP_TIMEOUT),
+        }
     }
 
     /// Sends one call.
@@ -66,24 +60,15 @@ impl Chat {
 
     /// Sends one call, and also returns what the cluster needs of the response.
     pub(crate) async fn exchange<M>(&self, call: &Call<M>) -> (Reply, Response) {
-        let began = Instant::now();
-        let sent = self.http.post(&self.url).json(&body(call)).send().await;
-        let answer = match sent {
+        let answer = match self.http.complete(&body(call)).await {
             Ok(answer) => answer,
             Err(error) => {
                 tracing::warn!(target: LOG, %error, "the provider did not answer");
                 return (Reply::Failed, Response::missing());
             }
         };
-        let (status, retry_after) = (answer.status().as_u16(), retry_after(answer.headers()));
-        let mut response = Response::new("POST", status, answer.headers(), began.elapsed());
-        let body = answer.bytes().await;
-        if let Ok(body) = &body {
-            response.feed(body);
-            response.end();
-        }
-        let reply = match status {
-            200 => match serde_json::from_slice::<Completion>(&body.unwrap_or_default()) {
+        let reply = match answer.status {
+            200 => match serde_json::from_slice::<Completion>(&answer.body) {
                 Ok(completion) => Reply::Served {
                     total_tokens: completion.usage.total_tokens,
                 },
@@ -92,13 +77,15 @@ impl Chat {
                     Reply::Failed
                 }
             },
-            429 => Reply::Throttled { retry_after },
+            429 => Reply::Throttled {
+                retry_after: retry_after(&answer.headers),
+            },
             status => {
                 tracing::warn!(target: LOG, status, "the provider returned an error");
                 Reply::Failed
             }
         };
-        (reply, response)
+        (reply, answer.response)
     }
 }
 
@@ -115,7 +102,7 @@ fn body<M>(call: &Call<M>) -> serde_json::Value {
 }
 
 /// `retry-after-ms` takes precedence, as in the provider's own SDKs.
-fn retry_after(headers: &reqwest::header::HeaderMap) -> Duration {
+fn retry_after(headers: &http::HeaderMap) -> Duration {
     let number = |name| headers.get(name)?.to_str().ok()?.parse::<u64>().ok();
     let finer = number("retry-after-ms").map(Duration::from_millis);
     finer

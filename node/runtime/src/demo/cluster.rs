@@ -11,6 +11,9 @@ use weir_client::{Client, Options, wire};
 use weir_node::dev::{self, ClusterOptions};
 use weir_raft::NodeId;
 
+/// The released name of this module in log filters.
+const LOG: &str = "weir::demo::cluster";
+
 /// In-process nodes with the demo's policy.
 pub(crate) struct Cluster {
     nodes: dev::Cluster,
@@ -77,7 +80,7 @@ impl Cluster {
             match client.put_target(target, policy.clone(), None).await {
                 Ok(_taken) => return Ok(()),
                 Err(error) if error.is_retryable() && Instant::now() < deadline => {
-                    tracing::debug!(%error, "the cluster is not ready");
+                    tracing::debug!(target: LOG, %error, "the cluster is not ready");
                     sleep(POLICY_RETRY).await;
                 }
                 Err(error) => return Err(error).context("cannot apply the policy"),
