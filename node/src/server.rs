@@ -352,7 +352,8 @@ async fn serve_peers<C: Connections>(
 }
 
 fn spawn(task: impl Future<Output = ()> + Send + 'static) -> AbortOnDropHandle<()> {
-    AbortOnDropHandle::new(tokio::spawn(task))
+    // Boxed, so that tokio's task is compiled once for all of them.
+    AbortOnDropHandle::new(tokio::spawn(futures::FutureExt::boxed(task)))
 }
 
 async fn serve_admin(

@@ -209,8 +209,12 @@ async fn try_serve(
     // Dropped last, when this thread polls no task any more.
     let (_pool, connections_max) = start_threads(&config, &mut host)?;
     provenance.log();
-    tokio::spawn(user_signals);
-    tokio::spawn(Reloader::new(args.config.clone(), overlays).run(hangups));
+    tokio::spawn(user_signals.boxed());
+    tokio::spawn(
+        Reloader::new(args.config.clone(), overlays)
+            .run(hangups)
+            .boxed(),
+    );
 
     let starting = Starting::new(stop.clone());
     let listeners = listen(&config, args.insecure, &host, &starting, stop.clone());
@@ -218,7 +222,7 @@ async fn try_serve(
         return Ok(Ended::Stopped);
     };
     let transport = Transport::start(&config, &mut host)?;
-    tokio::spawn(reload::certificates(transport.clone()));
+    tokio::spawn(reload::certificates(transport.clone()).boxed());
     let joins = !config.membership.join.is_empty();
     let stated = Stated::new(&config, &provenance);
     let parts = Parts {
@@ -238,8 +242,12 @@ async fn try_serve(
         () = stop.clone(), if joins => return Ok(Ended::Stopped),
     };
     let profiles = server.shards().profiles().clone();
-    tokio::spawn(reload::profiles(profiles, profile_hangups));
-    tokio::spawn(stated.warn_of_overruled(server.shards().groups().clone()));
+    tokio::spawn(reload::profiles(profiles, profile_hangups).boxed());
+    tokio::spawn(
+        stated
+            .warn_of_overruled(server.shards().groups().clone())
+            .boxed(),
+    );
     if args.child {
         parent::report_started();
     }
