@@ -91,6 +91,7 @@ mod state;
 mod types;
 mod view;
 
+pub use collections::lean;
 pub use encoding::codec::DecodeError;
 pub use estimate::{Booked, Expected, Forecast, KnownEnd};
 pub use meters::provider_margin;

@@ -5,6 +5,7 @@ use crate::{FeatureLevel, limits};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use weir_admission::lean::IntoTree as _;
 
 /// Number of a node, from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -58,7 +59,7 @@ impl Config {
             members: peers
                 .into_iter()
                 .map(|(node, peer)| (node, Profile::at(peer)))
-                .collect(),
+                .into_tree(),
             join: Vec::new(),
             shards,
             replicas: None,

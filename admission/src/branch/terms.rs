@@ -2,6 +2,7 @@
 
 use super::Sent;
 use super::debts::Debts;
+use crate::lean::IntoTree as _;
 use crate::limits::{BRANCH_SILENCE, LEASE, LOWER_PRIORITY_THIRDS, RENEW_EVERY, RENEWAL_WINDOW};
 use crate::loans::outlasting;
 use crate::meters::MeterSet;
@@ -178,6 +179,10 @@ impl Terms {
 
 /// Amounts in the dimensions that a policy limits.
 pub(super) fn limited(policy: &Policy, units: impl Fn(&DimensionName) -> u64) -> Amounts {
-    let dimensions: BTreeSet<_> = policy.limits.iter().map(|limit| &limit.dimension).collect();
+    let dimensions: BTreeSet<_> = policy
+        .limits
+        .iter()
+        .map(|limit| &limit.dimension)
+        .into_tree();
     Amounts::without_zeros(dimensions.into_iter().map(|it| (it, units(it))))
 }

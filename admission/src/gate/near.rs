@@ -3,6 +3,7 @@
 use super::Target;
 use crate::calls::AdmissionKey;
 use crate::estimate::Charge;
+use crate::lean::IntoTree as _;
 use crate::limits::{DIMENSIONS_MAX, NEAR_PASSES_MAX, NEAR_SKIPS_MAX, SWEEP_PER_OPERATION_MAX};
 use crate::queue::order::Sums;
 use crate::queue::ticket::{Place, Presence, Ticket};
@@ -44,7 +45,7 @@ impl Target {
             ticket.presence != Presence::Lapsed && ticket.due.after(self.lapse()) <= now
         };
         let late = due.filter_map(|key| self.calls.ticket(key)).filter(is_late);
-        late.map(|ticket| ticket.place.serial).collect()
+        late.map(|ticket| ticket.place.serial).into_tree()
     }
 
     /// See [`State::is_under_way`](crate::State::is_under_way).

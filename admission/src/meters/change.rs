@@ -4,6 +4,7 @@ use super::dimensions::NO_INDEX;
 use super::meter::Meter;
 use super::set::Retired;
 use super::{Dimensions, MeterSet, Pace, Spacing, Traffic};
+use crate::lean::LeanSort as _;
 use crate::limits::LIMITS_MAX;
 use crate::types::time::Time;
 use crate::{InitialUse, Limit, Policy, ProviderCounts, Rules};
@@ -133,7 +134,7 @@ impl MeterSet {
             old.meter.dimension_index = index_for(old.meter.limit(), dimensions);
             self.retired.push(old);
         }
-        self.retired.sort_by_key(|old| Reverse(old.until));
+        self.retired.lean_sort_by_key(|old| Reverse(old.until));
         self.retired.truncate(LIMITS_MAX);
     }
 }

@@ -8,6 +8,7 @@
 //!
 //! A predecessor always has the same dimension and the same `each`.
 
+use crate::lean::Tree as _;
 use crate::types::pattern::have_common_match;
 use crate::{LimitName, Policy, ScopedKind, ScopedLimit};
 use std::collections::BTreeSet;
@@ -30,7 +31,7 @@ impl Policy {
             .map(|it| Vec::from_iter(it.named_predecessor(old)));
         let mut found = Vec::from_iter(named);
         for succeeds in [ScopedLimit::renames, ScopedLimit::overlaps] {
-            let taken = BTreeSet::from_iter(found.iter().flatten().copied());
+            let taken = BTreeSet::of(found.iter().flatten().copied());
             let is_open = |(limit, found): &(&ScopedLimit, &mut Vec<usize>)| {
                 limit.is_quota() && found.is_empty()
             };

@@ -21,6 +21,7 @@ use super::table::KeyRange::{
 };
 use super::table::keys;
 use super::{PriceDetails, ProviderLimit, ScopedLimit, Upstream, prices};
+use crate::lean::IntoTree as _;
 use crate::limits::{
     AFFINITY_WAIT_DEFAULT, ALONE_FOR_MAX, CALLER_DURATION_MAX, HORIZON_DEFAULT, HORIZON_MAX,
     HORIZON_MIN, LIMITS_MAX, PERIOD_MAX, PERIOD_MIN, PRIORITIES_MAX, ROUTING_WAIT_MAX,
@@ -393,7 +394,7 @@ impl Policy {
             .flat_map(|it| it.prices.values())
             .flat_map(BTreeMap::values)
             .flat_map(BTreeMap::keys);
-        let mut dimensions: BTreeSet<_> = limited.chain(scoped).chain(priced).cloned().collect();
+        let mut dimensions: BTreeSet<_> = limited.chain(scoped).chain(priced).cloned().into_tree();
         if self.provider.is_some() {
             let usual = DimensionName::OF_PROVIDERS.into_iter();
             dimensions.extend(usual.flat_map(DimensionName::new));

@@ -42,6 +42,7 @@ mod view;
 use crate::collections::by_tenant::Capacity;
 use crate::encoding::codec::{canonical, transient};
 use crate::invariant::{Checked, ensure};
+use crate::lean::LeanSort as _;
 use crate::limits::{PROVIDER_ACCOUNTS_MAX, PROVIDER_ADVANCE_EVERY};
 use crate::meters::Dimensions;
 use crate::types::time::Time;
@@ -291,7 +292,7 @@ impl Providers {
             return;
         };
         let mut old = std::mem::take(&mut self.accounts);
-        old.sort_by_key(|account| Reverse(account.last_used));
+        old.lean_sort_by_key(|account| Reverse(account.last_used));
         for mut account in old {
             account.name = setup.rename(account.name);
             account.key = setup.key(&account.name);

@@ -3,6 +3,7 @@
 use super::AccountKey;
 use crate::collections::hash::keyed;
 use crate::encoding::codec::canonical;
+use crate::lean::{IntoTree as _, LeanSort as _};
 use crate::limits::{HOLD_MAX_DEFAULT, PROVIDER_KNOWN_LIMITS_MAX};
 use crate::meters::Dimensions;
 use crate::{
@@ -66,7 +67,7 @@ impl Described {
         let (first, rest) = known.split_at_mut(of_upstream.len());
         let (own, typed) = rest.split_at_mut(policy.provider_limits.len().min(rest.len()));
         for limits in [first, own, typed] {
-            limits.sort_by_key(|limit| limit.models().is_none());
+            limits.lean_sort_by_key(|limit| limit.models().is_none());
         }
         let mut families = BTreeMap::new();
         for models in known.iter().filter_map(ProviderLimit::models) {
@@ -118,7 +119,7 @@ impl Setup {
             dimensions: dimensions.clone(),
             bursts: bursts(policy),
             described,
-            upstreams: upstreams.collect(),
+            upstreams: upstreams.into_tree(),
         })
     }
 
@@ -218,5 +219,5 @@ fn bursts(policy: &Policy) -> BTreeMap<LimitName, Micros> {
     });
     let all = plain.chain(scoped);
     all.filter_map(|(name, burst)| Some((name.clone(), burst?)))
-        .collect()
+        .into_tree()
 }

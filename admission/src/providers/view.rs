@@ -5,6 +5,7 @@ use super::limit::{Context, Followed};
 use super::setup::Setup;
 use super::{AccountKey, Providers};
 use crate::estimate::Charge;
+use crate::lean::LeanSort as _;
 use crate::meters::Spacing;
 use crate::queue::order::Sums;
 use crate::types::time::Time;
@@ -20,7 +21,7 @@ impl Providers {
         waiting: impl Fn(AccountKey) -> u64,
     ) -> Vec<ProviderAccount> {
         let mut accounts: Vec<_> = self.accounts.iter().collect();
-        accounts.sort_by_key(|account| &account.name);
+        accounts.lean_sort_by_key(|account| &account.name);
         let view = |it: &ProviderAccountState| {
             Some(it.view(now, waiting(it.key), self.following.0.as_ref()?))
         };

@@ -4,6 +4,7 @@ use super::State;
 use super::resolve::{Digester, admission_key, ask_of, check_admit, scoped_of};
 use super::routed::RoutedAsk;
 use crate::gate::Target;
+use crate::lean::IntoTree as _;
 use crate::types::time::Time;
 use crate::{
     Admit, Booking, CalendarPeriod, DimensionName, Explanation, GrantId, LabelValue, Labels,
@@ -269,7 +270,7 @@ impl State {
             it.accounts()
                 .calendar_periods(it.policies().settings(), None)
         };
-        Some(targets.flat_map(periods).collect())
+        Some(targets.flat_map(periods).into_tree())
     }
 
     /// The wall time at `now` by the last calendar, carried on by cluster time; `None` before the first. It is behind by

@@ -8,6 +8,7 @@ use crate::transport::operator::operator_rpc;
 use crate::{Client, Error, wire};
 use std::sync::Arc;
 use tokio::task::JoinSet;
+use weir_admission::lean::LeanSort as _;
 use weir_proto::convert::history::Sum;
 
 /// The released name of this module in log filters.
@@ -68,7 +69,7 @@ async fn ask_all(
         });
     }
     let mut answers = asks.join_all().await;
-    answers.sort_by_key(|(place, _)| *place);
+    answers.lean_sort_by_key(|(place, _)| *place);
     answers.into_iter().map(|(_, answered)| answered).collect()
 }
 

@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
+use weir_admission::lean::IntoTree as _;
 use weir_admission::{AdminOperation, Operation, Policy, Rules, ShardId};
 use weir_proto::convert;
 use weir_proto::convert::needs::{needs_rules, policy_needs};
@@ -155,7 +156,7 @@ impl Client {
     pub async fn list_targets(&self) -> Result<TargetList, Error> {
         let shared = &self.owner.shared;
         let shards = self.learn_routes().await?.shards;
-        let mut missing: BTreeSet<u32> = (0..shards).collect();
+        let mut missing: BTreeSet<u32> = (0..shards).into_tree();
         let mut targets: BTreeMap<String, wire::Target> = BTreeMap::new();
         let rounds = ADMIN_FIRST_TIMEOUTS.into_iter().chain([ADMIN_TIMEOUT]);
         let mut next_round_at = None;
@@ -171,7 +172,7 @@ impl Client {
             let leaders: BTreeSet<_> = missing
                 .iter()
                 .map(|shard| shared.node_for(Some(ShardId(*shard))))
-                .collect();
+                .into_tree();
             for leader in leaders {
                 match self.list_at(&leader, timeout).await {
                     Ok(list) => {

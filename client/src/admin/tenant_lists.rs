@@ -8,6 +8,7 @@ use crate::transport::rpc::too_old;
 use crate::{Client, Error, LimitLeft, Terms, wire};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use weir_admission::lean::LeanSort as _;
 
 operator_rpc! {
     TenantsService.ListTenants(ListTenantsRequest) -> ListTenantsResponse, commits false, on error too_old;
@@ -73,8 +74,9 @@ impl Client {
                 for warning in &page.warnings {
                     tracing::warn!(%target, "{warning}");
                 }
-                (members.accounts)
-                    .sort_by(|one, next| (&one.name, &one.value).cmp(&(&next.name, &next.value)));
+                (members.accounts).lean_sort_by(|one, next| {
+                    (&one.name, &one.value).cmp(&(&next.name, &next.value))
+                });
                 return Ok(members);
             }
             request.page_token = page.next_page_token;

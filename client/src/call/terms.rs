@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 use weir_admission::first_control;
+use weir_admission::lean::IntoTree as _;
 use weir_admission::limits::{
     ADMISSION_ID_BYTES_MAX, DIMENSIONS_MAX, LABELS_MAX, NAME_BYTES_MAX, UNITS_MAX,
 };
@@ -263,7 +264,7 @@ impl<V: Clone> ByName<V> {
     }
 
     pub(super) fn to_map(&self) -> BTreeMap<String, V> {
-        self.0.iter().cloned().collect()
+        self.0.iter().cloned().into_tree()
     }
 
     fn iter(&self) -> impl ExactSizeIterator<Item = (&str, &V)> {

@@ -33,6 +33,7 @@ use crate::limits::{LOCAL_TARGETS_MAX, POLICY_REFRESH, POLICY_TRY_MIN};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
+use weir_admission::lean::IntoTree as _;
 use weir_admission::limits::PERIOD_MAX;
 use weir_admission::{DimensionName, TargetName, limits::UNITS_MAX};
 use weir_proto::v1::{AdmitRequest, CalendarUnit, Names, Policy, ScopedKind, ScopedLimit, Target};
@@ -324,7 +325,7 @@ impl LocalShares {
         let occupied = |name| shares.occupied.get(name).cloned().unwrap_or_default();
         shares.occupied = slots
             .map(|it| (it.name.clone(), occupied(&it.name)))
-            .collect();
+            .into_tree();
         shares.accounts = followed::accounts_of(read);
         shares.sizes = Sizes::of(read, &policy);
         shares.policy = policy;

@@ -22,6 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use weir_admission::LabelName;
+use weir_admission::lean::Tree as _;
 use weir_proto::convert::admit::is_spent;
 use weir_proto::frame::CallTerms;
 use weir_proto::v1::{AdmitRequest, Deferred, Extent, RejectReason, Rejected};
@@ -208,7 +209,7 @@ fn label_of<'a>(terms: &'a impl CallTerms, name: &str) -> Cow<'a, str> {
         return Cow::Borrowed(label(name));
     };
     let unavoided = listed.iter().filter(|it| !avoid.contains(it));
-    let mut open = BTreeSet::from_iter(unavoided.map(String::as_str));
+    let mut open = BTreeSet::of(unavoided.map(String::as_str));
     if open.is_empty() {
         open.extend(listed.iter().map(String::as_str));
     }

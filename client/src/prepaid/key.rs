@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use weir_admission::Amounts;
+use weir_admission::lean::IntoTree as _;
 use weir_admission::limits::{DIMENSIONS_MAX, UNITS_MAX};
 use weir_proto::frame::CallTerms;
 use weir_proto::v1::AdmitRequest;
@@ -103,7 +104,7 @@ impl Key {
             target: self.target.clone(),
             tenant: self.tenant.clone(),
             priority: self.priority.clone(),
-            labels: self.labels.iter().cloned().collect(),
+            labels: self.labels.iter().cloned().into_tree(),
             cost: given(costs.cost, |it| it.has_cost),
             cost_max: given(costs.max, |it| it.has_cost_max),
             calls,
@@ -278,6 +279,6 @@ impl Used {
         let known = key.names().zip(self.known());
         let known = known.filter_map(|(name, units)| Some((name.to_owned(), units?)));
         let others = self.further.iter().flat_map(|it| it.others.clone());
-        known.chain(others).collect()
+        known.chain(others).into_tree()
     }
 }

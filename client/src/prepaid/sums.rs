@@ -5,6 +5,7 @@ use super::{Costs, Key, Used};
 use crate::Outcome;
 use crate::limits::PREPAID_OTHER_DIMENSIONS_MAX;
 use std::collections::BTreeMap;
+use weir_admission::lean::IntoTree as _;
 use weir_admission::limits::{DIMENSIONS_MAX, UNITS_MAX};
 use weir_proto::v1::PrepaidUse;
 
@@ -200,7 +201,7 @@ impl Sums {
     /// The part of the charge that belongs to `calls` calls with these costs together.
     pub(super) fn charge_of(&self, key: &Key, calls: u32, costs: &Costs) -> BTreeMap<String, u64> {
         let part = |name: &String| (name.clone(), self.part_of(key, name, calls, costs));
-        self.charged.keys().map(part).collect()
+        self.charged.keys().map(part).into_tree()
     }
 
     /// The part of the charge in the dimension `name` that belongs to `calls` calls with these costs together.
@@ -242,7 +243,7 @@ impl Sums {
         let names = self.charged.keys().map(String::as_str).chain(uncharged);
         let totals: Vec<_> = names.filter_map(total).collect();
         self.has_overflowed |= totals.len() > DIMENSIONS_MAX;
-        totals.into_iter().take(DIMENSIONS_MAX).collect()
+        totals.into_iter().take(DIMENSIONS_MAX).into_tree()
     }
 
     /// The `actual` and `prepaid` of a release.

@@ -10,6 +10,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use weir_admission::DimensionName;
+use weir_admission::lean::IntoTree as _;
 use weir_admission::limits::UNITS_MAX;
 use weir_proto::response::{CALLER_LEFT, counts_tokens};
 use weir_proto::v1::ProviderResponse;
@@ -73,7 +74,8 @@ impl Running {
                     CALLER_LEFT.clone_into(&mut response.error);
                 }
                 let used = used.into_iter().flatten();
-                used.map(|(name, units)| (name.to_owned(), units)).collect()
+                used.map(|(name, units)| (name.to_owned(), units))
+                    .into_tree()
             });
         }
     }

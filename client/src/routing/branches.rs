@@ -9,6 +9,7 @@ use crate::transport::failure::{Cause, Silence};
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::Instant;
 use weir_admission::ShardId;
+use weir_admission::lean::{IntoTree as _, Tree as _};
 use weir_proto::region::branch_rank;
 use weir_proto::v1::RoutesResponse;
 
@@ -42,7 +43,7 @@ impl Branches {
 
     pub(crate) fn learn(&mut self, routes: &RoutesResponse) {
         let nodes = routes.nodes.iter().take(NODES_MAX);
-        let regions = BTreeSet::from_iter(nodes.clone().map(|node| node.region.as_str()));
+        let regions = BTreeSet::of(nodes.clone().map(|node| node.region.as_str()));
         if !regions.contains(self.region.as_str()) && !std::mem::replace(&mut self.has_warned, true)
         {
             tracing::warn!(
@@ -56,7 +57,7 @@ impl Branches {
         self.nodes = nodes
             .filter(|node| spans_regions && node.region == self.region)
             .map(|node| (node.address.as_str().into(), node.node_id))
-            .collect();
+            .into_tree();
         self.down.retain(|node| self.nodes.contains_key(node));
     }
 

@@ -4,6 +4,7 @@ use crate::limits::{NODES_MAX, PENALTY_TO_AVOID, SHARDS_MAX, SUSPECT_FOR};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::time::Instant;
+use weir_admission::lean::IntoTree as _;
 use weir_admission::{ShardId, TargetName, shard_of};
 use weir_proto::v1::RoutesResponse;
 
@@ -167,7 +168,7 @@ impl Routes {
             .filter(|node| !node.address.is_empty())
             .take(NODES_MAX)
             .map(|node| (node.node_id, Arc::from(node.address.as_str())))
-            .collect();
+            .into_tree();
         if nodes.is_empty() {
             return Err(RoutesError::NoNodes);
         }
@@ -223,7 +224,7 @@ impl Routes {
             nodes,
             leaders: (routes.routes.iter())
                 .map(|it| (ShardId(it.shard), it.leader))
-                .collect(),
+                .into_tree(),
         });
         Ok(())
     }

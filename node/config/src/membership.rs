@@ -2,6 +2,7 @@
 
 use super::{Config, Member, rule};
 use std::collections::BTreeMap;
+use weir_admission::lean::IntoTree as _;
 use weir_admission::limits::NAME_BYTES_MAX;
 use weir_raft::catalog::Profile;
 use weir_raft::limits::{MEMBERS_MAX, REPLICAS};
@@ -44,7 +45,8 @@ impl Config {
                 },
             )
         };
-        let mut profiles: BTreeMap<_, _> = self.members.clone().into_iter().map(profile).collect();
+        let mut profiles: BTreeMap<_, _> =
+            self.members.clone().into_iter().map(profile).into_tree();
         if let Some(own) = profiles.get_mut(&self.node) {
             own.zone.clone_from(&self.membership.zone);
             own.region.clone_from(&self.membership.region);

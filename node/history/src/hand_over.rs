@@ -13,6 +13,7 @@ use crate::limits::{
 use tokio::time::Instant;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Response, Status};
+use weir_admission::lean::LeanSort as _;
 use weir_proto::peer::v1::history_hand_over_service_client::HistoryHandOverServiceClient;
 use weir_proto::peer::v1::history_hand_over_service_server::{
     HistoryHandOverService, HistoryHandOverServiceServer,
@@ -215,7 +216,7 @@ impl Successor {
         let answering = groups.peers();
         let mut members = Vec::from_iter(groups.members());
         members.retain(|(node, _)| answering.contains_key(node));
-        members.sort_by_key(|(_, profile)| profile.edge);
+        members.lean_sort_by_key(|(_, profile)| profile.edge);
         let mut best: Option<Successor> = None;
         for (node, profile) in members.into_iter().take_while(|_| Instant::now() < until) {
             let Ok(endpoint) = Endpoint::from_shared(format!("http://{}", profile.peer)) else {

@@ -8,6 +8,7 @@ use super::store::Store;
 use crate::limits::{HISTORY_INTERVAL, LEAVING_CHECK_EVERY};
 use std::collections::BTreeSet;
 use tokio::time::timeout;
+use weir_admission::lean::Tree as _;
 use weir_raft::catalog::MemberState;
 use weir_raft::{Groups, NodeId};
 
@@ -27,7 +28,7 @@ impl History {
             let catalog = watch.borrow_and_update().clone();
             let mut is_any_leaving = false;
             if let Some(catalog) = catalog {
-                let joined = BTreeSet::from_iter(catalog.joined().map(|(node, _)| node));
+                let joined = BTreeSet::of(catalog.joined().map(|(node, _)| node));
                 let is_unnumbered = !catalog.level.rules().tells_estimates_apart();
                 is_lost |= !silent.is_subset(&joined);
                 if was_unnumbered && (is_lost || !is_unnumbered) {

@@ -10,6 +10,7 @@ use crate::prices::write::conditions;
 use crate::upstream::upstream_prices;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
+use weir_admission::lean::{IntoTree as _, LeanSort as _, Tree as _};
 use weir_admission::limits::PERIOD_MIN;
 use weir_proto::convert;
 use weir_proto::v1 as wire;
@@ -48,10 +49,10 @@ const NAMES_SHOWN: usize = 6;
 pub fn changes(old: Option<&wire::Policy>, new: &wire::Policy) -> Vec<Change> {
     // Lines are paired by their keys, so a limit stays the same one when a new key makes it scoped.
     let both = old.into_iter().chain([new]);
-    let scoped = BTreeSet::from_iter(both.flat_map(scoped_names));
+    let scoped = BTreeSet::of(both.flat_map(scoped_names));
     let by_key = |policy: &wire::Policy| {
         let lines = lines(policy, &scoped).into_iter();
-        BTreeMap::from_iter(lines.map(|line| (line.key.clone(), line)))
+        BTreeMap::of(lines.map(|line| (line.key.clone(), line)))
     };
     let mut removed = old.map(by_key).unwrap_or_default();
     let defaults = by_key(&defaults(new));
@@ -76,7 +77,7 @@ pub fn changes(old: Option<&wire::Policy>, new: &wire::Policy) -> Vec<Change> {
         }
     }
     let mut removed = Vec::from_iter(removed.into_values());
-    removed.sort_by(|one, other| one.field.cmp(&other.field));
+    removed.lean_sort_by(|one, other| one.field.cmp(&other.field));
     changes.extend(removed.into_iter().map(|line| Change {
         key: line.key,
         field: line.field,
@@ -166,7 +167,7 @@ fn reordered_rows_of_upstreams(old: &wire::Policy, new: &wire::Policy) -> Vec<Ch
 fn with_difference(old: Option<&Field>, new: &Line) -> Field {
     fn names(list: &Field) -> BTreeSet<&str> {
         let items = list.json.as_array().into_iter().flatten();
-        items.filter_map(Value::as_str).collect()
+        items.filter_map(Value::as_str).into_tree()
     }
     let mut value = new.value.clone();
     let (Some(old), new) = (old.map(names), names(&new.value)) else {

@@ -4,6 +4,7 @@ use crate::read::{Item, Reader};
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;
 use toml::de::DeValue;
+use weir_admission::lean::LeanSort as _;
 use weir_proto::money::{self, MoneyError};
 use weir_proto::v1 as wire;
 
@@ -52,7 +53,7 @@ impl Reader<'_> {
         let table = item.get_ref().as_table();
         let table = table.ok_or_else(|| self.wrong_type(name, expected, item))?;
         let mut entries = Vec::from_iter(table.iter().map(|(key, it)| (&**key.get_ref(), it)));
-        entries.sort_by_key(|(_, item)| item.span().start);
+        entries.lean_sort_by_key(|(_, item)| item.span().start);
         Ok(entries)
     }
 

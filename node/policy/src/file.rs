@@ -11,6 +11,7 @@ use crate::upstream::import_prices;
 use crate::violation::{Mistake, in_file_terms};
 use std::collections::BTreeMap;
 use toml::de::DeTable;
+use weir_admission::lean::LeanSort as _;
 use weir_admission::{Principal, Violation};
 use weir_proto::convert::{self, RequestContext};
 use weir_proto::spelling::composed;
@@ -74,7 +75,7 @@ impl FileTarget {
         }
         let translated = |violation| in_file_terms(violation, &self.place, &self.origins);
         let mut mistakes = Vec::from_iter(violations.iter().map(translated));
-        mistakes.sort_by_key(|mistake| mistake.line);
+        mistakes.lean_sort_by_key(|mistake| mistake.line);
         // Reading a message and checking the policy both count its limits.
         mistakes.dedup();
         mistakes

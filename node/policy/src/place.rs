@@ -1,6 +1,7 @@
 //! Where the parts of a target stand in its file.
 
 use crate::read::{Item, Reader};
+use weir_admission::lean::LeanSort as _;
 
 /// A value with its line and its parts.
 #[derive(Clone, Debug)]
@@ -22,7 +23,7 @@ impl Place {
             (text.map_or_else(|| i.to_string(), str::to_owned), item)
         });
         let mut parts = Vec::from_iter(entries.chain(list));
-        parts.sort_by_key(|(_, item)| item.span().start);
+        parts.lean_sort_by_key(|(_, item)| item.span().start);
         let parts = parts.into_iter();
         Place {
             line: reader.line(item),

@@ -7,6 +7,7 @@ use std::fmt::Display;
 use toml::Spanned;
 use toml::de::DeValue;
 use weir_admission::KeyRange;
+use weir_admission::lean::LeanSort as _;
 use weir_proto::convert::policy::Field;
 
 /// A value with its place in the file.
@@ -88,7 +89,7 @@ impl Reader<'_> {
     }
 
     fn table<T: Table>(&self, at: &Item<'_>, mut all: Vec<(&str, &Item<'_>)>) -> Result<T, String> {
-        all.sort_by_key(|(_, item)| item.span().start);
+        all.lean_sort_by_key(|(_, item)| item.span().start);
         let mut table = T::default();
         for &(name, item) in &all {
             let Some(key) = T::keys().iter().find(|key| key.name == name) else {

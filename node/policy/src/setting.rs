@@ -8,6 +8,7 @@ use crate::priority::FilePriority;
 use crate::upstream::{FileUpstream, has_prices};
 use crate::write_span;
 use serde_json::{Value, json};
+use weir_admission::lean::LeanSort as _;
 use weir_admission::{DimensionName, KeyRange, Policy};
 use weir_proto::convert::policy::{Field, WireTable};
 use weir_proto::money;
@@ -40,7 +41,7 @@ pub fn settings(policy: &wire::Policy) -> Vec<Setting> {
         all.retain(|it| !["use_stated_cost", "ledger_label"].contains(&it.key));
     }
     // Settings are shown in the order of the wire, from which that of the reference departs.
-    all.sort_by_key(|setting| Policy::KEYS.iter().position(|key| key.name == setting.key));
+    all.lean_sort_by_key(|setting| Policy::KEYS.iter().position(|key| key.name == setting.key));
     all
 }
 

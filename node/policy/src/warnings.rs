@@ -20,6 +20,7 @@ use crate::priority::FilePriority;
 use crate::setting::{exceptions, is_budget};
 use crate::upstream::{followed_limits, has_prices, priced_dimensions, priced_label};
 use std::collections::BTreeSet;
+use weir_admission::lean::Tree as _;
 use weir_admission::{DimensionName, LabelName, Micros, provider_margin};
 use weir_proto::money;
 use weir_proto::v1 as wire;
@@ -234,7 +235,7 @@ fn dimensions<'a>(policy: &'a wire::Policy, limits: &'a [wire::ScopedLimit]) -> 
         .provider
         .iter()
         .flat_map(|_| DimensionName::OF_PROVIDERS);
-    BTreeSet::from_iter(named.chain(usual))
+    BTreeSet::of(named.chain(usual))
 }
 
 fn labels(policy: &wire::Policy) -> BTreeSet<&str> {
@@ -247,12 +248,12 @@ fn labels(policy: &wire::Policy) -> BTreeSet<&str> {
         .provider
         .iter()
         .flat_map(|_| [LabelName::MODEL, LabelName::PROVIDER]);
-    BTreeSet::from_iter(named.chain(usual))
+    BTreeSet::of(named.chain(usual))
 }
 
 /// Names are compared exactly, and nobody sees a space at the end of one.
 fn padded_names(target: &str, policy: &wire::Policy, limits: &[wire::ScopedLimit]) -> Vec<String> {
-    let mut names = BTreeSet::from([("name", target)]);
+    let mut names = BTreeSet::of([("name", target)]);
     names.extend(
         dimensions(policy, limits)
             .iter()

@@ -5,6 +5,7 @@ use crate::demand::{Call, Fate, Leaving};
 use crate::record::event::{Caller, Ending, Wish};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use weir_admission::lean::LeanSort as _;
 use weir_admission::limits::UNITS_MAX;
 use weir_admission::{Amounts, Billing, CallOutcome, LabelName, LabelValue, Micros, PriorityName};
 
@@ -92,7 +93,7 @@ pub(crate) fn patience(calls: &mut [Call], fates: &[Fate], callers: &[Caller], e
         let until = fate.decided.as_ref().map_or(end, |it| it.0);
         (until.saturating_sub(call.arrival), call)
     }));
-    waits.sort_by_key(|it| Reverse(it.0));
+    waits.lean_sort_by_key(|it| Reverse(it.0));
     let mut lenders = Lenders::<Option<Micros>>::new(callers);
     for (waited, call) in waits {
         let patience = match call.leaves {

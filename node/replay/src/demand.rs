@@ -4,6 +4,7 @@ use crate::limits::{CALLERS_READ_MAX, ORIGIN};
 use crate::record::event::{Caller, Ending, Wish};
 use crate::record::{Cut, Marks};
 use std::collections::BTreeMap;
+use weir_admission::lean::IntoTree as _;
 use weir_admission::limits::UNITS_MAX;
 use weir_admission::{Amounts, CallOutcome, DimensionName, LabelValue, LimitName, Micros, Policy};
 
@@ -207,7 +208,7 @@ impl Fate {
             return charged.clone();
         }
         let actual = call.use_of(call.count(), ending);
-        let units: BTreeMap<_, _> = charged.iter().chain(actual.iter()).collect();
+        let units: BTreeMap<_, _> = charged.iter().chain(actual.iter()).into_tree();
         let units = units.into_iter().map(|(name, units)| (name.clone(), units));
         let units = Amounts::new(units.collect()).unwrap_or_else(|_| charged.clone());
         priced(units, &caller.at(self.upstream.as_ref()), policy)

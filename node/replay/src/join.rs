@@ -7,6 +7,7 @@ use crate::record::event::{Answer, Ask, CallKey, Caller, Deferral, Ending, Event
 use crate::record::{Cut, Recording};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use weir_admission::lean::LeanSort as _;
 use weir_admission::limits::{EXPIRE_MIN, HEARTBEATS_PER_TTL, RETRY_IN_MAX};
 use weir_admission::{
     Amounts, Billing, CallOutcome, EstimateCause, GrantId, LabelName, LabelValue, Micros,
@@ -86,7 +87,7 @@ impl Demand {
         let mut counts = vec![0_usize; join.callers.len()];
         join.calls.iter().for_each(|it| counts[it.charged_as] += 1);
         let mut busiest = Vec::from_iter(0..counts.len());
-        busiest.sort_by_key(|caller| Reverse(counts[*caller]));
+        busiest.lean_sort_by_key(|caller| Reverse(counts[*caller]));
         Demand {
             recorded_from: from,
             start,

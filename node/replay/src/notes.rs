@@ -6,6 +6,7 @@ use crate::upstreams::UpstreamChange;
 use crate::{Comparison, Demand, Present};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use weir_admission::lean::{IntoTree as _, LeanSort as _};
 use weir_admission::limits::PACED_PERIOD_MAX;
 use weir_admission::{DimensionName, Health, LabelName, LimitName, Micros, Policy, Refusal};
 
@@ -75,7 +76,7 @@ pub(crate) fn of_refusals<'a>(refusals: impl Iterator<Item = (&'a Refusal, u32)>
         *counts.entry(reason).or_default() += count as usize;
     }
     let mut counts = Vec::from_iter(counts);
-    counts.sort_by_key(|it| Reverse(it.1));
+    counts.lean_sort_by_key(|it| Reverse(it.1));
     let others = counts.split_off(counts.len().min(NAMED_MAX));
     if !others.is_empty() {
         counts.push((
@@ -96,11 +97,11 @@ pub(crate) fn of_refusals<'a>(refusals: impl Iterator<Item = (&'a Refusal, u32)>
 pub(crate) fn of_unnamed(demand: &Demand, proposed: &Policy) -> Vec<String> {
     let wishes = demand.calls.iter().map(|it| &it.wish);
     let named = wishes.flat_map(|it| it.cost.iter().chain(it.cost_max.iter()));
-    let mut named: BTreeSet<_> = named.map(|it| it.0.as_str()).collect();
+    let mut named: BTreeSet<_> = named.map(|it| it.0.as_str()).into_tree();
     named.extend(proposed.provider.as_ref().map(|_| DimensionName::REQUESTS));
     named.extend(proposed.has_prices().then_some(DimensionName::MICRO_USD));
     let labels = demand.callers.iter().flat_map(|it| it.labels.as_slice());
-    let mut labels: BTreeSet<_> = labels.map(|it| it.0.as_str()).collect();
+    let mut labels: BTreeSet<_> = labels.map(|it| it.0.as_str()).into_tree();
     labels.extend([LabelName::TENANT, LabelName::PRIORITY]);
     labels.extend(proposed.upstreams.first().map(|_| LabelName::PROVIDER));
 

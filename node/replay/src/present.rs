@@ -3,6 +3,7 @@
 use crate::Demand;
 use std::collections::BTreeMap;
 use std::ops::Range;
+use weir_admission::lean::{IntoTree as _, Tree as _};
 use weir_admission::limits::CALENDAR_ENDS;
 use weir_admission::{
     CalendarPeriod, LabelValue, LimitName, Policy, ProviderAccount, Rules, Stamp, State,
@@ -62,7 +63,7 @@ impl Present {
             .map(|it| (&it.name, it.used, it.cap));
         let accounts = plain.chain(scoped).map(|(name, used, cap)| {
             let shared = used.map(|used| ((None, None), Use { used, cap }));
-            (name.clone(), BTreeMap::from_iter(shared))
+            (name.clone(), BTreeMap::of(shared))
         });
         let limits = || view.policy.scoped_limits.iter();
         let has_each = limits().any(|it| it.each.is_some());
@@ -79,7 +80,7 @@ impl Present {
             rules: state.rules(),
             wall: own_wall.unwrap_or(wall),
             ends,
-            accounts: accounts.collect(),
+            accounts: accounts.into_tree(),
             terms: BTreeMap::new(),
             value_caps: BTreeMap::new(),
             has_tenants: has_each || view.accounts.tenants_with_terms > 0,

@@ -6,6 +6,7 @@ use crate::limits::TENANTS_MAX;
 use crate::peaks::Peaks;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use weir_admission::lean::{LeanSort as _, Tree as _};
 use weir_admission::{DimensionName, LabelName, LabelValue, LimitName, Micros, Policy, TenantName};
 
 /// What became of the calls under one policy.
@@ -113,7 +114,7 @@ impl<'a> Scope<'a> {
             .by_tenant
             .iter()
             .map(|(tenant, calls)| (change(calls), *tenant));
-        let tenants = BTreeSet::from_iter(tenants).into_iter();
+        let tenants = BTreeSet::of(tenants).into_iter();
         tenants.take(TENANTS_MAX).map(|it| it.1).collect()
     }
 
@@ -126,7 +127,7 @@ impl<'a> Scope<'a> {
         let own = Vec::from_iter(policy.priorities.iter().map(|it| it.name.as_str()));
         let mut others = Vec::from_iter(self.by_priority.iter().filter(|it| !own.contains(it.0)));
         // Refused calls can name any number of priorities.
-        others.sort_by_key(|(_, calls)| Reverse(calls.len()));
+        others.lean_sort_by_key(|(_, calls)| Reverse(calls.len()));
         others.truncate(weir_admission::limits::PRIORITIES_MAX);
         let names = own.iter().copied().chain(others.iter().map(|it| *it.0));
         let of_priority = |name| {
@@ -225,7 +226,7 @@ impl<'a> Scope<'a> {
         fates: &[Fate],
         policy: &Policy,
     ) -> BTreeMap<DimensionName, u64> {
-        let mut used = BTreeMap::from_iter(policy.dimensions().into_iter().map(|it| (it, 0_u64)));
+        let mut used = BTreeMap::of(policy.dimensions().into_iter().map(|it| (it, 0_u64)));
         for &position in positions
             .iter()
             .filter(|it| self.decision(&fates[**it]).is_some())

@@ -6,6 +6,7 @@
 use crate::record::event::{Caller, Ending};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use weir_admission::lean::{IntoTree as _, Tree as _};
 use weir_admission::limits::{ROUTED_LABELS_MAX, UPSTREAMS_PER_ASK_MAX};
 use weir_admission::{Admit, LabelName, LabelValue, Labels, Policy, Routing, Upstream};
 
@@ -34,7 +35,7 @@ impl<'a> UpstreamChange<'a> {
             present,
             replayed,
             added: replayed.upstreams.iter().filter(is_added).collect(),
-            repriced: repriced.collect(),
+            repriced: repriced.into_tree(),
         }
     }
 
@@ -79,7 +80,7 @@ impl<'a> UpstreamChange<'a> {
         let upstreams = serving
             .take(UPSTREAMS_PER_ASK_MAX)
             .map(|it| it.name.clone());
-        let upstreams = BTreeSet::from_iter(upstreams);
+        let upstreams = BTreeSet::of(upstreams);
         let labels = ask.labels.as_slice().iter();
         let labels = labels.filter(|(name, _)| name.as_str() != LabelName::PROVIDER);
         let labels = Vec::from_iter(labels.cloned());

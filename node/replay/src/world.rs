@@ -3,6 +3,7 @@
 use crate::demand::{Call, Ungated, scaled};
 use crate::record::event::{Caller, Ending, Wish};
 use crate::{Present, ReplayError};
+use weir_admission::lean::IntoTree as _;
 use weir_admission::limits::{ADJUSTMENT_MAX, CALENDAR_EVERY, VALUE_CAPS_PER_UPDATE_MAX};
 use weir_admission::{
     AdjustTenant, AdjustmentId, AdminOutcome, Admit, Amounts, AskName, Billing, Calendar,
@@ -81,7 +82,7 @@ impl<'a> World<'a> {
         let wall = self.wall_at(self.now);
         let ends =
             |period: CalendarPeriod| (self.present.ends)(&period, wall).map(|it| (period, it));
-        let ends = periods.into_iter().filter_map(ends).collect();
+        let ends = periods.into_iter().filter_map(ends).into_tree();
         self.apply(Calendar {
             wall,
             ends,
@@ -134,7 +135,9 @@ impl<'a> World<'a> {
             let caps = terms.caps.iter().filter(|(name, _)| has_each(name));
             self.apply(UpdateTenant {
                 tier: tier.map(Some),
-                caps: caps.map(|(name, cap)| (name.clone(), Some(*cap))).collect(),
+                caps: caps
+                    .map(|(name, cap)| (name.clone(), Some(*cap)))
+                    .into_tree(),
                 billing_day: terms.billing_day.map(Some),
                 ..UpdateTenant::new(self.target().clone(), tenant.clone())
             });
@@ -148,7 +151,7 @@ impl<'a> World<'a> {
                 let some = some.iter().filter(has_members);
                 let some = some.map(|it| ((it.limit.clone(), it.value.clone()), Some(it.cap)));
                 self.apply(UpdateTenant {
-                    value_caps: some.collect(),
+                    value_caps: some.into_tree(),
                     ..UpdateTenant::new(self.target().clone(), tenant.clone())
                 });
             }

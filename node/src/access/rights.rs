@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use weir_admission::TenantName;
+use weir_admission::lean::IntoTree as _;
 use weir_proto::spelling::composed;
 
 /// A set of methods; `methods.rs` says which.
@@ -106,7 +107,7 @@ impl Rights {
     /// The rights of these roles, for all targets and tenants.
     pub(super) fn of(roles: impl IntoIterator<Item = Role>) -> Rights {
         Rights {
-            roles: roles.into_iter().collect(),
+            roles: roles.into_iter().into_tree(),
             targets: Patterns::all(),
             tenants: Tenants::Among(Patterns::all()),
             is_trusted: false,

@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
+use weir_admission::lean::Tree as _;
 use weir_admission::{CancelOutcome, ExtendOutcome};
 use weir_proto::call::{
     Cancel, Ending, Extend, ProviderResponse, Receipt, Release, Reported, UngatedCall,
@@ -148,7 +149,7 @@ impl Delegate {
                 let outcomes = self.handler.report(context, calls).await?;
                 Ok::<_, WireError>(positions.into_iter().zip(outcomes))
             });
-        let in_order = BTreeMap::from_iter(try_join_all(reports).await?.into_iter().flatten());
+        let in_order = BTreeMap::of(try_join_all(reports).await?.into_iter().flatten());
         Ok(in_order.into_values().collect())
     }
 

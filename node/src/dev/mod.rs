@@ -29,6 +29,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::time::{Instant, timeout};
+use weir_admission::lean::IntoTree as _;
 use weir_admission::{ShardId, TargetName, shard_of};
 use weir_config::{Config, HistoryConfig, LogConfig, LogFormat, MembershipConfig, TraceConfig};
 use weir_net::listen::BindError;
@@ -183,7 +184,7 @@ impl Cluster {
                 configure(&mut config);
                 (*node, config)
             })
-            .collect();
+            .into_tree();
         let mut cluster = Cluster {
             configs,
             running: BTreeMap::new(),

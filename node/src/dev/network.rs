@@ -10,6 +10,7 @@ use tokio::net::TcpStream;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 use tonic::transport::{Channel, Endpoint, Uri};
+use weir_admission::lean::IntoTree as _;
 
 /// A connection has at most this many pieces of this size under way in each direction: 16 MiB.
 const PIECES_MAX: usize = 1024;
@@ -35,7 +36,7 @@ impl Network {
             .into_iter()
             .map(|(region, far)| (region.to_owned(), far));
         Network(watch::Sender::new(Map {
-            distances: distances.collect(),
+            distances: distances.into_tree(),
             ..Map::default()
         }))
     }

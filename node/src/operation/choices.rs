@@ -6,6 +6,7 @@ use crate::access::Caller;
 use crate::error::malformed;
 use crate::limits::{RETRY_HINT_MIN, SELECTED_NAMED_MAX, TARGETS_NAMED_MAX, TARGETS_SEARCHED_MAX};
 use crate::shards::Shards;
+use weir_admission::lean::LeanSort as _;
 use weir_admission::{
     Admit, DimensionName, EnforcedBy, LabelName, Policy, Routing, ScopedKind, ScopedLimit,
     TargetName, TierName, Upstream, pool_of,
@@ -164,7 +165,7 @@ pub(crate) fn list_targets(shards: &Shards, caller: &Caller, error: WireError) -
     };
     let mut names = some_targets(shards, &wanted);
     names.retain(|it| caller.sees(it.as_str()));
-    names.sort_by_key(|it| pool_of(it) != pool_of(&wanted));
+    names.lean_sort_by_key(|it| pool_of(it) != pool_of(&wanted));
     let named = quoted(names.iter().take(TARGETS_NAMED_MAX).map(TargetName::as_str));
     let known = match names.len() {
         0 => String::new(),

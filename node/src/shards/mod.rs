@@ -41,6 +41,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::sync::Arc;
 use tokio::time::Instant;
+use weir_admission::lean::Tree as _;
 use weir_admission::{
     DimensionName, Operation, Outcome, ShardId, Stamp, State, TargetName, shard_of,
 };
@@ -81,7 +82,7 @@ impl Shards {
         let refusals = groups
             .all()
             .map(|it| (it.shard(), Refusals::new(it.leadership())));
-        let refusals = Arc::new(BTreeMap::from_iter(refusals));
+        let refusals = Arc::new(BTreeMap::of(refusals));
         let batchers = groups
             .all()
             .map(|group| {

@@ -5,6 +5,7 @@ use super::reader::Reader;
 use super::values::Stored;
 use super::writer::{Output, Writer};
 use std::collections::{BTreeMap, BTreeSet};
+use weir_admission::lean::{IntoTree as _, Tree as _};
 use weir_admission::limits::{
     CALENDAR_ENDS, CALENDAR_ZONES_MAX, LABELS_MAX, LEDGER_PAGE_MAX, SCOPED_LIMITS_MAX,
     UPSTREAMS_PER_ASK_MAX,
@@ -66,7 +67,7 @@ impl<K: MapKey, V: Stored> Stored for BTreeMap<K, V> {
     }
 
     fn read(r: &mut Reader<'_>, field: &'static str) -> Result<Self, Fault> {
-        read_pairs(r, field, K::MOST, V::read).map(BTreeMap::from_iter)
+        read_pairs(r, field, K::MOST, V::read).map(BTreeMap::of)
     }
 }
 
@@ -78,7 +79,7 @@ impl<K: MapKey> Stored for BTreeSet<K> {
 
     fn read(r: &mut Reader<'_>, field: &'static str) -> Result<Self, Fault> {
         let pairs = read_pairs(r, field, K::MOST, |_, _| Ok(()))?;
-        Ok(pairs.into_iter().map(|(key, ())| key).collect())
+        Ok(pairs.into_iter().map(|(key, ())| key).into_tree())
     }
 }
 

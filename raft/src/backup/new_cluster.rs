@@ -25,6 +25,7 @@ use openraft::{BasicNode, Membership};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use weir_admission::lean::Tree as _;
 use weir_admission::{ShardId, State};
 
 /// A data directory that is being written. Calls block.
@@ -156,7 +157,7 @@ impl<'a> NewCluster<'a> {
 
     async fn write_group(&self, stored_as: ShardId, state: Vec<u8>) -> Result<(), RestoreError> {
         let (dir, position) = (&self.config.data_dir, self.position());
-        let alone = BTreeMap::from([(
+        let alone = BTreeMap::of([(
             self.config.node.0,
             BasicNode::new(self.config.profile().peer),
         )]);

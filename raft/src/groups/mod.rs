@@ -47,6 +47,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use weir_admission::ShardId;
+use weir_admission::lean::IntoTree as _;
 
 /// Every group of this node. Cheap to clone.
 #[derive(Clone)]
@@ -197,7 +198,7 @@ impl Groups {
         let led: BTreeSet<_> = all()
             .filter(|group| group.leads())
             .map(Consensus::id)
-            .collect();
+            .into_tree();
         let was_led = |group: &&Consensus| led.contains(&group.id());
         let moves = futures::future::join_all(all().filter(was_led).map(Consensus::hand_over));
         // What is left tells whether it was in time.

@@ -34,6 +34,7 @@ use std::sync::{Arc, Mutex};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use weir_admission::ShardId;
+use weir_admission::lean::IntoTree as _;
 
 /// The released name of this module in log filters.
 pub(super) const LOG: &str = "weir_raft::start";
@@ -100,7 +101,7 @@ impl Starter {
             node: config.node,
             run: host.random.draw::<u64>().max(1),
             log: log.extent.clone(),
-            founders: config.members.keys().copied().collect(),
+            founders: config.members.keys().copied().into_tree(),
             catalog: catalog.watch(),
             known,
             old_copies: OldCopies::open(&**disk, dir),

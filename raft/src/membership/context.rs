@@ -9,6 +9,7 @@ use crate::{Config, Host};
 use openraft::BasicNode;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use weir_admission::lean::IntoTree as _;
 
 /// This node's ways to its cluster. Cheap to clone.
 #[derive(Clone)]
@@ -40,7 +41,7 @@ impl MemberContext {
             };
             (*node, Member::founder(profile.clone(), directory))
         });
-        let mut first = Catalog::new(id, cluster.clone(), founders.collect(), *shards);
+        let mut first = Catalog::new(id, cluster.clone(), founders.into_tree(), *shards);
         first.settings.replicas = replicas.unwrap_or(first.settings.replicas);
         first
     }
@@ -50,7 +51,7 @@ impl MemberContext {
         let members = self.config.members.iter();
         let members: BTreeMap<u64, BasicNode> = members
             .map(|(node, profile)| (node.0, BasicNode::new(&profile.peer)))
-            .collect();
+            .into_tree();
         if let Err(error) = group.raft().initialize(members).await {
             tracing::debug!(target: LOG, group = %group.id(), %error, "group was bootstrapped by another node");
         }

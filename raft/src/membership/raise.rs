@@ -21,6 +21,7 @@ use crate::membership::catalog::{
 use crate::membership::context::MemberContext;
 use crate::{FeatureLevel, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
+use weir_admission::lean::IntoTree as _;
 
 /// An operator's request to raise the feature level to the highest that every member allows.
 #[derive(Clone, Debug, Default)]
@@ -191,7 +192,7 @@ impl<'a> Survey<'a> {
         Survey {
             own,
             asked,
-            allowed: allowed.collect(),
+            allowed: allowed.into_tree(),
         }
     }
 

@@ -15,6 +15,7 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tonic::Status;
+use weir_admission::lean::IntoTree as _;
 
 /// The released name of this module in log filters.
 const LOG: &str = "weir_raft::peer::links";
@@ -89,7 +90,7 @@ impl Connections {
             let age_us = u64::try_from(evidence.age_to_tell()?.as_micros()).ok()?;
             Some((group.number(), age_us))
         };
-        self.all_evidence().iter().filter_map(age).collect()
+        self.all_evidence().iter().filter_map(age).into_tree()
     }
 
     /// Takes in the [ages](Connections::quorum_ages_us) that a peer has told.

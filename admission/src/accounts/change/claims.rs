@@ -2,6 +2,7 @@
 //! correct their charges in it.
 
 use crate::accounts::limit::{Shape, Tracked};
+use crate::lean::IntoTree as _;
 use crate::policy::Inheritance;
 use crate::types::time::Time;
 use crate::{LimitName, Policy, ScopedKind};
@@ -44,7 +45,7 @@ pub(super) fn claim_all<T: Borrow<Tracked>>(
             .take(former.scoped_limits.len()),
     );
     let names = former.scoped_limits.iter().map(|limit| &limit.name);
-    let named: BTreeMap<&LimitName, &u64> = names.zip(&ids).collect();
+    let named: BTreeMap<&LimitName, &u64> = names.zip(&ids).into_tree();
     let mut continued = Vec::from_iter(scopes.iter().map(|_| None));
     // Match all limits by the strongest reason first, so that a weaker match cannot take another limit's use away.
     for claim in [

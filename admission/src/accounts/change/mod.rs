@@ -23,6 +23,7 @@ use super::limit::{Shape, Tracked};
 use super::scope::{Scope, shared_account};
 use super::table::{Account, Holder};
 use super::{Accounts, Setup};
+use crate::lean::LeanSort as _;
 use crate::limits::{HORIZON_MAX, SCOPED_LIMITS_MAX, SWEEP_PER_OPERATION_MAX, WINDOW_KNOB_MAX};
 use crate::meters::{Dimensions, Traffic};
 use crate::types::time::Time;
@@ -373,7 +374,7 @@ impl Setup {
                 ids.push(scope.id);
             }
         }
-        self.scopes.sort_by_key(Scope::breadth);
+        self.scopes.lean_sort_by_key(Scope::breadth);
         self.scopes.extend(old.into_iter().map(|scope| Scope {
             limits: Vec::new(),
             ..scope
@@ -397,7 +398,7 @@ impl Setup {
             .filter(|(_, limit)| !limit.shape.is_credit())
             .map(|(known, limit)| (known.unwrap_or_else(|| until(&limit)), limit))
             .collect();
-        self.retired.sort_by_key(|(until, _)| Reverse(*until));
+        self.retired.lean_sort_by_key(|(until, _)| Reverse(*until));
         self.retired.truncate(SCOPED_LIMITS_MAX);
         self.scopes.retain(|scope| {
             !scope.limits.is_empty() || self.retired.iter().any(|(_, it)| it.scope == scope.id)

@@ -6,6 +6,7 @@ use super::successors::Inherited;
 use crate::accounts::limit::Tracked;
 use crate::accounts::scope::AccountKey;
 use crate::accounts::{Accounts, Setup};
+use crate::lean::Tree as _;
 use crate::policy::Inheritance;
 use crate::types::time::Time;
 use crate::{LabelName, LimitName, Policy, QuotaChange, ScopedKind, TenantName};
@@ -40,7 +41,7 @@ impl Accounts {
                 it.used > 0 && it.used >= cap.saturating_add_signed(added)
             };
             let full = used.values().flatten().filter(is_full);
-            let full = BTreeSet::from_iter(full.map(|it| it.owner));
+            let full = BTreeSet::of(full.map(|it| it.owner));
             Some(QuotaChange {
                 limit: limit.name.clone(),
                 predecessors: heir.predecessors.iter().map(|it| it.name.clone()).collect(),

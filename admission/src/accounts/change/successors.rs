@@ -11,6 +11,7 @@ use crate::accounts::notices::Mark;
 use crate::accounts::scope::{AccountKey, Scope, shared_account};
 use crate::accounts::table::{Account, Holder, Names};
 use crate::accounts::tenants::{AccountTerms, Whose};
+use crate::lean::LeanSort as _;
 use crate::limits::ACCOUNTS_COPIED_MAX;
 use crate::policy::Inheritance;
 use crate::types::time::Time;
@@ -238,7 +239,7 @@ fn nearest_of_each_scope(leaving: &[(&Scope, &Tracked)], limit: &ScopedLimit) ->
         .filter(|(scope, old)| scope.overlaps(&new) && old.shape.is_related_to(&shape))
         .map(|(_, old)| *old)
         .collect();
-    related.sort_by_key(|old| {
+    related.lean_sort_by_key(|old| {
         let is_of_other_kind = old.shape.kind != shape.kind;
         (
             old.scope,

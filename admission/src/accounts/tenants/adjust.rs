@@ -3,6 +3,7 @@
 use super::update::check_label;
 use crate::accounts::scope::AccountKey;
 use crate::accounts::{Accounts, Caller};
+use crate::lean::Tree as _;
 use crate::types::time::Time;
 use crate::{AdjustTenant, DimensionName, ScopedKind, TenantRefusal, TenantTable, Transfer};
 use std::collections::BTreeSet;
@@ -35,7 +36,7 @@ impl Accounts {
             let is_own = limits.get(it.position).is_some_and(|it| it.each.is_some());
             is_own && self.table.get(it.account).is_none()
         };
-        let new = BTreeSet::from_iter(steps.iter().filter(is_new).map(|it| it.account));
+        let new = BTreeSet::of(steps.iter().filter(is_new).map(|it| it.account));
         if !self.table.has_room(new.len(), Some(caller.tenant)) {
             return Err(TenantRefusal::Full(TenantTable::Accounts));
         }

@@ -2,6 +2,7 @@
 
 use super::Whose;
 use crate::accounts::{Accounts, Caller};
+use crate::lean::Tree as _;
 use crate::types::time::Time;
 use crate::{Labels, LimitLeft, Page, Policy, TenantName, TenantView, ValueCap};
 use std::collections::BTreeSet;
@@ -11,7 +12,7 @@ impl Accounts {
     pub(crate) fn tenant_names(&self, from: Option<&TenantName>, most: usize) -> Vec<&TenantName> {
         let with_accounts = self.table.by_tenant().tenants(from).take(most);
         let all = with_accounts.chain(self.terms.names().tenants(from).take(most));
-        BTreeSet::from_iter(all).into_iter().take(most).collect()
+        BTreeSet::of(all).into_iter().take(most).collect()
     }
 
     /// See [`State::unnamed_accounts`](crate::State::unnamed_accounts).

@@ -4,6 +4,7 @@ use super::step::total_of;
 use crate::estimate::{Sums, Tab};
 use crate::gate::Target;
 use crate::grants::{ByName, Grant, Money, Step};
+use crate::lean::IntoTree as _;
 use crate::ledger::Bill;
 use crate::limits::DIMENSIONS_MAX;
 use crate::planted::Bug;
@@ -15,7 +16,7 @@ pub(super) fn by_name(amounts: &Amounts) -> ByName {
     amounts
         .iter()
         .map(|(name, units)| (name.clone(), units))
-        .collect()
+        .into_tree()
 }
 
 impl Target {

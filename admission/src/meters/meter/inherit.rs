@@ -1,6 +1,7 @@
 //! How a new meter takes over the use of old ones, for each pair of their kinds. In doubt it counts too much.
 
 use super::{Counter, Meter};
+use crate::lean::LeanSort as _;
 use crate::meters::change::Change;
 use crate::types::time::Time;
 use crate::{EnforcedBy, Limit, Micros, Policy, Rules};
@@ -75,7 +76,7 @@ impl Meter {
         if related.iter().any(is_resized) {
             related.retain(is_resized);
         }
-        related.sort_by_key(|old| fitness(old.limit(), self.limit()));
+        related.lean_sort_by_key(|old| fitness(old.limit(), self.limit()));
         for old in related {
             self.inherit_debt(change, old);
             self.inherit_log(change, old);

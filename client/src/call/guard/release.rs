@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
+use weir_admission::lean::IntoTree as _;
 use weir_admission::limits::CALLER_DURATION_MAX;
 use weir_proto::limits::{RESPONSE_NAME_BYTES_MAX, RESPONSE_USAGE_BYTES_V4_MAX};
 use weir_proto::v1::{self, CallOutcome, ReleaseRequest};
@@ -161,7 +162,7 @@ pub(super) fn collected<N: Into<String>>(
     units
         .into_iter()
         .map(|(name, units)| (name.into(), units))
-        .collect()
+        .into_tree()
 }
 
 impl Guard {

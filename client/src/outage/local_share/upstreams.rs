@@ -6,6 +6,7 @@
 use super::scoped::{label, matches, prices_of, selects, upstream_of};
 use super::{Counts, LocalShares, Shares, followed};
 use std::collections::BTreeSet;
+use weir_admission::lean::IntoTree as _;
 use weir_admission::{DimensionName, HomeCandidate, LabelName, TargetName, home_among};
 use weir_proto::spelling::composed;
 use weir_proto::v1::{
@@ -84,7 +85,7 @@ impl LocalShares {
                 Vec::from_iter(matching.map(|it| candidate(&it.name, it.spill_after_us)))
             }
             None => {
-                let names: BTreeSet<&str> = call.upstreams.iter().map(String::as_str).collect();
+                let names: BTreeSet<&str> = call.upstreams.iter().map(String::as_str).into_tree();
                 Vec::from_iter(names.into_iter().map(|it| candidate(it, 0)))
             }
         };

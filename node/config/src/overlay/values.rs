@@ -4,6 +4,7 @@ use super::{DEFAULTS, Overlay};
 use crate::DEFAULT_CONFIG;
 use std::collections::BTreeMap;
 use toml::de::{DeTable, DeValue};
+use weir_admission::lean::Tree as _;
 
 /// For each `section.key`, its value in one spelling, and the source that decided it.
 #[derive(Debug)]
@@ -63,7 +64,7 @@ fn canonical(value: &DeValue<'_>) -> String {
         DeValue::Table(table) => {
             let entries = table.iter();
             let entries = entries.map(|(key, value)| (key.get_ref(), canonical(value.get_ref())));
-            format!("{:?}", BTreeMap::from_iter(entries))
+            format!("{:?}", BTreeMap::of(entries))
         }
     }
 }

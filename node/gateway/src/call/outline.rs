@@ -11,6 +11,7 @@ use crate::shared::lock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, Weak};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+use weir_admission::lean::IntoTree as _;
 use weir_admission::{DimensionName, LabelName};
 use weir_client::{Call, Client, Error, wire};
 
@@ -49,9 +50,9 @@ impl Outline {
         });
         Outline {
             first_priority: first.map(|it| it.name.clone()).unwrap_or_default(),
-            dimensions: Some(named.chain(usual).map(str::to_owned).collect()),
+            dimensions: Some(named.chain(usual).map(str::to_owned).into_tree()),
             upstreams: PolicyUpstreams::of(policy),
-            members: members.collect(),
+            members: members.into_tree(),
             compared: Mutex::default(),
         }
     }

@@ -6,6 +6,7 @@
 use super::{Api, Config, PolicyUpstreams, Route, Upstream};
 use crate::call::Outline;
 use std::collections::{BTreeMap, BTreeSet};
+use weir_admission::lean::{IntoTree as _, Tree as _};
 use weir_admission::{DimensionName, LabelName};
 use weir_client::{Client, Error, wire};
 use weir_provider::Profiles;
@@ -120,7 +121,7 @@ pub(super) fn of_policy(route: &Route, policy: &wire::Policy) -> Vec<String> {
     }
     let scoped = policy.scoped_limits.iter().map(|it| &it.only);
     let named = scoped.filter_map(|only| only.get(LabelName::PROVIDER));
-    let named = BTreeSet::from_iter(named.flat_map(|it| &it.names).map(String::as_str));
+    let named = BTreeSet::of(named.flat_map(|it| &it.names).map(String::as_str));
     for upstream in &route.upstreams {
         let (name, label) = (&upstream.name, upstream.provider.as_str());
         if let Some(fixed) = policy.provider.as_deref().filter(|it| *it != ANY)
@@ -186,7 +187,7 @@ async fn of_calls(
             .unwrap_or("anonymous")
             .to_owned(),
         priority: priorities.find(may_name).cloned().unwrap_or_default(),
-        cost: known.into_iter().map(|it| (it.to_owned(), 1)).collect(),
+        cost: known.into_iter().map(|it| (it.to_owned(), 1)).into_tree(),
         ..wire::ExplainRequest::default()
     };
     for (what, labels) in priced_calls(route, policy) {
@@ -238,7 +239,7 @@ pub(super) fn priced_calls(
     };
     let is_by_model = priced == LabelName::MODEL && route.api != Api::Http;
     if is_by_model && is_routed {
-        let models = BTreeSet::from_iter(route.models().chain(upstreams.models()));
+        let models = BTreeSet::of(route.models().chain(upstreams.models()));
         let pairs = usable.flat_map(|upstream| models.iter().map(move |it| (upstream, Some(*it))));
         let served = pairs
             .filter(|(it, model)| route.serves(it, *model) && !upstreams.rules_out(it, *model));

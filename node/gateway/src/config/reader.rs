@@ -10,6 +10,7 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use toml::de::{DeTable, DeValue};
+use weir_admission::lean::LeanSort as _;
 use weir_admission::limits::NAME_BYTES_MAX;
 use weir_config::tilde;
 use weir_text::span::{parse_span, write_span};
@@ -173,7 +174,7 @@ impl<'a> Source<'a> {
     /// The entries of a table at `place`, in the order of the file.
     fn entries(&'a self, place: &Place, table: &'a DeTable<'a>) -> Vec<(&'a str, Value<'a>)> {
         let mut entries = Vec::from_iter(table.iter());
-        entries.sort_by_key(|(key, _)| key.span().start);
+        entries.lean_sort_by_key(|(key, _)| key.span().start);
         let entries = entries.into_iter().map(|(key, value)| {
             let (line, key): (_, &str) = (self.line_at(key.span().start), key.get_ref());
             let value = Value {

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
+use weir_admission::lean::Tree as _;
 
 /// The fields of a body that use state at the provider or hide the usage, and are refused unless a route's `allow` lists them.
 pub const FIELDS: &[&str] = &[
@@ -180,7 +181,7 @@ impl Route {
     /// The models that the upstreams list, by the callers' names, in order and each once.
     pub fn models(&self) -> impl Iterator<Item = &str> {
         let lists = self.upstreams.iter().flat_map(|it| &it.models);
-        BTreeSet::from_iter(lists.flat_map(BTreeMap::keys).map(String::as_str)).into_iter()
+        BTreeSet::of(lists.flat_map(BTreeMap::keys).map(String::as_str)).into_iter()
     }
 
     /// True if `allow` lists the request. `rest` is its path after the prefix, without a leading slash.

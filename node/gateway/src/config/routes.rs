@@ -12,6 +12,7 @@ use http::Method;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use weir_admission::LabelName;
+use weir_admission::lean::LeanSort as _;
 
 const METHODS: [&str; 7] = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"];
 /// The fields in `allow` that refer to what an earlier call to `responses` has stored.
@@ -47,7 +48,7 @@ pub(super) fn read(
     for upstream in declared {
         warn_of_unused(upstream, &routes);
     }
-    routes.sort_by_key(|it| std::cmp::Reverse(it.prefix.len()));
+    routes.lean_sort_by_key(|it| std::cmp::Reverse(it.prefix.len()));
     Ok(routes)
 }
 

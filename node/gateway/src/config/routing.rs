@@ -7,6 +7,7 @@ use super::{Api, Route, Upstream};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use weir_admission::LabelValue;
+use weir_admission::lean::{IntoTree as _, Tree as _};
 use weir_admission::limits::UPSTREAMS_PER_ASK_MAX;
 use weir_client::wire;
 use weir_proto::spelling::composed;
@@ -47,7 +48,7 @@ impl PolicyUpstreams {
             };
             (composed(&upstream.name).into_owned(), entry)
         });
-        PolicyUpstreams(entries.collect())
+        PolicyUpstreams(entries.into_tree())
     }
 
     fn entry(&self, upstream: &Upstream) -> Option<&Entry> {
@@ -167,7 +168,7 @@ impl PolicyUpstreams {
     /// other callers may reach them.
     pub(crate) fn unlisted(&self, target: &str, routes: &[Arc<Route>]) -> Option<String> {
         let routes = routes.iter().filter(|it| it.target == target);
-        let listed = BTreeSet::from_iter(
+        let listed = BTreeSet::of(
             routes
                 .flat_map(|it| &it.upstreams)
                 .map(|it| composed(&it.name)),

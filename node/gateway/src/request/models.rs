@@ -11,6 +11,7 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Response, Uri};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
+use weir_admission::lean::IntoTree as _;
 
 /// The name that only a key with all models permits.
 pub(super) const ALL: &str = "*";
@@ -160,7 +161,7 @@ fn names<'a>(route: &'a Route, models: &'a [String]) -> BTreeSet<&'a str> {
     of_route
         .chain(served)
         .filter(|it| !it.ends_with('*'))
-        .collect()
+        .into_tree()
 }
 
 /// True if the endpoint is the list of models, and that is empty for a key with these `models`.

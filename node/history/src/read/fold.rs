@@ -8,6 +8,7 @@ use crate::store::{row, series};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use weir_admission::DimensionName;
+use weir_admission::lean::IntoTree as _;
 use weir_proto::convert::history::{FINE_STEP_S, HistoryBy, ReadHistory};
 use weir_proto::limits::HISTORY_POINTS_MAX;
 use weir_proto::v1 as wire;
@@ -191,10 +192,10 @@ fn point(((start, tenant, priority), counts): (Place, Counts)) -> wire::HistoryP
         charged: units()
             .map(of)
             .map(|(name, units)| (name, units.charged))
-            .collect(),
+            .into_tree(),
         corrected: units()
             .map(of)
             .map(|(name, units)| (name, units.corrected))
-            .collect(),
+            .into_tree(),
     }
 }

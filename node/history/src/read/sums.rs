@@ -6,6 +6,7 @@ use crate::record::counts::Counts;
 use crate::store::row::{self, Names};
 use crate::store::table::Table;
 use std::collections::BTreeMap;
+use weir_admission::lean::IntoTree as _;
 use weir_proto::convert::history::ReadHistory;
 use weir_proto::v1 as wire;
 
@@ -61,6 +62,6 @@ fn sum(names: &[u8], counts: &Counts) -> Result<wire::TenantSum, Failure> {
         tenant: names.take()?.unwrap_or_default().into(),
         admitted: counts.admitted,
         backlogged: counts.deferred.saturating_sub(counts.no_backlog),
-        used: used.collect(),
+        used: used.into_tree(),
     })
 }

@@ -4,6 +4,7 @@ use crate::limits::{HISTORY_LEAD_EVERY, HISTORY_LEAD_PAUSE_S_MAX, SPEND_MARK_EVE
 use crate::{History, Shared};
 use std::collections::BTreeMap;
 use weir_admission::ShardId;
+use weir_admission::lean::IntoTree as _;
 use weir_raft::{Group, Groups};
 
 impl History {
@@ -63,6 +64,6 @@ impl Shared {
             }
         }
         recorded.waiting.retain(|shard, _| shards.contains(shard));
-        shards.iter().map(|shard| (*shard, now_s)).collect()
+        shards.iter().map(|shard| (*shard, now_s)).into_tree()
     }
 }

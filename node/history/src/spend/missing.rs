@@ -4,6 +4,7 @@ use super::range::{Range, Totals, UNMEASURED};
 use super::{Amount, Day};
 use crate::limits::SPEND_CORRECTED_DAYS;
 use std::collections::BTreeMap;
+use weir_admission::lean::LeanSort as _;
 use weir_admission::planted::Bug;
 use weir_proto::v1 as wire;
 
@@ -126,7 +127,7 @@ impl Ledger {
         let horizon = self.horizon();
         self.ranges.extend(horizon);
         let mut ranges = since_backups(self.ranges);
-        ranges.sort_by_key(|it| (it.before.bookings, it.first_day));
+        ranges.lean_sort_by_key(|it| (it.before.bookings, it.first_day));
         let began = ranges.iter().map(|it| it.began_day).min();
         let (mut known, mut day) = (Totals::default(), began.unwrap_or(Day(0)));
         let mut gaps = Vec::new();
@@ -152,7 +153,7 @@ impl Ledger {
 /// Cuts the ranges from before a restore where the restored ledger began. Their later numbers belong to other bookings now, and
 /// would hide a gap among those.
 fn since_backups(mut ranges: Vec<Range>) -> Vec<Range> {
-    ranges.sort_by_key(|it| it.restored_at_ms);
+    ranges.lean_sort_by_key(|it| it.restored_at_ms);
     let (mut kept, mut restored) = (Vec::new(), None::<Totals>);
     let eras = ranges.chunk_by(|one, next| one.restored_at_ms == next.restored_at_ms);
     for era in eras.rev() {

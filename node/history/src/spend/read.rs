@@ -7,6 +7,7 @@ use crate::read::Failure;
 use crate::store::spend::{Book, Holder, SpendTree};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use weir_admission::lean::LeanSort as _;
 use weir_admission::{LabelValue, TargetName, TenantName};
 use weir_proto::v1::{self as wire, SpendBy};
 
@@ -255,7 +256,7 @@ pub(crate) fn with_present(
 ) -> Vec<wire::RecordedLedger> {
     let mut ledgers = present;
     ledgers.extend(recorded);
-    ledgers.sort_by(|a, b| (&a.target, a.began_us).cmp(&(&b.target, b.began_us)));
+    ledgers.lean_sort_by(|a, b| (&a.target, a.began_us).cmp(&(&b.target, b.began_us)));
     ledgers.dedup_by(|recorded, present| {
         let is_same = (&recorded.target, recorded.began_us) == (&present.target, present.began_us);
         if is_same {

@@ -8,6 +8,7 @@ use super::series;
 use crate::record::counts::Counts;
 use crate::record::minutes::Taken;
 use std::collections::BTreeMap;
+use weir_admission::lean::Tree as _;
 
 /// A tree of the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -129,7 +130,7 @@ pub(crate) fn roll_up(tenants: &[Row]) -> Result<Vec<Row>, RowError> {
             sum.add(&row::decode_counts(value)?);
         }
     }
-    encode(BTreeMap::from([(Table::Minutes, sums)]))
+    encode(BTreeMap::of([(Table::Minutes, sums)]))
 }
 
 fn encode(sums: BTreeMap<Table, Sums>) -> Result<Vec<Row>, RowError> {

@@ -7,6 +7,7 @@ use super::table::{Case, Effect, Model, Rate};
 use super::{Entry, Options, Remark, kinds};
 use std::collections::{BTreeMap, BTreeSet};
 use weir_admission::DimensionName;
+use weir_admission::lean::{IntoTree as _, LeanSort as _, Tree as _};
 use weir_admission::limits::{PRICE_MAX, PRICE_ROWS_MAX};
 use weir_proto::v1 as wire;
 
@@ -213,10 +214,10 @@ impl<'a> Conversion<'a> {
         let options = self.mapping.options;
         let all = || self.model.clauses.iter().map(|it| &it.case);
         let today = Some(options.day);
-        let days = BTreeSet::from_iter(all().map(|it| it.from.max(today)).chain([today]));
+        let days = BTreeSet::of(all().map(|it| it.from.max(today)).chain([today]));
         let tiers = self.model.service_tiers();
         let lengths = all().map(|it| it.above).filter(|_| !options.highest);
-        let lengths = BTreeSet::from_iter(lengths.chain([None]));
+        let lengths = BTreeSet::of(lengths.chain([None]));
         if days
             .len()
             .saturating_mul(tiers.len())
@@ -250,7 +251,7 @@ impl<'a> Conversion<'a> {
             });
             let names = Vec::from_iter(long.keys().chain(prices.keys()).copied());
             let higher = |it| (it, price_of(&prices, it).max(price_of(&long, it)));
-            prices = names.into_iter().map(higher).collect();
+            prices = names.into_iter().map(higher).into_tree();
         }
         prices
     }
@@ -344,8 +345,9 @@ impl<'a> Conversion<'a> {
                 so_far.extend(prices);
             }
             let mut names = Vec::from_iter(wanted.keys().chain(so_far.keys()).copied());
-            names
-                .sort_by_key(|it| std::iter::successors(Some(*it), |it| kinds::parent(it)).count());
+            names.lean_sort_by_key(|it| {
+                std::iter::successors(Some(*it), |it| kinds::parent(it)).count()
+            });
             for name in names {
                 let price = price_of(&wanted, name);
                 if price_of(&so_far, name) != price {
@@ -389,7 +391,7 @@ impl<'a> Conversion<'a> {
         let paid = self
             .rates()
             .filter(|(_, rate)| rate.is_none_or(|it| it.pico_usd > 0));
-        let unread = BTreeSet::from_iter(
+        let unread = BTreeSet::of(
             paid.map(|(key, _)| key)
                 .filter(|it| self.name_of(it).is_none()),
         );

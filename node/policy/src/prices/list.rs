@@ -1,6 +1,7 @@
 //! The prices of a policy by name, as files and plans have them.
 
 use std::collections::BTreeMap;
+use weir_admission::lean::IntoTree as _;
 use weir_proto::v1 as wire;
 
 /// The prices of one model.
@@ -54,7 +55,7 @@ impl PriceList {
         });
         let aliases = policy.price_aliases.iter();
         let aliases = aliases.map(|(alias, name)| (alias.clone(), Priced::Alias(name.clone())));
-        PriceList(entries.chain(aliases).collect())
+        PriceList(entries.chain(aliases).into_tree())
     }
 
     /// Replaces all prices of a policy by these, for the values of `label`.

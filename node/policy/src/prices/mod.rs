@@ -25,6 +25,7 @@ use self::names::Names;
 pub use self::source::Tables;
 pub use self::table::Table;
 use std::collections::{BTreeMap, BTreeSet};
+use weir_admission::lean::{LeanSort as _, Tree as _};
 use weir_admission::limits::{DIMENSIONS_MAX, PRICED_VALUES_MAX, PRICED_VALUES_V4_MAX};
 
 /// Which prices to import from a table, and how to name them.
@@ -123,7 +124,7 @@ impl Notes {
     fn finish(self) -> Vec<Note> {
         Vec::from_iter(self.0.into_iter().map(|(mut what, (models, kinds))| {
             let mut kinds = Vec::from_iter(kinds);
-            kinds.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
+            kinds.lean_sort_by_key(|(_, count)| std::cmp::Reverse(*count));
             let shown = kinds.iter().take(KINDS_SHOWN);
             let shown = Vec::from_iter(shown.map(|(kind, _)| format!("{kind:?}"))).join(", ");
             match kinds.len().checked_sub(KINDS_SHOWN) {
@@ -155,7 +156,7 @@ impl Table {
 }
 
 fn check_size(prices: &PriceList, notes: &[Note], options: &Options) -> Result<(), String> {
-    let dimensions = BTreeSet::from_iter(prices.entries().flat_map(|(_, it)| it.plain.keys()));
+    let dimensions = BTreeSet::of(prices.entries().flat_map(|(_, it)| it.plain.keys()));
     let most = options.names_max();
     match (prices.names().count(), dimensions.len()) {
         (0, _) => {

@@ -9,6 +9,7 @@ use super::table::{Model, Table};
 use super::{Entry, Notes, Options, PriceList};
 use std::collections::{BTreeMap, BTreeSet};
 use weir_admission::LabelValue;
+use weir_admission::lean::{LeanSort as _, Tree as _};
 
 /// The providers that make models of their own, as either table calls them. If the options list no providers, the first of
 /// these keeps a name that others have too.
@@ -153,7 +154,7 @@ impl<'a> Names<'a> {
                     .map(|it| (name, it)),
             );
         }
-        let taken = BTreeSet::from_iter(won.iter().map(|(name, _)| (*name).clone()));
+        let taken = BTreeSet::of(won.iter().map(|(name, _)| (*name).clone()));
         let renamed = lost
             .iter()
             .filter(|(name, claim)| **name == claim.model.name);
@@ -173,7 +174,7 @@ impl<'a> Names<'a> {
                 .chain(renamed),
         );
         // An alias needs the name of its entry.
-        all.sort_by_key(|(_, claim)| !claim.is_own);
+        all.lean_sort_by_key(|(_, claim)| !claim.is_own);
         for (name, claim) in &all {
             list.add(name, claim, notes);
         }
@@ -222,7 +223,7 @@ impl<'a> Names<'a> {
         let maker = |it: &Model| MAKERS.iter().position(|maker| *maker == it.company);
         let has_bare = |it: &Model| bare.is_some_and(|bare| bare.company == it.company);
         let is_listed = !self.options.providers.is_empty();
-        claims.sort_by_key(|(Claim { model, is_own, .. }, entry)| {
+        claims.lean_sort_by_key(|(Claim { model, is_own, .. }, entry)| {
             let unlisted =
                 (!is_listed).then(|| (maker(model).unwrap_or(MAKERS.len()), !has_bare(model)));
             // A paid model must not become free because another provider gives it away.
@@ -266,7 +267,7 @@ impl<'a> Names<'a> {
 /// The selected providers, followed by those whose models they also serve.
 fn providers<'a>(table: &'a Table, options: &'a Options) -> Result<Vec<&'a str>, String> {
     let models = table.models.iter().filter(|it| !it.provider.is_empty());
-    let companies = BTreeSet::from_iter(models.clone().map(|it| it.company.as_str()));
+    let companies = BTreeSet::of(models.clone().map(|it| it.company.as_str()));
     let is_known = |name: &&String| {
         companies.contains(name.as_str()) || models.clone().any(|it| it.provider == **name)
     };

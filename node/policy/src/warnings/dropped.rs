@@ -2,6 +2,7 @@
 
 use crate::prices::{Entry, PriceList};
 use std::collections::{BTreeMap, BTreeSet};
+use weir_admission::lean::Tree as _;
 use weir_admission::{DimensionName, LabelValue};
 use weir_proto::v1 as wire;
 use weir_usage::{Kind, Tier};
@@ -42,7 +43,7 @@ pub(crate) fn of(typed: &[String], policy: &wire::Policy, table: &PriceList) -> 
 
 /// What `own` lacks of the `imported` entry, in words.
 fn loss(own: &Entry, imported: &Entry) -> Option<String> {
-    let kept = BTreeSet::from_iter(own.prices().map(|it| canonical(it.0)));
+    let kept = BTreeSet::of(own.prices().map(|it| canonical(it.0)));
     let is_kept = |name: &str| {
         let kind = Kind::from_name(name);
         let searches = [Kind::WebSearches, Kind::GroundedPrompts].map(Kind::name);
@@ -51,7 +52,7 @@ fn loss(own: &Entry, imported: &Entry) -> Option<String> {
             || (searches.contains(&name) && searches.iter().any(|it| kept.contains(it)))
     };
     let paid = imported.prices().filter(|(_, price)| **price > 0);
-    let kinds = BTreeSet::from_iter(paid.map(|it| it.0.clone()).filter(|it| !is_kept(it)));
+    let kinds = BTreeSet::of(paid.map(|it| it.0.clone()).filter(|it| !is_kept(it)));
     let tiers = &tiers(imported) - &tiers(own);
     let has_long = |it: &Entry| {
         it.details
@@ -80,5 +81,5 @@ fn canonical(name: &str) -> &str {
 fn tiers(entry: &Entry) -> BTreeSet<String> {
     let conditions = entry.details.when.iter().flat_map(|it| &it.service_tier);
     let tiers = conditions.flat_map(|it| Tier::all_in(it));
-    BTreeSet::from_iter(tiers.map(|it| it.name().to_owned()))
+    BTreeSet::of(tiers.map(|it| it.name().to_owned()))
 }

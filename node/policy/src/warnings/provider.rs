@@ -4,6 +4,7 @@ use crate::prices::kinds;
 use crate::setting::is_budget;
 use crate::upstream::priced_dimensions;
 use std::collections::BTreeSet;
+use weir_admission::lean::IntoTree as _;
 use weir_admission::{LabelName, ProviderName};
 use weir_proto::v1 as wire;
 
@@ -44,7 +45,7 @@ pub(super) fn of(policy: &wire::Policy, limits: &[wire::ScopedLimit]) -> Vec<Str
     }
     let unfilled: BTreeSet<_> = priced_dimensions(policy)
         .filter(|it| !kinds::is_counted(it))
-        .collect();
+        .into_tree();
     warnings.extend(unfilled.into_iter().map(|dimension| {
         let remedy = kinds::near_miss(dimension).map_or_else(
             || "the usual ones are input_tokens, output_tokens, cache_read, cache_write and requests".to_owned(),

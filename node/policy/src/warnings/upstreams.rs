@@ -6,6 +6,7 @@ use crate::prices::{PriceList, Priced};
 use crate::upstream::{about, priced_label, upstream_prices};
 use crate::write::key;
 use std::collections::{BTreeMap, BTreeSet};
+use weir_admission::lean::Tree as _;
 use weir_admission::limits::AFFINITY_WAIT_DEFAULT;
 use weir_admission::{LabelName, LabelValue};
 use weir_proto::spelling::composed;
@@ -70,7 +71,7 @@ pub(super) fn unknown_providers(limit: &wire::ScopedLimit, policy: &wire::Policy
 }
 
 fn without_effect(upstreams: &[wire::Upstream], affinity_wait_us: Option<u64>) -> Vec<String> {
-    let waits = BTreeSet::from_iter(upstreams.iter().map(|it| it.spill_after_us));
+    let waits = BTreeSet::of(upstreams.iter().map(|it| it.spill_after_us));
     let waits_for_home = affinity_wait_us.is_some_and(|it| it > AFFINITY_WAIT_DEFAULT);
     that_hold([
         (
@@ -165,7 +166,7 @@ fn unserved_prices(
         return None;
     }
     let list = PriceList::of(priced);
-    let mut unserved = BTreeSet::from_iter(list.entries().map(|(name, _)| name));
+    let mut unserved = BTreeSet::of(list.entries().map(|(name, _)| name));
     for (name, meaning) in list.names() {
         if upstreams.iter().any(|it| serves(it, name)) {
             unserved.remove(match meaning {

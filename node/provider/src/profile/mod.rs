@@ -19,6 +19,7 @@ use file::{Dimension, File, Limit, items};
 use std::collections::BTreeMap;
 use values::Header;
 use weir_admission::DimensionName;
+use weir_admission::lean::IntoTree as _;
 use weir_usage::Tables;
 
 /// The description of how to read one provider's responses.
@@ -45,7 +46,7 @@ impl Profile {
             usage: file.usage.iter().map(|it| it.get_ref().clone()).collect(),
             dimension: dimensions
                 .map(|(name, it)| (name.0.to_string(), it.counting()))
-                .collect(),
+                .into_tree(),
         };
         let mut profile = Profile {
             name: name.to_owned(),

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
 use weir_admission::ProviderName;
+use weir_admission::lean::LeanSort as _;
 use weir_admission::limits::NAME_BYTES_MAX;
 
 /// The profile for unknown providers, which the others extend unless they say otherwise.
@@ -154,7 +155,7 @@ impl Set {
         set.hosts = hosts.map(|(host, (_, profile))| (host, profile)).collect();
         // The most specific one wins.
         let rank = |host: &str| (host.contains('*'), std::cmp::Reverse(host.len()));
-        set.hosts.sort_by_key(|(host, _)| rank(host));
+        set.hosts.lean_sort_by_key(|(host, _)| rank(host));
         set.http = set.by_name.get(HTTP).cloned().unwrap_or_default();
         Ok(set)
     }

@@ -7,6 +7,7 @@ use crate::record::event::Caller;
 use crate::world::World;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use weir_admission::lean::LeanSort as _;
 use weir_admission::{
     CalendarPeriod, CalendarUnit, DimensionName, Kind, LabelName, LabelValue, LimitName, Micros,
     ScopedKind, ScopedLimit,
@@ -56,7 +57,7 @@ impl<'a> Counter<'a> {
             })
         });
         let mut all = Vec::from_iter(plain.chain(scoped));
-        all.sort_by_key(|it| {
+        all.lean_sort_by_key(|it| {
             let width = (it.label().is_none(), it.each.is_none(), it.only.is_none());
             (width, Reverse(it.from))
         });

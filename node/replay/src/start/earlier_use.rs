@@ -18,6 +18,7 @@ use crate::record::event::Caller;
 use crate::world::World;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use weir_admission::lean::{LeanSort as _, Tree as _};
 use weir_admission::limits::{LABELS_MAX, UNITS_MAX};
 use weir_admission::{
     Amounts, LabelName, LabelValue, Labels, LimitName, Micros, Policy, PriorityName, ScopedKind,
@@ -85,7 +86,7 @@ pub(super) fn plan(
             planner.fill(position, &account, step, units);
         }
     }
-    planner.reports.sort_by_key(|it| it.at);
+    planner.reports.lean_sort_by_key(|it| it.at);
     // The present tells nothing about these, and the lead-in is too short for them.
     let is_unknown = |it: &&Counter<'_>| {
         let lasts_until = match it.kind {
@@ -230,7 +231,7 @@ impl Planner<'_> {
             |it: &Counter<'_>| it.dimension == counter.dimension && it.from > counter.from;
         let mut shorter =
             Vec::from_iter((position + 1..counters.len()).filter(|it| is_shorter(&counters[*it])));
-        shorter.sort_by_key(|it| Reverse(counters[*it].from));
+        shorter.lean_sort_by_key(|it| Reverse(counters[*it].from));
         for other in shorter {
             let Some(caller) = self.caller(counter, account, counters[other].only) else {
                 continue;
@@ -344,7 +345,7 @@ impl Planner<'_> {
     ) -> Option<Caller> {
         let stranger = LabelValue::new(STRANGER).ok()?;
         let others = self.counters.iter().filter_map(Counter::label);
-        let mut labels = BTreeMap::from_iter(others.take(LABELS_MAX - 3).map(|it| (it, &stranger)));
+        let mut labels = BTreeMap::of(others.take(LABELS_MAX - 3).map(|it| (it, &stranger)));
         let is_selected = |priority: &PriorityName| {
             let mut selectors = self.counters.iter().filter_map(|it| it.only);
             selectors

@@ -23,6 +23,7 @@ use crate::record::event::{Caller, Ending, Wish};
 use crate::world::World;
 use crate::{Present, ReplayError};
 use std::collections::BTreeSet;
+use weir_admission::lean::IntoTree as _;
 use weir_admission::limits::{DIMENSIONS_MAX, LIMITS_MAX, SHARE_MAX, UNITS_MAX};
 use weir_admission::{
     AdmitOutcome, CallOutcome, DimensionName, EnforcedBy, InitialUse, Limit, LimitName, Micros,
@@ -111,7 +112,7 @@ fn remember_dimensions(world: &mut World<'_>, demand: &Demand) -> Result<(), Rep
     let former: BTreeSet<_> = named
         .map(|it| it.0)
         .filter(|it| !known.contains(it))
-        .collect();
+        .into_tree();
     for some in Vec::from_iter(former).chunks(DIMENSIONS_MAX) {
         let limits = boundless(some.iter().copied()).collect();
         world.put(Policy::new(limits, policy.priorities.clone()))?;

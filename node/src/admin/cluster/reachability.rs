@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 use std::time::Duration;
+use weir_admission::lean::IntoTree as _;
 use weir_proto::v1::NodeStatus;
 use weir_raft::NodeId;
 use weir_raft::limits::BLOCKED_AFTER;
@@ -20,7 +21,7 @@ pub(super) fn combine(nodes: &mut [NodeStatus], own: NodeId, blocked_to: &BTreeS
         // Of a node that has just started, the others may still report the time when it was down.
         if is_blocked || Duration::from_micros(node.uptime_us) >= BLOCKED_AFTER {
             let from = failing.iter().filter(|(_, to)| *to == node.node_id);
-            let mut from: BTreeSet<u64> = from.map(|(from, _)| *from).collect();
+            let mut from: BTreeSet<u64> = from.map(|(from, _)| *from).into_tree();
             from.extend(&node.unreachable_from);
             from.extend(is_blocked.then_some(own.0));
             node.unreachable_from = from.into_iter().collect();

@@ -1,6 +1,7 @@
 //! What tables and JSON conclude from the reports of all nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use weir_admission::lean::IntoTree as _;
 use weir_proto::v1 as wire;
 
 /// One shard, combined from the reports of all nodes.
@@ -66,7 +67,7 @@ impl ShardView {
             applied: groups
                 .iter()
                 .map(|(node, group)| (*node, group.applied_index))
-                .collect(),
+                .into_tree(),
             targets: groups
                 .iter()
                 .map(|(_, group)| group.targets)

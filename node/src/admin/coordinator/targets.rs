@@ -4,6 +4,7 @@ use super::Coordinator;
 use super::relay::decode;
 use crate::access::{Caller, Method};
 use std::collections::BTreeMap;
+use weir_admission::lean::Tree as _;
 use weir_admission::{ShardId, TargetName};
 use weir_proto::convert::page::Page;
 use weir_proto::error::WireError;
@@ -37,7 +38,7 @@ impl Coordinator {
                     fill(&mut page, shard, listed.targets);
                     return Ok(ending_at(page.answer(), shard, listed.next_page_token));
                 }
-                let mut lists = BTreeMap::from_iter(listed.shards.iter().map(|it| (*it, vec![])));
+                let mut lists = BTreeMap::of(listed.shards.iter().map(|it| (*it, vec![])));
                 for target in listed.targets {
                     if let Some(list) = lists.get_mut(&target.shard) {
                         list.push(target);
@@ -75,7 +76,7 @@ impl Coordinator {
 fn fill(page: &mut Page, shard: u32, targets: Vec<wire::Target>) {
     let named = |it: wire::Target| Some((TargetName::new(&it.name).ok()?, it));
     let targets = Vec::from_iter(targets.into_iter().filter_map(named));
-    let by_name = BTreeMap::from_iter(targets.iter().map(|(name, it)| (name.as_str(), it)));
+    let by_name = BTreeMap::of(targets.iter().map(|(name, it)| (name.as_str(), it)));
     let read = |name: &TargetName| by_name.get(name.as_str()).copied().cloned();
     page.fill(ShardId(shard), targets.iter().map(|it| &it.0), read);
 }

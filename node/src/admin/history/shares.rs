@@ -5,6 +5,7 @@
 //! deferred it for long. A tenant that waited once in an hour is thus not owed a whole share.
 
 use std::collections::BTreeMap;
+use weir_admission::lean::{IntoTree as _, LeanSort as _};
 use weir_admission::{State, TargetName};
 use weir_proto::v1 as wire;
 
@@ -26,7 +27,9 @@ pub(super) fn terms(state: &State, target: &TargetName) -> Option<wire::ShareTer
     Some(wire::ShareTerms {
         version: view.version,
         priorities: priorities.collect(),
-        tenant_weights: weights.map(|(name, it)| (name.to_string(), *it)).collect(),
+        tenant_weights: weights
+            .map(|(name, it)| (name.to_string(), *it))
+            .into_tree(),
         default_tenant_weight: policy.default_tenant_weight,
         caps: caps.collect(),
     })
@@ -88,7 +91,7 @@ fn divide(mut units: f64, parts: Vec<(&mut Part, u32)>) {
             units -= part.used;
         }
     }
-    backlogged.sort_by(|a, b| (a.0.demand() / a.1).total_cmp(&(b.0.demand() / b.1)));
+    backlogged.lean_sort_by(|a, b| (a.0.demand() / a.1).total_cmp(&(b.0.demand() / b.1)));
     let mut weights: f64 = backlogged.iter().map(|it| it.1).sum();
     for (part, weight) in backlogged {
         part.owed = part.demand().min(units.max(0.0) * weight / weights);
@@ -199,7 +202,7 @@ pub(crate) fn shares(
     let mut tenants = Vec::from_iter(tenants);
     // A tenant that is starved belongs at the top too.
     let size = |it: &Part| it.used.max(it.owed);
-    tenants.sort_by(|a, b| size(&b.1).total_cmp(&size(&a.1)));
+    tenants.lean_sort_by(|a, b| size(&b.1).total_cmp(&size(&a.1)));
     let tenant = |(name, part): &(&str, Part)| part.share(name, Some(weight(name)), total);
     wire::Shares {
         priorities: Vec::from_iter(

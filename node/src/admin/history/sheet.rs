@@ -3,6 +3,7 @@
 use crate::admin::targets::summary::signed_usd;
 use std::cmp::Reverse;
 use std::io;
+use weir_admission::lean::LeanSort as _;
 use weir_history::OTHER;
 use weir_history::spend::{
     Amount, Missing, ReadSpend, first_kept, has_forgotten, has_ledgers, has_unmeasured_loss, splits,
@@ -142,7 +143,7 @@ fn names(row: &wire::SpendRow) -> [&str; 5] {
 /// Makes one row of those with the same names, raises them as [`Sheet::raised`] says, and sorts them. Returns their sum before and after.
 fn add_up(rows: &mut Vec<wire::SpendRow>, raised_from: Option<i128>) -> (Amount, Amount) {
     // Each node's rows are in this order already, so the sort only merges them.
-    rows.sort_by(|a, b| names(a).cmp(&names(b)));
+    rows.lean_sort_by(|a, b| names(a).cmp(&names(b)));
     rows.dedup_by(|more, row| {
         let is_same = names(more) == names(row);
         if is_same {

@@ -6,6 +6,7 @@ mod tests;
 use crate::error::malformed;
 use std::collections::BTreeSet;
 use weir_admission::ShardId;
+use weir_admission::lean::IntoTree as _;
 use weir_proto::error::{Reason, WireError};
 use weir_proto::v1 as wire;
 use weir_raft::NodeId;
@@ -157,7 +158,7 @@ fn set_home(
 ) -> Result<(), WireError> {
     let takers = catalog.members.values().filter(|it| it.takes_replicas());
     let places = takers.flat_map(|it| [it.profile.zone.as_str(), it.profile.region.as_str()]);
-    let places: BTreeSet<&str> = places.filter(|it| !it.is_empty()).collect();
+    let places: BTreeSet<&str> = places.filter(|it| !it.is_empty()).into_tree();
     if !place.is_empty() && !places.contains(place) {
         let choices = match Vec::from_iter(places).as_slice() {
             [] => "none has one; start the nodes with --zone or --region".to_owned(),

@@ -21,6 +21,7 @@ use crate::operation::normalize::verbatim_targets;
 use crate::shards::error::steps_to_upgrade;
 use std::collections::BTreeSet;
 use tokio::time::timeout;
+use weir_admission::lean::IntoTree as _;
 use weir_admission::{TargetName, pool_of};
 use weir_proto::error::{Reason, WireError};
 use weir_proto::v1 as wire;
@@ -133,7 +134,7 @@ impl Admin {
         let (principal, groups) = (caller.name(), self.groups());
         let raise = Raise {
             who: principal.to_string(),
-            lost: lost.iter().copied().collect(),
+            lost: lost.iter().copied().into_tree(),
             verbatim_targets: match groups.catalog().get() {
                 Some(_) => BTreeSet::new(),
                 None => verbatim_targets(&self.shards)?,

@@ -1,6 +1,7 @@
 //! Members and placement as this node sees them: its copy of the catalog, who answers it, and who leads.
 
 use std::collections::{BTreeMap, BTreeSet};
+use weir_admission::lean::IntoTree as _;
 use weir_proto::v1 as wire;
 use weir_raft::catalog::{Catalog, Chosen, Home, MemberState, Placement, Profile};
 use weir_raft::{FeatureLevel, Groups, NodeId};
@@ -12,7 +13,7 @@ pub(super) fn answering(groups: &Groups) -> BTreeMap<NodeId, FeatureLevel> {
     peers
         .map(|(node, peer)| (node, peer.level_max))
         .chain([own])
-        .collect()
+        .into_tree()
 }
 
 /// The cluster now.

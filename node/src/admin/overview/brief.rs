@@ -6,6 +6,7 @@ use crate::admin::Admin;
 use crate::admin::targets::write_view;
 use crate::limits::BRIEF_PRICED_VALUES_MAX;
 use std::collections::{BTreeMap, BTreeSet};
+use weir_admission::lean::IntoTree as _;
 use weir_admission::{
     LabelName, LabelValue, Policy, PriceDetails, Prices, ScopedLimit, State, TargetView, Upstream,
 };
@@ -115,7 +116,7 @@ fn brief(policy: &Policy) -> Policy {
     Policy {
         tenant_weights: BTreeMap::new(),
         scoped_limits: scoped.collect(),
-        tiers: tiers.collect(),
+        tiers: tiers.into_tree(),
         prices,
         price_details,
         price_aliases,
@@ -207,8 +208,8 @@ fn omitted(policy: &Policy, caller: Option<&Caller>) -> wire::Omitted {
     let mut omitted = wire::Omitted {
         entries: 0,
         tenant_weights: count(&mut policy.tenant_weights.keys().map(|it| it.as_str())),
-        tier_members: tiers.filter(|it| it.1 > 0).collect(),
-        caps: caps.filter(|it| it.1 > 0).collect(),
+        tier_members: tiers.filter(|it| it.1 > 0).into_tree(),
+        caps: caps.filter(|it| it.1 > 0).into_tree(),
         priced_values: omitted_prices(&policy.prices, &policy.price_aliases)
             + of_upstreams.sum::<u64>(),
     };

@@ -7,6 +7,7 @@
 use super::select::Window;
 use crate::limits::{MERGE_SAMPLES, MERGE_SKIP_MAX};
 use std::cmp::Ordering;
+use weir_admission::lean::LeanSort as _;
 
 /// The search for one page of the merged order of several sorted lists at other nodes. It narrows down in rounds how
 /// many rows of each list lie before the page, so that those need not be sent.
@@ -58,7 +59,7 @@ impl Seek {
         for (list, rows) in sent.into_iter().enumerate() {
             all.extend(rows.into_iter().map(|row| (list, row)));
         }
-        all.sort_by(|one, other| order(&one.1, &other.1));
+        all.lean_sort_by(|one, other| order(&one.1, &other.1));
         let stride = self.stride();
         if stride == 0 {
             let page = all.into_iter().skip(self.left as usize);

@@ -16,6 +16,7 @@ use crate::error::malformed;
 use crate::limits::{ACCOUNTS_PAUSE_FACTOR, LIVE_TENANTS_MAX, TENANT_PAGE, WORK_PER_TENANT};
 use crate::operation::normalize::tenant_under;
 use std::sync::Arc;
+use weir_admission::lean::LeanSort as _;
 use weir_admission::{
     CalendarUnit, DimensionName, LabelName, Labels, LimitName, Policy, Quota, ScopedLimit, Stamp,
     State, TargetName, TenantCalls, TenantName, Terms,
@@ -272,7 +273,7 @@ fn queues(
     calls.first()?;
     calls.retain(|(_, calls)| *calls != TenantCalls::default());
     // A grant can outlive its priority. Priorities that the policy no longer has come last.
-    calls.sort_by_key(|((_, priority), _)| {
+    calls.lean_sort_by_key(|((_, priority), _)| {
         let rank = policy
             .priorities
             .iter()

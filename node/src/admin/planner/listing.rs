@@ -3,6 +3,7 @@
 use super::Cluster;
 use crate::limits::{APPLY_LISTED_PER_TARGET, APPLY_LISTS_FROM};
 use std::collections::BTreeMap;
+use weir_admission::lean::IntoTree as _;
 use weir_proto::v1 as wire;
 
 /// What the cluster's list says of some wanted targets.
@@ -26,7 +27,7 @@ impl Listing {
     pub(super) async fn read(cluster: &impl Cluster, names: Vec<String>) -> Listing {
         let count = names.len();
         let mut listing = Listing {
-            wanted: names.into_iter().map(|name| (name, None)).collect(),
+            wanted: names.into_iter().map(|name| (name, None)).into_tree(),
             is_complete: false,
         };
         if count >= APPLY_LISTS_FROM {

@@ -11,6 +11,7 @@ use prost::Message;
 use std::convert::Infallible;
 use std::sync::atomic::{AtomicBool, Ordering};
 use weir_admission::ShardId;
+use weir_admission::lean::LeanSort as _;
 use weir_proto::limits::PUTS_MAX;
 use weir_proto::v1 as wire;
 
@@ -128,7 +129,7 @@ impl<C: Cluster> Putter<'_, C> {
             shard: self.pace.shard_of(&plan.target),
             plan,
         }));
-        pending.sort_by_key(|it| it.shard);
+        pending.lean_sort_by_key(|it| it.shard);
         for round in pending.chunks(PUTS_MAX) {
             let requests = Vec::from_iter(batches(round).into_iter().map(|it| self.put_batch(it)));
             let mut answers = stream::iter(requests).buffer_unordered(self.pace.at_once);

@@ -5,6 +5,7 @@ use crate::admin::cluster::summary::without_webhook;
 use crate::admin::targets::unnamed::Omission;
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
+use weir_admission::lean::{IntoTree as _, Tree as _};
 use weir_admission::{DimensionName, TargetName, pool_of};
 use weir_policy::{followed_limits, has_prices, write_span};
 use weir_proto::money;
@@ -113,7 +114,7 @@ fn paired_caps(old: &wire::ScopedLimit, new: &wire::ScopedLimit) -> Vec<(String,
         ("in the tier", &old.tier_caps, &new.tier_caps),
         ("for", &old.caps, &new.caps),
     ] {
-        for name in BTreeSet::from_iter(before.keys().chain(after.keys())) {
+        for name in BTreeSet::of(before.keys().chain(after.keys())) {
             let from = before.get(name).copied().unwrap_or(old.cap);
             let to = after.get(name).copied().unwrap_or(new.cap);
             caps.push((format!(" {words} {name:?}"), from, to));
@@ -207,7 +208,7 @@ pub(super) fn of_removed(what: &str, name: &str) -> String {
 pub fn of_home(membership: &wire::Membership, target: &str, place: &str) -> Option<String> {
     let leaders = membership.members.iter().filter(|it| !it.edge);
     let places = leaders.flat_map(|it| [&*it.zone, &*it.region]);
-    let places = BTreeSet::from_iter(places.filter(|it| !it.is_empty()));
+    let places = BTreeSet::of(places.filter(|it| !it.is_empty()));
     if !places.contains(place) {
         let known = match places.len() {
             0 => "no node has a zone or region".to_owned(),
@@ -326,7 +327,7 @@ fn no_longer_limited<'a>(old: Option<&'a wire::Policy>, new: &wire::Policy) -> B
         let plain = policy.limits.iter().map(|it| it.dimension.as_str());
         let scoped = policy.scoped_limits.iter().map(|it| it.dimension.as_str());
         let followed = followed_limits(policy).map(|it| it.dimension.as_str());
-        plain.chain(scoped).chain(followed).collect()
+        plain.chain(scoped).chain(followed).into_tree()
     }
     let (mut removed, kept) = (old.map(limited).unwrap_or_default(), limited(new));
     let is_followed = |it| new.provider.is_some() && DimensionName::OF_PROVIDERS.contains(&it);
@@ -344,7 +345,7 @@ fn no_longer_for_terms<'a>(
         let limits = policy.scoped_limits.iter().filter(|it| it.each.is_some());
         tiers
             .chain(limits.map(|it| ("limit", it.name.as_str())))
-            .collect()
+            .into_tree()
     }
     let has_terms = old
         .accounts

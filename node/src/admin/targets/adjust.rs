@@ -9,6 +9,7 @@ use crate::operation::choices::list_for_update;
 use crate::operation::normalize::normalize_adjustment;
 use std::collections::BTreeSet;
 use tokio::time::Instant;
+use weir_admission::lean::Tree as _;
 use weir_admission::{
     AdjustTenant, DimensionName, LabelName, Labels, LimitLeft, Operation, Policy, Quota,
     ScopedKind, State, Transfer,
@@ -237,7 +238,7 @@ fn unused_labels(policy: &Policy, labels: &Labels) -> Vec<String> {
     let used = of_limits
         .chain(policy.priced_label())
         .chain(&policy.ledger_label);
-    let used = BTreeSet::from_iter(used);
+    let used = BTreeSet::of(used);
     let unused = labels
         .as_slice()
         .iter()

@@ -2,6 +2,7 @@
 
 use crate::error::malformed;
 use std::collections::BTreeSet;
+use weir_admission::lean::Tree as _;
 use weir_admission::{DimensionName, LimitName, Policy};
 use weir_proto::error::WireError;
 use weir_proto::money;
@@ -32,7 +33,7 @@ pub(super) fn check_amounts<'a>(
     amounts: impl Iterator<Item = Amount<'a>>,
     budgets: &[String],
 ) -> Result<Vec<String>, WireError> {
-    let budgets = BTreeSet::from_iter(budgets.iter().map(|it| composed(it)));
+    let budgets = BTreeSet::of(budgets.iter().map(|it| composed(it)));
     let (mut warnings, mut warned_of) = (Vec::new(), BTreeSet::new());
     for amount in amounts {
         let (name, units) = (amount.limit, amount.units);

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout_at};
+use weir_admission::lean::Tree as _;
 use weir_admission::{DimensionName, Policy, State, TargetName};
 use weir_proto::convert::target::read_put;
 use weir_proto::error::{Reason, WireError};
@@ -203,7 +204,7 @@ fn write_result(summary: Summary) -> wire::ReplayResult {
 }
 
 fn write_used(used: BTreeMap<DimensionName, u64>) -> BTreeMap<String, u64> {
-    BTreeMap::from_iter(
+    BTreeMap::of(
         used.into_iter()
             .map(|(name, units)| (name.to_string(), units)),
     )

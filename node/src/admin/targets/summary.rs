@@ -1,6 +1,7 @@
 //! What tables and JSON conclude from targets, policies and explanations.
 
 use std::collections::{BTreeMap, BTreeSet};
+use weir_admission::lean::IntoTree as _;
 use weir_admission::{DimensionName, LabelName, ProviderName};
 use weir_client::LedgerRow;
 use weir_policy::{followed_limits, has_prices, priced_dimensions};
@@ -127,7 +128,7 @@ pub fn dimensions(policy: &wire::Policy) -> BTreeSet<&str> {
         .map(String::as_str)
         .chain(money)
         .chain(usual)
-        .collect()
+        .into_tree()
 }
 
 /// The dimensions of a policy that a call may name: under prices, its cost in money follows from the others.

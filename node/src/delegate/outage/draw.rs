@@ -12,6 +12,7 @@ use crate::operation::priority::only;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use tokio::time::Instant;
+use weir_admission::lean::Tree as _;
 use weir_admission::limits::PROVIDER_USUAL_PERIOD;
 use weir_admission::{
     Amounts, DimensionName, EnforcedBy, Health, HomeCandidate, LabelName, LabelValue, Labels,
@@ -348,7 +349,7 @@ impl RoutedCall<'_> {
         let bounds = self.terms.cost.iter().chain(&self.terms.cost_max);
         let bounds =
             bounds.filter_map(|(name, units)| Some((DimensionName::new(name).ok()?, *units)));
-        let most = Amounts::new(BTreeMap::from_iter(bounds).into_iter().collect()).ok()?;
+        let most = Amounts::new(BTreeMap::of(bounds).into_iter().collect()).ok()?;
         let price = self.policy.reported_micro_usd(&labels, &most);
         Some(quota.limits.iter().any(|left| {
             let money = price.filter(|_| left.dimension.as_str() == DimensionName::MICRO_USD);

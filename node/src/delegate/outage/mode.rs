@@ -9,6 +9,7 @@ use crate::limits::{HELD_ADJUSTMENTS_MAX, HELD_RETRY, ID_REUSES_MAX};
 use crate::operation::normalize::tenant_under;
 use std::collections::BTreeMap;
 use tokio::time::{Instant, sleep_until};
+use weir_admission::lean::Tree as _;
 use weir_admission::{
     AdjustTenant, DimensionName, LabelName, Quota, ScopedKind, State, TargetName, TenantName,
     Transfer,
@@ -223,7 +224,7 @@ impl Admitting<'_> {
             (terms.labels).insert(LabelName::PROVIDER.into(), upstream.clone());
         }
         let bounds = terms.cost.iter().chain(&terms.cost_max);
-        let charged = BTreeMap::from_iter(bounds.map(|(name, units)| (name.clone(), *units)));
+        let charged = BTreeMap::of(bounds.map(|(name, units)| (name.clone(), *units)));
         let mut call = v1::UngatedCall {
             target: terms.target.clone(),
             tenant: terms.tenant,

@@ -11,6 +11,7 @@ use crate::limits::SEND_WITHIN_DEFAULT;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use weir_admission::lean::IntoTree as _;
 use weir_client::provider;
 use weir_json::nearest;
 use weir_proto::call::{Ending, ProviderResponse, Release, UngatedCall};
@@ -229,7 +230,7 @@ impl<'a> Fields<'a> {
     fn texts(&self, key: &str) -> BTreeMap<String, String> {
         let named = self.values.iter().filter(|((it, _), _)| *it == key);
         let named = named.map(|((_, name), value)| (name.to_string(), value.to_string()));
-        named.collect()
+        named.into_tree()
     }
 
     fn parsed<T>(&mut self, key: (&str, &str), parse: fn(&str) -> Result<T, String>) -> Option<T> {
@@ -240,7 +241,7 @@ impl<'a> Fields<'a> {
     fn amounts(&mut self, key: &str) -> BTreeMap<String, u64> {
         let names = self.texts(key).into_keys();
         let amount = |name: String| self.parsed((key, &name), units).map(|it| (name, it));
-        names.filter_map(amount).collect()
+        names.filter_map(amount).into_tree()
     }
 
     fn call(&mut self) -> Call {

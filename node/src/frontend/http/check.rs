@@ -18,6 +18,7 @@ use http::header::{AUTHORIZATION, CACHE_CONTROL};
 use http::{HeaderMap, HeaderValue, StatusCode};
 use std::collections::BTreeMap;
 use tracing::Instrument;
+use weir_admission::lean::Tree as _;
 use weir_json::nearest;
 use weir_proto::call::Release;
 use weir_proto::error::Reason;
@@ -293,7 +294,7 @@ fn unknown(name: &str) -> Failure {
 fn cost_of(text: &str) -> Result<BTreeMap<String, u64>, Failure> {
     let named = match text.contains('=') {
         true => pairs(COST, text)?,
-        false => BTreeMap::from([(DEFAULT_DIMENSION, text)]),
+        false => BTreeMap::of([(DEFAULT_DIMENSION, text)]),
     };
     let cost = named.into_iter().map(|(name, text)| {
         let refuse = |rule| Failure::malformed(COST, &format!("in {:?} {rule}", shortened(name)));

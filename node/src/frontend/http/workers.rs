@@ -13,6 +13,7 @@ use serde_json::value::RawValue;
 use std::collections::BTreeMap;
 use tokio::time::Instant;
 use tracing::{Instrument, Span};
+use weir_admission::lean::IntoTree as _;
 use weir_admission::{CancelOutcome, ExtendOutcome, ReleaseOutcome, ReportOutcome, Verdict};
 use weir_json::answers::{self, CancelStatus, ExtendStatus, ReleaseStatus, ReportStatus};
 use weir_json::{Map, Millis, Units, requests};
@@ -297,7 +298,7 @@ fn response_of(message: requests::ProviderResponse) -> Box<ProviderResponse> {
     response.status = status.unwrap_or(0);
     response.headers_after_us = message.headers_after_ms.map_or(0, Millis::micros);
     let headers = message.headers.unwrap_or_default().0.into_iter();
-    response.headers = headers.map(|(name, value)| (name, value.0)).collect();
+    response.headers = headers.map(|(name, value)| (name, value.0)).into_tree();
     response.error = message.error.unwrap_or_default().0;
     response.usage = message.usage.unwrap_or_default().0;
     response.partial = message.partial.unwrap_or_default();

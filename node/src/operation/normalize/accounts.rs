@@ -7,6 +7,7 @@
 use super::{known_spelling, peek};
 use crate::shards::Shards;
 use std::collections::BTreeSet;
+use weir_admission::lean::IntoTree as _;
 use weir_admission::{
     AdjustTenant, Admit, LabelName, LabelValue, Labels, LimitName, Operation, Policy, ResetLimit,
     TargetName, TenantName, TierName, UpdateTenant, Upstream, WorkerOperation,
@@ -57,7 +58,7 @@ fn upstreams_under(policy: &Policy, names: &BTreeSet<LabelValue>) -> BTreeSet<La
         let known = known.and_then(|known| LabelValue::new(&known).ok());
         known.unwrap_or_else(|| name.clone())
     });
-    respelt.collect()
+    respelt.into_tree()
 }
 
 /// Normalizes the names and values of labels. If two names would become the same, all stay as they are.
@@ -105,14 +106,14 @@ pub(crate) fn normalize_update(
             *tier = known;
         }
         let limit = |name: &LimitName| limit_under(policy, name);
-        update.caps = (update.caps.iter().map(|(name, cap)| (limit(name), *cap))).collect();
-        update.reset = update.reset.iter().map(limit).collect();
+        update.caps = (update.caps.iter().map(|(name, cap)| (limit(name), *cap))).into_tree();
+        update.reset = update.reset.iter().map(limit).into_tree();
         let value_caps = update.value_caps.iter().map(|((name, value), cap)| {
             let name = limit(name);
             let value = member_under(policy, &name, value);
             ((name, value), *cap)
         });
-        update.value_caps = value_caps.collect();
+        update.value_caps = value_caps.into_tree();
     })
 }
 

@@ -6,6 +6,7 @@
 use crate::shards::Shards;
 use crate::shards::error::not_leader;
 use std::collections::BTreeSet;
+use weir_admission::lean::IntoTree as _;
 use weir_admission::{State, TargetName, pool_of};
 use weir_proto::error::WireError;
 use weir_proto::spelling::Spellings;
@@ -48,7 +49,7 @@ impl Verbatim {
 
     pub(crate) fn into_targets(mut self) -> BTreeSet<String> {
         self.accented.retain(|(pool, _)| self.pools.contains(pool));
-        self.accented.into_iter().map(|(_, name)| name).collect()
+        self.accented.into_iter().map(|(_, name)| name).into_tree()
     }
 }
 

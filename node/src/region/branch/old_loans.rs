@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::time::{sleep, timeout};
 use tonic::Code;
+use weir_admission::lean::IntoTree as _;
 use weir_admission::{Amounts, BranchId, Operation, RegionName, Renew, ShardId, State, TargetName};
 use weir_proto::peer::v1::link_request::Request;
 use weir_proto::peer::v1::link_response::Response;
@@ -65,10 +66,10 @@ impl Branches {
         if groups.members().values().all(|it| it.region.is_empty()) {
             return;
         }
-        let mut missing: BTreeSet<ShardId> = groups.all().map(|it| it.shard()).collect();
+        let mut missing: BTreeSet<ShardId> = groups.all().map(|it| it.shard()).into_tree();
         let leader_of = |shard: &ShardId| groups.group(*shard)?.leadership().borrow().leader;
         loop {
-            let leaders: BTreeSet<NodeId> = missing.iter().filter_map(leader_of).collect();
+            let leaders: BTreeSet<NodeId> = missing.iter().filter_map(leader_of).into_tree();
             let told = leaders.into_iter().map(|leader| async move {
                 let told = timeout(2 * LEADER_WAIT_MAX, self.end_old_loans_at(leader)).await;
                 told.ok().flatten().unwrap_or_default()

@@ -6,6 +6,7 @@ use crate::convert::{Violations, labels, outcome};
 use crate::error::{Reason, WireError};
 use crate::v1;
 use std::collections::{BTreeMap, BTreeSet};
+use weir_admission::lean::IntoTree as _;
 use weir_admission::limits::{
     ACCOUNTS_MAX, ADJUSTMENTS_MAX, CALENDAR_ZONES_MAX, SCOPED_LIMITS_MAX, TENANT_TERMS_MAX,
     UNITS_MAX, VALUE_CAPS_MAX, VALUE_CAPS_PER_TENANT_MAX, VALUE_CAPS_PER_UPDATE_MAX,
@@ -92,7 +93,9 @@ pub fn write_terms(terms: &Terms) -> v1::Terms {
     let caps = terms.caps.iter();
     v1::Terms {
         tier: text_of(terms.tier.as_ref()),
-        caps: caps.map(|(limit, cap)| (limit.to_string(), *cap)).collect(),
+        caps: caps
+            .map(|(limit, cap)| (limit.to_string(), *cap))
+            .into_tree(),
         billing_day: terms.billing_day.map(u32::from),
     }
 }
@@ -210,7 +213,7 @@ fn read_limits(fields: &mut Fields<'_>, field: &str, list: &[String]) -> BTreeSe
         return BTreeSet::new();
     }
     let read = |(i, text): (usize, &String)| fields.name(&format!("{field}[{i}]"), text);
-    list.iter().enumerate().filter_map(read).collect()
+    list.iter().enumerate().filter_map(read).into_tree()
 }
 
 /// The response to an update of a tenant.

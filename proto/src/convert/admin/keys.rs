@@ -7,6 +7,7 @@ use crate::convert::fields::{Fields, entry};
 use crate::name::Name;
 use crate::v1;
 use std::collections::{BTreeMap, BTreeSet};
+use weir_admission::lean::IntoTree as _;
 use weir_admission::{
     DimensionName, Key, KeyDefault, KeyRange, LabelName, LabelValue, LimitName, PriorityName,
     ProviderName, RegionName, TenantName, ZoneName,
@@ -421,6 +422,6 @@ impl Wire<BTreeMap<String, u32>> for BTreeMap<TenantName, u32> {
 
     fn write(&self, _: &Key) -> BTreeMap<String, u32> {
         let named = |(tenant, weight): (&TenantName, &u32)| (tenant.to_string(), *weight);
-        self.iter().map(named).collect()
+        self.iter().map(named).into_tree()
     }
 }

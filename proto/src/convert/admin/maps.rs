@@ -9,6 +9,7 @@ use crate::convert::fields::{Fields, entry};
 use crate::name::Name;
 use crate::v1;
 use std::collections::{BTreeMap, BTreeSet};
+use weir_admission::lean::IntoTree as _;
 use weir_admission::{Key, LabelName, LabelValue, PriceDetails, PriceRow, TierName, UnitPrices};
 
 /// A value in a map, and its type `W` on the wire.
@@ -47,7 +48,7 @@ impl<N: Name + Ord, W, V: Entry<W>> Entry<BTreeMap<String, W>> for BTreeMap<N, V
 
     fn write(&self) -> BTreeMap<String, W> {
         let named = |(name, value): (&N, &V)| (name.text().to_owned(), value.write());
-        self.iter().map(named).collect()
+        self.iter().map(named).into_tree()
     }
 }
 
@@ -108,13 +109,13 @@ impl Wire<BTreeMap<String, String>> for BTreeMap<LabelValue, LabelValue> {
         let field = at.field();
         let all: BTreeMap<_, Option<_>> = Entry::read(wire, &|| field.clone(), at.fields);
         let valid = |(alias, name): (LabelValue, Option<LabelValue>)| Some((alias, name?));
-        *self = all.into_iter().filter_map(valid).collect();
+        *self = all.into_iter().filter_map(valid).into_tree();
     }
 
     fn write(&self, _: &Key) -> BTreeMap<String, String> {
         let named =
             |(alias, name): (&LabelValue, &LabelValue)| (alias.to_string(), name.to_string());
-        self.iter().map(named).collect()
+        self.iter().map(named).into_tree()
     }
 }
 

@@ -11,6 +11,7 @@ use crate::error::{Reason, WireError};
 use crate::limits::{PAGE_ROWS_MAX, PAGE_TENANTS_DEFAULT};
 use crate::v1;
 use std::collections::BTreeMap;
+use weir_admission::lean::IntoTree as _;
 use weir_admission::limits::{ADJUSTMENT_MAX, SCOPED_LIMITS_MAX};
 use weir_admission::{
     AdjustTenant, AdjustmentId, AdminOutcome, Clearing, LimitLeft, LimitName, Outcome, Page,
@@ -330,12 +331,12 @@ fn write_adjustment(adjust: &AdjustTenant) -> v1::Adjustment {
         id: adjust.id.to_string(),
         principal: adjust.principal.to_string(),
         at_unix_ms: adjust.at / MICROS_PER_MILLI,
-        add: add.map(|(it, units)| (it.to_string(), *units)).collect(),
+        add: add.map(|(it, units)| (it.to_string(), *units)).into_tree(),
         charge,
         refund,
         labels: labels
             .map(|(name, value)| (name.to_string(), value.to_string()))
-            .collect(),
+            .into_tree(),
     }
 }
 

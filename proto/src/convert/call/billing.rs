@@ -2,6 +2,7 @@
 
 use crate::v1;
 use std::collections::BTreeMap;
+use weir_admission::lean::IntoTree as _;
 use weir_admission::{
     DimensionName, Expected, Forecast, LabelValue, PriceDetails, PriceEntry, PriceRow, UnitPrices,
 };
@@ -60,7 +61,7 @@ fn write_details(details: &PriceDetails, day: u32) -> v1::PriceDetails {
 
 fn write_prices(prices: &UnitPrices) -> BTreeMap<String, u64> {
     let named = prices.iter().map(|(it, price)| (it.to_string(), *price));
-    named.collect()
+    named.into_tree()
 }
 
 /// Reverses [`write()`]. What has an invalid name is left out, since no call can have used it.
@@ -101,5 +102,5 @@ fn read_details(details: &v1::PriceDetails) -> PriceDetails {
 
 fn read_prices(prices: &BTreeMap<String, u64>) -> UnitPrices {
     let named = |(name, price): (&String, &u64)| Some((DimensionName::new(name).ok()?, *price));
-    prices.iter().filter_map(named).collect()
+    prices.iter().filter_map(named).into_tree()
 }

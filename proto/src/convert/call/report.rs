@@ -8,6 +8,7 @@ use crate::error::WireError;
 use crate::limits::REPORT_CALLS_MAX;
 use crate::v1;
 use std::collections::BTreeSet;
+use weir_admission::lean::IntoTree as _;
 use weir_admission::{
     Billing, CallOutcome, EstimateCause, Outcome, Report, ReportOutcome, TargetName, WorkerOutcome,
     pool_of,
@@ -200,7 +201,7 @@ pub fn write_all(calls: &[Reported]) -> v1::ReportResponse {
 
 /// The names that any of these calls had in vain, each once and in order.
 pub fn ignored_in(calls: &[Reported]) -> Vec<String> {
-    let names: BTreeSet<_> = calls.iter().flat_map(|it| &it.ignored).collect();
+    let names: BTreeSet<_> = calls.iter().flat_map(|it| &it.ignored).into_tree();
     names.into_iter().map(ToString::to_string).collect()
 }
 

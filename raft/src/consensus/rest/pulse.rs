@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
+use weir_admission::lean::IntoTree as _;
 
 /// The vote and the last log entry of an idle group. Its fields, in their order, are on the wire.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -139,9 +140,9 @@ impl Pacemaker {
             Some(catalog) => {
                 let members = catalog.members.iter();
                 let profiles = members.map(|(node, member)| (node, &member.profile));
-                profiles.filter_map(far).collect()
+                profiles.filter_map(far).into_tree()
             }
-            None => self.config.members.iter().filter_map(far).collect(),
+            None => self.config.members.iter().filter_map(far).into_tree(),
         }
     }
 

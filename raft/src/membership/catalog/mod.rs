@@ -50,6 +50,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use weir_admission::ShardId;
+use weir_admission::lean::IntoTree as _;
 
 /// The id of a cluster, drawn at its founding. Shown as 32 hex digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -137,7 +138,7 @@ impl Catalog {
         founders: BTreeMap<NodeId, Member>,
         shards: u32,
     ) -> Catalog {
-        let voters: BTreeSet<NodeId> = founders.keys().copied().collect();
+        let voters: BTreeSet<NodeId> = founders.keys().copied().into_tree();
         let mut leaders = voters.iter().copied().cycle();
         Catalog {
             version: 1,

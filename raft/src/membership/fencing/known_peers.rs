@@ -24,6 +24,7 @@ use std::fmt::Write as _;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use weir_admission::lean::Tree as _;
 
 /// The released name of this module in log filters.
 const LOG: &str = "weir_raft::known_peers";
@@ -115,7 +116,7 @@ impl KnownPeers {
             path: PathBuf::new(),
             record: RwLock::new(Record {
                 own: one,
-                peers: BTreeMap::from([(NodeId(2), one), (NodeId(3), one)]),
+                peers: BTreeMap::of([(NodeId(2), one), (NodeId(3), one)]),
             }),
             refused: Mutex::default(),
         }

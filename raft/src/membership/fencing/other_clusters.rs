@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
+use weir_admission::lean::IntoTree as _;
 use weir_proto::address::is_same;
 
 /// The released name of this module in log filters.
@@ -138,7 +139,7 @@ impl OtherClusters {
             (other.catalog.id != own.id).then(|| (address.to_owned(), other))
         };
         let answers = join_all(addresses.into_iter().map(ask)).await;
-        answers.into_iter().flatten().collect()
+        answers.into_iter().flatten().into_tree()
     }
 
     /// The `addresses` that belong neither to this node nor to a member.
@@ -155,7 +156,7 @@ impl OtherClusters {
         addresses
             .map(String::as_str)
             .filter(|address| !is_known(address))
-            .collect()
+            .into_tree()
     }
 }
 

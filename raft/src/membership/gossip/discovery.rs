@@ -9,6 +9,7 @@ use crate::transport::envelope::ANY_NODE;
 use futures::future::join_all;
 use std::collections::BTreeSet;
 use tokio::time::sleep;
+use weir_admission::lean::IntoTree as _;
 
 impl Gossip {
     /// While a peer is missing, gossips with whoever is at the other addresses of the configuration, and after a move at
@@ -52,7 +53,7 @@ impl Gossip {
             entry.is_some_and(|entry| entry.profile.peer != own)
         });
         let members = catalog.iter().flat_map(|catalog| catalog.joined());
-        members.map(|(_, it)| it.profile.peer.clone()).collect()
+        members.map(|(_, it)| it.profile.peer.clone()).into_tree()
     }
 
     /// Sends gossip to an address. The node that answers tells its own address, at which it is then reached like any

@@ -39,6 +39,7 @@ use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep};
 use tonic::{Code, Status};
+use weir_admission::lean::IntoTree as _;
 use weir_proto::peer::v1::Envelope;
 
 /// A [`GossipResponse`] that this node has taken in.
@@ -91,7 +92,7 @@ impl Gossip {
         let mut members: BTreeMap<_, _> = catalog
             .joined()
             .map(|(node, member)| (node, member.profile.clone()))
-            .collect();
+            .into_tree();
         members
             .entry(self.config.node)
             .and_modify(|own| *own = self.config.profile());
@@ -193,7 +194,9 @@ impl Gossip {
             .members()
             .into_iter()
             .filter(|(node, _)| *node != self.config.node);
-        peers.map(|(node, profile)| (node, profile.peer)).collect()
+        peers
+            .map(|(node, profile)| (node, profile.peer))
+            .into_tree()
     }
 
     fn message(&self) -> GossipMessage {
@@ -224,7 +227,7 @@ impl Gossip {
                 .into_iter()
                 .filter(has_moved)
                 .map(|connection| (connection.to, connection.address.to_string()))
-                .collect(),
+                .into_tree(),
         }
     }
 

@@ -17,6 +17,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
+use weir_admission::lean::IntoTree as _;
 
 /// What a peer last said about itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -138,7 +139,7 @@ impl PeerView {
     /// The peers that answered this node's last gossip.
     pub(crate) fn peers(&self) -> BTreeMap<NodeId, PeerStatus> {
         let status = |(peer, contact): (&NodeId, &Contact)| Some((*peer, contact.status()?));
-        self.lock().contacts.iter().filter_map(status).collect()
+        self.lock().contacts.iter().filter_map(status).into_tree()
     }
 
     /// True if a peer is among [`PeerView::peers`].
@@ -310,7 +311,7 @@ impl PeerView {
 impl Observations {
     fn those(&self, holds: impl Fn(&Contact) -> bool) -> BTreeSet<NodeId> {
         let found = self.contacts.iter().filter(|(_, contact)| holds(contact));
-        found.map(|(peer, _)| *peer).collect()
+        found.map(|(peer, _)| *peer).into_tree()
     }
 }
 

@@ -6,6 +6,7 @@ use crate::membership::catalog::Catalog;
 use crate::membership::peer_view::PeerView;
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::Instant;
+use weir_admission::lean::IntoTree as _;
 
 /// The members that are about to be removed, as the scheduling node has seen them.
 #[derive(Default)]
@@ -40,6 +41,6 @@ impl Departures {
         };
         let members = catalog.members.keys().copied();
         let departing = members.filter(|node| catalog.is_departing(*node));
-        departing.filter(is_awaited).collect()
+        departing.filter(is_awaited).into_tree()
     }
 }

@@ -21,6 +21,7 @@ use crate::membership::fencing::vote_fence::VoteFence;
 use plan::{Site, Wanted, plan};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use weir_admission::lean::IntoTree as _;
 
 /// How replicas are placed and moved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -183,7 +184,7 @@ impl Catalog {
                     },
                 )
             })
-            .collect();
+            .into_tree();
         if sites.is_empty() {
             return Err("at least one member must take replicas".to_owned());
         }

@@ -9,6 +9,7 @@ use crate::types::{CommittedLeaderId, Metrics};
 use openraft::{BasicNode, ChangeMembers, Precondition, ReadPolicy};
 use std::collections::BTreeSet;
 use tokio::time::{sleep, timeout};
+use weir_admission::lean::IntoTree as _;
 
 /// The released name of this module in log filters.
 const LOG: &str = "weir_raft::placement::mover";
@@ -156,12 +157,12 @@ impl Mover<'_> {
                 .iter()
                 .copied()
                 .map(NodeId)
-                .collect(),
+                .into_tree(),
             is_joint: membership.get_joint_config().len() > 1,
-            learners: membership.non_write_voter_ids().map(NodeId).collect(),
+            learners: membership.non_write_voter_ids().map(NodeId).into_tree(),
             ready: nodes
                 .filter(|node| *node == leader || self.consensus.is_ready(metrics, *node))
-                .collect(),
+                .into_tree(),
         })
     }
 

@@ -8,6 +8,7 @@ use crate::membership::catalog::{Audit, Catalog, CatalogHandle, GroupId};
 use crate::membership::peer_view::PeerView;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
+use weir_admission::lean::{IntoTree as _, LeanSort as _};
 
 /// The released name of this module in log filters.
 const LOG: &str = "weir_raft::placement::schedule";
@@ -35,7 +36,7 @@ pub(crate) async fn run(handle: CatalogHandle, peer_view: PeerView) {
         let scheduled = handle.update(|catalog| {
             let mut up = peer_view.up(MOVE_SILENCE_MAX);
             up.insert(own);
-            let led = peer_view.leaders().borrow().keys().copied().collect();
+            let led = peer_view.leaders().borrow().keys().copied().into_tree();
             schedule(catalog, &View { up, led });
             let awaited = departures.awaited(catalog, &peer_view);
             Ok::<_, Infallible>(finish_removal(catalog, own, &awaited))
@@ -55,7 +56,7 @@ pub(crate) fn schedule(catalog: &mut Catalog, view: &View) {
     let mut room = (catalog.settings.moves as usize).saturating_sub(under_way.count());
     let mut placements: Vec<_> = catalog.placements_mut().collect();
     // The groups that are closest to losing their quorum go first.
-    placements.sort_by_key(|(_, placement)| placement.voters.intersection(&view.up).count());
+    placements.lean_sort_by_key(|(_, placement)| placement.voters.intersection(&view.up).count());
     for (group, placement) in placements {
         let to = destination(placement, &view.up);
         match &mut placement.moving {

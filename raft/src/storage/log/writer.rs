@@ -18,6 +18,7 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
+use weir_admission::lean::IntoTree as _;
 use weir_admission::planted::Bug;
 
 /// A group's state, shared with its readers.
@@ -163,7 +164,7 @@ impl Writer {
                 let span = engine.span(group).unwrap_or(0..0);
                 (group, Written { hard, span })
             })
-            .collect();
+            .into_tree();
         Self {
             engine,
             mark,
@@ -236,7 +237,7 @@ impl Writer {
             let committed = lock(self.groups.get(group)?).committed;
             (committed != written.hard.committed).then_some(*group)
         };
-        let touched = self.written.iter().filter_map(unwritten).collect();
+        let touched = self.written.iter().filter_map(unwritten).into_tree();
         self.round(Vec::new(), touched);
         queue.close();
         let mut waiters = Waiters::default();

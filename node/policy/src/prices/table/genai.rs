@@ -6,6 +6,7 @@ use crate::prices::day;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
+use weir_admission::lean::Tree as _;
 use weir_proto::money;
 
 /// The ends of keys. Each has the scale at which its dollars are pico-USD, and the number by which that is still divided.
@@ -186,7 +187,7 @@ fn constrained(
 
 /// Adds a clause for short prompts, and one for each length at which a price changes.
 fn add(prices: &Object<'_>, case: &Case, effect: Effect, model: &mut Model) {
-    let mut by_length = BTreeMap::from([(None, BTreeMap::new())]);
+    let mut by_length = BTreeMap::of([(None, BTreeMap::new())]);
     for (key, price) in prices.iter().filter(|(_, it)| it.get() != "null") {
         let steps = match serde_json::from_str(price.get()) {
             Ok(Tiered { base, tiers }) => {

@@ -6,6 +6,7 @@ use super::{BY_TIME_OF_DAY, Case, Clause, Effect, Model, Object, Rate, Table, me
 use crate::prices::day;
 use serde_json::value::RawValue;
 use std::collections::{BTreeMap, BTreeSet};
+use weir_admission::lean::{LeanSort as _, Tree as _};
 use weir_admission::limits::PRICE_ROWS_MAX;
 use weir_proto::money;
 use weir_usage::Tier;
@@ -80,7 +81,7 @@ pub(super) fn table(entries: Object<'_>) -> Table {
     let links = aliases
         .iter()
         .filter_map(|(at, other)| Some((*at, index(other)?)));
-    let links = BTreeMap::from_iter(links);
+    let links = BTreeMap::of(links);
     for at in links.keys() {
         let chain = std::iter::successors(links.get(at), |it| links.get(it));
         let end = chain.take(links.len()).last().copied();
@@ -128,7 +129,7 @@ fn model(id: String, fields: &Object<'_>) -> Model {
     }
     // A price for long prompts replaces that of a tier, unless there is one for both.
     let mut rates = Vec::from_iter(rates);
-    rates.sort_by_key(|(it, _)| (it.above, it.service_tier.is_some(), it.from));
+    rates.lean_sort_by_key(|(it, _)| (it.above, it.service_tier.is_some(), it.from));
     let effect = Effect::Replace;
     model.clauses = Vec::from_iter(rates.into_iter().map(|(case, rates)| Clause {
         case,
@@ -183,8 +184,8 @@ fn add_surcharge(fields: &Object<'_>, model: &mut Model) {
     let Some(factor) = factors.max().filter(|it| *it > 0) else {
         return;
     };
-    let days = BTreeSet::from_iter(model.clauses.iter().map(|it| it.case.from)).len();
-    let lengths = BTreeSet::from_iter(model.clauses.iter().map(|it| it.case.above)).len();
+    let days = BTreeSet::of(model.clauses.iter().map(|it| it.case.from)).len();
+    let lengths = BTreeSet::of(model.clauses.iter().map(|it| it.case.above)).len();
     let region = Tier::REGIONAL;
     model.region_factors.insert(region.to_owned(), factor);
     let cases = (days.saturating_mul(lengths)).saturating_mul(model.service_tiers().len());
@@ -323,7 +324,7 @@ fn assign_kinds(model: &mut Model, mode: &str) {
         .chain(KINDS);
     let all = all.filter(|(key, kind)| *kind != "seconds" || counts_seconds(key));
     let mut given = Vec::from_iter(all.filter(|(key, _)| rates().any(|(its, _)| its == key)));
-    given.sort_by_key(|(key, _)| !is_paid(key));
+    given.lean_sort_by_key(|(key, _)| !is_paid(key));
     for (key, kind) in given {
         if model.kinds.values().any(|it| *it == kind) {
             for clause in &mut model.clauses {

@@ -8,6 +8,7 @@ pub(super) mod rule;
 use self::rule::Rule;
 use serde_json::value::RawValue;
 use std::collections::{BTreeMap, BTreeSet};
+use weir_admission::lean::Tree as _;
 use weir_admission::limits::PRICE_MAX;
 use weir_proto::money::{self, MoneyError};
 
@@ -81,7 +82,7 @@ impl Model {
     /// Each value of [`Case::service_tier`] for which the rates may differ. Those with a region follow those without.
     pub(super) fn service_tiers(&self) -> Vec<Option<String>> {
         let listed = self.clauses.iter().flat_map(|it| &it.case.service_tier);
-        let tiers = BTreeSet::from_iter(listed.chain(self.tier_factors.keys()));
+        let tiers = BTreeSet::of(listed.chain(self.tier_factors.keys()));
         let mut all = Vec::from_iter(tiers.iter().map(|it| (*it).clone()));
         for region in self.region_factors.keys() {
             all.push(region.clone());

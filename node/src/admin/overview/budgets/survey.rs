@@ -11,6 +11,7 @@ use crate::limits::{
     WORK_PER_TARGET, WORK_PER_TENANT,
 };
 use std::collections::{BTreeMap, BTreeSet};
+use weir_admission::lean::Tree as _;
 use weir_admission::{
     LimitLeft, LimitName, Micros, Policy, PolicyVersion, ScopedLimit, Stamp, State, TargetName,
     TenantName, WallTime,
@@ -77,7 +78,7 @@ impl Subject for Budgets {
             survey.visit(pass, tenant).await;
             if let Some(unnamed) = survey.unnamed {
                 let accounts = books.iter().flat_map(|it| it.of(tenant));
-                let values = BTreeSet::from_iter(accounts.filter_map(|it| it.value.clone()));
+                let values = BTreeSet::of(accounts.filter_map(|it| it.value.clone()));
                 unnamed
                     .visit_values(&mut survey, pass, tenant, &values)
                     .await;

@@ -9,6 +9,7 @@
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
+use weir_admission::lean::LeanSort as _;
 
 /// The amounts that a swap can add to the number of moves. It takes one back if it returns a group to a node that had
 /// it.
@@ -176,7 +177,9 @@ impl<M: Ord, F: Fn(usize, &[usize], usize) -> M> Assignment<'_, F> {
         let mut came_from = vec![None; distances.len()];
         let mut is_queued = vec![true; distances.len()];
         let mut queue: VecDeque<usize> = (0..distances.len()).collect();
-        queue.make_contiguous().sort_by_key(|node| distances[*node]);
+        queue
+            .make_contiguous()
+            .lean_sort_by_key(|node| distances[*node]);
         while let Some(from) = queue.pop_front() {
             is_queued[from] = false;
             let so_far = distances[from];

@@ -16,6 +16,7 @@ mod tests;
 use crate::NodeId;
 use assign::assign;
 use std::collections::{BTreeMap, BTreeSet};
+use weir_admission::lean::{IntoTree as _, LeanSort as _};
 
 /// The region and zone in which a node runs. Nodes without a region count as one region, and those of a region without
 /// a zone as one zone.
@@ -56,7 +57,7 @@ pub(crate) fn plan(nodes: &BTreeMap<NodeId, Site<'_>>, replicas: usize, groups: 
     for group in groups.iter() {
         // The leader first: moving its replica would also cost a transfer of leadership.
         let mut replicas: Vec<&NodeId> = group.replicas.iter().collect();
-        replicas.sort_by_key(|id| Some(**id) != group.leader);
+        replicas.lean_sort_by_key(|id| Some(**id) != group.leader);
         held.push(replicas.into_iter().filter_map(position).collect());
         led.push(group.leader.iter().filter_map(position).collect());
     }
@@ -77,7 +78,7 @@ pub(crate) fn plan(nodes: &BTreeMap<NodeId, Site<'_>>, replicas: usize, groups: 
     });
 
     for ((group, holders), leader) in groups.iter_mut().zip(holders).zip(leaders) {
-        group.replicas = holders.iter().map(|node| ids[*node]).collect();
+        group.replicas = holders.iter().map(|node| ids[*node]).into_tree();
         group.leader = leader.first().map(|node| ids[*node]);
     }
 }
