@@ -264,12 +264,17 @@ impl MeterSet {
     }
 
     /// The room that is left in each limit, which is the same for all tenants.
-    pub(crate) fn left(&self, now: Time) -> impl Iterator<Item = LimitLeft> {
+    pub(crate) fn left(
+        &self,
+        now: Time,
+        lent: impl Fn(Metered<'_>) -> u64,
+    ) -> impl Iterator<Item = LimitLeft> {
         self.in_force
             .iter()
             .zip(self.unused_at(now))
             .map(move |(meter, unused_at)| {
-                let (limit, used) = (meter.limit(), meter.used(now).saturating_add(meter.lent));
+                let limit = meter.limit();
+                let used = meter.used(now).saturating_add(lent(meter.metered()));
                 LimitLeft {
                     name: limit.name.clone(),
                     dimension: limit.dimension.clone(),

@@ -49,7 +49,8 @@ impl Target {
         let mut quota = self
             .accounts
             .quota(now, caller, priority, self.policies.version());
-        quota.limits.splice(..0, self.meters.left(now));
+        let plain = self.meters.left(now, |of| self.loans.lent(now, of));
+        quota.limits.splice(..0, plain);
         Some(quota)
     }
 
