@@ -35,11 +35,13 @@ pub enum Rules {
     /// by patterns, and a changed limit inherits by one rule. A followed limit forgets the use that its provider has reset.
     /// Calls can be routed among upstreams.
     V5,
+    /// Corrections of the order in accounts, of a caller's back-off and of some counts. Nothing new is stored.
+    V6,
 }
 
 impl Rules {
     /// The newest version that this program knows.
-    pub const NEWEST: Rules = Rules::V5;
+    pub const NEWEST: Rules = Rules::V6;
 
     /// The version's number, from 1, as it is stored, sent and shown.
     pub const fn number(self) -> u32 {
@@ -49,6 +51,7 @@ impl Rules {
             Rules::V3 => 3,
             Rules::V4 => 4,
             Rules::V5 => 5,
+            Rules::V6 => 6,
         }
     }
 
@@ -60,6 +63,7 @@ impl Rules {
             3 => Some(Rules::V3),
             4 => Some(Rules::V4),
             5 => Some(Rules::V5),
+            6 => Some(Rules::V6),
             _ => None,
         }
     }
@@ -456,6 +460,69 @@ impl Rules {
     /// in front of other tenants. The credit there is larger too.
     pub(crate) const fn keeps_provider_tags_in_step(self) -> bool {
         self.includes(Rules::V5)
+    }
+}
+
+/// Version 6, for capacity that stayed idle and callers that asked too often.
+impl Rules {
+    /// Nobody leaves room for a call that is too large for the rest of a fixed window. Before, such a call kept smaller ones
+    /// from the rest of a budget until its reset, or from credit until a top-up.
+    pub(crate) const fn fills_fixed_windows(self) -> bool {
+        self.includes(Rules::V6)
+    }
+
+    /// An account queue claims no room while its calls get stuck at a later account. Before, it did if its oldest call waited
+    /// behind a stuck one, so a tenant's slots could stay unused for as long as one model was used up.
+    pub(crate) const fn frees_room_of_stuck_queues(self) -> bool {
+        self.includes(Rules::V6)
+    }
+
+    /// When the wall clock steps ahead, waiting calls get the earlier reset. Before, only those at a shared limit did, and the
+    /// others slept on for up to a minute while new calls passed them.
+    pub(crate) const fn follows_clock_steps(self) -> bool {
+        self.includes(Rules::V6)
+    }
+
+    /// The back-off of a blocked caller doubles, and ends before its deadline. Before, it grew by a millisecond with each ask,
+    /// so that a wait of a minute took 350 asks.
+    pub(crate) const fn doubles_backoff(self) -> bool {
+        self.includes(Rules::V6)
+    }
+}
+
+/// Version 6, for changes that should be harmless.
+impl Rules {
+    /// A policy that only renames limits leaves the queues as they are. Before, it made the account queues anew, which forgot
+    /// whose turn it was.
+    pub(crate) const fn keeps_turns_through_renaming(self) -> bool {
+        self.includes(Rules::V6)
+    }
+
+    /// A lapsed ticket is kept for a time that begins when its caller is late. Before, that time began with the next sweep, so
+    /// the asks of others decided how long a place was kept, and a ticket that a policy had made too large got none.
+    pub(crate) const fn dates_lapses(self) -> bool {
+        self.includes(Rules::V6)
+    }
+}
+
+/// Version 6, for right counts.
+impl Rules {
+    /// A reported call that was sent near the reset of a provider's fixed window counts on both sides of it, as a granted one
+    /// does. Before, it counted only in the old window.
+    pub(crate) const fn carries_reports_over_resets(self) -> bool {
+        self.includes(Rules::V6)
+    }
+
+    /// A call that is reported at another upstream than that of its expired grant is one call in the ledger. Before, it was
+    /// two, with the right price.
+    pub(crate) const fn counts_moved_calls_once(self) -> bool {
+        self.includes(Rules::V6)
+    }
+
+    /// Every target has the shard's secret. Before, one from rules without accounts got it only with its next policy, and
+    /// then no longer found the charges and terms that operators had entered until then.
+    pub(crate) const fn gives_all_targets_the_secret(self) -> bool {
+        self.includes(Rules::V6)
     }
 }
 

@@ -260,7 +260,9 @@ impl Target {
             ticket.share = self.share(&ticket.units);
             let fits = |meter: &Meter| of(&ticket.units, meter.dimension()) <= meter.largest();
             if !self.meters.iter().all(fits) {
-                ticket.lapsed.get_or_insert(ticket.due + self.lapse());
+                ticket
+                    .lapsed
+                    .get_or_insert(ticket.due + self.lapse() + self.expire());
             }
             self.set_state(&name, Has::Ticket(ticket));
         }

@@ -92,10 +92,14 @@ impl Target {
                 && ticket.sleeps_until.is_none()
                 && ticket.due + lapse <= now
             {
-                ticket.lapsed = Some(now + lapse + expire);
+                let dropped = ticket.due + 2 * lapse + expire;
+                ticket.lapsed = Some(dropped);
                 self.suspicion = 20.min(self.suspicion + 1);
                 self.missing = 1_024 - (1_024 - self.missing) * 15 / 16;
                 self.punctual = 0;
+                if dropped <= now {
+                    self.drop_ticket(&name);
+                }
             }
         }
     }

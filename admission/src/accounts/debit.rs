@@ -209,15 +209,7 @@ impl Accounts {
             let busy = (self.queues.blocked_at(stop) > 0).then_some(caller.policy.horizon);
             shared.charge(now, start, charge, busy, Spacing::of(self.rules));
         } else {
-            // Find how late the call may arrive by the provider's clock. Our reset is delayed by `WALL_SKEW` in case
-            // that clock is behind ours, and it may as well be ahead by as much, so the skew counts twice.
-            let arrival = granted
-                .window
-                .saturating_add(caller.policy.send_spread.unwrap_or(SPREAD_DEFAULT))
-                .saturating_add(2 * WALL_SKEW);
-            let latest = start
-                .at
-                .after(if tracked.is_provided { arrival } else { 0 });
+            let latest = tracked.latest_arrival(caller.policy, start.at, granted.window);
             mark = (self.table).charge(now, (tracked, holder), (start.at, latest), units)?;
         }
         let mut debit = Debit {
@@ -317,8 +309,12 @@ impl Accounts {
                     continue;
                 }
                 let (limit, account) = (tracked.id, stop.account);
-                let mark = if debits.is_some() && tracked.meter.is_none() {
-                    (self.table).charge(now, (tracked, holder), (start, start), units)
+                let latest = match self.rules.carries_reports_over_resets() {
+                    true => tracked.latest_arrival(caller.policy, start, 0),
+                    false => start,
+                };
+                let mark = if tracked.meter.is_none() && (debits.is_some() || units > 0) {
+                    (self.table).charge(now, (tracked, holder), (start, latest), units)
                 } else {
                     (self.table).assume(now, (tracked, holder), start, units);
                     Some(Default::default())
@@ -478,5 +474,17 @@ impl Accounts {
     pub(super) fn debited(&mut self, debits: &Debits) -> impl Iterator<Item = &mut Tracked> {
         let limits = self.setup.limits.iter_mut();
         limits.filter(|tracked| debits.list.iter().any(|debit| debit.limit == tracked.id))
+    }
+}
+
+impl Tracked {
+    /// How late a call may count by the clock of whoever enforces this limit, if it is sent within a `window` after its `start`.
+    fn latest_arrival(&self, policy: &Policy, start: Time, window: Micros) -> Time {
+        // Our reset is delayed by `WALL_SKEW` in case the provider's clock is behind ours. It may as well be ahead by as
+        // much, so the skew counts twice.
+        let arrival = window
+            .saturating_add(policy.send_spread.unwrap_or(SPREAD_DEFAULT))
+            .saturating_add(2 * WALL_SKEW);
+        start.after(if self.is_provided { arrival } else { 0 })
     }
 }

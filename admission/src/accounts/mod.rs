@@ -14,6 +14,9 @@
 //! for good: a call that enters ahead, or a correction, blocks the last eligible call again, and every grant checks
 //! each account itself.
 //!
+//! The rest of a fixed window does not grow by waiting. So while the first call is too large for it, the calls that fit into it
+//! are eligible in any order. The first call keeps its place for the reset or the top-up.
+//!
 //! Calls share a queue only if all their later accounts are the same too. Otherwise calls for a model that is used up
 //! would fill their tenant's quota, and keep it from other models. The queues of one account take turns by leaving room
 //! for the oldest of their first calls.
@@ -113,7 +116,7 @@ pub(crate) struct Accounts {
 #[derive(Debug, Default)]
 struct Setup {
     /// The secret key with which tenant names and label values are hashed. It is copied from the shard at the target's
-    /// first policy under rules that have accounts. It is `None` until then, and never changes afterwards.
+    /// first policy under rules that have accounts, or by an upgrade. It is `None` until then, and never changes afterwards.
     secret: Option<u128>,
     /// The scopes (`each` and `only`) of the current policy's limits, narrowest first, as a call waits for them. After
     /// them come the scopes that only removed limits still have.

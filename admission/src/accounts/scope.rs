@@ -230,9 +230,20 @@ pub(super) fn is_shared_account(key: AccountKey) -> bool {
     u64::try_from(key.wrapping_mul(GATHER)).is_ok()
 }
 
+fn tenant_digest(secret: u128, tenant: &TenantName) -> u128 {
+    keyed(secret, b't', [tenant.as_str().as_bytes()])
+}
+
 impl Accounts {
     pub(crate) fn digest_of(&self, tenant: &TenantName) -> u128 {
-        keyed(self.secret(), b't', [tenant.as_str().as_bytes()])
+        tenant_digest(self.secret(), tenant)
+    }
+
+    /// Takes the shard's `secret` unless the target has one, and moves the tenants' terms to their keys. Returns the secret.
+    pub(crate) fn adopt_secret(&mut self, secret: u128) -> u128 {
+        let secret = *self.setup.secret.get_or_insert(secret);
+        self.terms.rekey(|tenant| tenant_digest(secret, tenant));
+        secret
     }
 
     /// The key of the account in which `scope` counts the calls of this tenant with these labels. A missing label

@@ -32,6 +32,8 @@ pub(crate) struct AccountWait {
     pub(crate) shortest: Delay,
     /// The number of calls that go before this one in the account, including those whose callers sleep.
     pub(crate) ahead: u64,
+    /// True if the call is too large for the rest of a fixed window, so that smaller ones behind it may go first.
+    pub(crate) is_too_large: bool,
 }
 
 /// How long one account delays a call, and which limit causes that.
@@ -259,6 +261,8 @@ impl Accounts {
             longest,
             shortest,
             ahead: all.count,
+            is_too_large: longest.until_grant > 0
+                && self.is_too_large(now, waiter.caller, stop, &waiter.charge.units),
         }
     }
 

@@ -18,6 +18,11 @@ impl Target {
         by: &Principal,
         calendar: Option<(Time, &Calendar)>,
     ) {
+        if self.rules.keeps_turns_through_renaming()
+            && (self.policies.in_force()).is_some_and(|old| policy.only_renames(old))
+        {
+            return self.rename(now, policy, by);
+        }
         let mut positions_by_call = self.leave_accounts(now);
         let crossings = self.crossings(now, &policy);
         let freed = self.dimensions.assign(&policy);
@@ -65,13 +70,24 @@ impl Target {
         }
     }
 
+    /// Puts a policy in force that only gives the limits other names. Each call then waits for the same accounts as before.
+    fn rename(&mut self, now: Time, policy: Policy, by: &Principal) {
+        self.meters.rename(policy.limits.iter().map(|it| &it.name));
+        let policies = (self.policies.settings(), &policy);
+        self.accounts.rename(now, policies, &self.dimensions);
+        self.policies.replace(now, policy, by);
+        self.count_loans(now);
+        self.resume(now);
+        self.accounts.review_changed(now, self.policies.settings());
+    }
+
     /// Puts a ticket back in the queue with its share of the new caps, or drops it if its priority is gone. One that
     /// can no longer fit lapses, so that it does not block the queue until its caller returns and is rejected.
     fn requeue(&mut self, now: Time, key: AdmissionKey) {
         if self.lost_its_priority(key) {
             return self.drop_ticket(now, key);
         }
-        let lapse = self.lapse();
+        let (lapse, kept_for) = (self.lapse(), self.kept_for());
         self.calls.change_ticket(key, |queue, ticket| {
             let was = ticket.presence;
             ticket.share = self.meters.share(&ticket.units);
@@ -84,6 +100,9 @@ impl Target {
             {
                 // The horizon may have changed.
                 ticket.check_at = ticket.due.after(lapse);
+                if ticket.presence == Presence::Lapsed && self.rules.dates_lapses() {
+                    ticket.check_at = ticket.check_at.after(kept_for);
+                }
             }
             self.fair_queue.update(queue, ticket, Presence::Lapsed);
         });
@@ -131,7 +150,7 @@ impl Target {
     }
 
     /// Goes on under newer rules, and gives the state that they add its first value.
-    pub(crate) fn upgrade(&mut self, now: Time, rules: Rules) {
+    pub(crate) fn upgrade(&mut self, now: Time, secret: u128, rules: Rules) {
         self.upgrade_accounts(now, rules);
         self.fair_queue.upgrade(rules);
         let old = std::mem::replace(&mut self.rules, rules);
@@ -141,6 +160,11 @@ impl Target {
         }
         if gains(Rules::tracks_presence) {
             self.begin_tracking_presence();
+        }
+        if gains(Rules::gives_all_targets_the_secret) {
+            let secret = self.accounts.adopt_secret(secret);
+            self.ledger.rekey(secret);
+            self.adjustments.rekey(secret);
         }
     }
 

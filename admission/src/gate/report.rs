@@ -31,6 +31,15 @@ pub(crate) struct Ungated<'a> {
     pub(crate) age: Micros,
 }
 
+/// What has just been undone for an unused grant of a reported call's attempt. The default is for an attempt without one.
+#[derive(Clone, Copy, Default)]
+struct Instead {
+    /// The units that were refunded. The call's settlement is net of them.
+    refunded: Units,
+    /// True if the grant had expired, so that the ledger has counted a call already.
+    is_counted: bool,
+}
+
 impl Target {
     /// See [`State::has_ended`](crate::State::has_ended).
     pub(crate) fn has_ended(&self, now: Time, admission: u128, attempt: u64) -> bool {
@@ -147,11 +156,11 @@ impl Target {
                 });
             }
             Reported::Newest => {
-                self.charge_ungated(now, call, &Units::default(), journal);
+                self.charge_ungated(now, call, Instead::default(), journal);
                 self.drop_ticket(now, key);
                 self.calls.mark_reported(call.id, call.member.queue);
             }
-            Reported::Other => self.charge_ungated(now, call, &Units::default(), journal),
+            Reported::Other => self.charge_ungated(now, call, Instead::default(), journal),
         }
         // An ask of this attempt may still arrive, and has to be stale.
         match self.calls.get(key).map(|admission| &admission.state) {
@@ -194,7 +203,16 @@ impl Target {
             return Ok(released.outcome);
         };
         self.release(now, id, call.id.owner, call.end.unsent(), None)?;
-        self.charge_ungated(now, call, &refunded, journal);
+        let is_counted = false;
+        self.charge_ungated(
+            now,
+            call,
+            Instead {
+                refunded,
+                is_counted,
+            },
+            journal,
+        );
         Ok(ReleaseOutcome::Applied)
     }
 
@@ -218,17 +236,26 @@ impl Target {
             return Ok(corrected.outcome);
         };
         let refunded = (self.dimensions).each(|it| open.counted.get(it).unwrap_or(0));
+        let is_counted = open.debits.bill.is_some() && self.rules.counts_moved_calls_once();
         self.correct(now, key, call.id.owner, &call.end.unsent(), None)?;
-        self.charge_ungated(now, call, &refunded, journal);
+        self.charge_ungated(
+            now,
+            call,
+            Instead {
+                refunded,
+                is_counted,
+            },
+            journal,
+        );
         Ok(ReleaseOutcome::Applied)
     }
 
-    /// Charges and books an ungated call. Its settlement is net of the units just `refunded` for an unused grant of its attempt.
+    /// Charges and books an ungated call, which may have been sent `instead` of one with a grant.
     fn charge_ungated(
         &mut self,
         now: Time,
         call: &Ungated<'_>,
-        refunded: &Units,
+        instead: Instead,
         journal: Journal<'_>,
     ) {
         let forecast = self.forecast(call.member.queue, &call.bounds);
@@ -243,7 +270,9 @@ impl Target {
         let mut row = Detail::default();
         if let Some((bill, booked)) = bill.zip(booked) {
             if known.is_billed() {
-                row = self.book(now, Entry::of_call(call.member.tenant, bill, booked));
+                let mut entry = Entry::of_call(call.member.tenant, bill, booked);
+                entry.calls = u32::from(!instead.is_counted);
+                row = self.book(now, entry);
             }
             units = self.with_money(&units, booked.micro_usd());
             own = self.with_money(&own, booked.micro_usd());
@@ -278,7 +307,7 @@ impl Target {
         if let Some(settlement) = journal.filter(|_| self.rules.corrects_bookings()) {
             let names = (call.member.tenant, call.member.priority);
             let recorded = if debits.is_some() { &own } else { &units };
-            *settlement = Some(self.settlement_of(names, bill, refunded, recorded));
+            *settlement = Some(self.settlement_of(names, bill, &instead.refunded, recorded));
         }
         if let Some(debits) = debits {
             self.keep_report_open(now, call, debits, (booked, row), uses);

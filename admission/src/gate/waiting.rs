@@ -259,9 +259,14 @@ impl Target {
             }
             Presence::Sleeping | Presence::Awaited | Presence::Active => {
                 self.fair_queue.returns_mut().lapsed();
+                let since = if self.rules.dates_lapses() {
+                    late_at
+                } else {
+                    now
+                };
                 (
                     Presence::Lapsed,
-                    now.after(self.lapse()).after(self.kept_for()),
+                    since.after(self.lapse()).after(self.kept_for()),
                 )
             }
             Presence::Lapsed => {

@@ -109,6 +109,18 @@ impl Adjustments {
         });
     }
 
+    /// Moves each adjustment that was remembered under another secret to its key under this `secret`.
+    pub(crate) fn rekey(&mut self, secret: u128) {
+        let all = self.applied.sorted();
+        let misplaced = all.filter(|(key, it)| *key != key_of(secret, &it.adjustment.id));
+        let misplaced = misplaced.map(|(key, it)| (key, it.at, it.adjustment.clone()));
+        for (key, at, adjustment) in Vec::from_iter(misplaced) {
+            self.holdings.remove(&adjustment.tenant, (at, key));
+            self.applied.remove(key);
+            self.remember(at, secret, &adjustment);
+        }
+    }
+
     /// Forgets the oldest adjustment if its time is over; false if it is not.
     #[inline]
     pub(crate) fn forget_next(&mut self, now: Time) -> bool {
@@ -147,8 +159,12 @@ impl Adjustments {
         }
     }
 
-    pub(crate) fn check(&self, secret: u128) -> Checked {
-        let is_sound = |key, it: &Applied| key == key_of(secret, &it.adjustment.id);
+    pub(crate) fn check(&self, secrets: &[u128]) -> Checked {
+        let is_sound = |key, it: &Applied| {
+            secrets
+                .iter()
+                .any(|secret| key == key_of(*secret, &it.adjustment.id))
+        };
         ensure(
             self.applied.all(is_sound) && self.holdings.total() == self.len(),
             "adjustments stand at their keys",

@@ -223,14 +223,7 @@ impl Ledger {
         let detail = entry.replaces.and_then(|it| it.row);
         let detail = detail.unwrap_or_else(|| self.detail_for(secret, is_published, &entry));
         let names = Names::of(&entry, detail);
-        let key = names.key(secret);
-        let row = self.rows.get_or_insert_with(key, || {
-            self.keys.insert(key);
-            names
-                .tenant
-                .map(|tenant| self.by_tenant.insert(tenant, key));
-            Row::new(names)
-        });
+        let row = self.open_row(names.key(secret), names);
         let replaced = (entry.replaces).filter(|_| !Bug::CorrectionNotReversed.is_planted());
         row.add(entry.calls, entry.booked, replaced);
         self.totals.booked = self
@@ -241,6 +234,33 @@ impl Ledger {
             self.publish(now, &entry, replaced.map_or(0, |it| it.pico_usd));
         }
         detail
+    }
+
+    fn open_row(&mut self, key: u128, names: Names<'_>) -> &mut Row {
+        self.rows.get_or_insert_with(key, || {
+            self.keys.insert(key);
+            (names.tenant).map(|tenant| self.by_tenant.insert(tenant, key));
+            Row::new(names)
+        })
+    }
+
+    fn remove_row(&mut self, key: u128, tenant: Option<&TenantName>) {
+        self.rows.remove(key);
+        self.keys.remove(&key);
+        if let Some(tenant) = tenant {
+            self.by_tenant.remove(tenant, key);
+        }
+    }
+
+    /// Adds each row that was booked under another secret to the one at its key under this `secret`.
+    pub(crate) fn rekey(&mut self, secret: u128) {
+        let rows = self.rows.sorted();
+        let misplaced = rows.filter(|(key, row)| *key != Names::of_row(&row.sums).key(secret));
+        for (key, row) in Vec::from_iter(misplaced.map(|(key, row)| (key, row.clone()))) {
+            let names = Names::of_row(&row.sums);
+            self.remove_row(key, names.tenant);
+            self.open_row(names.key(secret), names).absorb(&row);
+        }
     }
 
     /// Notes a booking for those who record the spend.
@@ -313,11 +333,7 @@ impl Ledger {
         };
         for (key, rest) in rests {
             if rest.calls == 0 && rest.total() == 0 && rest.refund == 0 {
-                self.rows.remove(key);
-                self.keys.remove(&key);
-                if let Some(tenant) = &rest.tenant {
-                    self.by_tenant.remove(tenant, key);
-                }
+                self.remove_row(key, rest.tenant.as_ref());
             } else if let Some(row) = self.rows.get_mut(key) {
                 row.replace(rest);
             }
@@ -347,13 +363,13 @@ impl Ledger {
         }
     }
 
-    pub(crate) fn check(&self, secret: u128) -> Checked {
+    pub(crate) fn check(&self, secrets: &[u128]) -> Checked {
         let mut total = (self.totals.taken).saturating_add(self.totals.published.reversed);
         let mut expected = self.totals.booked.saturating_add(self.totals.refunded);
         let is_sound = self.rows.all(|key, Row { sums, .. }| {
             total = total.saturating_add(sums.total());
             expected = expected.saturating_add(sums.refund);
-            key == Names::of_row(sums).key(secret)
+            secrets.iter().any(|it| key == Names::of_row(sums).key(*it))
                 && (sums.tenant.as_ref()).is_none_or(|it| self.by_tenant.contains(it, key))
                 && self.keys.contains(&key)
         });

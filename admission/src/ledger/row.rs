@@ -67,7 +67,7 @@ impl<'a> Names<'a> {
     }
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Row {
     /// The sums before netting, in which `refund` has all that was reversed.
     pub(super) sums: LedgerRow,
@@ -118,6 +118,16 @@ impl Row {
             let refunded = if row.is_none() { pico_usd } else { 0 };
             self.refunded = self.refunded.saturating_add(refunded.into());
         }
+    }
+
+    /// Adds the sums of an `other` row with the same names.
+    pub(super) fn absorb(&mut self, other: &Row) {
+        let (sums, more) = (&mut self.sums, &other.sums);
+        sums.calls = sums.calls.saturating_add(more.calls);
+        sums.settled = sums.settled.saturating_add(more.settled);
+        sums.estimated = sums.estimated.saturating_add(more.estimated);
+        sums.refund = sums.refund.saturating_add(more.refund);
+        self.refunded = self.refunded.saturating_add(other.refunded);
     }
 
     /// The row as reads show it.

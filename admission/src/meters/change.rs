@@ -7,7 +7,7 @@ use super::{Dimensions, MeterSet, Pace, Spacing, Traffic};
 use crate::lean::LeanSort as _;
 use crate::limits::LIMITS_MAX;
 use crate::types::time::Time;
-use crate::{InitialUse, Limit, Policy, ProviderCounts, Rules};
+use crate::{InitialUse, Limit, LimitName, Policy, ProviderCounts, Rules};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
@@ -81,6 +81,13 @@ impl MeterSet {
         let kept =
             known.filter(|(position, old)| !superseded.contains(position) && old.until > now);
         self.keep_counting(kept.map(|(_, old)| old), dimensions);
+    }
+
+    /// Gives the limits in force these `names`, in their order.
+    pub(crate) fn rename<'a>(&mut self, names: impl IntoIterator<Item = &'a LimitName>) {
+        for (meter, name) in self.in_force.iter_mut().zip(names) {
+            meter.rename(name);
+        }
     }
 
     /// Counts as started now what the limit at this position of the policy lacks of this use.

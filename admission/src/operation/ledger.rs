@@ -9,7 +9,7 @@ pub struct LedgerRow {
     pub tenant: Option<TenantName>,
     /// The value of the priced label; `None` for calls without it, and in the overflow row.
     pub value: Option<LabelValue>,
-    /// Number of calls.
+    /// Number of calls that were booked. One whose estimate is later corrected to nothing stays among them.
     pub calls: u64,
     /// Prices of the calls that reported their whole use, in pico-USD.
     pub settled: u128,

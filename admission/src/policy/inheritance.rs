@@ -53,6 +53,31 @@ impl Policy {
         });
         inheritances.collect()
     }
+
+    /// True if it differs from the `old` policy only in the names of its limits, each of which succeeds the one in its place.
+    pub(crate) fn only_renames(&self, old: &Policy) -> bool {
+        let mut named_as_before = self.clone();
+        for (limit, old) in named_as_before.limits.iter_mut().zip(&old.limits) {
+            limit.name.clone_from(&old.name);
+        }
+        for (limit, old) in named_as_before
+            .scoped_limits
+            .iter_mut()
+            .zip(&old.scoped_limits)
+        {
+            limit.name.clone_from(&old.name);
+            limit.inherits.clone_from(&old.inherits);
+        }
+        let succeeds_itself = |(at, it): (usize, Option<Inheritance>)| {
+            it.is_none_or(|it| it.takes_use && it.predecessors.contains(&at))
+        };
+        named_as_before == *old
+            && self
+                .inheritances(old)
+                .into_iter()
+                .enumerate()
+                .all(succeeds_itself)
+    }
 }
 
 impl ScopedLimit {

@@ -7,7 +7,7 @@ use crate::PriorityAhead;
 use crate::limits::{OVERSLEPT_MUCH, PRIORITY_CREDIT_NS, STARVATION_TURNS_MAX};
 use crate::queue::order::Sums;
 use crate::queue::ticket::Place;
-use crate::types::units::Share;
+use crate::types::units::{Share, Units};
 use std::iter::Peekable;
 
 /// How far a priority has come in a walk through the queue.
@@ -171,6 +171,11 @@ impl FairQueue {
     /// The tickets whose callers are active, in queue order, each with its own sums.
     pub(crate) fn in_order(&self) -> impl Iterator<Item = (Rank, Place, Sums)> {
         self.merged(0, Among::Active)
+    }
+
+    /// The cost of the ticket that is served next, of those `among` which the caller counts.
+    pub(crate) fn first_cost(&self, among: Among) -> Option<Units> {
+        self.merged(0, among).next().map(|(.., own)| own.units)
     }
 
     /// The tickets of the priorities from this rank down, as they would be served one by one.

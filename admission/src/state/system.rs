@@ -67,8 +67,8 @@ impl State {
     fn upgrade(&mut self, rules: Rules) {
         if !self.rules.includes(rules) {
             self.rules = rules;
-            let now = Time::from(self.now);
-            (self.targets).change_each(|target| target.upgrade(now, rules));
+            let (now, secret) = (Time::from(self.now), self.secret());
+            (self.targets).change_each(|target| target.upgrade(now, secret, rules));
         }
     }
 

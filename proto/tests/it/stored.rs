@@ -61,7 +61,7 @@ fn a_format_holds_only_what_belongs_to_it() {
     // Format, stamp, number of operations, then the operations.
     let table: [(&[u8], &str); 7] = [
         (&[1, 0, 1, 10, 2], "kind is unknown"),
-        (&[2, 0, 1, 10, 6], "known here, 1 to 5, is 6"),
+        (&[2, 0, 1, 10, 7], "known here, 1 to 6, is 7"),
         (&[2, 0, 1, 11], "kind is unknown"),
         (&[3, 0, 1, 10, 3], "format is newer than the batch needs"),
         (&[4, 0, 1, 10, 4], "format is newer than the batch needs"),

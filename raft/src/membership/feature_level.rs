@@ -14,6 +14,7 @@ const LEVELS: &[(FeatureLevel, Rules)] = &[
     (FeatureLevel::CATALOG, Rules::V3),
     (FeatureLevel::ACCOUNTS, Rules::V4),
     (FeatureLevel::PROVIDER_RESETS, Rules::V5),
+    (FeatureLevel::FULL_WINDOWS, Rules::V6),
 ];
 
 const _: () = assert!(
@@ -39,6 +40,8 @@ impl FeatureLevel {
     /// The fifth rules and the fifth format of batches: the leader prices each call, an estimate is marked and can be corrected,
     /// and a followed limit forgets the use that its provider has reset.
     pub const PROVIDER_RESETS: FeatureLevel = FeatureLevel(5);
+    /// The sixth rules, which correct some decisions and need no new format but that of their states.
+    pub const FULL_WINDOWS: FeatureLevel = FeatureLevel(6);
     /// The highest level that this program knows.
     pub const NEWEST: FeatureLevel = FeatureLevels::KNOWN.newest();
 

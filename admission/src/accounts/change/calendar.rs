@@ -4,6 +4,7 @@ use crate::accounts::Accounts;
 use crate::accounts::limit::{Cycle, Shape, Tracked};
 use crate::accounts::scope::shared_account;
 use crate::accounts::window::Rhythm;
+use crate::limits::WALL_SKEW;
 use crate::types::time::Time;
 use crate::{Calendar, CalendarPeriod, Policy, ScopedKind};
 
@@ -82,11 +83,15 @@ impl Accounts {
     /// leader read at the cluster time `at`. A limit that counts as used up after a restore then opens at its next
     /// reset, unless that is overdue.
     pub(crate) fn set_calendar(&mut self, now: Time, at: Time, calendar: &Calendar) {
-        let mut has_reset = false;
+        let (mut has_reset, mut has_stepped) = (false, false);
         for tracked in self.setup.limits.iter_mut().filter(|it| it.has_resets()) {
             let ends_downtime = calendar.ends_downtime && !tracked.is_provided;
             has_reset |= ends_downtime;
+            let due = |it: &Tracked| it.gauge_in(now, 0, Cycle::of(None)).due;
+            let was_due = due(tracked);
             tracked.set_clocks(now, (at, calendar), ends_downtime);
+            has_stepped |=
+                (was_due.zip(due(tracked))).is_some_and(|(old, new)| new.after(WALL_SKEW) < old);
             // Use that a restore has lost lies in this window or an earlier one, so the limit can open at the next
             // reset. That does not hold if the reset is overdue.
             for day in Vec::from_iter(tracked.by_day.keys().copied().map(Some).chain([None])) {
@@ -101,7 +106,7 @@ impl Accounts {
             self.queues
                 .account_changed(now, shared_account(tracked.scope));
         }
-        if has_reset {
+        if has_reset || (has_stepped && self.rules.follows_clock_steps()) {
             self.queues.check_all(now);
         }
     }

@@ -134,6 +134,25 @@ impl Accounts {
         self.begin_review(now, (former, policy));
     }
 
+    /// Follows a `policy` that [only renames](Policy::only_renames) the limits of the `former` one. Use and queues stay as they are.
+    pub(crate) fn rename(
+        &mut self,
+        now: Time,
+        (former, policy): (&Policy, &Policy),
+        dimensions: &Dimensions,
+    ) {
+        self.pass_own_caps((former, policy), &policy.inheritances(former));
+        for (tracked, limit) in self.setup.limits.iter_mut().zip(&policy.scoped_limits) {
+            if let Some(shared) = &mut tracked.meter {
+                shared.meters.rename([&limit.name]);
+            }
+        }
+        self.derive(policy, dimensions);
+        self.begin_review(now, (former, policy));
+        // An operator's cap that was dormant may hold under the new name.
+        self.queues.check_all(now);
+    }
+
     /// For each of a new policy's `scoped_limits`, what each old scope that counted some of the same calls has used in
     /// its dimension. A limit's list is empty if its scope is already in force, if it has an `each`, or if it counts
     /// slots.

@@ -291,6 +291,19 @@ impl Queues {
         self.placed_ends(id, standing).map(|(_, ends)| ends)
     }
 
+    /// For each priority in the account queue `id`, the keys of its [blocked](Standing::Blocked) calls in their order.
+    pub(crate) fn blocked_in(
+        &self,
+        id: QueueId,
+    ) -> impl Iterator<Item = impl Iterator<Item = AdmissionKey>> {
+        let members = self.by_id.get(id).map(|queue| &queue.members.by_place);
+        self.placed_ends(id, Standing::Blocked)
+            .filter_map(move |((rank, first), _)| {
+                let [from, to] = [first, Key::LAST].map(|it| (Standing::Blocked, rank, it));
+                Some(members?.range(from..=to).map(|(_, key)| *key))
+            })
+    }
+
     /// For each priority in the account queue `id`, the first of its blocked and its awaited calls together. Which call
     /// that is must not change when a caller becomes due, or the turn could leave the queue just as that caller asks.
     pub(crate) fn first_blocked(&self, id: QueueId) -> impl Iterator<Item = AdmissionKey> {
@@ -375,8 +388,8 @@ impl Head {
     /// Chooses the head of the account queue `id`, the call for which other queues leave room, from the `first` calls
     /// of its priorities: strict priorities first, then the oldest.
     ///
-    /// If that call is blocked at a later account, one that has passed all accounts stands in for it. That one may be what
-    /// blocks it, and would otherwise lose the queue its turn by using it. `None` if there is no such call.
+    /// A queue with a call that is blocked at a later account could not use the room, and has no head. But a call that has
+    /// passed all accounts may be what blocks it, and would lose the queue its turn by using it. So that one stands in.
     pub(crate) fn among<'a, Calls: Iterator<Item = Listed<'a>>>(
         policy: &Policy,
         rules: Rules,
@@ -385,8 +398,13 @@ impl Head {
     ) -> Option<Head> {
         let of = |listed: &Listed<'_>| precedence(policy, listed.rank, listed.ticket.place.serial);
         let foremost = first().min_by_key(of)?;
-        let blocked_at = foremost.positions.blocked_at();
-        let call = if blocked_at.is_none_or(|stop| stop.queue == id) {
+        let is_stuck = |it: Listed<'_>| it.positions.blocked_at().is_some_and(|at| at.queue != id);
+        let is_behind_stuck = || {
+            rules.frees_room_of_stuck_queues()
+                && foremost.positions.is_blocked
+                && first().any(is_stuck)
+        };
+        let call = if !is_stuck(foremost) && !is_behind_stuck() {
             foremost
         } else if rules.keeps_turns_of_moving_queues() {
             first()

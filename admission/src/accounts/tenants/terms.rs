@@ -144,6 +144,21 @@ impl TermsTable {
         }
     }
 
+    /// Moves each record that is not at the `digest` of its tenant there, unless a newer one is there already.
+    pub(in crate::accounts) fn rekey(&mut self, digest: impl Fn(&TenantName) -> u128) {
+        let misplaced = self
+            .records
+            .sorted()
+            .filter(|(key, it)| *key != digest(&it.tenant));
+        for (old, record) in Vec::from_iter(misplaced.map(|(key, it)| (key, it.clone()))) {
+            let (tenant, new) = (&record.tenant, digest(&record.tenant));
+            self.change((tenant, old), |it| *it = TenantTerms::new(tenant));
+            if self.get(new).is_none() {
+                self.change((tenant, new), |it| it.clone_from(&record));
+            }
+        }
+    }
+
     /// Changes all records, in arbitrary order.
     pub(in crate::accounts) fn change_each(&mut self, mut change: impl FnMut(&mut TenantTerms)) {
         self.value_caps = 0;

@@ -1,18 +1,21 @@
 //! Says for which other calls a call has to leave room in an account, and from when a sleeper is among them.
 
-use crate::Micros;
 use crate::accounts::queues::precedence;
-use crate::accounts::{AccountPositions, Accounts, Stop, Waiter};
+use crate::accounts::{AccountPositions, Accounts, Caller, Stop, Waiter};
 use crate::limits::RETRY_IN_MAX;
 use crate::queue::Among;
 use crate::queue::order::Sums;
 use crate::queue::ticket::Place;
 use crate::types::time::Time;
+use crate::types::units::{Units, at};
+use crate::{Micros, ScopedKind};
 
 impl Accounts {
     /// Sums the costs and the number of the calls that go before this call in the account `stop.account`: those ahead
     /// in its own queue, and the first call of one other queue of that account if the call has to give way to it. `among`
     /// says whether sleeping callers count. A call without a place in `positions` counts as a new one.
+    ///
+    /// A call that fits into the rest of the account's fixed windows does not wait behind a first call that does not.
     pub(in crate::accounts) fn ahead(
         &self,
         now: Time,
@@ -22,17 +25,24 @@ impl Accounts {
         among: Among,
     ) -> Sums {
         let Waiter { member, serial, .. } = *waiter;
-        let ahead = self
-            .queues
-            .order(stop.queue)
-            .map_or_else(Sums::default, |order| {
-                let place = positions.and_then(|positions| positions.place_in(stop.queue));
-                let next = || order.next_place(member, self.rules).tag;
-                let tag = place.map_or_else(next, |place| place.tag);
-                order.ahead(member.rank, Place { tag, serial }, among)
-            });
+        let overtakes = |first: &Units| {
+            self.is_too_large(now, waiter.caller, stop, first)
+                && !self.is_too_large(now, waiter.caller, stop, &waiter.charge.units)
+        };
+        let in_order = self.queues.order(stop.queue).and_then(|order| {
+            let place = positions.and_then(|positions| positions.place_in(stop.queue));
+            let next = || order.next_place(member, self.rules).tag;
+            let tag = place.map_or_else(next, |place| place.tag);
+            let ahead = order.ahead(member.rank, Place { tag, serial }, among);
+            // If all that is ahead fits, so does the first call, which takes longer to find.
+            let is_stuck =
+                overtakes(&ahead.units) && order.first_cost(among).is_some_and(|it| overtakes(&it));
+            (!is_stuck).then_some(ahead)
+        });
+        let ahead = in_order.unwrap_or_default();
         let before = precedence(waiter.caller.policy, member.rank, serial);
-        let Some(units) = self.queues.head_before(stop, before, ahead.count == 0) else {
+        let head = self.queues.head_before(stop, before, ahead.count == 0);
+        let Some(units) = head.filter(|it| !overtakes(it)) else {
             return ahead;
         };
         let mut with_head = Sums {
@@ -45,6 +55,27 @@ impl Accounts {
             && positions.is_some_and(|it| it.is_eligible_in(stop.queue))
             && self.waits_only_for_unused(now, waiter, stop, &with_head);
         if keeps_turn { ahead } else { with_head }
+    }
+
+    /// True if a fixed window of the account `stop.account` has a rest, but too small a one for these `units` even if all running
+    /// calls are refunded. That rest does not grow before the reset, so nothing is gained by leaving it unused.
+    pub(in crate::accounts) fn is_too_large(
+        &self,
+        now: Time,
+        caller: Caller<'_>,
+        stop: Stop,
+        units: &Units,
+    ) -> bool {
+        let mut limits = self.enforced(caller.policy, stop);
+        self.rules.fills_fixed_windows()
+            && limits.any(|(_, tracked, limit)| {
+                let rest = || {
+                    let terms = self.terms((tracked, limit), caller);
+                    let balance = tracked.balance(now, terms, self.table.get(stop.account));
+                    u64::try_from(balance.after(balance.certain())).unwrap_or(0)
+                };
+                limit.kind == ScopedKind::Fixed && (1..at(units, tracked.index)).contains(&rest())
+            })
     }
 
     /// True if time makes no more room for a call in the account `stop.account`, until a call ahead of it starts or leaves.

@@ -165,8 +165,14 @@ impl Target {
             .all_live()
             .filter_map(|grant| grant.debits.as_deref());
         self.accounts.check(policy, &self.dimensions, debits)?;
-        self.ledger.check(self.accounts.secret())?;
-        self.adjustments.check(self.accounts.secret())?;
+        // What was entered before the target had a secret stands at a key without one, until the upgrade moves it.
+        let secrets = [self.accounts.secret(), 0];
+        let secrets = match self.rules.gives_all_targets_the_secret() {
+            true => &secrets[..1],
+            false => &secrets[..],
+        };
+        self.ledger.check(secrets)?;
+        self.adjustments.check(secrets)?;
         (self.bookings).check(replaced_grants(&self.grants, &self.calls))?;
         let owns_its_lease = |id| {
             self.grants

@@ -12,7 +12,7 @@ use crate::gate::ask::Claim;
 use crate::gate::waiting::Appointment;
 use crate::grants::Grant;
 use crate::invariant::{Certain, Checked, ensure};
-use crate::limits::SWEEP_PER_OPERATION_MAX;
+use crate::limits::{OVERTAKING_CHECKED_MAX, SWEEP_PER_OPERATION_MAX};
 use crate::queue::Member;
 use crate::queue::ticket::{Presence, Ticket};
 use crate::types::time::Time;
@@ -328,24 +328,29 @@ impl Target {
         }
     }
 
-    /// The last eligible call of a priority if it no longer fits, or the first blocked one if it does. Without either,
-    /// the time at which a blocked one will; `None` if that takes a release.
+    /// The last eligible call of a priority if it no longer fits, or the first blocked one that is not too large if it does.
+    /// Without either, the time at which a blocked one will; `None` if that takes a release.
     fn next_move(&self, now: Time, id: QueueId) -> Result<AdmissionKey, Option<Time>> {
         let queues = self.accounts.queues();
         if let Some(last) = self.overdrawing(now, id) {
             return Ok(last);
         }
         let mut check_at = None;
-        for [first, _] in queues.ends(id, Standing::Blocked) {
-            let Some(wait) = self.wait_in(now, first, id) else {
-                continue;
-            };
-            let delay = wait.until_passing(self.fair_queue.returns().are_punctual());
-            if delay.until_grant == 0 {
-                return Ok(first);
+        for blocked in queues.blocked_in(id) {
+            for key in blocked.take(OVERTAKING_CHECKED_MAX) {
+                let Some(wait) = self.wait_in(now, key, id) else {
+                    break;
+                };
+                let delay = wait.until_passing(self.fair_queue.returns().are_punctual());
+                if delay.until_grant == 0 {
+                    return Ok(key);
+                }
+                let at = (!delay.is_for_slots).then(|| now.after(delay.until_grant));
+                check_at = at.into_iter().chain(check_at).min();
+                if !wait.is_too_large {
+                    break;
+                }
             }
-            let at = (!delay.is_for_slots).then(|| now.after(delay.until_grant));
-            check_at = at.into_iter().chain(check_at).min();
         }
         Err(check_at)
     }

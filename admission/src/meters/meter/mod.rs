@@ -28,7 +28,7 @@ use crate::estimate::Counted;
 use crate::loans::Metered;
 use crate::types::time::Time;
 use crate::types::units::Units;
-use crate::{Kind, Limit, Micros, Policy, Rules, ScopedKind};
+use crate::{Kind, Limit, LimitName, Micros, Policy, Rules, ScopedKind};
 use bucket::Bucket;
 use sliding::Sliding;
 use spec::Spec;
@@ -111,6 +111,10 @@ impl Meter {
 
     pub(super) fn limit(&self) -> &Limit {
         &self.spec.limit
+    }
+
+    pub(super) fn rename(&mut self, name: &LimitName) {
+        self.spec.limit.name.clone_from(name);
     }
 
     /// The limit's cap and pace, in units per period.

@@ -27,6 +27,7 @@ impl Script {
             }
             // `rules VERSION`: begins anew under these
             "rules" => self.state = State::with_rules(rules().ok_or("no such rules")?),
+            "seed" => return Ok(self.apply(Operation::System(SystemOperation::Seed([7; 16])))),
             "upgrade" => {
                 let upgrade = SystemOperation::Upgrade(rules().ok_or("no such rules")?);
                 return Ok(self.apply(Operation::System(upgrade)));

@@ -217,7 +217,7 @@ async fn an_open_estimate_is_counted_and_then_corrected_once() {
         batch["expires_in_ms"].as_f64() >= Some(600_000.0),
         "{batch}"
     );
-    assert_eq!(batch["feature_level"], 5);
+    assert_eq!(batch["feature_level"], 6);
     let started = json!({"response": {"status": 200, "background": true}});
     node.release(&batch, started).await;
     assert_eq!(report(&json!({"running": true})).await, "charged");

@@ -30,7 +30,7 @@ async fn any_node_admits_and_any_other_releases() {
         let actual = json!({"actual": {"tokens": 7}});
         assert_eq!(
             other.release(&admitted, actual).await,
-            json!({"status": "applied", "feature_level": 5})
+            json!({"status": "applied", "feature_level": 6})
         );
         assert_eq!(
             node.release(&admitted, json!({})).await["status"],
@@ -72,12 +72,12 @@ async fn an_id_is_charged_once_for_each_attempt() {
     let statuses = nodes[1].post("report", &report).await.ok();
     assert_eq!(
         statuses,
-        json!({"statuses": ["settled", "dropped", "charged"], "feature_level": 5})
+        json!({"statuses": ["settled", "dropped", "charged"], "feature_level": 6})
     );
     let statuses = nodes[2].post("report", &report).await.ok();
     assert_eq!(
         statuses,
-        json!({"statuses": ["already", "dropped", "already"], "feature_level": 5})
+        json!({"statuses": ["already", "dropped", "already"], "feature_level": 6})
     );
     assert_eq!(used(&cluster).await, [3, 0]);
 }
@@ -199,7 +199,7 @@ async fn a_release_tells_the_price_and_what_the_response_means() {
         .await;
     assert_eq!(
         released,
-        json!({"status": "applied", "price_usd": 0.000018, "feature_level": 5})
+        json!({"status": "applied", "price_usd": 0.000018, "feature_level": 6})
     );
 
     let admitted = node.post("admit", &priced).await.ok();

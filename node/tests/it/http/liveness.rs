@@ -71,7 +71,7 @@ async fn evidence_is_fresh_on_every_node_and_ages_without_a_quorum() {
     cluster.restart(leader).await.unwrap();
     let restarted = Caller::of(&cluster, leader).probe("target=demo/chat").await;
     assert_eq!(restarted.headers["connection"], "close");
-    assert_eq!(restarted.ok(), json!({"feature_level": 5}));
+    assert_eq!(restarted.ok(), json!({"feature_level": 6}));
 }
 
 #[tokio::test]

@@ -80,7 +80,7 @@ async fn open_lets_calls_through_and_charges_them_later() {
     let served = json!({"response": {"status": 200, "usage": {"total_tokens": 4}}});
     assert_eq!(
         node.release(&ungated[0], served).await,
-        json!({"status": "applied", "verdict": "ok", "feature_level": 5})
+        json!({"status": "applied", "verdict": "ok", "feature_level": 6})
     );
     node.release(&ungated[1], json!({"outcome": "not_sent"}))
         .await;
