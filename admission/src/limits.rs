@@ -282,6 +282,8 @@ pub const HOLDING_START: Micros = SECOND;
 /// The wait that is named to a call which fits a fixed window if running calls use less than they were charged. Nobody
 /// knows when those end, and the reset may be weeks away.
 pub const REFUND_WAIT: Micros = 2 * SECOND;
+/// Calls that one call can pass because they are too large for the rest of a fixed window. Each costs its ask a look.
+pub(crate) const PASSED_MAX: u64 = 256;
 /// Blocked calls of one priority that a check looks at while each is too large for the rest of a fixed window. A smaller one
 /// further back gets that rest when its caller asks again.
 pub(crate) const OVERTAKING_CHECKED_MAX: usize = 8;

@@ -465,7 +465,7 @@ impl Rules {
 
 /// Version 6, for capacity that stayed idle and callers that asked too often.
 impl Rules {
-    /// Nobody leaves room for a call that is too large for the rest of a fixed window. Before, such a call kept smaller ones
+    /// Smaller calls pass one that is too large for the rest of a fixed window of our own. Before, such a call kept them
     /// from the rest of a budget until its reset, or from credit until a top-up.
     pub(crate) const fn fills_fixed_windows(self) -> bool {
         self.includes(Rules::V6)

@@ -14,8 +14,8 @@
 //! for good: a call that enters ahead, or a correction, blocks the last eligible call again, and every grant checks
 //! each account itself.
 //!
-//! The rest of a fixed window does not grow by waiting. So while the first call is too large for it, the calls that fit into it
-//! are eligible in any order. The first call keeps its place for the reset or the top-up.
+//! The rest of a fixed window does not grow by waiting. So first calls that are too large for it are passed by those that fit, as
+//! in a scheduler's *backfilling*. They keep their places for the reset or the top-up, and start no later for being passed.
 //!
 //! Calls share a queue only if all their later accounts are the same too. Otherwise calls for a model that is used up
 //! would fill their tenant's quota, and keep it from other models. The queues of one account take turns by leaving room

@@ -262,7 +262,9 @@ impl Accounts {
             shortest,
             ahead: all.count,
             is_too_large: longest.until_grant > 0
-                && self.is_too_large(now, waiter.caller, stop, &waiter.charge.units),
+                && self
+                    .too_large_until(now, waiter.caller, stop, &waiter.charge.units)
+                    .is_some(),
         }
     }
 

@@ -4,7 +4,7 @@
 use super::strict::Strict;
 use super::{Among, FairQueue, PriorityQueue, Rank, Tag};
 use crate::PriorityAhead;
-use crate::limits::{OVERSLEPT_MUCH, PRIORITY_CREDIT_NS, STARVATION_TURNS_MAX};
+use crate::limits::{OVERSLEPT_MUCH, PASSED_MAX, PRIORITY_CREDIT_NS, STARVATION_TURNS_MAX};
 use crate::queue::order::Sums;
 use crate::queue::ticket::Place;
 use crate::types::units::{Share, Units};
@@ -173,9 +173,29 @@ impl FairQueue {
         self.merged(0, Among::Active)
     }
 
-    /// The cost of the ticket that is served next, of those `among` which the caller counts.
-    pub(crate) fn first_cost(&self, among: Among) -> Option<Units> {
-        self.merged(0, among).next().map(|(.., own)| own.units)
+    /// The sums of what is `ahead` of a place without the first tickets, as long as each has a cost that the place `may_pass`.
+    pub(crate) fn without_first(
+        &self,
+        mut ahead: Sums,
+        among: Among,
+        may_pass: impl Fn(&Units) -> bool,
+    ) -> Sums {
+        let first = self
+            .merged(0, among)
+            .take(ahead.count.min(PASSED_MAX) as usize);
+        for (.., passed) in first.take_while(|(.., it)| may_pass(&it.units)) {
+            for (sum, units) in ahead.units.iter_mut().zip(passed.units) {
+                *sum = sum.saturating_sub(units);
+            }
+            ahead.share = ahead.share.saturating_sub(passed.share).max(0);
+            ahead.count = ahead.count.saturating_sub(1);
+        }
+        // The order among priorities is an estimate, so the tickets that were passed may not be the ones that were summed.
+        if ahead.count == 0 {
+            Sums::default()
+        } else {
+            ahead
+        }
     }
 
     /// The tickets of the priorities from this rank down, as they would be served one by one.

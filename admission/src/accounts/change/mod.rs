@@ -148,6 +148,8 @@ impl Accounts {
             }
         }
         self.derive(policy, dimensions);
+        // A provider's limits have the names of the policy's.
+        self.providers.follow_policy(now);
         self.begin_review(now, (former, policy));
         // An operator's cap that was dormant may hold under the new name.
         self.queues.check_all(now);

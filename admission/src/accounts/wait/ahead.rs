@@ -10,12 +10,22 @@ use crate::types::time::Time;
 use crate::types::units::{Units, at};
 use crate::{Micros, ScopedKind};
 
+/// What one fixed window would have left if all running calls were refunded. Waiting does not add to it before the reset.
+struct Rest {
+    /// The position of its dimension in [`Units`].
+    index: usize,
+    units: u64,
+    /// The time of its reset. Credit lasts for ever.
+    end: Time,
+    is_provided: bool,
+}
+
 impl Accounts {
     /// Sums the costs and the number of the calls that go before this call in the account `stop.account`: those ahead
     /// in its own queue, and the first call of one other queue of that account if the call has to give way to it. `among`
     /// says whether sleeping callers count. A call without a place in `positions` counts as a new one.
     ///
-    /// A call that fits into the rest of the account's fixed windows does not wait behind a first call that does not.
+    /// First calls that this one [may pass](Accounts::may_pass) do not count.
     pub(in crate::accounts) fn ahead(
         &self,
         now: Time,
@@ -25,24 +35,22 @@ impl Accounts {
         among: Among,
     ) -> Sums {
         let Waiter { member, serial, .. } = *waiter;
-        let overtakes = |first: &Units| {
-            self.is_too_large(now, waiter.caller, stop, first)
-                && !self.is_too_large(now, waiter.caller, stop, &waiter.charge.units)
-        };
-        let in_order = self.queues.order(stop.queue).and_then(|order| {
+        let may_pass = |other: &Units| self.may_pass(now, waiter, stop, other);
+        let in_order = self.queues.order(stop.queue).map(|order| {
             let place = positions.and_then(|positions| positions.place_in(stop.queue));
             let next = || order.next_place(member, self.rules).tag;
             let tag = place.map_or_else(next, |place| place.tag);
             let ahead = order.ahead(member.rank, Place { tag, serial }, among);
             // If all that is ahead fits, so does the first call, which takes longer to find.
-            let is_stuck =
-                overtakes(&ahead.units) && order.first_cost(among).is_some_and(|it| overtakes(&it));
-            (!is_stuck).then_some(ahead)
+            match self.too_large_until(now, waiter.caller, stop, &ahead.units) {
+                Some(_) => order.without_first(ahead, among, may_pass),
+                None => ahead,
+            }
         });
         let ahead = in_order.unwrap_or_default();
         let before = precedence(waiter.caller.policy, member.rank, serial);
         let head = self.queues.head_before(stop, before, ahead.count == 0);
-        let Some(units) = head.filter(|it| !overtakes(it)) else {
+        let Some(units) = head.filter(|it| !may_pass(it)) else {
             return ahead;
         };
         let mut with_head = Sums {
@@ -57,25 +65,61 @@ impl Accounts {
         if keeps_turn { ahead } else { with_head }
     }
 
-    /// True if a fixed window of the account `stop.account` has a rest, but too small a one for these `units` even if all running
-    /// calls are refunded. That rest does not grow before the reset, so nothing is gained by leaving it unused.
-    pub(in crate::accounts) fn is_too_large(
+    /// True if a call fits into the account's fixed windows, and does not delay an `other` one that is too large for them.
+    /// In a window that lasts beyond the other call's next chance, it has to leave room for that call.
+    fn may_pass(&self, now: Time, waiter: &Waiter<'_>, stop: Stop, other: &Units) -> bool {
+        let chance = self.too_large_until(now, waiter.caller, stop, other);
+        chance.is_some_and(|chance| {
+            self.rests(now, waiter.caller, stop).all(|rest| {
+                let kept = if rest.end > chance {
+                    at(other, rest.index)
+                } else {
+                    0
+                };
+                at(&waiter.charge.units, rest.index).saturating_add(kept) <= rest.units
+            })
+        })
+    }
+
+    /// The last reset among our own fixed windows of the account that have a rest, but too small a one for these `units`.
+    ///
+    /// A provider's window is not among them. Calls that start just before its reset count in the next window too, so those
+    /// that pass a large call could keep it from every window.
+    pub(in crate::accounts) fn too_large_until(
         &self,
         now: Time,
         caller: Caller<'_>,
         stop: Stop,
         units: &Units,
-    ) -> bool {
-        let mut limits = self.enforced(caller.policy, stop);
-        self.rules.fills_fixed_windows()
-            && limits.any(|(_, tracked, limit)| {
-                let rest = || {
-                    let terms = self.terms((tracked, limit), caller);
-                    let balance = tracked.balance(now, terms, self.table.get(stop.account));
-                    u64::try_from(balance.after(balance.certain())).unwrap_or(0)
-                };
-                limit.kind == ScopedKind::Fixed && (1..at(units, tracked.index)).contains(&rest())
-            })
+    ) -> Option<Time> {
+        if !self.rules.fills_fixed_windows() {
+            return None;
+        }
+        let is_too_small =
+            |it: &Rest| !it.is_provided && (1..at(units, it.index)).contains(&it.units);
+        let rests = self.rests(now, caller, stop);
+        rests.filter(is_too_small).map(|it| it.end).max()
+    }
+
+    /// What is left of each fixed window of the account `stop.account`.
+    fn rests<'a>(
+        &'a self,
+        now: Time,
+        caller: Caller<'a>,
+        stop: Stop,
+    ) -> impl Iterator<Item = Rest> {
+        let limits = self.enforced(caller.policy, stop);
+        let fixed = limits.filter(|(.., limit)| limit.kind == ScopedKind::Fixed);
+        fixed.map(move |(_, tracked, limit)| {
+            let terms = self.terms((tracked, limit), caller);
+            let balance = tracked.balance(now, terms, self.table.get(stop.account));
+            Rest {
+                index: tracked.index,
+                units: u64::try_from(balance.after(balance.certain())).unwrap_or(0),
+                end: balance.gauge.end.unwrap_or(Time::MAX),
+                is_provided: tracked.is_provided,
+            }
+        })
     }
 
     /// True if time makes no more room for a call in the account `stop.account`, until a call ahead of it starts or leaves.

@@ -1,13 +1,13 @@
 //! Each call has one booking, and balances add up.
 
-use super::{Breach, NEWEST, Verdict, check, ensure};
+use super::{NEWEST, Verdict, check, ensure};
 use crate::log::{Entry, Log};
 use crate::observer::{Caller, Observer, Range};
 use crate::units::{PICO_PER_MICRO, TENANTS, USERS, labels, name, target};
 use std::collections::BTreeMap;
 use weir_admission::{
-    AdminOperation, AdminOutcome, LabelName, LabelValue, LedgerPage, LedgerRow, Operation, Outcome,
-    Rules, ScopedKind, State, TakeLedger, TakeOutcome, TenantName, TenantOutcome, Transfer,
+    AdminOperation, AdminOutcome, LabelName, LabelValue, LedgerRow, Operation, Outcome, ScopedKind,
+    State, TakeOutcome, TenantName, TenantOutcome, Transfer,
 };
 
 /// What one tenant has spent on one model, in pico-USD.
@@ -172,7 +172,14 @@ fn balances_add_up(log: &Log) -> Verdict {
 fn compare(state: &State, observer: &Observer, entry: &Entry, caller: &Caller) -> Verdict {
     let Caller { tenant, labels, .. } = caller;
     let quota = state.quota(&target(), tenant, None, labels, entry.stamp());
-    for shown in quota.into_iter().flat_map(|it| it.limits) {
+    let limits = quota.map(|it| it.limits).unwrap_or_default();
+    let mut counting = observer.limits.iter().filter(|it| it.counts(caller));
+    let missing = counting.find(|it| limits.iter().all(|shown| shown.name != it.keys.name));
+    let missing = missing.map(|it| &it.keys.name);
+    ensure(missing.is_none(), entry.now, || {
+        format!("{tenant} {labels:?} is not shown {missing:?}")
+    })?;
+    for shown in limits {
         let limit = observer
             .limits
             .iter()
@@ -202,36 +209,4 @@ fn each_call_is_booked_once_at_its_price() {
 #[test]
 fn each_account_counts_what_its_calls_have_used() {
     check(300, NEWEST, balances_add_up);
-}
-
-#[test]
-fn after_an_upgrade_a_snapshot_opens_and_the_whole_ledger_can_be_taken() {
-    for older in [Rules::V1, Rules::V3, Rules::V4, Rules::V5] {
-        check(40, (older, Rules::NEWEST), |log| {
-            let mut state = State::with_rules(log.rules);
-            log.entries
-                .iter()
-                .for_each(|entry| _ = entry.apply_to(&mut state));
-            let end = state.now();
-            let opened = State::decode(&state.encode());
-            let mut state = opened.map_err(|it| Breach {
-                at: end.as_micros(),
-                what: it.to_string(),
-            })?;
-            if let Some(LedgerPage { rows, takes, .. }) = state.ledger(&target(), 0, 1_000) {
-                let take = TakeLedger {
-                    target: target(),
-                    number: takes + 1,
-                    rows,
-                };
-                state.apply(u64::MAX, end, &[take.into()]);
-            }
-            let left = state
-                .ledger(&target(), 0, 1)
-                .filter(|it| !it.rows.is_empty());
-            ensure(left.is_none(), end.as_micros(), || {
-                format!("the ledger keeps {left:?}")
-            })
-        });
-    }
 }

@@ -1,4 +1,4 @@
-//! A sweep, a rejected ask, a renaming or a rollback changes no balance and no turn.
+//! A sweep, a rejected ask or a renaming changes no balance and no turn. A rollback changes no balance and no place.
 //!
 //! A twin of the state gets the same log, with such a disturbance between some entries. It has to show the same quotas as the
 //! original, and to grant, defer and reject the same asks. There are two exceptions:
@@ -8,16 +8,17 @@
 //!   its ticket, and so its place among those of its tenant. A shared rate keeps the longer of the two policies' margins.
 
 use super::books::all_callers;
-use super::{NEWEST, Verdict, check, ensure};
+use super::{NEWEST, Verdict, check, ensure, seeds};
 use crate::fleet::put;
 use crate::log::{Entry, Log, brief, seconds};
 use crate::random::Random;
 use crate::scenario::Edit;
 use crate::units::{name, target};
-use std::collections::BTreeMap;
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
 use weir_admission::{
     AdminOperation, AdminOutcome, Admit, AdmitOutcome, Extend, GrantId, LimitLeft, Micros,
-    Operation, Outcome, PolicyOutcome, PutPolicy, ScopedKind, ScopedLimit, Stamp, State,
+    Operation, Outcome, Policy, PolicyOutcome, PutPolicy, ScopedKind, ScopedLimit, Stamp, State,
     SystemOperation, WorkerOperation, WorkerOutcome,
 };
 
@@ -101,9 +102,11 @@ impl Disturbance {
                 || (one.used < other.used && !may_count_more)
         };
         let differing = expected.iter().zip(&shown).find(differ);
-        ensure(differing.is_none(), now, || {
-            format!("{told}\nthe balances differ: {}", brief(&differing))
-        })
+        ensure(
+            differing.is_none() && expected.len() == shown.len(),
+            now,
+            || format!("{told}\nthe balances differ: {}", brief(&differing)),
+        )
     }
 }
 
@@ -137,6 +140,35 @@ fn there_and_back(
     // Any put ends the holds, as it is meant to.
     let resume = Operation::Admin(AdminOperation::Resume(target()));
     is_put.then(|| [vec![sweep(), resume], vec![there, back.into(), sweep()]])
+}
+
+/// Looks at a copy of the state between a `renaming` and its way back, where faults that cancel out would show.
+fn has_only_new_names(state: &State, at: Stamp, renaming: &Operation) -> Verdict {
+    let [before, after] = [sweep(), renaming.clone()].map(|operation| {
+        let mut copy = State::decode(&state.encode()).unwrap();
+        copy.apply(u64::MAX, at, &[operation, sweep()]);
+        copy
+    });
+    let [old, new] = [&before, &after].map(|it| it.policy(&target()).unwrap());
+    let names = |policy: &Policy| {
+        let scoped = policy.scoped_limits.iter().map(|it| it.name.clone());
+        BTreeSet::from_iter(scoped.chain(policy.limits.iter().map(|it| it.name.clone())))
+    };
+    let gone = &names(old) - &names(new);
+    let accounts = after
+        .borrowed_view(&target(), at)
+        .unwrap()
+        .provider_accounts;
+    let of_provider = accounts
+        .into_iter()
+        .flat_map(|it| it.limits)
+        .map(|it| it.name);
+    let mut shown = of_provider.chain(balances(&after, at).into_iter().map(|it| it.name));
+    let stale = shown.find(|it| gone.contains(it));
+    ensure(stale.is_none(), at.as_micros(), || {
+        format!("a renaming leaves {stale:?}")
+    })?;
+    Disturbance::Renaming.keeps_balances([&before, &after], at.as_micros(), &brief(renaming))
 }
 
 /// What an answer says of a call's turn.
@@ -193,7 +225,8 @@ impl Places {
     }
 }
 
-fn changes_nothing(log: &Log, disturbance: Disturbance) -> Verdict {
+/// Adds the entries that both have answered alike after a disturbance to those that are `compared`.
+fn changes_nothing(log: &Log, disturbance: Disturbance, compared: &Cell<usize>) -> Verdict {
     let [mut original, mut twin] = [(); 2].map(|()| State::with_rules(log.rules));
     let (random, mut told) = (&mut Random::new(0), String::new());
     let (mut before, mut places) = (0u64, Places::default());
@@ -207,6 +240,9 @@ fn changes_nothing(log: &Log, disturbance: Disturbance) -> Verdict {
         let time = random.pick(&[before, before.midpoint(entry.now), entry.now]);
         let at = Stamp::from_micros(time);
         if let Some([for_both, for_twin]) = disturbance.operations(random, &twin, at, entry) {
+            if disturbance == Disturbance::Renaming {
+                has_only_new_names(&twin, at, &for_twin[0])?;
+            }
             if !for_both.is_empty() {
                 original.apply(entry.index - 2, at, &for_both);
                 twin.apply(entry.index - 2, at, &for_both);
@@ -217,7 +253,8 @@ fn changes_nothing(log: &Log, disturbance: Disturbance) -> Verdict {
                 disturbance.keeps_balances([&original, &twin], time, &told)?;
             }
             if search(&original, at) != search(&twin, at) {
-                break;
+                let what = || format!("{told}\nthe provider's caps differ");
+                return ensure(disturbance != Disturbance::Renaming, time, what);
             }
         }
         let [expected, answers] = [&mut original, &mut twin].map(|it| entry.apply_to(it));
@@ -242,33 +279,42 @@ fn changes_nothing(log: &Log, disturbance: Disturbance) -> Verdict {
         if nth % 16 == 0 || nth + 1 == log.entries.len() {
             disturbance.keeps_balances([&original, &twin], entry.now, &told)?;
         }
+        compared.set(compared.get() + usize::from(!told.is_empty()));
         before = entry.now;
     }
     Ok(())
 }
 
+fn is_harmless(disturbance: Disturbance, usual_seeds: u64) {
+    /// Scenarios in which an exception applies end early, but they must not be nearly all.
+    const COMPARED_PER_SEED_MIN: usize = 75;
+    let (compared, seeds) = (Cell::new(0), seeds(usual_seeds).len());
+    check(usual_seeds, NEWEST, |log| {
+        changes_nothing(log, disturbance, &compared)
+    });
+    let is_enough = compared.get() >= seeds * COMPARED_PER_SEED_MIN;
+    assert!(
+        is_enough || seeds < 100,
+        "only {compared:?} entries were compared"
+    );
+}
+
 #[test]
 fn a_sweep_changes_no_balance_and_no_turn() {
-    check(300, NEWEST, |log| changes_nothing(log, Disturbance::Sweep));
+    is_harmless(Disturbance::Sweep, 300);
 }
 
 #[test]
 fn a_rejected_ask_changes_no_balance_and_no_turn() {
-    check(200, NEWEST, |log| {
-        changes_nothing(log, Disturbance::RejectedAsk)
-    });
+    is_harmless(Disturbance::RejectedAsk, 200);
 }
 
 #[test]
 fn a_renaming_changes_no_balance_and_no_turn() {
-    check(300, NEWEST, |log| {
-        changes_nothing(log, Disturbance::Renaming)
-    });
+    is_harmless(Disturbance::Renaming, 300);
 }
 
 #[test]
 fn a_rollback_changes_no_balance_and_no_place() {
-    check(300, NEWEST, |log| {
-        changes_nothing(log, Disturbance::Rollback)
-    });
+    is_harmless(Disturbance::Rollback, 300);
 }

@@ -3,6 +3,7 @@
 mod books;
 mod harmless;
 mod released;
+mod stored;
 mod waiting;
 
 use crate::fleet::play;

@@ -8,8 +8,8 @@ use crate::observer::{AttemptKey, Caller, Observer, Waiter, Watched};
 use crate::units::{MINUTE, MS, SECOND};
 use std::collections::{BTreeMap, BTreeSet};
 use weir_admission::{
-    Admit, AdmitOutcome, LabelName, Micros, Operation, Outcome, ScopedKind, WorkerOperation,
-    WorkerOutcome,
+    Admit, AdmitOutcome, EnforcedBy, LabelName, Micros, Operation, Outcome, ScopedKind,
+    WorkerOperation, WorkerOutcome,
 };
 
 /// How long a caller that is there may be kept from room that nobody else uses. Callers ahead of it have this long to come.
@@ -65,8 +65,11 @@ fn room_in(observer: &Observer, limit: &Watched, (ask, caller): (&Admit, &Caller
         account.balance(),
         observer.need(ask, &caller.labels)[index].high,
     );
-    // A call that cannot fit into the rest of a fixed window gains nothing if others leave that rest unused.
-    let is_rival = |least: i64| limit.keys.kind != ScopedKind::Fixed || least <= left.high;
+    // A call that cannot fit into the rest of a fixed window gains nothing if others leave that rest unused. In a provider's
+    // window it does, since late calls count in the next one too.
+    let is_own_window =
+        limit.keys.kind == ScopedKind::Fixed && limit.keys.enforced_by == EnforcedBy::Us;
+    let is_rival = |least: i64| !is_own_window || least <= left.high;
     let wanted = observer.waiting.values().map(|other| {
         let callers = callers_of(observer, &other.ask).into_iter();
         let needs = callers.filter(|it| limit.counts_with(caller, it));
@@ -80,6 +83,7 @@ fn room_in(observer: &Observer, limit: &Watched, (ask, caller): (&Admit, &Caller
             return Room::Spent;
         }
         ScopedKind::Fixed if need > left.low => false,
+        ScopedKind::Fixed if !has_enough_for_all && !is_own_window => return Room::Spent,
         ScopedKind::Fixed if !has_enough_for_all => return Room::Contested,
         ScopedKind::Fixed => true,
         ScopedKind::Slots => need <= left.low,

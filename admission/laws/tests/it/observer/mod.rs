@@ -1,6 +1,6 @@
 //! Works out from a log alone who waits, what each call has cost, and what each account has left.
 //!
-//! It shares no code with the rules, and repeats none of their choices. Where the rules may choose, as with an estimate or a
+//! Of the rules' code it uses only the accessors of policies and labels. Where the rules may choose, as with an estimate or a
 //! margin, it knows only a range. `calls.rs` follows the attempts, `limits.rs` the limits and what operators do to them, and
 //! `accounts.rs` adds the two up.
 
