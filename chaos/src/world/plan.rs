@@ -11,8 +11,8 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::ops::{Range, RangeInclusive};
 use std::time::Duration;
-use weir_raft::Retention;
 use weir_raft::limits::TAIL_ENTRIES_MIN;
+use weir_raft::{FeatureLevel, Retention};
 
 /// When faults happen. Before, the cluster is founded; at the end, all is mended.
 pub(super) const FAULTS: Range<Duration> = Duration::from_secs(3)..Duration::from_secs(40);
@@ -75,8 +75,8 @@ pub struct Plan {
     pub crowd: Option<Range<Duration>>,
     /// True if the last faults strike in quiet spells, or right after them.
     pub falls_quiet: bool,
-    /// True if an upgrade, if there is one, begins at feature level 4. Otherwise it begins at level 3.
-    pub upgrades_from_level_4: bool,
+    /// The feature level, from 3 to 5, at which an upgrade begins if there is one.
+    pub upgrades_from: FeatureLevel,
     /// Played beside the faults.
     pub scenario: Option<&'static Scenario>,
 }
@@ -113,7 +113,11 @@ impl Plan {
             mix: Mix::default(),
             crowd: None,
             falls_quiet: seed % QUIET_EVERY == 4,
-            upgrades_from_level_4: seed % (2 * UPGRADE_EVERY) == UPGRADE_EVERY + 3,
+            upgrades_from: match seed / UPGRADE_EVERY % 4 {
+                1 if seed % UPGRADE_EVERY == 3 => FeatureLevel::ACCOUNTS,
+                3 if seed % UPGRADE_EVERY == 3 => FeatureLevel::PROVIDER_RESETS,
+                _ => FeatureLevel::CATALOG,
+            },
             scenario: None,
         };
         if seed % UPGRADE_EVERY == 3 {
@@ -131,7 +135,7 @@ impl Plan {
         plan
     }
 
-    /// Draws the callers that need feature level 5, and what their targets combine. They take turns at the upgrades from level 4.
+    /// Draws the callers that need feature level 5, and what their targets combine. They take turns at the upgrades from above level 3.
     fn draw_newer_callers(&mut self, rng: &mut StdRng) {
         type Add = fn(&mut Plan);
         let groups: [(bool, Add); 3] = [
@@ -140,31 +144,34 @@ impl Plan {
             (self.seed % ROUTING_EVERY == 5, Plan::add_routing),
         ];
         let upgraded = self.seed / (2 * UPGRADE_EVERY) % groups.len() as u64;
-        let (upgrades, is_from_level_4) = (self.upgrades(), self.upgrades_from_level_4);
+        let (upgrades, has_accounts) = (
+            self.upgrades(),
+            self.upgrades_from >= FeatureLevel::ACCOUNTS,
+        );
         for (position, (is_due, add)) in (0_u64..).zip(groups) {
-            if (is_due && !upgrades) || (is_from_level_4 && position == upgraded) {
+            if (is_due && !upgrades) || (has_accounts && position == upgraded) {
                 add(self);
                 self.mix = Mix::draw(rng);
             }
         }
     }
 
-    /// Adds the callers whose bills are judged. If there is an upgrade, it begins at level 4, and they begin after it.
+    /// Adds the callers whose bills are judged. An upgrade then begins at level 4 or later, and they need level 5.
     pub fn add_bills(&mut self) {
         self.bills = true;
-        self.upgrades_from_level_4 = true;
+        self.upgrades_from = self.upgrades_from.max(FeatureLevel::ACCOUNTS);
     }
 
-    /// Adds the customers who buy credit, likewise after an upgrade.
+    /// Adds the customers who buy credit, likewise from level 5.
     pub fn add_credit(&mut self) {
         self.credit = true;
-        self.upgrades_from_level_4 = true;
+        self.upgrades_from = self.upgrades_from.max(FeatureLevel::ACCOUNTS);
     }
 
-    /// Adds the routed calls, likewise after an upgrade.
+    /// Adds the routed calls, likewise from level 5.
     pub fn add_routing(&mut self) {
         self.routing = true;
-        self.upgrades_from_level_4 = true;
+        self.upgrades_from = self.upgrades_from.max(FeatureLevel::ACCOUNTS);
     }
 
     /// True if what a node has appended to a file is there a moment later, and stays.

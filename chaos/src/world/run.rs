@@ -22,6 +22,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::task::{Context, Waker};
 use std::time::{Duration, UNIX_EPOCH};
+use weir_raft::FeatureLevel;
 
 /// Unread writes per connection: more than a run makes, so that only HTTP/2 pushes back.
 const TCP_CAPACITY: usize = 65_536;
@@ -55,7 +56,7 @@ pub fn run(plan: &Plan, set_clocks: fn(Duration)) -> Run {
     let mut setting = setting(plan, &cluster, &mut rng);
     let workload = Workload::in_turmoil(&mut sim, &setting);
     let mut mix: Mix = plan.mix;
-    mix.upgrade = plan.upgrades();
+    mix.upgrade = plan.upgrades() && plan.upgrades_from < FeatureLevel::PROVIDER_RESETS;
     let billing = billing::Setting {
         seed: !setting.seed,
         healed_at: FAULTS.end,
@@ -232,7 +233,7 @@ fn setting(plan: &Plan, cluster: &Cluster, rng: &mut StdRng) -> Setting {
         tops_up: plan.credit,
         crowd: plan.crowd.clone(),
         quorum_lives_until: END,
-        begins_at_level_3: plan.upgrades() && !plan.upgrades_from_level_4,
+        begins_at_level_3: plan.upgrades() && plan.upgrades_from == FeatureLevel::CATALOG,
     }
 }
 

@@ -1,4 +1,4 @@
-//! An operator who upgrades the cluster while faults strike: it is founded by nodes that know only feature level 3 or 4, gets the
+//! An operator who upgrades the cluster while faults strike: it is founded by nodes that know only feature level 3, 4 or 5, gets the
 //! new program one node at a time, and then has its level raised.
 
 use super::Fault;
@@ -23,16 +23,24 @@ const UP_TO_FOURTH: FeatureLevels = seam::feature_levels(&[
     (FeatureLevel::CATALOG, Rules::V3),
     (FeatureLevel::ACCOUNTS, Rules::V4),
 ]);
+/// The levels that release 1.1 knows.
+const UP_TO_FIFTH: FeatureLevels = seam::feature_levels(&[
+    (FeatureLevel::FIRST, Rules::V1),
+    (FeatureLevel::REPLY_WINDOWS, Rules::V2),
+    (FeatureLevel::CATALOG, Rules::V3),
+    (FeatureLevel::ACCOUNTS, Rules::V4),
+    (FeatureLevel::PROVIDER_RESETS, Rules::V5),
+]);
 /// How long the operator waits for a node to stop, and then for it to start. Other faults may hinder both.
 const STEP_WITHIN: Duration = Duration::from_secs(2);
 /// When every replica must have the new rules.
 const SWITCHED_AT: Duration = END.saturating_sub(Duration::from_secs(3));
 
 fn old_program(plan: &Plan) -> FeatureLevels {
-    if plan.upgrades_from_level_4 {
-        UP_TO_FOURTH
-    } else {
-        UP_TO_THIRD
+    match plan.upgrades_from {
+        FeatureLevel::PROVIDER_RESETS => UP_TO_FIFTH,
+        FeatureLevel::ACCOUNTS => UP_TO_FOURTH,
+        _ => UP_TO_THIRD,
     }
 }
 

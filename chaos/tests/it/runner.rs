@@ -159,18 +159,19 @@ fn seeds_take_turns_at_http_and_upgrades_and_some_have_both() {
 }
 
 #[test]
-fn seeds_without_options_combine_the_features_and_upgrade_from_level_4() {
+fn seeds_without_options_combine_the_features_and_upgrade_from_levels_4_and_5() {
     use weir_chaos::mix::Mix;
     use weir_chaos::world::{Fault, Plan};
     // As many as .ci/nightly runs.
     let plans = Vec::from_iter((0..1_000).map(Plan::draw));
     let callers: [fn(&Plan) -> bool; 3] = [|it| it.bills, |it| it.credit, |it| it.routing];
-    let beside: [fn(&Plan) -> bool; 5] = [
+    let beside: [fn(&Plan) -> bool; 6] = [
         |it| it.mix == Mix::ALL,
         |it| it.prepays,
         |it| it.faults.contains(&Fault::Blackout),
         |it| it.faults.contains(&Fault::PolicyChange),
-        |it| it.faults.contains(&Fault::Upgrade) && it.upgrades_from_level_4,
+        |it| it.faults.contains(&Fault::Upgrade) && it.upgrades_from.0 == 4,
+        |it| it.faults.contains(&Fault::Upgrade) && it.upgrades_from.0 == 5,
     ];
     for (row, has_callers) in callers.iter().enumerate() {
         for (column, has) in beside.iter().enumerate() {

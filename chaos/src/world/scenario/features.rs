@@ -13,7 +13,7 @@ pub(super) fn with_http(plan: &mut Plan) {
 
 pub(super) fn with_upgrade(plan: &mut Plan) {
     plan.faults.insert(Fault::Upgrade);
-    plan.upgrades_from_level_4 = false;
+    plan.upgrades_from = weir_raft::FeatureLevel::CATALOG;
     (plan.follows_providers, plan.prepays, plan.calls_over_http) = (true, true, true);
 }
 
