@@ -43,6 +43,13 @@ impl Replica {
         Ok(format!("{outcomes:?} {:?}", self.0.bookings()))
     }
 
+    /// The `Debug` text of what the leader would now read to act on: a `target`'s notices, and the periods of its next calendar.
+    pub fn chores(&self, target: &str) -> String {
+        let target = TargetName::new(target).ok();
+        let notices = target.and_then(|it| self.0.notices(&it, (0, 100), self.0.now()));
+        format!("{notices:?} {:?}", self.0.calendar_periods())
+    }
+
     /// The snapshot that the release would write now.
     pub fn encode(&self) -> Vec<u8> {
         self.0.encode()
@@ -68,6 +75,10 @@ impl Replica {
     }
 
     pub fn apply(&mut self, _: u64, _: &[u8]) -> Result<String, String> {
+        match *self {}
+    }
+
+    pub fn chores(&self, _: &str) -> String {
         match *self {}
     }
 

@@ -79,7 +79,7 @@ pub(crate) fn play(scenario: &Scenario) -> Log {
         last_adjustment: None,
         workers: Vec::from_iter(scenario.workers.iter().map(|_| Progress::default())),
         leader: Leader::default(),
-        provider: Provider::new(&mut Random::new(scenario.provider_seed)),
+        provider: Provider::new(&mut Random::new(scenario.provider_seed), &scenario.policy),
     };
     fleet.send(Operation::System(SystemOperation::Seed([7; 16])));
     fleet.send(operator::put(scenario.policy.clone()));

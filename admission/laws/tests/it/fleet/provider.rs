@@ -1,11 +1,13 @@
 //! A provider with one limit of its own for each upstream and model, which Weir knows only from its responses.
 
 use crate::random::Random;
-use crate::units::{INPUT, LARGE_CALL, MINUTE, MS, REQUESTS, SECOND, Units, dimension};
+use crate::units::{
+    INPUT, LARGE_CALL, MINUTE, MS, OUTPUT, REQUESTS, SECOND, Units, dimension, index_of,
+};
 use std::collections::BTreeMap;
 use weir_admission::{
-    Certainty, LabelName, LabelValue, Labels, Micros, ProviderCounts, ProviderWindow, Reading,
-    Response, Verdict,
+    Certainty, LabelName, LabelValue, Labels, Micros, Policy, ProviderCounts, ProviderWindow,
+    Reading, Response, Verdict,
 };
 
 pub(super) struct Provider {
@@ -31,13 +33,23 @@ pub(super) struct Trouble {
 }
 
 impl Provider {
-    pub(super) fn new(random: &mut Random) -> Provider {
+    /// A provider whose limit has the dimension and the period of the one that a `policy` describes, if it does.
+    pub(super) fn new(random: &mut Random, policy: &Policy) -> Provider {
         use Certainty::{AtLeast, Stated, Usual};
         use ProviderWindow::{Bucket, Fixed, Sliding};
-        let index = random.pick(&[REQUESTS, INPUT]);
+        let described = policy.provider_limits.first();
+        let (index, per) = described.map_or_else(
+            || {
+                (
+                    random.pick(&[REQUESTS, INPUT, OUTPUT]),
+                    random.pick(&[10 * SECOND, MINUTE]),
+                )
+            },
+            |it| (index_of(&it.dimension), it.per),
+        );
         let limit = Reading {
             dimension: dimension(index),
-            per: random.pick(&[10 * SECOND, MINUTE]),
+            per,
             per_is: random.pick(&[Stated, Stated, Usual, AtLeast]),
             window: random.pick(&[Sliding, Bucket, Fixed]),
             counts: random.pick(&[ProviderCounts::Use, ProviderCounts::Reservation]),
@@ -90,7 +102,7 @@ impl Provider {
             ..self.limit.clone()
         };
         if reading.per_is == Certainty::AtLeast && reset <= 10 * SECOND {
-            reading.per = 10 * SECOND;
+            reading.per = reading.per.min(10 * SECOND);
         }
         (response.readings).extend(self.sends_readings.then_some(reading));
     }

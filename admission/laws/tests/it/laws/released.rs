@@ -2,6 +2,7 @@
 
 use super::{Breach, Verdict, check, ensure};
 use crate::log::Log;
+use crate::units::target;
 use weir_admission::{DecodeError, Rules, State};
 use weir_proto::stored::encode_batch;
 use weir_released::Replica;
@@ -19,6 +20,12 @@ fn decides_as_released(log: &Log) -> Verdict {
         let answers = format!("{:?} {:?}", entry.apply_to(&mut state), state.bookings());
         ensure(answers == expected, at, || {
             format!("the release answers {expected}")
+        })?;
+        let notices = state.notices(&target(), (0, 100), state.now());
+        let expected = released.chores(target().as_str());
+        let chores = format!("{notices:?} {:?}", state.calendar_periods());
+        ensure(chores == expected, at, || {
+            format!("the release reads {expected}")
         })?;
         if nth % SNAPSHOT_EVERY == 0 || nth + 1 == log.entries.len() {
             let snapshot = released.encode();

@@ -144,7 +144,8 @@ impl Account<'_> {
             used = Range::of(0, self.level());
         }
         if self.now() < self.limit.unknown_until || !self.knows_windows() {
-            used = Range::of(0, UNKNOWN as u64);
+            // Refunds may still have taken it below 0.
+            (used.low, used.high) = (used.low.min(0), UNKNOWN);
         }
         used
     }

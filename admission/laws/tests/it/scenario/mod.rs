@@ -3,6 +3,7 @@
 //! A scenario says what everybody means to do. Which operations follow from that depends on the answers of the rules, so it
 //! stays meaningful when parts of it are taken away.
 
+mod focus;
 mod policies;
 mod workers;
 
@@ -11,6 +12,7 @@ pub(crate) use workers::{Call, Ending, Route, Worker};
 
 use crate::random::Random;
 use crate::units::{MS, SECOND};
+use focus::FOCUSES;
 use weir_admission::{Micros, Policy, Rules};
 
 #[derive(Clone, Debug)]
@@ -59,10 +61,11 @@ pub(crate) enum Incident {
     Upgrade,
 }
 
-const INCIDENTS: [Incident; 22] = [
+const INCIDENTS: [Incident; 23] = [
     Incident::Put(Edit::Caps),
     Incident::Put(Edit::Caps),
     Incident::Put(Edit::Names),
+    Incident::Put(Edit::Periods),
     Incident::Put(Edit::Add),
     Incident::Put(Edit::Remove),
     Incident::Put(Edit::Replace),
@@ -88,14 +91,21 @@ impl Scenario {
     /// A scenario that begins under the `first` rules, and is upgraded on its way if the `last` ones are newer.
     pub(crate) fn draw(seed: u64, (first, last): (Rules, Rules)) -> Scenario {
         let mut random = Random::new(seed);
-        let policy = policies::draw(&mut random, first);
-        let lasts = random.pick(&[60, 150, 150, 400]) * SECOND;
-        let workers = workers::draw(&mut random, &policy);
+        let focus = &FOCUSES[(seed % FOCUSES.len() as u64) as usize];
+        let mut policy = policies::draw(&mut random, first, focus.suits);
+        let mut lasts = random.pick(&[60, 150, 150, 400]) * SECOND;
+        let mut workers = workers::draw(&mut random, &policy);
+        if focus.is_fast {
+            policies::speed_up(&mut policy);
+            workers.iter_mut().for_each(Worker::hurry);
+            lasts /= 10;
+        }
         // Few kinds in each scenario, so that one often meets itself and the same others.
         let mut kinds = Vec::from_iter((0..4).map(|_| random.pick(&INCIDENTS)));
         kinds.extend(policy.provider.as_ref().map(|_| Incident::Trouble));
         let count = random.pick(&[0, 2, 6, 16]);
         let mut incidents = Vec::from_iter((0..count).map(|_| random.pick(&kinds)));
+        incidents.extend(focus.incidents.repeat(5));
         incidents.extend((first != last).then_some(Incident::Upgrade));
         let events = incidents.into_iter().map(|incident| Event {
             at: random.within(1..=lasts),

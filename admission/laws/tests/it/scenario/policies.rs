@@ -24,6 +24,8 @@ pub(crate) enum Edit {
     Caps,
     /// Each limit gets another name, with the same stem before a `-`.
     Names,
+    /// Some scoped limits get another period, and keep their names.
+    Periods,
     Add,
     Remove,
     /// A limit gets another kind, period or scope.
@@ -32,7 +34,20 @@ pub(crate) enum Edit {
     Settings,
 }
 
-pub(super) fn draw(random: &mut Random, rules: Rules) -> Policy {
+/// A policy that `suits`, unless the `rules` seem to have none.
+pub(super) fn draw(random: &mut Random, rules: Rules, suits: fn(&Policy) -> bool) -> Policy {
+    let suitable = (0..1_000).map(|_| draw_any(random, rules)).find(suits);
+    suitable.unwrap_or_else(|| draw_any(random, rules))
+}
+
+/// Gives the target's own limits the room for dozens of calls in a second.
+pub(super) fn speed_up(policy: &mut Policy) {
+    for limit in &mut policy.limits {
+        limit.cap *= 5 * limit.per / SECOND;
+    }
+}
+
+fn draw_any(random: &mut Random, rules: Rules) -> Policy {
     let has_accounts = rules.has_accounts() && random.percent(85);
     let is_followed = has_accounts && random.percent(35);
     let is_routed = is_followed && rules.routes_calls() && random.percent(60);
@@ -108,6 +123,15 @@ impl Edit {
                     let names_old = limit.is_quota() && rules.inherits_from_predecessors();
                     limit.inherits = random.maybe(40, &[old]).filter(|_| names_old);
                     limit.begins_empty = false;
+                }
+            }
+            Edit::Periods => {
+                for limit in policy
+                    .scoped_limits
+                    .iter_mut()
+                    .filter(|it| it.per.is_some())
+                {
+                    random.vary(&mut limit.per, 70, &PERIODS.map(Some));
                 }
             }
             Edit::Add if is_scoped => {
@@ -346,7 +370,8 @@ fn provider_limits(random: &mut Random) -> Vec<ProviderLimit> {
 
 fn vary_settings(random: &mut Random, policy: &mut Policy, rules: Rules) {
     if random.percent(30) {
-        let weight = |it: &str| (name!(TenantName, it), random.pick(&[50, 100, 200]));
+        let weights = random.pick(&[[50, 100, 200], [1, 2, 3]]);
+        let weight = |it: &str| (name!(TenantName, it), random.pick(&weights));
         policy.tenant_weights = BTreeMap::from(TENANTS.map(weight));
         policy.tenant_weights.pop_last();
     }

@@ -105,14 +105,44 @@ const MISHAPS: [Ending; 19] = [
     Ending::AnswerLost(700 * SECOND),
 ];
 
+/// What the calls of one fleet tend to do. Chances are in percent.
+struct Habits {
+    mishaps: u64,
+    endings: [Ending; 3],
+    deadlines: u64,
+    /// The chance of an upper bound that is far above the use, as with a model's default `max_tokens`.
+    loose_bounds: u64,
+}
+
+impl Worker {
+    /// Lets it make short calls without a pause.
+    pub(super) fn hurry(&mut self) {
+        (self.starts_at, self.rounds) = (self.starts_at / 20, 40 / self.calls.len());
+        for call in &mut self.calls {
+            (call.pause, call.duration) = (call.pause % (5 * MS), call.duration / 100);
+        }
+    }
+}
+
 pub(super) fn draw(random: &mut Random, policy: &Policy) -> Vec<Worker> {
     let tenants = &TENANTS[..random.within(1..=3) as usize];
-    let (wakeable, mishaps) = (random.pick(&[0, 0, 50, 100]), random.pick(&[0, 10, 40]));
+    let wakeable = random.pick(&[0, 0, 50, 100]);
+    let habits = Habits {
+        mishaps: random.pick(&[0, 10, 40]),
+        // Few kinds in each scenario, and the most common ones in many.
+        endings: [
+            random.pick(&MISHAPS),
+            random.pick(&MISHAPS),
+            random.pick(&[Ending::WithoutUsage, Ending::Ungated, Ending::DiesWaiting]),
+        ],
+        deadlines: random.pick(&[0, 8, 40]),
+        loose_bounds: random.pick(&[0, 0, 30]),
+    };
     let count = random.within(2..=9);
     let worker = |_| {
         // A steady stream of small calls is what could starve a large one.
         let is_stream = random.percent(25);
-        let calls = (0..random.within(1..=5)).map(|_| call(random, policy, is_stream, mishaps));
+        let calls = (0..random.within(1..=5)).map(|_| call(random, policy, is_stream, &habits));
         Worker {
             calls: calls.collect(),
             rounds: if is_stream { 30 } else { random.pick(&[1, 4]) },
@@ -120,18 +150,21 @@ pub(super) fn draw(random: &mut Random, policy: &Policy) -> Vec<Worker> {
             priority: random.within(0..=2) as usize,
             starts_at: random.pick(&[0, 0, SECOND, 40 * SECOND]) + random.within(1..=SECOND),
             is_wakeable: random.percent(wakeable),
-            lateness: random.pick(&[0, 200, 200, 3 * MS]),
-            reply_window: random.pick(&[0, 0, 0, 20 * MS, 900 * MS]),
+            lateness: random.pick(&[0, 200, 200, 200, 3 * MS, 300 * MS]),
+            reply_window: random.pick(&[0, 0, 0, 20 * MS, 900 * MS, 3 * SECOND]),
             is_confined: random.percent(15),
         }
     };
     (0..count).map(worker).collect()
 }
 
-/// A call that has a mishap with this chance in percent.
-fn call(random: &mut Random, policy: &Policy, is_small: bool, mishaps: u64) -> Call {
+fn call(random: &mut Random, policy: &Policy, is_small: bool, habits: &Habits) -> Call {
+    let mishaps = habits.mishaps;
     let part = if is_small { 4 } else { 1 };
     let most = random.within(1..=LARGE_CALL[OUTPUT] / part);
+    let bound = random
+        .maybe(habits.loose_bounds, &[100 * most])
+        .unwrap_or(most);
     let route = match random.within(0..=9) {
         _ if policy.upstreams.is_empty() => Route::Unnamed,
         0..=2 => Route::Pinned(random.pick(&UPSTREAMS[..policy.upstreams.len()])),
@@ -151,12 +184,14 @@ fn call(random: &mut Random, policy: &Policy, is_small: bool, mishaps: u64) -> C
         user: random.maybe(80, &USERS),
         route,
         input: random.within(1..=LARGE_CALL[INPUT] / part),
-        output: (random.within(0..=most), random.maybe(60, &[most])),
+        output: (random.within(0..=most), random.maybe(60, &[bound])),
         duration: random.pick(&[50 * MS, 700 * MS, 4 * SECOND]),
-        deadline: random.maybe(8, &[0, SECOND, 30 * SECOND]),
+        deadline: random.maybe(habits.deadlines, &[0, SECOND, 30 * SECOND]),
         prepaid_calls: random.maybe(5, &[2, 8]).unwrap_or(0),
         is_duplicated: random.percent(mishaps / 2),
         is_retry: random.percent(mishaps / 2),
-        ending: random.maybe(mishaps, &MISHAPS).unwrap_or(Ending::Served),
+        ending: random
+            .maybe(mishaps, &habits.endings)
+            .unwrap_or(Ending::Served),
     }
 }
