@@ -232,7 +232,8 @@ impl Group<'_> {
     }
 }
 
-/// True if two replies are equal, but for the words of a rejection and the ignored names. A node chooses those by the policy.
+/// True if two replies are equal, but for the words and the unit of a rejection, and the ignored names. A node takes those from the
+/// policy, and not from the log's outcome.
 fn agree(one: &Reply, other: &Reply) -> bool {
     let without_words = |reply: &Reply| {
         let mut reply = reply.clone();
@@ -240,6 +241,7 @@ fn agree(one: &Reply, other: &Reply) -> bool {
             && let Some(Decision::Rejected(rejected)) = &mut response.decision
         {
             rejected.message.clear();
+            rejected.money = None;
         }
         if let Reply::Release(response) = &mut reply {
             response.ignored = 0;
