@@ -28,7 +28,15 @@ import type { call, Work } from "./support/workflows.ts";
 
 const port = await freePort();
 const address = `127.0.0.1:${port}`;
-const server = start("temporal", ["server", "start-dev", "--headless", "--ip", "127.0.0.1", "--port", String(port)]);
+// A server that stalls while it hands a task straight to a worker loses that task. These send all through the backlog.
+const settings = [
+  "matching.useNewMatcher=false",
+  'matching.backlogNegligibleAge="-1s"',
+  "matching.numTaskqueueReadPartitions=1",
+  "matching.numTaskqueueWritePartitions=1",
+].map((it) => `--dynamic-config-value=${it}`);
+const listening = ["--headless", "--ip", "127.0.0.1", "--port", String(port)];
+const server = start("temporal", ["server", "start-dev", ...listening, ...settings]);
 const logger = new DefaultLogger("ERROR");
 Runtime.install({ logger });
 
