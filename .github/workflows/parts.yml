@@ -109,10 +109,11 @@ jobs:
           PART: ${{ matrix.part }}
         run: |
           # A pipeline would wait for any server that a failed test has left behind.
-          status=0
-          bash "$SCRIPT" "$PART" >"$RUNNER_TEMP/log" 2>&1 || status=$?
-          cat "$RUNNER_TEMP/log"
-          ((status == 0)) || exit "$status"
+          : >"$RUNNER_TEMP/log"
+          bash "$SCRIPT" "$PART" >"$RUNNER_TEMP/log" &
+          script=$!
+          tail --lines=+1 --follow --pid="$script" "$RUNNER_TEMP/log"
+          wait "$script"
           if ! grep --text --quiet --line-regexp '[1-9][0-9]* passed, 0 failed, 0 skipped' <(tail -n 1 "$RUNNER_TEMP/log"); then
               echo "::error::$PART was skipped; run this job again"
               exit 1
