@@ -282,14 +282,11 @@ pub const HOLDING_START: Micros = SECOND;
 /// The wait that is named to a call which fits a fixed window if running calls use less than they were charged. Nobody
 /// knows when those end, and the reset may be weeks away.
 pub const REFUND_WAIT: Micros = 2 * SECOND;
-/// Calls that one call can pass because they are too large for the rest of a fixed window. Each costs its ask a look.
+/// Calls that one call can pass because they are too large for the rest of a fixed window. Its ask examines each of them.
 pub(crate) const PASSED_MAX: u64 = 256;
 /// Blocked calls of one priority that a check looks at while each is too large for the rest of a fixed window. A smaller one
 /// further back gets that rest when its caller asks again.
 pub(crate) const OVERTAKING_CHECKED_MAX: usize = 8;
-/// The asks after which the back-off of a blocked caller has doubled. It then sleeps for a fifth of the time that it has
-/// polled, and reaches [`HOLDING_START`] after 40 asks.
-pub(crate) const ASKS_PER_DOUBLING: u32 = 4;
 /// Slots that one operation frees because their heartbeats have stopped. A whole fleet may have died at once.
 pub const SLOT_LAPSES_PER_OPERATION_MAX: usize = 1_024;
 /// Rounds of the sweep in one tick, so that the grants of a dead fleet are soon booked on a quiet target.

@@ -35,7 +35,7 @@ pub enum Rules {
     /// by patterns, and a changed limit inherits by one rule. A followed limit forgets the use that its provider has reset.
     /// Calls can be routed among upstreams.
     V5,
-    /// Corrections of the order in accounts, of a caller's back-off and of some counts. Nothing new is stored.
+    /// Corrections of the order in accounts and of some counts. Nothing new is stored.
     V6,
 }
 
@@ -463,7 +463,7 @@ impl Rules {
     }
 }
 
-/// Version 6, for capacity that stayed idle and callers that asked too often.
+/// Version 6, for capacity that stayed idle.
 impl Rules {
     /// Smaller calls pass one that is too large for the rest of a fixed window of our own. Before, such a call kept them
     /// from the rest of a budget until its reset, or from credit until a top-up.
@@ -480,12 +480,6 @@ impl Rules {
     /// When the wall clock steps ahead, waiting calls get the earlier reset. Before, only those at a shared limit did, and the
     /// others slept on for up to a minute while new calls passed them.
     pub(crate) const fn follows_clock_steps(self) -> bool {
-        self.includes(Rules::V6)
-    }
-
-    /// The back-off of a blocked caller doubles, and ends before its deadline. Before, it grew by a millisecond with each ask,
-    /// so that a wait of a minute took 350 asks.
-    pub(crate) const fn doubles_backoff(self) -> bool {
         self.includes(Rules::V6)
     }
 }

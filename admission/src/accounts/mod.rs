@@ -15,7 +15,7 @@
 //! each account itself.
 //!
 //! The rest of a fixed window does not grow by waiting. So first calls that are too large for it are passed by those that fit, as
-//! in a scheduler's *backfilling*. They keep their places for the reset or the top-up, and start no later for being passed.
+//! in a scheduler's *backfilling*. They keep their places for the reset or the top-up, but the rest is not saved for them.
 //!
 //! Calls share a queue only if all their later accounts are the same too. Otherwise calls for a model that is used up
 //! would fill their tenant's quota, and keep it from other models. The queues of one account take turns by leaving room

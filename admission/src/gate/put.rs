@@ -10,7 +10,7 @@ use crate::{Calendar, Micros, Policy, Principal, Rules};
 impl Target {
     /// Puts a valid policy of the author `by` in force. Use, tags and places are kept, later charges follow
     /// the new caps, and a hold after a Retry-After ends. `calendar` is the shard's last one with its time, if that is recent.
-    /// A policy that only renames limits changes nothing but their names.
+    /// A policy that only renames limits leaves the queues as they are.
     pub(crate) fn put(
         &mut self,
         now: Time,

@@ -65,7 +65,7 @@ impl Accounts {
         if keeps_turn { ahead } else { with_head }
     }
 
-    /// True if a call fits into the account's fixed windows, and does not delay an `other` one that is too large for them.
+    /// True if a call fits into the account's fixed windows, while an `other` one is too large for them.
     /// In a window that lasts beyond the other call's next chance, it has to leave room for that call.
     fn may_pass(&self, now: Time, waiter: &Waiter<'_>, stop: Stop, other: &Units) -> bool {
         let chance = self.too_large_until(now, waiter.caller, stop, other);

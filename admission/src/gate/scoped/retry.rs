@@ -5,7 +5,7 @@ use crate::Micros;
 use crate::accounts::AccountWait;
 use crate::gate::Target;
 use crate::gate::ask::Ask;
-use crate::limits::{ASKS_PER_DOUBLING, HOLDING_START, RETRY_IN_MIN, WAKE_GRACE};
+use crate::limits::{HOLDING_START, RETRY_IN_MIN, WAKE_GRACE};
 use crate::types::time::Time;
 
 impl Target {
@@ -34,7 +34,9 @@ impl Target {
         };
         // Slots may be kept for calls that wait further on, or held far longer than those of calls that have just failed
         // at once. Polling for them all that time would flood the log.
-        let backoff = self.backoff(ask);
+        let backoff = RETRY_IN_MIN
+            .saturating_mul(ask.id.ask.into())
+            .min(HOLDING_START);
         let least = if longest.is_for_slots {
             backoff.max(later / 2)
         } else {
@@ -44,17 +46,6 @@ impl Target {
         let most = self.return_within(shortest.time, longest.time);
         let most = most.min(self.accounts.sleep_while_rising(wait).unwrap_or(most));
         (sleep.min(most).max(RETRY_IN_MIN), sleep > most)
-    }
-
-    /// The least time between two asks of a caller whose wait is only a guess.
-    fn backoff(&self, ask: &Ask<'_>) -> Micros {
-        let linear = RETRY_IN_MIN.saturating_mul(ask.id.ask.into());
-        if !self.rules.doubles_backoff() {
-            return linear.min(HOLDING_START);
-        }
-        let doubled = 2u64.saturating_pow(ask.id.ask / ASKS_PER_DOUBLING);
-        let most = ask.deadline.map_or(Micros::MAX, |left| left / 2);
-        (RETRY_IN_MIN.saturating_mul(doubled).max(linear)).min(most.min(HOLDING_START))
     }
 
     /// How far a caller backs off that is blocked behind others. Its `wait` assumes that they start on time, and gets no

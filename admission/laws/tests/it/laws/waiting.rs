@@ -16,9 +16,10 @@ use weir_admission::{
 const IDLE_MAX: Micros = 5 * SECOND;
 /// The longest that a caller is told to sleep, and so the longest that its turn can be kept for it.
 const SLEEP_MAX: Micros = MINUTE + IDLE_MAX;
-/// Asks for one call: these at first, and then these for each second that it has waited.
-const ASKS_AT_FIRST: u64 = 40;
-const ASKS_PER_SECOND: u64 = 4;
+/// Asks for one call: these at first, and then these for each second that it has waited. A caller on timers has to poll for a
+/// slot, and sleeps a millisecond longer each time. With longer sleeps it would lose its turns to callers that can be woken.
+const ASKS_AT_FIRST: u64 = 110;
+const ASKS_PER_SECOND: u64 = 5;
 /// How often the room of waiting calls is looked at between entries.
 const LOOK_EVERY: Micros = 500 * MS;
 
@@ -83,7 +84,10 @@ fn room_in(observer: &Observer, limit: &Watched, (ask, caller): (&Admit, &Caller
             return Room::Spent;
         }
         ScopedKind::Fixed if need > left.low => false,
-        ScopedKind::Fixed if !has_enough_for_all && !is_own_window => return Room::Spent,
+        ScopedKind::Fixed if !has_enough_for_all && !is_own_window => match limit.keys.calendar {
+            Some(_) => return Room::Spent,
+            None => false,
+        },
         ScopedKind::Fixed if !has_enough_for_all => return Room::Contested,
         ScopedKind::Fixed => true,
         ScopedKind::Slots => need <= left.low,
