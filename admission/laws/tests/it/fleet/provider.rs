@@ -23,7 +23,7 @@ pub(super) struct Provider {
     trouble: Option<Trouble>,
 }
 
-/// A time in which an upstream serves nothing. So does a provider without upstreams.
+/// A time in which an upstream serves nothing. Without upstreams, it hits all calls.
 pub(super) struct Trouble {
     pub(super) upstream: LabelValue,
     pub(super) until: Micros,

@@ -1,4 +1,4 @@
-//! Combinations of features that have to meet for anything to happen, and that even draws would seldom bring together.
+//! Combinations of features that have to meet for anything to happen, and that uniform draws would seldom bring together.
 
 use super::{Edit, Incident};
 use crate::units::SECOND;

@@ -28,15 +28,20 @@ pub(crate) enum Edit {
     Periods,
     Add,
     Remove,
-    /// A limit gets another kind, period or scope.
+    /// A limit leaves and another one comes, now and then under the same name.
     Replace,
     /// Weights, prices and other keys beside the limits.
     Settings,
 }
 
-/// A policy that `suits`, unless the `rules` seem to have none.
+/// A policy that `suits`, unless older `rules` seem to have none.
 pub(super) fn draw(random: &mut Random, rules: Rules, suits: fn(&Policy) -> bool) -> Policy {
-    let suitable = (0..1_000).map(|_| draw_any(random, rules)).find(suits);
+    let tries = if rules.is_newest() { 100_000 } else { 1_000 };
+    let suitable = (0..tries).map(|_| draw_any(random, rules)).find(suits);
+    assert!(
+        suitable.is_some() || !rules.is_newest(),
+        "no policy suits a focus"
+    );
     suitable.unwrap_or_else(|| draw_any(random, rules))
 }
 
