@@ -152,6 +152,9 @@ pub const HEADROOM_MEMORY_MIN: Micros = 10 * SECOND;
 pub const HEADROOM_AUTO_PART: u64 = 200;
 /// Longest `retry_in`.
 pub const RETRY_IN_MAX: Micros = 60 * SECOND;
+/// The longest sleep of a caller for which an account keeps slots or a rate. Nobody can tell a sleeper that a refund or a higher cap has
+/// brought its room early, so that room stays unused for up to this long.
+pub(crate) const AWAITED_SLEEP_MAX: Micros = 4 * SECOND;
 /// A caller that will be woken also returns unprompted, after twice the expected wait plus this.
 pub const WAKE_GRACE: Micros = SECOND;
 /// Waits longer than the horizon by more than this use wakes; shorter ones only a timer.

@@ -35,7 +35,7 @@ pub enum Rules {
     /// by patterns, and a changed limit inherits by one rule. A followed limit forgets the use that its provider has reset.
     /// Calls can be routed among upstreams.
     V5,
-    /// Corrections of the order in accounts and of some counts. Nothing new is stored.
+    /// Corrections of the order in accounts and of some counts.
     V6,
 }
 
@@ -477,6 +477,18 @@ impl Rules {
         self.includes(Rules::V6)
     }
 
+    /// A caller sleeps only for seconds while an account keeps slots or a rate for it. Before, room that came early could stay
+    /// unused for a minute.
+    pub(crate) const fn bounds_awaited_sleep(self) -> bool {
+        self.includes(Rules::V6)
+    }
+
+    /// A shared account allows for a waiting call's estimate as it does in an ask. Before, it could keep room in the call's other
+    /// accounts, and wake its caller again and again, although each ask was deferred.
+    pub(crate) const fn checks_with_estimates(self) -> bool {
+        self.includes(Rules::V6)
+    }
+
     /// When the wall clock steps ahead, waiting calls get the earlier reset. Before, only those at a shared limit did, and the
     /// others slept on for up to a minute while new calls passed them.
     pub(crate) const fn follows_clock_steps(self) -> bool {
@@ -489,6 +501,12 @@ impl Rules {
     /// A policy that only renames limits leaves the queues as they are. Before, it made the account queues anew, which forgot
     /// whose turn it was.
     pub(crate) const fn keeps_turns_through_renaming(self) -> bool {
+        self.includes(Rules::V6)
+    }
+
+    /// A limit that a rollback brings back inherits only use that it can have missed, and a notice does not let a tenant keep
+    /// a raised cap of credit. Before, a budget for all tenants could return with twice its use.
+    pub(crate) const fn undoes_rollbacks(self) -> bool {
         self.includes(Rules::V6)
     }
 

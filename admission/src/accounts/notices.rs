@@ -241,10 +241,12 @@ impl Accounts {
                 let marks = new(&it);
                 (marks != it.marks()).then_some((it.tracked.id, it.terms, marks))
             });
-        for (id, terms, marks) in Vec::from_iter(changes) {
+        for (id, mut terms, marks) in Vec::from_iter(changes) {
             let tracked = self.setup.limits.iter_mut().find(|it| it.id == id);
             if let Some((tracked, kept)) = tracked.zip(self.table.kept_mut(key, id)) {
                 tracked.roll(now);
+                // Only a charge or an adjustment lets a tenant keep a raised cap of credit.
+                terms.keeps_start &= !self.rules.undoes_rollbacks();
                 let gauge = kept.advance(now, tracked, terms);
                 *kept.marks_mut(&gauge) = marks;
             }

@@ -3,7 +3,7 @@
 use super::counter::product;
 use super::{Accounts, Caller, Debits, QueueId, Stop};
 use crate::encoding::codec::canonical;
-use crate::estimate::{Bounds, Charge, Holding};
+use crate::estimate::{Bounds, Charge, Holding, Uncertain};
 use crate::limits::PROVIDER_CREDIT_NS;
 use crate::queue::ticket::{Place, Presence, Ticket};
 use crate::queue::{Ending, Member, QueueKey, Tag};
@@ -34,6 +34,12 @@ pub(crate) struct AccountPositions {
     pub(crate) is_shed: bool,
     /// `None` unless the call is routed. Its label `provider` then names the upstream at which it waits.
     pub(crate) routed: Option<Box<Routed>>,
+    /// True if the call has passed some accounts, and is too large for the rest of a budget in the next one. It keeps its places
+    /// in them, but they keep no room for it, so that smaller calls get to that rest.
+    pub(crate) stands_aside: bool,
+    /// The estimated part of the call's cost, while a shared account blocks it. Such an account asks for more room than the
+    /// cost, so without this the call would seem to fit, and its caller be woken in vain.
+    pub(crate) uncertain: Option<Box<Uncertain>>,
 }
 
 /// What is needed to choose a waiting call's upstream again while its caller is away.
@@ -67,7 +73,7 @@ canonical!(AccountPositions {
     digest,
     places,
     is_blocked,
-    is_shed; V5: routed
+    is_shed; V5: routed; V6: stands_aside, uncertain
 });
 canonical!(Routed {
     routing,

@@ -403,6 +403,16 @@ impl ProviderAccountState {
         self.each_limit(setup, |limit, context| limit.follow_policy(now, context));
     }
 
+    /// Gives the account's limits the names that they have in the policy.
+    pub(super) fn follow_names(&mut self, setup: &Setup) {
+        for known in setup.known_of(&self.name) {
+            if let Some(limit) = (self.limits.iter_mut()).find(|it| is_same(&it.known, &known)) {
+                limit.meter.meters.rename([&known.name]);
+                limit.known = known;
+            }
+        }
+    }
+
     /// Adds a limit with the settings `known`, whose cap begins at `start` and then follows the responses. It inherits
     /// the recent use of the account's limit with the longest period in the same dimension, if there is one.
     pub(super) fn add_limit(

@@ -304,6 +304,13 @@ impl Providers {
         }
     }
 
+    /// Like [`Providers::follow_policy`], for a policy whose limits have only got other names.
+    pub(crate) fn follow_names(&mut self) {
+        if let Some(setup) = &self.following.0 {
+            (self.accounts.iter_mut()).for_each(|account| account.follow_names(setup));
+        }
+    }
+
     /// On an operator's request, ends the holds (pauses) of all accounts, and forgets the used-up limits that are known
     /// only from responses. Returns the key of each account that has changed, with the time that was left of its hold.
     pub(crate) fn resume(&mut self, now: Time) -> Vec<(AccountKey, Micros)> {

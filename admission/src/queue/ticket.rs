@@ -2,6 +2,7 @@
 
 use crate::accounts::AccountPositions;
 use crate::encoding::codec::{canonical, canonical_tags};
+use crate::estimate::Charge;
 use crate::queue::Tag;
 use crate::types::time::Time;
 use crate::types::units::{Share, Units};
@@ -36,6 +37,14 @@ pub(crate) struct Ticket {
 }
 
 impl Ticket {
+    /// The charge by which the accounts judge whether the call fits.
+    pub(crate) fn charge(&self) -> Charge {
+        Charge {
+            uncertain: self.positions.as_ref().and_then(|it| it.uncertain.clone()),
+            ..Charge::exact(self.units)
+        }
+    }
+
     /// True if the call waits for an account. Its tag then means nothing: it has no place in the target's queue.
     pub(crate) fn is_blocked(&self) -> bool {
         self.positions

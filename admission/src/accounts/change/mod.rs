@@ -119,7 +119,12 @@ impl Accounts {
             {
                 tracked.set_clocks(now, calendar, false);
             }
-            let others = others.unwrap_or(0).saturating_add(lost);
+            let mut others = others.unwrap_or(0).saturating_add(lost);
+            if !is_new && !was_in_force && self.rules.undoes_rollbacks() {
+                // Until it left, it has counted the same calls as the others.
+                let own = tracked.used(now, self.table.get(shared_account(*scope)));
+                others = others.saturating_sub(own);
+            }
             self.inherit(now, (&mut tracked, limit.cap), &replaced, others);
             for other in overlapping() {
                 self.keep_closed(now, &mut tracked, other.spent_until);
@@ -148,8 +153,7 @@ impl Accounts {
             }
         }
         self.derive(policy, dimensions);
-        // A provider's limits have the names of the policy's.
-        self.providers.follow_policy(now);
+        self.providers.follow_names();
         self.begin_review(now, (former, policy));
         // An operator's cap that was dormant may hold under the new name.
         self.queues.check_all(now);

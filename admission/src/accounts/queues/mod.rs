@@ -47,11 +47,14 @@ pub(crate) enum Standing {
 pub(super) type Precedence = (Rank, u64);
 
 /// The first call of an account queue, as its precedence and its cost. The account's other queues leave room for it if
-/// it goes before their calls. A queue has no head while it waits for a later account: see [`Head::among`].
+/// it goes before their calls, unless the queue waits for a later account: see [`Head::among`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Head {
     precedence: Precedence,
     units: Units,
+    /// True if the other queues leave no room for it. Its own queue's calls still take its precedence: if they lost that by
+    /// getting stuck, they would go back and forth for ever.
+    is_stuck: bool,
 }
 
 /// The queue of the calls that wait for one account and have to pass the same accounts after it.
@@ -122,7 +125,7 @@ pub(crate) struct Queues {
 }
 
 stored_fields!(Queues { by_id, shed });
-canonical!(Head { precedence, units });
+canonical!(Head { precedence, units; V6: is_stuck });
 canonical!(AccountQueue {
     account,
     order,
@@ -140,12 +143,14 @@ impl Record for AccountQueue {
 }
 
 impl AccountQueue {
+    /// The head for which the account's other queues leave room.
+    fn claim(&self) -> Option<&Head> {
+        self.head.as_ref().filter(|head| !head.is_stuck)
+    }
+
     fn listing(&self, id: QueueId) -> (Precedence, QueueId) {
-        (
-            self.head
-                .map_or((Rank::NONE, u64::MAX), |head| head.precedence),
-            id,
-        )
+        let last = (Rank::NONE, u64::MAX);
+        (self.claim().map_or(last, |head| head.precedence), id)
     }
 }
 
@@ -161,8 +166,9 @@ pub(crate) struct Listed<'a> {
 
 impl Listed<'_> {
     /// How the call counts in the account queue `queue` if its caller has this `presence`: whether it fits there, and
-    /// its presence there. A call that fits counts as active even while its caller sleeps. The standing is `None` for a
-    /// lapsed ticket, and for a sleeping one that is blocked there.
+    /// its presence there. A call that fits counts as active even while its caller sleeps, and as lapsed if it
+    /// [stands aside](AccountPositions::stands_aside). The standing is `None` for a lapsed ticket, and for a sleeping one that is
+    /// blocked there.
     fn within(&self, queue: QueueId, presence: Presence) -> (Option<Standing>, Presence) {
         let is_blocked = self
             .positions
@@ -170,6 +176,7 @@ impl Listed<'_> {
             .is_some_and(|stop| stop.queue == queue);
         match (presence, is_blocked) {
             (Presence::Lapsed, _) | (Presence::Sleeping, true) => (None, presence),
+            (_, false) if self.positions.stands_aside => (None, Presence::Lapsed),
             (Presence::Active, true) => (Some(Standing::Blocked), presence),
             (Presence::Awaited, true) => (Some(Standing::Awaited), Presence::Active),
             (Presence::Active | Presence::Sleeping | Presence::Awaited, false) => {
@@ -232,7 +239,7 @@ impl Queues {
     /// The cost of the foremost head (first call) among an account's queues; `None` if none has a head.
     pub(super) fn first_head(&self, account: AccountKey) -> Option<Units> {
         let (_, id) = self.by_account.get(&account)?.queues.first()?;
-        Some(self.by_id.get(*id)?.head?.units)
+        Some(self.by_id.get(*id)?.claim()?.units)
     }
 
     /// The cost for which a call must leave room in the account `stop.account`: that of the foremost head (first call)
@@ -253,7 +260,7 @@ impl Queues {
         let (_, id) = siblings
             .range(..(before, 0))
             .find(|(_, id)| *id != stop.queue)?;
-        self.by_id.get(*id)?.head.as_ref().map(|head| &head.units)
+        self.by_id.get(*id)?.claim().map(|head| &head.units)
     }
 
     /// The keys of the calls that count against the target's `queue_max`, by the rank of their priority and their
@@ -388,7 +395,7 @@ impl Head {
     /// Chooses the head of the account queue `id`, the call for which other queues leave room, from the `first` calls
     /// of its priorities: strict priorities first, then the oldest.
     ///
-    /// A queue with a call that is blocked at a later account could not use the room, and has no head. But a call that has
+    /// A queue with a call that is blocked at a later account could not use the room, and claims none. But a call that has
     /// passed all accounts may be what blocks it, and would lose the queue its turn by using it. So that one stands in.
     pub(crate) fn among<'a, Calls: Iterator<Item = Listed<'a>>>(
         policy: &Policy,
@@ -405,17 +412,15 @@ impl Head {
                 && first().any(is_stuck)
         };
         let call = if !is_stuck(foremost) && !is_behind_stuck() {
-            foremost
-        } else if rules.keeps_turns_of_moving_queues() {
-            first()
-                .filter(|it| !it.positions.is_blocked)
-                .min_by_key(of)?
+            Some(foremost)
         } else {
-            return None;
+            let moving = first().filter(|it| !it.positions.is_blocked);
+            (moving.min_by_key(of)).filter(|_| rules.keeps_turns_of_moving_queues())
         };
-        Some(Head {
+        (call.is_some() || rules.frees_room_of_stuck_queues()).then(|| Head {
             precedence: of(&foremost),
-            units: call.ticket.units,
+            units: call.unwrap_or(foremost).ticket.units,
+            is_stuck: call.is_none(),
         })
     }
 }

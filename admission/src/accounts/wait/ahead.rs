@@ -8,7 +8,7 @@ use crate::queue::order::Sums;
 use crate::queue::ticket::Place;
 use crate::types::time::Time;
 use crate::types::units::{Units, at};
-use crate::{Micros, ScopedKind};
+use crate::{Micros, Policy, ScopedKind};
 
 /// What one fixed window would have left if all running calls were refunded. Waiting does not add to it before the reset.
 struct Rest {
@@ -85,7 +85,7 @@ impl Accounts {
     ///
     /// A provider's window is not among them. Calls that start just before its reset count in the next window too, so those
     /// that pass a large call could keep it from every window.
-    pub(in crate::accounts) fn too_large_until(
+    pub(crate) fn too_large_until(
         &self,
         now: Time,
         caller: Caller<'_>,
@@ -193,6 +193,18 @@ impl Accounts {
             }
         }
         self.time_to_free(waiter, stop)
+    }
+
+    /// True if the room that the account `stop.account` keeps for a sleeper may be lost to all other calls meanwhile. That holds
+    /// for slots, and for a rate once the sleeper's start `is_near`. What a fixed window keeps is still there afterwards.
+    pub(crate) fn loses_kept_room(&self, policy: &Policy, stop: Stop, is_near: bool) -> bool {
+        let mut limits = self.enforced(policy, stop);
+        (stop.is_providers() && is_near)
+            || limits.any(|(.., limit)| match limit.kind {
+                ScopedKind::Slots => true,
+                ScopedKind::Sliding | ScopedKind::Bucket => is_near,
+                ScopedKind::Fixed => false,
+            })
     }
 
     /// The longest time, in microseconds, that any limit of the account `stop.account` or of the whole target takes to

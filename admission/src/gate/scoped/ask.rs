@@ -118,13 +118,7 @@ impl Target {
         back: Return,
     ) -> Appointment {
         let building = || match progress.blocked {
-            Some((_, wait)) => {
-                let ticket = self.calls.ticket(call.key);
-                let positions = ticket.and_then(|it| it.positions.as_deref());
-                let waiter = call.waiter(self.policies.settings());
-                self.accounts
-                    .awaited_for(now, &waiter, wait.stop, positions)
-            }
+            Some((_, wait)) => self.awaited_for(now, call, &wait),
             None => self.meters.time_to_free(call.claim.charge.certain()),
         };
         let appointment = self.appointment_of(now, ask, call.claim, back, building);
@@ -231,7 +225,10 @@ impl Target {
                     .map_or(0, |it| it.shortest.time)
                     .max(target_wait.expected);
                 let backoff_max = self.backoff_max(now, call, &wait, later);
-                let (retry_in, is_early) = self.retry_blocked(&wait, later, backoff_max, ask);
+                let (mut retry_in, is_early) = self.retry_blocked(&wait, later, backoff_max, ask);
+                if !ask.wake && call.claim.waited {
+                    retry_in = self.shorten_if_awaited(now, call, &wait, retry_in);
+                }
                 (
                     self.deferred_by(now, ask, progress, &target_wait, retry_in),
                     is_early,

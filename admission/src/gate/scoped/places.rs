@@ -6,7 +6,6 @@ use crate::accounts::{
     Waiter,
 };
 use crate::calls::{AdmissionKey, AdmissionState};
-use crate::estimate::Charge;
 use crate::gate::Target;
 use crate::gate::ask::Claim;
 use crate::gate::waiting::Appointment;
@@ -31,6 +30,14 @@ pub(super) struct Progress {
     pub(super) full: Option<(QueueMax, Micros)>,
     /// The call's first possible start, if no account blocks it.
     pub(super) start: Time,
+}
+
+/// What the check of an account queue has found to do with a call.
+enum Move {
+    /// It has come to fit into the account, or no longer fits.
+    Reroute(AdmissionKey),
+    /// It has become too large for the rest of a budget, or no longer is.
+    StandAside(AdmissionKey, bool),
 }
 
 impl Target {
@@ -103,8 +110,21 @@ impl Target {
         let stops = blocked_at
             .and_then(|at| call.route.stops.get(..=at))
             .unwrap_or(&call.route.stops);
+        let stands_aside = match stops {
+            [_, .., last] if blocked_at.is_some() => {
+                let Waiter { caller, charge, .. } = call.waiter(self.policies.settings());
+                let until = (self.accounts).too_large_until(now, caller, *last, &charge.units);
+                until.is_some()
+            }
+            _ => false,
+        };
+        let keeps_estimate = blocked_at.and(stops.last()).is_some_and(|it| it.is_shared)
+            && self.rules.checks_with_estimates();
+        let uncertain = (call.claim.charge.uncertain.as_ref()).filter(|_| keeps_estimate);
         let is_same = |positions: &AccountPositions| {
             positions.is_blocked == blocked_at.is_some()
+                && positions.stands_aside == stands_aside
+                && positions.uncertain.as_ref() == uncertain
                 && positions.labels == call.route.labels
                 && positions.routed == call.route.routed
                 && positions.places.iter().map(|place| &place.stop).eq(stops)
@@ -130,6 +150,8 @@ impl Target {
             is_blocked: blocked_at.is_some(),
             is_shed: false,
             routed: call.route.routed.clone(),
+            stands_aside,
+            uncertain: uncertain.cloned(),
         };
         self.add_ticket(
             now,
@@ -195,6 +217,8 @@ impl Target {
                 is_blocked: false,
                 is_shed: false,
                 routed: None,
+                stands_aside: false,
+                uncertain: None,
             })
         })
     }
@@ -224,7 +248,7 @@ impl Target {
         let route = self.accounts.route(&tenant, &priority, labels);
         let claim = Claim {
             place: self.place_of(member, Some(ticket)),
-            charge: Charge::exact(ticket.units),
+            charge: ticket.charge(),
             share: ticket.share,
             waited: true,
         };
@@ -306,7 +330,8 @@ impl Target {
     /// Moves one call of a queue, which then stays due, or else says when to check it next.
     fn balance_queue(&mut self, now: Time, id: QueueId) {
         match self.next_move(now, id) {
-            Ok(key) => {
+            Ok(Move::StandAside(key, stands_aside)) => self.stand_aside(now, key, stands_aside),
+            Ok(Move::Reroute(key)) => {
                 let positions = self
                     .calls
                     .ticket(key)
@@ -328,12 +353,22 @@ impl Target {
         }
     }
 
+    /// Sets whether a blocked call [stands aside](AccountPositions::stands_aside), and leaves it its places.
+    fn stand_aside(&mut self, now: Time, key: AdmissionKey, stands_aside: bool) {
+        let ticket = self.set_state(now, key, AdmissionState::Inactive);
+        if let Some((mut ticket, admission)) = ticket.zip(self.calls.get(key)) {
+            let queue = admission.queue;
+            (ticket.positions.iter_mut()).for_each(|it| it.stands_aside = stands_aside);
+            self.add_ticket(now, key, queue, *ticket);
+        }
+    }
+
     /// The last eligible call of a priority if it no longer fits, or the first blocked one that is not too large if it does.
     /// Without either, the time at which a blocked one will; `None` if that takes a release.
-    fn next_move(&self, now: Time, id: QueueId) -> Result<AdmissionKey, Option<Time>> {
+    fn next_move(&self, now: Time, id: QueueId) -> Result<Move, Option<Time>> {
         let queues = self.accounts.queues();
         if let Some(last) = self.overdrawing(now, id) {
-            return Ok(last);
+            return Ok(Move::Reroute(last));
         }
         let mut check_at = None;
         for blocked in queues.blocked_in(id) {
@@ -343,7 +378,12 @@ impl Target {
                 };
                 let delay = wait.until_passing(self.fair_queue.returns().are_punctual());
                 if delay.until_grant == 0 {
-                    return Ok(key);
+                    return Ok(Move::Reroute(key));
+                }
+                let positions = (self.calls.ticket(key)).and_then(|it| it.positions.as_deref());
+                let has_passed = positions.filter(|it| it.places.len() > 1);
+                if has_passed.is_some_and(|it| it.stands_aside != wait.is_too_large) {
+                    return Ok(Move::StandAside(key, wait.is_too_large));
                 }
                 let at = (!delay.is_for_slots).then(|| now.after(delay.until_grant));
                 check_at = at.into_iter().chain(check_at).min();
@@ -377,7 +417,7 @@ impl Target {
                 priority: record.priority(),
             },
             serial: ticket.place.serial,
-            charge: &Charge::exact(ticket.units),
+            charge: &ticket.charge(),
             share: ticket.share,
             holding: record.holding(),
         };

@@ -2,10 +2,10 @@
 
 use super::Call;
 use crate::Micros;
-use crate::accounts::AccountWait;
+use crate::accounts::{AccountWait, Stop};
 use crate::gate::Target;
 use crate::gate::ask::Ask;
-use crate::limits::{HOLDING_START, RETRY_IN_MIN, WAKE_GRACE};
+use crate::limits::{AWAITED_SLEEP_MAX, HOLDING_START, RETRY_IN_MIN, WAKE_GRACE};
 use crate::types::time::Time;
 
 impl Target {
@@ -76,6 +76,37 @@ impl Target {
             return held.max(self.lapse());
         }
         held
+    }
+
+    /// For how long before a sleeper is due the account that blocks it keeps room for it.
+    pub(super) fn awaited_for(&self, now: Time, call: &Call<'_>, wait: &AccountWait) -> Micros {
+        let positions = (self.calls.ticket(call.key)).and_then(|it| it.positions.as_deref());
+        let waiter = call.waiter(self.policies.settings());
+        (self.accounts).awaited_for(now, &waiter, wait.stop, positions)
+    }
+
+    /// Cuts a `sleep` to [`AWAITED_SLEEP_MAX`] if an account could lose more of its capacity by keeping room for the call.
+    pub(super) fn shorten_if_awaited(
+        &self,
+        now: Time,
+        call: &Call<'_>,
+        wait: &AccountWait,
+        sleep: Micros,
+    ) -> Micros {
+        if sleep <= AWAITED_SLEEP_MAX || !self.rules.bounds_awaited_sleep() {
+            return sleep;
+        }
+        let building = self.awaited_for(now, call, wait);
+        let is_near = wait.shortest.time.saturating_sub(building) < sleep;
+        // The accounts that the call has passed keep room for it too.
+        let passed = call.route.stops.iter().take_while(|it| **it != wait.stop);
+        let policy = self.policies.settings();
+        let loses = |stop: &Stop| self.accounts.loses_kept_room(policy, *stop, is_near);
+        if building > AWAITED_SLEEP_MAX && passed.chain([&wait.stop]).any(loses) {
+            AWAITED_SLEEP_MAX
+        } else {
+            sleep
+        }
     }
 
     fn expected(&self, shortest: Micros, longest: Micros) -> Micros {

@@ -8,7 +8,7 @@
 //!   its ticket, and so its place among those of its tenant. A shared rate keeps the longer of the two policies' margins.
 
 use super::books::all_callers;
-use super::{NEWEST, Verdict, check_except, ensure, seeds};
+use super::{NEWEST, Verdict, check, ensure, seeds};
 use crate::fleet::put;
 use crate::log::{Entry, Log, brief, seconds};
 use crate::random::Random;
@@ -285,11 +285,11 @@ fn changes_nothing(log: &Log, disturbance: Disturbance, compared: &Cell<usize>) 
     Ok(())
 }
 
-fn is_harmless(disturbance: Disturbance, usual_seeds: u64, known: &[u64]) {
+fn is_harmless(disturbance: Disturbance, usual_seeds: u64) {
     /// Scenarios in which an exception applies end early, but they must not be nearly all.
     const COMPARED_PER_SEED_MIN: usize = 75;
     let (compared, seeds) = (Cell::new(0), seeds(usual_seeds).len());
-    check_except(known, usual_seeds, NEWEST, |log| {
+    check(usual_seeds, NEWEST, |log| {
         changes_nothing(log, disturbance, &compared)
     });
     let is_enough = compared.get() >= seeds * COMPARED_PER_SEED_MIN;
@@ -301,22 +301,20 @@ fn is_harmless(disturbance: Disturbance, usual_seeds: u64, known: &[u64]) {
 
 #[test]
 fn a_sweep_changes_no_balance_and_no_turn() {
-    // In 85, a sweep during a provider's hold decides which of a tenant's queues gets its next slot.
-    is_harmless(Disturbance::Sweep, 300, &[85]);
+    is_harmless(Disturbance::Sweep, 300);
 }
 
 #[test]
 fn a_rejected_ask_changes_no_balance_and_no_turn() {
-    is_harmless(Disturbance::RejectedAsk, 200, &[]);
+    is_harmless(Disturbance::RejectedAsk, 200);
 }
 
 #[test]
 fn a_renaming_changes_no_balance_and_no_turn() {
-    // In 159, a followed limit's pacer is rounded anew, which moves a start by a microsecond.
-    is_harmless(Disturbance::Renaming, 300, &[159]);
+    is_harmless(Disturbance::Renaming, 300);
 }
 
 #[test]
 fn a_rollback_changes_no_balance_and_no_place() {
-    is_harmless(Disturbance::Rollback, 300, &[]);
+    is_harmless(Disturbance::Rollback, 300);
 }

@@ -49,25 +49,9 @@ pub(crate) fn seeds(usual: u64) -> Vec<u64> {
 
 /// Fails unless a `law` holds in the scenario of each seed, under these first and last `rules`.
 fn check(usual_seeds: u64, rules: (Rules, Rules), law: impl Fn(&Log) -> Verdict) {
-    check_except(&[], usual_seeds, rules, law);
-}
-
-/// The same for a law that the rules are `known` to break in some seeds. Those have to fail, so that a mend shortens the list.
-/// With `LAW_SEEDS` there is no exception, which shows their logs.
-fn check_except(
-    known: &[u64],
-    usual_seeds: u64,
-    rules: (Rules, Rules),
-    law: impl Fn(&Log) -> Verdict,
-) {
     let breach = |scenario: &Scenario| law(&play(scenario)).err();
     let mut failed = seeds(usual_seeds);
     failed.retain(|seed| breach(&Scenario::draw(*seed, rules)).is_some());
-    if std::env::var_os("LAW_SEEDS").is_none() {
-        let mended = known.iter().find(|it| !failed.contains(it));
-        assert_eq!(mended, None, "this seed keeps the law now");
-        failed.retain(|it| !known.contains(it));
-    }
     let Some(seed) = failed.first() else {
         return;
     };

@@ -2,7 +2,7 @@
 //!
 //! All three depend on when a call *has room*: each of its limits could take it now, and none is saving up for another call.
 
-use super::{NEWEST, Verdict, check, check_except, ensure};
+use super::{NEWEST, Verdict, check, ensure};
 use crate::log::{Log, seconds};
 use crate::observer::{AttemptKey, Caller, Observer, Waiter, Watched};
 use crate::units::{MINUTE, MS, SECOND};
@@ -325,9 +325,7 @@ fn a_call_starts_after_a_bounded_number_of_asks() {
 
 #[test]
 fn no_capacity_stays_idle_while_a_caller_could_use_it() {
-    // In 177, a call that is too large for a budget keeps the only room of an earlier account from a smaller call.
-    // In 304, a higher cap lets a sleeper fit, and the only slot is kept for it until it wakes.
-    check_except(&[177, 304], 320, NEWEST, |log| {
+    check(320, NEWEST, |log| {
         watch(log, |observer, waiter, spell| {
             lasts_at_most(
                 IDLE_MAX,

@@ -11,6 +11,8 @@ use weir_admission::{
 
 /// The most by which a start counts longer than a period: for the reply window, the send spread and the clocks.
 const MARGIN: Micros = 3 * SECOND / 2;
+/// The longest margin of a scenario's policy, without the longer reply windows that callers ask for.
+const POLICY_MARGIN_MAX: Micros = SECOND / 2;
 /// More than any account of a scenario can use.
 const UNKNOWN: i64 = 1 << 50;
 
@@ -155,6 +157,9 @@ impl Account<'_> {
         let (per, index) = (self.limit.keys.per.unwrap(), self.limit.index());
         let cap = self.cap().low.max(1) as u64;
         let margin = MARGIN * u64::from(self.limit.is_paced());
+        // Calls that start within a policy's margin may arrive together, so a shallower bucket spaces them further apart.
+        let burst = self.limit.keys.burst.filter(|_| margin > 0).unwrap_or(per);
+        let spacing = POLICY_MARGIN_MAX.div_ceil(burst.max(1));
         // The whole cost may be taken at the start, and again when the use becomes known.
         let mut takes = Vec::from_iter(self.charges().flat_map(|it| {
             let times = [
@@ -164,7 +169,7 @@ impl Account<'_> {
             times
                 .into_iter()
                 .flatten()
-                .map(|at| (at + margin, it.most[index]))
+                .map(|at| (at + margin, it.most[index] * spacing))
         }));
         takes.sort_unstable();
         let take = |full_at: Micros, (at, units): (Micros, u64)| {
