@@ -152,8 +152,8 @@ pub const HEADROOM_MEMORY_MIN: Micros = 10 * SECOND;
 pub const HEADROOM_AUTO_PART: u64 = 200;
 /// Longest `retry_in`.
 pub const RETRY_IN_MAX: Micros = 60 * SECOND;
-/// The longest sleep of a caller for which an account keeps slots or a rate. Nobody can tell a sleeper that a refund or a higher cap has
-/// brought its room early, so that room stays unused for up to this long.
+/// The longest sleep of a caller that has waited before, if an account would keep slots or a rate for it for longer. Nobody can tell a
+/// sleeper that a refund or a higher cap has brought its room early, so that room stays unused until it asks.
 pub(crate) const AWAITED_SLEEP_MAX: Micros = 4 * SECOND;
 /// A caller that will be woken also returns unprompted, after twice the expected wait plus this.
 pub const WAKE_GRACE: Micros = SECOND;

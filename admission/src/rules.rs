@@ -483,6 +483,11 @@ impl Rules {
         self.includes(Rules::V6)
     }
 
+    /// A caller that an account blocks is told to return before its deadline. Before, it could back off beyond that.
+    pub(crate) const fn backs_off_within_deadlines(self) -> bool {
+        self.includes(Rules::V6)
+    }
+
     /// A shared account allows for a waiting call's estimate as it does in an ask. Before, it could keep room in the call's other
     /// accounts, and wake its caller again and again, although each ask was deferred.
     pub(crate) const fn checks_with_estimates(self) -> bool {

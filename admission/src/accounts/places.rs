@@ -34,8 +34,8 @@ pub(crate) struct AccountPositions {
     pub(crate) is_shed: bool,
     /// `None` unless the call is routed. Its label `provider` then names the upstream at which it waits.
     pub(crate) routed: Option<Box<Routed>>,
-    /// True if the call has passed some accounts, and is too large for the rest of a budget in the next one. It keeps its places
-    /// in them, but they keep no room for it, so that smaller calls get to that rest.
+    /// True if the call has passed some accounts, and was found too large for the rest of a budget in the next one. Until it passes
+    /// that too, it keeps its places in them, but they keep no room for it, so that smaller calls get to that rest.
     pub(crate) stands_aside: bool,
     /// The estimated part of the call's cost, while a shared account blocks it. Such an account asks for more room than the
     /// cost, so without this the call would seem to fit, and its caller be woken in vain.
@@ -111,6 +111,19 @@ impl AccountPositions {
             .last()
             .filter(|_| self.is_blocked)
             .map(|place| place.stop)
+    }
+
+    /// The account at which the call [stands aside](AccountPositions::stands_aside), if it does.
+    pub(crate) fn aside_at(&self) -> Option<Stop> {
+        self.blocked_at().filter(|_| self.stands_aside)
+    }
+
+    /// True if the call is its own tenant's backlog, and not the target's. Standing aside lets any number of calls through a tenant's
+    /// accounts, so it must not make them the target's.
+    pub(crate) fn waits_for_own(&self) -> bool {
+        let mut stops = self.places.iter().map(|it| it.stop);
+        self.blocked_at().is_some_and(|it| !it.is_shared)
+            || (self.stands_aside && stops.any(|it| !it.is_shared))
     }
 
     /// The index of the call's place for the account `stop.account`, in whichever of its queues.

@@ -73,14 +73,8 @@ impl Accounts {
         };
         let scopes = self.setup.put_scopes(policy);
         let in_force = self.setup.limits.drain(..).map(|limit| (None, limit));
-        let mut old: Unclaimed = in_force
-            .chain(
-                self.setup
-                    .retired
-                    .drain(..)
-                    .map(|(until, it)| (Some(until), it)),
-            )
-            .collect();
+        let retired = (self.setup.retired.drain(..)).map(|(until, it)| (Some(until), it));
+        let mut old: Unclaimed = in_force.chain(retired).collect();
         let continued = claim_all(&mut old, (former, policy), &scopes, &inheritances);
         let succession = self.succession(now, predecessors, &scopes, (&old, &continued));
         let limits = policy.scoped_limits.iter().zip(&scopes);
@@ -119,12 +113,13 @@ impl Accounts {
             {
                 tracked.set_clocks(now, calendar, false);
             }
-            let mut others = others.unwrap_or(0).saturating_add(lost);
+            let mut others = others.unwrap_or(0);
             if !is_new && !was_in_force && self.rules.undoes_rollbacks() {
-                // Until it left, it has counted the same calls as the others.
+                // Nothing tells which of the others' calls it had counted before it left, so the larger of the two counts stands.
                 let own = tracked.used(now, self.table.get(shared_account(*scope)));
                 others = others.saturating_sub(own);
             }
+            let others = others.saturating_add(lost);
             self.inherit(now, (&mut tracked, limit.cap), &replaced, others);
             for other in overlapping() {
                 self.keep_closed(now, &mut tracked, other.spent_until);

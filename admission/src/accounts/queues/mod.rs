@@ -113,8 +113,7 @@ pub(crate) struct Queues {
     backlog: Option<BTreeMap<(Rank, u64), AdmissionKey>>,
     /// The number of calls that wait for room in any account, without those whose tickets have lapsed.
     blocked: u64,
-    /// The number of calls that are blocked at an account of their own tenant and not at a shared one, including lapsed
-    /// tickets.
+    /// The number of calls that [wait for their own tenant's accounts](AccountPositions::waits_for_own), including lapsed tickets.
     blocked_by_own: u64,
     /// The queues that have a call which could move to another upstream.
     movable: BTreeSet<QueueId>,

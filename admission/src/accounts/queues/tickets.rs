@@ -97,11 +97,7 @@ impl Queues {
                 queue.members.count = queue.members.count.saturating_add_signed(change);
             }
         }
-        if listed
-            .positions
-            .blocked_at()
-            .is_some_and(|stop| !stop.is_shared)
-        {
+        if listed.positions.waits_for_own() {
             self.blocked_by_own = self.blocked_by_own.saturating_add_signed(change);
         }
     }
@@ -146,11 +142,7 @@ impl Queues {
             siblings.blocked = siblings.blocked.saturating_add_signed(change);
             self.blocked = self.blocked.saturating_add_signed(change);
         }
-        if let Some(backlog) = self
-            .backlog
-            .as_mut()
-            .filter(|_| blocked_at.is_none_or(|stop| stop.is_shared))
-        {
+        if let Some(backlog) = self.backlog.as_mut().filter(|_| !positions.waits_for_own()) {
             match to {
                 Presence::Active | Presence::Sleeping | Presence::Awaited => {
                     backlog.insert((rank, serial), key)

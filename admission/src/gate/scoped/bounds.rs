@@ -45,9 +45,10 @@ impl Target {
         if call.claim.waited {
             return Ok(None);
         }
-        let waits_for_own = progress
-            .blocked
-            .is_some_and(|(_, wait)| !wait.stop.is_shared);
+        let waits_for_own = progress.blocked.is_some_and(|(position, wait)| {
+            let mut passed = call.route.stops.iter().take(position);
+            !wait.stop.is_shared || (wait.is_too_large && passed.any(|it| !it.is_shared))
+        });
         let tenant = self
             .fair_queue
             .tenant(call.member.queue)

@@ -3,7 +3,7 @@
 use super::{Call, listed};
 use crate::accounts::{
     AccountPlace, AccountPositions, AccountWait, Caller, Head, QueueId, QueueMax, Routed, Standing,
-    Waiter,
+    Stop, Waiter,
 };
 use crate::calls::{AdmissionKey, AdmissionState};
 use crate::gate::Target;
@@ -36,8 +36,8 @@ pub(super) struct Progress {
 enum Move {
     /// It has come to fit into the account, or no longer fits.
     Reroute(AdmissionKey),
-    /// It has become too large for the rest of a budget, or no longer is.
-    StandAside(AdmissionKey, bool),
+    /// It has become too large for the rest of a budget.
+    StandAside(AdmissionKey),
 }
 
 impl Target {
@@ -52,14 +52,29 @@ impl Target {
             full: None,
             start: now,
         };
-        for (position, stop) in call.route.stops.iter().enumerate() {
-            let wait = self.accounts.wait(
-                now,
-                &waiter,
-                *stop,
-                ticket.and_then(|it| it.positions.as_deref()),
-            );
-            if wait.passes(self.trusts_sleepers(ticket, stop.queue)) {
+        let positions = ticket.and_then(|it| it.positions.as_deref());
+        let wait_at = |stop: Stop| {
+            let wait = self.accounts.wait(now, &waiter, stop, positions);
+            (wait, wait.passes(self.trusts_sleepers(ticket, stop.queue)))
+        };
+        // A call that stands aside would lose its place there if the calls that pass it sent it back to an earlier account.
+        let aside_at = (self.aside_at(call.key))
+            .and_then(|aside| call.route.stops.iter().position(|it| *it == aside))
+            .filter(|position| {
+                call.route
+                    .stops
+                    .get(*position)
+                    .is_some_and(|it| !wait_at(*it).1)
+            });
+        for (position, stop) in call
+            .route
+            .stops
+            .iter()
+            .enumerate()
+            .skip(aside_at.unwrap_or(0))
+        {
+            let (wait, passes) = wait_at(*stop);
+            if passes {
                 progress.start = progress.start.max(self.accounts.start(
                     now,
                     waiter.caller,
@@ -99,6 +114,11 @@ impl Target {
         !is_eligible && self.fair_queue.returns().are_punctual()
     }
 
+    /// The account at which a waiting call [stands aside](AccountPositions::stands_aside), if it does.
+    pub(super) fn aside_at(&self, key: AdmissionKey) -> Option<Stop> {
+        self.calls.ticket(key)?.positions.as_deref()?.aside_at()
+    }
+
     /// Gives a call a ticket with places up to the stop at which it is blocked, or else up to the target's queue.
     pub(super) fn keep_places(
         &mut self,
@@ -114,7 +134,7 @@ impl Target {
             [_, .., last] if blocked_at.is_some() => {
                 let Waiter { caller, charge, .. } = call.waiter(self.policies.settings());
                 let until = (self.accounts).too_large_until(now, caller, *last, &charge.units);
-                until.is_some()
+                until.is_some() || self.aside_at(call.key) == Some(*last)
             }
             _ => false,
         };
@@ -330,7 +350,7 @@ impl Target {
     /// Moves one call of a queue, which then stays due, or else says when to check it next.
     fn balance_queue(&mut self, now: Time, id: QueueId) {
         match self.next_move(now, id) {
-            Ok(Move::StandAside(key, stands_aside)) => self.stand_aside(now, key, stands_aside),
+            Ok(Move::StandAside(key)) => self.stand_aside(now, key),
             Ok(Move::Reroute(key)) => {
                 let positions = self
                     .calls
@@ -353,12 +373,12 @@ impl Target {
         }
     }
 
-    /// Sets whether a blocked call [stands aside](AccountPositions::stands_aside), and leaves it its places.
-    fn stand_aside(&mut self, now: Time, key: AdmissionKey, stands_aside: bool) {
+    /// Has a blocked call [stand aside](AccountPositions::stands_aside), and leaves it its places.
+    fn stand_aside(&mut self, now: Time, key: AdmissionKey) {
         let ticket = self.set_state(now, key, AdmissionState::Inactive);
         if let Some((mut ticket, admission)) = ticket.zip(self.calls.get(key)) {
             let queue = admission.queue;
-            (ticket.positions.iter_mut()).for_each(|it| it.stands_aside = stands_aside);
+            (ticket.positions.iter_mut()).for_each(|it| it.stands_aside = true);
             self.add_ticket(now, key, queue, *ticket);
         }
     }
@@ -382,8 +402,8 @@ impl Target {
                 }
                 let positions = (self.calls.ticket(key)).and_then(|it| it.positions.as_deref());
                 let has_passed = positions.filter(|it| it.places.len() > 1);
-                if has_passed.is_some_and(|it| it.stands_aside != wait.is_too_large) {
-                    return Ok(Move::StandAside(key, wait.is_too_large));
+                if wait.is_too_large && has_passed.is_some_and(|it| !it.stands_aside) {
+                    return Ok(Move::StandAside(key));
                 }
                 let at = (!delay.is_for_slots).then(|| now.after(delay.until_grant));
                 check_at = at.into_iter().chain(check_at).min();

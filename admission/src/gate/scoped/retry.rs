@@ -20,7 +20,8 @@ impl Target {
         ask: &Ask<'_>,
     ) -> (Micros, bool) {
         let (longest, shortest) = (wait.longest, wait.shortest);
-        let sleep = if ask.wake && longest.is_for_slots {
+        let is_woken = ask.wake && longest.is_for_slots;
+        let sleep = if is_woken {
             longest.time.saturating_mul(2).saturating_add(WAKE_GRACE)
         } else {
             let expected = self.expected(shortest.time, longest.time);
@@ -45,6 +46,10 @@ impl Target {
         let sleep = sleep.max(least);
         let most = self.return_within(shortest.time, longest.time);
         let most = most.min(self.accounts.sleep_while_rising(wait).unwrap_or(most));
+        // Half of the time that is left leaves room for another try, unless the call cannot start that soon.
+        let deadline =
+            (ask.deadline).filter(|_| !is_woken && self.rules.backs_off_within_deadlines());
+        let most = deadline.map_or(most, |left| most.min(shortest.time.max(left / 2)));
         (sleep.min(most).max(RETRY_IN_MIN), sleep > most)
     }
 
@@ -98,8 +103,9 @@ impl Target {
         }
         let building = self.awaited_for(now, call, wait);
         let is_near = wait.shortest.time.saturating_sub(building) < sleep;
-        // The accounts that the call has passed keep room for it too.
-        let passed = call.route.stops.iter().take_while(|it| **it != wait.stop);
+        // The accounts that the call has passed keep room for it too, unless it stands aside.
+        let stands_aside = wait.is_too_large || self.aside_at(call.key) == Some(wait.stop);
+        let passed = (call.route.stops.iter()).take_while(|it| **it != wait.stop && !stands_aside);
         let policy = self.policies.settings();
         let loses = |stop: &Stop| self.accounts.loses_kept_room(policy, *stop, is_near);
         if building > AWAITED_SLEEP_MAX && passed.chain([&wait.stop]).any(loses) {

@@ -158,7 +158,8 @@ impl Account<'_> {
         let cap = self.cap().low.max(1) as u64;
         let margin = MARGIN * u64::from(self.limit.is_paced());
         // Calls that start within a policy's margin may arrive together, so a shallower bucket spaces them further apart.
-        let burst = self.limit.keys.burst.filter(|_| margin > 0).unwrap_or(per);
+        let is_spaced = margin > 0 && self.limit.keys.kind == ScopedKind::Bucket;
+        let burst = (self.limit.keys.burst.filter(|_| is_spaced)).unwrap_or(POLICY_MARGIN_MAX);
         let spacing = POLICY_MARGIN_MAX.div_ceil(burst.max(1));
         // The whole cost may be taken at the start, and again when the use becomes known.
         let mut takes = Vec::from_iter(self.charges().flat_map(|it| {
