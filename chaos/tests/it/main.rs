@@ -22,6 +22,7 @@ mod members;
 mod outage;
 mod overload;
 mod pause;
+mod placement;
 mod reconnect;
 mod regions;
 mod restore;

@@ -200,6 +200,8 @@ impl Handler {
             _ => None,
         });
         self.shards.demand().count(pending.shard, branch, decided);
+        let catalog = self.shards.groups().catalog();
+        catalog.count_operations(pending.shard, decided.len());
         self.metrics.decided(decisions, pending.arrived.elapsed());
         for ((operation, outcome), metadata) in decided.iter().zip(&pending.metadata) {
             if let Operation::Worker(WorkerOperation::Release(release)) = operation

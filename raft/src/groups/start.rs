@@ -20,7 +20,7 @@ use crate::membership::founding::Founder;
 use crate::membership::gossip::Gossip;
 use crate::membership::join;
 use crate::membership::local_member::LocalMember;
-use crate::membership::placement::schedule;
+use crate::membership::placement::{schedule, weigh};
 use crate::shard::Group;
 use crate::shard::maintenance::ReplicaMaintenance;
 use crate::shard::replica::{Replica, SnapshotInterval};
@@ -363,6 +363,7 @@ impl Starter {
             catalog.clone(),
             connections.peer_view().clone(),
         ));
+        self.spawn(weigh::run(catalog.clone(), connections.peer_view().clone()));
         let local_member = LocalMember {
             config,
             host,

@@ -22,7 +22,7 @@ const RESTING_CPU: Duration = Duration::from_millis(10);
 pub(crate) struct Cluster {
     pub(crate) nodes: weir_kit::Cluster,
     pub(crate) client: Client,
-    /// One in each shard.
+    /// At first one in each shard.
     pub(crate) targets: Vec<String>,
     /// What callers show, if the nodes require TLS.
     tls: Option<Credentials>,
@@ -54,23 +54,35 @@ impl Cluster {
         }
         let mut cluster = Cluster {
             client: Client::new(nodes.options())?,
-            targets: (0..shards)
-                .filter_map(|shard| target_in(shard, shards))
-                .collect(),
+            targets: Vec::new(),
             nodes,
             tls,
         };
         cluster.settle().await?;
-        for target in &cluster.targets {
-            let put = async || {
-                Ok(cluster
-                    .client
-                    .put_target(target, weir::policy(), None)
-                    .await?)
-            };
-            cluster.nodes.retry(PATIENCE, put).await?;
-        }
+        let targets = (0..shards).filter_map(|shard| target_in(shard, shards));
+        cluster.put_targets(targets.collect()).await?;
         Ok(cluster)
+    }
+
+    /// Creates these targets, which callers use from then on.
+    pub(crate) async fn put_targets(&mut self, targets: Vec<String>) -> anyhow::Result<()> {
+        for target in &targets {
+            let put = async || Ok(self.client.put_target(target, weir::policy(), None).await?);
+            self.nodes.retry(PATIENCE, put).await?;
+        }
+        self.targets = targets;
+        Ok(())
+    }
+
+    /// Waits until all replicas and leaders are where the cluster wants them, evenly or not.
+    pub(crate) async fn await_plan(&mut self) -> anyhow::Result<()> {
+        let check = async || {
+            let now = self.client.members().await?;
+            let is_led = now.shards.iter().all(|it| it.leader == it.wanted_leader);
+            ensure!(now.settled && is_led, "shards still move");
+            Ok(())
+        };
+        self.nodes.retry(PATIENCE, check).await
     }
 
     /// Lets nodes join until there are `nodes`, and waits until they have their share of the replicas.
@@ -136,6 +148,7 @@ impl Cluster {
         Gate::Weir(weir::Gate {
             seeds: self.nodes.addresses(),
             targets: self.targets.clone(),
+            takes_turns: false,
             path,
             region: (path == Path::Branch).then(|| REGION.to_owned()),
             tls: self.tls.clone().map(|it| [it.ca, it.cert, it.key]),

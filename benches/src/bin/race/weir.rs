@@ -57,6 +57,8 @@ pub(crate) struct Gate {
     pub(crate) seeds: Vec<String>,
     /// Callers are divided among them.
     pub(crate) targets: Vec<String>,
+    /// True if each caller goes through all targets instead. Their parts of the calls then do not depend on their latencies.
+    pub(crate) takes_turns: bool,
     pub(crate) path: Path,
     /// That of the branch, if callers use it.
     pub(crate) region: Option<String>,
@@ -115,7 +117,9 @@ impl Gate {
         }
         let shared = Client::new(options.clone())?;
         let names: Arc<[String]> = (0..load.tenants).map(load::tenant).collect();
-        let caller = |(number, target): (u32, &String)| {
+        let targets: Arc<[String]> = self.targets.as_slice().into();
+        let caller = |number: u32| {
+            let spread = number as usize * targets.len() / load.outstanding as usize;
             let client = if self.path == Path::Sessions {
                 Client::new(options.clone())?
             } else {
@@ -123,23 +127,29 @@ impl Gate {
             };
             Ok(Caller {
                 client,
-                target: target.clone(),
+                targets: targets.clone(),
+                turn: if self.takes_turns {
+                    spread
+                } else {
+                    number as usize
+                },
+                takes_turns: self.takes_turns,
                 tenants: load.tenants_of(number),
                 names: names.clone(),
                 is_prepaid: self.path == Path::Prepaid,
                 untimed: 0,
             })
         };
-        (0..load.outstanding)
-            .zip(self.targets.iter().cycle())
-            .map(caller)
-            .collect()
+        (0..load.outstanding).map(caller).collect()
     }
 }
 
 pub(crate) struct Caller {
     client: Client,
-    target: String,
+    targets: Arc<[String]>,
+    /// The position of the next call's target, modulo their number.
+    turn: usize,
+    takes_turns: bool,
     tenants: Tenants,
     /// Of all tenants, by number.
     names: Arc<[String]>,
@@ -151,9 +161,14 @@ impl Caller {
     fn next_call(&mut self, work: Work) -> anyhow::Result<Call> {
         let tenant = self.names.get(self.tenants.take_number() as usize);
         let tenant = tenant.context("no tenant")?.clone();
+        let at = self.turn.checked_rem(self.targets.len());
+        let target = at
+            .and_then(|at| self.targets.get(at))
+            .context("no target")?;
+        self.turn += usize::from(self.takes_turns);
         Ok(match work {
-            Work::Admit | Work::AdmitRelease => call(&self.target, tenant),
-            Work::AdmitModel | Work::AdmitRespond => pricing::call(&self.target, tenant),
+            Work::Admit | Work::AdmitRelease => call(target, tenant),
+            Work::AdmitModel | Work::AdmitRespond => pricing::call(target, tenant),
         })
     }
 

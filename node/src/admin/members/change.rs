@@ -9,8 +9,10 @@ use weir_admission::ShardId;
 use weir_admission::lean::IntoTree as _;
 use weir_proto::error::{Reason, WireError};
 use weir_proto::v1 as wire;
-use weir_raft::NodeId;
-use weir_raft::catalog::{Audit, Catalog, Chosen, GroupId, Home, MemberState, Settings};
+use weir_raft::catalog::{
+    Audit, Catalog, Chosen, GroupId, Home, MemberState, Settings, node_place,
+};
+use weir_raft::{FeatureLevel, NodeId};
 use weir_text::plural::named;
 
 /// A change of members or placement. `members.proto` describes each.
@@ -150,23 +152,43 @@ fn merged(old: Settings, new: &wire::PlacementSettings) -> Result<Settings, Wire
     merged.check().map(|()| merged).map_err(wrong)
 }
 
+/// The place of a home as the catalog spells it. A number is a node, unless a zone or region has that name.
+fn known_place(catalog: &Catalog, place: &str) -> Result<String, WireError> {
+    let takers = || catalog.members.iter().filter(|(_, it)| it.takes_replicas());
+    let places = takers().flat_map(|(_, it)| [&*it.profile.zone, &*it.profile.region]);
+    let places: BTreeSet<&str> = places.filter(|it| !it.is_empty()).into_tree();
+    if place.is_empty() || places.contains(place) {
+        return Ok(place.to_owned());
+    }
+    let nodes = Vec::from_iter(takers().map(|(node, _)| *node));
+    let is_named = |node: &&NodeId| place == node.to_string() || place == node_place(**node);
+    let Some(node) = nodes.iter().find(is_named) else {
+        let choices = match Vec::from_iter(places).as_slice() {
+            [] => "none has one; start the nodes with --zone or --region".to_owned(),
+            places => format!("{places:?}"),
+        };
+        let nodes = named("node", &nodes);
+        let rule = format!(
+            "must be the number of a node ({nodes}), or the zone or region of a member that takes replicas: {choices}"
+        );
+        return Err(malformed("place", rule));
+    };
+    // An older program would plan as if the shard had no home.
+    if catalog.level < FeatureLevel::FULL_WINDOWS {
+        return Err(refused(
+            "a node as a home needs feature level 6: upgrade every node, then run `weir ctl upgrade`",
+        ));
+    }
+    Ok(node_place(*node))
+}
+
 fn set_home(
     catalog: &mut Catalog,
     shard: ShardId,
     pool: &str,
     place: &str,
 ) -> Result<(), WireError> {
-    let takers = catalog.members.values().filter(|it| it.takes_replicas());
-    let places = takers.flat_map(|it| [it.profile.zone.as_str(), it.profile.region.as_str()]);
-    let places: BTreeSet<&str> = places.filter(|it| !it.is_empty()).into_tree();
-    if !place.is_empty() && !places.contains(place) {
-        let choices = match Vec::from_iter(places).as_slice() {
-            [] => "none has one; start the nodes with --zone or --region".to_owned(),
-            places => format!("{places:?}"),
-        };
-        let rule = format!("must be the zone or region of a member that takes replicas: {choices}");
-        return Err(malformed("place", rule));
-    }
+    let place = known_place(catalog, place)?;
     let group = GroupId::Shard(shard);
     let home = &mut catalog
         .placement_mut(group)
@@ -185,7 +207,7 @@ fn set_home(
         }
         (_, false) => {
             *home = Some(Home {
-                place: place.to_owned(),
+                place,
                 pool: pool.to_owned(),
                 chosen: Chosen::Operator,
             })

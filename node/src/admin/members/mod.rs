@@ -107,7 +107,7 @@ impl Admin {
         self.change_members(&caller, change).await
     }
 
-    /// Has the shard of a pool led in a zone or region; `None` takes that back.
+    /// Has the shard of a pool led in a zone or region, or by a node; `None` takes that back.
     pub(crate) async fn set_home(
         &self,
         caller: &Caller,

@@ -7,13 +7,15 @@ use crate::consensus::Consensus;
 use crate::limits::{
     ACCESS_BYTES, AUDITS_AT_ONCE, CATALOG_BYTES, CATALOG_RETRY_AFTER, CATALOG_WITHIN, CONTACT_EVERY,
 };
+use crate::membership::placement::weigh::Meter;
 use crate::transport::{Connections, Method};
-use crate::{Host, Leadership};
+use crate::{Host, Leadership, NodeId};
 use futures::TryFutureExt;
 use futures::future::BoxFuture;
 use std::sync::Arc;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
+use weir_admission::ShardId;
 
 /// Why the catalog was not read or changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -51,6 +53,7 @@ struct Inner {
     /// Held during an update, so that those of one node do not conflict with each other.
     updating: Mutex<()>,
     recorder: Recorder,
+    meter: Meter,
 }
 
 impl CatalogHandle {
@@ -69,6 +72,7 @@ impl CatalogHandle {
                 host,
                 updating,
                 recorder: Recorder::new(),
+                meter: Meter::new(),
             }),
         }
     }
@@ -166,6 +170,19 @@ impl CatalogHandle {
         Ok(page)
     }
 
+    /// Counts operations that this node has decided as the leader of a shard. Shards are placed by these counts.
+    pub fn count_operations(&self, shard: ShardId, operations: usize) {
+        self.inner.meter.add(shard, operations);
+    }
+
+    /// What a node has [counted](CatalogHandle::count_operations) since it started, by shard; `None` if it does not answer.
+    pub(crate) async fn operations_of(&self, node: NodeId) -> Option<Vec<u64>> {
+        let Answer::Operations(counts) = self.ask_node(node, &Request::Operations).await? else {
+            return None;
+        };
+        Some(counts)
+    }
+
     /// Writes the first version; false if another node was faster. Either way this node has a copy afterwards.
     pub(crate) async fn create(&self, first: Catalog, audit: Audit) -> Result<bool, CatalogError> {
         let deadline = deadline();
@@ -178,6 +195,9 @@ impl CatalogHandle {
 
     /// Answers a request of this node or a peer.
     pub(crate) async fn answer(&self, request: Request) -> Answer {
+        if matches!(request, Request::Operations) {
+            return Answer::Operations(self.inner.meter.read());
+        }
         let Inner {
             consensus, machine, ..
         } = &*self.inner;
@@ -293,7 +313,9 @@ impl CatalogHandle {
         match self.ask(Request::Write(change), deadline).await {
             Answer::Written => Ok(true),
             Answer::Conflict => Ok(false),
-            Answer::Unavailable | Answer::Read(_) | Answer::Trail(_) => Err(CatalogError::Unknown),
+            Answer::Unavailable | Answer::Read(_) | Answer::Trail(_) | Answer::Operations(_) => {
+                Err(CatalogError::Unknown)
+            }
         }
     }
 
@@ -316,17 +338,21 @@ impl CatalogHandle {
     }
 
     async fn ask_once(&self, request: &Request) -> Option<Answer> {
+        let leader = self.inner.consensus.route().leader?;
+        self.ask_node(leader, request).await
+    }
+
+    async fn ask_node(&self, node: NodeId, request: &Request) -> Option<Answer> {
         let Inner {
             consensus,
             connections,
             ..
         } = &*self.inner;
-        let leader = consensus.route().leader?;
-        if leader == consensus.node() {
+        if node == consensus.node() {
             return Some(self.answer(request.clone()).await);
         }
         connections
-            .to(leader)
+            .to(node)
             .ok()?
             .call(
                 Method::Catalog,

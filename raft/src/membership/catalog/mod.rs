@@ -32,9 +32,10 @@ mod request;
 mod state;
 #[cfg(test)]
 mod tests;
+mod weights;
 
 pub use crate::membership::fencing::vote_fence::{LogPosition, VoteFence};
-pub use crate::membership::placement::{Chosen, Home, Move, Placement, Settings};
+pub use crate::membership::placement::{Chosen, Home, Move, Placement, Settings, node_place};
 pub use audit::{Audit, AuditRecord};
 pub use handle::{CatalogError, CatalogHandle};
 pub use member::{Member, MemberError, MemberState, Profile};
@@ -102,6 +103,7 @@ impl fmt::Display for GroupId {
 
 /// One version of the catalog. Its fields and those of its parts, in their order, are stored format 1.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub struct Catalog {
     /// The catalog's version, from 1. Each change adds one.
     pub version: u64,
@@ -127,6 +129,10 @@ pub struct Catalog {
     /// Targets that the first release stored under a name that is not in Unicode's composed form. Every node must know
     /// them to find their shard, also without a replica of it.
     pub verbatim_targets: BTreeSet<String>,
+    /// The operations per second by which each shard is placed. Empty until a load has called for that, and always below
+    /// [`FeatureLevel::FULL_WINDOWS`]. It is stored within `own`.
+    #[serde(skip)]
+    pub weights: Vec<u32>,
 }
 
 impl Catalog {
@@ -154,6 +160,7 @@ impl Catalog {
             access: Bytes::new(),
             restored_at_ms: 0,
             verbatim_targets: BTreeSet::new(),
+            weights: Vec::new(),
         }
     }
 

@@ -18,6 +18,8 @@ pub(crate) enum Request {
         before: u64,
         most: usize,
     },
+    /// The operations that the asked node has decided, by shard. Any node answers this, from feature level 6 on.
+    Operations,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -29,6 +31,7 @@ pub(crate) enum Answer {
     /// Another change came first. Nothing happened.
     Conflict,
     Trail(Vec<AuditRecord>),
+    Operations(Vec<u64>),
 }
 
 impl Request {
@@ -46,6 +49,7 @@ impl Request {
             Request::Trail { before, most } => {
                 Answer::Trail(machine.peek(|catalog_state| catalog_state.page(before, most)))
             }
+            Request::Operations => return None,
             Request::Write(change) => {
                 if machine.peek(|catalog_state| catalog_state.accepts(&change)) {
                     let stored = codec::encode(&change).ok()?;

@@ -213,6 +213,7 @@ fn the_largest_catalog_fits_its_limit() {
         });
     }
     catalog.access = vec![0; ACCESS_BYTES].into();
+    catalog.weights = vec![u32::MAX; SHARDS_MAX as usize];
     assert!(codec::encode(&catalog).unwrap().len() <= CATALOG_BYTES);
 }
 
@@ -297,4 +298,20 @@ fn entries_and_snapshots_of_format_1_keep_their_bytes() {
         codec::decode::<(Change, CatalogState)>(frozen).unwrap(),
         stored
     );
+}
+
+#[test]
+fn weights_are_stored_where_older_programs_read_past_them() {
+    let mut catalog = founded(3, 3);
+    catalog.weights = vec![7, 0, u32::MAX];
+    let stored = codec::encode(&catalog).unwrap();
+    assert_eq!(codec::decode::<Catalog>(&stored).unwrap(), catalog);
+
+    let mut older = founded(3, 3);
+    older.own.home = Some(Home {
+        place: String::new(),
+        pool: "7,0,4294967295".into(),
+        chosen: Chosen::Demand,
+    });
+    assert_eq!(codec::encode(&older).unwrap(), stored);
 }

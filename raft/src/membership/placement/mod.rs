@@ -1,6 +1,6 @@
 //! Where the replicas of each group are, where they should be, and how they get there.
 //!
-//! 1. Every change of the catalog [plans](plan) which nodes are *wanted*.
+//! 1. Every change of the catalog [plans](plan) which nodes are *wanted*. A lasting load [weighs](weigh) the shards for that.
 //! 2. The leader of group 0 [schedules](schedule) a few *moves* at a time, and turns back those whose node has gone.
 //! 3. The leader of the group [carries out](mover) its move, and records the new *voters* with a [`VoteFence`].
 //! 4. A node that is left behind deletes its replica.
@@ -11,6 +11,9 @@ mod departures;
 pub(crate) mod mover;
 mod plan;
 pub(crate) mod schedule;
+pub(crate) mod weigh;
+
+pub use plan::node_place;
 
 use crate::NodeId;
 use crate::limits::{
@@ -87,7 +90,7 @@ pub struct Placement {
     pub wanted: BTreeSet<NodeId>,
     /// The wanted voter that should lead.
     pub leader: Option<NodeId>,
-    /// The zone or region in which the leader should be.
+    /// Where the leader should be.
     pub home: Option<Home>,
 }
 
@@ -102,10 +105,10 @@ pub struct Move {
     pub involved: BTreeSet<NodeId>,
 }
 
-/// The zone or region in which a shard should be led.
+/// Where a shard should be led.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Home {
-    /// The zone or region.
+    /// A zone or region, or from feature level 6 on [a node](node_place).
     pub place: String,
     /// The pool for which the home was chosen; empty if for the whole shard.
     pub pool: String,
@@ -170,46 +173,42 @@ impl Catalog {
                 "a home and its pool must have at most {PROFILE_TEXT_BYTES} bytes each"
             ));
         }
-        let takers = self
-            .members
-            .iter()
-            .filter(|(_, member)| member.takes_replicas());
-        let sites: BTreeMap<NodeId, Site<'_>> = takers
-            .map(|(node, member)| {
-                (
-                    *node,
-                    Site {
-                        region: &member.profile.region,
-                        zone: &member.profile.zone,
-                    },
-                )
-            })
-            .into_tree();
+        let sites = self.sites();
         if sites.is_empty() {
             return Err("at least one member must take replicas".to_owned());
         }
         let replicas = self.settings.replicas as usize;
-        plan_all(&sites, replicas, &mut self.shards);
-        plan_all(&sites, replicas.max(3), std::slice::from_mut(&mut self.own));
+        let mut own = wanted(std::slice::from_ref(&self.own), &[]);
+        let mut shards = wanted(&self.shards, &self.weights);
+        plan(&sites, replicas.max(3), &mut own);
+        plan(&sites, replicas, &mut shards);
+        let groups = own.into_iter().chain(shards);
+        let planned: Vec<_> = groups.map(|it| (it.replicas, it.leader)).collect();
+        for ((_, placement), planned) in self.placements_mut().zip(planned) {
+            (placement.wanted, placement.leader) = planned;
+        }
         Ok(())
+    }
+
+    /// The members that take replicas.
+    fn sites(&self) -> BTreeMap<NodeId, Site<'_>> {
+        let takers = self.members.iter().filter(|(_, it)| it.takes_replicas());
+        let sites = takers.map(|(node, member)| {
+            let (region, zone) = (&member.profile.region, &member.profile.zone);
+            (*node, Site { region, zone })
+        });
+        sites.into_tree()
     }
 }
 
-fn plan_all(sites: &BTreeMap<NodeId, Site<'_>>, replicas: usize, placements: &mut [Placement]) {
-    let mut wanted: Vec<Wanted<'_>> = placements
-        .iter()
-        .map(|placement| Wanted {
-            replicas: placement.wanted.clone(),
-            leader: placement.leader,
-            home: placement.home.as_ref().map(|home| home.place.as_str()),
-        })
-        .collect();
-    plan(sites, replicas, &mut wanted);
-    let planned: Vec<_> = wanted
-        .into_iter()
-        .map(|wanted| (wanted.replicas, wanted.leader))
-        .collect();
-    for (placement, planned) in placements.iter_mut().zip(planned) {
-        (placement.wanted, placement.leader) = planned;
-    }
+/// The present plan for some groups. `weights` is empty if they have none.
+fn wanted<'a>(placements: &'a [Placement], weights: &[u32]) -> Vec<Wanted<'a>> {
+    let groups = placements.iter().enumerate();
+    let groups = groups.map(|(at, placement)| Wanted {
+        replicas: placement.wanted.clone(),
+        leader: placement.leader,
+        home: placement.home.as_ref().map(|home| home.place.as_str()),
+        weight: weights.get(at).copied().unwrap_or(0),
+    });
+    groups.collect()
 }

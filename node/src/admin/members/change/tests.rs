@@ -136,3 +136,24 @@ fn a_home_in_a_cluster_without_zones_says_how_to_get_some() {
     let advice = "none has one; start the nodes with --zone or --region";
     assert!(error.ends_with(advice), "{error}");
 }
+
+#[test]
+fn a_home_may_be_a_node_from_level_6_on() {
+    let (mut catalog, all) = (founded(5), [1, 2, 3, 4, 5]);
+    let error = apply(&mut catalog.clone(), &home("a", "4"), &all).unwrap_err();
+    assert!(error.contains("needs feature level 6"), "{error}");
+
+    catalog.level = FeatureLevel::FULL_WINDOWS;
+    catalog.settings.replicas = 3;
+    // The name of a zone keeps its meaning.
+    catalog.members.get_mut(&NodeId(2)).unwrap().profile.zone = "3".into();
+    for (place, leader) in [("4", 4), ("5", 5), ("3", 2), ("node 3", 3)] {
+        apply(&mut catalog, &home("a", place), &all).unwrap();
+        assert_eq!(catalog.shards[0].leader, Some(NodeId(leader)), "{place}");
+    }
+    let error = apply(&mut catalog.clone(), &home("a", "6"), &all).unwrap_err();
+    assert!(error.contains("(nodes 1, 2, 3, 4, 5)"), "{error}");
+    // A home holds no node back.
+    apply(&mut catalog, &remove(3, false), &all).unwrap();
+    assert!(!catalog.shards[0].wanted.contains(&NodeId(3)));
+}

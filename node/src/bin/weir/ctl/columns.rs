@@ -40,7 +40,7 @@ Columns:
     NOW, WANTED     the nodes that vote in it, and those that should
     LEADER          the node that leads it
     PREFERRED       the node that should
-    HOME            the zone or region in which it should be led
+    HOME            the zone, region or node where it should be led
     STATE           ok, waiting (for its turn to move, or for a node), moving, degraded (a voter does not answer), or no
                     leader";
 

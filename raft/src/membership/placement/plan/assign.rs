@@ -15,6 +15,14 @@ use weir_admission::lean::LeanSort as _;
 /// it.
 const COSTS: [isize; 3] = [-1, 0, 1];
 
+/// Whether [`assign`] evens out the numbers of groups on the nodes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Counts {
+    Even,
+    /// A group keeps each node that fits.
+    Any,
+}
+
 /// Chooses `count` different nodes for each group, or all if there are fewer.
 ///
 /// `previous` lists the nodes that each group had, first those that it would rather keep. `misfit(group, others,
@@ -24,6 +32,7 @@ const COSTS: [isize; 3] = [-1, 0, 1];
 pub(super) fn assign<M: Ord>(
     nodes: usize,
     count: usize,
+    counts: Counts,
     previous: &[Vec<usize>],
     misfit: impl Fn(usize, &[usize], usize) -> M,
 ) -> Vec<Vec<usize>> {
@@ -39,6 +48,9 @@ pub(super) fn assign<M: Ord>(
     }
     for group in 0..previous.len() {
         assignment.choose(group, count);
+    }
+    if counts == Counts::Any {
+        return assignment.chosen;
     }
     // Each chain lowers the sum of the squared loads, or keeps it and lowers the moves. So this ends.
     while let Some(chain) = assignment.best_chain() {

@@ -3,7 +3,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
-type Nodes = BTreeMap<NodeId, Site<'static>>;
+pub(super) type Nodes = BTreeMap<NodeId, Site<'static>>;
 type Set = BTreeSet<NodeId>;
 
 const SITES: [(&str, &str); 7] = [
@@ -15,7 +15,8 @@ const SITES: [(&str, &str); 7] = [
     ("ap", ""),
     ("", ""),
 ];
-const HOMES: [Option<&str>; 8] = [
+const HOMES: [Option<&str>; 9] = [
+    Some("node 2"),
     Some("eu"),
     Some("eu-b"),
     Some("us"),
@@ -32,19 +33,23 @@ fn site(number: usize) -> Site<'static> {
 }
 
 /// Nodes 1 to `count`, dealt out over `zones`.
-fn dealt(count: usize, zones: usize) -> Nodes {
+pub(super) fn dealt(count: usize, zones: usize) -> Nodes {
     (1..=count)
         .map(|id| (NodeId(id as u64), site(id % zones)))
         .collect()
 }
 
-fn planned<'a>(nodes: &Nodes, replicas: usize, previous: &[Wanted<'a>]) -> Vec<Wanted<'a>> {
+pub(super) fn planned<'a>(
+    nodes: &Nodes,
+    replicas: usize,
+    previous: &[Wanted<'a>],
+) -> Vec<Wanted<'a>> {
     let mut groups = previous.to_vec();
     plan(nodes, replicas, &mut groups);
     groups
 }
 
-fn holders(groups: &[Wanted<'_>]) -> Vec<Set> {
+pub(super) fn holders(groups: &[Wanted<'_>]) -> Vec<Set> {
     groups.iter().map(|group| group.replicas.clone()).collect()
 }
 
@@ -59,7 +64,7 @@ fn load(node: NodeId, sets: &[Set]) -> usize {
     sets.iter().filter(|set| set.contains(&node)).count()
 }
 
-fn moves(before: &[Set], after: &[Set]) -> usize {
+pub(super) fn moves(before: &[Set], after: &[Set]) -> usize {
     after
         .iter()
         .zip(before)
@@ -79,7 +84,11 @@ fn assert_even(nodes: &Nodes, groups: &[Wanted<'_>]) {
 }
 
 /// Any nodes, number of replicas and previous plan.
-fn generated(seed: u64, nodes_max: u64, groups_max: usize) -> (Nodes, usize, Vec<Wanted<'static>>) {
+pub(super) fn generated(
+    seed: u64,
+    nodes_max: u64,
+    groups_max: usize,
+) -> (Nodes, usize, Vec<Wanted<'static>>) {
     let rng = &mut StdRng::seed_from_u64(seed);
     let (count, sites) = (
         rng.random_range(1..=nodes_max),
@@ -98,18 +107,20 @@ fn generated(seed: u64, nodes_max: u64, groups_max: usize) -> (Nodes, usize, Vec
             leader: held.first().copied(),
             replicas: held.into_iter().collect(),
             home: *HOMES.choose(rng).unwrap(),
+            weight: 0,
         }
     });
     (nodes, replicas, groups.collect())
 }
 
 /// All subsets of `among` with `size` nodes that are at home and spread as well as any.
-fn fitting(nodes: &Nodes, among: &Set, size: usize, home: Option<&str>) -> Vec<Set> {
+pub(super) fn fitting(nodes: &Nodes, among: &Set, size: usize, home: Option<&str>) -> Vec<Set> {
     let misfit = |set: &Set| {
         let sites = || set.iter().map(|node| nodes[node]);
         let pairs = || sites().flat_map(|one| sites().map(move |other| (one, other)));
         (
-            !sites().any(|site| home == Some(site.region) || home == Some(site.zone)),
+            !sites().any(|site| home == Some(site.region) || home == Some(site.zone))
+                && !set.iter().any(|node| home == Some(&format!("node {node}"))),
             pairs()
                 .filter(|(one, other)| one.region == other.region)
                 .count(),

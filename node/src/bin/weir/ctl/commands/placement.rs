@@ -43,11 +43,11 @@ enum Change {
         #[command(flatten)]
         wait: WaitArgs,
     },
-    /// Have the shard of a pool led in a zone or region.
+    /// Have the shard of a pool led in a zone or region, or by a node.
     Home {
         /// The part of a target's name before the first "/".
         pool: String,
-        /// The zone or region.
+        /// The zone, the region, or the number of the node.
         #[arg(required_unless_present = "clear", value_parser = NonEmptyStringValueParser::new())]
         place: Option<String>,
         /// Take back the home that was set for this pool.
