@@ -151,8 +151,8 @@ EXCESSES = [
     Excess("gRPC frame", 256 * MIB, inputs.frame_bytes, "262144"),
     Excess("policy file", 64 * GIB, inputs.policy_file, "policy.toml.*268435456 bytes"),
     Excess("tables in a policy", 4 * MIB, inputs.repeated("{a=1},"), "100000 dots"),
-    Excess("numbers in a policy", 4 * MIB, inputs.repeated("1,"), "line 3.*limit", 768),
-    Excess("syntax errors in a policy", 4 * MIB, inputs.repeated("a\n"), "line 4, column 1", 768),
+    Excess("numbers in a policy", 4 * MIB, inputs.repeated("1,"), "line 3.*too many entries", 100),
+    Excess("syntax errors in a policy", 4 * MIB, inputs.repeated("a\n"), "line 4, column 1", 100),
 ]
 
 REQUEST_TESTS, GATEWAY_TESTS = "node/gateway/src/request/tests/mod.rs", "node/gateway/tests/test_bounds.py"

@@ -8,4 +8,5 @@ pub mod list;
 pub mod plural;
 pub mod span;
 pub mod spreadsheet;
+mod toml_screen;
 pub mod toml_text;

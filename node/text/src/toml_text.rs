@@ -1,6 +1,7 @@
 //! The text of a configuration or policy file. Explains what editors, web pages and chats do to such files, where the
 //! TOML parser only says what it expected instead.
 
+use crate::toml_screen::screen;
 use toml::de::{DeTable, Error};
 use toml_parser::Source;
 use toml_parser::lexer::TokenKind;
@@ -12,8 +13,8 @@ const EXPLAINED_BYTES_MAX: usize = 256 * 1024;
 /// Decodes a file.
 ///
 /// # Errors
-/// It is not UTF-8, or has at most 256 KiB and a syntax error with a known cause. Other errors are left to whoever parses
-/// the text.
+/// It is not UTF-8, has at most 256 KiB and a syntax error with a known cause, or is larger and has a syntax error or an overlong list.
+/// Other errors are left to whoever parses the text.
 pub fn decode(bytes: &[u8]) -> Result<&str, String> {
     if let [0xff, 0xfe, ..] | [0xfe, 0xff, ..] = bytes {
         return Err("the file is UTF-16; save it as UTF-8".into());
@@ -23,7 +24,7 @@ pub fn decode(bytes: &[u8]) -> Result<&str, String> {
         format!("line {line}: not UTF-8; save the file as UTF-8")
     })?;
     if text.len() > EXPLAINED_BYTES_MAX {
-        return Ok(text);
+        return screen(text).map(|()| text);
     }
     explain_syntax(text).map_or(Ok(text), Err)
 }
@@ -191,12 +192,14 @@ mod tests {
     }
 
     #[test]
-    fn a_large_file_is_left_to_the_parser() {
+    fn a_large_file_gets_only_the_message_of_the_parser() {
         let mut text = "cap = 1,200\n".to_owned();
         text += &"#".repeat(EXPLAINED_BYTES_MAX - text.len());
-        assert!(decode(text.as_bytes()).is_err());
+        let explained = decode(text.as_bytes()).unwrap_err();
         text.push('#');
-        assert!(decode(text.as_bytes()).is_ok());
+        let plain = decode(text.as_bytes()).unwrap_err();
+        let message = DeTable::parse(&text).unwrap_err().message().to_owned();
+        assert!(plain.ends_with(&message) && explained != plain, "{plain}");
     }
 
     #[test]
