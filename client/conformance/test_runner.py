@@ -10,11 +10,10 @@ import subprocess
 import sys
 import time
 from pathlib import Path
-from types import ModuleType
 
 import pytest
 
-from drivers import early, python
+from drivers import early
 from drivers.faulty import FLAWS
 from runner import Failure
 from runner.cluster import PATIENCE_S
@@ -38,10 +37,9 @@ def test_the_fullest_window_is_that_of_a_naive_count() -> None:
         assert fullest_window(times, 5) == max(sum(start <= it < start + 5 for it in times) for start in range(30))
 
 
-@pytest.mark.parametrize("driver", [early, python])
-def test_a_call_is_sent_before_other_tasks_can_delay_it(driver: ModuleType) -> None:
+def test_a_call_of_an_early_release_is_sent_before_other_tasks_can_delay_it() -> None:
     async def call(provider: socket.socket) -> None:
-        calling = asyncio.create_task(driver.get(f"http://127.0.0.1:{provider.getsockname()[1]}/a"))
+        calling = asyncio.create_task(early.get(f"http://127.0.0.1:{provider.getsockname()[1]}/a"))
         # The call gets one turn of the event loop, and then this task blocks it.
         await asyncio.sleep(0)
         with provider.accept()[0] as connection:

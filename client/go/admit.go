@@ -57,25 +57,36 @@ func (c *Client) admit(caller context.Context, call Call, ticket Ticket, until t
 	if err = cmp.Or(err, checkBounds(&checked), misrouted); err != nil {
 		return nil, nil, err
 	}
-	ctx, leave, err := c.enter(caller)
-	if err != nil {
-		return nil, nil, err
-	}
-	defer leave()
-	if !call.Deadline.IsZero() {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadline(ctx, call.Deadline)
-		defer cancel()
-	}
 	a := &attempt{client: c, call: checked, routing: routing, place: place, deadline: call.Deadline}
 	if ticket != "" {
 		a.resume()
 	}
-	end := a.run(ctx, until)
-	switch {
-	case end.deferral != nil:
+	end := a.await(caller, call.Deadline, until)
+	if end.deferral != nil {
 		a.suspend()
 		end.deferral.Ticket = a.place.ticket()
+	}
+	return end.grant, end.deferral, end.err
+}
+
+// await runs the attempt, and cleans up after an error. It is interrupted at endsAt, unless that is zero.
+func (a *attempt) await(caller context.Context, endsAt, until time.Time) decision {
+	c := a.client
+	ctx, leave, err := c.enter(caller)
+	if err != nil {
+		if a.asks > 0 {
+			a.leave()
+		}
+		return decision{err: err}
+	}
+	defer leave()
+	if !endsAt.IsZero() {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, endsAt)
+		defer cancel()
+	}
+	end := a.run(ctx, until)
+	switch {
 	case errors.Is(end.err, errInterrupted):
 		end.err = a.interruption(caller)
 		if a.asks > 0 || errors.Is(end.err, ErrDeadline) {
@@ -91,7 +102,7 @@ func (c *Client) admit(caller context.Context, call Call, ticket Ticket, until t
 	if errors.Is(end.err, ErrRejected) {
 		c.count(&c.stats.Rejected, 1)
 	}
-	return end.grant, end.deferral, end.err
+	return end
 }
 
 var errInterrupted = errors.New("interrupted")
@@ -269,7 +280,8 @@ func (a *attempt) ask(caller context.Context, wait time.Duration, turn *pace.Tur
 		defer time.AfterFunc(c.options.TryTimeout+pauseMin, turn.Yield).Stop()
 	}
 	reply := c.nodes.Send(caller, &a.tried, wire.Request{
-		Path: "/v1/admit", Body: request, Answer: &answer, Timeout: wait + timeout, Interruption: ctx.Done(), Late: late, Asks: asks,
+		Path: "/v1/admit", Body: request, Answer: &answer, Timeout: timeout, Wait: wait,
+		Interruption: ctx.Done(), Late: late, Asks: asks,
 	})
 	if a.isRouted() {
 		reply = routedReply(reply)
@@ -378,6 +390,7 @@ func (a *attempt) admitted(grant *Grant) (_ decision, isDecided bool) {
 	c.sendWithin.Store(max(int64(min(2*late, wire.SendWithinMax)), recent-recent/8))
 	if isInTime {
 		c.count(&c.stats.Admitted, 1)
+		grant.call.attempt = a
 		return decision{grant: grant.begin()}, true
 	}
 	c.count(&c.stats.LateAnswers, 1)

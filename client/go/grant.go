@@ -42,6 +42,7 @@ type running struct {
 	answer  *wire.Admitted
 	asked   clock.Instant
 	ungated *ungated // nil if the cluster decided
+	attempt *attempt // asks again if a [Transport] finds the grant late
 
 	isSent atomic.Bool          // by [Grant.Transport]
 	scan   atomic.Pointer[scan] // of the response that a transport has got
@@ -177,12 +178,9 @@ func (r *running) release(result Result, response *wire.Response) {
 	r.mu.Lock()
 	wasReleased, late := r.isReleased, r.late
 	if !wasReleased {
-		r.isReleased, r.isRefused = true, err == nil && result.isRefusal(response)
+		r.isRefused = err == nil && result.isRefusal(response)
 	}
-	r.cleanup.Stop()
-	if r.heartbeat != nil {
-		r.heartbeat.Stop()
-	}
+	r.end()
 	r.mu.Unlock()
 	if wasReleased {
 		if len(result.Actual)+len(result.Usage) > 0 {
@@ -219,6 +217,15 @@ func (r *running) release(result Result, response *wire.Response) {
 		r.err = cmp.Or(r.err, err)
 		close(r.done)
 	})
+}
+
+// end needs the lock.
+func (r *running) end() {
+	r.isReleased = true
+	r.cleanup.Stop()
+	if r.heartbeat != nil {
+		r.heartbeat.Stop()
+	}
 }
 
 func (r *running) refuse(err error) {

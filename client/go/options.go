@@ -112,7 +112,7 @@ func (o Options) nodes() (*wire.Nodes, error) {
 	if len(urls) == 0 || len(urls) > wire.NodesMax {
 		return nil, invalid("Servers", "or WEIR_SERVER must name 1 to %d nodes as host:port, not %d", wire.NodesMax, len(urls))
 	}
-	return wire.NewNodes(urls, o.Token, config), nil
+	return wire.NewNodes(urls, o.Token, config, o.TryTimeout), nil
 }
 
 func (o Options) tlsConfig() (*tls.Config, error) {

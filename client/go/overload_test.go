@@ -280,3 +280,27 @@ func TestALateAnswerGivesLaterCallsMoreTime(t *testing.T) {
 	client := open(t, Options{Servers: []string{node}, TryTimeout: takes / 5, UngatedAfter: time.Hour})
 	same(t, crowd(t, client, 1, patience), int64(1))
 }
+
+func TestSlowCommitsServeEveryCallThoughOtherAnswersAreQuick(t *testing.T) {
+	t.Parallel()
+	// An election, and then commits that each wait for the one before: three syncs of 1.5 s.
+	const commit = 4500 * time.Millisecond
+	electedAt := time.Now().Add(ungatedAfterDefault + time.Second)
+	node := func(w http.ResponseWriter, request *http.Request) {
+		if bodyOf(request)["target"] == "t" && request.URL.Path == "/v1/admit" {
+			if time.Now().Before(electedAt) {
+				problem(w, 503, `"reason": "NO_QUORUM"`)
+				return
+			}
+			sleep(request.Context(), commit)
+		}
+		io.WriteString(w, `{"grant": "g", "send_within_ms": 60000, "status": "applied", "quorum_age_ms": 1}`)
+	}
+	client := open(t, Options{Servers: []string{serve(t, node), serve(t, node), serve(t, node)}})
+	go func() {
+		for sleep(t.Context(), pauseMin) {
+			client.Do(t.Context(), Call{Target: "quick", Cost: one}, func(*Grant) error { return nil })
+		}
+	}()
+	same(t, []int64{crowd(t, client, 1, patience), client.Stats().Ungated}, []int64{1, 0})
+}

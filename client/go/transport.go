@@ -65,7 +65,10 @@ func (t *Transport) RoundTrip(request *http.Request) (*http.Response, error) {
 			closeBody(request)
 			return t.notAdmitted(request, err, throttled, terms.Cost == nil)
 		}
-		response, failure, err := t.send(request, grant, estimate.Answers)
+		response, failure, err := t.sendInTime(request, grant, estimate.Answers)
+		if refusal, ok := err.(unadmitted); ok {
+			return t.notAdmitted(request, refusal.error, throttled, terms.Cost == nil)
+		}
 		if err != nil || failure == nil {
 			return response, err
 		}
@@ -116,7 +119,8 @@ func (g granted) RoundTrip(request *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	answers := provider.EstimateOf(request.Method, hostOf(request), request.URL.RequestURI(), content).Answers
-	response, failure, err := (&Transport{Client: r.client, Target: r.call.Target, Base: g.base}).send(request, g.grant, answers)
+	sender := Transport{Client: r.client, Target: r.call.Target, Base: g.base}
+	response, failure, err := sender.send(request, depart(g.grant), answers, http.RoundTripper.RoundTrip)
 	if failure != nil {
 		final(response)
 	}
@@ -175,7 +179,9 @@ func hostOf(request *http.Request) string {
 }
 
 // send releases the grant, or hands it to the response's body. The failure is set if the status is an error's.
-func (t *Transport) send(request *http.Request, grant *Grant, answers int64) (response *http.Response, _ *failure, err error) {
+func (t *Transport) send(
+	request *http.Request, d *departure, answers int64, roundTrip func(http.RoundTripper, *http.Request) (*http.Response, error),
+) (response *http.Response, _ *failure, err error) {
 	var isConnecting, isConnected atomic.Bool
 	ctx := httptrace.WithClientTrace(request.Context(), &httptrace.ClientTrace{
 		GetConn: func(string) { isConnecting.Store(true) },
@@ -185,7 +191,7 @@ func (t *Transport) send(request *http.Request, grant *Grant, answers int64) (re
 	// Deferred, for a Base that panics.
 	defer func() {
 		// Neither a caller who hangs up nor a shortage in this process says anything about the provider.
-		isLeft := errors.Is(ctx.Err(), context.Canceled)
+		grant, isLeft := d.grant.Load(), errors.Is(ctx.Err(), context.Canceled)
 		switch {
 		case isHandedOver:
 		case !isConnected.Load() && (isConnecting.Load() || isNotConnected(err)):
@@ -197,16 +203,16 @@ func (t *Transport) send(request *http.Request, grant *Grant, answers int64) (re
 			grant.releaseWith(Result{}, &wire.Response{Partial: true})
 		}
 	}()
-	sentAt := time.Now()
-	if response, err = cmp.Or(t.Base, http.DefaultTransport).RoundTrip(request.WithContext(ctx)); err != nil {
+	if response, err = roundTrip(cmp.Or(t.Base, http.DefaultTransport), request.WithContext(ctx)); err != nil {
 		return nil, nil, err
 	}
+	grant, sentAt := d.grant.Load(), *d.sentAt.Load()
 	// The inner transport keeps its response until the body is closed, so only a copy's body can be garbage collected.
 	copied := *response
 	response = &copied
 	// Clients and SDKs replace a response's body, but not its request. A header could be passed on to strangers.
 	sent := cmp.Or(response.Request, request)
-	response.Request = sent.WithContext(context.WithValue(sent.Context(), handleKey{}, grant.Handle()))
+	response.Request = sent.WithContext(context.WithValue(ctx, handleKey{}, grant.Handle()))
 	if !provider.CanDecode(response.Header) {
 		t.Client.warn("cannot read the usage in a response, so its call keeps its estimate; accept only gzip and deflate",
 			"target", t.Target, "encoding", response.Header.Get("Content-Encoding"))

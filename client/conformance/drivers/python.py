@@ -2,11 +2,12 @@
 
 import asyncio
 import json
-import socket
 import sys
 import time
 from collections import Counter
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from functools import partial
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -14,6 +15,8 @@ from weir_client import Call, Client, Deferral, Grant
 from weir_client.errors import Rejected, WeirError
 
 Json = dict[str, Any]
+Connected = Callable[[], Awaitable[None]] | None
+"""What to wait for between the connection and the write."""
 
 ERRORS = {"deadline_passed": "deadline", "tenant_queue_full": "queue_full"} | {
     name: name
@@ -35,23 +38,29 @@ def call_of(command: Json) -> Call:
     return Call(fields.pop("target"), **fields)
 
 
-async def get(url: str) -> bytes:
-    """The whole response. The request leaves before any other task runs.
-
-    A connection by asyncio takes several turns of the event loop, which under load can outlast the send spread. The
-    blocking calls do not wait for the provider, since the kernel accepts connections on loopback by itself.
-    """
-    parts, response = urlsplit(url), b""
-    with socket.socket() as connection:
-        connection.connect((parts.hostname, parts.port))
-        connection.sendall(f"GET {parts.path} HTTP/1.1\r\nhost: {parts.netloc}\r\nconnection: close\r\n\r\n".encode())
-        connection.setblocking(False)
-        while chunk := await asyncio.get_running_loop().sock_recv(connection, 4096):
-            response += chunk
-    return response
+async def get(url: str, grant: Grant, connected: Connected) -> bytes:
+    """The whole response."""
+    parts = urlsplit(url)
+    reader, writer = await asyncio.open_connection(parts.hostname, parts.port)
+    try:
+        if connected is not None:
+            await connected()
+        path = parts.path + (f"/{grant.upstream}" if grant.upstream else "")
+        writer.write(f"GET {path} HTTP/1.1\r\nhost: {parts.netloc}\r\nconnection: close\r\n\r\n".encode())
+        return await reader.read()
+    finally:
+        writer.close()
 
 
-async def run(grant: Grant, command: Json) -> None:
+async def renew(grant: Grant, waiting: asyncio.Timeout, until: float) -> None:
+    """What the guide asks of code that has waited since its grant. The end of the fleet interrupts that too."""
+    if not grant.is_current():
+        waiting.reschedule(until)
+        await grant.renew()
+        waiting.reschedule(None)
+
+
+async def run(grant: Grant, command: Json, connected: Connected = None) -> None:
     """The body of a scope."""
     if command.get("end") == "not_sent":
         grant.not_sent()
@@ -59,7 +68,7 @@ async def run(grant: Grant, command: Json) -> None:
     if command.get("end") == "connection_failed":
         grant.connection_failed()
         return
-    response = await get(command["url"] + (f"/{grant.upstream}" if grant.upstream else ""))
+    response = await get(command["url"], grant, connected)
     if command.get("end") == "throw":
         raise OwnError
     if command.get("end") == "report":
@@ -124,7 +133,7 @@ class Driver:
                 try:
                     async with asyncio.timeout_at(until) as waiting, self.client.admit(call_of(command)) as grant:
                         waiting.reschedule(None)
-                        await run(grant, command)
+                        await run(grant, command, partial(renew, grant, waiting, until))
                     counts["sent"] += 1
                     counts["prepaid"] += grant.prepaid
                 except (WeirError, OSError) as error:

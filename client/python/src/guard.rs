@@ -14,6 +14,7 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use tokio::sync::RwLock;
+use tokio::time::timeout;
 use weir_client::provider::Verdict;
 use weir_client::{Error, EstimateCause, Extension, Outcome, Receipt};
 
@@ -222,6 +223,11 @@ impl Guard {
 
     /// The guard that succeeds this one, with a new grant unless its own is still current.
     fn renew(&self) -> PyResult<Operation> {
+        self.renew_within(u64::MAX)
+    }
+
+    /// As `renew`. If that takes longer, the result is `None`, and the call gives up its place and its charge.
+    fn renew_within(&self, within_ms: u64) -> PyResult<Operation> {
         let held = self.held.get()?.clone();
         self.released.store(true, Ordering::Relaxed);
         Ok(held.owner.clone().ask(|owner| async move {
@@ -233,7 +239,8 @@ impl Guard {
                 .ok_or_else(|| Error::Invalid {
                     message: "grant has ended, and cannot be renewed".to_owned(),
                 })?;
-            Ok(Guard::new(owner, guard.renew().await?))
+            let renewed = timeout(Duration::from_millis(within_ms), guard.renew()).await;
+            Ok(renewed.ok().transpose()?.map(|it| Guard::new(owner, it)))
         }))
     }
 

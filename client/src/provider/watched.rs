@@ -40,6 +40,13 @@ impl Running {
         self.holds_slots
     }
 
+    /// Checks the grant of a call that is about to be written. Returns its guard if that is no longer
+    /// [current](Guard::is_current); what stays behind then counts as released.
+    pub fn take_if_late(&mut self) -> Option<Guard> {
+        let late = self.call.take_if(|(guard, _)| !guard.is_current());
+        late.map(|(guard, _)| guard)
+    }
+
     /// Refunds a call that was certainly not sent.
     pub async fn not_sent(mut self) {
         if let Some((guard, _)) = self.call.take() {

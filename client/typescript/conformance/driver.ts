@@ -1,14 +1,15 @@
 /** The driver of this package for the conformance suite. client/conformance/README.md has the protocol. */
 
+import { once } from "node:events";
 import { readFileSync } from "node:fs";
-import type { Agent as HttpAgent, IncomingMessage } from "node:http";
+import { request as plainRequest, type IncomingMessage } from "node:http";
 import { Agent, request } from "node:https";
+import type { Socket } from "node:net";
 import { createInterface } from "node:readline";
 import { text } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 import { createSecureContext } from "node:tls";
 import { DeniedError, InvalidError, Weir, WeirError, type Call, type Grant, type Mode, type Units } from "weir-client";
-import { callProvider, connectedAgent } from "./provider.ts";
 
 interface Command {
   seq: number;
@@ -75,14 +76,33 @@ function open(command: Command): Answer {
   return { result: "ok", features: ["tls"] };
 }
 
-async function send(grant: Grant, { url, end, actual }: Command, agent?: HttpAgent): Promise<Answer> {
-  const { ungated, upstream } = grant;
+/** Sends `GET url` and reads the response. `connected` is awaited between the connection and the write. */
+async function get(url: string, grant: Grant, connected?: () => Promise<void>): Promise<void> {
+  const call = plainRequest(url);
+  const prepare = async (): Promise<void> => {
+    const [socket] = (await once(call, "socket")) as [Socket];
+    if (socket.connecting) await once(socket, "connect");
+    await connected?.();
+    if (grant.upstream !== undefined) call.path += `/${grant.upstream}`;
+    call.end();
+  };
+  try {
+    const [[response]] = (await Promise.all([once(call, "response"), prepare()])) as [[IncomingMessage], unknown];
+    await text(response);
+  } catch (error) {
+    call.destroy();
+    throw error;
+  }
+}
+
+async function send(grant: Grant, { url, end, actual }: Command, connected?: () => Promise<void>): Promise<Answer> {
   if (end === "not_sent" || end === "connection_failed") {
     if (end === "not_sent") grant.notSent();
     else grant.connectionFailed();
-    return { result: "not_sent", ungated, upstream };
+    return { result: "not_sent", ungated: grant.ungated, upstream: grant.upstream };
   }
-  await callProvider(upstream === undefined ? url : `${url}/${upstream}`, agent);
+  await get(url, grant, connected);
+  const { ungated, upstream } = grant;
   const remaining = Object.fromEntries(grant.remaining.map((it) => [it.limit, it.remaining]));
   const answer = { result: "sent", ungated, upstream, remaining };
   if (end === "throw") throw new OwnError("the driver's own", { cause: answer });
@@ -93,10 +113,9 @@ async function send(grant: Grant, { url, end, actual }: Command, agent?: HttpAge
 async function fleet(command: Command): Promise<Answer> {
   const [signal, counts] = [AbortSignal.timeout(command.for_ms), { sent: 0, errors: 0 }];
   const loop = async (): Promise<void> => {
-    using agent = await connectedAgent(command.url);
     while (!signal.aborted) {
       try {
-        await weir.run(callOf(command), (grant) => send(grant, command, agent), { signal });
+        await weir.run(callOf(command), (grant) => send(grant, command, () => grant.renew({ signal })), { signal });
         counts.sent++;
       } catch (error) {
         if (error === signal.reason) return;

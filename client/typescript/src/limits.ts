@@ -34,8 +34,10 @@ export const UNGATED_AFTER_MS = 3000;
 export const STALL_MS = 200;
 /** A probe that fails this soon was refused. Repeating three such probes puts an outage off by little. */
 export const REFUSED_WITHIN_MS = 100;
-/** How far late answers lengthen the timeout of a request: a little more than a node with a slow disk waits for its log. */
-export const SLOW_TRY_MAX_MS = 2750;
+/** How far late answers lengthen the timeout of a request: well above `LINGER_MS`, and the most that a user can set. */
+export const SLOW_TRY_MAX_MS = 10_000;
+/** How long such a timeout counts if no further answer is measured. */
+export const SLOW_COUNTS_FOR_MS = 60_000;
 /** One long poll. A node that hangs is noticed after it, before the call's place expires. */
 export const POLL_MS = 5000;
 /** How long `tryAdmit` looks for a node that decides, before it defers the call itself. */
@@ -60,8 +62,11 @@ export const ASKS_MAX = 1024;
 export const FIRST_TRIES_MAX = 256;
 /** Those that may be repeating a request, so that a cluster in trouble gets a few hundred a second at most. */
 export const REPEATS_MAX = 16;
-/** How long a request stays open after its timeout. A late answer shows that the node lives, and saves the connection. */
-export const LINGER_MS = 3000;
+/**
+ * How long a request stays open after its timeout. A late answer shows that the node lives, and saves the connection.
+ * With syncs of 1.5 s, an ask that waits for the commit before its own takes so long.
+ */
+export const LINGER_MS = 6000;
 /** Such requests to one node. Further ones are closed, so that a node which hangs does not use up the file descriptors. */
 export const LINGERING_MAX = 32;
 /** How often those who wait for a turn look for one that a runtime has dropped. */

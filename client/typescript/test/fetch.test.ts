@@ -238,3 +238,41 @@ test("at twice the cap, the calls that the provider answers reach their callers"
   };
   await Promise.all([OpenAI, Anthropic].map((Sdk) => t.test(Sdk.name, (t) => overload(Sdk, t))));
 });
+
+test("a grant that is late at the write is replaced, and its request is sent once", async (t) => {
+  const [probe, name] = [new Probe(t), await target([limit(1, "1h")])];
+  const arrivals: string[] = [];
+  let [asks, stalls] = [0, 0];
+  const url = await serve(t, (request, response) => {
+    void text(request).then((body) => {
+      arrivals.push(`${body} after ${probe.bodies("admit").length > asks ? "a new" : "the first"} grant`);
+      json(response, 200, {});
+    });
+  });
+  const stalling: typeof fetch = async (input, init) => {
+    if (stalls++ === 0) {
+      asks = probe.bodies("admit").length;
+      await sleep((probe.bodies("admit").at(-1)?.send_within_ms as number) + 1000);
+    }
+    return fetch(input, init);
+  };
+  const gated = probe.weir.fetch({ target: name, cost: ONE, fetch: stalling });
+  assert.deepEqual(await (await gated(url, { method: "POST", body: "prompt" })).json(), {});
+  assert.deepEqual([arrivals, await used(probe.weir, name)], [["prompt after a new grant"], [1]]);
+  assert.ok((probe.bodies("admit").at(-1)?.send_within_ms as number) >= 2000);
+});
+
+test("a call whose every connection outlasts the reply window is sent in the end, with a warning", async (t) => {
+  const [probe, name] = [new Probe(t), await target([limit(1, "1h")])];
+  probe.fault = async ({ path }, pass) => {
+    const response = await pass();
+    if (path !== "/v1/admit" || !response.ok) return response;
+    return Response.json({ ...((await response.json()) as object), send_within_ms: 300 });
+  };
+  let arrivals = 0;
+  const url = await serve(t, (_, response) => json(response, 200, { arrivals: ++arrivals }));
+  const slow: typeof fetch = (input, init) => sleep(350).then(() => fetch(input, init));
+  const response = await probe.weir.fetch({ target: name, cost: ONE, fetch: slow })(url);
+  assert.deepEqual([await response.json(), await used(probe.weir, name)], [{ arrivals: 1 }, [1]]);
+  assert.match(probe.warnings.join(), /outlasts every reply window/);
+});

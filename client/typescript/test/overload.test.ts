@@ -4,8 +4,10 @@ import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { setImmediate, setTimeout as sleep } from "node:timers/promises";
 import { DeniedError, type Options, type Weir } from "weir-client";
+import { Context } from "../dist/context.js";
 import { Breaker } from "../dist/outage/breaker.js";
 import { settingsOf } from "../dist/options.js";
+import { Nodes } from "../dist/transport/index.js";
 import { Pacer, type AskTurn } from "../dist/transport/pacer.js";
 import { ONE, PACKAGE, Probe, run, serve, until } from "./support/index.ts";
 
@@ -315,4 +317,41 @@ test("a late answer gives later asks more time", async (t) => {
   };
   const options = { servers: "127.0.0.1:1", tryTimeoutMs: 120, ungatedAfterMs: 3_600_000, fetch: imitation };
   assert.equal(await crowd(new Probe(t, options).weir, 1, 30_000), 1);
+});
+
+test("slow commits serve every call, though other answers are quick", async (t) => {
+  // An election, and then commits that each wait for the one before: three syncs of 1.5 s.
+  const electedAt = performance.now() + 4000;
+  const imitation: typeof fetch = async (url, init) => {
+    if (new URL(url).pathname === "/v1/admit" && (init?.body as string).includes('"target":"t"')) {
+      if (performance.now() < electedAt) return Response.json(NO_QUORUM, NO_QUORUM);
+      await sleep(4500, undefined, { signal: init?.signal ?? undefined });
+    }
+    return Response.json({ ...GRANT, status: "applied", quorum_age_ms: 1 });
+  };
+  const defaults = { tryTimeoutMs: undefined, ungatedAfterMs: undefined };
+  const { weir } = new Probe(t, { ...defaults, servers: FIVE.slice(0, 3), fetch: imitation });
+  const quick = setInterval(() => void weir.run({ target: "quick", cost: ONE }, () => 0).catch(() => 0), 100);
+  const sent = await crowd(weir, 1, 30_000);
+  clearInterval(quick);
+  assert.deepEqual([sent, weir.stats().ungated], [1, 0]);
+});
+
+test("once answers are quick again, a node that hangs gets the usual timeout", async (t) => {
+  let takesMs = 400;
+  const imitation: typeof fetch = async () => {
+    await (takesMs === Infinity ? new Promise(() => undefined) : sleep(takesMs));
+    return Response.json({ status: "applied" });
+  };
+  const nodes = new Nodes(new Context(settingsOf({ servers: "127.0.0.1:1", tryTimeoutMs: 100, fetch: imitation })));
+  t.after(() => nodes.stop());
+  const request = { path: "/v1/release", isAnswer: () => true };
+  await new Promise((onLate) => void nodes.send({ ...request, onLate }));
+  await until(async () => {
+    takesMs = 0;
+    await nodes.send(request);
+    takesMs = Infinity;
+    const reply = await nodes.send(request);
+    return reply.kind === "silence" && reply.error.message.endsWith("within 100 ms");
+  }, "the usual timeout");
 });

@@ -1,10 +1,14 @@
 """Promises of docs/concepts/guarantees.md and of the README that concern the gateway."""
 
 import signal
+import socket
+import time
+from concurrent.futures import ThreadPoolExecutor
+from itertools import takewhile
 
 import pytest
 
-from caller import ask, fetch, refused
+from caller import PATIENCE_S, ask, fetch, refused
 from rig import Rig, gateway, routes, unique
 from servers import WEIR, eventually, free_port, launched, listens
 
@@ -18,6 +22,39 @@ def test_the_same_call_reaches_the_provider_each_time(rig: Rig) -> None:
 
 def test_the_margin_of_a_limit_per_minute_is_212_ms(rig: Rig) -> None:
     assert "212ms" in rig.weir.text_of("target", "search").split()
+
+
+def test_a_call_whose_connection_is_slow_to_open_stays_under_the_cap(rig: Rig) -> None:
+    name, period_s = unique("paced"), 2
+    limit = f'dimension = "requests", cap = 1, per = "{period_s}s"'
+    priority = 'priority = [{ name = "interactive", weight = 1 }]'
+    rig.weir.apply(f'[[target]]\nname = "{name}"\n{priority}\nlimit = [{{ {limit} }}]\n')
+
+    def serve(listener: socket.socket) -> list[float]:
+        """Is both a slow proxy and the provider. Returns when two calls have arrived, over one connection."""
+        arrivals = []
+        with listener.accept()[0] as link, link.makefile("rb") as reader:
+            link.settimeout(PATIENCE_S)
+            for is_tunnel in (True, False, False):
+                head = b"".join(takewhile(bytes.strip, reader)).lower()
+                if is_tunnel:
+                    time.sleep(period_s / 2)
+                    link.sendall(b"HTTP/1.1 200 OK\r\n\r\n")
+                    continue
+                arrivals.append(time.monotonic())
+                reader.read(int(head.split(b"content-length: ")[1].split()[0]))
+                link.sendall(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}")
+        return arrivals
+
+    with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor() as pool:
+        listener.settimeout(PATIENCE_S)
+        upstream = {"url": "http://llm.test/v1", "proxy": f"http://127.0.0.1:{listener.getsockname()[1]}"}
+        rig.use_own_gateway(({"prefix": "/paced/v1", "target": name}, upstream), threads=1)
+        served = pool.submit(serve, listener)
+        for _ in range(2):
+            rig.served(ask().at("/paced/v1/chat/completions"))
+        first, second = served.result()
+    assert second - first >= period_s
 
 
 @pytest.mark.slow

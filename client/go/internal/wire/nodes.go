@@ -30,11 +30,14 @@ const (
 	// A dial outlives the request that began it, so that a distant node is reached by the next one.
 	connectMax = 5 * time.Second
 	// How long a request stays open after its timeout. A late answer shows that the node lives, and saves the connection.
-	lingerFor = 3 * time.Second
+	// With syncs of 1.5 s, an ask that waits for the commit before its own takes so long.
+	lingerFor = 6 * time.Second
 	// Such requests to one node. Further ones are closed, so that a node which hangs does not use up the file descriptors.
 	lingeringMax = 32
-	// How far late answers lengthen the timeout of a request: a little more than a node with a slow disk waits for its log.
-	slowTryMax = 2750 * time.Millisecond
+	// How far late answers lengthen the timeout of a request: well above that time, and the most that a user can set.
+	slowTryMax = 10 * time.Second
+	// How long such a timeout counts if no further answer is measured.
+	slowCountsFor = time.Minute
 	// The largest answer is a policy, of at most a few megabytes.
 	answerBytesMax = 16 << 20
 )
@@ -73,19 +76,20 @@ type Nodes struct {
 
 	urls      []string
 	token     string
+	usual     time.Duration // the timeout while answers are quick
 	transport *http.Transport
 	preferred atomic.Int32
 	lingering [NodesMax]atomic.Int32
-	slow      atomic.Int64 // the least timeout, because answers have come late; each answer in time may shorten it
+	slow      atomic.Pointer[slowness]
 	// Close ends open, and with it the requests that linger.
 	open  context.Context
 	close context.CancelFunc
 }
 
 // NewNodes takes URLs without a trailing slash. It begins with a random one, so that a fleet spreads over them.
-func NewNodes(urls []string, token string, config *tls.Config) *Nodes {
+func NewNodes(urls []string, token string, config *tls.Config, usual time.Duration) *Nodes {
 	// It has no proxy and follows no redirects, so the token goes only where it was meant to.
-	n := &Nodes{urls: urls, token: token, transport: &http.Transport{
+	n := &Nodes{urls: urls, token: token, usual: usual, transport: &http.Transport{
 		DialContext:         (&net.Dialer{Timeout: connectMax}).DialContext,
 		TLSClientConfig:     config,
 		TLSHandshakeTimeout: connectMax,
@@ -94,6 +98,7 @@ func NewNodes(urls []string, token string, config *tls.Config) *Nodes {
 		DisableCompression:  true,
 	}}
 	n.open, n.close = context.WithCancel(context.Background())
+	n.slow.Store(&slowness{})
 	n.Prefer(rand.IntN(len(urls)))
 	return n
 }
@@ -140,6 +145,8 @@ type Request struct {
 	// Answer points to what a success is decoded into.
 	Answer  Answer
 	Timeout time.Duration
+	// Wait is how long the node may hold the request, beyond the timeout.
+	Wait time.Duration
 	// Asks, if set, is how many asks the client has under way. An overloaded node gives a client with few a time to return.
 	Asks int
 	// Interruption, if set, brings the timeout forward to when it is closed.
@@ -148,21 +155,41 @@ type Request struct {
 	Late func(Reply, Answer)
 }
 
+// slowness is the least timeout, because an answer has taken longer than the usual one.
+type slowness struct {
+	timeout time.Duration
+	// Until then, quicker answers do not shorten it. They may be those of a read or of another shard.
+	standsUntil time.Time
+}
+
+// measure notes how long an answer has taken, beyond its wait.
+func (n *Nodes) measure(took time.Duration) {
+	slow, now, needed := n.slow.Load(), time.Now(), time.Duration(0)
+	if took > n.usual {
+		needed = min(2*took, slowTryMax)
+	}
+	if needed > slow.timeout || slow.timeout > 0 && now.After(slow.standsUntil) {
+		n.slow.CompareAndSwap(slow, &slowness{needed, now.Add(needed)})
+	}
+}
+
 // Send sends a request to the [Nodes.Next] node, and prefers another if that one does not serve it.
 func (n *Nodes) Send(ctx context.Context, tried *Tried, request Request) Reply {
 	node := n.Next(tried)
-	sentAt, late, slow := time.Now(), request.Late, n.slow.Load()
-	needed := func() int64 { return int64(min(2*time.Since(sentAt), slowTryMax)) }
-	request.Timeout = max(request.Timeout, time.Duration(slow))
+	dueAt, late := time.Now().Add(request.Wait), request.Late
+	if slow := n.slow.Load(); time.Since(slow.standsUntil) < slowCountsFor {
+		request.Timeout = max(request.Timeout, slow.timeout)
+	}
+	request.Timeout += request.Wait
 	request.Late = func(reply Reply, answer Answer) {
-		n.slow.Store(needed())
+		n.measure(time.Since(dueAt))
 		if late != nil {
 			late(reply, answer)
 		}
 	}
 	reply := n.SendTo(ctx, node, request)
 	if reply.Outcome == Answered || reply.Outcome == Declined {
-		n.slow.CompareAndSwap(slow, min(slow, needed()))
+		n.measure(time.Since(dueAt))
 	}
 	if (reply.Outcome == Silent || reply.Outcome == Distrusted || reply.Outcome == Busy) && ctx.Err() == nil {
 		// Of many requests that fail together, only the first moves on.

@@ -10,13 +10,14 @@ from typing import Any
 from .. import _native
 from .._base import BaseClient, BaseGrant
 from .._names import integer_of
-from .._outcome import is_cancellation, is_shortage
+from .._outcome import Outcome, is_cancellation, is_shortage
 from .._slot import Ask, current_slot
 from ..errors import DeadlinePassed, Rejected, WeirError
 from ._body import Body
 from ._context import Said, said
 from ._form import outline_of_form
 from ._limits import (
+    HOLD_MAX_S,
     OWN_LABELS_MAX,
     PAUSE_MAX_S,
     PAUSE_S,
@@ -57,6 +58,8 @@ class Exchange:
         self._timeout: float | None = self._timeouts.get("read") if self._timeouts else None
         self._is_repeatable = isinstance(request.stream, gate.library.ByteStream)
         self._throttled: Any = None
+        self._late: BaseGrant | WeirError | None = None
+        self._has_asked_anew = False
         self.slot = current_slot()
         self._retries = 0 if self.slot is None else self.slot.throttles
         own = gate.said if (inner := said.get()) is None else inner.over(gate.said)
@@ -130,6 +133,34 @@ class Exchange:
     def _sent(self) -> None:
         if self._timeout is not None:
             self._request.extensions["timeout"] = self._timeouts
+
+    def renewal(self, grant: BaseGrant, *, holds_connection: bool) -> _native.Operation[_native.Guard | None]:
+        """Replaces a grant that was late at the write. The result is `None` if that takes too long for a connection."""
+        if self.slot is not None or self.wait_left() != READ_MIN_S or self._has_asked_anew:
+            return grant._guard.renew_within(round(HOLD_MAX_S * 1000)) if holds_connection else grant._guard.renew()
+        # The deadline has passed while the request was connecting, which is no wait. Only a new call can still ask.
+        self._has_asked_anew = True
+        grant._guard.release(Outcome("not_sent"), None)
+        left = min(self._began + self._wait_max - self._sent_at, HOLD_MAX_S)
+        return self._gate.client._rust.admit(self.ask.call(max(left, READ_MIN_S)), None)
+
+    def stopped(self, grant: BaseGrant, cause: BaseException | None) -> None:
+        """The grant was late at the write, and nothing was sent. `cause` is the error of its renewal, if any."""
+        self._sent()
+        if not grant._guard.released:
+            self._late = grant
+            return
+        grant._ended()
+        self._late = cause if isinstance(cause, WeirError) else None
+        if self.slot is not None:
+            self.slot.not_served()
+
+    def late_grant(self) -> BaseGrant | None:
+        """The grant to renew in place of a new ask, after `stopped`. Raises the error of a renewal that has failed."""
+        late, self._late = self._late, None
+        if isinstance(late, WeirError):
+            raise late
+        return late
 
     def failed(self, grant: BaseGrant, error: BaseException) -> None:
         """No response came."""

@@ -21,6 +21,9 @@ WAIT_IGNORED_S = 0.05
 """A wait up to this long is not taken from the request's timeout: it is the time of one ask."""
 READ_MIN_S = 0.001
 """What is left of a timeout at least. To a socket, zero means something else."""
+HOLD_MAX_S = 5.0
+"""How long a request keeps its connection while a late grant is replaced: as long as httpx trusts an idle one. Without
+a bound, it could also wait for a slot whose holder waits for that connection."""
 OWN_LABELS_MAX = 6
 """The most labels of a caller that leave room for `provider` and `generates` among the eight of a call."""
 

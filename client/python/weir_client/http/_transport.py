@@ -8,6 +8,7 @@ from .._slot import as_async, as_sync
 from .._wait import in_task, in_thread, sleep
 from ..errors import WeirError
 from ._exchange import Exchange, Gate
+from ._write import Late, WriteCheck
 
 
 class Wrapper:
@@ -62,7 +63,11 @@ class Transport(Wrapper):
                 continue
             try:
                 exchange.sending()
-                response = self._inner.handle_request(request)
+                with WriteCheck(exchange, request, grant, asynchronous=False):
+                    response = self._inner.handle_request(request)
+            except Late as late:
+                exchange.stopped(grant, late.__cause__)
+                continue
             except BaseException as error:
                 exchange.failed(grant, error)
                 raise
@@ -86,6 +91,11 @@ class Transport(Wrapper):
             exchange.slot.pause(exchange.ask, seconds)
 
     def _admit(self, exchange: Exchange) -> BaseGrant:
+        if (late := exchange.late_grant()) is not None:
+            guard = in_thread(exchange.renewal(late, holds_connection=False))
+            if guard is not None:
+                late._guard = guard
+                return late
         if exchange.slot is None:
             return self._client._grant(exchange.ask.call(exchange.wait_left()))
         grant, is_timed = exchange.slot.admit(self._gate.client, exchange.ask, exchange.wait_left())
@@ -117,7 +127,11 @@ class AsyncTransport(AsyncWrapper):
                 continue
             try:
                 exchange.sending()
-                response = await self._inner.handle_async_request(request)
+                with WriteCheck(exchange, request, grant, asynchronous=True):
+                    response = await self._inner.handle_async_request(request)
+            except Late as late:
+                exchange.stopped(grant, late.__cause__)
+                continue
             except BaseException as error:
                 exchange.failed(grant, error)
                 raise
@@ -138,6 +152,11 @@ class AsyncTransport(AsyncWrapper):
         await (asyncio.sleep(seconds) if exchange.slot is None else exchange.slot.pause_async(exchange.ask, seconds))
 
     async def _admit(self, exchange: Exchange) -> BaseGrant:
+        if (late := exchange.late_grant()) is not None:
+            guard = await in_task(exchange.renewal(late, holds_connection=False))
+            if guard is not None:
+                late._guard = guard
+                return late
         if exchange.slot is None:
             return await self._client._grant(exchange.ask.call(exchange.wait_left()))
         grant, is_timed = await exchange.slot.admit_async(self._gate.client, exchange.ask, exchange.wait_left())

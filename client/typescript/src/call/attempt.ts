@@ -114,6 +114,14 @@ export class Attempt {
     return this.#deadlineAt - now();
   }
 
+  /** Notes how late the call was when its request was about to be written. */
+  noteWrite(lateMs: number, isInTime: boolean): void {
+    this.#parts.window.note(lateMs);
+    if (isInTime) return;
+    this.#parts.context.stats.late++;
+    this.#windowMs = 2 * lateMs;
+  }
+
   /** Frees the call's place, and refunds a grant that it was not told of. */
   giveUp(): void {
     this.#cancel(this.#trail.asked);

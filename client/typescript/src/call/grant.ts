@@ -166,6 +166,14 @@ export class Grant implements AsyncDisposable {
     this.#isSent = true;
   }
 
+  /** @internal True if the request may be written now. Otherwise `renew` asks for a window that allows for the delay. */
+  mayWrite(): boolean {
+    const { terms, attempt } = this.#running;
+    const isCurrent = this.#running.isCurrent();
+    if ("grant" in terms) attempt.noteWrite(terms.lateMs(), isCurrent);
+    return isCurrent;
+  }
+
   /** @internal */
   leave(): void {
     this.#running.leave();

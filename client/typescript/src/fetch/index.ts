@@ -2,7 +2,7 @@
  * The gated `fetch`. `request` turns a request into a call, which queues here, or waits in the `slot` of an engine's
  * task. `wait` says for how long. `body` releases the grant when the response ends. A call that Weir does not admit
  * gets a `refusal`, which can be found again when it is `wrapped`. `ahead` reads the start of a form that is a stream.
- * The `fetch` for a grant only sends and releases.
+ * `write` checks the grant once more at the socket. The `fetch` for a grant only sends and releases.
  */
 
 import { isUnanswered, unsentOf } from "../call/failure.js";
@@ -12,6 +12,7 @@ import type { Weir } from "../client.js";
 import type { Context } from "../context.js";
 import { RejectedError, WeirError } from "../errors.js";
 import {
+  LATE_IN_A_ROW_MAX,
   RESEND_PAUSE_MAX_MS,
   RESEND_PAUSE_MS,
   RESENDS_MAX,
@@ -26,6 +27,7 @@ import { refusal } from "./refusal.js";
 import { callOf, checkOptions, seen, urlOf, type FetchOptions } from "./request.js";
 import { slots } from "./slot.js";
 import { Timeouts } from "./wait.js";
+import { checked, wasStopped } from "./write.js";
 
 export type { FetchFields, FetchOptions, SeenRequest } from "./request.js";
 
@@ -86,14 +88,13 @@ async function exchange(
   const leftMs = (): number | undefined => (deadlineAt() < Infinity ? Math.max(deadlineAt() - now(), 0) : undefined);
   let throttled: Body | undefined;
   for (let resends = 0; ; resends++) {
-    let grant: Grant;
+    let body: Body;
     try {
-      grant = await admitted(weir, call, signal, leftMs);
+      body = await sentInTime(await admitted(weir, call, signal, leftMs), reading, send);
     } catch (error) {
       if (throttled && error instanceof WeirError) return throttled.response(true);
       throw error;
     }
-    const body = await sent(grant, reading, send);
     if (body.status < 400) return body.response(false);
     const { verdict, retryInMs, isWhole } = await abortable(body.readError(), signal);
     if (verdict === "exhausted" || verdict === "too_large") return body.response(true);
@@ -139,6 +140,26 @@ async function admitted(
   }
 }
 
+/** Renews a grant that is late at the write. Throws as `Weir.admit` does if that fails. */
+async function sentInTime(grant: Grant, reading: Reading, send: () => Promise<Response>): Promise<Body> {
+  const { request, context } = reading;
+  // A stream cannot be sent again.
+  for (let lates = 0; request.isRepeatable && lates < LATE_IN_A_ROW_MAX; lates++) {
+    try {
+      return await sent(grant, reading, () => checked(request.url, () => grant.mayWrite(), send));
+    } catch (error) {
+      if (!wasStopped(error)) throw error;
+      await grant.renew({ signal: request.signal });
+    }
+  }
+  if (request.isRepeatable) {
+    // Each stop costs the connection, so this call would never get out.
+    const fault = `connecting to ${request.url.host} outlasts every reply window, so a call is sent late`;
+    context.warn("connect", `${fault}; the cap holds only if the policy's send_spread covers that`);
+  }
+  return sent(grant, reading, send);
+}
+
 async function sent(grant: Grant, reading: Reading, send: () => Promise<Response>): Promise<Body> {
   const { request } = reading;
   if (request.signal?.aborted) grant.notSent();
@@ -147,6 +168,7 @@ async function sent(grant: Grant, reading: Reading, send: () => Promise<Response
   try {
     return new Body(await send(), grant, reading, sentAt);
   } catch (error) {
+    if (wasStopped(error)) throw error;
     const unsent = unsentOf(error);
     if (!unsent && request.signal?.aborted && !isUnanswered(request.signal.reason)) grant.leave();
     else void grant.end(unsent ?? { response: MISSING });

@@ -13,6 +13,7 @@ import {
   LINGER_MS,
   LINGERING_MAX,
   RETURN_AFTER_MS,
+  SLOW_COUNTS_FOR_MS,
   SLOW_TRY_MAX_MS,
   STALL_MS,
   SUSPECT_MS,
@@ -67,8 +68,10 @@ export class Nodes {
   /** Ends the probes that are under way. It is made when one needs it. */
   #probing: AbortController | undefined;
   #isStopped = false;
-  /** The time that a request gets because answers have come late. Each answer in time may shorten it. */
+  /** The time that a request gets because an answer has taken longer than the usual timeout. */
   #slowMs = 0;
+  /** Until then, quicker answers do not shorten it. They may be those of a read or of another shard. */
+  #slowUntil = -Infinity;
 
   constructor(context: Context) {
     this.#context = context;
@@ -94,14 +97,14 @@ export class Nodes {
   async send(request: NodeRequest): Promise<Reply> {
     const node = this.#choose();
     const [sentAt, waitMs] = [now(), request.waitMs ?? 0];
-    const neededMs = (): number => Math.min(2 * (now() - sentAt), SLOW_TRY_MAX_MS);
     const onLate = (late: Reply): void => {
-      if (waitMs === 0) this.#slowMs = Math.max(this.#slowMs, neededMs());
+      this.#measure(now() - sentAt - waitMs);
       request.onLate?.(late);
     };
-    const timeoutMs = waitMs + Math.max(this.#context.settings.tryTimeoutMs, this.#slowMs);
+    const slowMs = sentAt < this.#slowUntil + SLOW_COUNTS_FOR_MS ? this.#slowMs : 0;
+    const timeoutMs = waitMs + Math.max(this.#context.settings.tryTimeoutMs, slowMs);
     const reply = await this.#try(node, { ...request, onLate }, timeoutMs);
-    if (!isMissed(reply) && reply.kind !== "busy") this.#slowMs = Math.min(this.#slowMs, neededMs());
+    if (!isMissed(reply) && reply.kind !== "busy") this.#measure(now() - sentAt - waitMs);
     if (isMissed(reply)) {
       this.#context.stats.unanswered++;
       node.failedAt = now();
@@ -109,6 +112,13 @@ export class Nodes {
       node.failedAt = node.suspectUntil = -Infinity;
     }
     return reply;
+  }
+
+  /** Notes how long an answer has taken, beyond its wait. */
+  #measure(tookMs: number): void {
+    const neededMs = tookMs > this.#context.settings.tryTimeoutMs ? Math.min(2 * tookMs, SLOW_TRY_MAX_MS) : 0;
+    if (neededMs < this.#slowMs && now() < this.#slowUntil) return;
+    [this.#slowMs, this.#slowUntil] = [neededMs, now() + neededMs];
   }
 
   /** Sends a probe to one address. An answer does not make it the next to be asked, as it may yet decide nothing. */

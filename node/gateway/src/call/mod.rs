@@ -197,6 +197,7 @@ impl<'a> Exchange<'a> {
         // The most telling failure of an upstream that could have served the call.
         let mut earlier: Option<(Arc<Upstream>, Answer, Retry)> = None;
         let mut symptoms: Vec<(Arc<Upstream>, Symptom)> = Vec::new();
+        let mut was_late = false;
         loop {
             let upstream = admission.prepared.upstream.clone();
             place.set_waiting(false);
@@ -207,7 +208,7 @@ impl<'a> Exchange<'a> {
             let one_try = self.one_try(&admission.prepared, &tries);
             let probe_ends_at = awaited.as_ref().and_then(Awaited::probe_ends_at);
             let tried = match probe_ends_at.filter(|_| one_try.may_withdraw()) {
-                None => Ok(one_try.send(guard, awaited).await),
+                None => one_try.send(guard, awaited).await,
                 Some(ends_at) => {
                     // The search for another upstream makes the request anew, while this one may still be answered.
                     let prepared = Box::new(admission.prepared.clone());
@@ -218,7 +219,15 @@ impl<'a> Exchange<'a> {
             };
             let (answer, retry, symptom) = match tried {
                 Ok(tried) => tried,
-                Err(other) => {
+                Err(send::Untried::Late(late)) => {
+                    self.record.tries -= 1;
+                    let is_first = !std::mem::replace(&mut was_late, true);
+                    place.set_waiting(true);
+                    let renewed = Box::pin(admission.renew(late, is_first, self.record)).await;
+                    guard = renewed.map_err(|it| with_pin(it, &tries))?;
+                    continue;
+                }
+                Err(send::Untried::Withdrawn(other)) => {
                     // The upstream may only be slow, so the call comes back if the other fails it.
                     tries.fail(&upstream.name, Retry::After(Duration::ZERO), Instant::now());
                     guard = other;

@@ -67,6 +67,20 @@ pub(super) fn with_pin(mut refusal: Refusal, tries: &Tries) -> Refusal {
     refusal
 }
 
+async fn unless_closing(
+    worker: &Worker,
+    admitted: impl Future<Output = Result<Guard, Refusal>>,
+) -> Result<Guard, Refusal> {
+    tokio::select! {
+        biased;
+        () = worker.closing.cancelled() => {
+            let refusal = Refusal::new(Cause::Draining, "the gateway is stopping; send the call again");
+            Err(refusal.retry_after(BUSY_RETRY_AFTER))
+        }
+        admitted = admitted => admitted,
+    }
+}
+
 impl Admission<'_> {
     /// The grant for the call's first try, and the upstreams that it has.
     pub(super) async fn first(&mut self, record: &mut Record) -> Result<(Guard, Tries), Refusal> {
@@ -212,16 +226,36 @@ impl Admission<'_> {
     async fn wait(&mut self, ask: &Ask, record: &mut Record) -> Result<Guard, Refusal> {
         let worker = self.worker;
         record.begin_wait();
-        let admitted = tokio::select! {
-            biased;
-            () = worker.closing.cancelled() => {
-                let refusal = Refusal::new(Cause::Draining, "the gateway is stopping; send the call again");
-                Err(refusal.retry_after(BUSY_RETRY_AFTER))
-            }
-            admitted = self.fitted_grant(ask, record.traceparent.as_deref()) => admitted,
-        };
+        let admitted = self.fitted_grant(ask, record.traceparent.as_deref());
+        let admitted = unless_closing(worker, admitted).await;
         record.end_wait();
         admitted
+    }
+
+    /// Replaces a grant that has become too late while its connection was made. The call keeps its place in the queue,
+    /// unless its deadline has passed. Then it gets one more ask if this `is_first`, since the time to connect is no wait.
+    pub(super) async fn renew(
+        &mut self,
+        late: Guard,
+        is_first: bool,
+        record: &mut Record,
+    ) -> Result<Guard, Refusal> {
+        let worker = self.worker;
+        let renewed = async {
+            let renewed = match late.renew().await {
+                Err(Error::DeadlinePassed) if is_first => {
+                    let upstreams = vec![self.prepared.upstream.name.clone()];
+                    self.grant(&Tries::new(upstreams).first()).await
+                }
+                renewed => renewed,
+            };
+            let guard = renewed.map_err(|it| self.refusal(&it))?;
+            self.made_current(guard).await
+        };
+        record.begin_wait();
+        let renewed = unless_closing(worker, renewed).await;
+        record.end_wait();
+        renewed
     }
 
     /// An ask that is refused as malformed may have been made from a missing or stale outline. So that refusal stands only if the
@@ -259,7 +293,12 @@ impl Admission<'_> {
     }
 
     async fn current_grant(&mut self, ask: &Ask) -> Result<Guard, Refusal> {
-        let mut guard = self.grant(ask).await.map_err(|it| self.refusal(&it))?;
+        let guard = self.grant(ask).await.map_err(|it| self.refusal(&it))?;
+        self.made_current(guard).await
+    }
+
+    /// Does what has to precede the send, and replaces the grant if that has taken too long.
+    async fn made_current(&mut self, mut guard: Guard) -> Result<Guard, Refusal> {
         loop {
             let is_other =
                 |it: &&str| self.prepared.is_routed() && *it != self.prepared.upstream.name;

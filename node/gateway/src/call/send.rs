@@ -27,6 +27,14 @@ use weir_client::provider::watched::{Running, Watched};
 /// against its upstream once another has served the call.
 pub(super) type Tried = (Answer, Retry, Option<Symptom>);
 
+/// Why a try has ended without a result, with the grant on which the call goes on.
+pub(super) enum Untried {
+    /// The grant was no longer current when the connection was there, so nothing was sent.
+    Late(Guard),
+    /// The call was taken from an upstream that hangs. This grant is for another, and the call is to be sent at once.
+    Withdrawn(Guard),
+}
+
 pub(super) struct Try<'a> {
     pub(super) worker: &'a Arc<Worker>,
     pub(super) api: Api,
@@ -40,22 +48,24 @@ pub(super) struct Try<'a> {
 }
 
 impl Try<'_> {
-    /// Sends the call on a grant that has just been found current.
-    pub(super) async fn send(&self, guard: Guard, awaited: Option<Awaited>) -> Tried {
-        self.finish(self.start(guard, awaited).await).await
+    /// Sends the call, if its grant is still current when it has a connection.
+    pub(super) async fn send(
+        &self,
+        guard: Guard,
+        awaited: Option<Awaited>,
+    ) -> Result<Tried, Untried> {
+        let sent = self.start(guard, awaited).await.map_err(Untried::Late)?;
+        Ok(self.finish(sent).await)
     }
 
     /// Sends the call to an upstream that may hang. It is withdrawn only if a grant for another comes before the answer, so a call
     /// that has nowhere else to go loses nothing.
-    ///
-    /// # Errors
-    /// That grant, on which the call is to be sent at once.
     pub(super) async fn probe(
         &self,
         guard: Guard,
         awaited: Option<Awaited>,
         elsewhere: impl Future<Output = Guard>,
-    ) -> Result<Tried, Guard> {
+    ) -> Result<Tried, Untried> {
         let mut sending = self.start(guard, awaited);
         let first = tokio::select! {
             biased;
@@ -63,13 +73,13 @@ impl Try<'_> {
             other = elsewhere => Err(other),
         };
         match first {
-            Ok(sent) => Ok(self.finish(sent).await),
+            Ok(sent) => Ok(self.finish(sent.map_err(Untried::Late)?).await),
             Err(other) => {
                 self.note_failure(Failure::Silent, "it hangs, so the call goes to another");
                 if let Some(running) = sending.withdraw() {
                     self.release_unserved(running);
                 }
-                Err(other)
+                Err(Untried::Withdrawn(other))
             }
         }
     }

@@ -2,6 +2,7 @@
 //!
 //! | the caller leaves | the upstream's connection | the call is billed for |
 //! |---|---|---|
+//! | before its request is written | is not used | nothing |
 //! | a call that is no stream and holds no slot, or any of a route with `read_to_end` | is read to its end | its usage |
 //! | any other answer after the model has stopped | is read for a moment | its usage |
 //! | anything else | is closed, which stops the model | what has arrived, and the input's upper bound unless that was counted |
@@ -14,7 +15,7 @@ use crate::config::{Api, Upstream};
 use crate::limits::USAGE_WITHIN;
 use crate::request::{Dialect, Prepared};
 use crate::shared::Worker;
-use crate::upstream::{Awaited, SendError};
+use crate::upstream::{Awaited, Connected, SendError};
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -30,9 +31,9 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::unconstrained;
-use tokio::time::{Instant, timeout};
-use weir_client::provider;
+use tokio::time::{Instant, timeout, timeout_at};
 use weir_client::provider::watched::{Framing, Running, Watched};
+use weir_client::{Guard, provider};
 
 /// What is known of one try. It counts as a running call for as long as it exists.
 pub(crate) struct Flight {
@@ -266,7 +267,38 @@ fn spawn_left(
 }
 
 /// Sends a call, and resolves with the head of its answer. It is dropped if the caller leaves before that.
-pub(crate) struct Sending(Option<(Flight, Running, BoxFuture<'static, Sent>)>);
+///
+/// The grant is checked once there is a connection. If it is too late by then, nothing is sent, and the guard is the error.
+pub(crate) struct Sending(Option<(Flight, Running, Stage)>);
+
+enum Stage {
+    Connecting(
+        BoxFuture<'static, Result<Connected, Unanswered>>,
+        Option<Awaited>,
+    ),
+    Written(BoxFuture<'static, Sent>),
+}
+
+/// The result of a step that has to end `by` this time.
+async fn in_time<T>(
+    by: Instant,
+    step: impl Future<Output = Result<T, SendError>>,
+) -> Result<T, Unanswered> {
+    let result = timeout_at(by, step).await.map_err(|_| Unanswered::Silent)?;
+    result.map_err(|error| match error {
+        SendError::Unsendable(error) => Unanswered::Unsendable(error),
+        SendError::NotSent(error) => Unanswered::NotSent(error),
+        SendError::Broken(error) => Unanswered::Broken(error),
+    })
+}
+
+async fn write(connected: Connected, awaited: Option<Awaited>, by: Instant) -> Sent {
+    let response = in_time(by, connected.send()).await?;
+    if let Some(awaited) = awaited {
+        awaited.answered(response.status().is_success(), Instant::now());
+    }
+    Ok(response)
+}
 
 impl Sending {
     pub(crate) fn new(
@@ -275,26 +307,14 @@ impl Sending {
         request: Request<Bytes>,
         awaited: Option<Awaited>,
     ) -> Sending {
-        let (worker, upstream, silence) = (
-            flight.worker.clone(),
-            flight.upstream.clone(),
-            flight.silence,
-        );
-        let sent = async move {
-            match timeout(silence, upstream.send(&worker.pool, request)).await {
-                Ok(Ok(response)) => {
-                    if let Some(awaited) = awaited {
-                        awaited.answered(response.status().is_success(), Instant::now());
-                    }
-                    Ok(response)
-                }
-                Ok(Err(SendError::Unsendable(error))) => Err(Unanswered::Unsendable(error)),
-                Ok(Err(SendError::NotSent(error))) => Err(Unanswered::NotSent(error)),
-                Ok(Err(SendError::Broken(error))) => Err(Unanswered::Broken(error)),
-                Err(_) => Err(Unanswered::Silent),
-            }
-        };
-        Sending(Some((flight, running, Box::pin(sent))))
+        let (worker, upstream) = (flight.worker.clone(), flight.upstream.clone());
+        let by = flight.sent_at + flight.silence;
+        let connected = async move { in_time(by, upstream.connect(&worker.pool, request)).await };
+        Sending(Some((
+            flight,
+            running,
+            Stage::Connecting(Box::pin(connected), awaited),
+        )))
     }
 
     /// Closes the connection of a call that has no answer yet, and leaves it to the caller to release it.
@@ -304,23 +324,43 @@ impl Sending {
 }
 
 impl Future for Sending {
-    type Output = (Flight, Running, Sent);
+    type Output = Result<(Flight, Running, Sent), Guard>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let Some((_, _, sent)) = &mut self.0 else {
-            return Poll::Pending;
+        let sent = loop {
+            let Some((flight, running, stage)) = &mut self.0 else {
+                return Poll::Pending;
+            };
+            let (connected, awaited) = match stage {
+                Stage::Written(sent) => break ready!(sent.as_mut().poll(cx)),
+                Stage::Connecting(connected, awaited) => {
+                    match ready!(connected.as_mut().poll(cx)) {
+                        Ok(connected) => (connected, awaited.take()),
+                        Err(why) => break Err(why),
+                    }
+                }
+            };
+            if let Some(guard) = running.take_if_late() {
+                self.0 = None;
+                return Poll::Ready(Err(guard));
+            }
+            let by = flight.sent_at + flight.silence;
+            *stage = Stage::Written(Box::pin(write(connected, awaited, by)));
         };
-        let sent = ready!(sent.as_mut().poll(cx));
         (self.0.take()).map_or(Poll::Pending, |(flight, running, _)| {
-            Poll::Ready((flight, running, sent))
+            Poll::Ready(Ok((flight, running, sent)))
         })
     }
 }
 
 impl Drop for Sending {
     fn drop(&mut self) {
-        if let Some((flight, running, sent)) = self.0.take() {
-            flight.leave_unanswered(running, sent);
+        match self.0.take() {
+            Some((flight, running, Stage::Written(sent))) => flight.leave_unanswered(running, sent),
+            Some((flight, running, Stage::Connecting(..))) => {
+                flight.worker.spawn(running.not_sent())
+            }
+            None => {}
         }
     }
 }

@@ -3,8 +3,8 @@
 use crate::limits::{UPSTREAM_KEEPALIVE, UPSTREAM_KEEPALIVE_PROBES};
 use futures::future::BoxFuture;
 use http::{HeaderValue, Uri};
+use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::proxy::Tunnel;
-use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
 use hyper_util::rt::TokioIo;
 use ring::digest::{self, Digest, SHA256};
 use rustls::pki_types::ServerName;
@@ -137,12 +137,6 @@ impl Dialer {
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
-
-impl Connection for Box<dyn Stream> {
-    fn connected(&self) -> Connected {
-        Connected::new()
-    }
-}
 
 impl Service<Uri> for Dialer {
     type Response = TokioIo<Box<dyn Stream>>;

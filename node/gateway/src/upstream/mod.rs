@@ -23,14 +23,13 @@ pub(crate) use self::dial::{Authorities, Dialer, Proxy};
 pub(crate) use self::evidence::{Evidence, Symptom};
 pub(crate) use self::hangs::{Awaited, Hangs, Kind};
 pub(crate) use self::owners::Owners;
-pub(crate) use self::pool::{Pool, SendError};
+pub(crate) use self::pool::{Connected, Pool, SendError};
 pub(crate) use self::secret::{Secret, read_text};
 
 use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, TRANSFER_ENCODING};
 use http::uri::PathAndQuery;
-use http::{HeaderMap, HeaderName, Method, Request, Response, Uri, Version};
-use hyper::body::Incoming;
+use http::{HeaderMap, HeaderName, Method, Request, Uri, Version};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -60,20 +59,20 @@ impl Upstream {
         (Some(own) != model).then_some(own)
     }
 
-    /// Sends a request once, and returns when the head of the answer has come. The request's URI is the path after the route's
-    /// prefix, with a leading slash, and the query. Dropping the future or the answer's body closes the connection.
-    pub(crate) async fn send(
+    /// Completes a request and gets a connection for it, so that nothing is left to wait for before its write. The request's URI
+    /// is the path after the route's prefix, with a leading slash, and the query.
+    pub(crate) async fn connect(
         &self,
         pool: &Pool,
         mut request: Request<Bytes>,
-    ) -> Result<Response<Incoming>, SendError> {
+    ) -> Result<Connected, SendError> {
         self.address(&mut request)
             .map_err(|error| SendError::Unsendable(format!("the URL is not valid: {error}")))?;
         if let Some(credential) = &self.credential {
             let authorized = credential.authorize(&mut request, &self.key_header);
             authorized.await.map_err(SendError::Unsendable)?;
         }
-        pool.send(&self.dialer, request).await
+        pool.connect(&self.dialer, request).await
     }
 
     /// The present and the previous keys, which must never reach a caller.

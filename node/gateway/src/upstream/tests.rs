@@ -2,7 +2,9 @@
 
 use super::*;
 use crate::config::Config;
+use http::Response;
 use http_body_util::BodyExt;
+use hyper::body::Incoming;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -18,6 +20,16 @@ fn upstream(dir: &Path, api: &str, lines: &str, key: &[u8]) -> Result<Arc<Upstre
     );
     let config = Config::parse_with(&text, &dir.join("g.toml"), false, &[]);
     Ok(config.map_err(|it| it.to_string())?.routes[0].upstreams[0].clone())
+}
+
+impl Upstream {
+    async fn send(
+        &self,
+        pool: &Pool,
+        request: Request<Bytes>,
+    ) -> Result<Response<Incoming>, SendError> {
+        self.connect(pool, request).await?.send().await
+    }
 }
 
 fn post(path: &str, body: &'static str) -> Request<Bytes> {
@@ -214,6 +226,26 @@ async fn a_request_is_broken_only_once_it_was_written() {
     tokio::time::pause();
     let silent = tls.send(&pool, post("/a", "")).await;
     assert!(matches!(silent, Err(SendError::NotSent(_))), "{silent:?}");
+}
+
+#[tokio::test]
+async fn the_connection_of_a_request_that_is_held_back_serves_the_next_and_is_closed_when_idle() {
+    let (dir, pool) = (tempfile::tempdir().unwrap(), Pool::new());
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let lines = format!("url = 'http://{}'", listener.local_addr().unwrap());
+    let upstream = upstream(dir.path(), "openai", &lines, b"").unwrap();
+    drop(upstream.connect(&pool, post("/late", "")).await.unwrap());
+    let mut stream = accept(&listener).await;
+    let (answer, head) = tokio::join!(
+        upstream.send(&pool, post("/next", "")),
+        serve(&mut stream, OK)
+    );
+    assert!(answer.is_ok() && head.starts_with("POST /next "), "{head}");
+
+    tokio::time::pause();
+    let began = tokio::time::Instant::now();
+    assert_eq!(stream.read(&mut [0]).await.unwrap(), 0);
+    assert!(began.elapsed() > upstream.dialer.idle_timeout() / 2);
 }
 
 #[tokio::test]
