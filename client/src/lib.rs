@@ -86,6 +86,9 @@ pub use outage::kept::aged as aged_release;
 /// Shared with the node, which does a client's work for the callers of its HTTP API. No part of the stable interface.
 #[doc(hidden)]
 pub use outage::spent;
+/// Shared with the node, like [`spent`]. No part of the stable interface.
+#[doc(hidden)]
+pub use routing::slowness::Slowness;
 pub use stats::{OverloadStats, PrepaidStats, Stats};
 pub use transport::credentials::Channel;
 pub use weir_admission::EstimateCause;

@@ -72,10 +72,14 @@ pub const REPLY_WINDOW_MIN: Duration = Duration::from_millis(2);
 pub const REPLY_WINDOW_MAX: Duration = Duration::from_micros(WINDOW_KNOB_MAX);
 /// Round trips allowed for a node's first answer: connection, session, ask, and one to spare.
 pub const ROUND_TRIPS_PER_FIRST_ANSWER: u32 = 4;
-/// How far slow answers stretch the default timeout of a try: enough for a first answer over a satellite link.
+/// How far distance and load stretch the default timeout of a try: enough for a first answer over a satellite link.
 pub const TRY_STRETCH_MAX: Duration = Duration::from_secs(2);
-/// How far slow answers stretch the default time of a decision. A single one must not amount to an outage.
+/// How far they stretch the default time of a decision. A single one must not amount to an outage.
 pub const DECISION_STRETCH_MAX: Duration = Duration::from_millis(2_500);
+/// How far both grow at a shard that works and needs longer: two commits of two syncs of 1.5 s, and a way around the world.
+pub(crate) const SLOW_TRY_MAX: Duration = Duration::from_secs(7);
+/// An answer within this time shows that a shard's disks are not slow.
+pub(crate) const QUICK_ANSWER_MAX: Duration = Duration::from_millis(200);
 /// Shortest interval between two measurements of the round trip to a node for one shard. They follow timeouts, when
 /// the node may be overloaded.
 pub const MEASURE_EVERY: Duration = Duration::from_secs(5);
@@ -271,6 +275,8 @@ pub const ADMIN_FIRST_TIMEOUTS: [Duration; 3] = [
     Duration::from_secs(1),
     Duration::from_secs(2),
 ];
+/// Timeout of a status that is asked for a second opinion: a node waits 1.5 s for a distant peer, and a new connection takes as long.
+pub(crate) const SECOND_OPINION_WITHIN: Duration = Duration::from_secs(3);
 /// Timeout for the next bytes of a backup: longer than a node tries to take a snapshot, so that its error is heard.
 pub const BACKUP_CHUNK_WITHIN: Duration = Duration::from_secs(90);
 /// Pages of targets read from one node: enough for 256 full shards. Shards beyond them are reported as missing.
@@ -464,6 +470,7 @@ const _: () = assert!(TRY_STRETCH_MAX.as_micros() < DECISION_STRETCH_MAX.as_micr
 const _: () = assert!(DECISION_STRETCH_MAX.as_micros() < OUTAGE_NEAR.as_micros());
 const _: () = assert!(TRY_STRETCH_MAX.as_micros() < MEASURE_EVERY.as_micros());
 const _: () = assert!(LOCAL_RETRY_MAX.as_micros() < SHORTAGE_MEMORY.as_micros());
+const _: () = assert!(SLOW_TRY_MAX.as_micros() < REPLY_WINDOW_MAX.as_micros());
 const _: () = assert!(RETRY_RESERVE <= RETRY_SAVED_MAX);
 const _: () = assert!(PROBE_MIN.as_micros() < PROBE_MAX.as_micros());
 // An outage is over within five seconds: the connection is replaced, then the probes are answered.

@@ -137,7 +137,7 @@ impl Options {
     }
 
     /// Timeout of one send, 1 ms to 10 s. By default 1.2 s at a node that has been answering, 250 ms in a search for one,
-    /// and up to 2 s where answers take longer; a time that is set does not adapt.
+    /// up to 2 s where answers take longer, and up to 7 s while commits are slow; a time that is set does not adapt.
     /// Doubled while the client backs off from a shard, when a decision sends only once.
     pub fn try_timeout(mut self, try_timeout: Duration) -> Options {
         self.try_timeout = Timeout::Exactly(try_timeout);

@@ -234,6 +234,48 @@ tests:
               summary: "The disk of a will be full within four hours"
               runbook: docs/operate/runbook.md#a-disk-is-full-or-failing
 
+  - name: WeirDiskSlow, but not for a moment
+    interval: 30s
+    input_series:
+      - {series: 'weir_disk_slow{job="weir",instance="a"}', values: '1x60'}
+      - {series: 'weir_disk_slow{job="weir",instance="b"}', values: '0x59 1'}
+    alert_rule_test:
+      - alertname: WeirDiskSlow
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: weir, instance: a}
+            exp_annotations:
+              summary: "The disk of a is slow"
+              runbook: docs/operate/runbook.md#a-disk-or-a-link-is-slow
+
+  - name: WeirLinkSlow, but not for a moment
+    interval: 30s
+    input_series:
+      - {series: 'weir_links_slow{job="weir",instance="a"}', values: '2x60'}
+      - {series: 'weir_links_slow{job="weir",instance="b"}', values: '0x59 1'}
+    alert_rule_test:
+      - alertname: WeirLinkSlow
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: weir, instance: a}
+            exp_annotations:
+              summary: "Slow links of a: 2"
+              runbook: docs/operate/runbook.md#a-disk-or-a-link-is-slow
+
+  - name: WeirDataDirectoryLost, but not for a moment
+    interval: 30s
+    input_series:
+      - {series: 'weir_data_directory_lost{job="weir",instance="a"}', values: '1x60'}
+      - {series: 'weir_data_directory_lost{job="weir",instance="b"}', values: '0x59 1'}
+    alert_rule_test:
+      - alertname: WeirDataDirectoryLost
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: weir, instance: a}
+            exp_annotations:
+              summary: "The data directory of a is gone"
+              runbook: docs/operate/runbook.md#a-data-directory-is-gone
+
   - name: WeirOverloaded, but not redirects
     interval: 30s
     input_series:

@@ -128,6 +128,7 @@ mod groups;
 pub mod host;
 pub mod limits;
 mod membership;
+mod peak;
 mod shard;
 mod status;
 mod storage;
@@ -160,6 +161,7 @@ pub mod seam {
 pub use config::{Config, NodeId, Retention, Timing};
 pub use failure::Failure;
 pub use groups::Groups;
+pub use groups::Health;
 pub use groups::StartError;
 pub use host::{Certified, Clock, Connector, Host, MonotonicClock};
 pub use membership::feature_level::{FeatureLevel, FeatureLevels, UnknownLevel};

@@ -185,6 +185,45 @@ pub const SILENCE_LEASES: u32 = 2;
 /// Leases for which a leader without a quorum is silent, before it tries again for one. A follower may wait for two before it
 /// campaigns, and the third is for its election.
 pub const QUORUM_PROBE_LEASES: u32 = 3;
+/// How long a sync counts towards timeouts, at least: longer than an idle voter waits between two syncs of a slow election.
+pub const SYNC_PEAK_PERIOD: Duration = Duration::from_secs(7);
+/// How long a round trip does: several exchanges of gossip.
+pub const ROUND_TRIP_PEAK_PERIOD: Duration = Duration::from_secs(3);
+/// The longest sync that timeouts allow for.
+pub const SYNC_AWAITED_MAX: Duration = Duration::from_secs(2);
+/// Disks that are slower than this are as good as down, since no caller waits for two such syncs.
+pub const SYNC_USABLE_MAX: Duration = Duration::from_secs(4);
+/// A disk hangs once the same write has been under way at so many further checks, which take that long.
+pub const HUNG_AFTER_CHECKS: u32 =
+    (SYNC_USABLE_MAX.as_millis() / SUPERVISE_EVERY.as_millis()) as u32;
+/// Round trips up to this lengthen no timeout. They are well within the default ones.
+pub const ROUND_TRIP_NEGLIGIBLE: Duration = Duration::from_millis(20);
+/// Round trips within which an answer counts, if that is longer than the configured time.
+pub const ANSWER_ROUND_TRIPS: u32 = 2;
+/// Round trips for which a lease lasts, likewise. The answer that renews it is that to the next heartbeat.
+pub const LEASE_ROUND_TRIPS: u32 = 3;
+/// Syncs between two steps of an election that a voter sees: a write at the candidate and one of its own, each after the sync that
+/// was under way, and one to spare.
+pub const ELECTION_STEP_SYNCS: u32 = 5;
+/// Such steps for which evidence of a quorum lasts: the two of an election, and one for its first commit.
+pub const EVIDENCE_ELECTION_STEPS: u32 = 3;
+/// Evidence that is younger than this is taken as it is, which spares the usual request that sum.
+pub const EVIDENCE_FRESH_FOR: Duration = Duration::from_millis(500);
+/// Syncs that a commit may take: one after the sync that was under way, and one to spare.
+pub const COMMIT_SYNCS: u32 = 3;
+/// After a term that has committed nothing, an election gets one lease more. That doubles this often, so a cluster that works again
+/// waits for at most four leases.
+pub const ELECTION_BACKOFF_DOUBLINGS_MAX: u64 = 2;
+/// Time for the answer to a request for a vote, which the voter has to store first. It is sent once in a term, so few pile up.
+pub const VOTE_WITHIN: Duration = SYNC_AWAITED_MAX.saturating_mul(COMMIT_SYNCS);
+/// Syncs that take longer than this make calls noticeably slow ...
+pub const SYNC_SLOW: Duration = Duration::from_millis(200);
+/// ... as do round trips between voters that take longer than this ...
+pub const ROUND_TRIP_SLOW: Duration = Duration::from_millis(200);
+/// ... and they are named once they have for longer than a single one counts.
+pub const SLOW_FOR: Duration = Duration::from_secs(15);
+/// How often that is checked, and whether the data directory is still there.
+pub const HEALTH_CHECK_EVERY: Duration = Duration::from_secs(2);
 /// Time without a new entry after which a group rests. The next entry costs a round trip more, so this is longer than the
 /// pause between the ticks of a shard that holds slots.
 pub const REST_AFTER: Duration = Duration::from_secs(2);
@@ -196,8 +235,8 @@ pub const TRANSFER_LEASES: u32 = 2;
 pub const SUCCESSOR_WITHIN: Duration = Duration::from_millis(100);
 /// Turns of each follower to campaign early for a leader that is gone. The first fails if another's lease ends later.
 pub const SUCCESSION_ROUNDS: usize = 2;
-/// Time to connect to a peer.
-pub const PEER_CONNECT_WITHIN: Duration = Duration::from_millis(500);
+/// Time to connect to a peer: the two round trips of TCP and TLS, of 400 ms each.
+pub const PEER_CONNECT_WITHIN: Duration = Duration::from_secs(1);
 /// Interval of keep-alive pings on a connection ...
 pub const PEER_KEEP_ALIVE_EVERY: Duration = Duration::from_millis(500);
 /// ... and how long the answer may take. A peer starved for this long is as good as down.
@@ -225,6 +264,10 @@ pub const BOOKING_TICK_PAUSE: Duration = Duration::from_millis(100);
 pub const WALL_CLOCKS_AGREE: Duration = Duration::from_millis(50);
 /// Consecutive checks at which the preferred leader must be ready before it gets leadership.
 pub const READY_CHECKS: u32 = 3;
+/// How often that number doubles, once for each further time that the preferred leader has lost the lead: to about six minutes ...
+pub const READY_CHECKS_DOUBLINGS_MAX: u32 = 7;
+/// ... and the checks for which it has to lead until those losses are forgotten.
+pub const LOSSES_FORGOTTEN_CHECKS: u32 = 600;
 /// Checks before a failed transfer is retried; doubles each time ...
 pub const TRANSFER_RETRY_CHECKS: u32 = 4;
 /// ... up to this many.
@@ -310,6 +353,7 @@ const _: () = assert!(
 );
 const _: () = assert!(GOSSIP_ARRIVES_WITHIN.as_millis() < BLOCKED_AFTER.as_millis());
 const _: () = assert!(2 * BLOCKING_THREAD_IDLE_MAX.as_millis() < DISK_CHECK_EVERY.as_millis());
+const _: () = assert!(2 * SYNC_PEAK_PERIOD.as_millis() < SLOW_FOR.as_millis());
 const _: () = assert!(LOG_FILES >= 2);
 const _: () = assert!(LOG_READ_BYTES <= LOG_WRITE_BYTES);
 // Permits of the queue's semaphore are counted in u32.

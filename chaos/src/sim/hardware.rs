@@ -31,6 +31,8 @@ pub struct Conditions {
     pub step_cost: Duration,
     /// The longest that a sync of the log takes.
     pub sync_delay_max: Duration,
+    /// The shortest, unless that is longer.
+    pub sync_delay_min: Duration,
     /// How much too fast the monotonic clock runs, in parts per million; negative for too slow. Timeouts do not drift.
     pub drift_ppm: i32,
     /// How far the wall clock is ahead, in seconds; negative for behind.
@@ -207,7 +209,8 @@ impl Scheduler for Hardware {
             }
             Work::Sync if !conditions.sync_delay_max.is_zero() => {
                 effects.slow_syncs += 1;
-                conditions.sync_delay_max
+                let longest = conditions.sync_delay_max;
+                return rng.random_range(conditions.sync_delay_min.min(longest)..=longest);
             }
             Work::Blocking => BLOCKING_MAX + conditions.sync_delay_max,
             Work::Step | Work::Sync => return Duration::ZERO,

@@ -30,6 +30,7 @@ mod retry_storm;
 mod rig;
 mod rolling_upgrade;
 mod runner;
+mod slow;
 mod slow_reader;
 mod stop;
 mod throttled;

@@ -1,6 +1,6 @@
 //! Requests about the running cluster: its routes, its status and its leaders.
 
-use crate::limits::ADMIN_FIRST_TIMEOUTS;
+use crate::limits::SECOND_OPINION_WITHIN;
 use crate::routing::leaders::Address;
 use crate::shared::Destination;
 use crate::transport::operator::operator_rpc;
@@ -15,27 +15,35 @@ operator_rpc! {
     ClusterService.Transfer(TransferRequest) -> TransferResponse, commits false;
 }
 
+/// How much of the cluster a status shows: whether no other can be better, whether it has a leader, and how many nodes answered.
+/// Edge nodes that are cut off together can outnumber the voters, but lead nothing.
+fn reach_of(status: &wire::StatusResponse) -> (bool, bool, usize) {
+    let reached = status.nodes.iter().filter(|node| node.reachable).count();
+    let mut groups = status.nodes.iter().flat_map(|node| &node.groups);
+    let has_leader = groups.any(|it| it.role() == wire::GroupRole::Leader);
+    let is_whole = reached == status.nodes.len();
+    let has_majority = has_leader && 2 * reached > status.nodes.len();
+    (is_whole || has_majority, has_leader, reached)
+}
+
 impl Client {
-    /// Nodes, groups, leaders, terms and applied positions, collected by the first node that answers. If that reaches
-    /// no majority, it may be the one that is cut off or has lost its data: then the seed that reaches the most counts.
+    /// Nodes, groups, leaders, terms and applied positions, collected by a node that reaches a majority. The first node that
+    /// answers may be one that is cut off or has lost its data: then all seeds are asked, and the one that sees the most counts.
     pub async fn status(&self) -> Result<wire::StatusResponse, Error> {
         let request = wire::StatusRequest { local: false };
-        let reached = |status: &wire::StatusResponse| {
-            status.nodes.iter().filter(|node| node.reachable).count()
-        };
         let mut best = self.ask_any_node(request).await?;
-        if 2 * reached(&best) > best.nodes.len() {
-            return Ok(best);
-        }
         let (shared, mut answers) = (&self.owner.shared, JoinSet::new());
-        let asked = shared.node_for(None);
-        for seed in shared.options.seeds.iter().filter(|it| ***it != *asked) {
+        for seed in shared.options.seeds.iter().filter(|_| !reach_of(&best).0) {
             let (shared, seed) = (shared.clone(), Address::from(seed.as_str()));
-            let [timeout, ..] = ADMIN_FIRST_TIMEOUTS;
+            let timeout = SECOND_OPINION_WITHIN;
             answers.spawn(async move { shared.send(None, &seed, &request, timeout).await });
         }
-        for other in answers.join_all().await.into_iter().flatten() {
-            if reached(&other) > reached(&best) {
+        while !reach_of(&best).0
+            && let Some(answer) = answers.join_next().await
+        {
+            if let Ok(Ok(other)) = answer
+                && reach_of(&other) > reach_of(&best)
+            {
                 best = other;
             }
         }

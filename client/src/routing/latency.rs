@@ -5,6 +5,7 @@ use crate::limits::{
     REPLY_WINDOW_FIRST, REPLY_WINDOW_MAX, REPLY_WINDOW_MIN, ROUND_TRIPS_PER_FIRST_ANSWER,
     TRY_STRETCH_MAX,
 };
+use crate::routing::slowness::Slowness;
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -22,6 +23,7 @@ pub(crate) struct Latency {
     timed_out_ns: u64,
     /// True if a timeout since the last answer is known to mean that the shard is slow, and not that it is gone.
     is_slow: bool,
+    slowness: Slowness,
     /// The round trip to a node, if it was measured since the last answer; or zero.
     round_trip_ns: u64,
     /// The time that a branch last said an ask needs if it goes to the leader, or zero. Answers from its block say
@@ -51,6 +53,7 @@ impl Latency {
         self.timed_out_ns = 0;
         self.is_slow = false;
         self.round_trip_ns = 0;
+        self.slowness.committed(took);
         self.push(took)
     }
 
@@ -108,6 +111,11 @@ impl Latency {
         self.is_slow = self.timed_out_ns > 0;
     }
 
+    /// Records that the shard was working throughout the last timeout, so its commits need more time than load explains.
+    pub(crate) fn outlived(&mut self) {
+        (self.slowness).outlived(Duration::from_nanos(self.timed_out_ns));
+    }
+
     /// True if an ask has timed out since the last answer.
     pub(crate) fn has_timed_out(&self) -> bool {
         self.timed_out_ns > 0
@@ -156,7 +164,8 @@ impl Latency {
             .max(with_margin(self.round_trip_ns))
             .max(after_timeout);
         let when_slow = after_timeout * u64::from(self.is_slow);
-        let at_most = |ns: u64, most| Duration::from_nanos(ns.min(nanos(most)));
+        let least = nanos(self.slowness.unusual());
+        let at_most = |ns: u64, most| Duration::from_nanos(ns.min(nanos(most)).max(least));
         Forecast {
             window: at_most(window.max(nanos(REPLY_WINDOW_MIN)), REPLY_WINDOW_MAX),
             per_try: at_most(per_answer.max(after_timeout), TRY_STRETCH_MAX),
@@ -212,7 +221,7 @@ mod tests {
         latency.answered(MS * 20);
         assert_eq!(in_ms(&latency), [30, 80, 160]);
         latency.answered(Duration::MAX);
-        assert_eq!(in_ms(&latency), [10_000, 2_000, 2_500]);
+        assert_eq!(in_ms(&latency), [10_000, 7_000, 7_000]);
     }
 
     #[test]
@@ -223,6 +232,8 @@ mod tests {
         assert_eq!(in_ms(&latency), [1_000, 1_000, 1_000]);
         latency.timed_out(MS * 2_000);
         assert_eq!(in_ms(&latency), [4_000, 2_000, 2_500]);
+        latency.outlived();
+        assert_eq!(in_ms(&latency), [4_000, 4_000, 4_000]);
         latency.answered(MS * 20);
         latency.timed_out(MS * 500);
         assert_eq!(in_ms(&latency), [1_000, 1_000, 160]);

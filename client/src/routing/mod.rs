@@ -6,7 +6,7 @@
 //! The clients of a crowded node leave it one by one, each at the time of its [`departure`], and have [`patience`] with the next.
 //!
 //! The [`shard_table`] holds what the client has learned about each shard. Its [`latency`] sets the timeouts and the reply window,
-//! so that a distant caller needs no setting, and [`shard_backoff`] spaces the callers of a shard that is overloaded. Its [`window`]
+//! so that a distant caller needs no setting, [`slowness`] lengthens them for slow disks, and [`shard_backoff`] spaces the callers of a shard that is overloaded. Its [`window`]
 //! bounds how many of them ask at a time until the trouble is over.
 //!
 //! Apart from the table, these types own no socket and read no clock. They are told what happened and when, so their tests are
@@ -20,4 +20,5 @@ pub(crate) mod leaders;
 pub(crate) mod patience;
 pub(crate) mod shard_backoff;
 pub(crate) mod shard_table;
+pub(crate) mod slowness;
 pub(crate) mod window;

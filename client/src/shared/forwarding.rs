@@ -30,17 +30,17 @@ impl Shared {
     /// Finds out whether the leader of a silent shard is out of reach. `witness` is the node that tells whether it still leads.
     pub(crate) fn watch_leader(self: &Arc<Self>, shard: ShardKey, witness: Address) {
         let leader = shard.and_then(|it| lock(&self.routes).named_leader(it));
-        // A leader that answers probes or keeps a session is only slow, and so is one at which a crowd is arriving. A region has
-        // its branch.
+        // A leader that answers probes or keeps a session is only slow, and so is one at which a crowd is arriving. A branch
+        // needs no way from here to the leader.
         let leader = leader.filter(|it| *it != witness && !self.connections.has_session(it));
         let is_exempt =
-            self.branches.is_some() || self.connections.moves_with_crowd(Instant::now());
+            self.branch_of(shard).is_some() || self.connections.moves_with_crowd(Instant::now());
         if let Some(leader) = leader
             && !is_exempt
             && !self.watches_leader.swap(true, Ordering::Relaxed)
         {
             self.runtime
-                .spawn(watch(Arc::downgrade(self), leader, witness));
+                .spawn(watch(Arc::downgrade(self), shard, leader, witness));
         }
     }
 
@@ -64,10 +64,11 @@ impl Shared {
     }
 }
 
-/// Keeps forwarding on for as long as the leader is out of reach.
-async fn watch(client: Weak<Shared>, leader: Address, witness: Address) {
+/// Keeps forwarding on for as long as the leader is out of reach, and the shard has no branch.
+async fn watch(client: Weak<Shared>, shard: ShardKey, leader: Address, witness: Address) {
     while let Some(shared) = client.upgrade() {
-        let forwards = shared.is_out_of_reach(&leader, &witness).await;
+        let forwards =
+            shared.is_out_of_reach(&leader, &witness).await && shared.branch_of(shard).is_none();
         let has_forwarded = shared.connections.set_forwarding(forwards);
         if !forwards {
             shared.watches_leader.store(false, Ordering::Relaxed);

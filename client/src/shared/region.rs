@@ -15,7 +15,7 @@ impl Shared {
         branch.unwrap_or_else(|| self.node_for(shard))
     }
 
-    fn branch_of(&self, shard: ShardKey) -> Option<Address> {
+    pub(super) fn branch_of(&self, shard: ShardKey) -> Option<Address> {
         let branches = lock(self.branches.as_ref()?);
         let now = Instant::now();
         for node in branches.down() {

@@ -99,6 +99,30 @@ async fn status_and_routes_come_from_any_live_node() {
     assert_eq!(client.routes().await.unwrap().nodes.len(), 3);
 }
 
+/// Node 1 is cut off and answers at once. The others first wait for it, for longer than a first try lasts.
+#[tokio::test(start_paused = true)]
+async fn the_status_is_that_of_the_side_with_the_leaders() {
+    use weir_client::wire::{GroupRole, GroupStatus, NodeStatus, StatusResponse};
+    let view = |nodes: u64, reached: &[u64]| {
+        let leader = GroupStatus { role: GroupRole::Leader.into(), ..GroupStatus::default() };
+        let node = |node_id| NodeStatus {
+            node_id,
+            reachable: reached.contains(&node_id),
+            groups: Vec::from_iter((node_id == 2 && reached.contains(&2)).then(|| leader.clone())),
+            ..NodeStatus::default()
+        };
+        StatusResponse { nodes: (1..=nodes).map(node).collect(), ..StatusResponse::default() }
+    };
+    // In the second cluster, the nodes without a vote are the majority.
+    for (nodes, cut_off) in [(3, &[1][..]), (5, &[1, 4, 5])] {
+        let (fake, right) = (Fake::start(), view(nodes, &[2, 3]));
+        let slow = (Duration::from_millis(1_500), right.clone());
+        let quick = (Duration::ZERO, view(nodes, cut_off));
+        fake.world().views = [(1, quick), (2, slow.clone()), (3, slow)].into();
+        assert_eq!(fake.client().status().await.unwrap(), right);
+    }
+}
+
 /// The other nodes elect a new leader; requests to the hanging one are retried there.
 #[tokio::test(start_paused = true)]
 async fn a_hanging_leader_delays_an_operator_by_a_second() {

@@ -140,6 +140,8 @@ pub(crate) struct World {
     /// How long the answer to a release takes.
     pub(crate) release_takes: Duration,
     pub(crate) report_status: ReportStatus,
+    /// The status that a node gives in place of the usual one, and how long it takes for that.
+    pub(crate) views: BTreeMap<u64, (Duration, StatusResponse)>,
     pub(crate) targets: BTreeMap<String, Target>,
     /// The grant that each attempt holds, with the number of its ask.
     pub(crate) held: BTreeMap<u64, (u32, Grant)>,
@@ -249,6 +251,7 @@ impl Fake {
             lose_answers: 0,
             release_takes: Duration::ZERO,
             report_status: ReportStatus::Charged,
+            views: BTreeMap::new(),
             targets: BTreeMap::new(),
             held: BTreeMap::new(),
             granted: BTreeMap::new(),
@@ -859,6 +862,11 @@ impl ClusterService for Node {
     }
 
     async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
+        let view = self.world().views.get(&self.id).cloned();
+        if let Some((takes, view)) = view {
+            tokio::time::sleep(takes).await;
+            return Ok(Response::new(view));
+        }
         let world = self.world();
         Ok(Response::new(StatusResponse {
             cluster_id: world.cluster_id.clone(),

@@ -121,6 +121,30 @@ groups:
           summary: "The disk of {{ $labels.instance }} will be full within four hours"
           runbook: docs/operate/runbook.md#a-disk-is-full-or-failing
 
+      - alert: WeirDiskSlow
+        expr: weir_disk_slow == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is slow"
+          runbook: docs/operate/runbook.md#a-disk-or-a-link-is-slow
+
+      - alert: WeirLinkSlow
+        expr: weir_links_slow > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Slow links of {{ $labels.instance }}: {{ $value }}"
+          runbook: docs/operate/runbook.md#a-disk-or-a-link-is-slow
+
+      - alert: WeirDataDirectoryLost
+        expr: weir_data_directory_lost == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The data directory of {{ $labels.instance }} is gone"
+          runbook: docs/operate/runbook.md#a-data-directory-is-gone
+
       - alert: WeirOverloaded
         expr: sum by (job, instance) (rate(weir_refused_calls_total{reason="OVERLOADED"}[2m])) > 0
         for: 5m

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use weir_admission::lean::Tree as _;
-use weir_admission::{CancelOutcome, ExtendOutcome};
+use weir_admission::{CancelOutcome, ExtendOutcome, TargetName};
 use weir_proto::call::{
     Cancel, Ending, Extend, ProviderResponse, Receipt, Release, Reported, UngatedCall,
 };
@@ -53,7 +53,7 @@ impl Delegate {
         if let Some(call) = grant.prepaid {
             return self.release_prepaid(caller, *call, release).await;
         }
-        let context = self.context(caller, SETTLE_WITHIN);
+        let context = self.context(caller, self.settle_within(&release.target));
         self.handler.release_with_price(&context, release).await
     }
 
@@ -76,7 +76,7 @@ impl Delegate {
         if let Some(call) = grant.prepaid {
             return self.extend_prepaid(caller, *call, extend).await;
         }
-        let context = self.context(caller, SETTLE_WITHIN);
+        let context = self.context(caller, self.settle_within(&extend.target));
         self.handler.extend(&context, extend).await
     }
 
@@ -106,7 +106,7 @@ impl Delegate {
         let mut cancel = Cancel::default();
         (cancel.target, cancel.tenant) = (target, tenant);
         (cancel.admission_id, cancel.attempt) = (identity.id.clone(), identity.attempt);
-        let context = self.context(caller, SETTLE_WITHIN);
+        let context = self.context(caller, self.settle_within(&cancel.target));
         loop {
             cancel.ask = last_ask.unwrap_or_else(|| identity.next_ask());
             let outcome = self.handler.cancel(&context, cancel.clone()).await?;
@@ -151,6 +151,14 @@ impl Delegate {
             });
         let in_order = BTreeMap::of(try_join_all(reports).await?.into_iter().flatten());
         Ok(in_order.into_values().collect())
+    }
+
+    /// How long a caller waits for the answer to a request that settles a call of this target.
+    fn settle_within(&self, target: &str) -> Duration {
+        let watch = TargetName::new(target)
+            .ok()
+            .and_then(|it| self.watch_of(&it).ok());
+        watch.map_or(SETTLE_WITHIN, |it| it.slow_commit().max(SETTLE_WITHIN))
     }
 
     /// Reads a grant or a ticket, and counts one that is refused.

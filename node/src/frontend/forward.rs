@@ -3,6 +3,7 @@
 use super::peer::spawn_while_member;
 use crate::limits::FORWARD_OPERATIONS_MAX;
 use crate::operation::{Answered, Checked};
+use crate::region::link::PASS_ON_HEADER;
 use crate::region::link::message::{read_credential, write_answer};
 use crate::request::Handler;
 use crate::wakes::{Waiters, Waker};
@@ -34,7 +35,8 @@ impl ForwardService for Forwards {
         &self,
         request: Request<Streaming<ForwardRequest>>,
     ) -> Result<Response<Self::ForwardStream>, Status> {
-        let (_, extensions, mut requests) = request.into_parts();
+        let (metadata, extensions, mut requests) = request.into_parts();
+        let passes_on = metadata.contains_key(PASS_ON_HEADER);
         let Some(sender) = requests.message().await?.and_then(|first| first.sender) else {
             return Err(Status::invalid_argument("sender must be the first message"));
         };
@@ -43,7 +45,7 @@ impl ForwardService for Forwards {
         spawn_while_member(
             &self.groups,
             node,
-            serve(self.handler.clone(), requests, outbox),
+            serve(self.handler.clone(), requests, outbox, passes_on),
         );
         Ok(Response::new(
             ReceiverStream::new(responses).map(Ok).boxed(),
@@ -52,11 +54,12 @@ impl ForwardService for Forwards {
 }
 
 /// Serves one link until it ends. Its asks that are still queued then are dropped, and the rules learn that nobody
-/// wakes its waiting calls.
+/// wakes its waiting calls. If it `passes_on`, requests that another node has to decide are sent there.
 async fn serve(
     handler: Arc<Handler>,
     mut requests: Streaming<ForwardRequest>,
     outbox: mpsc::Sender<ForwardResponse>,
+    passes_on: bool,
 ) {
     let waiters = handler.shared_waiters(Arc::new(outbox.clone()));
     let mut in_flight = FuturesUnordered::new();
@@ -70,15 +73,20 @@ async fn serve(
             }
             request = requests.message(), if in_flight.len() < FORWARD_OPERATIONS_MAX => {
                 let Ok(Some(request)) = request else { return };
-                in_flight.push(respond(&handler, request, &waiters));
+                in_flight.push(respond(&handler, request, &waiters, passes_on));
             }
         }
     }
 }
 
-async fn respond(handler: &Handler, request: ForwardRequest, waiters: &Waiters) -> ForwardResponse {
+async fn respond(
+    handler: &Handler,
+    request: ForwardRequest,
+    waiters: &Waiters,
+    passes_on: bool,
+) -> ForwardResponse {
     let sequence = request.sequence;
-    let (answers, error) = match decide(handler, request, waiters).await {
+    let (answers, error) = match decide(handler, request, waiters, passes_on).await {
         Ok(answers) => (answers.into_iter().map(write_answer).collect(), None),
         Err(error) => (Vec::new(), Some(error.to_session())),
     };
@@ -94,12 +102,13 @@ async fn decide(
     handler: &Handler,
     request: ForwardRequest,
     waiters: &Waiters,
+    passes_on: bool,
 ) -> Result<Vec<Answered>, WireError> {
     let deadline = Instant::now().checked_add(Duration::from_micros(request.timeout_us));
     let credential = read_credential(request.credential.unwrap_or_default())?;
     let operations = Checked::read_forwarded(&request.operations.unwrap_or_default())?;
     handler
-        .decide_forwarded(credential, operations, deadline, waiters)
+        .decide_forwarded(credential, operations, deadline, waiters, passes_on)
         .await
 }
 

@@ -49,12 +49,12 @@ pub const RESUME_ASKS_MAX: usize = 1024;
 pub const RESUME_WITHIN: Duration = Duration::from_secs(4);
 /// How long an ask waits for its decision, unless decisions take longer: then four times as long as they do.
 pub const ASK_WITHIN: Duration = Duration::from_secs(1);
-/// How far that time doubles while a shard commits and its asks time out. It stays below the silence that is an outage by default.
-pub const SLOW_ASK_WITHIN_MAX: Duration = Duration::from_millis(2_500);
+/// How long a slow commit lengthens that time if no further one is measured.
+pub const SLOWNESS_COUNTS_FOR: Duration = Duration::from_secs(60);
 /// How long a caller that knows other nodes is held without a decision. Like [`ASK_WITHIN`], it grows if decisions take
 /// longer.
 pub const FAILOVER_AFTER: Duration = Duration::from_millis(500);
-/// How long a release, an extension, a cancel or a report waits for its answer: an election and a commit.
+/// How long a release, an extension, a cancel or a report waits for its answer, unless commits are slow: an election and a commit.
 pub const SETTLE_WITHIN: Duration = Duration::from_secs(3);
 /// How long a release or another request that settles a call is repeated if its caller does not wait for it. The rules
 /// remember a released call for longer.

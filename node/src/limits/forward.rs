@@ -28,6 +28,8 @@ pub const FORWARD_ANSWER_WAIT_MAX: Duration = Duration::from_secs(5);
 /// A leader gets four fifths of a request's time, or nearly all of it below this. Such a caller is near, and needs what it has
 /// for the commit.
 pub const FORWARD_HASTY_BELOW: Duration = Duration::from_millis(100);
+/// The most that is kept back from a leader's time: a way around the world. A commit on slow disks needs the rest.
+pub const FORWARD_MARGIN_MAX: Duration = Duration::from_millis(400);
 /// Bytes of one forwarded request: more than the largest report.
 pub const FORWARD_MESSAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 

@@ -51,6 +51,9 @@ pub const ENTRIES_IN_FLIGHT_MAX: usize = 4;
 pub const PIPELINED_OPERATIONS_MIN: usize = 32;
 /// An entry that is in flight for longer than this no longer delays the next one.
 pub const PIPELINE_WAIT_MAX: Duration = Duration::from_millis(20);
+/// On slow disks, it delays the next one for this part of the time that a commit may take. That time is three commits, so the
+/// entries in flight are spread over one.
+pub const SLOW_PIPELINE_WAIT_PART: u32 = 3 * ENTRIES_IN_FLIGHT_MAX as u32;
 /// Submissions of one entry that are answered before the task yields to the sockets. Their callers then prepare their next asks
 /// while the rest is answered, instead of alternating with the node.
 pub const ANSWERS_PER_TURN: usize = 16;
@@ -86,7 +89,7 @@ pub const QUEUE_CONGESTED_AFTER: Duration = Duration::from_millis(100);
 /// Timeout of a queued ask. Operations that free capacity time out only if no entry commits for this long. They are
 /// then dropped, and the caller is told that nothing happened.
 pub const QUEUE_WAIT_MAX: Duration = Duration::from_secs(1);
-/// Timeout for an entry to commit. Then the caller is told that the outcome is unknown.
+/// Timeout for an entry to commit, unless recent ones were slow. Then the caller is told that the outcome is unknown.
 pub const COMMIT_WAIT_MAX: Duration = Duration::from_secs(2);
 /// How often the deadlines of queued operations are checked.
 pub const SWEEP_INTERVAL: Duration = Duration::from_millis(20);

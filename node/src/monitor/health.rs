@@ -31,8 +31,8 @@ pub enum Readiness {
     ShutOut(BTreeSet<NodeId>),
     /// No peer can connect to this node, so it gets no entries and no shards.
     Unreachable,
-    /// The node takes no requests until space is freed on its disk.
-    DiskFull,
+    /// The node takes no requests while its disk has this [fault](weir_raft::disk::SpaceReport::fault).
+    Disk(&'static str),
     /// The node is stopping.
     Stopping,
 }
@@ -47,7 +47,7 @@ impl Readiness {
             Readiness::Leaderless(leaderless) => (1..shards as usize).contains(&leaderless.len()),
             Readiness::ShutOut(_)
             | Readiness::Unreachable
-            | Readiness::DiskFull
+            | Readiness::Disk(_)
             | Readiness::Stopping => false,
         }
     }
@@ -81,7 +81,7 @@ impl std::fmt::Display for Readiness {
             Readiness::Unreachable => f.write_str(
                 "no peer can connect to this node: open its peer address in the firewall, or correct node.peer or listen.peer",
             ),
-            Readiness::DiskFull => f.write_str("the disk is full"),
+            Readiness::Disk(fault) => write!(f, "the disk {fault}"),
             Readiness::Stopping => f.write_str("stopping"),
         }
     }
@@ -150,7 +150,7 @@ impl Health {
                 .collect();
             let members = shards.members().len();
             let refused_by = refusing.borrow_and_update().clone();
-            let is_full = space.borrow_and_update().is_full();
+            let disk_fault = space.borrow_and_update().fault();
             // An edge node and a leader serve their callers over connections that they open themselves.
             let is_unreachable = reachability.borrow_and_update().is_unreachable
                 && shards.members().get(&own).is_some_and(|it| !it.edge)
@@ -161,8 +161,8 @@ impl Health {
                     Readiness::ShutOut(refused_by)
                 } else if is_unreachable {
                     Readiness::Unreachable
-                } else if is_full {
-                    Readiness::DiskFull
+                } else if let Some(fault) = disk_fault {
+                    Readiness::Disk(fault)
                 } else if leaderless.is_empty() {
                     Readiness::Ready
                 } else {
@@ -330,7 +330,7 @@ mod tests {
         let serves = [0, 1, 3, 4].map(|count| without(count).serves_any(4));
         assert_eq!(serves, [false, true, true, false]);
         assert!(Readiness::Ready.serves_any(1));
-        assert!(!Readiness::DiskFull.serves_any(4) && !Readiness::Stopping.serves_any(4));
+        assert!(!Readiness::Disk("hangs").serves_any(4) && !Readiness::Stopping.serves_any(4));
     }
 
     #[test]

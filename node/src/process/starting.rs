@@ -47,7 +47,7 @@ pub(crate) enum Step {
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Step::DiskFull => Readiness::DiskFull.fmt(f),
+            Step::DiskFull => Readiness::Disk("is full").fmt(f),
             Step::Reading => f.write_str("starting: reading the data directory"),
             Step::Joining(why) => write!(f, "starting: waiting to join; {why}"),
         }

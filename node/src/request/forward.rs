@@ -1,8 +1,8 @@
 //! Takes a request to the leader of its shard, for a caller that cannot follow a hint.
 //!
 //! This file decides where to try and when to give up; the [`Forwarder`](crate::region::link::Forwarder) carries each try.
-//! A try is repeated only after an error that says that nothing happened and that another node may lead. The leader never
-//! forwards in turn, so a request makes one hop.
+//! A try is repeated only after an error that says that nothing happened and that another node may lead. A request makes one
+//! hop, or two if this node lacks its link to the leader: see [`Hop`].
 
 use super::path::Destination;
 use super::submission::Submission;
@@ -11,10 +11,11 @@ use crate::limits::{
     FORWARD_ANSWER_WAIT_MAX, FORWARD_LEADER_WAIT_MAX, FORWARD_PAUSE, FORWARD_TRIES_MAX,
 };
 use crate::operation::{Answered, Remarks, meaning_of};
-use crate::region::link::{Forwarded, Room};
+use crate::region::link::{Forwarded, Hop, Room};
 use crate::shards::batch::SubmitError;
 use crate::shards::error::wire_error;
 use tokio::time::{Instant, timeout_at};
+use weir_admission::{Operation, ShardId, WorkerOperation};
 use weir_proto::error::{Reason, Retry, WireError};
 use weir_raft::{Group, NodeId};
 
@@ -58,16 +59,26 @@ impl Handler {
         while tries < FORWARD_TRIES_MAX {
             leadership.mark_unchanged();
             let follows_hint = hint.is_some();
-            if let Some(leader) = hint.take().or_else(|| group.route().leader) {
+            let leader = hint.take().or_else(|| group.route().leader);
+            let former = leader.or_else(|| leadership.borrow().leader);
+            if let Some(hop) = self.hop_for(submission.shard, leader, former) {
                 tries += 1;
-                let tried = if leader == self.shards.identity().node {
+                let tried = if hop.node() == self.shards.identity().node {
                     self.try_here(context, &submission, arrived).await
                 } else {
                     let room = self.room_for(&submission, &mut room)?;
-                    self.try_at(leader, context, &submission, give_up_at, room)
+                    self.try_at(hop, context, &submission, give_up_at, room)
                         .await
                 };
+                let is_detour = matches!(hop, Hop::Through(_));
+                if is_detour && tried.as_ref().is_err_and(is_dead_end) {
+                    self.forwarder.detours.failed(hop, submission.shard, former);
+                }
                 match tried {
+                    // A node of 1.1 names the leader that is out of reach, and an older one takes no such request.
+                    Err(error)
+                        if is_detour
+                            && (is_redirect(&error) || error.reason == Reason::RulesTooOld) => {}
                     // During a transfer two nodes may name each other, so only every other hint is followed at once.
                     Err(error) if is_redirect(&error) => {
                         hint = error
@@ -93,6 +104,48 @@ impl Handler {
             }
         }
         Err(no_leader())
+    }
+
+    /// The way to a shard's `leader`, which may be unknown. `former` is the last one that this node has known.
+    fn hop_for(
+        &self,
+        shard: ShardId,
+        leader: Option<NodeId>,
+        former: Option<NodeId>,
+    ) -> Option<Hop> {
+        let detours = &self.forwarder.detours;
+        let around = || {
+            (!self.shards.is_stalled(shard))
+                .then(|| detours.around(shard, former))
+                .flatten()
+        };
+        (leader.and_then(|it| detours.direct(it)).or_else(around)).or(leader.map(Hop::To))
+    }
+
+    /// The shard's leader, if it is known and not this node.
+    pub(super) fn other_leader(&self, shard: ShardId) -> Option<NodeId> {
+        let leader = self.shards.groups().group(shard)?.route().leader;
+        leader.filter(|it| *it != self.shards.identity().node)
+    }
+
+    /// Offers a submission to the leader once, for a node that cannot reach it. That node repeats it if necessary.
+    pub(super) async fn pass_on(
+        &self,
+        leader: NodeId,
+        context: &Context,
+        mut submission: Submission,
+    ) -> Result<Vec<Answered>, WireError> {
+        let hop = self.forwarder.detours.direct(leader);
+        let hop = hop.ok_or_else(|| WireError::not_leader(None))?;
+        for operation in &mut submission.operations {
+            // A wake would end at this node, so the caller has to be told when to return.
+            if let Operation::Worker(WorkerOperation::Admit(ask)) = operation {
+                ask.wake = false;
+            }
+        }
+        let room = self.forwarder.rooms.reserve(&submission.operations)?;
+        let send_by = self.answer_by(context)?;
+        self.try_at(hop, context, &submission, send_by, &room).await
     }
 
     /// The submission's room, which is reserved if it has none yet.
@@ -145,7 +198,7 @@ impl Handler {
     /// Has another node decide a submission, if it can be sent there by `send_by`.
     async fn try_at(
         &self,
-        leader: NodeId,
+        hop: Hop,
         context: &Context,
         submission: &Submission,
         send_by: Instant,
@@ -164,7 +217,7 @@ impl Handler {
             send_by,
             answer_by: self.answer_by(context)?,
         };
-        let answers = self.forwarder.send(leader, request, room).await;
+        let answers = self.forwarder.send(hop, request, room).await;
         let answers = answers.inspect_err(|error| {
             if error.reason == Reason::Overloaded {
                 self.shards.note_refusal_by_leader(submission.shard);
@@ -180,6 +233,11 @@ impl Handler {
 /// True if nothing happened, and another node may be able to decide.
 fn is_redirect(error: &WireError) -> bool {
     error.reason.retry() == Retry::AtLeader
+}
+
+/// True if another detour might have done better.
+fn is_dead_end(error: &WireError) -> bool {
+    is_redirect(error) || matches!(error.reason, Reason::RulesTooOld | Reason::OutcomeUnknown)
 }
 
 /// Turns "ask another node" into "ask again later". A node also says the former while it catches up after its start.

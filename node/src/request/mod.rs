@@ -31,7 +31,7 @@
 //! |---|---|---|
 //! | `handler.rs` | one request at a time | it is the public interface |
 //! | `pipeline.rs` | a stream of requests | requests that arrive together share a submission, and callers can be woken |
-//! | `peers.rs` | what branches and forwarding nodes send | the operations are already checked, and are never routed on |
+//! | `peers.rs` | what branches and forwarding nodes send | the operations are already checked, and are passed on once at most |
 //! | `probe.rs` | the liveness probe | it ends after step 3, with an answer from memory |
 //!
 //! # Invariants

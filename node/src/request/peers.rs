@@ -1,8 +1,8 @@
 //! Decides what other nodes send to the leader: the operations of branches, and forwarded requests.
 
-use super::Handler;
 use super::path::Path;
 use super::submission::Submission;
+use super::{Context, Handler, Routing};
 use crate::access::Credential;
 use crate::error::{internal, malformed};
 use crate::operation::{Answered, Checked};
@@ -84,13 +84,14 @@ impl Handler {
     }
 
     /// Decides a request that another node forwards, as if its caller had presented `credential` here. Errors are left for
-    /// that node to count.
+    /// that node to count. If it `passes_on`, the request goes to the leader in case that is another node.
     pub(crate) async fn decide_forwarded(
         &self,
         credential: Credential,
         operations: Vec<Checked>,
         deadline: Option<Instant>,
         waiters: &Waiters,
+        passes_on: bool,
     ) -> Result<Vec<Answered>, WireError> {
         let arrived = Instant::now();
         // The sender's timeout began while the request still waited to be read.
@@ -113,6 +114,13 @@ impl Handler {
             submission.push(next.operation, next.metadata);
         }
         let _in_flight = self.let_in(Source::Node, &submission, arrived)?;
+        if passes_on && let Some(leader) = self.other_leader(submission.shard) {
+            let context = Context {
+                deadline,
+                ..Context::new(caller, Routing::Forward)
+            };
+            return Box::pin(self.pass_on(leader, &context, submission)).await;
+        }
         self.decide(submission, arrived, deadline, waiters).await
     }
 

@@ -45,10 +45,9 @@ pub(crate) fn not_leader(leader: Option<NodeId>, shards: &Shards) -> WireError {
     match hint(leader, shards) {
         Some(hint) => WireError::not_leader(Some(hint)),
         None => {
-            let why = if shards.groups().space().get().is_full() {
-                "this node's disk is full"
-            } else {
-                "the shard has no known leader now"
+            let why = match shards.groups().space().get().fault() {
+                Some(fault) => format!("this node's disk {fault}"),
+                None => "the shard has no known leader now".to_owned(),
             };
             let message = format!("{why}; ask again in {NO_LEADER_RETRY:?}");
             WireError::new(Reason::NotLeader, message).retry_after(NO_LEADER_RETRY)

@@ -249,9 +249,9 @@ impl Shards {
         }
     }
 
-    /// Sends callers elsewhere while the disk is full, even if no other node has taken the shard yet.
+    /// Sends callers elsewhere while the disk is full or hangs, even if no other node has taken the shard yet.
     fn check_space(&self, shard: ShardId) -> Result<(), SubmitError> {
-        if !self.groups.space().get().is_full() {
+        if self.groups.space().get().fault().is_none() {
             return Ok(());
         }
         let leader = self.groups.group(shard).and_then(|it| it.route().leader);

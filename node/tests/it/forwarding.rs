@@ -62,6 +62,22 @@ async fn a_client_that_reaches_only_followers_is_admitted_and_charged_for_its_us
 }
 
 #[tokio::test]
+async fn a_client_that_names_a_region_without_a_branch_goes_through_a_follower_too() {
+    let cluster = start_with_target(3).await;
+    let cut_off = leader_now(&cluster).await;
+    let (_, config) = cluster.nodes().find(|it| it.0 == cut_off).unwrap();
+    let closed = config.listen.client.clone();
+    let options = Options::new(cluster.client_addresses()).region("us");
+    let options = options.connector(Arc::new(move |it: Endpoint| connect(&it, &closed)));
+    let client = Client::new(options).unwrap();
+    let call = Call::new(TARGET, "acme", "high").cost("requests", 1);
+    let admitted = timeout(PATIENCE, client.admit_wait(&call)).await;
+    assert!(!admitted.expect("the call starts").unwrap().is_ungated());
+    assert_eq!(leader_now(&cluster).await, cut_off);
+    cluster.shutdown().await;
+}
+
+#[tokio::test]
 async fn a_follower_forwards_only_the_calls_that_ask_for_it() {
     let cluster = start_with_target(3).await;
     let mut node = admission(&cluster, follower(&cluster));

@@ -64,14 +64,17 @@ const PARTS: [(&str, &[&str]); 13] = [
     ("providers", &["provider_"]),
     ("overload", &["asks_in_flight", "event_loop_", "overload_"]),
     ("regions", &["branch_", "lent_", "silent_", "starts_"]),
-    ("members", &["feature_", "members", "replicas", "shards_"]),
+    (
+        "members",
+        &["feature_", "links_", "members", "replicas", "shards_"],
+    ),
     ("replication", &["batch_", "log_", "raft_"]),
     ("connections", &["closed_", "connections", "session"]),
     ("tls", &["tls_"]),
     ("history", &["history_"]),
     (
         "process",
-        &["build_", "disk_", "otlp_", "starting", "threads"],
+        &["build_", "data_", "disk_", "otlp_", "starting", "threads"],
     ),
     ("gateway", &["gateway_"]),
 ];

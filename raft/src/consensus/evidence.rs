@@ -9,14 +9,18 @@
 //! | any node | The leader's gossip names the age of its own evidence. Its heartbeats would not do: they also reach the minority with which it is cut off. |
 //! | any node that does not lead | Another node's gossip names the age of such evidence. So a node that has lost only its link to the leader knows that the quorum works. |
 //!
-//! A node whose disk is full refuses all callers, although its log may still take the leader's own entries. So it has no
+//! A node whose disk is full or hangs refuses all callers, although its log may still take the leader's own entries. So it has no
 //! evidence of its own.
 //!
 //! The core is sampled at each beat of the [pacemaker](super::rest::pulse) and whenever somebody asks, so that an entry costs
 //! nothing here. None of this bears on safety.
+//!
+//! Slow disks and links space the evidence out, and an election on them gives none for many seconds. So while a node hears a majority
+//! of the voters, evidence lasts longer by the time that the measured [latency](super::latency) explains. That is not passed on.
 
 use super::Consensus;
 use crate::NodeId;
+use crate::limits::{EVIDENCE_ELECTION_STEPS, EVIDENCE_FRESH_FOR, SYNC_USABLE_MAX};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -87,10 +91,10 @@ impl Evidence {
     }
 
     /// Takes a sample in, and returns the time of the latest evidence.
-    fn note(&self, sample: Sample, is_disk_full: bool) -> Option<Instant> {
+    fn note(&self, sample: Sample, has_disk_fault: bool) -> Option<Instant> {
         let mut state = self.lock();
         let before = state.last.replace(sample);
-        let shown = if is_disk_full {
+        let shown = if has_disk_fault {
             None
         } else if before.is_some_and(|it| it.applied < sample.applied) {
             Some(Instant::now())
@@ -114,9 +118,24 @@ impl Consensus {
 
     /// Samples the core. See [`Group::quorum_seen_at`](crate::Group::quorum_seen_at).
     pub(crate) fn quorum_seen_at(&self) -> Option<Instant> {
-        let is_disk_full = self.gate().space().get().is_full();
+        let disk = self.gate().space().get();
+        let has_disk_fault = disk.fault().is_some();
         // Under the lock of the rest, so that the samples of two threads arrive in their order.
-        self.with_sample(|sample| self.evidence().note(sample, is_disk_full))
+        let shown_at = self.with_sample(|mut sample| {
+            // A core that waits for its disk cannot learn that it has been replaced.
+            sample.leads &= !disk.hangs();
+            self.evidence().note(sample, has_disk_fault)
+        })?;
+        if has_disk_fault || shown_at.elapsed() < EVIDENCE_FRESH_FOR {
+            return Some(shown_at);
+        }
+        let (latencies, mut others) = (self.connections().latencies(), self.placed_voters());
+        others.retain(|it| *it != self.node());
+        if latencies.unbounded_sync(&others) > SYNC_USABLE_MAX {
+            return Some(shown_at);
+        }
+        let lasts_until = shown_at + EVIDENCE_ELECTION_STEPS * latencies.election_step(&others);
+        Some(shown_at).max(self.majority_heard_at().min(Some(lasts_until)))
     }
 
     /// See [`Group::has_leader`](crate::Group::has_leader).
@@ -137,12 +156,16 @@ impl Consensus {
             }
             connections.peer_view().heard_at(voter)
         };
-        let placed = (connections.catalog())
-            .placement(self.id(), |it| Vec::from_iter(it.voters.iter().copied()));
-        let voters = placed.unwrap_or_else(|| self.membership().voter_ids().map(NodeId).collect());
-        let mut times = Vec::from_iter(voters.into_iter().map(heard_at));
+        let mut times = Vec::from_iter(self.placed_voters().into_iter().map(heard_at));
         times.sort_unstable();
         times.iter().rev().nth(times.len() / 2).copied().flatten()
+    }
+
+    /// The voters, which the catalog also tells a node without a replica.
+    fn placed_voters(&self) -> Vec<NodeId> {
+        let placed = (self.connections().catalog())
+            .placement(self.id(), |it| Vec::from_iter(it.voters.iter().copied()));
+        placed.unwrap_or_else(|| self.membership().voter_ids().map(NodeId).collect())
     }
 }
 

@@ -3,11 +3,50 @@
 //! Each shard has a preferred leader, so that leaders are spread over the nodes. After a failover another node
 //! leads. Once the preferred node has kept up for a few checks in a row, leadership is transferred back. Failed
 //! transfers are retried with backoff. A deliberate transfer, by an operator, is left alone for a while, or until
-//! the preferred node has been away and is back.
+//! the preferred node has been away and is back. A preferred node that keeps losing the lead has to keep up for
+//! twice as long each time.
 
 use crate::limits::{
-    DELIBERATE_TRANSFER_CHECKS, READY_CHECKS, TRANSFER_RETRY_CHECKS, TRANSFER_RETRY_CHECKS_MAX,
+    DELIBERATE_TRANSFER_CHECKS, LOSSES_FORGOTTEN_CHECKS, READY_CHECKS, READY_CHECKS_DOUBLINGS_MAX,
+    TRANSFER_RETRY_CHECKS, TRANSFER_RETRY_CHECKS_MAX,
 };
+use crate::{Leadership, NodeId};
+
+/// How often the preferred leader has lost the lead to an election. Every voter counts that, since any may lead next.
+#[derive(Debug, Default)]
+pub(crate) struct Losses {
+    count: u32,
+    /// The term in which it leads, and the checks for which it has.
+    leads: Option<(u64, u32)>,
+}
+
+impl Losses {
+    /// Takes the leadership `now`. `transferred` is the term of the last transfer, which is no loss.
+    pub(crate) fn check(
+        &mut self,
+        now: Leadership,
+        preferred: Option<NodeId>,
+        transferred: Option<u64>,
+    ) {
+        if let Some((term, _)) = self.leads.take_if(|(term, _)| *term < now.term) {
+            self.count = self
+                .count
+                .saturating_add(u32::from(transferred != Some(term)));
+        }
+        if now.leader.is_some() && now.leader == preferred {
+            let (_, checks) = self.leads.get_or_insert((now.term, 0));
+            *checks = checks.saturating_add(1);
+            if *checks >= LOSSES_FORGOTTEN_CHECKS {
+                self.count = 0;
+            }
+        }
+    }
+
+    /// The consecutive checks at which the preferred leader has to be ready.
+    pub(crate) fn ready_checks(&self) -> u32 {
+        READY_CHECKS << self.count.saturating_sub(1).min(READY_CHECKS_DOUBLINGS_MAX)
+    }
+}
 
 /// The result of one check of a group.
 #[derive(Clone, Copy, Debug)]
@@ -18,6 +57,8 @@ pub(crate) struct Check {
     pub(crate) ready: bool,
     /// Leadership was deliberately transferred to this node since the last check.
     pub(crate) transferred: bool,
+    /// See [`Losses::ready_checks`].
+    pub(crate) ready_checks: u32,
 }
 
 /// One group's rebalancing state.
@@ -59,7 +100,7 @@ impl Balance {
             self.skip -= 1;
             return false;
         }
-        if self.ready < READY_CHECKS {
+        if self.ready < check.ready_checks {
             return false;
         }
         // If the transfer succeeds, the next check is not misplaced and resets this.
@@ -80,21 +121,25 @@ mod tests {
         misplaced: true,
         ready: true,
         transferred: false,
+        ready_checks: READY_CHECKS,
     };
     const DOWN: Check = Check {
         misplaced: true,
         ready: false,
         transferred: false,
+        ready_checks: READY_CHECKS,
     };
     const TRANSFERRED: Check = Check {
         misplaced: true,
         ready: true,
         transferred: true,
+        ready_checks: READY_CHECKS,
     };
     const PREFERRED: Check = Check {
         misplaced: false,
         ready: true,
         transferred: false,
+        ready_checks: READY_CHECKS,
     };
 
     fn transfers(balance: &mut Balance, checks: &[Check]) -> Vec<bool> {

@@ -41,6 +41,6 @@ impl LeadershipGate {
     }
 
     pub(crate) fn accepts_leadership(&self) -> bool {
-        !self.is_stopping() && !self.is_drained() && !self.space().get().is_full()
+        !self.is_stopping() && !self.is_drained() && self.space().get().fault().is_none()
     }
 }

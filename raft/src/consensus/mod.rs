@@ -14,6 +14,7 @@
 //! - It publishes the leader that callers should be sent to. That is none while there is no contact with the one that
 //!   the core names, and on a node without a vote it is the one that gossip names.
 //! - [`failover`] campaigns early when the leader's process is gone, instead of waiting out the election timeout.
+//! - An [`election`] gets more time where the measured [`latency`] of disks and links calls for it.
 //! - [`leader_balance`] decides when the lead goes back to the preferred node, and [`transfer`] moves it.
 //! - While this node leads, it carries out the group's move to other nodes, if the catalog has one.
 //! - If the core dies, it fails the node.
@@ -29,8 +30,10 @@
 
 mod checks;
 pub(crate) mod cores;
+pub(crate) mod election;
 pub(crate) mod evidence;
 mod failover;
+pub(crate) mod latency;
 pub(crate) mod leader_balance;
 pub(crate) mod leader_contact;
 pub(crate) mod leadership_gate;
@@ -40,10 +43,12 @@ pub(crate) mod state_machine;
 pub(crate) mod supervisor;
 mod transfer;
 
+use crate::consensus::election::Election;
 use crate::consensus::evidence::Evidence;
 use crate::consensus::leader_contact::LeaderContact;
 use crate::consensus::leadership_gate::LeadershipGate;
 use crate::consensus::rest::Rest;
+use crate::limits::{ANSWER_ROUND_TRIPS, COMMIT_SYNCS, LEASE_ROUND_TRIPS};
 use crate::membership::bootstrap;
 use crate::membership::catalog::{GroupId, LogPosition, VoteFence};
 use crate::transport::Connections;
@@ -71,7 +76,7 @@ struct Inner {
     connections: Connections,
     gate: LeadershipGate,
     leadership: watch::Receiver<Leadership>,
-    contact: LeaderContact,
+    election: Election,
     /// Held from judging whether the core may campaign until it is told, or an older judgment of another thread could win.
     campaigning: Mutex<()>,
 }
@@ -91,10 +96,10 @@ impl Consensus {
             config,
             rest: connections.rest(id),
             evidence: connections.evidence(id),
+            election: connections.election(id),
             connections,
             gate,
             leadership,
-            contact: LeaderContact::default(),
             campaigning: Mutex::default(),
         };
         Consensus {
@@ -124,7 +129,15 @@ impl Consensus {
     }
 
     pub(crate) fn contact(&self) -> &LeaderContact {
-        &self.inner.contact
+        self.election().contact()
+    }
+
+    pub(crate) fn election(&self) -> &Election {
+        &self.inner.election
+    }
+
+    pub(crate) fn other_voters(&self) -> Vec<NodeId> {
+        self.inner.rest.other_voters()
     }
 
     pub(crate) fn raft(&self) -> Raft {
@@ -267,14 +280,21 @@ impl Consensus {
         2 * voters().filter(|voter| blocked.contains(voter)).count() > voters().count()
     }
 
-    /// The leader's lease, which is also the longest election timeout.
+    /// The leader's lease, which is also the longest election timeout. Slow links lengthen it.
     pub(crate) fn lease(&self) -> Duration {
-        Duration::from_millis(self.config().timing.election_max_ms)
+        let configured = Duration::from_millis(self.config().timing.election_max_ms);
+        configured.max(LEASE_ROUND_TRIPS * self.election().round_trip())
     }
 
-    /// The shortest election timeout.
+    /// The shortest election timeout. Slow links lengthen it.
     pub(crate) fn election_min(&self) -> Duration {
-        Duration::from_millis(self.config().timing.election_min_ms)
+        let configured = Duration::from_millis(self.config().timing.election_min_ms);
+        configured.max(ANSWER_ROUND_TRIPS * self.election().round_trip())
+    }
+
+    /// How much longer than a round trip a commit can take on the group's disks.
+    pub(crate) fn commit_syncs(&self) -> Duration {
+        COMMIT_SYNCS * self.election().sync()
     }
 
     fn membership(&self) -> Arc<StoredMembership> {
@@ -288,7 +308,7 @@ impl Consensus {
     }
 
     fn has_leader_contact(&self) -> bool {
-        self.inner.contact.is_within(self.election_min())
+        self.contact().is_within(self.election_min())
     }
 }
 

@@ -1,8 +1,8 @@
 //! Supervises one group: publishes its leader, moves its replicas and a misplaced lead, detects a dead core.
 
 use crate::consensus::Consensus;
-use crate::consensus::leader_balance::{Balance, Check};
-use crate::limits::{MOVE_CHECK_EVERY, SILENCE_LEASES, SUPERVISE_EVERY};
+use crate::consensus::leader_balance::{Balance, Check, Losses};
+use crate::limits::{MOVE_CHECK_EVERY, SILENCE_LEASES, SUPERVISE_EVERY, SYNC_SLOW};
 use crate::membership::catalog::CatalogHandle;
 use crate::membership::placement::mover::Mover;
 use crate::types::{LogId, ServerMetrics, Vote};
@@ -101,6 +101,7 @@ impl Supervisor {
     /// Checks the group periodically, until its core has ended.
     async fn check_periodically(&self) {
         let (mut balance, mut preferred, mut available) = (Balance::new(), None, None);
+        let mut losses = Losses::default();
         while self.group.is_running() {
             self.publish(self.in_contact().await);
             self.group.update_campaigning();
@@ -113,8 +114,14 @@ impl Supervisor {
             if is_new_plan || has_returned {
                 balance = Balance::new();
             }
+            if is_new_plan {
+                losses = Losses::default();
+            }
+            let transferred = self.group.contact().last_transfer().map(|(_, term)| term);
+            losses.check(*self.leadership.borrow(), preferred, transferred);
             let is_deliberate = self.take_deliberate_transfer(preferred) && !is_new_plan;
-            self.rebalance(&mut balance, preferred, is_deliberate).await;
+            self.rebalance((&mut balance, &losses), preferred, is_deliberate)
+                .await;
             self.group.show_life().await;
             sleep_until(self.group.next_check()).await;
         }
@@ -189,7 +196,12 @@ impl Supervisor {
         })
     }
 
-    async fn rebalance(&self, balance: &mut Balance, preferred: Option<NodeId>, transferred: bool) {
+    async fn rebalance(
+        &self,
+        (balance, losses): (&mut Balance, &Losses),
+        preferred: Option<NodeId>,
+        transferred: bool,
+    ) {
         let (group, gate) = (&self.group, self.group.gate());
         // An election that began before a drain may be won after it. And a leader that nothing can connect to keeps its
         // quorum over its own connections, while branches, changes of the catalog and perhaps all clients fail to reach it.
@@ -200,7 +212,9 @@ impl Supervisor {
             .filter(|to| *to != group.node() && gate.accepts_leadership() && group.leads());
         let is_ready = |to| {
             let peer_view = group.connections().peer_view();
-            group.ready_peers().contains(&to)
+            // A transfer is an election, during which a slow group would serve nobody for seconds.
+            group.election().sync() <= SYNC_SLOW
+                && group.ready_peers().contains(&to)
                 && peer_view.available_since(to).is_some()
                 && peer_view.gossip_arrives(to)
         };
@@ -208,6 +222,7 @@ impl Supervisor {
             misplaced: elsewhere.is_some(),
             ready: elsewhere.is_some_and(is_ready),
             transferred,
+            ready_checks: losses.ready_checks(),
         };
         if let (true, Some(to)) = (balance.check(check), elsewhere)
             && let Err(error) = group.transfer(to).await

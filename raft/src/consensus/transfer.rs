@@ -2,10 +2,14 @@
 
 use super::{Consensus, voters};
 use crate::limits::{READY_LAG_ENTRIES, TRANSFER_LEASES};
-use crate::types::{Metrics, Vote, VoteRequest};
+use crate::types::{Metrics, TransferRequest, TransferResponse, TypeConfig, Vote, VoteRequest};
 use crate::{NodeId, TransferError};
 use openraft::ServerState;
 use openraft::async_runtime::WatchReceiver;
+use openraft::errors::Fatal;
+use openraft::raft::TransferLeaderError;
+use std::time::Duration;
+use tokio::time::Instant;
 
 impl Consensus {
     /// See [`Group::transfer`](crate::Group::transfer).
@@ -49,6 +53,7 @@ impl Consensus {
         }
         let term = self.metrics().current_term;
         self.contact().transfer_begins(term);
+        self.election().back(to);
         let ordered = self.raft().trigger().transfer_leader(to.0).await;
         ordered.map_err(|_| TransferError::Stopped)?;
         // A task of its own, since the caller may give up.
@@ -60,11 +65,32 @@ impl Consensus {
         }
     }
 
+    /// Passes a leader's order to the core. The chosen node's core refuses it unless its log is synced within an election timeout,
+    /// so on slow disks it gets the order again.
+    pub(crate) async fn obey_transfer(
+        self,
+        order: TransferRequest,
+    ) -> Result<TransferResponse, Fatal<TypeConfig>> {
+        let began = Instant::now();
+        loop {
+            let answer = self.raft().handle_transfer_leader(order.clone()).await?;
+            let is_unsynced = matches!(answer, Err(TransferLeaderError::LogNotFlushed { .. }));
+            if !is_unsynced || began.elapsed() >= self.commit_syncs() {
+                return Ok(answer);
+            }
+        }
+    }
+
+    /// How long a transfer may take.
+    fn transfer_within(&self) -> Duration {
+        TRANSFER_LEASES * self.lease() + 2 * self.election().step()
+    }
+
     /// Waits until another node leads, for as long as a transfer may take.
     async fn successor(&self) -> Result<Option<NodeId>, TransferError> {
         let mut leadership = self.leadership();
         let taken = leadership.wait_for(|now| self.is_other(now.leader));
-        match tokio::time::timeout(TRANSFER_LEASES * self.lease(), taken).await {
+        match tokio::time::timeout(self.transfer_within(), taken).await {
             Ok(Ok(now)) => Ok(now.leader),
             Ok(Err(_)) => Err(TransferError::Stopped),
             Err(_) => Ok(None),
@@ -88,7 +114,7 @@ impl Consensus {
     async fn step_down_at_deadline(self, term: u64, to: NodeId) {
         let mut leadership = self.leadership();
         let ended = leadership.wait_for(|now| now.term > term);
-        if tokio::time::timeout(TRANSFER_LEASES * self.lease(), ended)
+        if tokio::time::timeout(self.transfer_within(), ended)
             .await
             .is_ok()
         {

@@ -26,10 +26,12 @@
 mod cluster;
 mod error;
 mod full_disk;
+mod health;
 mod identify;
 mod start;
 
 pub use self::error::StartError;
+pub use self::health::Health;
 
 use crate::consensus::Consensus;
 use crate::consensus::leadership_gate::LeadershipGate;
@@ -66,6 +68,7 @@ pub(crate) struct Inner {
     pub(crate) gate: LeadershipGate,
     pub(crate) connections: Connections,
     pub(crate) failure: watch::Sender<Option<Failure>>,
+    health: watch::Sender<Health>,
     /// Taken when the log is closed.
     pub(crate) log: Mutex<Option<LogStore>>,
     /// Locks the directory against other processes.

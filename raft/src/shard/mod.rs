@@ -396,7 +396,10 @@ impl Group {
         let write = raft.write(Batch(encoded));
         let sent = write.with_leader(leader_term.leader).responder(reply).await;
         sent.map_err(|_| ProposeError::Stopped)?;
-        Ok(Pending::new(result, 2 * self.lease()))
+        Ok(Pending::new(
+            result,
+            2 * self.lease() + self.consensus().commit_syncs(),
+        ))
     }
 
     fn permit(&self, proposal: Proposal) -> Result<InFlightPermit, ProposeError> {

@@ -7,9 +7,10 @@ use super::throttle::throttled;
 use super::vote::VoteMessage;
 use super::{Connection, Connections, Method};
 use crate::NodeId;
+use crate::consensus::election::Election;
 use crate::limits::{
-    CONTACT_WITHIN, PEER_CONNECT_WITHIN, PEER_RETRY_AFTER, PEER_SNAPSHOT_WITHIN,
-    PEER_SNAPSHOTS_AT_ONCE,
+    ANSWER_ROUND_TRIPS, CONTACT_WITHIN, PEER_CONNECT_WITHIN, PEER_RETRY_AFTER,
+    PEER_SNAPSHOT_WITHIN, PEER_SNAPSHOTS_AT_ONCE, VOTE_WITHIN,
 };
 use crate::membership::catalog::GroupId;
 use crate::types::{
@@ -111,6 +112,7 @@ impl RaftNetworkFactory<TypeConfig> for PeerFactory {
 pub(crate) struct PeerClient {
     /// Asked at each call, since the address may change.
     connections: Connections,
+    election: Election,
     to: NodeId,
     group: GroupId,
     answer_within: Duration,
@@ -139,7 +141,8 @@ pub(crate) async fn within<T>(
 }
 
 /// Leaves out the answer to a heartbeat if it comes after `late_at`. openraft would count it, but sends no other heartbeat
-/// meanwhile. Over slow links its leader would thus lack a lease most of the time, and yet never be replaced.
+/// meanwhile. Over slow links its leader would thus lack a lease most of the time, and yet never be replaced by a voter with
+/// quicker ones.
 fn unless_late<'s, T: Send + 's>(answers: BoxStream<'s, T>, late_at: Instant) -> BoxStream<'s, T> {
     Box::pin(answers.filter(move |_| std::future::ready(Instant::now() <= late_at)))
 }
@@ -154,6 +157,7 @@ impl PeerClient {
     ) -> Self {
         Self {
             connections: connections.clone(),
+            election: connections.election(group),
             to,
             group,
             answer_within,
@@ -219,19 +223,22 @@ impl PeerClient {
         Ok(connection)
     }
 
+    /// The time for an answer that needs no sync: the `configured` one, or more on slow links.
+    fn allow(&self, configured: Duration) -> Duration {
+        configured.max(ANSWER_ROUND_TRIPS * self.election.round_trip())
+    }
+
     async fn call<A: DeserializeOwned>(
         &self,
         method: Method,
         request: &impl Serialize,
-        option: RPCOption,
+        within: Duration,
     ) -> Result<A, RpcError> {
         let connection = self
             .connections
             .to(self.to)
             .map_err(|status| unreachable(&status))?;
-        let answer = connection
-            .call(method, self.group, request, option.soft_ttl())
-            .await;
+        let answer = connection.call(method, self.group, request, within).await;
         answer.map_err(|status| unreachable(&status))
     }
 }
@@ -248,13 +255,16 @@ impl NetStreamAppend<TypeConfig> for PeerClient {
         let session = append::Session {
             group: self.group.number(),
             // openraft allows less than a heartbeat, which is less than a round trip between regions.
-            open_within: option.soft_ttl().max(PEER_CONNECT_WITHIN),
-            answer_within: self.answer_within,
+            open_within: self.allow(option.soft_ttl().max(PEER_CONNECT_WITHIN)),
+            // A follower stores a new leader's vote before its first entry.
+            answer_within: self.answer_within + self.election.step(),
             forced_purge: self.forced_purge.clone(),
         };
         Box::pin(async move {
             // Entries keep a follower from campaigning just as heartbeats do.
-            if !self.connections.rest(self.group).allows_heartbeat() {
+            if !self.connections.rest(self.group).allows_heartbeat()
+                && !self.election.is_under_way()
+            {
                 return Err(unreachable(&Status::unavailable("no quorum answers")));
             }
             let connection = self.connections.to(self.to);
@@ -264,7 +274,7 @@ impl NetStreamAppend<TypeConfig> for PeerClient {
                 self.connections.throttle(self.group, self.to),
                 append::backlog_bytes,
             );
-            let late_at = Instant::now() + option.hard_ttl();
+            let late_at = Instant::now() + self.allow(option.hard_ttl());
             let answers = append::run(connection, session, input).await?;
             Ok(if self.sends_heartbeats {
                 unless_late(answers, late_at)
@@ -281,7 +291,8 @@ impl NetVote<TypeConfig> for PeerClient {
         request: VoteRequest,
         option: RPCOption,
     ) -> Result<VoteResponse, RpcError> {
-        self.call(Method::Vote, &VoteMessage::from(request), option)
+        let within = option.soft_ttl().max(VOTE_WITHIN);
+        self.call(Method::Vote, &VoteMessage::from(request), within)
             .await
     }
 
@@ -290,8 +301,18 @@ impl NetVote<TypeConfig> for PeerClient {
         request: VoteRequest,
         option: RPCOption,
     ) -> Result<VoteResponse, RpcError> {
-        self.call(Method::PreVote, &VoteMessage::from(request), option)
-            .await
+        // A refusal that names the earliest vote teaches the core nothing, whereas it would log an error.
+        let refusal = VoteResponse::new(Vote::new(0, self.to.0), None, false);
+        let Some(_asking) = self.election.ask(&request, self.to) else {
+            return Ok(refusal);
+        };
+        // The link may have turned slow together with the loss of the leader, and not be measured yet.
+        let within = self.allow(option.soft_ttl().max(CONTACT_WITHIN));
+        let message = VoteMessage::from(request);
+        let mut answer: VoteResponse = self.call(Method::PreVote, &message, within).await?;
+        // This node may have given way to another candidate meanwhile.
+        answer.vote_granted &= !self.election.is_under_way();
+        Ok(answer)
     }
 }
 
@@ -301,7 +322,12 @@ impl NetTransferLeader<TypeConfig> for PeerClient {
         order: TransferRequest,
         option: RPCOption,
     ) -> Result<TransferResponse, RpcError> {
-        self.call(Method::TransferLeader, &order, option).await
+        self.call(
+            Method::TransferLeader,
+            &order,
+            self.allow(option.soft_ttl()),
+        )
+        .await
     }
 }
 

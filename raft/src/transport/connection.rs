@@ -13,7 +13,6 @@ use crate::membership::catalog::GroupId;
 use crate::membership::fencing::known_peers::LOST;
 use crate::membership::peer_view::Miss;
 use serde::{Serialize, de::DeserializeOwned};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -167,18 +166,16 @@ impl Connection {
         within(timeout, Box::pin(self.exchange(method, envelope))).await
     }
 
-    /// Like [`Connection::send`], for gossip and the ages of evidence that go with it.
+    /// Like [`Connection::send`], for gossip. `tell` adds what goes with it in its envelope.
     pub(crate) async fn greet(
         &self,
         message: &impl Serialize,
-        quorum_ages_us: BTreeMap<u32, u64>,
+        tell: impl FnOnce(&mut Envelope),
         timeout: Duration,
     ) -> Result<Envelope, Status> {
         let (group, body) = (GroupId::Catalog, body::encode(message, SMALL_BYTES)?);
-        let envelope = Envelope {
-            quorum_ages_us,
-            ..self.sender.envelope(self.to, group.number(), 0, body)
-        };
+        let mut envelope = self.sender.envelope(self.to, group.number(), 0, body);
+        tell(&mut envelope);
         within(timeout, Box::pin(self.exchange(Method::Gossip, envelope))).await
     }
 

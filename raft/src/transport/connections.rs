@@ -3,7 +3,9 @@
 use super::connection::{Connection, endpoint};
 use super::envelope::{ANY_NODE, PeerIdentity};
 use super::throttle::Throttle;
+use crate::consensus::election::Election;
 use crate::consensus::evidence::Evidence;
+use crate::consensus::latency::Latencies;
 use crate::consensus::rest::Rest;
 use crate::limits::{DISCOVER_EVERY, PEER_SNAPSHOTS_AT_ONCE};
 use crate::membership::catalog::{CatalogCopy, GroupId};
@@ -16,6 +18,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tonic::Status;
 use weir_admission::lean::IntoTree as _;
+use weir_proto::peer::v1::Envelope;
 
 /// The released name of this module in log filters.
 const LOG: &str = "weir_raft::peer::links";
@@ -35,7 +38,9 @@ struct Inner {
     by_node: Mutex<BTreeMap<NodeId, Connection>>,
     snapshots: Arc<Semaphore>,
     throttle: Throttle,
+    latencies: Latencies,
     rests: Mutex<BTreeMap<GroupId, Rest>>,
+    elections: Mutex<BTreeMap<GroupId, Election>>,
     evidence: Mutex<BTreeMap<GroupId, Evidence>>,
     began: Instant,
 }
@@ -45,12 +50,14 @@ impl Connections {
     pub(crate) fn new(me: PeerIdentity, catalog: CatalogCopy, connector: Connector) -> Connections {
         let inner = Inner {
             peer_view: PeerView::new(me.node),
+            latencies: Latencies::new(me.node, me.syncs.clone()),
             me: Arc::new(me),
             throttle: Throttle::new(catalog.clone()),
             catalog,
             connector,
             by_node: Mutex::default(),
             rests: Mutex::default(),
+            elections: Mutex::default(),
             evidence: Mutex::default(),
             began: Instant::now(),
             snapshots: Arc::new(Semaphore::new(PEER_SNAPSHOTS_AT_ONCE)),
@@ -76,7 +83,23 @@ impl Connections {
     pub(crate) fn rest(&self, group: GroupId) -> Rest {
         let rests = self.inner.rests.lock();
         let mut rests = rests.unwrap_or_else(PoisonError::into_inner);
-        rests.entry(group).or_default().clone()
+        let new = || Rest::new(self.latencies().clone());
+        rests.entry(group).or_insert_with(new).clone()
+    }
+
+    /// A group's part in elections. It is created on first use.
+    pub(crate) fn election(&self, group: GroupId) -> Election {
+        let elections = self.inner.elections.lock();
+        let mut elections = elections.unwrap_or_else(PoisonError::into_inner);
+        let new = || {
+            let (latencies, peer_view) = (self.latencies().clone(), self.peer_view().clone());
+            Election::new(self.me().node, self.rest(group), latencies, peer_view)
+        };
+        elections.entry(group).or_insert_with(new).clone()
+    }
+
+    pub(crate) fn latencies(&self) -> &Latencies {
+        &self.inner.latencies
     }
 
     /// A group's evidence of a quorum. It is created on first use.
@@ -84,19 +107,21 @@ impl Connections {
         self.all_evidence().entry(group).or_default().clone()
     }
 
-    /// The age of the evidence of each group, as this node's gossip tells it.
-    pub(crate) fn quorum_ages_us(&self) -> BTreeMap<u32, u64> {
+    /// Adds to a message of gossip the age of each group's evidence, and what this node has measured.
+    pub(crate) fn tell(&self, gossip: &mut Envelope) {
         let age = |(group, evidence): (&GroupId, &Evidence)| {
             let age_us = u64::try_from(evidence.age_to_tell()?.as_micros()).ok()?;
             Some((group.number(), age_us))
         };
-        self.all_evidence().iter().filter_map(age).into_tree()
+        gossip.quorum_ages_us = self.all_evidence().iter().filter_map(age).into_tree();
+        gossip.latency = Some(self.latencies().own().into());
     }
 
-    /// Takes in the [ages](Connections::quorum_ages_us) that a peer has told.
-    pub(crate) fn hear_quorum_ages(&self, from: NodeId, ages_us: &BTreeMap<u32, u64>) {
+    /// Takes in what a peer has [told](Connections::tell).
+    pub(crate) fn hear(&self, from: NodeId, gossip: &Envelope) {
+        self.latencies().told(from, gossip.latency.as_ref());
         for (group, evidence) in &*self.all_evidence() {
-            if let Some(age_us) = ages_us.get(&group.number()) {
+            if let Some(age_us) = gossip.quorum_ages_us.get(&group.number()) {
                 evidence.hear(from, Duration::from_micros(*age_us));
             }
         }
@@ -172,6 +197,7 @@ impl Connections {
     pub(crate) fn remove(&self, node: NodeId) {
         self.lock().remove(&node);
         self.inner.peer_view.forget(node);
+        self.latencies().forget(node);
     }
 
     /// A connection beside those to the peers: to a node that is not known yet, or to [`ANY_NODE`].

@@ -3,6 +3,7 @@
 use crate::membership::catalog::Catalog;
 use crate::membership::fencing::known_peers::{KnownPeers, PeerRefused};
 use crate::membership::fencing::old_copies::OldCopies;
+use crate::peak::Peak;
 use crate::storage::log::Extent;
 use crate::{Certified, DirectoryId, NodeId};
 use bytes::Bytes;
@@ -34,6 +35,8 @@ pub(crate) struct PeerIdentity {
     /// Random for each start, and not 0.
     pub(crate) run: u64,
     pub(crate) log: Extent,
+    /// The times of the log's recent syncs.
+    pub(crate) syncs: Peak,
     /// The members until there is a catalog.
     pub(crate) founders: BTreeSet<NodeId>,
     pub(crate) catalog: watch::Receiver<Option<Arc<Catalog>>>,
@@ -48,6 +51,7 @@ impl PeerIdentity {
             lineage: "c".to_owned(),
             node: NodeId(1),
             run: 1,
+            syncs: Peak::new(crate::limits::SYNC_PEAK_PERIOD),
             log: Extent::default(),
             founders: [1, 2, 3].map(NodeId).into(),
             catalog: watch::channel(None).1,
@@ -72,6 +76,7 @@ impl PeerIdentity {
             log_found: self.log.found,
             log_written: self.log.written(),
             quorum_ages_us: BTreeMap::new(),
+            latency: None,
         }
     }
 

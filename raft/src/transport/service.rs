@@ -79,8 +79,9 @@ impl PeerHandler {
         let group = group.ok_or_else(|| {
             Status::not_found(format!("group {} is not on this node", envelope.group))
         })?;
-        if group.gate().space().get().room() == Room::Exhausted {
-            return Err(Status::unavailable("its disk is full"));
+        let space = group.gate().space().get();
+        if let (Room::Exhausted, Some(fault)) = (space.room(), space.fault()) {
+            return Err(Status::unavailable(format!("its disk {fault}")));
         }
         Ok(group)
     }
@@ -213,17 +214,21 @@ impl PeerService for PeerHandler {
             .filter(|_| vote.leadership_transfer_from.is_none())
         {
             Some(refusal) => refusal,
-            None => group.raft().vote(vote).await.map_err(stopped)?,
+            None => {
+                let (election, raft) = (group.election(), group.raft());
+                (election.decide(vote.vote, raft.vote(vote)).await).map_err(stopped)?
+            }
         };
         self.answer(request.get_ref(), &answer)
     }
 
     async fn pre_vote(&self, request: Request<Envelope>) -> Answer {
         let (group, vote) = self.open_vote(&request).await?;
-        let answer = match group.refusal_at_rest() {
+        let mut answer = match group.refusal_at_rest() {
             Some(refusal) => refusal,
-            None => group.raft().pre_vote(vote).await.map_err(stopped)?,
+            None => group.raft().pre_vote(vote.clone()).await.map_err(stopped)?,
         };
+        answer.vote_granted = answer.vote_granted && group.election().grant(&vote);
         self.answer(request.get_ref(), &answer)
     }
 
@@ -259,12 +264,12 @@ impl PeerService for PeerHandler {
                 return Err(Status::unavailable("this node accepts no leadership"));
             }
             group.contact().handed_over(NodeId(request.get_ref().from));
+        } else {
+            group.election().back(NodeId(*transfer.to_node_id()));
         }
-        let answer = group
-            .raft()
-            .handle_transfer_leader(transfer)
-            .await
-            .map_err(stopped)?;
+        // A task of its own, since the leader does not wait for slow disks.
+        let answer = tokio::spawn(group.clone().obey_transfer(transfer)).await;
+        let answer = answer.map_err(stopped)?.map_err(stopped)?;
         self.answer(request.get_ref(), &answer)
     }
 
@@ -273,7 +278,7 @@ impl PeerService for PeerHandler {
         let response = self.inner.gossip.respond(envelope)?;
         let mut answer = self.answer(envelope, &response)?;
         if matches!(response, GossipResponse::Member(_)) {
-            answer.get_mut().quorum_ages_us = self.inner.connections.quorum_ages_us();
+            self.inner.connections.tell(answer.get_mut());
         }
         Ok(answer)
     }

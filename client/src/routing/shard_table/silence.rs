@@ -101,6 +101,7 @@ impl ShardTable {
     pub(crate) fn expired(&self, key: ShardKey, now: Instant) {
         self.update(key, now, |record| {
             record.breaker.expired(now);
+            record.latency.outlived();
             record.slowed(now);
         });
     }
@@ -182,6 +183,7 @@ impl ShardTable {
         if record.breaker.is_out() {
             return;
         }
+        record.latency.outlived();
         record.slowed(now);
         self.found_live.fetch_add(1, Ordering::Relaxed);
         if is_due(&mut record.slow_warned_at, SLOW_WARNING_EVERY, now) {

@@ -99,6 +99,7 @@ impl Admin {
         }
         let level_max = groups.feature_level_max();
         let reachability = groups.reachability().borrow().clone();
+        let health = groups.health();
         let refused_by = groups.refused_by().borrow().clone();
         wire::NodeStatus {
             reachable: true,
@@ -116,6 +117,10 @@ impl Admin {
             certificate_expires_unix_s: self.certificates.as_ref().and_then(Tls::cert_until),
             authority_expires_unix_s: self.certificates.as_ref().map(Tls::ca_until),
             has_webhook: self.notices.as_ref().map(Notices::has_webhook),
+            slow_sync_us: (health.slow_sync)
+                .map_or(0, |it| u64::try_from(it.as_micros()).unwrap_or(u64::MAX)),
+            slow_links: health.slow_links.iter().map(|it| it.0).collect(),
+            has_lost_directory: health.has_lost_directory,
             notices_due: self.notices.as_ref().map_or(0, Notices::due),
             ..self.unreachable_status(groups.identity().node)
         }

@@ -42,6 +42,9 @@ fn node(node: &wire::NodeStatus) -> Value {
         "uptime_us": node.uptime_us,
         "has_webhook": node.has_webhook,
         "notices_due": node.notices_due,
+        "slow_sync_us": (node.slow_sync_us != 0).then_some(node.slow_sync_us),
+        "slow_links": node.slow_links,
+        "has_lost_directory": node.has_lost_directory,
         "groups": node.groups.iter().map(group).collect::<Vec<_>>(),
     })
 }

@@ -7,7 +7,7 @@ use super::{is_silence, lock};
 use crate::delegate::admit::Admitting;
 use crate::limits::{
     ASK_WITHIN, EVIDENCE_RECENT_FOR, FAILOVER_AFTER, OWN_DELAY_MIN, PROBE_EVERY, REVIEW_EVERY,
-    SLOW_ASK_WITHIN_MAX, STALLED_AFTER,
+    SLOWNESS_COUNTS_FOR, STALLED_AFTER,
 };
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -15,6 +15,7 @@ use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, OwnedSemaphorePermit};
 use tokio::time::{Instant, sleep, sleep_until};
 use weir_admission::ShardId;
+use weir_client::Slowness;
 use weir_proto::v1;
 
 /// Tells when this node last had evidence that a shard is live.
@@ -50,8 +51,10 @@ struct State {
     delay: Duration,
     /// The time that the leader needs, as the branch has last named it.
     leader_within: Duration,
-    /// The time that an ask gets because the shard has outlived the timeouts of others. Those leave no trace in `delay`.
-    slow_within: Duration,
+    /// The time that an ask gets because the shard is slow, or has outlived the timeouts of others.
+    slowness: Slowness,
+    /// When that was last set.
+    slowness_at: Option<Instant>,
     answered_at: Option<Instant>,
     /// The present time without an answer. It is only set while a probe runs, so it cannot grow old unchecked.
     silence: Option<Silence>,
@@ -76,6 +79,23 @@ struct Silence {
     awake_at: Instant,
 }
 
+impl State {
+    /// The slowness, unless the shard has not been asked for so long that it says nothing.
+    fn slowness(&self) -> Slowness {
+        let is_recent = |at: Instant| at.elapsed() < SLOWNESS_COUNTS_FOR;
+        match self.slowness_at.is_some_and(is_recent) {
+            true => self.slowness,
+            false => Slowness::default(),
+        }
+    }
+
+    fn change_slowness(&mut self, change: impl FnOnce(&mut Slowness)) {
+        self.slowness = self.slowness();
+        change(&mut self.slowness);
+        self.slowness_at = (!self.slowness.needed().is_zero()).then(Instant::now);
+    }
+}
+
 impl Watch {
     pub(super) fn new(shard: ShardId, ungated_after: Duration, evidence: Evidence) -> Arc<Watch> {
         Arc::new(Watch {
@@ -96,9 +116,9 @@ impl Watch {
     pub(in crate::delegate) fn answered(&self, took: Duration, leader_within: Duration) {
         let mut state = lock(&self.state);
         // One decision across a pause of this node must not lengthen the next hundred reply windows.
-        let took = took.min(ASK_WITHIN.max(leader_within));
-        let weight = if took > state.delay { 4 } else { 32 };
-        state.delay = (state.delay * (weight - 1) + took) / weight;
+        let usual = took.min(ASK_WITHIN.max(leader_within));
+        let weight = if usual > state.delay { 4 } else { 32 };
+        state.delay = (state.delay * (weight - 1) + usual) / weight;
         state.leader_within = leader_within;
         state.answered_at = Some(Instant::now());
         state.retries.earn();
@@ -107,13 +127,19 @@ impl Watch {
         }
         state.window.take_if(|it| it.is_over());
         self.end_silence(&mut state);
-        state.slow_within = state.slow_within.min(took * 2);
+        state.change_slowness(|it| it.committed(took));
     }
 
     /// The part of a reply window to set aside for the way to the leader and back. What is not needed costs no capacity once the
     /// call is released or confirmed.
     pub(in crate::delegate) fn own_delay(&self) -> Duration {
-        OWN_DELAY_MIN + lock(&self.state).delay * 2
+        let state = lock(&self.state);
+        OWN_DELAY_MIN + (state.delay * 2).max(state.slowness().unusual())
+    }
+
+    /// How long a commit may take on slow disks; zero on others.
+    pub(in crate::delegate) fn slow_commit(&self) -> Duration {
+        lock(&self.state).slowness().unusual()
     }
 
     /// How long to wait for one decision.
@@ -124,7 +150,7 @@ impl Watch {
         } else {
             ASK_WITHIN
         };
-        (least.max(state.delay * 4)).max(state.leader_within.max(state.slow_within))
+        (least.max(state.delay * 4)).max(state.leader_within.max(state.slowness().needed()))
     }
 
     /// True if a new ask has nothing to wait for.
@@ -192,7 +218,10 @@ impl Watch {
             return;
         };
         if silence.has_timed_out {
-            state.slow_within = (state.slow_within * 2).clamp(ASK_WITHIN, SLOW_ASK_WITHIN_MAX);
+            // The time without a quorum says nothing about that of a commit.
+            let commit = (silence.condition < Condition::Silent).then(|| silence.since.elapsed());
+            let least = FAILOVER_AFTER.max(commit.unwrap_or_default());
+            state.change_slowness(|it| it.outlived(it.needed().max(least)));
         }
         if silence.condition >= Condition::Silent {
             state.window = Some(Window::new());

@@ -1,4 +1,4 @@
-//! Metrics of members, placement and feature level. Every node reports the whole cluster as it sees it.
+//! Metrics of members, placement and feature level. Every node reports the whole cluster as it sees it, and its own health.
 
 use super::gauge;
 use crate::admin::members::summary::{has_to_move, is_silent, is_under_replicated};
@@ -23,16 +23,13 @@ pub(super) fn encode(groups: &Groups, encoder: &mut DescriptorEncoder<'_>) -> fm
         feature_level,
         ..
     } = view(groups);
+    let health = groups.health();
     let by_state = STATES.into_iter().map(|(name, state)| {
         let count = members.iter().filter(|it| it.state() == state).count();
         ([("state", name)], count as u64)
     });
-    gauge(
-        encoder,
-        "members",
-        "Members of the cluster, by state",
-        by_state,
-    )?;
+    let help = "Members of the cluster, by state";
+    gauge(encoder, "members", help, by_state)?;
     for (name, help, value) in [
         (
             "members_unreachable",
@@ -56,6 +53,21 @@ pub(super) fn encode(groups: &Groups, encoder: &mut DescriptorEncoder<'_>) -> fm
             "replicas",
             "Shards of which this node holds a replica",
             groups.all().filter(|it| it.is_replica()).count(),
+        ),
+        (
+            "disk_slow",
+            "1 while the syncs of this node's log keep taking longer than 200 ms",
+            usize::from(health.slow_sync.is_some()),
+        ),
+        (
+            "links_slow",
+            "Voters of this node's shards to which round trips keep taking longer than 200 ms",
+            health.slow_links.len(),
+        ),
+        (
+            "data_directory_lost",
+            "1 if this node's data directory was removed or emptied while it ran",
+            usize::from(health.has_lost_directory),
         ),
         (
             "feature_level",

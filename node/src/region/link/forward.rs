@@ -1,14 +1,15 @@
-//! The links on which a node forwards requests, one to each leader: see `forward.proto`.
+//! The links on which a node forwards requests, one for each [`Hop`]: see `forward.proto`.
 //!
 //! A link is opened before a request is put on it. So a leader that is dead or too old is found out while it is still
 //! certain that nothing happened. Once a request is on the link, only the leader's answer can tell.
 
+use super::detour::{Detours, Hop, PASS_ON_HEADER};
 use super::message::{read_answer, unreadable, write_credential, write_operations};
 use super::{Peers, forget_if_refused};
 use crate::access::Credential;
 use crate::limits::{
-    FORWARD_ASKS_MAX, FORWARD_HASTY_BELOW, FORWARD_OPERATIONS_MAX, FORWARD_TOO_OLD_FOR,
-    FORWARD_WAITING_MAX, LEADER_WAIT_MAX, RETRY_HINT_MIN,
+    FORWARD_ASKS_MAX, FORWARD_HASTY_BELOW, FORWARD_MARGIN_MAX, FORWARD_OPERATIONS_MAX,
+    FORWARD_TOO_OLD_FOR, FORWARD_WAITING_MAX, LEADER_WAIT_MAX, RETRY_HINT_MIN,
 };
 use crate::operation::{Answered, Remarks};
 use crate::shards::batch::frees_capacity;
@@ -21,7 +22,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
-use tonic::{Code, Status};
+use tonic::metadata::MetadataValue;
+use tonic::{Code, Request, Status};
 use weir_admission::{Operation, ShardId};
 use weir_proto::error::{Reason, WireError};
 use weir_proto::peer::v1::forward_service_client::ForwardServiceClient;
@@ -32,8 +34,9 @@ use weir_raft::NodeId;
 pub(crate) struct Forwarder {
     peers: Peers,
     /// The lock of a link is taken while it opens, so that requests that arrive meanwhile wait for the same one.
-    links: Mutex<BTreeMap<NodeId, Arc<tokio::sync::Mutex<Link>>>>,
+    links: Mutex<BTreeMap<Hop, Arc<tokio::sync::Mutex<Link>>>>,
     pub(crate) rooms: Rooms,
+    pub(crate) detours: Detours,
     /// The waiting calls to which the wakes go that come back.
     sleepers: Arc<Sleepers>,
     /// Cancelled when the node has ended.
@@ -116,7 +119,8 @@ impl Outgoing {
     fn leave(self) -> ForwardRequest {
         let left = self.answer_by.saturating_duration_since(Instant::now());
         // The leader gives up a little sooner, so that its "nothing happened" can arrive in time.
-        let patience = left - left / if left < FORWARD_HASTY_BELOW { 20 } else { 5 };
+        let margin = left / if left < FORWARD_HASTY_BELOW { 20 } else { 5 };
+        let patience = left - margin.min(FORWARD_MARGIN_MAX);
         let timeout_us = u64::try_from(patience.as_micros()).unwrap_or(u64::MAX);
         ForwardRequest {
             timeout_us,
@@ -136,6 +140,7 @@ impl Forwarder {
     /// Opens no link until one is needed. All of them end when `cut` is cancelled.
     pub(crate) fn new(peers: Peers, sleepers: Arc<Sleepers>, cut: CancellationToken) -> Forwarder {
         Forwarder {
+            detours: Detours::new(peers.groups.clone()),
             peers,
             links: Mutex::default(),
             rooms: Rooms::new(),
@@ -144,19 +149,20 @@ impl Forwarder {
         }
     }
 
-    /// Sends a request to `leader` once, and returns an answer for each of its operations.
+    /// Sends a request once, and returns an answer for each of its operations.
     ///
     /// # Errors
     /// Those of the leader; `NOT_LEADER` if it cannot be reached and `RULES_TOO_OLD` if it takes no forwarded requests, in
     /// both of which cases nothing was sent; `OUTCOME_UNKNOWN` if the request was sent and not answered in time.
     pub(crate) async fn send(
         &self,
-        leader: NodeId,
+        hop: Hop,
         forwarded: Forwarded<'_>,
         room: &Room,
     ) -> Result<Vec<Answered>, WireError> {
+        let leader = hop.node();
         let open_by = forwarded.send_by.min(Instant::now() + LEADER_WAIT_MAX);
-        let link = timeout_at(open_by, self.link(leader)).await;
+        let link = timeout_at(open_by, self.link(hop)).await;
         let link = link.unwrap_or_else(|_| Err(unsent(leader)))?;
         let request = ForwardRequest {
             operations: Some(write_operations(forwarded.operations, forwarded.remarks)?),
@@ -183,14 +189,14 @@ impl Forwarder {
     }
 
     /// The link to a node, which is opened if there is none or the last one has ended.
-    async fn link(&self, node: NodeId) -> Result<mpsc::Sender<InFlight>, WireError> {
+    async fn link(&self, hop: Hop) -> Result<mpsc::Sender<InFlight>, WireError> {
         let link = {
             let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
-            if !links.contains_key(&node) {
+            if !links.contains_key(&hop) {
                 let members = self.peers.groups.members();
-                links.retain(|node, _| members.contains_key(node));
+                links.retain(|hop, _| members.contains_key(&hop.node()));
             }
-            links.entry(node).or_default().clone()
+            links.entry(hop).or_default().clone()
         };
         let mut link = link.lock().await;
         match &*link {
@@ -198,7 +204,7 @@ impl Forwarder {
             Link::TooOld(error, until) if Instant::now() < *until => return Err(error.clone()),
             Link::Closed | Link::Open(_) | Link::TooOld(..) => {}
         }
-        let opened = self.open(node).await;
+        let opened = self.open(hop).await;
         *link = match &opened {
             Ok(inbox) => Link::Open(inbox.clone()),
             Err(error) if error.reason == Reason::RulesTooOld => {
@@ -209,7 +215,8 @@ impl Forwarder {
         opened
     }
 
-    async fn open(&self, node: NodeId) -> Result<mpsc::Sender<InFlight>, WireError> {
+    async fn open(&self, hop: Hop) -> Result<mpsc::Sender<InFlight>, WireError> {
+        let node = hop.node();
         let channel = self.peers.channel(node).ok_or_else(|| unsent(node))?;
         let (requests, queued) = mpsc::channel(FORWARD_OPERATIONS_MAX);
         let first = ForwardRequest {
@@ -217,6 +224,10 @@ impl Forwarder {
             ..ForwardRequest::default()
         };
         let all = tokio_stream::once(first).chain(ReceiverStream::new(queued).map(Outgoing::leave));
+        let mut all = Request::new(all);
+        if let Hop::Through(_) = hop {
+            (all.metadata_mut()).insert(PASS_ON_HEADER, MetadataValue::from_static("1"));
+        }
         let opened = ForwardServiceClient::new(channel).forward(all).await;
         let responses = opened.map_err(|status| {
             tracing::debug!(node = node.0, %status, "cannot open a link to forward requests");

@@ -3,13 +3,15 @@
 //! [`Peers`] keeps one HTTP/2 connection to each node's peer port, apart from those of Raft. On it, each branch task has a
 //! [`Link`], a stream to the leader of its target, and the [`Forwarder`] has one stream for all requests that it forwards.
 //! [`message`] has what both put on their streams. The call of an `operator` is a request of its own, and so is one for
-//! another node's `delegate`. Nothing is retried here: only the sender knows whether that is safe.
+//! another node's `delegate`. `detour` finds a way round a broken link. Nothing is retried here: only the sender knows whether that is safe.
 
 mod delegate;
+mod detour;
 mod forward;
 pub(crate) mod message;
 mod operator;
 
+pub(crate) use self::detour::{Hop, PASS_ON_HEADER};
 pub(crate) use self::forward::{Forwarded, Forwarder, Room};
 pub(crate) use self::operator::OperatorCall;
 

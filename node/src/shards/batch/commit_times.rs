@@ -3,6 +3,7 @@
 use crate::limits::{COMMIT_TIMES_IGNORED, COMMIT_TIMES_KEPT, COMMIT_TIMES_STALE_AFTER};
 use std::time::Duration;
 use tokio::time::Instant;
+use weir_client::Slowness;
 
 /// The times from proposal to commit of a shard's recent entries.
 #[derive(Debug, Default)]
@@ -13,6 +14,7 @@ pub(super) struct CommitTimes {
     proposed_at: Option<Instant>,
     /// True from a proposal after a pause until the next commit.
     measures_anew: bool,
+    slowness: Slowness,
 }
 
 impl CommitTimes {
@@ -25,12 +27,18 @@ impl CommitTimes {
         self.estimate
     }
 
+    /// How long an entry may take on slow disks; zero on others. The bounds of all waits give way to it.
+    pub(super) fn allowed(&self) -> Duration {
+        self.slowness.unusual()
+    }
+
     pub(super) fn proposed(&mut self, now: Instant) {
         self.measures_anew |= self.is_stale(now);
         self.proposed_at = Some(now);
     }
 
     pub(super) fn committed(&mut self, took: Duration) {
+        self.slowness.committed(took);
         if std::mem::take(&mut self.measures_anew) {
             self.recent = self.recent.map(|it| it.min(took));
         }

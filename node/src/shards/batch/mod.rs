@@ -9,7 +9,7 @@
 //!
 //! Guarantees, whatever happens to the shard:
 //! - Every submission gets exactly one answer: an ask within [`QUEUE_WAIT_MAX`] plus [`COMMIT_WAIT_MAX`]; an operation
-//!   that frees capacity within the same time after the last entry committed.
+//!   that frees capacity within the same time after the last entry committed. Both times grow while commits are slow.
 //! - Submissions enter the log in the order in which they were accepted, each within one entry.
 //! - An answer other than [`SubmitError::Unknown`] is definite: it is either the outcome, or nothing happened.
 //!

@@ -5,7 +5,7 @@ use super::queue::{Awaited, Queued, Waiter};
 use super::{Propose, Shared, SubmitError};
 use crate::limits::{
     ANSWERS_PER_TURN, COMMIT_WAIT_MAX, ENTRIES_IN_FLIGHT_MAX, PIPELINE_WAIT_MAX, QUEUE_WAIT_MAX,
-    SWEEP_INTERVAL,
+    SLOW_PIPELINE_WAIT_PART, SWEEP_INTERVAL,
 };
 use crate::telemetry::metrics::BatchMetrics;
 use crate::telemetry::spans;
@@ -15,6 +15,7 @@ use futures::stream::FuturesUnordered;
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::time::Instant;
 use tracing::{Instrument, Span};
 use weir_admission::Operation;
@@ -37,8 +38,8 @@ impl InFlightEntry {
     }
 
     /// Answers submissions that have waited too long with "outcome unknown".
-    fn sweep(&mut self, now: Instant) {
-        let stuck = now - self.since >= COMMIT_WAIT_MAX;
+    fn sweep(&mut self, now: Instant, wait_max: Duration) {
+        let stuck = now - self.since >= wait_max;
         for waiter in self.waiters.iter_mut().filter(|w| stuck || w.is_past(now)) {
             waiter.answer(Err(SubmitError::Unknown));
         }
@@ -135,15 +136,18 @@ impl<P: Propose> Pump<P> {
 
     /// True if the next entry should be proposed now.
     fn can_propose(&self, now: Instant) -> bool {
+        let mut queue = self.shared.queue();
+        // On slow disks, entries in quick succession would take all places, and the next ask would wait for two commits.
+        let pause = PIPELINE_WAIT_MAX.max(queue.commit_times.allowed() / SLOW_PIPELINE_WAIT_PART);
         let newest = self.in_flight.values().next_back();
-        let awaited = match newest.map(|entry| entry.since + PIPELINE_WAIT_MAX) {
+        let awaited = match newest.map(|entry| entry.since + pause) {
             _ if self.proposing.is_some() || self.in_flight.len() >= ENTRIES_IN_FLIGHT_MAX => {
                 Awaited::Other
             }
             Some(until) => Awaited::Enough { until },
             None => Awaited::Any,
         };
-        self.shared.queue().offers(awaited, now)
+        queue.offers(awaited, now)
     }
 
     /// Proposes the next entry.
@@ -245,10 +249,12 @@ impl<P: Propose> Pump<P> {
     /// Drops queued submissions that are past their deadline, abandoned by their caller, or stuck for too long.
     fn sweep(&mut self, now: Instant) {
         self.next_sweep = now + SWEEP_INTERVAL;
-        self.all_entries().for_each(|entry| entry.sweep(now));
-        let progress = self.progress;
+        let allowed = self.shared.queue().commit_times.allowed();
+        self.all_entries()
+            .for_each(|entry| entry.sweep(now, COMMIT_WAIT_MAX.max(allowed)));
+        let (progress, wait_max) = (self.progress, QUEUE_WAIT_MAX.max(allowed / 2));
         let should_drop =
-            |s: &Queued| s.is_past(now) || s.is_abandoned() || s.is_stuck(now, progress);
+            |s: &Queued| s.is_past(now) || s.is_abandoned() || s.is_stuck(now, progress, wait_max);
         let dropped = self.shared.queue().take(should_drop);
         if !dropped.is_empty() {
             self.shared.room.notify_waiters();
@@ -256,7 +262,7 @@ impl<P: Propose> Pump<P> {
         for submission in dropped {
             let error = if submission.is_past(now) {
                 SubmitError::Expired
-            } else if now - progress >= QUEUE_WAIT_MAX {
+            } else if now - progress >= wait_max {
                 // No entry committed in all that time.
                 SubmitError::NoQuorum
             } else {

@@ -6,7 +6,7 @@ use super::{Answer, Refused, SubmitError};
 use crate::limits::{
     ENTRY_BYTES_MAX, ENTRY_OPERATIONS_MAX, PIPELINED_OPERATIONS_MIN, QUEUE_BYTES_MAX,
     QUEUE_BYTES_RESERVED, QUEUE_CONGESTED_AFTER, QUEUE_CONGESTED_OPERATIONS, QUEUE_OPERATIONS_MAX,
-    QUEUE_OPERATIONS_RESERVED, QUEUE_WAIT_MAX, RETRY_HINT_MAX, RETRY_HINT_MIN,
+    QUEUE_OPERATIONS_RESERVED, RETRY_HINT_MAX, RETRY_HINT_MIN,
 };
 use crate::telemetry::spans;
 use std::collections::VecDeque;
@@ -132,13 +132,13 @@ impl Queued {
 
     /// True if the submission has waited too long. Operations that free capacity count from the last committed entry,
     /// so they are dropped only if the log makes no progress.
-    pub(super) fn is_stuck(&self, now: Instant, progress: Instant) -> bool {
+    pub(super) fn is_stuck(&self, now: Instant, progress: Instant, wait_max: Duration) -> bool {
         let since = if self.frees_capacity {
             self.since.max(progress)
         } else {
             self.since
         };
-        now - since >= QUEUE_WAIT_MAX
+        now - since >= wait_max
     }
 
     /// True if the caller is gone and dropping the operations loses nothing.

@@ -49,6 +49,7 @@ impl Consensus {
     /// Ends the rest if the core has a new vote, role or membership. Call it after each such change, and for a new core.
     pub(crate) fn follow_core(&self) {
         self.with_rest(State::forget_ticks);
+        self.election().follow_core();
     }
 
     /// Lets pulses speak for the group until its next check is overdue. Call it on the group's thread.

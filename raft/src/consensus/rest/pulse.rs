@@ -3,7 +3,7 @@
 use crate::consensus::Consensus;
 use crate::consensus::checks::next_multiple;
 use crate::host::Random;
-use crate::limits::PULSE_RETRY_AFTER;
+use crate::limits::{LEASE_ROUND_TRIPS, PULSE_RETRY_AFTER};
 use crate::membership::catalog::Profile;
 use crate::membership::context::MemberContext;
 use crate::transport::Connections;
@@ -40,8 +40,10 @@ pub(crate) fn answer(groups: &[Consensus], pulse: &Pulse, random: &Random) -> Ve
 impl Consensus {
     fn confirm(&self, position: Position, random: &Random) -> bool {
         let timeout = || {
-            let spread = self.lease().saturating_sub(self.election_min());
-            self.election_min() + spread * u32::from(random.draw::<u16>()) / (1 << u16::BITS)
+            let timing = self.config().timing;
+            let [min, max] =
+                [timing.election_min_ms, timing.election_max_ms].map(Duration::from_millis);
+            min + max.saturating_sub(min) * u32::from(random.draw::<u16>()) / (1 << u16::BITS)
         };
         let is_confirmed = position.vote.leader_id.term >= self.vote_fence().term
             && self.with_rest(|rest| rest.confirm(position, timeout));
@@ -149,7 +151,9 @@ impl Pacemaker {
     /// Sends a pulse to a peer and waits for the answer. The timeout bounds the exchanges that are under way. It spans
     /// several pulses, so that one late answer wakes no group.
     async fn exchange(&self, peer: NodeId, pulse: Pulse) -> Exchange {
+        let round_trip = self.connections.latencies().round_trip(&[peer]);
         let within = Duration::from_millis(self.config.timing.election_min_ms);
+        let within = within.max(LEASE_ROUND_TRIPS * round_trip);
         let sent = Instant::now();
         let answer = match self.connections.to(peer) {
             Ok(connection) => connection.pulse(&pulse, within).await.ok(),
@@ -164,15 +168,16 @@ impl Pacemaker {
     }
 
     fn note(&self, exchange: &Exchange) {
-        // The answer to a heartbeat would no longer count, so the core could not renew its lease over this link.
-        if exchange.answer.is_some() && exchange.sent.elapsed() > self.interval() {
-            return;
-        }
+        let took = exchange.answer.as_ref().map(|_| exchange.sent.elapsed());
         let mut answers = exchange.answer.iter().flatten();
         for (number, position) in &exchange.pulse {
             let confirmed = (answers.next() == Some(&true)).then_some(exchange.sent);
             if let Some(group) = self.groups.get(*number as usize) {
-                group.with_rest(|rest| rest.answered(position.vote, exchange.peer, confirmed));
+                group.with_rest(|rest| {
+                    if !took.is_some_and(|took| rest.is_late(took, self.interval())) {
+                        rest.answered(position.vote, exchange.peer, confirmed);
+                    }
+                });
             }
         }
     }

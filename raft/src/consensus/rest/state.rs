@@ -2,7 +2,10 @@
 
 use super::pulse::Position;
 use crate::consensus::evidence::Sample;
-use crate::limits::{QUORUM_PROBE_LEASES, REST_AFTER, SUPERVISE_EVERY};
+use crate::consensus::latency::Latencies;
+use crate::limits::{
+    ANSWER_ROUND_TRIPS, LEASE_ROUND_TRIPS, QUORUM_PROBE_LEASES, REST_AFTER, SUPERVISE_EVERY,
+};
 use crate::types::{LogId, Raft, ServerMetrics, TypeConfig, Vote, VoteResponse};
 use crate::{NodeId, Timing};
 use openraft::async_runtime::WatchReceiver;
@@ -15,10 +18,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The [`State`] of one group. Shared with its heartbeat clients, which exist before the group's handle does.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub(crate) struct Rest(Arc<Mutex<State>>);
 
-#[derive(Default)]
 pub(super) struct State {
     core: Option<Core>,
     /// The core's current vote, role and membership; `None` until there is a core.
@@ -34,6 +36,7 @@ pub(super) struct State {
     /// True if there has been a holder since `alive_at`.
     was_held: bool,
     timing: Timing,
+    latencies: Latencies,
 }
 
 struct Core {
@@ -63,6 +66,20 @@ struct Period {
 }
 
 impl Rest {
+    pub(crate) fn new(latencies: Latencies) -> Rest {
+        Rest(Arc::new(Mutex::new(State {
+            core: None,
+            period: None,
+            ticks: None,
+            holders: 0,
+            transfer: None,
+            alive_at: None,
+            was_held: false,
+            timing: Timing::default(),
+            latencies,
+        })))
+    }
+
     /// Follows a new core.
     pub(crate) fn attach(&self, raft: &Raft, timing: Timing) {
         let mut state = self.lock();
@@ -82,8 +99,34 @@ impl Rest {
         };
         let since = period.pulsed_at.unwrap_or(period.began).elapsed();
         let silence = state.core_silence().map_or(since, |core| core.min(since));
-        let leases = silence.as_nanos() / state.lease().as_nanos().max(1);
+        let leases = silence.as_nanos() / state.contact_lasts().as_nanos().max(1);
+        // Links that turn slow cost the lease before they are measured, and no other voter would do better.
         leases.is_multiple_of(u128::from(QUORUM_PROBE_LEASES) + 1)
+            || state.latencies.keeps_up_on_slow_links(state.peers())
+    }
+
+    /// The core's vote; `None` until there is a core.
+    pub(crate) fn vote(&self) -> Option<Vote> {
+        self.lock().period.as_ref().map(|it| it.vote)
+    }
+
+    /// The voters beside this node.
+    pub(crate) fn other_voters(&self) -> Vec<NodeId> {
+        self.lock().peers().to_vec()
+    }
+
+    /// The terms between that of the last applied entry and the present one.
+    pub(crate) fn failed_terms(&self) -> u64 {
+        let state = self.lock();
+        let applied = (state.core.as_ref()).and_then(|it| it.data.borrow_watched().last_applied);
+        let applied = applied.map_or(0, |it| it.leader_id.term);
+        let term = (state.period.as_ref()).map_or(0, |it| it.vote.leader_id.term);
+        term.saturating_sub(applied).saturating_sub(1)
+    }
+
+    /// The configured lease.
+    pub(crate) fn lease(&self) -> Duration {
+        self.lock().lease()
     }
 
     /// True while the core does not tick. It changes nothing and reads no clock.
@@ -208,7 +251,7 @@ impl State {
     pub(super) fn needs_renewal(&self) -> bool {
         let is_stale = |silence| silence >= self.election_min() / 2;
         self.leading().is_some()
-            && self.pulsed_within(self.lease())
+            && self.pulsed_within(self.contact_lasts())
             && self.core_silence().is_none_or(is_stale)
     }
 
@@ -217,7 +260,7 @@ impl State {
             let data = self.core.as_ref()?.data.borrow_watched();
             Some(data.heartbeat.as_ref()?.get(&peer.0)?.as_ref()?.elapsed())
         };
-        self.confirms(peer) || by_heartbeat().is_some_and(|ago| ago < self.election_min())
+        self.confirms(peer) || by_heartbeat().is_some_and(|ago| ago < self.answer_lasts())
     }
 
     /// Decides whether a leader rests until the next pulse. Returns what that is to say and to whom, if the group is idle.
@@ -303,7 +346,7 @@ impl State {
     /// True if the conditions for a rest that leader and follower share are met: the group has recently shown life, no
     /// transfer is under way, and `last` is applied.
     fn may_rest_at(&self, last: LogId) -> bool {
-        let silence_max = SUPERVISE_EVERY + self.election_min();
+        let silence_max = SUPERVISE_EVERY + self.answer_lasts();
         self.alive_at.is_some_and(|at| at.elapsed() < silence_max)
             && !self.is_transferring()
             && self.has_applied(last)
@@ -316,7 +359,7 @@ impl State {
 
     fn confirms(&self, peer: NodeId) -> bool {
         let sent = self.leading().and_then(|it| it.confirmed.get(&peer));
-        sent.is_some_and(|sent| sent.elapsed() < self.election_min())
+        sent.is_some_and(|sent| sent.elapsed() < self.answer_lasts())
     }
 
     /// True if this is the last entry, and it is applied. A node that has restarted must also have heard of its commit.
@@ -341,6 +384,30 @@ impl State {
     fn core_silence(&self) -> Option<Duration> {
         let data = self.core.as_ref()?.data.borrow_watched();
         data.last_quorum_acked.map(|at| at.elapsed())
+    }
+
+    fn peers(&self) -> &[NodeId] {
+        self.period.as_ref().map_or(&[], |it| &it.peers)
+    }
+
+    fn round_trip(&self) -> Duration {
+        self.latencies.round_trip(self.peers())
+    }
+
+    /// True if the answer to a pulse is too late to count after this time. That to a heartbeat would be too, so the core could not
+    /// renew its lease over this link.
+    pub(super) fn is_late(&self, took: Duration, interval: Duration) -> bool {
+        took > interval && took > ANSWER_ROUND_TRIPS * self.round_trip()
+    }
+
+    /// How long a quorum's answer shows that the group works: a lease, or more on slow links.
+    fn contact_lasts(&self) -> Duration {
+        self.lease().max(LEASE_ROUND_TRIPS * self.round_trip())
+    }
+
+    /// How long a peer's answer shows that it keeps up: the shortest election timeout, or more on slow links.
+    fn answer_lasts(&self) -> Duration {
+        (self.election_min()).max(LEASE_ROUND_TRIPS * self.round_trip())
     }
 
     fn lease(&self) -> Duration {

@@ -203,7 +203,7 @@ impl CatalogHandle {
         } = &*self.inner;
         let _awake = consensus.keep_awake();
         let answer = timeout(
-            consensus.lease(),
+            consensus.lease() + consensus.commit_syncs(),
             request.perform(&consensus.raft(), machine),
         )
         .await;
@@ -358,7 +358,7 @@ impl CatalogHandle {
                 Method::Catalog,
                 consensus.id(),
                 request,
-                2 * consensus.lease(),
+                2 * consensus.lease() + consensus.commit_syncs(),
             )
             .await
             .ok()

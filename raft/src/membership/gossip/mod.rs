@@ -246,8 +246,7 @@ impl Gossip {
                 .send_replace(Some((NodeId(envelope.from), message.address.clone())));
         }
         let peer = checked?;
-        self.connections
-            .hear_quorum_ages(peer, &envelope.quorum_ages_us);
+        self.connections.hear(peer, envelope);
         self.connections.set(peer, &message.address);
         for (other, address) in message.moved {
             if self.connections.to(other).is_ok() && !self.connections.peer_view().answers(other) {
@@ -263,8 +262,13 @@ impl Gossip {
 
     /// Exchanges a message with one peer, and notes the result; true if it says that this node is invited.
     async fn exchange(&self, connection: &Connection, within: Duration) -> Result<bool, Status> {
-        let ages_us = self.connections.quorum_ages_us();
-        let answer = connection.greet(&self.message(), ages_us, within).await;
+        let (tell, sent) = (|it: &mut _| self.connections.tell(it), Instant::now());
+        let answer = connection.greet(&self.message(), tell, within).await;
+        match &answer {
+            _ if !self.connections.is_current(connection) => {}
+            Ok(_) => (self.connections.latencies()).answered(connection.to, sent.elapsed()),
+            Err(_) => self.connections.latencies().forget(connection.to),
+        }
         connection.note_answer(&answer);
         let reply = match answer {
             // As in `check_answer`, so that a refusal by this node is not mistaken for one by the peer.

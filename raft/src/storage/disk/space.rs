@@ -24,7 +24,7 @@ pub enum Room {
     Enough,
     /// Less than the reserve is free. The node neither leads nor takes requests, but still votes and replicates.
     Low,
-    /// Less than a quarter of it is free, or a write has found no space. To its groups the node is down.
+    /// Less than a quarter of it is free, or a write has found no space or hangs. To its groups the node is down.
     Exhausted,
 }
 
@@ -56,20 +56,32 @@ pub struct SpaceReport {
     measured: Room,
     /// Writes that wait for space. A quota or a lack of inodes shows only here.
     waiting: usize,
+    is_hung: bool,
 }
 
 impl SpaceReport {
     /// What the node can do.
     pub fn room(&self) -> Room {
-        match self.waiting {
-            0 => self.measured,
-            _ => Room::Exhausted,
+        if self.waiting > 0 || self.is_hung {
+            Room::Exhausted
+        } else {
+            self.measured
         }
     }
 
-    /// True while the node takes no requests.
+    /// True while the node lacks space.
     pub fn is_full(&self) -> bool {
-        self.room() != Room::Enough
+        self.waiting > 0 || self.measured != Room::Enough
+    }
+
+    /// True while a write of the log does not return, although there is space.
+    pub fn hangs(&self) -> bool {
+        self.is_hung && !self.is_full()
+    }
+
+    /// Why the node takes no requests, as what follows "the disk"; `None` if it does take them.
+    pub fn fault(&self) -> Option<&'static str> {
+        (self.is_full().then_some("is full")).or(self.is_hung.then_some("hangs"))
     }
 }
 
@@ -96,6 +108,11 @@ impl Space {
         });
     }
 
+    /// Notes whether a write of the log hangs.
+    pub(crate) fn set_hung(&self, is_hung: bool) {
+        self.change(|report| report.is_hung = is_hung);
+    }
+
     /// Forgets the last measurement, because the node has ended and nothing measures any more.
     pub(crate) fn unwatched(&self) {
         self.change(|report| report.capacity = None);
@@ -111,9 +128,9 @@ impl Space {
 
     fn change(&self, change: impl FnOnce(&mut SpaceReport)) {
         self.0.send_if_modified(|report| {
-            let before = report.room();
+            let before = (report.room(), report.fault());
             change(report);
-            report.room() != before
+            (report.room(), report.fault()) != before
         });
     }
 }

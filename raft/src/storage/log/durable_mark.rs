@@ -11,6 +11,7 @@ use super::{Extent, OpenError};
 use crate::Failure;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::watch;
 
@@ -29,6 +30,10 @@ pub(super) type Place = (PathBuf, u64);
 /// below it. Nothing is known to be durable after a failed write or sync, so it also records the log's first failure.
 pub(super) struct DurableMark {
     mark_file: Mutex<MarkFile>,
+    /// Held during a sync, so that a second one does not return before the first.
+    syncing: Mutex<()>,
+    /// The syncs of log files and of their directory that have returned. A write that begins a file makes several.
+    pub(super) syncs_done: AtomicU64,
     pub(super) extent: Extent,
     failure: watch::Sender<Option<Failure>>,
     damage: Mutex<Option<Damage>>,
@@ -49,6 +54,8 @@ impl DurableMark {
     pub(super) fn new(mark_file: MarkFile) -> Self {
         Self {
             mark_file: Mutex::new(mark_file),
+            syncing: Mutex::new(()),
+            syncs_done: AtomicU64::new(0),
             extent: Extent::default(),
             failure: watch::Sender::new(None),
             damage: Mutex::new(None),
@@ -171,9 +178,11 @@ impl DurableMark {
         }
     }
 
-    /// Makes the mark durable.
+    /// Makes the mark durable. The writer can raise it meanwhile, or on a slow disk each commit would wait for this sync too.
     pub(super) fn sync(&self) {
-        if let Err(error) = lock(&self.mark_file).sync() {
+        let _syncing = lock(&self.syncing);
+        let file = lock(&self.mark_file).take_unsynced();
+        if let Some(Err(error)) = file.map(|it| it.sync()) {
             self.fail("log mark", &error);
         }
     }

@@ -115,7 +115,8 @@ impl MarkFile {
         for _ in 0..COPIES {
             mark.write()?;
         }
-        mark.sync()?;
+        mark.unsynced = false;
+        mark.file.sync()?;
         disk.rename(&temporary, &mark.path)?;
         if let Some(dir) = mark.path.parent() {
             disk.sync_dir(dir)?;
@@ -232,12 +233,9 @@ impl MarkFile {
         self.write()
     }
 
-    /// Makes the mark itself durable.
-    pub(super) fn sync(&mut self) -> io::Result<()> {
-        if std::mem::take(&mut self.unsynced) {
-            self.file.sync()?;
-        }
-        Ok(())
+    /// The file, if it has been written since the last call. Syncing it makes the mark itself durable.
+    pub(super) fn take_unsynced(&mut self) -> Option<Arc<dyn DiskFile>> {
+        std::mem::take(&mut self.unsynced).then(|| Arc::clone(&self.file))
     }
 
     fn write(&mut self) -> io::Result<()> {

@@ -37,6 +37,7 @@ pub use open::{LogOptions, OpenError};
 pub use storage::GroupLog;
 
 use crate::Failure;
+use crate::peak::Peak;
 use crate::storage::disk::{Disk, Open};
 use durable_mark::{DurableMark, lock};
 use engine::Engine;
@@ -156,6 +157,17 @@ impl LogStore {
             rounds: counters.rounds.load(Ordering::Relaxed),
             appends: counters.appends.load(Ordering::Relaxed),
         }
+    }
+
+    /// A number for the write that is under way, if one is. It changes with each sync that returns.
+    pub(crate) fn write_under_way(&self) -> Option<u64> {
+        let phase = self.shared.counters.phase.load(Ordering::Relaxed);
+        (phase % 2 == 1).then(|| phase + self.shared.mark.syncs_done.load(Ordering::Relaxed))
+    }
+
+    /// The times of recent syncs, each with its write.
+    pub(crate) fn syncs(&self) -> Peak {
+        self.shared.counters.syncs.clone()
     }
 
     /// Writes what is queued and closes the log. Afterwards every handle returns errors, and the directory can be

@@ -10,6 +10,7 @@ use super::group::GroupState;
 use super::record::{self, HardState};
 use crate::host::Work;
 use crate::limits;
+use crate::peak::Peak;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 use openraft::storage::IOFlushed;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,6 +19,7 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
+use tokio::time::Instant;
 use weir_admission::lean::IntoTree as _;
 use weir_admission::planted::Bug;
 
@@ -65,10 +67,25 @@ pub(super) enum Command {
 }
 
 /// Counters since the log was opened.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Counters {
     pub(super) rounds: AtomicU64,
     pub(super) appends: AtomicU64,
+    /// Rises when a round begins and when it ends, so it is odd during one.
+    pub(super) phase: AtomicU64,
+    /// The times of recent rounds, for each of their syncs.
+    pub(super) syncs: Peak,
+}
+
+impl Default for Counters {
+    fn default() -> Self {
+        Counters {
+            rounds: AtomicU64::new(0),
+            appends: AtomicU64::new(0),
+            phase: AtomicU64::new(0),
+            syncs: Peak::new(limits::SYNC_PEAK_PERIOD),
+        }
+    }
 }
 
 /// The writer's view of a group: what is durable, or will be after the current round.
@@ -177,7 +194,9 @@ impl Writer {
     /// Processes a queue on the current thread until it is closed.
     pub(super) fn run(mut self, mut queue: mpsc::Receiver<Command>) {
         while let Some(first) = queue.blocking_recv() {
-            if self.serve(first, &mut queue) == Next::End {
+            let (commands, next) = gather(first, &mut queue);
+            self.round(self.begin_round(), commands, BTreeSet::new());
+            if next == Next::End {
                 break;
             }
         }
@@ -198,16 +217,20 @@ impl Writer {
                 .capacity(&options.dir)
                 .is_ok_and(|it| it.available == 0)
         };
-        let mut purge_at = tokio::time::Instant::now() + every;
+        let mut purge_at = Instant::now() + every;
         loop {
             match tokio::time::timeout_at(purge_at, queue.recv()).await {
                 Ok(Some(first)) => {
+                    // What arrives during this sync has to wait for the next.
+                    let (commands, next) = gather(first, &mut queue);
+                    let began = self.begin_round();
                     threads.wait(Work::Sync).await;
                     // As a thread would within its write.
                     while is_full() {
                         tokio::time::sleep(limits::DISK_CHECK_EVERY).await;
                     }
-                    if self.serve(first, &mut queue) == Next::End {
+                    self.round(began, commands, BTreeSet::new());
+                    if next == Next::End {
                         break;
                     }
                 }
@@ -217,17 +240,11 @@ impl Writer {
                         self.engine.purge_files(live_bytes(&self.groups));
                     }
                     self.mark.sync();
-                    purge_at = tokio::time::Instant::now() + every;
+                    purge_at = Instant::now() + every;
                 }
             }
         }
         self.finish(queue);
-    }
-
-    fn serve(&mut self, first: Command, queue: &mut mpsc::Receiver<Command>) -> Next {
-        let (commands, next) = gather(first, queue);
-        self.round(commands, BTreeSet::new());
-        next
     }
 
     /// Writes the last committed positions, so that a clean restart need not learn them from a leader; rejects what
@@ -238,7 +255,7 @@ impl Writer {
             (committed != written.hard.committed).then_some(*group)
         };
         let touched = self.written.iter().filter_map(unwritten).into_tree();
-        self.round(Vec::new(), touched);
+        self.round(self.begin_round(), Vec::new(), touched);
         queue.close();
         let mut waiters = Waiters::default();
         while let Ok(command) = queue.try_recv() {
@@ -253,10 +270,22 @@ impl Writer {
         self.complete(waiters, Err(io::Error::other("the log is closed")));
     }
 
+    fn begin_round(&self) -> Instant {
+        self.counters.phase.fetch_add(1, Ordering::Relaxed);
+        Instant::now()
+    }
+
     /// Makes one write and one sync for these commands and the hard state of these groups.
-    fn round(&mut self, commands: Vec<Command>, touched: BTreeSet<u64>) {
+    fn round(&mut self, began: Instant, commands: Vec<Command>, touched: BTreeSet<u64>) {
         let mut waiters = Waiters::default();
+        let syncs_before = self.mark.syncs_done.load(Ordering::Relaxed);
         let result = self.write(commands, touched, &mut waiters);
+        let syncs = self.mark.syncs_done.load(Ordering::Relaxed) - syncs_before;
+        self.counters.phase.fetch_add(1, Ordering::Relaxed);
+        // Before the waiters go on, whose next timeouts depend on it.
+        self.counters
+            .syncs
+            .record(began.elapsed() / u32::try_from(syncs).unwrap_or(1).max(1));
         self.complete(waiters, result);
     }
 

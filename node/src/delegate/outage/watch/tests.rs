@@ -140,7 +140,7 @@ async fn asks_get_more_time_while_the_shard_outlives_their_timeouts() {
         assert_eq!(watch.review(), Condition::Live);
         patience_ms.push(watch.patience(true).as_millis());
     }
-    assert_eq!(patience_ms, [500, 1_000, 2_000, 2_500]);
+    assert_eq!(patience_ms, [500, 1_000, 2_000, 4_000]);
     watch.answered(SOON, Duration::ZERO);
     assert_eq!(watch.patience(true), FAILOVER_AFTER);
 }

@@ -142,10 +142,12 @@ impl FileHandle {
     /// cut could still remove.
     fn sync_all(&self) -> io::Result<()> {
         self.file.sync()?;
+        self.mark.syncs_done.fetch_add(1, Ordering::Relaxed);
         if let Some(dir) = self.path.parent()
             && !self.named.load(Ordering::Acquire)
         {
             self.disk.sync_dir(dir)?;
+            self.mark.syncs_done.fetch_add(1, Ordering::Relaxed);
             self.named.store(true, Ordering::Release);
         }
         Ok(())

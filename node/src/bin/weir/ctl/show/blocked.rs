@@ -35,7 +35,8 @@ fn remedy(node: u64, address: &str, from: &[u64]) -> Option<String> {
     })
 }
 
-fn paragraph(lines: impl Iterator<Item = String>) -> String {
+/// The lines after an empty one; empty if there are none.
+pub(super) fn paragraph(lines: impl Iterator<Item = String>) -> String {
     let text: String = lines.map(|line| line + "\n").collect();
     if text.is_empty() {
         text

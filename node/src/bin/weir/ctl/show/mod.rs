@@ -8,6 +8,7 @@ mod accounts;
 mod blocked;
 mod decision;
 mod explain;
+mod health;
 mod history;
 mod hold;
 mod keys;

@@ -1,6 +1,6 @@
 //! The output of `status`.
 
-use super::{blocked, json, json_text, lines, span, table};
+use super::{blocked, health, json, json_text, lines, span, table};
 use crate::ctl::Form;
 use weir_node::admin::cluster::summary::{
     ShardView, feature_level, leads_itself, rules_in_force, without_webhook,
@@ -37,6 +37,7 @@ pub(in crate::ctl) fn status(status: &wire::StatusResponse, form: Form) -> Strin
                 nodes_table(status),
                 shards_table(status)
             ) + &blocked::among_nodes(&status.nodes)
+                + &health::among_nodes(&status.nodes)
                 + &notices(&status.nodes)
         }
     }

@@ -1,0 +1,105 @@
+//! Callers of the library and of HTTP, which ask for a target that never makes them wait.
+
+use serde_json::{Value, json};
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+use tokio::task::spawn_local;
+use tokio::time::sleep;
+use turmoil::Sim;
+use turmoil::net::TcpStream;
+use weir_chaos::load::overload::policy;
+use weir_chaos::sim::{Cluster, NodeId};
+use weir_client::{Call, Client, Outcome};
+use weir_kit::http::Connection;
+
+pub(super) const TARGET: &str = "api/wide";
+/// The host of the library's callers.
+pub(super) const LIBRARY: &str = "library";
+/// How long the provider takes for a call.
+const CALL: Duration = Duration::from_millis(200);
+const CALLERS_PER_HOST: usize = 2;
+
+/// What the callers of one host have got.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Tally {
+    pub(super) served_at: Duration,
+    /// The calls that the cluster has admitted, for each caller on average.
+    pub(super) calls: f64,
+    pub(super) is_ungated: bool,
+}
+
+/// The callers, by the node that they use; under `None` those of the library, which use all.
+#[derive(Clone, Default)]
+pub(super) struct Callers(Rc<RefCell<BTreeMap<Option<NodeId>, Tally>>>);
+
+impl Callers {
+    /// Creates the target, and starts callers of the library and at each node.
+    pub(super) fn start(sim: &mut Sim<'_>, cluster: &Cluster) -> Callers {
+        let options = cluster.client_options();
+        sim.client("operator", async move {
+            let mut policy = policy();
+            // No reply window is longer than a period.
+            (policy.limits[0].per_us, policy.limits[0].burst_us) = (10_000_000, None);
+            (Client::new(options)?.put_target(TARGET, policy, None)).await?;
+            Ok(())
+        });
+        sim.run().unwrap();
+        let (callers, options) = (Callers::default(), cluster.client_options());
+        let own = callers.clone();
+        sim.client(LIBRARY, async move {
+            let client = Client::new(options)?;
+            for _ in 0..CALLERS_PER_HOST {
+                spawn_local(own.clone().call_by_library(client.clone()));
+            }
+            std::future::pending().await
+        });
+        for (node, address) in cluster.nodes().zip(cluster.endpoints()) {
+            let own = callers.clone();
+            sim.client(format!("http-{node}"), async move {
+                for _ in 0..CALLERS_PER_HOST {
+                    spawn_local(own.clone().call_over_http(node, address.clone()));
+                }
+                std::future::pending().await
+            });
+        }
+        callers
+    }
+
+    pub(super) fn of(&self, node: Option<NodeId>) -> Tally {
+        self.0.borrow().get(&node).copied().unwrap_or_default()
+    }
+
+    fn note(&self, node: Option<NodeId>, is_ungated: bool) {
+        let mut all = self.0.borrow_mut();
+        let tally = all.entry(node).or_default();
+        tally.served_at = turmoil::sim_elapsed().unwrap();
+        tally.calls += 1.0 / CALLERS_PER_HOST as f64;
+        tally.is_ungated |= is_ungated;
+    }
+
+    async fn call_by_library(self, client: Client) {
+        let call = Call::new(TARGET, "acme", &policy().priorities[0].name).cost("requests", 1);
+        loop {
+            let guard = client.admit_wait(&call).await.unwrap();
+            self.note(None, guard.is_ungated());
+            sleep(CALL).await;
+            spawn_local(guard.settle(Outcome::Ok, [("requests", 1)]));
+        }
+    }
+
+    /// Ends when its node does.
+    async fn call_over_http(self, node: NodeId, address: String) {
+        let stream = TcpStream::connect(address.as_str()).await.unwrap();
+        let mut connection = Connection::over(stream, &address);
+        let ask = json!({"target": TARGET, "cost": {"requests": 1}, "wait_ms": 12_000}).to_string();
+        while let Ok(answer) = connection.post("/v1/admit", &ask).await {
+            let body: Value = serde_json::from_str(answer.body).unwrap();
+            if answer.status == 200 {
+                self.note(Some(node), body["ungated"] == true);
+            }
+            sleep(CALL).await;
+        }
+    }
+}

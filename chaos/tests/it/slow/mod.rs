@@ -1,0 +1,564 @@
+//! A slow cluster is not a dead one.
+//!
+//! While a majority of a shard's replicas reach each other and finish a sync within 1.5 s, the shard has a leader within 3 s plus
+//! ten syncs, it commits, its callers are served, and none goes out ungated. `SLOW_SEEDS=100..600` tries other seeds.
+
+mod callers;
+
+use callers::{Callers, LIBRARY, TARGET};
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{Rng, SeedableRng};
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use turmoil::Sim;
+use weir_admission::{Operation, ShardId, SystemOperation};
+use weir_chaos::sim::{Cluster, ClusterOptions, Conditions, NodeId};
+use weir_raft::catalog::GroupId;
+use weir_raft::disk::Disk;
+use weir_raft::limits::SYNC_PEAK_PERIOD;
+use weir_raft::{Group, Groups, Health, Role};
+
+const SECOND: Duration = Duration::from_secs(1);
+/// One step of the simulation, and the time of a message on a healthy link.
+const TICK: Duration = Duration::from_millis(2);
+const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// The time after which TCP sends a lost packet again.
+const RETRANSMISSION: Duration = Duration::from_millis(200);
+/// The silence after which callers go out ungated by default.
+const OUTAGE_AFTER: Duration = Duration::from_secs(3);
+/// Time for a cluster that is quick again to give each shard back to its preferred leader.
+const BALANCED_WITHIN: Duration = Duration::from_secs(30);
+
+/// What happens to one node of a cluster that has become slow.
+#[derive(Clone, Copy, Debug)]
+enum Blow {
+    Kill,
+    PowerCut,
+    Pause,
+    Stop,
+    /// It loses only its link to the next node.
+    CutLink,
+    /// That link comes and goes, for up to two seconds each.
+    FlapLink,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Case {
+    seed: u64,
+    nodes: u64,
+    shards: u32,
+    /// The longest sync of every disk, and the shortest.
+    sync: Duration,
+    sync_min: Duration,
+    round_trip: Duration,
+    /// True if links lose packets, so that each stalls for a retransmission about every two seconds.
+    is_lossy: bool,
+    step_cost: Duration,
+    blow: Blow,
+    victim: NodeId,
+    /// The time from the slowdown to the blow.
+    blow_after: Duration,
+}
+
+impl Case {
+    fn draw(seed: u64) -> Case {
+        let rng = &mut StdRng::seed_from_u64(seed);
+        let mut ms = |choices: &[u64]| Duration::from_millis(*choices.choose(rng).unwrap());
+        let sync = ms(&[0, 100, 250, 350, 700, 1_200, 1_500, 1_500]);
+        let round_trip = ms(&[4, 4, 4, 80, 160, 250, 400]);
+        let blow_after = ms(&[0, 300, 2_000, 5_000, 9_000]);
+        let nodes = *[3, 3, 5].choose(rng).unwrap();
+        let blows = [
+            Blow::Kill,
+            Blow::PowerCut,
+            Blow::Pause,
+            Blow::Stop,
+            Blow::CutLink,
+            Blow::FlapLink,
+        ];
+        Case {
+            seed,
+            nodes,
+            shards: *[1, 3, 6].choose(rng).unwrap(),
+            sync,
+            sync_min: sync / rng.random_range(1..=2),
+            round_trip,
+            is_lossy: rng.random_ratio(1, 4),
+            step_cost: Duration::from_micros(*[0, 0, 0, 100].choose(rng).unwrap()),
+            blow: *blows.choose(rng).unwrap(),
+            victim: NodeId(rng.random_range(1..=nodes)),
+            blow_after,
+        }
+    }
+
+    fn leader_within(&self) -> Duration {
+        3 * SECOND + 10 * self.sync
+    }
+
+    /// A new leader commits an entry of its own first, and then the caller's.
+    fn commit_within(&self) -> Duration {
+        self.leader_within() + 4 * (self.sync + self.round_trip)
+    }
+
+    /// A caller may have to give up a try at a node that is gone, and one that its timeout was too short for.
+    fn served_within(&self) -> Duration {
+        self.commit_within() + 5 * SECOND + 4 * (self.sync + self.round_trip)
+    }
+}
+
+/// What the tasks inside the nodes have seen.
+#[derive(Default)]
+struct Seen {
+    committed_at: BTreeMap<ShardId, Duration>,
+    /// For each node, the greatest age of its evidence of a quorum.
+    silence: BTreeMap<NodeId, Duration>,
+    health: BTreeMap<NodeId, Health>,
+}
+
+struct Run<'a> {
+    case: Case,
+    sim: Sim<'a>,
+    cluster: Cluster,
+    seen: Arc<Mutex<Seen>>,
+    callers: Callers,
+    rng: StdRng,
+    /// The links that hold back their messages, and until when.
+    held: BTreeMap<[NodeId; 2], Duration>,
+    is_lossy: bool,
+    is_flapping: bool,
+}
+
+impl Run<'_> {
+    fn start(case: Case) -> Self {
+        let mut sim = turmoil::Builder::new()
+            .rng_seed(case.seed)
+            .simulation_duration(3_600 * SECOND)
+            .tick_duration(TICK)
+            .min_message_latency(TICK)
+            .max_message_latency(TICK)
+            .tcp_capacity(65_536)
+            .build();
+        let options = ClusterOptions {
+            nodes: case.nodes,
+            shards: case.shards,
+            seed: case.seed,
+            ..ClusterOptions::default()
+        };
+        let cluster = Cluster::with_options(&mut sim, options);
+        let mut run = Run {
+            callers: Callers::start(&mut sim, &cluster),
+            rng: StdRng::seed_from_u64(case.seed),
+            held: BTreeMap::new(),
+            is_lossy: false,
+            is_flapping: false,
+            case,
+            sim,
+            cluster,
+            seen: Arc::default(),
+        };
+        assert!(run.within(BALANCED_WITHIN, Run::is_balanced), "{case:?}");
+        run.pass(4 * SECOND);
+        run
+    }
+
+    fn pass(&mut self, time: Duration) {
+        let until = self.sim.elapsed() + time;
+        while self.sim.elapsed() < until {
+            self.sim.step().unwrap();
+            if self
+                .sim
+                .elapsed()
+                .as_millis()
+                .is_multiple_of(LOOK_EVERY.as_millis())
+            {
+                self.disturb_links();
+            }
+        }
+    }
+
+    /// Holds back what two nodes send each other, for at least this time.
+    fn hold(&mut self, one: NodeId, other: NodeId, time: Duration) {
+        self.sim.hold(Cluster::host(one), Cluster::host(other));
+        let until = self
+            .held
+            .entry([one.min(other), one.max(other)])
+            .or_default();
+        *until = (*until).max(self.sim.elapsed() + time);
+    }
+
+    fn disturb_links(&mut self) {
+        let (now, nodes) = (self.sim.elapsed(), Vec::from_iter(self.cluster.nodes()));
+        for ([one, other], _) in self.held.extract_if(.., |_, until| *until <= now) {
+            self.sim.release(Cluster::host(one), Cluster::host(other));
+        }
+        for (one, other) in nodes.iter().flat_map(|a| nodes.iter().map(|b| (*a, *b))) {
+            if self.is_lossy && one < other && self.rng.random_ratio(1, 40) {
+                self.hold(one, other, RETRANSMISSION);
+            }
+        }
+        if self.is_flapping && self.rng.random_ratio(1, 40) {
+            let time = self.rng.random_range(RETRANSMISSION..2 * SECOND);
+            self.hold(self.case.victim, self.neighbour(), time);
+        }
+    }
+
+    fn within(&mut self, time: Duration, holds: impl Fn(&Self) -> bool) -> bool {
+        let until = self.sim.elapsed() + time;
+        while !holds(self) && self.sim.elapsed() < until {
+            self.pass(LOOK_EVERY);
+        }
+        holds(self)
+    }
+
+    fn is_balanced(&self) -> bool {
+        let is_preferred = |shard| {
+            let leader = self.cluster.leader(shard)?;
+            let catalog = self.cluster.catalog(leader)?;
+            Some(catalog.placement(GroupId::Shard(shard))?.leader == Some(leader))
+        };
+        (self.cluster.shards()).all(|it| is_preferred(it) == Some(true))
+    }
+
+    fn set_speed(&mut self, conditions: Conditions, round_trip: Duration) {
+        for node in self.cluster.nodes() {
+            self.cluster.hardware(node).change(|it| *it = conditions);
+            for other in self.cluster.nodes().filter(|it| *it > node) {
+                let hosts = [node, other].map(Cluster::host);
+                (self.sim).set_link_latency(&*hosts[0], &*hosts[1], round_trip / 2);
+            }
+        }
+    }
+
+    /// Has every node write to the shards that it leads, except for each third one, which rests.
+    fn load(&self) {
+        for node in self.cluster.nodes() {
+            for shard in self.cluster.shards().filter(|it| is_busy(*it)) {
+                let seen = Arc::clone(&self.seen);
+                self.cluster.spawn_on(node, move |groups| {
+                    write(groups.group(shard).unwrap().clone(), seen)
+                });
+            }
+            let seen = Arc::clone(&self.seen);
+            (self.cluster).spawn_on(node, |groups| watch_evidence(groups, seen));
+        }
+    }
+
+    fn neighbour(&self) -> NodeId {
+        NodeId(self.case.victim.0 % self.case.nodes + 1)
+    }
+
+    fn strike(&mut self) {
+        let (cluster, victim) = (&self.cluster, self.case.victim);
+        match self.case.blow {
+            Blow::Kill => cluster.kill(&mut self.sim, victim),
+            Blow::PowerCut => drop(cluster.crash(&mut self.sim, victim)),
+            Blow::Pause => (cluster.hardware(victim)).change(|it| it.paused_until = 3_000 * SECOND),
+            Blow::Stop => cluster.stop(victim),
+            Blow::CutLink => self.hold(victim, self.neighbour(), 3_000 * SECOND),
+            Blow::FlapLink => self.is_flapping = true,
+        }
+    }
+
+    /// The nodes that the law is about.
+    fn survivors(&self) -> impl Iterator<Item = NodeId> + use<> {
+        let Case { blow, victim, .. } = self.case;
+        let nodes = (1..=self.case.nodes).map(NodeId);
+        nodes.filter(move |it| *it != victim || matches!(blow, Blow::CutLink | Blow::FlapLink))
+    }
+
+    /// The latest term in which a survivor leads, and has heard from a quorum: by heartbeats, or by its votes if the term is
+    /// later than the `known` one.
+    fn term(&self, shard: ShardId, known: u64) -> Option<u64> {
+        let leading = |group: &Group| {
+            let now = group.positions();
+            let has_quorum = group.has_leader() || now.term > known;
+            (now.role == Role::Leader && has_quorum).then_some(now.term)
+        };
+        let terms = (self.survivors()).map(|it| self.cluster.inspect(it, shard, leading));
+        terms.flatten().flatten().max()
+    }
+
+    /// Watches from the blow on, for long enough that a leader which does not last would show.
+    fn judge(&mut self) -> Result<(), String> {
+        let (case, struck) = (self.case, self.sim.elapsed());
+        let shards = Vec::from_iter(self.cluster.shards());
+        let mut led_at = BTreeMap::from_iter(shards.iter().map(|it| (*it, struck)));
+        let (mut settled, mut known) = (BTreeMap::new(), BTreeMap::new());
+        while self.sim.elapsed() < struck + 2 * case.commit_within() + 8 * SECOND {
+            self.pass(LOOK_EVERY);
+            let (now, seen) = (self.sim.elapsed(), self.seen.lock().unwrap());
+            let breach = |what| Err(format!("{:?} after the blow, {what}", now - struck));
+            for shard in &shards {
+                let known = known.entry(*shard).or_insert(0);
+                if let Some(term) = self.term(*shard, *known) {
+                    *known = term.max(*known);
+                    led_at.insert(*shard, now);
+                    // The lead may still go back to the preferred node.
+                    if now > struck + case.commit_within()
+                        && term > *settled.entry(*shard).or_insert(term) + 1
+                    {
+                        return breach(format!("{shard:?} does not keep its leader"));
+                    }
+                }
+                if now > led_at[shard] + case.leader_within() {
+                    return breach(format!("{shard:?} has no leader"));
+                }
+                let committed_at = seen.committed_at.get(shard).unwrap_or(&struck).max(&struck);
+                if is_busy(*shard) && now > *committed_at + case.commit_within() {
+                    return breach(format!("{shard:?} commits nothing"));
+                }
+            }
+            let sees_outage = |it: &NodeId| seen.silence.get(it) >= Some(&OUTAGE_AFTER);
+            if let Some(node) = self.survivors().find(sees_outage) {
+                return breach(format!("node {node} sees an outage"));
+            }
+            for at in self.survivors().map(Some).chain([None]) {
+                let tally = self.callers.of(at);
+                if tally.is_ungated || now > tally.served_at.max(struck) + case.served_within() {
+                    return breach(format!("the callers at {at:?} have {tally:?}"));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn heal(&mut self) {
+        self.set_speed(Conditions::default(), 2 * TICK);
+        (self.is_lossy, self.is_flapping) = (false, false);
+        self.held.values_mut().for_each(|it| *it = Duration::ZERO);
+        match self.case.blow {
+            Blow::CutLink | Blow::FlapLink => {}
+            Blow::Kill | Blow::PowerCut | Blow::Pause | Blow::Stop => {
+                self.cluster.restart(&mut self.sim, self.case.victim)
+            }
+        }
+    }
+}
+
+/// Scripted cases, on disks and links that are quick at first.
+impl Run<'_> {
+    fn quick(nodes: u64) -> Self {
+        Run::start(Case {
+            nodes,
+            shards: 1,
+            ..Case::draw(0)
+        })
+    }
+
+    fn leader_and_followers(&self) -> (NodeId, Vec<NodeId>) {
+        let leader = self.cluster.leader_of(TARGET).unwrap();
+        (
+            leader,
+            self.cluster.nodes().filter(|it| *it != leader).collect(),
+        )
+    }
+
+    /// Lets so many seconds pass, in which each caller of the library and `at` these nodes has to get so many `calls` on average.
+    #[track_caller]
+    fn expect(&mut self, at: &[NodeId], seconds: u32, calls: f64) {
+        let hosts = Vec::from_iter(at.iter().copied().map(Some).chain([None]));
+        let before = Vec::from_iter(hosts.iter().map(|it| self.callers.of(*it).calls));
+        self.pass(seconds * SECOND);
+        for (host, before) in hosts.into_iter().zip(before) {
+            let now = self.callers.of(host);
+            let is_served = now.calls - before >= calls && !now.is_ungated;
+            assert!(is_served, "at {host:?}, from {before} calls to {now:?}");
+        }
+    }
+}
+
+fn is_busy(shard: ShardId) -> bool {
+    shard.0 % 3 != 2 && shard.0 < 16
+}
+
+async fn write(group: Group, seen: Arc<Mutex<Seen>>) {
+    loop {
+        let tick = vec![Operation::System(SystemOperation::Tick)];
+        if let Ok(pending) = group.submit(tick).await
+            && pending.await.is_ok()
+        {
+            let now = turmoil::sim_elapsed().unwrap();
+            (seen.lock().unwrap().committed_at).insert(group.shard(), now);
+        }
+        tokio::time::sleep(4 * LOOK_EVERY).await;
+    }
+}
+
+async fn watch_evidence(groups: Groups, seen: Arc<Mutex<Seen>>) {
+    loop {
+        let replicas = groups.all().filter(|it| it.is_replica());
+        let ages = replicas.filter_map(|it| Some(it.quorum_seen_at()?.elapsed()));
+        let (age, node) = (ages.max().unwrap_or_default(), groups.identity().node);
+        (seen.lock().unwrap().silence.entry(node))
+            .and_modify(|it| *it = age.max(*it))
+            .or_insert(age);
+        seen.lock().unwrap().health.insert(node, groups.health());
+        tokio::time::sleep(2 * LOOK_EVERY).await;
+    }
+}
+
+fn play(case: Case) -> Result<(), String> {
+    let mut run = Run::start(case);
+    run.load();
+    let conditions = Conditions {
+        sync_delay_max: case.sync,
+        sync_delay_min: case.sync_min,
+        step_cost: case.step_cost,
+        ..Conditions::default()
+    };
+    run.set_speed(conditions, case.round_trip);
+    run.is_lossy = case.is_lossy;
+    run.pass(case.blow_after);
+    run.strike();
+    run.judge()?;
+    run.heal();
+    let is_balanced = run.within(BALANCED_WITHIN, Run::is_balanced);
+    (is_balanced.then_some(())).ok_or("the quick cluster does not balance its leaders".to_owned())
+}
+
+fn seeds(usual: Range<u64>) -> Range<u64> {
+    std::env::var("SLOW_SEEDS").map_or(usual, |text| {
+        let (first, end) = text.split_once("..").expect("SLOW_SEEDS is like 100..600");
+        first.parse().unwrap()..end.parse().unwrap()
+    })
+}
+
+fn check(cases: impl Iterator<Item = Case>) {
+    let breaches = cases.filter_map(|case| Some(format!("{}: {case:?}", play(case).err()?)));
+    let breaches = Vec::from_iter(breaches);
+    assert!(breaches.is_empty(), "{}", breaches.join("\n"));
+}
+
+#[test]
+fn a_slow_majority_elects_a_leader_and_is_no_outage() {
+    check(seeds(0..24).map(Case::draw));
+}
+
+#[test]
+#[ignore = "takes minutes; .ci/nightly runs it"]
+fn so_it_is_with_the_most_shards() {
+    let with_most = |case| Case {
+        shards: 256,
+        ..case
+    };
+    check(seeds(0..4).take(4).map(Case::draw).map(with_most));
+}
+
+#[test]
+fn timeouts_grow_with_slow_disks_and_shrink_again() {
+    for sync_min in [SECOND / 2, 3 * SECOND / 2] {
+        let mut run = Run::quick(3);
+        let all = Vec::from_iter(run.cluster.nodes());
+        let slow = Conditions {
+            sync_delay_min: sync_min,
+            sync_delay_max: 3 * SECOND / 2,
+            ..Conditions::default()
+        };
+        run.set_speed(slow, 2 * TICK);
+        run.expect(&all, 15, 1.0);
+        // A call takes two syncs, and may have to wait for its entry.
+        run.expect(&all, 20, 4.0);
+        run.set_speed(Conditions::default(), 2 * TICK);
+        run.pass(3 * SECOND);
+        run.expect(&all, 2, 8.0);
+        // A leader that vanishes is replaced as soon as ever. So is the loss of the quorum noticed, once the slow syncs are forgotten.
+        let (leader, followers) = run.leader_and_followers();
+        run.sim.hold(Cluster::host(leader), LIBRARY);
+        (followers.iter()).for_each(|it| run.hold(leader, *it, 60 * SECOND));
+        run.expect(&followers, 3, 1.0);
+        run.pass(2 * SYNC_PEAK_PERIOD);
+        (followers.iter()).for_each(|it| run.cluster.hardware(*it).change(hang));
+        assert!(run.within(4 * SECOND, |it| it.callers.of(None).is_ungated));
+    }
+}
+
+#[test]
+fn a_node_names_its_slow_disk_and_links_and_its_lost_directory() {
+    let (mut run, node) = (Run::quick(3), NodeId(1));
+    run.load();
+    let health = |run: &Run<'_>| run.seen.lock().unwrap().health[&node].clone();
+    let slow = Conditions {
+        sync_delay_min: SECOND / 4,
+        sync_delay_max: SECOND / 4,
+        ..Conditions::default()
+    };
+    run.set_speed(slow, SECOND / 4);
+    run.pass(10 * SECOND);
+    assert_eq!(health(&run), Health::default());
+    run.pass(10 * SECOND);
+    assert!(health(&run).slow_sync >= Some(SECOND / 4));
+    assert_eq!(health(&run).slow_links, [NodeId(2), NodeId(3)].into());
+    run.set_speed(Conditions::default(), 2 * TICK);
+    assert!(run.within(20 * SECOND, |it| health(it) == Health::default()));
+
+    let mut files = run.cluster.disk(node).contents().into_keys();
+    let identity = files.find(|it| it.ends_with("identity")).unwrap();
+    run.cluster.disk(node).remove(&identity).unwrap();
+    assert!(run.within(5 * SECOND, |it| health(it).has_lost_directory));
+}
+
+#[test]
+fn a_node_whose_disk_hangs_says_so_and_its_callers_are_served() {
+    for is_leader in [true, false] {
+        let mut run = Run::quick(3);
+        run.load();
+        let (leader, followers) = run.leader_and_followers();
+        let (hung, all) = (
+            if is_leader { leader } else { followers[0] },
+            Vec::from_iter(run.cluster.nodes()),
+        );
+        run.cluster.hardware(hung).change(hang);
+        run.expect(&all, 15, 1.0);
+        assert!(run.seen.lock().unwrap().health[&hung].slow_sync.is_some());
+        run.expect(&all, 40, 160.0);
+        run.set_speed(Conditions::default(), 2 * TICK);
+        assert!(run.within(BALANCED_WITHIN, Run::is_balanced));
+    }
+}
+
+#[test]
+fn a_quick_node_and_a_slow_one_go_on_beside_one_whose_disk_hangs() {
+    let mut run = Run::quick(3);
+    let (leader, followers) = run.leader_and_followers();
+    run.cluster.hardware(followers[0]).change(|it| {
+        (it.sync_delay_min, it.sync_delay_max) = (3 * SECOND / 2, 3 * SECOND / 2);
+    });
+    run.cluster.hardware(leader).change(hang);
+    run.expect(&followers, 40, 2.0);
+}
+
+fn hang(conditions: &mut Conditions) {
+    conditions.sync_delay_min = 60 * SECOND;
+    conditions.sync_delay_max = 60 * SECOND;
+}
+
+#[test]
+fn a_node_that_lacks_its_link_to_the_leader_goes_through_another() {
+    for nodes in [3, 5] {
+        let mut run = Run::quick(nodes);
+        let (leader, followers) = run.leader_and_followers();
+        // Of five nodes, the first that is tried cannot reach the leader either.
+        let cut_off = &followers[..followers.len() / 2];
+        (cut_off.iter()).for_each(|it| run.hold(leader, *it, 60 * SECOND));
+        run.expect(cut_off, 8, 1.0);
+        run.expect(cut_off, 5, 20.0);
+        assert_eq!(run.leader_and_followers().0, leader);
+    }
+}
+
+/// The node is away for three seconds in every nine.
+#[test]
+fn the_lead_stays_away_from_a_node_that_keeps_losing_it() {
+    let mut run = Run::quick(3);
+    let ((flapping, others), mut losses) = (run.leader_and_followers(), 0);
+    for _ in 0..8 {
+        losses += u32::from(run.cluster.leader_of(TARGET) == Some(flapping));
+        (others.iter()).for_each(|it| run.hold(flapping, *it, 3 * SECOND));
+        run.pass(9 * SECOND);
+    }
+    assert!((2..=3).contains(&losses), "it lost the lead {losses} times");
+    assert!(run.within(BALANCED_WITHIN, Run::is_balanced));
+}

@@ -1,0 +1,235 @@
+//! Gives an election the time that it needs on slow disks and links.
+//!
+//! From a candidate's first request to its first commit, five writes follow each other, and each may wait for the sync before its
+//! own. openraft's timeouts are fixed, so on a slow cluster every voter would campaign again before that is over.
+//!
+//! Every campaign begins with a pre-vote, which Weir's transport can refuse. A node *backs* the candidate to which it has given a
+//! pre-vote or its vote, which may be itself. For as long as the next step of that election can take, it neither asks for pre-votes
+//! nor gives one to anybody else. That time follows the measured [latency](super::latency), and grows with each term that
+//! commits nothing. In the first term of an election on a healthy cluster, it is shorter than the election timeout.
+//!
+//! Votes are never refused here, so none of this bears on safety.
+
+use super::latency::Latencies;
+use super::leader_contact::LeaderContact;
+use super::rest::Rest;
+use crate::NodeId;
+use crate::limits::{ELECTION_BACKOFF_DOUBLINGS_MAX, LEASE_ROUND_TRIPS, SYNC_AWAITED_MAX};
+use crate::membership::peer_view::PeerView;
+use crate::types::{LogId, Vote, VoteRequest, VoteResponse};
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// One group's part in elections. Shared with its peer clients, which exist before the group's handle does. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct Election(Arc<Inner>);
+
+struct Inner {
+    own: NodeId,
+    rest: Rest,
+    contact: LeaderContact,
+    latencies: Latencies,
+    peer_view: PeerView,
+    ballot: Mutex<Ballot>,
+}
+
+/// Orders requests for pre-votes that cross, and would split the vote. The longer log goes first, and then the lower number.
+type Precedence = (Option<LogId>, Reverse<NodeId>);
+
+fn precedence(request: &VoteRequest) -> Precedence {
+    (request.last_log_id, Reverse(candidate(request.vote)))
+}
+
+/// Whom this node backs.
+#[derive(Default)]
+struct Ballot {
+    /// The core's latest vote that was seen here.
+    vote: Option<Vote>,
+    /// The candidate, and when its election last made progress.
+    backed: Option<(NodeId, Instant)>,
+    /// The vote that a candidate has requested, unless the core has refused it.
+    requested: Option<Vote>,
+    /// Those who have got a pre-vote in this term. Each is backed once, or one that cannot win would hold up the others for ever.
+    pre_voted: BTreeSet<NodeId>,
+    /// The last request for pre-votes that this node has sent or granted, and when, until an election follows it.
+    claim: Option<(Instant, Precedence)>,
+    /// The peers that have yet to answer such a request of this node, once for each.
+    asked: Vec<NodeId>,
+}
+
+impl Ballot {
+    /// Backs the candidate of a new vote. The vote that a core starts with is no news. A core also adopts the higher vote in a peer's
+    /// answer, whose candidate may have too short a log to win, and is therefore not backed.
+    fn follow(&mut self, own: NodeId, vote: Vote) {
+        let term = vote.leader_id.term;
+        if let Some(old) = self.vote {
+            if vote == old || term < old.leader_id.term {
+                return;
+            }
+            let is_chosen =
+                vote.committed || candidate(vote) == own || self.requested == Some(vote);
+            self.backed = is_chosen.then(|| (candidate(vote), Instant::now()));
+            self.claim = None;
+            self.pre_voted.retain(|_| term == old.leader_id.term);
+        }
+        self.vote = Some(vote);
+    }
+}
+
+fn candidate(vote: Vote) -> NodeId {
+    NodeId(vote.leader_id.voted_for)
+}
+
+/// A request for a pre-vote to a peer, until it is answered or given up.
+pub(crate) struct Asking<'a>(&'a Election, NodeId);
+
+impl Drop for Asking<'_> {
+    fn drop(&mut self) {
+        let asked = &mut self.0.ballot().asked;
+        if let Some(position) = asked.iter().position(|it| *it == self.1) {
+            asked.swap_remove(position);
+        }
+    }
+}
+
+impl Election {
+    pub(crate) fn new(own: NodeId, rest: Rest, latencies: Latencies, peer_view: PeerView) -> Self {
+        Election(Arc::new(Inner {
+            own,
+            rest,
+            contact: LeaderContact::default(),
+            latencies,
+            peer_view,
+            ballot: Mutex::default(),
+        }))
+    }
+
+    pub(crate) fn contact(&self) -> &LeaderContact {
+        &self.0.contact
+    }
+
+    /// The group's [round trip](Latencies::round_trip).
+    pub(crate) fn round_trip(&self) -> Duration {
+        if !self.0.latencies.has_slow_link() {
+            return Duration::ZERO;
+        }
+        self.0.latencies.round_trip(&self.0.rest.other_voters())
+    }
+
+    /// The time of the group's [syncs](Latencies::sync).
+    pub(crate) fn sync(&self) -> Duration {
+        self.0.latencies.sync(&self.0.rest.other_voters())
+    }
+
+    /// The group's [step](Latencies::election_step).
+    pub(crate) fn step(&self) -> Duration {
+        self.0.latencies.election_step(&self.0.rest.other_voters())
+    }
+
+    /// Takes note of the core's vote. Call it when that changes.
+    pub(crate) fn follow_core(&self) {
+        drop(self.ballot());
+    }
+
+    /// Awaits the core's `answer` to a request for a `vote`, and backs the candidate if it is granted. The core shows its new vote
+    /// before it has stored it and answers.
+    pub(crate) async fn decide<E>(
+        &self,
+        vote: Vote,
+        answer: impl Future<Output = Result<VoteResponse, E>>,
+    ) -> Result<VoteResponse, E> {
+        self.ballot().requested = Some(vote);
+        let answer = answer.await?;
+        if answer.vote_granted {
+            self.back(candidate(vote));
+        } else {
+            self.ballot().requested.take_if(|it| *it == vote);
+        }
+        Ok(answer)
+    }
+
+    /// Backs a candidate from now on, such as the node to which the lead is being transferred.
+    pub(crate) fn back(&self, candidate: NodeId) {
+        let mut ballot = self.ballot();
+        (ballot.backed, ballot.claim) = (Some((candidate, Instant::now())), None);
+    }
+
+    /// True while this node backs a candidate, or a leader that has just been elected.
+    pub(crate) fn is_under_way(&self) -> bool {
+        self.backed().is_some()
+    }
+
+    /// Notes that this node sends its own `request` for a pre-vote `to` a peer; `None` if it may not.
+    pub(crate) fn ask(&self, request: &VoteRequest, to: NodeId) -> Option<Asking<'_>> {
+        // The core campaigns again before it publishes a vote that took long to store.
+        let (mut ballot, term) = (self.ballot(), request.vote.leader_id.term.saturating_sub(1));
+        if ballot.vote.is_some_and(|it| it.leader_id.term < term) {
+            ballot.follow(self.0.own, Vote::new(term, self.0.own.0));
+        }
+        drop(ballot);
+        if self.is_under_way() || self.hears_leader() {
+            return None;
+        }
+        let mut ballot = self.ballot();
+        ballot.claim = Some((Instant::now(), precedence(request)));
+        ballot.asked.push(to);
+        Some(Asking(self, to))
+    }
+
+    /// Decides whether a pre-vote that the core would grant is granted, and backs its candidate if so.
+    pub(crate) fn grant(&self, request: &VoteRequest) -> bool {
+        let candidate = candidate(request.vote);
+        let backed = self.backed();
+        let (hears_leader, crossing) = (self.hears_leader(), self.round_trip());
+        let mut ballot = self.ballot();
+        // A node of version 1.1 asks again before its votes can arrive, and would hold up the others for ever.
+        let gives_up = ballot.vote.map(self::candidate) == Some(candidate)
+            && !ballot.pre_voted.contains(&candidate);
+        let crosses = |at: Instant| at.elapsed() < crossing || ballot.asked.contains(&candidate);
+        let has_rival = match ballot.claim.filter(|(at, _)| crosses(*at)) {
+            Some((_, rival)) => rival > precedence(request),
+            None => backed.is_some_and(|it| it != candidate || gives_up),
+        };
+        if has_rival || hears_leader {
+            return false;
+        }
+        ballot.claim = Some((Instant::now(), precedence(request)));
+        if ballot.pre_voted.insert(candidate) {
+            ballot.backed = Some((candidate, Instant::now()));
+        }
+        true
+    }
+
+    /// The candidate that this node backs now. One that no longer answers is not waited for.
+    fn backed(&self) -> Option<NodeId> {
+        let (candidate, since) = self.ballot().backed?;
+        let backoff = match self.0.rest.failed_terms().checked_sub(1) {
+            Some(more) => self.0.rest.lease() * (1 << more.min(ELECTION_BACKOFF_DOUBLINGS_MAX)),
+            None => Duration::ZERO,
+        };
+        if since.elapsed() >= self.step() + backoff {
+            // A slow sync that was under way may yet be measured, but a later slowdown must not bring the candidate back.
+            let is_over = since.elapsed() >= SYNC_AWAITED_MAX;
+            (self.ballot().backed).take_if(|it| is_over && *it == (candidate, since));
+            return None;
+        }
+        (!self.0.peer_view.is_missing(candidate)).then_some(candidate)
+    }
+
+    /// True if the leader's silence is no longer than slow links explain. It sends a heartbeat only when the last was answered.
+    fn hears_leader(&self) -> bool {
+        (self.contact()).is_within(LEASE_ROUND_TRIPS * self.round_trip())
+    }
+
+    /// The ballot, brought up to date with the core.
+    fn ballot(&self) -> MutexGuard<'_, Ballot> {
+        let vote = self.0.rest.vote();
+        let mut ballot = self.0.ballot.lock().unwrap_or_else(PoisonError::into_inner);
+        vote.into_iter()
+            .for_each(|vote| ballot.follow(self.0.own, vote));
+        ballot
+    }
+}
