@@ -160,6 +160,10 @@ ROUTING_TESTS = "node/gateway/tests/test_routing.py"
 
 # Bounds that take minutes, several machines, a stalled leader or a gateway to reach, and the test of each.
 ELSEWHERE = {
+    "Entries of one list or inline table in a TOML file": (
+        "node/text/src/toml_screen.rs",
+        "a_broken_text_is_refused_with_its_place",
+    ),
     "Remembered calls": (
         "admission/tests/it/pitfalls/memory.rs",
         "a_long_call_is_settled_after_any_number_of_short_ones",

@@ -48,7 +48,8 @@ def test_a_call_whose_connection_is_slow_to_open_stays_under_the_cap(rig: Rig) -
 
     with socket.create_server(("127.0.0.1", 0)) as listener, ThreadPoolExecutor() as pool:
         listener.settimeout(PATIENCE_S)
-        upstream = {"url": "http://llm.test/v1", "proxy": f"http://127.0.0.1:{listener.getsockname()[1]}"}
+        proxy = f"http://127.0.0.1:{listener.getsockname()[1]}"
+        upstream = {"url": "http://llm.test/v1", "insecure": True, "proxy": proxy}
         rig.use_own_gateway(({"prefix": "/paced/v1", "target": name}, upstream), threads=1)
         served = pool.submit(serve, listener)
         for _ in range(2):

@@ -148,7 +148,7 @@ impl Cluster {
         Gate::Weir(weir::Gate {
             seeds: self.nodes.addresses(),
             targets: self.targets.clone(),
-            takes_turns: false,
+            is_in_step: false,
             path,
             region: (path == Path::Branch).then(|| REGION.to_owned()),
             tls: self.tls.clone().map(|it| [it.ca, it.cert, it.key]),

@@ -9,6 +9,7 @@ pub(crate) mod http;
 use crate::{valkey, weir};
 use anyhow::{Context, ensure};
 use clap::ValueEnum;
+use futures::future::try_join_all;
 use serde::{Deserialize, Serialize};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -136,9 +137,26 @@ pub(crate) trait Caller: Send + 'static {
     }
 }
 
+/// Callers that begin each round together.
+pub(crate) struct InStep<C>(Vec<C>);
+
+impl<C: Caller> Caller for InStep<C> {
+    async fn round(&mut self, work: Work, latencies: &mut Vec<Duration>) -> anyhow::Result<()> {
+        let rounds = self.0.iter_mut().map(|caller| async move {
+            let mut own = Vec::new();
+            caller.round(work, &mut own).await.map(|()| own)
+        });
+        latencies.extend(try_join_all(rounds).await?.into_iter().flatten());
+        Ok(())
+    }
+}
+
 /// The client's side of a trial.
 pub(crate) async fn serve(load: &Load) -> anyhow::Result<()> {
     match &load.gate {
+        Gate::Weir(gate) if gate.is_in_step => {
+            serve_with(vec![InStep(gate.callers(load)?)], load).await
+        }
         Gate::Weir(gate) => serve_with(gate.callers(load)?, load).await,
         Gate::Http(gate) => serve_with(gate.callers(load).await?, load).await,
         Gate::Valkey(gate) => serve_with(vec![gate.caller(load).await?], load).await,

@@ -13,7 +13,7 @@
 //! | [`binding`] | prepaid calls under a cap that binds: its fullest window, its use, and the shares |
 //! | [`failover`] | the gap after a `kill -9`, and the calls that were lost or charged twice in it |
 //! | [`scale`] | how CPU time depends on shards and nodes |
-//! | [`grow`] | what more nodes gain under even and skewed load, by the busiest node's CPU time |
+//! | [`scale::grow`] | what more nodes gain under even and skewed load, by the busiest node's CPU time |
 //! | [`threads`] | the CPU time of each of a leader's threads, and so what more cores can gain |
 //! | [`quiet`] | the CPU time of idle nodes, and the time to apply many targets |
 //! | [`counts`] | instructions, allocations and copied bytes per admission, which do not depend on the machine's load |
@@ -24,7 +24,6 @@ mod cluster;
 mod counts;
 mod decision;
 mod failover;
-mod grow;
 mod load;
 mod quiet;
 mod report;
@@ -73,7 +72,7 @@ enum Command {
     /// Measures CPU time by shards and leaders, fits a model, and checks it on a larger cluster
     Scale(scale::Plan),
     /// Measures what a cluster gains when it grows, by the CPU time of its busiest node
-    Grow(grow::Plan),
+    Grow(scale::grow::Plan),
     /// Measures the CPU time of each thread of a leader
     Threads(threads::Plan),
     /// Measures idle nodes, and `weir ctl apply` of many targets
@@ -118,7 +117,7 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
         Some(Command::Decision(plan)) => decision::run(&plan),
         Some(Command::Failover(plan)) => failover::run(&plan).await,
         Some(Command::Scale(plan)) => scale::run(&plan).await,
-        Some(Command::Grow(plan)) => grow::run(&plan).await,
+        Some(Command::Grow(plan)) => scale::grow::run(&plan).await,
         Some(Command::Threads(plan)) => threads::run(&plan).await,
         Some(Command::Quiet(plan)) => quiet::run(&plan).await,
         Some(Command::Counts(plan)) => counts::run(&plan).await,

@@ -3,6 +3,8 @@
 //! One machine cannot show that N machines decide more. It can show that an operation costs no more in a larger cluster,
 //! and that the nodes share the cost evenly.
 
+pub(crate) mod grow;
+
 use crate::cluster::{Cluster, REPLICAS};
 use crate::load::{self, Load, Sample, TENANTS, Work, up_to};
 use crate::report::table;

@@ -57,8 +57,9 @@ pub(crate) struct Gate {
     pub(crate) seeds: Vec<String>,
     /// Callers are divided among them.
     pub(crate) targets: Vec<String>,
-    /// True if each caller goes through all targets instead. Their parts of the calls then do not depend on their latencies.
-    pub(crate) takes_turns: bool,
+    /// True if each caller goes through all targets instead, and all make their calls [in step](load::InStep). Neither the targets'
+    /// parts of the calls nor the sizes of log entries then depend on latencies.
+    pub(crate) is_in_step: bool,
     pub(crate) path: Path,
     /// That of the branch, if callers use it.
     pub(crate) region: Option<String>,
@@ -128,12 +129,12 @@ impl Gate {
             Ok(Caller {
                 client,
                 targets: targets.clone(),
-                turn: if self.takes_turns {
+                turn: if self.is_in_step {
                     spread
                 } else {
                     number as usize
                 },
-                takes_turns: self.takes_turns,
+                is_in_step: self.is_in_step,
                 tenants: load.tenants_of(number),
                 names: names.clone(),
                 is_prepaid: self.path == Path::Prepaid,
@@ -149,7 +150,7 @@ pub(crate) struct Caller {
     targets: Arc<[String]>,
     /// The position of the next call's target, modulo their number.
     turn: usize,
-    takes_turns: bool,
+    is_in_step: bool,
     tenants: Tenants,
     /// Of all tenants, by number.
     names: Arc<[String]>,
@@ -165,7 +166,7 @@ impl Caller {
         let target = at
             .and_then(|at| self.targets.get(at))
             .context("no target")?;
-        self.turn += usize::from(self.takes_turns);
+        self.turn += usize::from(self.is_in_step);
         Ok(match work {
             Work::Admit | Work::AdmitRelease => call(target, tenant),
             Work::AdmitModel | Work::AdmitRespond => pricing::call(target, tenant),

@@ -3,7 +3,6 @@
  * reply window. The standard `fetch` does not tell that moment, but Node's does, by the diagnostics channels of undici.
  */
 
-import type { AsyncLocalStorage } from "node:async_hooks";
 import { causesOf } from "../transport/reply.js";
 
 const LATE = "WEIR_GRANT_LATE";
@@ -19,10 +18,15 @@ interface Message {
   readonly socket: { readonly alpnProtocol?: unknown; destroy(error: Error): void };
 }
 
-/** `null` in a runtime without these channels. */
-let checks: AsyncLocalStorage<Check> | null | undefined;
+/** What is used of Node's `AsyncLocalStorage`. */
+interface Checks {
+  run<T>(check: Check, action: () => T): T;
+}
 
-function subscribed(): AsyncLocalStorage<Check> | null {
+/** `null` in a runtime without these channels. */
+let checks: Checks | null | undefined;
+
+function subscribed(): Checks | null {
   const { process } = globalThis as { process?: Partial<NodeJS.Process> };
   if (!process?.versions?.undici || !process.getBuiltinModule) return null;
   const channels = process.getBuiltinModule("node:diagnostics_channel");

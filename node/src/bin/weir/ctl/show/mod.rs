@@ -8,7 +8,6 @@ mod accounts;
 mod blocked;
 mod decision;
 mod explain;
-mod health;
 mod history;
 mod hold;
 mod keys;

@@ -1,14 +1,17 @@
 //! What a cluster gains when nodes join it.
 //!
 //! One machine cannot run each node at full speed. But a cluster whose nodes have a core each is full when its busiest node is,
-//! so that node's CPU time per call tells how many calls the cluster could decide.
+//! so that node's CPU time per call tells how many calls the cluster could decide. But nodes that are not full get fewer calls into
+//! a log entry, which makes each dearer. So the table also has what the placement allows if all calls cost the same.
 
-use crate::cluster::{Cluster, REPLICAS};
+use crate::cluster::Cluster;
 use crate::load::{self, Gate, Load, Sample, TENANTS, Work, up_to};
 use crate::report::table;
 use crate::tools;
 use crate::weir::Path;
 use clap::ValueEnum;
+use std::collections::BTreeMap;
+use weir_admission::{TargetName, shard_of};
 use weir_kit::stats::percentile;
 
 const TARGETS: usize = 64;
@@ -16,6 +19,8 @@ const TARGETS: usize = 64;
 const OUTSTANDING_PER_SHARD: u32 = 32;
 /// Calls in flight while the cluster weighs its shards. Nodes remember calls, and more would only fill their memory.
 const OUTSTANDING_FEW: u32 = 32;
+/// What a call costs a follower, if it costs the leader 1.
+const FOLLOWER_COST: f64 = 0.55;
 /// Of so many trials, the one with the median CPU time of the busiest node counts.
 const TRIALS: usize = 3;
 
@@ -85,27 +90,52 @@ pub(crate) async fn run(plan: &Plan) -> anyhow::Result<()> {
     let program = tools::weir()?;
     table(
         "load | nodes | placed by | CPU us per call: idlest, busiest node | all nodes | calls/s with a core each | \
-         times three nodes",
+         times three nodes | the same by the placement",
     );
     for shape in &plan.loads {
         let mut cluster = Cluster::start(&program, plan.shards, "[threads]\ncount = 1\n").await?;
         cluster.put_targets(shape.targets()).await?;
         let three = measure(&cluster, plan, *shape).await?;
-        let print = |nodes: u32, by: &str, nodes_us: &[f64]| {
-            let figures = figures(nodes_us, &three);
-            println!("| {} | {nodes} | {by} | {figures} |", shape.name());
+        let three_part = busiest_part(&cluster, *shape).await?;
+        let print = async |cluster: &Cluster, by: &str, nodes_us: &[f64]| {
+            let (nodes, figures) = (nodes_us.len(), figures(nodes_us, &three));
+            let allowed = three_part / busiest_part(cluster, *shape).await?;
+            println!(
+                "| {} | {nodes} | {by} | {figures} | {allowed:.2} |",
+                shape.name()
+            );
+            anyhow::Ok(())
         };
-        print(REPLICAS, "count", &three);
+        print(&cluster, "count", &three).await?;
         cluster.grow(plan.nodes).await?;
-        print(plan.nodes, "count", &measure(&cluster, plan, *shape).await?);
+        print(&cluster, "count", &measure(&cluster, plan, *shape).await?).await?;
         // No placement divides a pool.
         if *shape != Shape::OnePool {
             trial(&cluster, *shape, OUTSTANDING_FEW, plan.lasting).await?;
             cluster.await_plan().await?;
-            print(plan.nodes, "load", &measure(&cluster, plan, *shape).await?);
+            print(&cluster, "load", &measure(&cluster, plan, *shape).await?).await?;
         }
     }
     Ok(())
+}
+
+/// What a call of the cluster costs its busiest node, where the replicas and leaders are now.
+async fn busiest_part(cluster: &Cluster, shape: Shape) -> anyhow::Result<f64> {
+    let (shards, calls) = (cluster.client.members().await?.shards, shape.calls());
+    let mut costs = BTreeMap::<u64, f64>::new();
+    for target in &calls {
+        let shard = shard_of(&TargetName::new(target)?, u32::try_from(shards.len())?);
+        let shard = &shards[shard.0 as usize];
+        for node in &shard.voters {
+            let cost = if *node == shard.leader {
+                1.0
+            } else {
+                FOLLOWER_COST
+            };
+            *costs.entry(*node).or_default() += cost / calls.len() as f64;
+        }
+    }
+    Ok(percentile(costs.into_values(), 100))
 }
 
 /// Each node's microseconds for a call of the cluster, which is asked and released.
@@ -128,7 +158,7 @@ async fn trial(
 ) -> anyhow::Result<Sample> {
     let mut gate = cluster.gate(Path::Session);
     if let Gate::Weir(gate) = &mut gate {
-        (gate.targets, gate.takes_turns) = (shape.calls(), true);
+        (gate.targets, gate.is_in_step) = (shape.calls(), true);
     }
     let load = Load {
         gate,

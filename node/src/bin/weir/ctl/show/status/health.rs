@@ -1,6 +1,6 @@
 //! What `status` says of slow disks, slow links and lost data directories.
 
-use super::{blocked, span};
+use crate::ctl::show::{blocked, span};
 use weir_node::plural::named;
 use weir_proto::v1::NodeStatus;
 

@@ -1,6 +1,8 @@
 //! The output of `status`.
 
-use super::{blocked, health, json, json_text, lines, span, table};
+mod health;
+
+use super::{blocked, json, json_text, lines, span, table};
 use crate::ctl::Form;
 use weir_node::admin::cluster::summary::{
     ShardView, feature_level, leads_itself, rules_in_force, without_webhook,
