@@ -76,10 +76,15 @@ async def test_a_late_call_that_gets_no_new_grant_is_not_sent(way: Way, weir: Cl
 async def test_a_call_that_has_to_wait_again_gives_up_its_connection(
     way: Way, weir: Cluster, provider: Provider, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(_exchange, "HOLD_MAX_S", 0)
+    monkeypatch.setattr(_exchange, "HOLD_MAX_S", 0.05)
     target, events = weir.target({"requests": 2}, priorities=BATCH), list[str]()
-    # Without a hold, only a grant whose window covers a new connection gets out.
-    assert (await way.post(target=target, cost=ONE, content=stalling(way, events))).json() == ANSWER
+
+    def make_it_wait() -> None:
+        stall()
+        grant = weir.ctl("admit", target, "--cost", "requests=1")["grant"]
+        weir.ctl("release", target, grant, "--outcome", "throttled", "--retry-after", "2s")
+
+    assert (await way.post(target=target, cost=ONE, content=stalling(way, events, make_it_wait))).json() == ANSWER
     assert (len(provider.requests), events.count("connection.connect_tcp.complete") > 1) == (1, True)
 
 
