@@ -1,4 +1,4 @@
-//! Simulated time for libraries that read `std`'s clocks. Only the program `weir-chaos` links this.
+//! Simulated time for libraries that read `std`'s clocks. Only `weir-chaos` and its tests link this.
 //!
 //! Weir asks its host for the time, but h2 forgets cancelled streams by `std::time::Instant`, and what it sends next
 //! depends on that. On Linux this crate takes the place of libc's `clock_gettime`; elsewhere it does nothing.
@@ -15,6 +15,11 @@ thread_local! {
 /// Stops all of `std`'s clocks at this time, for this thread alone, until the next call.
 pub fn set(now: Duration) {
     SIMULATED.set(Some(now));
+}
+
+/// Gives this thread the real clocks back.
+pub fn unset() {
+    SIMULATED.set(None);
 }
 
 /// See clock_gettime(2). It fails, without setting `errno`, for clocks that `std` does not use.

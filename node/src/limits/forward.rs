@@ -25,6 +25,10 @@ pub const FORWARD_TRIES_MAX: u32 = 16;
 /// How long a forwarded request waits for a node's answer, unless its deadline is sooner: the leader's own bounds, and
 /// a way around the world.
 pub const FORWARD_ANSWER_WAIT_MAX: Duration = Duration::from_secs(5);
+/// A request that has had no answer for so long shows a link that stalls. Less is a caller in a hurry.
+pub const FORWARD_STALLED_AFTER: Duration = Duration::from_millis(900);
+/// For so long, requests then go through another node. A link that still stalls costs one try in this time.
+pub const DETOUR_AFTER_STALL_FOR: Duration = Duration::from_secs(10);
 /// A leader gets four fifths of a request's time, or nearly all of it below this. Such a caller is near, and needs what it has
 /// for the commit.
 pub const FORWARD_HASTY_BELOW: Duration = Duration::from_millis(100);

@@ -119,7 +119,8 @@ impl Handler {
                 .then(|| detours.around(shard, former))
                 .flatten()
         };
-        (leader.and_then(|it| detours.direct(it)).or_else(around)).or(leader.map(Hop::To))
+        let direct = (leader.filter(|it| !detours.stalls(*it))).and_then(|it| detours.direct(it));
+        direct.or_else(around).or(leader.map(Hop::To))
     }
 
     /// The shard's leader, if it is known and not this node.

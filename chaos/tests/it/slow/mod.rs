@@ -131,8 +131,15 @@ struct Run<'a> {
     is_flapping: bool,
 }
 
+impl Drop for Run<'_> {
+    fn drop(&mut self) {
+        weir_clock::unset();
+    }
+}
+
 impl Run<'_> {
     fn start(case: Case) -> Self {
+        weir_clock::set(Duration::ZERO);
         let mut sim = turmoil::Builder::new()
             .rng_seed(case.seed)
             .simulation_duration(3_600 * SECOND)
@@ -167,6 +174,7 @@ impl Run<'_> {
     fn pass(&mut self, time: Duration) {
         let until = self.sim.elapsed() + time;
         while self.sim.elapsed() < until {
+            weir_clock::set(self.sim.elapsed());
             self.sim.step().unwrap();
             if self
                 .sim

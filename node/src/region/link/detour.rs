@@ -1,7 +1,10 @@
 //! Chooses the node through which a request goes while this node lacks its link to the leader.
 
+use crate::limits::DETOUR_AFTER_STALL_FOR;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::watch;
+use tokio::time::Instant;
 use weir_admission::ShardId;
 use weir_raft::catalog::GroupId;
 use weir_raft::{Groups, NodeId, Reachability};
@@ -32,6 +35,8 @@ pub(crate) struct Detours {
     reachability: watch::Receiver<Reachability>,
     /// Picks one of the peers. It moves on when that fails, so requests stay with one that works.
     turn: AtomicUsize,
+    /// The leader that has last left a request without an answer, and when. Gossip misses a link that comes and goes.
+    stalled: Mutex<Option<(NodeId, Instant)>>,
 }
 
 impl Detours {
@@ -39,6 +44,7 @@ impl Detours {
         Detours {
             reachability: groups.reachability(),
             turn: AtomicUsize::new(0),
+            stalled: Mutex::new(None),
             groups,
         }
     }
@@ -51,12 +57,27 @@ impl Detours {
         (!is_cut && !self.groups.space().get().hangs()).then_some(Hop::To(leader))
     }
 
+    /// True if the link to a leader has lately lost a request, and no way round it has failed since.
+    pub(crate) fn stalls(&self, leader: NodeId) -> bool {
+        (self.stalled())
+            .is_some_and(|(node, at)| node == leader && at.elapsed() < DETOUR_AFTER_STALL_FOR)
+    }
+
+    /// Notes that a leader has had ample time for a request, and has not answered.
+    pub(super) fn note_stall(&self, leader: NodeId) {
+        *self.stalled() = Some((leader, Instant::now()));
+    }
+
+    fn stalled(&self) -> MutexGuard<'_, Option<(NodeId, Instant)>> {
+        self.stalled.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// A hop through a voter of the shard that answers, other than the `former` leader. `None` while the links to all voters work:
     /// a shard without a known leader is then electing one, and no peer knows more.
     pub(crate) fn around(&self, shard: ShardId, former: Option<NodeId>) -> Option<Hop> {
         let catalog = self.groups.catalog().get()?;
         let voters = &catalog.placement(GroupId::Shard(shard))?.voters;
-        let is_cut = |voter: &NodeId| self.direct(*voter).is_none();
+        let is_cut = |voter: &NodeId| self.direct(*voter).is_none() || self.stalls(*voter);
         voters.iter().any(is_cut).then_some(())?;
         let mut peers = self.groups.peers();
         peers.retain(|node, _| voters.contains(node) && Some(*node) != former);
@@ -69,5 +90,6 @@ impl Detours {
         if self.around(shard, former) == Some(hop) {
             self.turn.fetch_add(1, Ordering::Relaxed);
         }
+        *self.stalled() = None;
     }
 }

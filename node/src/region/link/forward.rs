@@ -9,7 +9,8 @@ use super::{Peers, forget_if_refused};
 use crate::access::Credential;
 use crate::limits::{
     FORWARD_ASKS_MAX, FORWARD_HASTY_BELOW, FORWARD_MARGIN_MAX, FORWARD_OPERATIONS_MAX,
-    FORWARD_TOO_OLD_FOR, FORWARD_WAITING_MAX, LEADER_WAIT_MAX, RETRY_HINT_MIN,
+    FORWARD_STALLED_AFTER, FORWARD_TOO_OLD_FOR, FORWARD_WAITING_MAX, LEADER_WAIT_MAX,
+    RETRY_HINT_MIN,
 };
 use crate::operation::{Answered, Remarks};
 use crate::shards::batch::frees_capacity;
@@ -181,10 +182,16 @@ impl Forwarder {
             room,
         })
         .map_err(|_| unsent(leader))?;
+        let sent_at = Instant::now();
         match timeout_at(forwarded.answer_by, response).await {
             Ok(Ok(Some(response))) => read_response(response, &forwarded),
             Ok(Ok(None)) => Err(unsent(leader)),
-            Ok(Err(_)) | Err(_) => Err(lost(leader)),
+            Ok(Err(_)) | Err(_) => {
+                if hop == Hop::To(leader) && sent_at.elapsed() >= FORWARD_STALLED_AFTER {
+                    self.detours.note_stall(leader);
+                }
+                Err(lost(leader))
+            }
         }
     }
 
