@@ -329,9 +329,12 @@ pub const PROVIDER_ACCOUNT_LIMITS_MAX: usize = 16;
 pub const PROVIDER_KNOWN_LIMITS_MAX: usize = 8;
 /// The period of the limits that every provider account has.
 pub const PROVIDER_USUAL_PERIOD: Micros = 60 * SECOND;
-/// The pace at which a search begins, in requests: that of the lowest paid tiers.
+/// The pace at which an account begins if the policy names no rate. It serves 200 calls in seven seconds, and the first 429
+/// of a smaller provider comes before many more are under way.
+pub const QUICK_REQUESTS_PER_SECOND: u64 = 32;
+/// The pace at which a limit of the policy begins if it has no cap, in requests: that of the lowest paid tiers.
 pub const START_REQUESTS_PER_SECOND: u64 = 1;
-/// The pace at which a search begins, in tokens or any other units but requests.
+/// The same in tokens or any other units but requests.
 pub const START_UNITS_PER_SECOND: u64 = 1_000;
 /// How long an idle provider account is remembered.
 pub const PROVIDER_ACCOUNT_MEMORY: Micros = 86_400 * SECOND;

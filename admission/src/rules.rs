@@ -522,6 +522,20 @@ impl Rules {
     }
 }
 
+/// Version 6, for calls that a guess would have refused.
+impl Rules {
+    /// A provider account begins at 32 requests a second and without a cap on tokens, which it gets from the provider's reports
+    /// or 429s. Before, it began at 1 request and 1,000 tokens a second, so long prompts to an idle provider timed out.
+    pub(crate) const fn starts_quickly(self) -> bool {
+        self.includes(Rules::V6)
+    }
+
+    /// A cap stays at the provider's limit when an idle account forgets the report of it. Before, it could rise without bound.
+    pub(crate) const fn keeps_caps_while_idle(self) -> bool {
+        self.includes(Rules::V6)
+    }
+}
+
 /// Version 6, for right counts.
 impl Rules {
     /// A reported call that was sent near the reset of a provider's fixed window counts on both sides of it, as a granted one

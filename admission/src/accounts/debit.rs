@@ -282,9 +282,13 @@ impl Accounts {
         mut debits: Option<&mut Debits>,
     ) {
         if let Some(stop) = route.provider_stop()
-            && let Some(account) =
-                self.providers
-                    .open(now, stop.account, caller.labels, self.user(caller))
+            && let Some(account) = self.providers.open(
+                now,
+                stop.account,
+                caller.labels,
+                self.user(caller),
+                self.rules,
+            )
         {
             account.charge_ungated(now, start, units.of_provider);
         }

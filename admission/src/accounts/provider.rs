@@ -44,7 +44,8 @@ impl Accounts {
         question: impl FnOnce(&ProviderAccountState) -> T,
     ) -> Option<T> {
         let stop = route.provider_stop()?;
-        self.providers.ask(stop.account, &route.labels, question)
+        self.providers
+            .ask(stop.account, &route.labels, self.rules, question)
     }
 
     /// How long the provider's limits, as known in the account `stop.account`, delay a call with this `charge` behind
@@ -122,8 +123,13 @@ impl Accounts {
         // Count eligible calls as waiting too, and not only blocked ones. After a pause all waiting calls are eligible,
         // and they would otherwise spend an idle limit's saved credit at once.
         let is_wanted = self.queues.has_any_of(stop.account);
-        let account =
-            (self.providers).open(now, stop.account, caller.labels, self.user(*caller))?;
+        let account = (self.providers).open(
+            now,
+            stop.account,
+            caller.labels,
+            self.user(*caller),
+            self.rules,
+        )?;
         if charge.calls == 0 {
             account.await_answer(Party::of(caller.digest, caller.labels), start.at);
         }
@@ -177,7 +183,10 @@ impl Accounts {
     #[inline]
     pub(crate) fn advance_providers(&mut self, now: Time) -> bool {
         let mut is_noticed = false;
-        for key in self.providers.advance(now, |it| self.queues.blocked_on(it)) {
+        for key in self
+            .providers
+            .advance(now, self.rules, |it| self.queues.blocked_on(it))
+        {
             is_noticed |= self.queues.blocked_on(key) > 0;
             self.queues.account_changed(now, key);
         }

@@ -205,7 +205,12 @@ impl Accounts {
     ) -> Option<u64> {
         match self.providers.get(key) {
             Some(account) => account.named_tokens_cap(),
-            None => (self.providers).ask(key, &labels(), ProviderAccountState::named_tokens_cap)?,
+            None => (self.providers).ask(
+                key,
+                &labels(),
+                self.rules,
+                ProviderAccountState::named_tokens_cap,
+            )?,
         }
     }
 

@@ -3,7 +3,7 @@
 
 use super::backoff::Backoff;
 use super::hold::Hold;
-use super::limit::{Context, Followed, Interval, Origin, SECOND, start_cap};
+use super::limit::{Context, Followed, Interval, Origin, SECOND, start_cap, usual_start_cap};
 use super::reporters::Reporters;
 use super::setup::{Name, Setup};
 use super::upstreams::Breaker;
@@ -20,7 +20,9 @@ use crate::meters::{Dimensions, Spacing, Start};
 use crate::queue::order::Sums;
 use crate::types::time::Time;
 use crate::types::units::{Share, Units, at};
-use crate::{DimensionName, LimitName, Micros, Policy, ProviderCounts, ProviderLimit, Rejected};
+use crate::{
+    DimensionName, LimitName, Micros, Policy, ProviderCounts, ProviderLimit, Rejected, Rules,
+};
 
 /// What a target knows of the provider's rate limits for one model: their caps and use, the workers' latest responses,
 /// and any pause or slowdown that the provider has caused.
@@ -334,7 +336,13 @@ impl ProviderAccountState {
 
 /// Methods that create an account and change its limits.
 impl ProviderAccountState {
-    pub(super) fn new(now: Time, id: u64, name: Name, setup: &Setup) -> ProviderAccountState {
+    pub(super) fn new(
+        now: Time,
+        id: u64,
+        name: Name,
+        setup: &Setup,
+        rules: Rules,
+    ) -> ProviderAccountState {
         let mut account = ProviderAccountState {
             id,
             key: setup.key(&name),
@@ -353,30 +361,27 @@ impl ProviderAccountState {
             sole_user: None,
             breaker: Breaker::default(),
         };
-        account.follow_policy(now, setup);
+        account.follow_policy(now, setup, rules);
         account
     }
 
     /// Gives the account the limits that a new policy names, and the usual per-minute limits that most providers have.
     /// A limit that it already has keeps its use and what was learned about it. Limits that only the old policy named
     /// are dropped, and so are those whose dimension is gone.
-    pub(super) fn follow_policy(&mut self, now: Time, setup: &Setup) {
+    pub(super) fn follow_policy(&mut self, now: Time, setup: &Setup, rules: Rules) {
         if !setup.is_upstream(self.name.provider.as_ref()) {
             self.breaker = Breaker::default();
         }
         let known = setup.known_of(&self.name);
         // If the policy names a limit of a minute or less, its author knows which limit binds, so the usual limits
-        // begin without a cap. Otherwise requests and tokens begin at a cautious cap.
+        // begin without a cap.
         let names_a_rate = known.iter().any(|it| {
             it.per <= PROVIDER_USUAL_PERIOD
                 && DimensionName::OF_PROVIDERS.contains(&it.dimension.as_str())
         });
-        let is_cautious = |name: &str| {
-            !names_a_rate && [DimensionName::REQUESTS, DimensionName::TOKENS].contains(&name)
-        };
         let usual = DimensionName::OF_PROVIDERS.into_iter().filter_map(|name| {
             let limit = unnamed(DimensionName::new(name).ok()?, PROVIDER_USUAL_PERIOD)?;
-            let start = is_cautious(name).then(|| start_cap(&limit));
+            let start = usual_start_cap(&limit, rules).filter(|_| !names_a_rate);
             Some((limit, Origin::Usual, start.unwrap_or(UNITS_MAX)))
         });
         let named = known.iter();
@@ -435,7 +440,13 @@ impl ProviderAccountState {
     /// Applies the time up to `now`: raises caps that are found by trial, adjusts the slowdown for overload, and drops
     /// old responses and the limits that only they named. `is_wanted` is true if calls wait for the account. Returns
     /// true if a cap or a pace has changed, a limit was dropped, or the account has gone down.
-    pub(super) fn advance(&mut self, now: Time, is_wanted: bool, setup: &Setup) -> bool {
+    pub(super) fn advance(
+        &mut self,
+        now: Time,
+        is_wanted: bool,
+        setup: &Setup,
+        rules: Rules,
+    ) -> bool {
         let interval = Interval {
             from: std::mem::replace(&mut self.advanced_at, now),
             to: now,
@@ -445,7 +456,12 @@ impl ProviderAccountState {
                 && self.breaker.is_up(),
             has_reports: self.limits.iter().any(|it| it.reported.limit.is_some()),
         };
-        self.limits.iter_mut().for_each(|it| it.advance(interval));
+        for limit in &mut self.limits {
+            limit.advance(interval);
+            if rules.keeps_caps_while_idle() {
+                limit.search.found = limit.search.found.min(limit.ceiling(setup).0);
+            }
+        }
         if interval.ticks(SECOND) > 0 {
             let several = self.reporters.len() > 1;
             self.backoff.end_round(now, setup.slow_after, several);

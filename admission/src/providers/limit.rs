@@ -11,8 +11,8 @@ use super::setup::Setup;
 use crate::encoding::codec::{canonical, canonical_tags};
 use crate::invariant::{Checked, ensure};
 use crate::limits::{
-    PACED_PERIOD_MAX, PERIOD_MAX, PERIOD_MIN, SHARE_MAX, START_REQUESTS_PER_SECOND,
-    START_UNITS_PER_SECOND, UNITS_MAX,
+    PACED_PERIOD_MAX, PERIOD_MAX, PERIOD_MIN, QUICK_REQUESTS_PER_SECOND, SHARE_MAX,
+    START_REQUESTS_PER_SECOND, START_UNITS_PER_SECOND, UNITS_MAX,
 };
 use crate::meters::{Dimensions, SharedMeter};
 use crate::types::time::Time;
@@ -25,6 +25,9 @@ pub(super) const SECOND: Micros = 1_000_000;
 /// Use is far below a cap if less than the cap divided by this number was served in the last period. A 429 is then
 /// probably about something else, so it lowers the cap more cautiously.
 const FAR_BELOW_PART: u64 = 4;
+/// Use that stays below a cap by more than the cap divided by this number has not caused a 429. The search overshoots a
+/// provider's limit by less.
+const CLEARED_PART: u64 = 4;
 
 /// One rate limit of a provider for one model, whose cap follows the provider's responses: its settings, its use, the
 /// size that the provider reports, and the cap that was found by trial.
@@ -126,6 +129,17 @@ pub(super) fn start_cap(known: &ProviderLimit) -> u64 {
     typed.unwrap_or_else(|| cautious_cap(known))
 }
 
+/// The cap with which one of the limits begins that every account has; `None` if it has none at first.
+pub(super) fn usual_start_cap(known: &ProviderLimit, rules: Rules) -> Option<u64> {
+    match (known.dimension.as_str(), rules.starts_quickly()) {
+        (DimensionName::REQUESTS, true) => {
+            Some(scaled(QUICK_REQUESTS_PER_SECOND, known.per, SECOND))
+        }
+        (DimensionName::REQUESTS | DimensionName::TOKENS, false) => Some(cautious_cap(known)),
+        _ => None,
+    }
+}
+
 /// A cap for the limit's period that is so low that nearly every provider allows it: [`START_REQUESTS_PER_SECOND`] for
 /// requests, and [`START_UNITS_PER_SECOND`] for anything else.
 fn cautious_cap(known: &ProviderLimit) -> u64 {
@@ -163,6 +177,20 @@ impl Followed {
     /// True while the limit has no cap at all, and so only counts use.
     pub(super) fn is_open(&self) -> bool {
         self.search.found >= UNITS_MAX
+    }
+
+    /// True if a 429 has lowered the cap before, and the last period's use stayed so far below it that a new 429 has
+    /// another cause.
+    pub(super) fn is_cleared(&self, now: Time) -> bool {
+        let (per, found) = (self.known.per, self.search.found);
+        let served = self.history.between(per, now.before(per), now);
+        self.search.was_cut() && served < found.saturating_sub(found / CLEARED_PART)
+    }
+
+    /// True if the last period's use was more than nearly every provider allows, and so may have caused a 429.
+    pub(super) fn is_suspect(&self, now: Time) -> bool {
+        let per = self.known.per;
+        self.history.between(per, now.before(per), now) > cautious_cap(&self.known)
     }
 
     fn floor(&self) -> u64 {

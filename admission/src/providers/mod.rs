@@ -46,7 +46,7 @@ use crate::lean::LeanSort as _;
 use crate::limits::{PROVIDER_ACCOUNTS_MAX, PROVIDER_ADVANCE_EVERY};
 use crate::meters::Dimensions;
 use crate::types::time::Time;
-use crate::{Labels, Micros, Policy};
+use crate::{Labels, Micros, Policy, Rules};
 use setup::Setup;
 use std::cmp::Reverse;
 
@@ -160,13 +160,14 @@ impl Providers {
         &self,
         key: AccountKey,
         labels: &Labels,
+        rules: Rules,
         question: impl FnOnce(&ProviderAccountState) -> T,
     ) -> Option<T> {
         if let Some(account) = self.get(key) {
             return Some(question(account));
         }
         let setup = self.following.0.as_ref()?;
-        let new = ProviderAccountState::new(Time::ZERO, 0, setup.name_of(labels), setup);
+        let new = ProviderAccountState::new(Time::ZERO, 0, setup.name_of(labels), setup, rules);
         Some(question(&new))
     }
 
@@ -208,11 +209,12 @@ impl Providers {
         key: AccountKey,
         labels: &Labels,
         user: Option<u128>,
+        rules: Rules,
     ) -> Option<&mut ProviderAccountState> {
         let setup = self.following.0.as_ref()?;
         if self.get(key).is_none() && self.lacks_room(now, key, user).is_none() {
             let mut account =
-                ProviderAccountState::new(now, self.next_id, setup.name_of(labels), setup);
+                ProviderAccountState::new(now, self.next_id, setup.name_of(labels), setup, rules);
             account.sole_user = user;
             if self.len() >= PROVIDER_ACCOUNTS_MAX {
                 self.evict(now);
@@ -248,6 +250,7 @@ impl Providers {
     pub(crate) fn advance(
         &mut self,
         now: Time,
+        rules: Rules,
         waiting: impl Fn(AccountKey) -> u64,
     ) -> Vec<AccountKey> {
         let mut changed = Vec::new();
@@ -256,7 +259,7 @@ impl Providers {
             self.next_advance = now.after(PROVIDER_ADVANCE_EVERY);
             self.accounts.retain_mut(|account| {
                 let is_wanted = waiting(account.key) > 0;
-                if account.advance(now, is_wanted, setup) {
+                if account.advance(now, is_wanted, setup, rules) {
                     changed.push(account.key);
                 }
                 is_wanted || !account.is_forgettable(now)
@@ -285,7 +288,7 @@ impl Providers {
     ///
     /// If the new policy makes several models share their limits, their accounts are merged: the one that was used last
     /// stays, and gets the use of the others.
-    pub(crate) fn follow_policy(&mut self, now: Time) {
+    pub(crate) fn follow_policy(&mut self, now: Time, rules: Rules) {
         let Some(setup) = &self.following.0 else {
             let counted = self.accounts.iter().map(ProviderAccountState::counts_until);
             self.retired_until = counted.max().unwrap_or(Time::ZERO);
@@ -296,7 +299,7 @@ impl Providers {
         for mut account in old {
             account.name = setup.rename(account.name);
             account.key = setup.key(&account.name);
-            account.follow_policy(now, setup);
+            account.follow_policy(now, setup, rules);
             match self.accounts.iter_mut().find(|it| it.key == account.key) {
                 Some(kept) => kept.absorb(now, &account),
                 None => self.accounts.push(account),

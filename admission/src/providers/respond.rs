@@ -353,7 +353,9 @@ impl ProviderAccountState {
             has_headers: response.headers_after > 0 || !response.readings.is_empty(),
             readings,
             hold: hold_for(now, response, setup.hold_max),
-            blamed: self.blamed(response).filter(|_| is_unexplained),
+            blamed: is_unexplained
+                .then(|| self.blamed(now, response, rules))
+                .flatten(),
             is_fault: response.is_fault
                 && response.verdict != Verdict::Ok
                 && setup.is_upstream(self.name.provider.as_ref()),
@@ -361,17 +363,27 @@ impl ProviderAccountState {
     }
 
     /// The id of the account's limit that a 429 is blamed on: the one with the shortest period in the dimension that
-    /// the response names, or else in requests. `None` if there is no such limit.
-    fn blamed(&self, response: &Response) -> Option<u64> {
+    /// the response names, or else in requests, or in tokens if there were too few requests. `None` if there is no such limit.
+    fn blamed(&self, now: Time, response: &Response, rules: Rules) -> Option<u64> {
         let shortest = |dimension: &str| {
             let limits = self.limits.iter();
             let limits = limits.filter(|it| it.known.dimension.as_str() == dimension);
-            limits.min_by_key(|it| it.known.per).map(|it| it.id)
+            limits.min_by_key(|it| it.known.per)
         };
         let named = response.dimension.as_ref().map(DimensionName::as_str);
-        named
-            .and_then(shortest)
-            .or_else(|| shortest(DimensionName::REQUESTS))
+        let guessed = || {
+            let requests = shortest(DimensionName::REQUESTS)?;
+            // With a low start, the cap on tokens was found on the way up.
+            let tokens = shortest(DimensionName::TOKENS).filter(|it| {
+                let is_unknown = it.origin == Origin::Usual && it.reported.limit.is_none();
+                rules.starts_quickly()
+                    && is_unknown
+                    && requests.is_cleared(now)
+                    && it.is_suspect(now)
+            });
+            tokens.or(Some(requests))
+        };
+        named.and_then(shortest).or_else(guessed).map(|it| it.id)
     }
 
     /// Removes the low default cap on total tokens per minute once the provider has reported separate limits on input

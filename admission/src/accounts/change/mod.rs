@@ -129,7 +129,7 @@ impl Accounts {
         }
         self.setup.retire(now, old);
         self.derive(policy, dimensions);
-        self.providers.follow_policy(now);
+        self.providers.follow_policy(now, self.rules);
         self.queues.clear(policy, dimensions.width());
         self.begin_review(now, (former, policy));
     }

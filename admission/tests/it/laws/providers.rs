@@ -299,7 +299,7 @@ proptest! {
         let view = pair.leader.view(&make::target(TARGET), pair.leader.now()).unwrap();
         let limits = view.provider_accounts[0].limits.iter();
         let rates: Vec<_> = limits.map(|it| (it.name.as_str(), it.pace)).collect();
-        prop_assert_eq!(rates, [("provider:requests", 6_000), ("provider:tokens", 60_000)]);
+        prop_assert_eq!(rates, [("provider:requests", 6_000)]);
     }
 }
 
