@@ -242,7 +242,7 @@ ELSEWHERE = {
     "Segments of a path": (REQUEST_TESTS, "paths_batches_and_forms_are_bounded"),
     "Levels of a JSON body": (REQUEST_TESTS, "depth_keys_and_names_are_bounded"),
     "Keys at the top of a body, or in its settings": (REQUEST_TESTS, "depth_keys_and_names_are_bounded"),
-    "Requests in a batch that name their model": (REQUEST_TESTS, "paths_batches_and_forms_are_bounded"),
+    "Requests in a batch that name their model, and sealed ids": (REQUEST_TESTS, "paths_batches_and_forms_are_bounded"),
     "Parts of a form": (REQUEST_TESTS, "paths_batches_and_forms_are_bounded"),
     "A compressed body": (
         "node/gateway/src/request/tests/encodings.rs",
@@ -271,7 +271,7 @@ ELSEWHERE = {
         "only_so_many_kinds_of_calls_are_watched",
     ),
     "Upstreams that a routed call lists": (ROUTING_TESTS, "test_the_check_tells_of_more_upstreams_than_a_call_lists"),
-    "Sends of one call, over all its upstreams": (
+    "Sends of one call to one upstream": (
         "node/gateway/tests/test_waiting.py",
         "test_a_call_is_sent_three_times_at_most",
     ),

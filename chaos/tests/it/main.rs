@@ -13,6 +13,7 @@ mod deploy;
 mod directory;
 mod failover;
 mod full_disk;
+mod gateway;
 mod hostile;
 mod idle_connections;
 mod judge;
@@ -36,3 +37,11 @@ mod stop;
 mod throttled;
 mod top_ups;
 mod transfer;
+
+/// The seeds that an environment variable names, as in `100..600`, or else the usual ones.
+fn seeds(variable: &str, usual: std::ops::Range<u64>) -> std::ops::Range<u64> {
+    std::env::var(variable).map_or(usual, |text| {
+        let (first, end) = text.split_once("..").expect("seeds are like 100..600");
+        first.parse().unwrap()..end.parse().unwrap()
+    })
+}

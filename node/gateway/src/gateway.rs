@@ -6,7 +6,9 @@ use crate::limits::{
 };
 use crate::server::{self, Certificate, Lag, Listeners};
 use crate::shared::{Shared, Stages, Worker};
+use crate::upstream::{Dial, Stream};
 use futures::future::BoxFuture;
+use futures::stream::BoxStream;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -49,6 +51,16 @@ pub enum StartError {
     /// The system has refused a thread or its runtime.
     #[error("the gateway cannot start its threads: {0}")]
     System(#[from] io::Error),
+}
+
+/// What a simulation gives a gateway in place of the machine's network.
+pub struct Network {
+    /// The connections of callers.
+    pub callers: BoxStream<'static, io::Result<Box<dyn Stream>>>,
+    /// Connects to upstreams.
+    pub dial: Dial,
+    /// Its client of the cluster, in place of the one that the file describes.
+    pub client: Client,
 }
 
 /// A running gateway. Dropping it stops it, without waiting for that.
@@ -97,32 +109,69 @@ impl Gateway {
         };
         let shared = Arc::new(Shared::new(config.clone(), client, connections_max, stages));
         let lag = shared.client_lag.clone();
-        let first = Arc::new(Worker::new(shared.clone(), runtime, lag));
+        let first = Arc::new(Worker::new(shared.clone(), runtime, lag, None));
         let mut workers = vec![first.clone()];
         for number in 1..threads {
             let runtime = start_thread(number, shared.stages.stopped.clone()).await?;
-            let worker = Worker::new(shared.clone(), runtime, Arc::new(Lag::new()));
+            let worker = Worker::new(shared.clone(), runtime, Arc::new(Lag::new()), None);
             workers.push(Arc::new(worker));
         }
         for worker in &workers {
             worker.runtime.spawn(worker.lag.clone().sample());
         }
-        let listeners = Listeners {
+        let listeners = Listeners::Tcp {
             callers,
             admin,
-            certificate,
+            certificate: certificate.map(Arc::new),
         };
         let workers = workers.split_off(usize::from(has_own_thread));
         (first.runtime).spawn(server::run(first.clone(), workers, listeners));
         stop_on_failure.disarm();
-        Ok(Gateway {
+        Ok(Gateway::new(shared, addr, admin_addr))
+    }
+
+    /// Serves on the caller's runtime, over this network, and does not read the files of keys again.
+    pub fn hosted(config: Config, network: Network) -> Gateway {
+        let (
+            config,
+            Network {
+                callers,
+                dial,
+                client,
+            },
+        ) = (Arc::new(config), network);
+        let connections_max = config.bounds.connections_max;
+        let shared = Arc::new(Shared::new(
+            config.clone(),
+            client,
+            connections_max,
+            Stages::new(),
+        ));
+        let lag = shared.client_lag.clone();
+        let worker = Arc::new(Worker::new(
+            shared.clone(),
+            Handle::current(),
+            lag,
+            Some(dial),
+        ));
+        tokio::spawn(worker.lag.clone().sample());
+        tokio::spawn(server::run(
+            worker.clone(),
+            vec![worker],
+            Listeners::Hosted(callers),
+        ));
+        Gateway::new(shared, config.listen, None)
+    }
+
+    fn new(shared: Arc<Shared>, addr: SocketAddr, admin_addr: Option<SocketAddr>) -> Gateway {
+        Gateway {
+            first_config: shared.config(),
             shared,
-            first_config: config,
             addr,
             admin_addr,
             skips_drain_after: AtomicBool::new(false),
             skips_deliveries: AtomicBool::new(false),
-        })
+        }
     }
 
     /// Where callers reach the gateway.

@@ -8,7 +8,8 @@
 //! 1. The `server` accepts a connection and gives it to one of its threads, on which all its calls then run. It answers probes
 //!    itself, and tells when a thread has fallen so far behind that new calls must be shed.
 //! 2. [`request`] finds the route in the [`config`], and `keys` says whose key the caller has shown. Only then does the `call`
-//!    take room for its body and read it. [`request`] checks the body, and finds the upstreams that may serve it.
+//!    take room for its body and read it. [`request`] checks the body by the API's `description`, takes the `seal` off each
+//!    id of the tenant, and finds the upstreams that may serve it.
 //! 3. The `call` waits in the cluster's queue. With its grant it is sent to the `upstream`, which the grant names if the policy
 //!    has upstreams. If that fails it or refuses it for now, it waits again, for another if it has one. Until here the caller has
 //!    been sent nothing, so any failure can still be a [`refusal`] with its own status.
@@ -24,6 +25,7 @@
 mod answer;
 mod call;
 pub mod config;
+mod description;
 mod gateway;
 mod keys;
 pub mod limits;
@@ -34,11 +36,13 @@ mod relay;
 // Public only for the fuzzer.
 #[doc(hidden)]
 pub mod request;
+mod seal;
 mod server;
 mod shared;
 mod telemetry;
 mod upstream;
 
 pub use config::Config;
-pub use gateway::{Gateway, StartError};
+pub use gateway::{Gateway, Network, StartError};
 pub use telemetry::{link_spans, set_build};
+pub use upstream::{Dial, Stream};

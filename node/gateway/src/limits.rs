@@ -8,6 +8,10 @@ pub const HEAD_BYTES_MAX: usize = 64 * 1024;
 pub const HEADERS_MAX: usize = 100;
 /// How long an idle connection stays open. A load balancer has to be the side that closes it, and Google's waits for 600 s.
 pub const IDLE_MAX: Duration = Duration::from_secs(620);
+/// Calls at a time on one connection of HTTP/2, the least that RFC 9113 recommends. Each counts as a connection.
+pub const STREAMS_MAX: u32 = 100;
+/// The bytes of requests that one connection of HTTP/2 may send unread, which allows 80 Mbit/s across 100 ms.
+pub const HTTP2_WINDOW_BYTES: u32 = 1 << 20;
 /// How long the rest of a refused body is thrown away. Closing earlier would reset the connection, and with it the refusal.
 pub const LINGER_MAX: Duration = Duration::from_secs(30);
 /// The silence that ends this sooner. It is also the time for a connection's last bytes to be written.
@@ -65,9 +69,13 @@ pub const JUDGE_AGAIN_AFTER: Duration = Duration::from_millis(100);
 
 /// The least time that a call has for its admission, even if its caller wants no wait: enough for one ask of a distant leader.
 pub const ASK_WITHIN_MIN: Duration = Duration::from_millis(250);
-/// Sends of one call, apart from a first try at an upstream that it does not reach or that cannot serve it. By then the
-/// cluster has adapted, and SDKs try three times on top of that.
+/// Tries of one call at one upstream. By then the cluster has adapted, and SDKs try three times on top of that.
 pub const SENDS_MAX: u32 = 3;
+/// The twins that have to refuse a request before the others are spared it. One alone may be broken.
+pub const TWIN_REFUSALS_MAX: usize = 2;
+/// The longest that a call waits for the upstream of its conversation alone, and no longer than half of its time. Another may
+/// refuse its signed reasoning, and lacks its cached prompt.
+pub const PREFERRED_WAIT_MAX: Duration = Duration::from_secs(10);
 /// The pause after a provider's first refusal if it names no wait. It doubles with each.
 pub const REFUSED_PAUSE_FIRST: Duration = Duration::from_millis(500);
 /// How often a target's priorities, dimensions and upstreams are read anew. With the read itself, a change of them takes five seconds.
@@ -86,7 +94,11 @@ pub const ERROR_BYTES_MAX: usize = 1 << 20;
 pub const ERROR_WITHIN: Duration = Duration::from_secs(10);
 /// How long the head of a stream is held back to see whether an error comes before any output. Load balancers bear 60 s of silence.
 pub const FIRST_EVENT_WITHIN: Duration = Duration::from_secs(10);
-/// The bytes of an answer that are held back for that. A stream of `responses` first repeats its instructions and tools twice.
+/// An `upstream_silence` up to this also bounds the time until a stream's first output. A load balancer would not wait longer.
+pub const SILENCE_BEFORE_OUTPUT_MAX: Duration = Duration::from_secs(50);
+/// A stream that was silent for a whole such interval gets a comment. Proxies commonly end one after 30 or 60 s.
+pub const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(10);
+/// The bytes of an answer that are held back until its first output. A stream of `responses` first repeats its instructions and tools twice.
 pub const FIRST_EVENT_BYTES_MAX: usize = 256 << 10;
 /// The bytes of an answer that are kept to tell whether it is empty. One without output and usage has a few hundred.
 pub const VOID_ANSWER_BYTES_MAX: usize = 1 << 10;
@@ -138,7 +150,7 @@ pub const JSON_KEYS_MAX: usize = 256;
 pub const JSON_KEY_BYTES_MAX: usize = 256;
 /// The bytes of a string in a body that is decoded as a name or a URL. Signed URLs have a few thousand.
 pub const JSON_NAME_BYTES_MAX: usize = 8 * 1024;
-/// How often a body may name its model, since each place is kept. Anthropic's batches have at most so many requests.
+/// How often a body may name its model, and how many sealed ids it may have, since each place is kept. Anthropic's batches have at most so many requests.
 pub const MODEL_MENTIONS_MAX: usize = 100_000;
 /// The memory that each such place counts for: its entry, and two edits with the longest name.
 pub const MENTION_BYTES: usize = 384;
@@ -171,6 +183,14 @@ pub const SECRET_BYTES_MIN: usize = 4;
 pub const SECRET_IN_SUCCESS_BYTES_MIN: usize = 12;
 /// The bytes of the shortest id of an account that is hidden in an error. Shorter words with a digit are amounts and versions.
 pub const ACCOUNT_ID_BYTES_MIN: usize = 8;
+/// The characters of a secret for seals, at least: 128 bits in hexadecimal.
+pub const SEAL_SECRET_BYTES_MIN: usize = 32;
+/// The secrets that are accepted at a time. A rotation needs two, and an id with a wrong seal costs one HMAC for each.
+pub const SEAL_SECRETS_MAX: usize = 4;
+/// The bytes of an id that gets a seal. The longest, Google's, have about 150.
+pub const SEALED_ID_BYTES_MAX: usize = 1_024;
+/// The bytes of the keys that lead to such an id, and so also its depth. The longest built-in place has 48.
+pub const SEALED_PLACE_BYTES_MAX: usize = 128;
 
 // The file, and the defaults of its keys.
 
@@ -232,6 +252,14 @@ pub const UPSTREAM_KEEPALIVE: Duration = Duration::from_secs(30);
 pub const UPSTREAM_KEEPALIVE_PROBES: u32 = 3;
 /// Keys of one upstream that are kept out of answers, with the present one. A call outlasts few rotations.
 pub const KEYS_REMEMBERED: usize = 4;
+/// How often `key_command` runs if its output does not say when the key expires. Clouds' tools give a token that lasts minutes more.
+pub const KEY_COMMAND_EVERY: Duration = Duration::from_secs(60);
+/// The longest time between two runs, so that a revoked key is replaced.
+pub const KEY_COMMAND_EVERY_MAX: Duration = Duration::from_secs(900);
+/// The time that it has. Clouds' tools take a few seconds.
+pub const KEY_COMMAND_WITHIN: Duration = Duration::from_secs(30);
+/// The pause after it has failed, which leaves many tries within the rest of a key's life.
+pub const KEY_COMMAND_RETRY_AFTER: Duration = Duration::from_secs(5);
 /// Bytes of a body that are hashed for a signature on the thread that serves, which takes under a millisecond.
 pub const SIGNED_IN_PLACE_BYTES_MAX: usize = 256 << 10;
 
@@ -258,6 +286,9 @@ pub const HANG_KINDS_MAX: usize = 4_096;
 
 /// The bytes at the start of a stream that tell its format, after a byte order mark and some blank lines.
 pub const STREAM_FORMAT_BYTES: usize = 16;
+
+/// The bytes at the end of a stream in which its usage is looked for. That event has about half as many.
+pub const FINAL_USAGE_BYTES_MAX: usize = 1024;
 
 /// The bytes at the start of Gemini's stream in which a blocked prompt is looked for. Its only event has under half as many.
 pub const BLOCKED_PROMPT_BYTES: usize = 4096;

@@ -6,7 +6,7 @@ use crate::keys::Keys;
 use crate::limits::{CONNECTIONS_PER_LEFT_CALL, SHED_CONNECTIONS_MIN};
 use crate::server::Lag;
 use crate::telemetry::{Metrics, Warnings};
-use crate::upstream::{Evidence, Hangs, Owners, Pool};
+use crate::upstream::{Dial, Evidence, Hangs, Owners, Pool};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::runtime::Handle;
@@ -134,16 +134,17 @@ pub(crate) struct Worker {
 }
 
 impl Worker {
-    pub(crate) fn new(shared: Arc<Shared>, runtime: Handle, lag: Arc<Lag>) -> Worker {
-        let pool = {
-            let _entered = runtime.enter();
-            Pool::new()
-        };
+    pub(crate) fn new(
+        shared: Arc<Shared>,
+        runtime: Handle,
+        lag: Arc<Lag>,
+        network: Option<Dial>,
+    ) -> Worker {
         Worker {
             closing: shared.stages.closing.child_token(),
             shared,
             runtime,
-            pool,
+            pool: Pool::over(network),
             lag,
             connections: AtomicUsize::new(0),
         }

@@ -75,10 +75,8 @@ def test_a_key_has_only_its_models_and_targets(rig: Rig) -> None:
         assert "dear" in refused(rig.send_plain(ask(api, "dear").plus(key)), 403, api)
     refused(rig.send_plain(ask(model="chat-2").plus(key)), 403)
     refused(rig.send_plain(ask().at("/plain-budget/v1/chat/completions").plus(key)), 403)
-    listed = {it["id"] for it in rig.send_plain(get("/openai/v1/models").plus(key)).json()["data"]}
-    assert "chat" in listed
-    assert listed <= {"chat", "own-*"}
     assert rig.mock.received == []
+    assert [it["id"] for it in rig.send_plain(get("/openai/v1/models").plus(key)).json()["data"]] == ["chat"]
     assert {rig.send_plain(ask(model=it).plus(key)).status for it in ("chat", "own-1")} == {200}
     rig.expect_exact_bill()
 
@@ -87,7 +85,7 @@ def test_the_upstream_lists_the_models_unless_the_key_or_the_route_narrows_them(
     assert rig.served(get("/openai/v1/models")).json() == {"path": "/openai/v1/models"}
     assert "chat" in {it["id"] for it in rig.served(get("/renamed/v1/models")).json()["data"]}
     key = bearer(rig.weir.key(unique("key"), "--models", "own-*"))
-    listed = rig.send_plain(get("/openai/v1/models").plus(key)).json()
+    listed = rig.send_plain(get("/renamed/v1/models").plus(key)).json()
     assert listed["data"] == []
     assert "`models`" in listed["warning"]
     assert len(rig.mock.received) == 1

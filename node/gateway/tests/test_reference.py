@@ -59,6 +59,6 @@ def test_each_path_reaches_the_upstream(rig: Rig, api: str) -> None:
     paths = [it for it in re.findall("`([^`]+)`", cell) if "MODEL" not in it and not it.endswith("/")]
     assert paths
     for path in paths:
-        before = len(rig.mock.received)
-        answer = rig.send(ask(api).at(BEFORE[api] + path))
-        assert [it.target for it in rig.mock.received[before:]] == [BEFORE[api] + path], answer
+        before, target = len(rig.mock.received), (BEFORE[api] + path).replace("models/chat:interactions", path)
+        answer = rig.send(ask(api).at(target).with_body(ask().body))
+        assert [it.target for it in rig.mock.received[before:]] == [target], answer

@@ -10,7 +10,7 @@ import pytest
 
 from answers import EVENTS, JSON, Reply, dumps, event
 from caller import BROKEN, PATIENCE_S, Request, ask, get, refused
-from rig import Cluster, Gateway, Rig, Table, gateway, target, unique
+from rig import Cluster, Gateway, Rig, Table, gateway, target, unique, write_secret
 from servers import WEIR, eventually, free_port
 from upstream import Mock
 
@@ -141,12 +141,15 @@ def test_a_call_is_not_repeated_once_its_caller_has_seen_a_byte(rig: Rig) -> Non
     assert visited(rig) == ["main"]
 
 
-def test_a_call_is_not_repeated_after_a_timeout(rig: Rig) -> None:
-    own = gateway(rig.directory / "hasty", rig.weir, tables(rig.mock) | {"limits": {"upstream_silence": "300ms"}})
-    rig.gateway = rig.stack.enter_context(own.running())
-    caller, _ = rig.hold(call("pair"))
-    refused(caller.answer(), 504)
-    assert visited(rig) == ["main"]
+@pytest.mark.parametrize(("kind", "steps"), [("openai", 0), ("openai stream", 0), ("openai stream", 2)])
+@pytest.mark.parametrize("setting", ["upstream_silence", "first_output_timeout"])
+def test_a_call_without_output_goes_to_another_after_a_timeout(rig: Rig, setting: str, kind: str, steps: int) -> None:
+    config = tables(rig.mock)
+    (config.setdefault("limits", {}) if setting == "upstream_silence" else config["upstream"][0])[setting] = "2s"
+    rig.gateway = rig.stack.enter_context(gateway(rig.directory / "hasty", rig.weir, config).running())
+    caller, _ = rig.hold(call("pair", kind), after_steps=steps)
+    assert (caller.answer().status, visited(rig)) == (200, ["main", "spare"])
+    rig.weir.expect_bill(rig.mock.exchange(1).reply.pico_usd, "routed", tenant=rig.tenant)
     # This gateway is killed at the test's end, and a release that it has not sent would leave a grant behind.
     eventually(lambda: rig.weir.grants("routed") == 0, "the call is released", PATIENCE_S, every=0.005)
 
@@ -248,13 +251,13 @@ def test_the_check_tells_of_more_upstreams_than_a_call_lists(rig: Rig, tmp_path:
     assert (checked.returncode, "the first 16 upstreams" in checked.stdout) == (int(is_over), is_over), checked
 
 
-def test_signed_reasoning_stays_at_the_upstream_of_its_first_turn(rig: Rig) -> None:
+def test_signed_reasoning_prefers_the_upstream_of_its_first_turn(rig: Rig) -> None:
     model = unique("own")
     rig.mock.script(error(500))
     assert upstream_of(rig, call("pair", model=model)) == "spare"
     rig.mock.script(error(500))
-    assert rig.send(signed(model)).status == 500
-    assert visited(rig) == ["main", "spare", "spare"]
+    assert upstream_of(rig, signed(model)) == "main"
+    assert visited(rig) == ["main", "spare", "spare", "main"]
 
 
 def test_signed_reasoning_of_an_unknown_conversation_finds_its_upstream(rig: Rig) -> None:
@@ -389,6 +392,20 @@ def test_a_call_with_state_stays_at_its_tenants_upstream_even_if_that_fails(rig:
     rig.mock.script(error(500))
     assert rig.send(call("twins", "responses", model, "Something else")).status == 500
     assert visited(rig) == [own, own]
+
+
+def test_a_sealed_id_leads_to_its_upstream_and_calls_without_one_go_to_all(rig: Rig) -> None:
+    own = gateway(rig.directory / "sealing", rig.weir, tables(rig.mock))
+    write_secret(own.directory / "seal.key", "0123456789abcdef" * 2)
+    rig.gateway, rig.tenant = rig.stack.enter_context(own.running()), "t-storer"
+    answers = [rig.served(call("twins", "responses", "chat", str(it))) for it in range(12)]
+    ids = {it.headers["x-weir-upstream"]: it.json()["id"] for it in answers}
+    assert set(ids) == {"main", "twin"}
+    for name, sealed in ids.items():
+        assert upstream_of(rig, ask("responses", previous_response_id=sealed).at("/twins/v1/responses")) == name
+    both = ask("responses", previous_response_id=ids["main"], conversation=ids["twin"]).at("/twins/v1/responses")
+    assert "pin_responses" in refused(rig.send(both), 400)
+    eventually(lambda: rig.weir.grants("routed") == 0, "the calls are released", PATIENCE_S, every=0.005)
 
 
 def test_a_file_and_a_policy_that_disagree_draw_the_remedy(rig: Rig) -> None:

@@ -63,6 +63,8 @@ class Mock:
         self.arrivals_s: list[float] = []
         # In 10^-12 USD. As at a provider, a call is billed in full even if nobody reads its answer.
         self.invoice = 0
+        # The answer to a method, a target and a body, unless a script has one.
+        self.answer: Callable[[str, str, bytes], Reply] = lambda _, target, body: answer(target, body)
         self._script: deque[tuple[Reply | None, float]] = deque()
 
     def reset(self) -> None:
@@ -92,7 +94,7 @@ class Mock:
         if target == "/invoice":
             reply = Reply([dumps({"pico_usd": self.invoice, "arrivals_s": self.arrivals_s})])
             return Exchange(method, target, fields, body, reply, steps, connection)
-        exchange = Exchange(method, target, fields, body, reply or answer(target, body), steps, connection)
+        exchange = Exchange(method, target, fields, body, reply or self.answer(method, target, body), steps, connection)
         self.invoice += exchange.reply.pico_usd
         self.arrivals_s.append(exchange.arrived_s)
         if self.keeps_requests:

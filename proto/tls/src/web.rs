@@ -4,7 +4,10 @@ use crate::FileError;
 use crate::files::item::{Kind, Wanted};
 use crate::files::source::File;
 use crate::verify::authorities::CRYPTO;
+use crate::verify::verifier::IsWebServer;
+use rustls::client::WebPkiServerVerifier;
 use rustls::{ClientConfig, RootCertStore};
+use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio_rustls::TlsConnector;
@@ -26,7 +29,7 @@ pub fn system_authorities() -> Option<PathBuf> {
     (named.map(PathBuf::from)).or_else(|| usual.find(|it| it.is_file()))
 }
 
-/// A client of HTTP/1.1 servers that trusts the authorities in a file, and a warning for each part of the file that it ignores.
+/// A client of HTTP/1.1 servers that trusts the certificates in a file, and a warning for each part of the file that it ignores.
 /// `option` names the file's setting in messages. It blocks while it reads.
 ///
 /// # Errors
@@ -48,10 +51,17 @@ pub fn web_connector(
     if roots.is_empty() {
         return Err(file.error("a file of well-formed certificates"));
     }
+    let unusable = |error: &dyn Display| file.error("usable for TLS").because(error);
+    let chains = WebPkiServerVerifier::builder_with_provider(roots.into(), CRYPTO.clone());
+    let verifier = IsWebServer {
+        named: Vec::from_iter(items.certificates.iter().map(|it| it.der.clone())),
+        chains: chains.build().map_err(|it| unusable(&it))?,
+    };
     let mut config = ClientConfig::builder_with_provider(CRYPTO.clone())
         .with_safe_default_protocol_versions()
-        .map_err(|error| file.error("usable for TLS").because(error))?
-        .with_root_certificates(roots)
+        .map_err(|it| unusable(&it))?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(verifier))
         .with_no_client_auth();
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     Ok((Arc::new(config).into(), warnings))

@@ -64,7 +64,8 @@ impl WebServer {
             .map_err(|error| cert.error("usable for TLS").because(error))?
             .with_no_client_auth()
             .with_cert_resolver(Arc::new(SingleCertAndKey::from(certified)));
-        config.alpn_protocols = vec![b"http/1.1".to_vec(), b"http/1.0".to_vec()];
+        // The server's order decides. With a connection for each call, a load balancer and the threads share calls evenly.
+        config.alpn_protocols = Vec::from(["http/1.1", "h2", "http/1.0"].map(Vec::from));
         Ok(WebServer {
             paths,
             files,

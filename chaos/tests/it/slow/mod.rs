@@ -10,7 +10,6 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use std::collections::BTreeMap;
-use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use turmoil::Sim;
@@ -427,13 +426,6 @@ fn play(case: Case) -> Result<(), String> {
     (is_balanced.then_some(())).ok_or("the quick cluster does not balance its leaders".to_owned())
 }
 
-fn seeds(usual: Range<u64>) -> Range<u64> {
-    std::env::var("SLOW_SEEDS").map_or(usual, |text| {
-        let (first, end) = text.split_once("..").expect("SLOW_SEEDS is like 100..600");
-        first.parse().unwrap()..end.parse().unwrap()
-    })
-}
-
 fn check(cases: impl Iterator<Item = Case>) {
     let breaches = cases.filter_map(|case| Some(format!("{}: {case:?}", play(case).err()?)));
     let breaches = Vec::from_iter(breaches);
@@ -442,7 +434,7 @@ fn check(cases: impl Iterator<Item = Case>) {
 
 #[test]
 fn a_slow_majority_elects_a_leader_and_is_no_outage() {
-    check(seeds(0..24).map(Case::draw));
+    check(crate::seeds("SLOW_SEEDS", 0..24).map(Case::draw));
 }
 
 #[test]
@@ -452,7 +444,12 @@ fn so_it_is_with_the_most_shards() {
         shards: 256,
         ..case
     };
-    check(seeds(0..4).take(4).map(Case::draw).map(with_most));
+    check(
+        crate::seeds("SLOW_SEEDS", 0..4)
+            .take(4)
+            .map(Case::draw)
+            .map(with_most),
+    );
 }
 
 #[test]

@@ -9,7 +9,7 @@ mod tests;
 
 pub(crate) use account::{account_ids, without_account};
 pub(crate) use secret_hider::SecretHider;
-pub(crate) use usage_hider::UsageHider;
+pub(crate) use usage_hider::{UsageHider, is_usage};
 
 use crate::limits::SECRET_BYTES_MIN;
 use crate::request::remove_hop_by_hop;

@@ -100,7 +100,7 @@ impl UsageHider {
 }
 
 /// True for an event that has a usage, and neither a choice nor an error.
-fn is_usage(event: &[u8]) -> bool {
+pub(crate) fn is_usage(event: &[u8]) -> bool {
     #[derive(Deserialize)]
     struct Data {
         choices: Option<Vec<IgnoredAny>>,

@@ -123,6 +123,12 @@ pub(super) fn wording(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> O
     (!is_about_request).then(|| words.collect())
 }
 
+/// True for an error about the wish for a stream's usage.
+pub(super) fn names_stream_options(status: StatusCode, body: &[u8]) -> bool {
+    let has = |name: &str| memchr::memmem::find(body, name.as_bytes()).is_some();
+    matches!(status.as_u16(), 400 | 422) && (has("stream_options") || has("include_usage"))
+}
+
 fn complaint_of(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Complaint {
     let kind = headers.get(ERROR_TYPE_HEADER);
     let kind = kind.and_then(|it| it.to_str().ok());

@@ -86,6 +86,7 @@ impl Exchange<'_> {
                 tenant: &tenant,
                 priority: outline.priority(&priority),
                 policy: &outline.upstreams,
+                is_priced: outline.is_priced(),
             };
             let permits = |it: &str| key.permits_model(it);
             let prepared =

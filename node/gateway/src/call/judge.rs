@@ -1,23 +1,20 @@
-//! Decides what follows from a try's error: where the call may still go, and whether the error counts against its upstream.
+//! Reads a try's error: what it means for the failover, and whether it counts against its upstream.
 
+use super::failover::{End, Outcome, UpstreamError};
 use super::fault::{self, Fault};
 use super::send::Try;
-use super::tries::Retry;
 use crate::config::Api;
-use crate::limits::REFUSED_PAUSE_FIRST;
 use crate::relay::EarlyError;
 use crate::telemetry::Failure;
 use crate::upstream::Symptom;
 use http::{HeaderMap, StatusCode};
-use std::time::Duration;
 use weir_client::ResponseReceipt;
 use weir_client::provider::Verdict;
 use weir_client::provider::watched::Running;
-use weir_proto::response::is_proxy_timeout;
 
 impl Try<'_> {
     /// Releases a try whose success has an error in place of any output. That is judged as if it had come with its own status.
-    pub(super) async fn failed_early(&self, error: EarlyError) -> (Retry, Option<Symptom>) {
+    pub(super) async fn failed_early(&self, error: EarlyError) -> (Outcome, Option<Symptom>) {
         let (status, headers) = (fault::status_within(&error.body), HeaderMap::new());
         let fault = self.fault_of(status, &headers, &error.body);
         let symptom = self.symptom_of(status, &headers, &error.body);
@@ -35,14 +32,18 @@ impl Try<'_> {
             (self.worker.shared.metrics)
                 .count_failure(&self.prepared.upstream.name, Failure::Error);
         }
-        let mut retry = self.retry_after(status, receipt, fault);
-        if matches!(retry, Retry::Never) && !is_proxy_timeout(status.as_u16()) {
-            retry = Retry::Elsewhere;
-        }
+        let error = UpstreamError {
+            is_within_success: true,
+            refuses_key: false,
+            ..self.error_of((status, &headers, &error.body), receipt, fault)
+        };
         // The cluster makes calls wait after the other verdicts, and counts no error within a success by itself.
         let counts =
             receipt.is_some_and(|it| matches!(it.verdict, Verdict::Failed | Verdict::Overloaded));
-        (retry, symptom.filter(|_| counts))
+        (
+            End::Error(error).outcome(self.prospects),
+            symptom.filter(|_| counts),
+        )
     }
 
     /// What is wrong with the upstream of a routed call, by an error that would otherwise be the caller's.
@@ -52,7 +53,7 @@ impl Try<'_> {
         headers: &HeaderMap,
         error: &[u8],
     ) -> Option<Fault> {
-        if !self.prepared.is_routed() || self.api == Api::Http {
+        if !self.prepared.is_routed() || self.route.api == Api::Http {
             return None;
         }
         let (upstream, model) = (&self.prepared.upstream, self.prepared.model.as_deref());
@@ -92,7 +93,11 @@ impl Try<'_> {
         let (prepared, model) = (self.prepared, self.prepared.model.as_deref()?);
         // Many servers cannot count tokens.
         let is_count = prepared.path().to_ascii_lowercase().ends_with("tokens");
-        if prepared.upstreams().len() < 2 || prepared.has_state() || is_count {
+        if prepared.upstreams().len() < 2
+            || prepared.has_state()
+            || is_count
+            || self.is_objection(status, error)
+        {
             return None;
         }
         let place = (&prepared.upstream.name, model, prepared.path());
@@ -113,47 +118,43 @@ impl Try<'_> {
         }
     }
 
-    pub(super) fn retry_after(
-        &self,
-        status: StatusCode,
-        receipt: Option<ResponseReceipt>,
-        fault: Option<Fault>,
-    ) -> Retry {
-        match (self.after_error(status, receipt), fault) {
-            (Retry::Never, Some(Fault::Closed | Fault::Unfit)) => Retry::Unfit,
-            (Retry::Never, Some(Fault::UnknownState)) => Retry::Disowned,
-            (Retry::Never, Some(Fault::Doubtful)) => Retry::Doubtful,
-            (Retry::Never, Some(Fault::Filtered)) => Retry::Filtered,
-            (retry, _) => retry,
-        }
+    /// True if the error is about the field that the gateway has added.
+    fn is_objection(&self, status: StatusCode, error: &[u8]) -> bool {
+        self.prepared.hides_usage && fault::names_stream_options(status, error)
     }
 
-    /// Whether a further try may help after an error. `receipt` is `None` if no profile has read that.
-    fn after_error(&self, status: StatusCode, receipt: Option<ResponseReceipt>) -> Retry {
-        if is_proxy_timeout(status.as_u16()) {
-            return Retry::Never;
-        }
+    /// What the failover has to know of an error. `receipt` is `None` if no profile has read it.
+    pub(super) fn error_of(
+        &self,
+        (status, headers, error): (StatusCode, &HeaderMap, &[u8]),
+        receipt: Option<ResponseReceipt>,
+        fault: Option<Fault>,
+    ) -> UpstreamError {
+        let (warnings, upstream) = (&self.worker.shared.warnings, &self.prepared.upstream.name);
         let is_exhausted = receipt.is_some_and(|it| it.verdict == Verdict::Exhausted);
-        if is_exhausted && let Some(missed) = self.worker.shared.warnings.due("exhausted") {
-            let upstream = &self.prepared.upstream.name;
+        if is_exhausted && let Some(missed) = warnings.due("exhausted") {
             tracing::warn!(
                 upstream,
                 missed,
                 "an upstream says that its bill is unpaid or its quota is used up; `weir ctl target` shows whether calls are held"
             );
         }
-        let passing =
-            receipt.filter(|it| matches!(it.verdict, Verdict::Throttled | Verdict::Overloaded));
-        let is_upstreams_own = is_exhausted
-            || status == StatusCode::TOO_MANY_REQUESTS
-            || ((status.is_server_error() || status == StatusCode::REQUEST_TIMEOUT)
-                && self.may_repeat());
-        // The cluster holds others back only once several calls agree, but this one has heard the provider itself.
-        match passing.map(|it| it.retry_in) {
-            Some(Duration::ZERO) => Retry::After(self.doubled(REFUSED_PAUSE_FIRST)),
-            Some(asked) => Retry::After(asked),
-            None if is_upstreams_own => Retry::Elsewhere,
-            None => Retry::Never,
+        let objects = self.is_objection(status, error);
+        if objects && let Some(missed) = warnings.due("stream_options") {
+            tracing::warn!(
+                upstream,
+                missed,
+                "an upstream refuses stream_options, so a stream is sent again without it, and may be billed at an estimate; \
+                 drop = [\"stream_options\"] spares the first try"
+            );
+        }
+        UpstreamError {
+            status,
+            verdict: receipt.map(|it| (it.verdict, it.retry_in)),
+            fault,
+            is_within_success: false,
+            refuses_key: fault::refuses_key(status, headers, error),
+            objects,
         }
     }
 }

@@ -1,10 +1,12 @@
 //! One call, from its head to the head of its answer.
 //!
 //! The steps come in the order of their costs, so that a stranger can cause only the cheapest: the route, shedding, the key,
-//! `room` for the `body`, and the `inspection` of that. The call then waits in the `queue`, and `send` makes one try of it. Its
-//! `tries` so far decide where the next may go. `judge` sends it to another upstream if an error may be the `fault` of this one.
+//! `room` for the `body`, and the `inspection` of that. On its `course`, the call then waits in the `queue`, and `send` makes one try
+//! of it. `judge` reads from an error whether that is the `fault` of its upstream, and `failover` decides where the call goes next.
 
 mod body;
+mod course;
+mod failover;
 mod fault;
 mod inspection;
 mod judge;
@@ -12,25 +14,22 @@ mod outline;
 mod queue;
 mod room;
 mod send;
-mod tries;
 
 pub(crate) use self::outline::{Outline, Outlines};
 pub(crate) use self::room::Room;
 
 use self::body::RequestBody;
-use self::queue::{Admission, with_pin};
-use self::room::{Held, Place};
-use self::tries::{Retry, Tries};
-use crate::config::{Config, Route, Upstream};
+use self::queue::Admission;
+use self::room::Held;
+use crate::config::{Config, Route};
 use crate::keys::{Digest, Key};
 use crate::limits::{BUSY_RETRY_AFTER, MODEL_LIST_BYTES_MAX};
 use crate::refusal::{Cause, Refusal, header_text};
 use crate::relay::{Content, Reply};
-use crate::request::{self, Endpoint, Prepared};
+use crate::request::{self, Endpoint};
 use crate::server::OpenRequest;
 use crate::shared::Worker;
 use crate::telemetry::Record;
-use crate::upstream::{Awaited, Symptom};
 use http::header::ORIGIN;
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Request, Response, Uri, Version};
@@ -125,9 +124,9 @@ impl<'a> Exchange<'a> {
             let listed = request::models_response(self.route, &endpoint, &key.models)?;
             return Ok(listed.map(Content::Whole));
         }
-        let adds_names = was_own_list
-            && self.route.models().next().is_some()
-            && !request::is_later_page(&parts.uri);
+        let changes_list = was_own_list
+            && (self.route.models().next().is_some() || !request::permits(&key.models, "*"));
+        let lister = changes_list.then(|| (key.clone(), !request::is_later_page(&parts.uri)));
         let most = Held::most(bounds, shared.connections_max);
         let mut place =
             (shared.room).enter(identity.tenant.clone(), body.claimed(bounds)?, most)?;
@@ -156,10 +155,12 @@ impl<'a> Exchange<'a> {
             judged_at,
         };
         let answer = self.wait_and_send(admission, place).await;
-        if adds_names {
-            return Box::pin(with_named_models(self.worker, self.route, answer)).await;
+        match lister {
+            Some(lister) => {
+                Box::pin(with_own_models(self.worker, self.route, lister, answer)).await
+            }
+            None => answer,
         }
-        answer
     }
 
     fn shed(&self) -> Refusal {
@@ -190,103 +191,30 @@ impl<'a> Exchange<'a> {
         self.open.note_valid_key();
         Ok(key)
     }
-
-    /// Makes the call's tries. Its body is needed no longer than that.
-    async fn wait_and_send(&mut self, mut admission: Admission<'_>, mut place: Place) -> Answer {
-        let (mut guard, mut tries) = admission.first(self.record).await?;
-        // The most telling failure of an upstream that could have served the call.
-        let mut earlier: Option<(Arc<Upstream>, Answer, Retry)> = None;
-        let mut symptoms: Vec<(Arc<Upstream>, Symptom)> = Vec::new();
-        let mut was_late = false;
-        loop {
-            let upstream = admission.prepared.upstream.clone();
-            place.set_waiting(false);
-            self.record.tries += 1;
-            self.record.is_ungated = guard.is_ungated();
-            self.record.upstream = Some(upstream.clone());
-            let awaited = admission.note_send();
-            let one_try = self.one_try(&admission.prepared, &tries);
-            let probe_ends_at = awaited.as_ref().and_then(Awaited::probe_ends_at);
-            let tried = match probe_ends_at.filter(|_| one_try.may_withdraw()) {
-                None => one_try.send(guard, awaited).await,
-                Some(ends_at) => {
-                    // The search for another upstream makes the request anew, while this one may still be answered.
-                    let prepared = Box::new(admission.prepared.clone());
-                    let probe = self.one_try(&prepared, &tries);
-                    let elsewhere = Box::pin(admission.instead_of_probe(&tries, ends_at));
-                    Box::pin(probe.probe(guard, awaited, elsewhere)).await
-                }
-            };
-            let (answer, retry, symptom) = match tried {
-                Ok(tried) => tried,
-                Err(send::Untried::Late(late)) => {
-                    self.record.tries -= 1;
-                    let is_first = !std::mem::replace(&mut was_late, true);
-                    place.set_waiting(true);
-                    let renewed = Box::pin(admission.renew(late, is_first, self.record)).await;
-                    guard = renewed.map_err(|it| with_pin(it, &tries))?;
-                    continue;
-                }
-                Err(send::Untried::Withdrawn(other)) => {
-                    // The upstream may only be slow, so the call comes back if the other fails it.
-                    tries.fail(&upstream.name, Retry::After(Duration::ZERO), Instant::now());
-                    guard = other;
-                    continue;
-                }
-            };
-            if retry == Retry::Needless {
-                for (_, symptom) in symptoms.iter().filter(|it| it.0.name != upstream.name) {
-                    self.worker.shared.evidence.confirm(*symptom);
-                }
-            }
-            if matches!(retry, Retry::Needless | Retry::Never) {
-                return answer.map_err(|it| with_pin(it, &tries));
-            }
-            symptoms.extend(symptom.map(|it| (upstream.clone(), it)));
-            tries.fail(&upstream.name, retry, Instant::now());
-            let better =
-                (earlier.take()).filter(|it| it.0.name != upstream.name && it.2.outranks(retry));
-            let (upstream, answer, retry) = better.unwrap_or((upstream, answer, retry));
-            // An error of the wrong upstream would tell the caller that its request is at fault.
-            let misleads = matches!(retry, Retry::Unfit | Retry::Disowned);
-            self.record.upstream = Some(upstream.clone());
-            place.set_waiting(true);
-            let next = match tries.are_used_up() {
-                true => Ok(None),
-                false => admission.next(&tries, misleads, self.record).await,
-            };
-            guard = match next.map_err(|it| with_pin(it, &tries))? {
-                Some(guard) => guard,
-                None => return answer.map_err(|it| with_pin(it, &tries)),
-            };
-            earlier = (!misleads).then_some((upstream, answer, retry));
-        }
-    }
-
-    fn one_try<'p>(&self, prepared: &'p Prepared, tries: &Tries) -> send::Try<'p>
-    where
-        'a: 'p,
-    {
-        send::Try {
-            worker: self.worker,
-            api: self.route.api,
-            silence: self.config.bounds.upstream_silence,
-            prepared,
-            number: tries.number(),
-            has_other: tries.has_untried_beside(&prepared.upstream.name),
-        }
-    }
 }
 
-/// An upstream's list of models together with those that the route names. A list may have megabytes, so another thread parses it.
-async fn with_named_models(worker: &Worker, route: &Arc<Route>, answer: Answer) -> Answer {
+/// An upstream's list of models as far as the key permits them, and on its first page those that the route names. A list may have
+/// megabytes, so another thread parses it.
+async fn with_own_models(
+    worker: &Worker,
+    route: &Arc<Route>,
+    (key, is_first_page): (Arc<Key>, bool),
+    answer: Answer,
+) -> Answer {
     let served = answer.ok().filter(|it| it.status().is_success());
     let listed = match served.map(Response::into_body) {
         Some(Content::Relayed(mut relay)) => relay.whole(MODEL_LIST_BYTES_MAX).await,
         Some(Content::Whole(_) | Content::Broken) | None => None,
     };
     let (route, listed) = (route.clone(), listed.unwrap_or_default());
-    let merge = move || Ok(request::merged_models(&route, &listed));
+    let merge = move || {
+        Ok(request::merged_models(
+            &route,
+            &key.models,
+            &listed,
+            is_first_page,
+        ))
+    };
     Ok(off_thread(worker, merge).await?.map(Content::Whole))
 }
 

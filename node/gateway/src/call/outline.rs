@@ -23,6 +23,8 @@ pub(crate) struct Outline {
     /// The dimensions that a call may name; `None` if they are unknown.
     dimensions: Option<BTreeSet<String>>,
     pub(super) upstreams: PolicyUpstreams,
+    /// True if the policy has no prices at all.
+    is_free: bool,
     /// The label in the `each` of every limit that has an account for each member of a tenant, by the limit's name.
     members: BTreeMap<String, String>,
     /// The routes that have been compared with these upstreams. A reload makes new routes.
@@ -52,6 +54,8 @@ impl Outline {
             first_priority: first.map(|it| it.name.clone()).unwrap_or_default(),
             dimensions: Some(named.chain(usual).map(str::to_owned).into_tree()),
             upstreams: PolicyUpstreams::of(policy),
+            is_free: policy.prices.is_empty()
+                && policy.upstreams.iter().all(|it| it.prices.is_empty()),
             members: members.into_tree(),
             compared: Mutex::default(),
         }
@@ -84,6 +88,11 @@ impl Outline {
         warnings
     }
 
+    /// False if the policy is known to have no prices.
+    pub(super) fn is_priced(&self) -> bool {
+        !self.is_free
+    }
+
     fn is_known(&self) -> bool {
         self.dimensions.is_some()
     }
@@ -92,6 +101,7 @@ impl Outline {
         self.first_priority == other.first_priority
             && self.dimensions == other.dimensions
             && self.upstreams == other.upstreams
+            && self.is_free == other.is_free
             && self.members == other.members
     }
 

@@ -1,6 +1,6 @@
 //! Waits for a call's turn in the cluster's queue, and makes its request for the upstream that is granted.
 
-use super::tries::{Ask, Tries};
+use super::failover::{Ask, Candidate, Home, Outcome, Tries};
 use super::{Outline, off_thread};
 use crate::config::{Api, Route};
 use crate::keys::{Digest, Identity};
@@ -60,7 +60,7 @@ pub(super) fn with_pin(mut refusal: Refusal, tries: &Tries) -> Refusal {
     if let Some(upstream) = tries.pinned_to().filter(|_| is_of_upstream) {
         refusal.message = format!(
             "{}. The call is pinned to the upstream {upstream:?} and has no fallback, because it uses or makes state there, such \
-             as a stored response, a file or signed reasoning",
+             as a stored response or a file",
             refusal.message.trim_end_matches('.')
         );
     }
@@ -82,30 +82,41 @@ async fn unless_closing(
 }
 
 impl Admission<'_> {
-    /// The grant for the call's first try, and the upstreams that it has.
-    pub(super) async fn first(&mut self, record: &mut Record) -> Result<(Guard, Tries), Refusal> {
-        loop {
-            let chosen_by = self.outline.clone();
-            let names = self.prepared.upstreams().iter().map(|it| it.name.clone());
-            let mut tries = Tries::new(names.collect());
-            if let Some(upstream) = self.prepared.pinned_to().or_else(|| self.signer()) {
-                tries.pin(upstream);
+    /// The call's upstreams, before its first try.
+    pub(super) fn tries(&self) -> Tries {
+        let (prepared, policy) = (&self.prepared, &self.outline.upstreams);
+        let (all, model) = (prepared.upstreams(), prepared.model.as_deref());
+        let candidates = all.iter().enumerate().map(|(at, upstream)| {
+            let mut earlier = all.iter().take(at);
+            let family = earlier.position(|it| policy.are_twins(it, upstream, model));
+            Candidate {
+                name: upstream.name.clone(),
+                family: family.unwrap_or(at),
             }
-            record.upstream = (!self.prepared.is_routed()).then(|| self.prepared.upstream.clone());
-            let refusal = match self.wait(&tries.first(), record).await {
-                Ok(guard) => return Ok((guard, tries)),
-                Err(refusal) => refusal,
-            };
-            if refusal.cause != Cause::Malformed || chosen_by.upstreams == self.outline.upstreams {
-                return Err(with_pin(refusal, &tries));
-            }
-            let routing = Routing {
-                tenant: &self.identity.tenant,
-                priority: self.outline.priority(&self.identity.priority),
-                policy: &self.outline.upstreams,
-            };
-            self.prepared.choose_again(self.route, routing)?;
+        });
+        let number = |name: &str| all.iter().position(|it| it.name == name);
+        let pinned = prepared.pinned_to().and_then(number).map(Home::Pinned);
+        let preferred = || (prepared.last_sealed_at().or_else(|| self.signer())).and_then(number);
+        Tries {
+            upstreams: candidates.collect(),
+            home: pinned
+                .or_else(|| preferred().map(Home::Preferred))
+                .unwrap_or(Home::None),
+            deadline: self.deadline,
+            past: Vec::new(),
         }
+    }
+
+    /// Finds the call's upstreams anew, under a policy that has changed.
+    pub(super) fn choose_again(&mut self) -> Result<Tries, Refusal> {
+        let routing = Routing {
+            tenant: &self.identity.tenant,
+            priority: self.outline.priority(&self.identity.priority),
+            policy: &self.outline.upstreams,
+            is_priced: self.outline.is_priced(),
+        };
+        self.prepared.choose_again(self.route, routing)?;
+        Ok(self.tries())
     }
 
     /// The upstream that has signed the reasoning which the call sends back, if this gateway remembers it.
@@ -115,58 +126,43 @@ impl Admission<'_> {
         names.find(|it| self.worker.shared.owners.owns(conversation, it))
     }
 
-    /// The grant for a further try: at another upstream, or else at one that has failed. `None` if the caller is to get the last
-    /// answer. If that `misleads`, because its upstream was the wrong one, a lack of room at the others is the error instead.
-    pub(super) async fn next(
-        &mut self,
-        tries: &Tries,
-        misleads: bool,
-        record: &mut Record,
-    ) -> Result<Option<Guard>, Refusal> {
-        let mut elsewhere = tries.elsewhere(Instant::now());
-        // A request that may be wrong is not worth the wait at an upstream that hangs.
-        if let Some(ask) = elsewhere.as_mut().filter(|_| tries.is_in_doubt()) {
-            let hanging = self.hanging();
-            ask.upstreams.retain(|it| !hanging.contains(it));
-        }
-        if let Some(ask) = elsewhere.filter(|it| !it.upstreams.is_empty()) {
-            match self.wait(&ask, record).await {
-                Ok(guard) => return Ok(Some(guard)),
-                Err(refusal) if matches!(refusal.cause.status().as_u16(), 401 | 403) => {
-                    return Err(refusal);
-                }
-                Err(refusal) if misleads && refusal.cause != Cause::Malformed => {
-                    return Err(refusal);
-                }
-                // Even a spent budget may be that of the other upstreams alone.
-                Err(_) => {}
-            }
-        }
-        let Some(ask) = tries.again(Instant::now(), self.deadline) else {
-            return Ok(None);
+    /// What the failover asks for now.
+    pub(super) fn next_ask(&self, tries: &Tries) -> Option<Ask> {
+        let has_failed = tries.past.iter().any(|it| it.1 != Outcome::PassedOver);
+        let hanging = if has_failed {
+            self.hanging()
+        } else {
+            Vec::new()
         };
-        match self.wait(&ask, record).await {
-            Ok(guard) => Ok(Some(guard)),
-            // The upstream's answer would let the caller try again in vain.
-            Err(refusal) if matches!(refusal.cause.status().as_u16(), 401..=403) => Err(refusal),
-            Err(_) => Ok(None),
-        }
+        tries.next(&hanging, Instant::now())
     }
 
-    /// The grant at another upstream for a probe that is `overdue_at` this time. It comes only while the probe's upstream hangs.
-    pub(super) async fn instead_of_probe(&mut self, tries: &Tries, overdue_at: Instant) -> Guard {
-        let probed = self.prepared.upstream.name.clone();
-        sleep_until(overdue_at).await;
+    /// The grant at another upstream for a call that has had no output. It comes once the call is `late_at` its upstream's
+    /// timeout, or is `overdue_at` an upstream that hangs.
+    pub(super) async fn instead_of_silent(
+        &mut self,
+        tries: &Tries,
+        overdue_at: Option<Instant>,
+        late_at: Option<Instant>,
+    ) -> Guard {
+        let silent = self.prepared.upstream.name.clone();
+        let mut look_at = overdue_at
+            .into_iter()
+            .chain(late_at)
+            .min()
+            .unwrap_or_else(Instant::now);
         loop {
-            let hanging = self.hanging();
-            if hanging.contains(&probed)
+            sleep_until(look_at).await;
+            let (hanging, is_late) = (self.hanging(), late_at.is_some_and(|it| it <= look_at));
+            if (is_late || hanging.contains(&silent))
                 && !self.worker.closing.is_cancelled()
-                && let Some(ask) = tries.beside(hanging)
+                && let Some(ask) = tries.beside(&silent, &hanging)
                 && let Ok(guard) = self.current_grant(&ask).await
             {
                 return guard;
             }
-            sleep(HANG_PROBE_EVERY).await;
+            let next = Instant::now() + HANG_PROBE_EVERY;
+            look_at = late_at.filter(|_| !is_late).map_or(next, |it| it.min(next));
         }
     }
 
@@ -223,7 +219,7 @@ impl Admission<'_> {
     }
 
     /// Pauses, and then waits for a grant on which the call may be sent at once. Dropping the future gives up place and grant.
-    async fn wait(&mut self, ask: &Ask, record: &mut Record) -> Result<Guard, Refusal> {
+    pub(super) async fn wait(&mut self, ask: &Ask, record: &mut Record) -> Result<Guard, Refusal> {
         let worker = self.worker;
         record.begin_wait();
         let admitted = self.fitted_grant(ask, record.traceparent.as_deref());
@@ -245,7 +241,11 @@ impl Admission<'_> {
             let renewed = match late.renew().await {
                 Err(Error::DeadlinePassed) if is_first => {
                     let upstreams = vec![self.prepared.upstream.name.clone()];
-                    self.grant(&Tries::new(upstreams).first()).await
+                    self.grant(&Ask {
+                        upstreams,
+                        ..Ask::default()
+                    })
+                    .await
                 }
                 renewed => renewed,
             };
@@ -300,9 +300,9 @@ impl Admission<'_> {
     /// Does what has to precede the send, and replaces the grant if that has taken too long.
     async fn made_current(&mut self, mut guard: Guard) -> Result<Guard, Refusal> {
         loop {
-            let is_other =
-                |it: &&str| self.prepared.is_routed() && *it != self.prepared.upstream.name;
-            let other = guard.upstream().filter(is_other).map(str::to_owned);
+            let granted = guard.upstream().filter(|_| self.prepared.is_routed());
+            let name = granted.unwrap_or(&self.prepared.upstream.name);
+            let other = (!self.prepared.is_aimed_at(name)).then(|| name.to_owned());
             let mut unsent = Unsent(Some(guard));
             if self.judged_at.elapsed() > JUDGE_AGAIN_AFTER {
                 self.judge_again().await?;
@@ -359,7 +359,10 @@ impl Admission<'_> {
     }
 
     async fn grant(&self, ask: &Ask) -> Result<Guard, Error> {
-        let left = || self.deadline.saturating_duration_since(Instant::now());
+        let deadline = ask
+            .patience
+            .map_or(self.deadline, |it| self.deadline.min(Instant::now() + it));
+        let left = || deadline.saturating_duration_since(Instant::now());
         loop {
             let call = self.call(ask).deadline(left().max(ASK_WITHIN_MIN));
             let admitted = self.worker.shared.client.admit_wait(&call).await;

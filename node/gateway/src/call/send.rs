@@ -1,15 +1,12 @@
 //! One try of a call: sends it, and judges what comes back until that can be passed on.
 
 use super::Answer;
-use super::fault;
-use super::tries::Retry;
+use super::failover::{End, Outcome, Prospects};
 use crate::answer::{account_ids, filter_headers, without_account, without_secrets};
-use crate::config::Api;
-use crate::limits::{
-    ERROR_BYTES_MAX, ERROR_WITHIN, SENDS_MAX, STALE_WITHIN, UNREACHABLE_PAUSE_FIRST,
-};
+use crate::config::{Api, Route};
+use crate::limits::{ERROR_BYTES_MAX, ERROR_WITHIN, FIRST_EVENT_WITHIN};
 use crate::refusal::{Cause, Refusal};
-use crate::relay::{Content, Flight, Head, Relay, Sending, Sent, Source, Start, Unanswered};
+use crate::relay::{Care, Content, Flight, Head, Relay, Sending, Source, Start, Unanswered};
 use crate::request::Prepared;
 use crate::shared::Worker;
 use crate::telemetry::Failure;
@@ -17,149 +14,166 @@ use crate::upstream::{Awaited, Symptom};
 use bytes::Bytes;
 use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode};
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::Instant;
 use weir_client::Guard;
 use weir_client::provider::Verdict;
 use weir_client::provider::watched::{Running, Watched};
 
 /// What the caller gets if this try is the last, and whether a further one may help. An error has a symptom if it is to count
 /// against its upstream once another has served the call.
-pub(super) type Tried = (Answer, Retry, Option<Symptom>);
+pub(super) type Tried = (Answer, Outcome, Option<Symptom>);
 
 /// Why a try has ended without a result, with the grant on which the call goes on.
 pub(super) enum Untried {
     /// The grant was no longer current when the connection was there, so nothing was sent.
     Late(Guard),
-    /// The call was taken from an upstream that hangs. This grant is for another, and the call is to be sent at once.
+    /// The call was taken from an upstream that gives no output. This grant is for another, and the call is to be sent at once.
     Withdrawn(Guard),
 }
 
 pub(super) struct Try<'a> {
     pub(super) worker: &'a Arc<Worker>,
-    pub(super) api: Api,
+    pub(super) route: &'a Route,
     /// How long the upstream may be silent.
     pub(super) silence: Duration,
+    /// The time without output after which the call looks for another upstream, if it does.
+    pub(super) first_output_within: Option<Duration>,
     pub(super) prepared: &'a Prepared,
-    /// Among the sends that count toward [`SENDS_MAX`], from 1 on.
-    pub(super) number: u32,
-    /// True if the call has another upstream that it has not tried.
-    pub(super) has_other: bool,
+    pub(super) prospects: Prospects,
 }
 
 impl Try<'_> {
-    /// Sends the call, if its grant is still current when it has a connection.
+    /// Sends the call, if its grant is still current when it has a connection. It is withdrawn only if a grant for `elsewhere`
+    /// comes before any output, so a call that has nowhere else to go loses nothing.
     pub(super) async fn send(
-        &self,
-        guard: Guard,
-        awaited: Option<Awaited>,
-    ) -> Result<Tried, Untried> {
-        let sent = self.start(guard, awaited).await.map_err(Untried::Late)?;
-        Ok(self.finish(sent).await)
-    }
-
-    /// Sends the call to an upstream that may hang. It is withdrawn only if a grant for another comes before the answer, so a call
-    /// that has nowhere else to go loses nothing.
-    pub(super) async fn probe(
         &self,
         guard: Guard,
         awaited: Option<Awaited>,
         elsewhere: impl Future<Output = Guard>,
     ) -> Result<Tried, Untried> {
-        let mut sending = self.start(guard, awaited);
-        let first = tokio::select! {
-            biased;
-            sent = &mut sending => Ok(sent),
-            other = elsewhere => Err(other),
-        };
-        match first {
-            Ok(sent) => Ok(self.finish(sent.map_err(Untried::Late)?).await),
-            Err(other) => {
-                self.note_failure(Failure::Silent, "it hangs, so the call goes to another");
-                if let Some(running) = sending.withdraw() {
-                    self.release_unserved(running);
-                }
-                Err(Untried::Withdrawn(other))
-            }
-        }
-    }
-
-    fn start(&self, guard: Guard, awaited: Option<Awaited>) -> Sending {
         if guard.is_ungated() {
             self.worker.shared.metrics.ungated.inc();
         }
-        let flight = Flight::new(self.worker.clone(), self.api, self.prepared, self.silence);
-        let request = self.prepared.request();
-        Sending::new(flight, Running::new(guard), request, awaited)
-    }
-
-    async fn finish(&self, (flight, running, sent): (Flight, Running, Sent)) -> Tried {
-        let metrics = &self.worker.shared.metrics;
-        let response = match sent {
-            Ok(response) => response,
-            Err(why) => return self.unanswered(running, &why, flight.elapsed()).await,
+        let flight = Flight::new(
+            self.worker.clone(),
+            self.route.api,
+            self.prepared,
+            self.silence,
+        );
+        let mut sending = Sending::new(
+            flight,
+            Running::new(guard),
+            self.prepared.request(),
+            awaited,
+        );
+        let mut elsewhere = pin!(elsewhere);
+        let first = tokio::select! {
+            biased;
+            sent = &mut sending => Ok(sent),
+            other = &mut elsewhere => Err(other),
         };
-        metrics.observe_upstream(&self.prepared.upstream.name, flight.elapsed());
+        let (flight, running, sent) = match first {
+            Ok(sent) => sent.map_err(Untried::Late)?,
+            Err(other) => return Err(self.withdraw(sending.withdraw(), other)),
+        };
+        let (response, awaited) = match sent {
+            Ok(answered) => answered,
+            Err(why) => return Ok(self.unanswered(running, &why, flight.elapsed()).await),
+        };
+        (self.worker.shared.metrics)
+            .observe_upstream(&self.prepared.upstream.name, flight.elapsed());
         let (head, body) = flight.watch(running, response);
         if !head.parts.status.is_success() {
-            return self.refused(head, body).await;
+            awaited
+                .into_iter()
+                .for_each(|it| it.answered(false, Instant::now()));
+            return Ok(self.refused(head, body).await);
         }
-        let (mut parts, is_encoded) = (head.parts, head.is_encoded);
-        let secrets = self.prepared.upstream.secrets();
+        self.succeeded((flight, head, body), awaited, elsewhere)
+            .await
+    }
+
+    fn withdraw(&self, running: Option<Running>, other: Guard) -> Untried {
+        self.note_failure(
+            Failure::Silent,
+            "it gives no output, so the call goes to another",
+        );
+        if let Some(running) = running {
+            self.release_unserved(running);
+        }
+        Untried::Withdrawn(other)
+    }
+
+    /// Reads a success up to its first output, if the call could still go elsewhere.
+    async fn succeeded(
+        &self,
+        (flight, head, body): (Flight, Head, Watched<Source>),
+        awaited: Option<Awaited>,
+        elsewhere: Pin<&mut impl Future<Output = Guard>>,
+    ) -> Result<Tried, Untried> {
+        let (
+            Head {
+                mut parts,
+                is_encoded,
+            },
+            prepared,
+        ) = (head, self.prepared);
+        let (secrets, is_for_model) = (prepared.upstream.secrets(), self.route.api != Api::Http);
         // A plain API may repeat the request's headers, and with them the key.
-        if is_encoded && self.api == Api::Http && !secrets.is_empty() {
-            return (Err(self.unreadable(parts.status)), Retry::Never, None);
+        if is_encoded && !is_for_model && !secrets.is_empty() {
+            return Ok((Err(self.unreadable(parts.status)), Outcome::Final, None));
         }
         if is_encoded && let Some(missed) = self.worker.shared.warnings.due("encoding") {
-            let upstream = &self.prepared.upstream.name;
             tracing::warn!(
-                upstream,
+                upstream = prepared.upstream.name,
                 missed,
                 "an answer has an unknown Content-Encoding, so its call is billed at its estimate"
             );
         }
         filter_headers(&mut parts.headers, &secrets);
         self.remove_length(&mut parts.headers);
-        let hides_usage = self.prepared.hides_usage && !is_encoded;
-        let needs_output = self.api != Api::Http
-            && !is_encoded
-            && parts.status == StatusCode::OK
-            && self.prepared.generates();
-        let relay = Relay::new(
-            flight,
-            body,
-            &parts.headers,
-            hides_usage,
-            needs_output,
-            &secrets,
-        );
-        let mut relay = Box::new(relay);
-        let is_stream = self.prepared.dialect().is_some();
-        let may_move = self.api != Api::Http
-            && !is_encoded
-            && self.prepared.upstreams().len() > 1
-            && self.prepared.method() == Method::POST;
-        let start = match may_move {
-            true => Box::pin(relay.start(is_stream)).await,
-            false => Start::Served,
+        let is_read = is_for_model && !is_encoded;
+        let care = Care {
+            hides_usage: prepared.hides_usage && is_read,
+            needs_output: is_read && parts.status == StatusCode::OK && prepared.generates(),
+            keeps_alive: is_read && self.route.description.keeps_alive,
+            sealer: prepared.answer_sealer().filter(|_| is_read),
         };
-        let (retry, symptom) = match start {
-            Start::Served => (Retry::Needless, None),
-            Start::Broken => (Retry::Elsewhere, None),
+        let timeout_left = (self.first_output_within).map(|it| it.saturating_sub(flight.elapsed()));
+        let mut relay = Box::new(Relay::new(flight, body, &mut parts.headers, care, &secrets));
+        let mut start = Start::Served;
+        if is_read && prepared.upstreams().len() > 1 && prepared.method() == Method::POST {
+            // The caller of a whole answer expects to hear nothing until that is complete.
+            let hold_max = prepared
+                .is_stream
+                .then(|| FIRST_EVENT_WITHIN + timeout_left.unwrap_or_default());
+            let first = tokio::select! {
+                biased;
+                start = Box::pin(relay.start(hold_max, self.prospects.has_other)) => Ok(start),
+                other = elsewhere => Err(other),
+            };
+            start = first.map_err(|other| self.withdraw(relay.withdraw(), other))?;
+        }
+        let (outcome, symptom) = match start {
+            Start::Served => (Outcome::Served, None),
+            Start::Broken => (End::Void.outcome(self.prospects), None),
             Start::Failed(error) => Box::pin(self.failed_early(*error)).await,
         };
-        if let Some(conversation) = self
-            .prepared
-            .conversation
-            .filter(|_| retry == Retry::Needless)
-        {
-            (self.worker.shared.owners).note(conversation, &self.prepared.upstream.name);
+        let is_served = outcome == Outcome::Served;
+        awaited
+            .into_iter()
+            .for_each(|it| it.answered(is_served, Instant::now()));
+        if let Some(conversation) = prepared.conversation.filter(|_| is_served) {
+            (self.worker.shared.owners).note(conversation, &prepared.upstream.name);
         }
-        (
+        Ok((
             Ok(Response::from_parts(parts, Content::Relayed(relay))),
-            retry,
+            outcome,
             symptom,
-        )
+        ))
     }
 
     /// The server states the length of what it really sends.
@@ -169,37 +183,24 @@ impl Try<'_> {
         }
     }
 
-    pub(super) fn doubled(&self, first: Duration) -> Duration {
-        first * (1 << self.number.saturating_sub(1))
-    }
-
-    /// True if a request that the upstream may have worked on can be sent again. A plain API may act on it twice, whereas a model's
-    /// only answers twice.
-    pub(super) fn may_repeat(&self) -> bool {
-        (self.api != Api::Http || self.prepared.method().is_idempotent()) && self.number < SENDS_MAX
-    }
-
-    /// True if the call may be taken from an upstream that seems to hang. That one may only be slow, so a send has to be left for
-    /// coming back to it if the other fails.
+    /// True if the call may be taken from an upstream that gives no output.
     pub(super) fn may_withdraw(&self) -> bool {
-        self.has_other && self.may_repeat() && self.number + 1 < SENDS_MAX
+        self.prospects.has_other && self.prospects.is_repeatable
     }
 
     async fn unanswered(&self, mut running: Running, why: &Unanswered, after: Duration) -> Tried {
         let name = &self.prepared.upstream.name;
-        let closed = "closed the connection without an answer";
-        let (what, retry) = match why {
-            Unanswered::Unsendable(_) | Unanswered::NotSent(_) => (
-                "cannot be reached",
-                Retry::Unreached(self.doubled(UNREACHABLE_PAUSE_FIRST)),
+        let (what, end) = match why {
+            Unanswered::Unsendable(_) | Unanswered::NotSent(_) => {
+                ("cannot be reached", End::NotSent)
+            }
+            Unanswered::Broken(_) => (
+                "closed the connection without an answer",
+                End::Closed(after),
             ),
-            Unanswered::Broken(_) if !self.may_repeat() => (closed, Retry::Never),
-            Unanswered::Broken(_) if after < STALE_WITHIN => (closed, Retry::After(Duration::ZERO)),
-            Unanswered::Broken(_) if self.has_other => (closed, Retry::Elsewhere),
-            Unanswered::Broken(_) => (closed, Retry::Never),
-            // The upstream may still be working on the call, and bills it.
-            Unanswered::Silent => ("did not answer in time", Retry::Never),
+            Unanswered::Silent => ("did not answer in time", End::Silent),
         };
+        let outcome = end.outcome(self.prospects);
         let (cause, failure, error) = match why {
             Unanswered::Unsendable(error)
             | Unanswered::NotSent(error)
@@ -215,7 +216,7 @@ impl Try<'_> {
             ),
         };
         // Servers close idle connections all the time, which is no failure unless it repeats.
-        if retry != Retry::After(Duration::ZERO) || self.number > 1 {
+        if outcome != Outcome::Interrupted {
             self.note_failure(failure, error);
         }
         // So of all the tries of a call, at most the last is billed without an answer.
@@ -224,19 +225,21 @@ impl Try<'_> {
                 running.connection_failed().await
             }
             Unanswered::Unsendable(_) | Unanswered::NotSent(_) => running.not_sent().await,
-            Unanswered::Broken(_) if retry != Retry::Never => self.release_unserved(running),
+            Unanswered::Broken(_) | Unanswered::Silent if outcome != Outcome::Final => {
+                self.release_unserved(running)
+            }
             Unanswered::Broken(_) | Unanswered::Silent => {
                 Flight::release(self.worker, &mut running)
             }
         }
         (
             Err(Refusal::new(cause, format!("the upstream {name:?} {what}"))),
-            retry,
+            outcome,
             None,
         )
     }
 
-    /// Releases a try whose connection was closed, and that is to be repeated. It may have arrived, so it is released like a
+    /// Releases a try that has no answer, and that is to be repeated. It may have arrived, so it is released like a
     /// proxy's error, which costs nothing but counts as a request.
     fn release_unserved(&self, mut running: Running) {
         running.blame_upstream();
@@ -264,9 +267,10 @@ impl Try<'_> {
         if status.is_server_error() {
             (self.worker.shared.metrics).count_failure(name, Failure::Error);
         }
-        let retry = self.retry_after(status, receipt, fault);
+        let known = self.error_of((status, &parts.headers, error), receipt, fault);
+        let outcome = End::Error(known).outcome(self.prospects);
         let symptom = symptom.filter(|_| receipt.is_some_and(|it| it.verdict == Verdict::Failed));
-        if !matches!(retry, Retry::After(_)) && fault::refuses_key(status, &parts.headers, error) {
+        if outcome == Outcome::Failed && known.refuses_key {
             self.note_failure(
                 Failure::Key,
                 &format!("it answers {status} to the gateway's key; replace that key"),
@@ -276,33 +280,38 @@ impl Try<'_> {
             );
             return (
                 Err(Refusal::new(Cause::UpstreamRefusedKey, message)),
-                Retry::Elsewhere,
+                outcome,
                 None,
             );
         }
         // A plain API's 402 may be about the caller's own payment.
-        let spent = receipt.filter(|it| it.verdict == Verdict::Exhausted && self.api != Api::Http);
+        let spent =
+            receipt.filter(|it| it.verdict == Verdict::Exhausted && self.route.api != Api::Http);
         if let Some(spent) = spent {
-            return (Err(Refusal::of_account(name, spent.retry_in)), retry, None);
+            return (
+                Err(Refusal::of_account(name, spent.retry_in)),
+                outcome,
+                None,
+            );
         }
         let text = text.map(|it| self.cleaned(it, &parts));
         if let Some(keeper) = self
             .prepared
             .files_at()
-            .filter(|_| retry == Retry::Disowned)
+            .filter(|_| outcome == Outcome::Disowned)
         {
-            return (Err(self.state_out_of_reach(keeper)), retry, None);
+            return (Err(self.state_out_of_reach(keeper)), outcome, None);
         }
         filter_headers(&mut parts.headers, &self.prepared.upstream.secrets());
         self.remove_length(&mut parts.headers);
         let text = text.unwrap_or_else(|| {
             parts.headers.remove(CONTENT_ENCODING);
             (parts.headers).insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-            self.unreadable(status).response(self.api).into_body()
+            self.unreadable(status).response(self.route.api).into_body()
         });
         (
             Ok(Response::from_parts(parts, Content::Whole(text))),
-            retry,
+            outcome,
             symptom,
         )
     }
@@ -322,7 +331,7 @@ impl Try<'_> {
         let upstream = &self.prepared.upstream;
         let error = without_secrets(error, &upstream.secrets());
         // The ids in a plain API's other errors may be the caller's own data.
-        if self.api == Api::Http && !matches!(head.status.as_u16(), 402 | 429) {
+        if self.route.api == Api::Http && !matches!(head.status.as_u16(), 402 | 429) {
             return error;
         }
         let ids = [account_ids(&head.headers), account_ids(&upstream.headers)].concat();

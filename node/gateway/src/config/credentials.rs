@@ -1,9 +1,9 @@
-//! The keys of the file that say where a secret is: in another file, or in the environment.
+//! The keys of the file that say where a secret is: in another file, in the environment, or in a command's output.
 
 use super::quote::{missing_variable, quoted};
 use super::reader::{ConfigError, Place, Table, Value};
 use super::url::Url;
-use crate::upstream::{AwsKeys, Credential, Format, Keys, Secret, read_text};
+use crate::upstream::{AwsKeys, Credential, Format, KeyCommand, Keys, Secret, read_text};
 use data_encoding::BASE64;
 use http::HeaderValue;
 use std::path::PathBuf;
@@ -55,7 +55,7 @@ pub(super) fn key(
     Ok(Some(Given { key, place, file }))
 }
 
-fn from_file<T>(
+pub(super) fn from_file<T>(
     value: &Value<'_>,
     parse: impl FnOnce(&str) -> Result<T, String>,
 ) -> Result<(T, PathBuf), ConfigError> {
@@ -81,6 +81,9 @@ fn from_variable(value: &Value<'_>) -> Result<Secret, ConfigError> {
 
 /// What an upstream's table says of its key or its credentials of AWS; `None` if it needs neither.
 pub(super) fn of_upstream(table: &Table<'_>, url: &Url) -> Result<Option<Credential>, ConfigError> {
+    if let Some(value) = table.get("key_command") {
+        return of_command(table, value, url).map(Some);
+    }
     match (key(table, "key_file", "key_env")?, table.get("aws")) {
         (None, None) => Ok(None),
         (Some(given), None) => Ok(Some(given.into_credential())),
@@ -89,6 +92,39 @@ pub(super) fn of_upstream(table: &Table<'_>, url: &Url) -> Result<Option<Credent
             "excludes key_file and key_env, since a request has either a signature or an API key; remove one of them",
         )),
     }
+}
+
+/// Runs the command for its first key. A list is a program and its arguments, and a single text is a line for the shell.
+fn of_command(table: &Table<'_>, value: &Value<'_>, url: &Url) -> Result<Credential, ConfigError> {
+    let items = value.list();
+    let mut words =
+        Result::<Vec<_>, _>::from_iter(items.iter().map(|it| it.text().map(str::to_owned)))?;
+    if value.text().is_ok_and(|it| !it.is_empty()) {
+        words.splice(..0, ["sh".to_owned(), "-c".to_owned()]);
+    }
+    let Some((program, arguments)) = words.split_first().filter(|it| !it.0.is_empty()) else {
+        return Err(
+            value.error("is empty; give a command such as \"gcloud auth print-access-token\"")
+        );
+    };
+    let aws = table.section("aws")?;
+    let others = [
+        table.get("key_file"),
+        table.get("key_env"),
+        aws.get("credentials_file"),
+        aws.get("credentials_env"),
+    ];
+    if let Some(other) = others.into_iter().flatten().next() {
+        return Err(other.error("excludes key_command; remove one of them"));
+    }
+    aws.warn_if_set("profile", "the credentials come from key_command");
+    let command = KeyCommand {
+        program: program.clone(),
+        arguments: arguments.to_vec(),
+        dir: table.source.dir().to_owned(),
+        region: table.get("aws").map(|_| region(&aws, url)).transpose()?,
+    };
+    Credential::of_command(command, url.authority()).map_err(|why| value.error(why))
 }
 
 fn aws(table: &Table<'_>, url: &Url) -> Result<Credential, ConfigError> {

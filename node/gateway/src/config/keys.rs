@@ -7,7 +7,7 @@ use super::quote::quoted;
 pub(super) const TABLES: [(&str, &[&str]); 9] = [
     ("", &[
         "listen", "admin_listen", "insecure", "threads", "wait_max", "drain_after", "drain_max", "access_log", "proxy",
-        "proxy_auth_file", "cluster", "tls", "limits", "log", "trace", "route", "upstream",
+        "proxy_auth_file", "seal_file", "apis_dir", "cluster", "tls", "limits", "log", "trace", "route", "upstream",
     ]),
     ("cluster", &["servers", "token_file", "token_env", "ca", "cert", "key", "mode", "local_share", "ungated_after", "region"]),
     ("tls", &["cert", "key"]),
@@ -19,11 +19,11 @@ pub(super) const TABLES: [(&str, &[&str]); 9] = [
     ("trace", &["otlp_endpoint"]),
     ("route", &[
         "prefix", "api", "target", "upstreams", "stateful", "pin_responses", "allow", "labels", "caller_labels", "required_labels",
-        "read_to_end",
+        "read_to_end", "deny",
     ]),
     ("upstream", &[
         "name", "url", "provider", "key_file", "key_env", "key_header", "aws", "models", "headers", "ca", "insecure", "proxy",
-        "proxy_auth_file", "idle_timeout",
+        "proxy_auth_file", "idle_timeout", "key_command", "drop", "set", "first_output_timeout",
     ]),
     ("upstream.aws", &["region", "credentials_file", "profile", "credentials_env"]),
 ];

@@ -1,12 +1,14 @@
 //! The gateway's file: where it listens, its cluster, its routes and its upstreams.
 //!
 //! `reader` walks the TOML text and knows the line of each value, so that every mistake is reported with its place. `keys`
-//! lists what each table may hold. `settings`, `cluster`, `upstreams` (with `url` and `credentials`) and `routes` each read
-//! their tables, and `reach` warns of what no call could get to. `check` compares the result with a running cluster, and
+//! lists what each table may hold. `settings`, `cluster`, `upstreams` (with `url`, `credentials` and `adapt`) and `routes`
+//! (with `apis`) each read their tables, and `reach` warns of what no call could get to. `check` compares the result with a running cluster, and
 //! `routing` a route with the upstreams of its target's policy.
 //!
 //! People paste keys into the wrong places, so a message quotes the file only through `quote`.
 
+mod adapt;
+mod apis;
 mod check;
 mod cluster;
 mod credentials;
@@ -23,11 +25,12 @@ mod tests;
 mod upstreams;
 mod url;
 
+pub use self::apis::SEAL_FILE;
 pub use self::check::Comparison;
 pub(crate) use self::check::of_level;
 pub use self::cluster::Cluster;
 pub use self::reader::{ConfigError, decode};
-pub use self::route::{Allowed, Api, FIELDS, Route};
+pub use self::route::{Allowed, Api, Route};
 pub(crate) use self::routing::PolicyUpstreams;
 pub use self::settings::{Bounds, ServerTls};
 pub use crate::upstream::Upstream;
@@ -167,7 +170,7 @@ impl Config {
         Vec::from_iter(changes.into_iter().filter(|it| it.1).map(|it| it.0))
     }
 
-    /// Reads the upstreams' key files again. One that cannot be used leaves its last key in force, and is logged once. It blocks.
+    /// Reads the upstreams' key files again, and starts the commands that are due. One that cannot be used leaves its last key in force, and is logged once. It blocks.
     pub fn refresh_secrets(&self) {
         for credential in &self.credentials {
             if let Some(warning) = credential.refresh() {

@@ -35,7 +35,15 @@ pub(super) fn warn_of_unused(upstream: &Declared<'_>, routes: &[Arc<Route>]) {
             quoted(&upstream.name)
         );
         table.source.warn(&table.place_of("name"), warning);
-    } else if users.all(|it| it.api == Api::Http) {
+        return;
+    }
+    if users.clone().all(|it| it.upstreams.len() == 1) {
+        table.warn_if_set("first_output_timeout", "its routes have no other upstream");
+    }
+    if users.all(|it| it.api == Api::Http) {
         table.warn_if_set("models", "api = \"http\" has no models");
+        for key in ["drop", "set"] {
+            table.warn_if_set(key, "api = \"http\" passes requests unread");
+        }
     }
 }

@@ -150,6 +150,11 @@ impl<'a> Source<'a> {
         Table::new(self, Place::of_file(self.file), document)
     }
 
+    /// Where relative paths begin.
+    pub(super) fn dir(&self) -> &Path {
+        &self.dir
+    }
+
     /// A variable of the environment; `None` also if it is empty.
     pub(super) fn variable(&self, name: &str) -> Option<&'a OsStr> {
         let found = self.variables.iter().find(|it| it.0 == name);
@@ -375,19 +380,25 @@ impl<'a> Value<'a> {
         })
     }
 
-    /// The path of a file that exists. A secret that was pasted in its place names none, so the path may be shown from here on.
-    pub(super) fn file(&self) -> Result<PathBuf, ConfigError> {
+    /// A path, which may be a secret that was pasted in its place.
+    pub(super) fn path(&self) -> Result<PathBuf, ConfigError> {
         let text = self.text()?;
         if text.is_empty() {
             return Err(self.error("is empty; name a file, or remove the key"));
         }
         let expanded = tilde::expand(Path::new(text), drop);
         let expanded = expanded.map_err(|_| self.error("write the home directory out in full"))?;
-        let path = self.source.dir.join(&expanded);
+        Ok(self.source.dir.join(&expanded))
+    }
+
+    /// The path of a file that exists. A secret that was pasted in its place names none, so the path may be shown from here on.
+    pub(super) fn file(&self) -> Result<PathBuf, ConfigError> {
+        let (text, path) = (self.text()?, self.path()?);
+        let is_relative = !text.starts_with(['/', '~']);
         let why = match path.metadata() {
             Ok(it) if it.is_dir() => "it is a directory".to_owned(),
             Ok(_) => return Ok(path),
-            Err(error) if error.kind() == io::ErrorKind::NotFound && expanded.is_relative() => {
+            Err(error) if error.kind() == io::ErrorKind::NotFound && is_relative => {
                 format!("it is not in {}", self.source.dir.display())
             }
             Err(error) => error.to_string(),
@@ -396,6 +407,38 @@ impl<'a> Value<'a> {
             "the file {} cannot be read: {why}; give the name of a file that this user can read, and not its contents",
             quote::missing_file(text)
         )))
+    }
+
+    /// Any value but a date, as JSON.
+    pub(super) fn json(&self) -> Result<serde_json::Value, ConfigError> {
+        let number = |it: Option<serde_json::Number>| {
+            it.map(Into::into)
+                .ok_or_else(|| self.error("must be a number that JSON has"))
+        };
+        match self.value {
+            DeValue::String(text) => Ok(text.as_ref().into()),
+            DeValue::Boolean(flag) => Ok((*flag).into()),
+            DeValue::Integer(it) => number(
+                i64::from_str_radix(it.as_str(), it.radix())
+                    .ok()
+                    .map(Into::into),
+            ),
+            DeValue::Float(it) => number(
+                it.as_str()
+                    .parse()
+                    .ok()
+                    .and_then(serde_json::Number::from_f64),
+            ),
+            DeValue::Datetime(_) => {
+                Err(self.error("is a date, which JSON lacks; put it in quotes"))
+            }
+            DeValue::Array(_) => self.list().iter().map(Value::json).collect(),
+            DeValue::Table(_) => self
+                .members()?
+                .iter()
+                .map(|it| Ok((it.0, it.1.json()?)))
+                .collect(),
+        }
     }
 
     /// The items of a list. A single value counts as a list of one.
@@ -431,9 +474,14 @@ impl<'a> Value<'a> {
         items.iter().map(Value::table).collect()
     }
 
-    /// The entries of a table whose keys the operator chooses.
+    /// The entries of a table whose keys the operator chooses, and whose values may be tables.
+    pub(super) fn members(&self) -> Result<Vec<(&'a str, Value<'a>)>, ConfigError> {
+        Ok(self.source.entries(&self.place, self.any_table()?))
+    }
+
+    /// Likewise, if no value may be a table.
     pub(super) fn entries(&self) -> Result<Vec<(&'a str, Value<'a>)>, ConfigError> {
-        let entries = self.source.entries(&self.place, self.any_table()?);
+        let entries = self.members()?;
         match entries.iter().find(|it| it.1.is_table()) {
             Some((_, dotted)) => Err(dotted.error(
                 "must be text; put a name with a dot in quotes, as in \"gpt-4.1\" = \"value\"",

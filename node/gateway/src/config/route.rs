@@ -1,5 +1,7 @@
 //! A route: the API under a prefix, and the upstreams that serve it.
 
+use crate::description::Description;
+use crate::seal::Secrets;
 use crate::upstream::Upstream;
 use http::{HeaderName, Method};
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,22 +10,9 @@ use std::str::FromStr;
 use std::sync::Arc;
 use weir_admission::lean::Tree as _;
 
-/// The fields of a body that use state at the provider or hide the usage, and are refused unless a route's `allow` lists them.
-pub const FIELDS: &[&str] = &[
-    "audio",
-    "background",
-    "cachedContent",
-    "container",
-    "conversation",
-    "data_sources",
-    "file_id",
-    "item_reference",
-    "previous_interaction_id",
-    "previous_response_id",
-    "prompt",
-    "response_format",
-    "vector_store_ids",
-];
+/// The fields in `allow` that refer to what an earlier call to `responses` has stored.
+#[rustfmt::skip]
+const OF_RESPONSES: [&str; 4] = ["background", "container", "item_reference", "previous_response_id"];
 
 /// The API that a route and all its upstreams speak.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -110,8 +99,29 @@ pub enum Allowed {
         /// The path after the prefix, without a leading slash. A final `*` stands for any rest, and another for one segment.
         pattern: String,
     },
-    /// One of [`FIELDS`].
+    /// A kind of stored state, a field that is otherwise refused, or a header that is otherwise removed.
     Field(String),
+}
+
+impl Allowed {
+    pub(crate) fn is_field(&self, name: &str) -> bool {
+        matches!(self, Allowed::Field(field) if field == name)
+    }
+
+    /// `rest` is a request's path after the route's prefix, without a leading slash.
+    pub(crate) fn is_path(&self, sent: &Method, rest: &str) -> bool {
+        matches!(self, Allowed::Path { method, pattern } if method == sent && matches(pattern, rest))
+    }
+
+    /// The entry's field or path, if a call with that needs the upstream of an earlier response.
+    pub(crate) fn finding_responses(&self) -> Option<&str> {
+        match self {
+            Allowed::Field(field) => OF_RESPONSES.into_iter().find(|it| it == field),
+            Allowed::Path { method, pattern } => {
+                (*method != Method::POST && pattern.contains("responses/")).then_some(pattern)
+            }
+        }
+    }
 }
 
 /// The calls under one prefix.
@@ -127,10 +137,16 @@ pub struct Route {
     pub upstreams: Vec<Arc<Upstream>>,
     /// Those of `upstreams` that the file names for calls that depend on a provider's state; empty if it names none.
     pub stateful: Vec<Arc<Upstream>>,
-    /// True if every call to `responses` counts as depending on such state.
-    pub pin_responses: bool,
+    /// Whether every call to `responses` counts as depending on such state. If unset, only one does that stores its answer
+    /// without a seal.
+    pub pin_responses: Option<bool>,
     /// What is permitted beyond the defaults of the API.
     pub allow: Vec<Allowed>,
+    /// The paths in `deny`. Its fields are in the description.
+    pub(crate) denied_paths: Vec<Allowed>,
+    pub(crate) description: Description,
+    /// `None` if no id gets a seal.
+    pub(crate) secrets: Option<Arc<Secrets>>,
     /// Labels that every call gets.
     pub labels: BTreeMap<String, String>,
     /// The labels that a caller may set with `x-weir-label-NAME`.
@@ -186,13 +202,7 @@ impl Route {
 
     /// True if `allow` lists the request. `rest` is its path after the prefix, without a leading slash.
     pub fn allows_path(&self, method: &Method, rest: &str) -> bool {
-        self.allow.iter().any(|allowed| match allowed {
-            Allowed::Path {
-                method: listed,
-                pattern,
-            } => listed == method && matches(pattern, rest),
-            Allowed::Field(_) => false,
-        })
+        self.allow.iter().any(|it| it.is_path(method, rest))
     }
 
     /// True if an entry of `allow` spells out this end of a path, and does not only cover it with a `*`.
@@ -203,8 +213,37 @@ impl Route {
 
     /// True if `allow` lists this field of a body.
     pub fn allows_field(&self, name: &str) -> bool {
-        let mut allow = self.allow.iter();
-        allow.any(|it| matches!(it, Allowed::Field(field) if field == name))
+        self.allow.iter().any(|it| it.is_field(name))
+    }
+
+    /// True if a secret makes the ids of this kind of state get seals.
+    fn can_seal(&self, kind: &str) -> bool {
+        (self.description.kind(kind)).is_some_and(|it| it.has_ids && !it.is_shared)
+    }
+
+    /// True if the ids of this kind of state get seals.
+    pub(crate) fn seals(&self, kind: &str) -> bool {
+        self.secrets.is_some() && self.can_seal(kind)
+    }
+
+    /// Why a reference to this kind of state is refused. It continues the name of a field or a path.
+    pub(crate) fn why_out_of_reach(&self, kind: &str) -> &'static str {
+        match self.seals(kind) {
+            true => {
+                "has no id that this gateway has given to your tenant, and any other may be another tenant's"
+            }
+            false => {
+                "depends on what the provider stores, which every tenant of this route could read"
+            }
+        }
+    }
+
+    /// What an operator can do for this kind of state before sharing it. It is empty, or ends in "or ".
+    pub(crate) fn seal_remedy(&self, kind: &str) -> &'static str {
+        match self.secrets.is_none() && self.can_seal(kind) {
+            true => "set `seal_file`, which gives each tenant its own, or ",
+            false => "",
+        }
     }
 }
 

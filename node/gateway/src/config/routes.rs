@@ -1,23 +1,19 @@
 //! The tables `[[route]]`.
 
+use super::apis::{Apis, Permissions};
 use super::keys::{advice, nearest};
 use super::quote::quoted;
 use super::reach::{warn_of_shadow, warn_of_unused};
 use super::reader::{ConfigError, Table, Value};
 use super::upstreams::Declared;
-use super::{Allowed, Api, FIELDS, Route};
+use super::{Allowed, Api, Route};
 use crate::limits::ROUTE_LABELS_MAX;
 use crate::upstream::Upstream;
-use http::Method;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use weir_admission::LabelName;
 use weir_admission::lean::LeanSort as _;
 
-const METHODS: [&str; 7] = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"];
-/// The fields in `allow` that refer to what an earlier call to `responses` has stored.
-#[rustfmt::skip]
-const OF_RESPONSES: [&str; 4] = ["background", "container", "item_reference", "previous_response_id"];
 /// Paths that the gateway answers itself.
 const PROBES: [&str; 2] = ["/livez", "/readyz"];
 
@@ -32,9 +28,9 @@ pub(super) fn read(
             "the file has no [[route]], so the gateway would serve nothing; `weir gateway --print-default-config` prints an example",
         ));
     }
-    let mut routes: Vec<Arc<Route>> = Vec::new();
+    let (mut routes, apis) = (Vec::<Arc<Route>>::new(), Apis::read(top)?);
     for table in &tables {
-        let new = route(table, declared)?;
+        let new = route(table, declared, &apis)?;
         if routes.iter().any(|it| it.prefix == new.prefix) {
             return Err(table.place_of("prefix").error(
                 "another route has the same prefix; give each its own, or list all upstreams in one route",
@@ -52,7 +48,7 @@ pub(super) fn read(
     Ok(routes)
 }
 
-fn route(table: &Table<'_>, declared: &[Declared<'_>]) -> Result<Route, ConfigError> {
+fn route(table: &Table<'_>, declared: &[Declared<'_>], known: &Apis) -> Result<Route, ConfigError> {
     let apis = Api::ALL.map(|it| (it.as_str(), it));
     let hint = format!("to one of {}", Api::ALL.map(Api::as_str).join(", "));
     let api = table.required("api", &hint)?.choice(&apis)?;
@@ -66,9 +62,11 @@ fn route(table: &Table<'_>, declared: &[Declared<'_>]) -> Result<Route, ConfigEr
     if upstreams.is_empty() {
         return Err(listed.error("must list the name of an [[upstream]] of this file"));
     }
-    let allow = table.or("allow", Vec::new(), |value| {
-        value.list().iter().map(|it| allowed(it, api)).collect()
-    })?;
+    let Permissions {
+        description,
+        allow,
+        denied_paths,
+    } = known.permissions(table, api)?;
     if api == Api::Http && allow.is_empty() {
         return Err(table.place_of("allow").error(
             "must list the requests that may pass, since api = \"http\" has none by default; write for example [\"GET repos/*\"]",
@@ -77,7 +75,9 @@ fn route(table: &Table<'_>, declared: &[Declared<'_>]) -> Result<Route, ConfigEr
     let stateful = table.or("stateful", Vec::new(), |it| {
         stateful(it, &upstreams, declared)
     })?;
-    let pin_responses = table.or("pin_responses", true, |it| pin_responses(it, &allow))?;
+    let pin_responses = table.or("pin_responses", None, |it| {
+        pin_responses(it, &allow).map(Some)
+    })?;
     if matches!(api, Api::Anthropic | Api::Gemini | Api::Http) {
         table.warn_if_set("pin_responses", "this API has no calls to responses");
     }
@@ -94,6 +94,9 @@ fn route(table: &Table<'_>, declared: &[Declared<'_>]) -> Result<Route, ConfigEr
         pin_responses,
         upstreams,
         allow,
+        denied_paths,
+        description,
+        secrets: known.secrets.clone(),
         caller_labels: settable,
         required_labels: required,
         read_to_end: table.or("read_to_end", false, Value::boolean)?,
@@ -182,12 +185,7 @@ fn stateful(
 /// A stored response could not be found again if the call that made it may go anywhere.
 fn pin_responses(value: &Value<'_>, allow: &[Allowed]) -> Result<bool, ConfigError> {
     let is_pinned = value.boolean()?;
-    let finds_stored = allow.iter().find_map(|it| match it {
-        Allowed::Field(field) => Some(field).filter(|it| OF_RESPONSES.contains(&it.as_str())),
-        Allowed::Path { method, pattern } => {
-            Some(pattern).filter(|it| *method != Method::POST && it.contains("responses/"))
-        }
-    });
+    let finds_stored = allow.iter().find_map(Allowed::finding_responses);
     match finds_stored.filter(|_| !is_pinned) {
         Some(entry) => Err(value.error(format!(
             "cannot be false while allow has {}, which needs the upstream of an earlier response; remove one of the two",
@@ -211,48 +209,6 @@ fn prefix<'a>(value: &Value<'a>) -> Result<&'a str, ConfigError> {
         return Err(value.error("is a path that the gateway answers itself; choose another"));
     }
     Ok(prefix)
-}
-
-fn allowed(value: &Value<'_>, api: Api) -> Result<Allowed, ConfigError> {
-    let text = value.text()?;
-    let Some((method, pattern)) = text.split_once(char::is_whitespace) else {
-        if api != Api::Http && FIELDS.contains(&text) {
-            return Ok(Allowed::Field(text.to_owned()));
-        }
-        let fields = match api {
-            Api::Http => String::new(),
-            Api::OpenAi | Api::Azure | Api::Anthropic | Api::Gemini | Api::Bedrock => {
-                format!(", or a field; {}", advice(text, FIELDS.iter().copied()))
-            }
-        };
-        return Err(value.error(format!(
-            "{} must be a method and a path, as in \"GET files/*\"{fields}",
-            quoted(text)
-        )));
-    };
-    let upper = method.to_ascii_uppercase();
-    let known = METHODS
-        .contains(&upper.as_str())
-        .then(|| upper.parse().ok());
-    let method: Method = known.flatten().ok_or_else(|| {
-        let advice = advice(method, METHODS);
-        value.error(format!("{} is no method; {advice}", quoted(method)))
-    })?;
-    let pattern = pattern.trim_start().trim_start_matches('/');
-    let is_plain = |it: u8| it.is_ascii_graphic() && !b"?#\\{}<>*".contains(&it);
-    let is_segment = |it: &str| !matches!(it, "." | "..") && it.bytes().all(is_plain);
-    let (start, last) = pattern.rsplit_once('/').unwrap_or(("*", pattern));
-    let mut segments = start.split('/');
-    if !segments.all(|it| it == "*" || (!it.is_empty() && is_segment(it)))
-        || !is_segment(last.strip_suffix('*').unwrap_or(last))
-    {
-        return Err(value.error(
-            "must have the path after the prefix, without a query, placeholders or dot segments; write * for a whole segment, or \
-             at the end for any rest",
-        ));
-    }
-    let pattern = pattern.to_owned();
-    Ok(Allowed::Path { method, pattern })
 }
 
 fn labels(value: &Value<'_>, api: Api) -> Result<BTreeMap<String, String>, ConfigError> {

@@ -21,10 +21,20 @@ pub(crate) struct PolicyUpstreams(BTreeMap<String, Entry>);
 #[derive(Debug, PartialEq, Eq)]
 struct Entry {
     profile: Option<String>,
+    spill_after_us: u64,
     /// Empty if it serves all.
     models: Vec<LabelValue>,
     /// The values that a call must have, by label or for `priority`.
     only: Vec<(String, Vec<LabelValue>)>,
+}
+
+/// The last two labels of a host's name, which tell one provider from another. Addresses and short names are of one's own.
+fn domain(host: &str) -> Option<(&str, &str)> {
+    let mut labels = host.rsplit('.');
+    labels
+        .next()
+        .filter(|it| it.starts_with(char::is_alphabetic))
+        .zip(labels.next())
 }
 
 impl PolicyUpstreams {
@@ -43,6 +53,7 @@ impl PolicyUpstreams {
             });
             let entry = Entry {
                 profile: upstream.profile.clone(),
+                spill_after_us: upstream.spill_after_us,
                 models: models.flatten().collect(),
                 only: only.collect(),
             };
@@ -57,6 +68,18 @@ impl PolicyUpstreams {
 
     pub(crate) fn has(&self, upstream: &Upstream) -> bool {
         self.entry(upstream).is_some()
+    }
+
+    /// True if nothing suggests that two upstreams treat a request for this model differently.
+    pub(crate) fn are_twins(&self, one: &Upstream, other: &Upstream, model: Option<&str>) -> bool {
+        let role = |upstream| {
+            self.entry(upstream)
+                .map(|it| (&it.profile, it.spill_after_us))
+        };
+        role(one) == role(other)
+            && one.own_name(model) == other.own_name(model)
+            && one.adaptation == other.adaptation
+            && one.url.host().map(domain) == other.url.host().map(domain)
     }
 
     /// True if the route's calls are routed. One with none of the policy's upstreams goes on as before, so that giving a target

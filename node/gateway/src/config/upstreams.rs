@@ -3,9 +3,10 @@
 use super::quote::{begins_like_key, quoted};
 use super::reader::{ConfigError, Table, Value};
 use super::url::Url;
-use super::{Api, credentials};
+use super::{Api, adapt, credentials};
 use crate::limits::{SETTING_TIME_MAX, SETTING_TIMEOUT_MIN, UPSTREAM_IDLE_DEFAULT};
-use crate::upstream::{Authorities, Credential, Dialer, Proxy, Upstream};
+use crate::seal::hint_of;
+use crate::upstream::{Adaptation, Authorities, Credential, Dialer, Proxy, Upstream};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -40,6 +41,8 @@ pub(super) struct Declared<'a> {
     headers: HeaderMap,
     models: Option<BTreeMap<String, String>>,
     dialer: Dialer,
+    adaptation: Adaptation,
+    first_output_timeout: Option<Duration>,
 }
 
 /// What the upstreams share.
@@ -98,16 +101,16 @@ impl<'a> Declared<'a> {
         let key_header = table.or("key_header", None, |it| {
             header_name(it, it.text()?).map(Some)
         })?;
-        if table.get("key_file").or(table.get("key_env")).is_none() {
+        if credential.is_none() || table.get("aws").is_some() {
             table.warn_if_set("key_header", "neither key_file nor key_env is set");
         }
-        let idle = SETTING_TIMEOUT_MIN..=SETTING_TIME_MAX;
+        let times = SETTING_TIMEOUT_MIN..=SETTING_TIME_MAX;
         let dialer = Dialer::new(
             common.authorities(&table, &url)?,
             common.proxy(&table, &url)?,
             common.connect_timeout,
             table.or("idle_timeout", UPSTREAM_IDLE_DEFAULT, |it| {
-                it.duration(&idle)
+                it.duration(&times)
             })?,
         );
         Ok(Declared {
@@ -116,6 +119,10 @@ impl<'a> Declared<'a> {
                 headers(it, key_header.as_ref())
             })?,
             models: table.or("models", None, |it| models(it).map(Some))?,
+            adaptation: adapt::read(&table)?,
+            first_output_timeout: table.or("first_output_timeout", None, |it| {
+                it.duration(&times).map(Some)
+            })?,
             table,
             credential,
             url,
@@ -149,6 +156,9 @@ impl<'a> Declared<'a> {
             key_header: (self.key_header.clone()).unwrap_or_else(|| api.key_header()),
             headers,
             dialer: self.dialer.clone(),
+            adaptation: self.adaptation.clone(),
+            first_output_timeout: self.first_output_timeout,
+            seal_hint: hint_of(&self.name),
         })
     }
 

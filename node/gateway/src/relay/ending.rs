@@ -1,7 +1,8 @@
 //! Tells whether a model's stream is whole when its body ends. A proxy may end a body properly although the server behind it has
 //! failed, and SDKs then take the part for the whole. In doubt, a stream counts as whole.
 
-use crate::limits::{BLOCKED_PROMPT_BYTES, STREAM_FORMAT_BYTES};
+use crate::answer::is_usage;
+use crate::limits::{BLOCKED_PROMPT_BYTES, FINAL_USAGE_BYTES_MAX, STREAM_FORMAT_BYTES};
 use crate::request::Dialect;
 use memchr::memmem;
 use std::time::Duration;
@@ -12,6 +13,8 @@ pub(super) struct Ending {
     dialect: Dialect,
     /// The stream's first bytes, which show whether it is plain JSON, and whether Gemini has blocked the prompt.
     start: Vec<u8>,
+    /// Its last bytes, which may be its usage.
+    end: Vec<u8>,
     /// For a call that asks for several answers, a second reader that waits only for the answers which have begun. The call's own
     /// waits for all, but many servers give just one.
     begun_answers: Option<Response>,
@@ -24,6 +27,7 @@ impl Ending {
         Ending {
             dialect,
             start: Vec::new(),
+            end: Vec::new(),
             begun_answers: (answers > 1).then(reader),
         }
     }
@@ -43,9 +47,25 @@ impl Ending {
             chunk
         };
         self.start.extend(text.iter().take(room));
+        if self.dialect == Dialect::StopReason {
+            if self.end.len() > 2 * FINAL_USAGE_BYTES_MAX {
+                self.end.drain(..self.end.len() - FINAL_USAGE_BYTES_MAX);
+            }
+            let skipped = chunk.len().saturating_sub(FINAL_USAGE_BYTES_MAX);
+            self.end
+                .extend_from_slice(chunk.get(skipped..).unwrap_or_default());
+        }
         if let Some(reader) = &mut self.begun_answers {
             reader.feed(chunk);
         }
+    }
+
+    /// True if the last event has only a usage, which a server sends when the model has stopped.
+    fn ends_with_usage(&self) -> bool {
+        let mut lines = self.end.rsplit(|it| matches!(it, b'\n' | b'\r'));
+        lines
+            .find(|it| it.starts_with(b"data:"))
+            .is_some_and(is_usage)
     }
 
     /// True if more must follow. `response` has read the same bytes.
@@ -63,7 +83,7 @@ impl Ending {
             .unwrap_or(response)
             .has_all_output();
         match self.dialect {
-            Dialect::StopReason => !has_stopped,
+            Dialect::StopReason => !has_stopped && !self.ends_with_usage(),
             // Generated text has its quotes escaped, so it cannot pass for this name.
             Dialect::Gemini => {
                 !has_stopped && memmem::find(&self.start, b"\"blockReason\"").is_none()
@@ -98,6 +118,7 @@ mod tests {
         let text = r#"{"choices":[{"index":0,"delta":{"content":"a"},"finish_reason":null}]}"#;
         let other = r#"{"choices":[{"index":1,"delta":{"content":"a"}}]}"#;
         let stop = r#"{"choices":[{"index":0,"delta":{},"finish_reason":"stop"}]}"#;
+        let usage = r#"{"choices":[],"usage":{"prompt_tokens":9,"completion_tokens":1}}"#;
         let start = r#"{"type":"message_start","message":{"stop_reason":null}}"#;
         let part = r#"{"candidates":[{"content":{"parts":[{"text":"\"blockReason\""}]}}]}"#;
         let finish = r#"{"candidates":[{"finishReason":"STOP"}]}"#;
@@ -107,6 +128,8 @@ mod tests {
             (StopReason, 1, &[], true),
             (StopReason, 1, &[text], true),
             (StopReason, 1, &[text, stop], false),
+            (StopReason, 1, &[text, usage], false),
+            (StopReason, 1, &[usage, text], true),
             (StopReason, 1, &[text, stop, text], false),
             (StopReason, 1, &[text, "[DONE]"], false),
             (StopReason, 1, &[text, r#"{"error":{"message":"busy"}}"#], false),

@@ -2,7 +2,7 @@
 //! the body, when the call can still go to another upstream.
 
 use super::{BROKE, Relay};
-use crate::limits::{FIRST_EVENT_BYTES_MAX, FIRST_EVENT_WITHIN};
+use crate::limits::FIRST_EVENT_BYTES_MAX;
 use bytes::Bytes;
 use memchr::memmem;
 use serde_json::{Deserializer, Value, json};
@@ -49,10 +49,11 @@ enum Event {
 }
 
 impl Relay {
-    /// Reads ahead to the first output or error. In any case, the relay still gives all of the answer.
-    pub(crate) async fn start(&mut self, is_stream: bool) -> Start {
-        let (mut held, mut from) = (Vec::<u8>::new(), 0_usize);
-        self.may_move = true;
+    /// Reads ahead to the first output or error, and in a stream for no longer than `hold_max`. In any case, the relay still gives
+    /// all of the answer. `has_other` says that the call has an upstream that it has not tried.
+    pub(crate) async fn start(&mut self, hold_max: Option<Duration>, has_other: bool) -> Start {
+        let (mut held, mut from, is_stream) = (Vec::<u8>::new(), 0_usize, hold_max.is_some());
+        (self.may_move, self.may_leave_silence) = (true, has_other);
         let read = async {
             loop {
                 let rest = held.get(from..).unwrap_or_default();
@@ -70,10 +71,9 @@ impl Relay {
                 }
             }
         };
-        // The caller of a whole answer expects to hear nothing until that is complete.
-        let found: Result<Option<(usize, Vec<u8>)>, &'static str> = match is_stream {
-            true => timeout(FIRST_EVENT_WITHIN, read).await.unwrap_or(Ok(None)),
-            false => read.await,
+        let found: Result<Option<(usize, Vec<u8>)>, &'static str> = match hold_max {
+            Some(most) => timeout(most, read).await.unwrap_or(Ok(None)),
+            None => read.await,
         };
         let ended = self.ended.take();
         self.broken = found.as_ref().err().copied();
@@ -87,7 +87,7 @@ impl Relay {
                     later_event: event.map(<[u8]>::to_vec),
                 }))
             }
-            Err(reason) if reason == BROKE => Start::Broken,
+            Err(reason) if reason == BROKE || has_other => Start::Broken,
             Ok(None) if self.is_void => Start::Broken,
             Ok(None) | Err(_) => Start::Served,
         };
@@ -186,6 +186,7 @@ fn only_announces(event: &Value) -> bool {
         Some("content_block_start") => is_for_text(&event["content_block"]),
         Some("response.output_item.added") => is_for_text(&event["item"]),
         Some(kind) => ANNOUNCEMENTS.contains(&kind),
+        None if event["event_type"] == "interaction.created" => true,
         None => event["choices"].is_array() && !has_text(&event["choices"]),
     }
 }

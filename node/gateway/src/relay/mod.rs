@@ -4,30 +4,33 @@
 //! The client's [`Watched`] reads the usage from those, and a [`Relay`] hands them to the `reply`. All this runs within the poll of
 //! the caller's connection: there is no task, queue or copy in between, so a slow reader slows its upstream. The `ending`
 //! of a model's stream shows whether that is whole, and its `first_event` whether it has begun at all. A `void` answer
-//! has nothing in it, and counts as a failure of its upstream.
+//! has nothing in it, and counts as a failure of its upstream. A silent stream gets a `keep_alive`.
 
 mod decode;
 mod ending;
 mod first_event;
 mod flight;
+mod keep_alive;
 mod reply;
 mod source;
 mod void;
 
 pub(crate) use self::first_event::{EarlyError, Start};
-pub(crate) use self::flight::{Flight, Head, Sending, Sent, Unanswered};
+pub(crate) use self::flight::{Flight, Head, Sending, Unanswered};
 pub(crate) use self::reply::{Content, Reply};
 pub(crate) use self::source::Source;
 
 use self::ending::Ending;
+use self::keep_alive::KeepAlive;
 use self::source::Break;
 use self::void::Opening;
 use crate::answer::{SecretHider, UsageHider, without_account};
 use crate::config::Api;
+use crate::seal::AnswerSealer;
 use crate::telemetry::{Breaker, Failure};
 use bytes::Bytes;
-use http::HeaderMap;
 use http::header::CONTENT_TYPE;
+use http::{HeaderMap, HeaderValue};
 use http_body::Body;
 use std::future::poll_fn;
 use std::task::{Context, Poll, ready};
@@ -36,6 +39,17 @@ use weir_client::provider::watched::{Running, Watched};
 
 /// The reason for an answer that its upstream has broken off.
 const BROKE: &str = "upstream_broke";
+
+/// What an answer needs on its way, beside the hiding of secrets.
+pub(crate) struct Care {
+    /// True if the caller has not asked for the usage of its stream.
+    pub(crate) hides_usage: bool,
+    /// True if it has to have a model's output.
+    pub(crate) needs_output: bool,
+    /// True if comments may be added to its events.
+    pub(crate) keeps_alive: bool,
+    pub(crate) sealer: Option<AnswerSealer>,
+}
 
 /// The body of a success on its way to the caller.
 pub(crate) struct Relay {
@@ -46,11 +60,15 @@ pub(crate) struct Relay {
     ending: Option<Ending>,
     hider: Option<UsageHider>,
     secret_hider: SecretHider,
+    sealer: Option<AnswerSealer>,
+    keep_alive: Option<KeepAlive>,
     /// What has been read ahead of the caller, and the reason for which the answer has broken off after that.
     held: Bytes,
     broken: Option<&'static str>,
     /// True while a break would send the call to another upstream.
     may_move: bool,
+    /// True if a silence would, too.
+    may_leave_silence: bool,
     /// The call of an answer that has ended with an error in that time. Its release depends on whose fault that is.
     ended: Option<Running>,
     /// True once an error has begun in the body, even if the call has been released since.
@@ -65,15 +83,27 @@ impl Relay {
     pub(crate) fn new(
         mut flight: Flight,
         mut body: Watched<Source>,
-        headers: &HeaderMap,
-        hides_usage: bool,
-        needs_output: bool,
+        headers: &mut HeaderMap,
+        Care {
+            hides_usage,
+            needs_output,
+            keeps_alive,
+            sealer,
+        }: Care,
         secrets: &[Bytes],
     ) -> Relay {
         let media_type = headers.get(CONTENT_TYPE).map(|it| it.as_bytes());
-        flight.is_stream |= media_type.is_some_and(|it| it.starts_with(b"text/event-stream"));
+        let has_events = media_type.is_some_and(|it| it.starts_with(b"text/event-stream"));
+        flight.is_stream |= has_events;
+        if flight.is_stream {
+            // nginx would otherwise hold the events back.
+            headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
+        }
         // The events of a stream may change on their way.
-        let length = body.size_hint().exact().filter(|_| !flight.is_stream);
+        let length = body
+            .size_hint()
+            .exact()
+            .filter(|_| !flight.is_stream && sealer.is_none());
         let is_empty = body.is_end_stream();
         let is_void = is_empty && needs_output;
         if is_void {
@@ -88,9 +118,12 @@ impl Relay {
             length: if is_empty { Some(0) } else { length },
             hider: hides_usage.then(UsageHider::new),
             secret_hider: SecretHider::new(secrets),
+            sealer,
+            keep_alive: (keeps_alive && has_events).then(KeepAlive::new),
             held: Bytes::new(),
             broken: None,
             may_move: false,
+            may_leave_silence: false,
             ended: None,
             has_error: false,
             opening: needs_output.then(Opening::default),
@@ -100,13 +133,24 @@ impl Relay {
 
     /// The next chunk, which is not empty. The error names the reason for which the answer has broken off.
     fn poll_chunk(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, &'static str>> {
-        if !self.held.is_empty() {
-            return Poll::Ready(Ok(Some(std::mem::take(&mut self.held))));
-        }
-        match self.broken {
+        let polled = match self.broken {
+            _ if !self.held.is_empty() => Poll::Ready(Ok(Some(std::mem::take(&mut self.held)))),
             Some(reason) => Poll::Ready(Err(reason)),
             None => self.poll_upstream(cx),
+        };
+        match (&mut self.keep_alive, &polled) {
+            (Some(keep_alive), Poll::Pending) => return keep_alive.poll(cx).map(|it| Ok(Some(it))),
+            (Some(keep_alive), Poll::Ready(Ok(Some(chunk)))) => keep_alive.note(chunk),
+            _ => {}
         }
+        polled
+    }
+
+    /// Closes the connection of an answer that has had no output, and leaves it to the caller to release its call.
+    pub(crate) fn withdraw(&mut self) -> Option<Running> {
+        let ended = self.ended.take();
+        let running = self.call.take().map(|(_, mut body)| body.running().take());
+        ended.or(running)
     }
 
     /// All of the body; `None` if it breaks off or has more than `bytes_max`.
@@ -184,6 +228,9 @@ impl Relay {
                     chunk = [chunk, rest].concat().into();
                 }
             }
+            if let Some(sealer) = &mut self.sealer {
+                chunk = sealer.pass(chunk);
+            }
             if is_over {
                 self.call = None;
             }
@@ -203,7 +250,7 @@ impl Relay {
         };
         if let Some((flight, mut body)) = self.call.take() {
             let (shared, upstream) = (&flight.worker.shared, &flight.upstream.name);
-            if self.may_move && reason == BROKE {
+            if self.may_move && (reason == BROKE || self.may_leave_silence) {
                 body.running().blame_upstream();
             } else if flight.is_routed {
                 body.running().broke_off();

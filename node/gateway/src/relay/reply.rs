@@ -43,6 +43,28 @@ impl Reply {
             open,
         }
     }
+
+    /// The next chunk, or `None` at the end. The error says that the answer has broken off, and nothing follows it.
+    pub(crate) fn poll_chunk(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<Option<Bytes>, &'static str>> {
+        let chunk = match &mut self.content {
+            Content::Whole(bytes) => Ok(Some(std::mem::take(bytes)).filter(|it| !it.is_empty())),
+            Content::Relayed(relay) => ready!(relay.poll_chunk(cx)),
+            Content::Broken => return Poll::Pending,
+        };
+        if let Some(record) = &mut self.record {
+            match &chunk {
+                Ok(chunk) => record.answer_bytes += chunk.as_ref().map_or(0, Bytes::len),
+                Err(reason) => record.reason = reason,
+            }
+        }
+        if chunk.is_err() {
+            self.content = Content::Broken;
+        }
+        Poll::Ready(chunk)
+    }
 }
 
 impl Body for Reply {
@@ -54,20 +76,8 @@ impl Body for Reply {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         let reply = self.get_mut();
-        let chunk = match &mut reply.content {
-            Content::Whole(bytes) => Ok(Some(std::mem::take(bytes)).filter(|it| !it.is_empty())),
-            Content::Relayed(relay) => ready!(relay.poll_chunk(cx)),
-            Content::Broken => return Poll::Pending,
-        };
-        if let Some(record) = &mut reply.record {
-            match &chunk {
-                Ok(chunk) => record.answer_bytes += chunk.as_ref().map_or(0, Bytes::len),
-                Err(reason) => record.reason = reason,
-            }
-        }
-        let Ok(chunk) = chunk else {
+        let Ok(chunk) = ready!(reply.poll_chunk(cx)) else {
             // After an error, hyper would drop the chunks that it has not written yet, and perhaps the head.
-            reply.content = Content::Broken;
             reply.open.abort();
             return Poll::Pending;
         };

@@ -4,6 +4,7 @@ use super::body::Facts;
 use super::endpoint::{Endpoint, Work};
 use super::models;
 use crate::config::{Api, PolicyUpstreams, Route, Upstream};
+use crate::description::PathClass;
 use crate::refusal::{Cause, Refusal, quoted};
 use http::{HeaderMap, HeaderValue};
 use ring::digest::{Context, Digest, SHA256};
@@ -11,13 +12,6 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use weir_admission::limits::UPSTREAMS_PER_ASK_MAX;
-
-/// The ends of paths from `allow` whose calls leave nothing at the provider. Any other may start a batch or store something.
-#[rustfmt::skip]
-const STATELESS: [&str; 10] = [
-    "/audio/speech", "/audio/transcriptions", "/audio/translations", "/images/generations", "/images/edits", "/images/variations",
-    "/decisions", "/moderations", "/rerank", ":predict",
-];
 
 /// The headers in which coding agents name their conversation: Claude Code, Codex in both its spellings, and OpenCode.
 #[rustfmt::skip]
@@ -28,9 +22,11 @@ const SESSION_HEADERS: [&str; 6] = [
 /// What routing needs to know beside the request.
 #[derive(Clone, Copy, Debug)]
 pub struct Routing<'a> {
-    pub(crate) tenant: &'a str,
+    pub(crate) tenant: &'a Arc<str>,
     pub(crate) priority: &'a str,
     pub(crate) policy: &'a PolicyUpstreams,
+    /// False if the policy is known to have no prices.
+    pub(crate) is_priced: bool,
 }
 
 /// Where a call may go.
@@ -68,6 +64,9 @@ impl Choice {
         };
         let admits =
             |upstream: &Upstream| routing.is_none_or(|it| it.policy.admits(upstream, &value_of));
+        if let Some(upstream) = &facts.state_at {
+            return Choice::with_state_at(route, upstream, model, routing);
+        }
         let upstreams = match routing {
             Some(routing) if is_list => {
                 listers(&candidates(route, facts, false, &admits, routing)?)
@@ -75,8 +74,8 @@ impl Choice {
             Some(routing) => candidates(route, facts, pinned.is_some(), &admits, routing)?,
             None if is_list => Vec::from_iter(listers(&route.upstreams).into_iter().take(1)),
             None => {
-                let has_state =
-                    facts.uses_state || (endpoint.work == Work::Responses && route.pin_responses);
+                let has_state = facts.uses_shared_state
+                    || (endpoint.work == Work::Responses && route.pin_responses != Some(false));
                 let named = route
                     .stateful
                     .first()
@@ -97,6 +96,34 @@ impl Choice {
             is_routed: routing.is_some(),
         })
     }
+
+    /// The choice of a call that refers to the tenant's state at this upstream.
+    fn with_state_at(
+        route: &Route,
+        upstream: &Arc<Upstream>,
+        model: Option<&str>,
+        routing: Option<Routing<'_>>,
+    ) -> Result<Choice, Refusal> {
+        if !route.serves(upstream, model)
+            || routing.is_some_and(|it| it.policy.rules_out(upstream, model))
+        {
+            return Err(Refusal::malformed(format!(
+                "the call refers to state at the upstream {:?}, which does not serve its model. Use the model with which that was \
+                 made, or send its content",
+                upstream.name
+            )));
+        }
+        if routing.is_some_and(|it| !it.policy.has(upstream)) {
+            return Err(lacking(route, upstream));
+        }
+        Ok(Choice {
+            upstreams: vec![upstream.clone()],
+            first: upstream.clone(),
+            is_routed: routing.is_some(),
+            is_pinned: route.upstreams.len() > 1,
+            files_at: None,
+        })
+    }
 }
 
 /// The upstreams to ask for the list of models. One that has `models` would also list those which the route does not send to it.
@@ -108,25 +135,34 @@ fn listers(upstreams: &[Arc<Upstream>]) -> Vec<Arc<Upstream>> {
     fitting.cloned().collect()
 }
 
-/// True if a routed call uses state at the provider, or makes some that a later call may look for.
+/// True if a routed call uses shared state at the provider, or makes some that no seal will lead a later call to.
 fn is_pinned(route: &Route, endpoint: &Endpoint, facts: &Facts) -> bool {
     if route.api == Api::Http {
         return !route.stateful.is_empty();
     }
     let makes_state = match endpoint.work {
-        // A response is stored by default, and may have reasoning that only its own upstream can decrypt.
-        Work::Responses => route.pin_responses,
+        Work::Responses => route.pin_responses.unwrap_or_else(|| {
+            let is_shared = route
+                .allow
+                .iter()
+                .any(|it| it.finding_responses().is_some());
+            let is_stored = facts.is_false("store") != Some(true);
+            route.allows_field("container") || (is_stored && (is_shared || route.secrets.is_none()))
+        }),
         Work::Chat => route.allows_field("audio"),
-        Work::Messages => route.allows_field("container"),
+        Work::Messages => route.allows_field("container") || route.allows_field("thread"),
         Work::Other => {
-            let path = endpoint.text();
-            !STATELESS.iter().any(|it| path.ends_with(it))
+            let is_stored =
+                endpoint.ends_with("interactions") && !route.seals("previous_interaction_id");
+            let class = endpoint.entry.as_ref().map(|it| &it.class);
+            is_stored || !matches!(class, Some(PathClass::Billed | PathClass::Free))
         }
         Work::Completions | Work::GenerateContent | Work::Converse | Work::Invoke | Work::Reads => {
             false
         }
     };
-    makes_state || facts.uses_state || facts.model.is_none()
+    let is_free = (endpoint.entry.as_ref()).is_some_and(|it| it.class == PathClass::Free);
+    makes_state || facts.uses_shared_state || (facts.model.is_none() && !is_free)
 }
 
 /// The upstreams that keep state, with the tenant's own first. By rendezvous hashing, the order of `stateful` does not matter, and
@@ -168,7 +204,7 @@ fn candidates(
         serving = Vec::from_iter(own.or(usual).or(serving.first().copied()));
         // The state may have been made with a model that the tenant's upstream lacks, or under another list.
         let is_about_stored = model.is_none() && route.api != Api::Http;
-        if (facts.uses_state || facts.is_signed || is_about_stored)
+        if (facts.uses_shared_state || facts.is_signed || is_about_stored)
             && own.is_some_and(|it| policy.has(it))
         {
             serving.extend(named);
@@ -178,14 +214,7 @@ fn candidates(
     let known = Vec::from_iter(known.take(UPSTREAMS_PER_ASK_MAX).cloned());
     let target = quoted(&route.target);
     match serving.first() {
-        Some(lacking) if known.is_empty() => {
-            let name = quoted(&lacking.name);
-            let message = format!(
-                "the call needs the upstream {name}, which the policy of the target {target} lacks. Your key is not at fault; the \
-                 gateway's operator has to add a [[target.upstream]] with name = {name}"
-            );
-            Err(Refusal::new(Cause::Misconfigured, message))
-        }
+        Some(upstream) if known.is_empty() => Err(lacking(route, upstream)),
         None if route.upstream_for(model).is_some() => {
             let message = format!(
                 "the policy of the target {target} gives the model {} to no upstream of this route. The gateway's operator can add \
@@ -196,6 +225,15 @@ fn candidates(
         }
         Some(_) | None => Ok(known),
     }
+}
+
+fn lacking(route: &Route, upstream: &Upstream) -> Refusal {
+    let (name, target) = (quoted(&upstream.name), quoted(&route.target));
+    let message = format!(
+        "the call needs the upstream {name}, which the policy of the target {target} lacks. Your key is not at fault; the \
+         gateway's operator has to add a [[target.upstream]] with name = {name}"
+    );
+    Refusal::new(Cause::Misconfigured, message)
 }
 
 /// A digest of the call's conversation, if that can be told. It has the tenant in it, so that no caller can aim at another's cache.

@@ -1,7 +1,8 @@
 //! The paths that each API has without an entry in `allow`, and the remedy for a base URL that just misses them.
 
 use super::path::is_version;
-use crate::config::{Api, Route};
+use crate::config::{Api, Route, Upstream};
+use crate::description::{Path, PathClass};
 use http::Method;
 use std::sync::Arc;
 
@@ -16,12 +17,31 @@ pub(super) enum Use {
     Model(String),
 }
 
+/// The entry of the API's description for the segments after a route's prefix.
+pub(super) fn entry_of<'r>(
+    route: &'r Route,
+    method: &Method,
+    rest: &[&str],
+) -> Option<&'r Arc<Path>> {
+    let path = match (route.api, without_start(route, rest)?) {
+        (Api::Azure, ["deployments", _, end @ ..])
+        | (Api::Gemini, ["publishers", _, end @ ..])
+        | (_, end) => end,
+    };
+    route.description.path(method, path)
+}
+
 /// The use of the segments after a route's prefix; `None` if they are no default path.
 pub(super) fn use_of(route: &Route, method: &Method, rest: &[&str]) -> Option<Use> {
-    let rest = without_start(route, rest)?;
-    match (route.api, rest) {
+    if let Some(entry) = entry_of(route, method, rest) {
+        return match &entry.class {
+            PathClass::Billed | PathClass::Free => Some(Use::Call),
+            PathClass::State(kind) => route.seals(kind).then_some(Use::Call),
+            PathClass::Listed => None,
+        };
+    }
+    match (route.api, without_start(route, rest)?) {
         (Api::Http, _) => None,
-        _ if method == Method::POST => is_call(route.api, rest).then_some(Use::Call),
         _ if method != Method::GET => None,
         (_, ["models"]) | (Api::Bedrock, ["foundation-models"]) => Some(Use::Models),
         (_, ["models", id @ ..]) | (Api::Bedrock, ["foundation-models", id @ ..]) => {
@@ -31,8 +51,30 @@ pub(super) fn use_of(route: &Route, method: &Method, rest: &[&str]) -> Option<Us
     }
 }
 
+/// The number of segments up to the end of Vertex AI's project and location, or 0 if the path names none.
+pub(super) fn project_end(path: &[&str]) -> usize {
+    let version = usize::from(path.first().is_some_and(|it| is_version(it)));
+    match path.get(version..) {
+        Some(["projects", _, "locations", _, ..]) => version + 4,
+        Some(_) | None => 0,
+    }
+}
+
+/// True if the upstream's URL ends in a project and a location of Vertex AI, which take the place of a caller's.
+pub(super) fn has_project(upstream: &Upstream) -> bool {
+    let mut names = upstream.url.path().trim_end_matches('/').rsplit('/');
+    (names.nth(1), names.nth(1)) == (Some("locations"), Some("projects"))
+}
+
 /// Removes the segments that an SDK puts before every path, unless the prefix has taken them. `None` if a required one is missing.
 fn without_start<'a, 's>(route: &Route, rest: &'a [&'s str]) -> Option<&'a [&'s str]> {
+    // Otherwise the caller would choose who pays.
+    if route.api == Api::Gemini
+        && project_end(rest) > 0
+        && route.upstreams.iter().all(|it| has_project(it))
+    {
+        return rest.get(project_end(rest)..);
+    }
     let last = route.prefix.rsplit('/').next().unwrap_or_default();
     if is_version(last) {
         return Some(rest);
@@ -46,37 +88,6 @@ fn without_start<'a, 's>(route: &Route, rest: &'a [&'s str]) -> Option<&'a [&'s 
             Some(rest.strip_prefix(&["v1"]).unwrap_or(rest))
         }
         (Api::OpenAi | Api::Gemini | Api::Bedrock | Api::Http, _) => Some(rest),
-    }
-}
-
-fn is_call(api: Api, rest: &[&str]) -> bool {
-    match (api, rest) {
-        (Api::Azure, ["deployments", _, end @ ..]) | (Api::OpenAi | Api::Azure, end) => matches!(
-            end,
-            ["chat", "completions"]
-                | ["completions" | "responses" | "embeddings"]
-                | ["responses", "compact"]
-        ),
-        (Api::Anthropic, end) => matches!(end, ["messages"] | ["messages", "count_tokens"]),
-        // A path of Vertex AI that begins with `projects` is missing on purpose: the caller would choose who pays.
-        (Api::Gemini, ["models", last] | ["publishers", "google", "models", last]) => matches!(
-            last.rsplit_once(':'),
-            Some((
-                _,
-                "generateContent"
-                    | "streamGenerateContent"
-                    | "embedContent"
-                    | "batchEmbedContents"
-                    | "countTokens"
-            ))
-        ),
-        (Api::Bedrock, ["model", _, method]) => {
-            matches!(
-                *method,
-                "converse" | "converse-stream" | "invoke" | "invoke-with-response-stream"
-            )
-        }
-        (Api::Gemini | Api::Bedrock | Api::Http, _) => false,
     }
 }
 

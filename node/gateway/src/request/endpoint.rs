@@ -1,10 +1,12 @@
 //! The route of a request, and what its path asks for.
 
+use super::body::Facts;
 use super::defaults::{self, Use};
-use super::models;
 use super::path::{self, Segment};
-use crate::config::{Api, Route, Upstream};
+use crate::config::{Allowed, Api, Route, Upstream};
+use crate::description::{Path, PathClass};
 use crate::refusal::{Cause, Refusal, quoted};
+use crate::seal::{SEAL_BYTES, Sealer};
 use http::header::{ACCESS_CONTROL_REQUEST_METHOD, UPGRADE};
 use http::request::Parts;
 use http::{HeaderMap, Method};
@@ -18,6 +20,8 @@ pub struct Endpoint {
     /// Only the API `http` keeps a final slash.
     ends_in_slash: bool,
     pub(super) purpose: Use,
+    /// What the API's description says of the path.
+    pub(super) entry: Option<Arc<Path>>,
     pub(super) work: Work,
     pub(super) model: Option<PathModel>,
     /// True if the path asks for a stream.
@@ -68,6 +72,10 @@ pub fn route_of<'a>(
     refuse_preflight(parts).map_err(|it| (api, it))?;
     let mut segments = path::segments(raw).map_err(|it| (api, it))?;
     let texts = path::texts(&segments);
+    if let Some((route, length)) = found {
+        refuse_denied(route, method, texts.get(length..).unwrap_or_default())
+            .map_err(|it| (api, it))?;
+    }
     let purpose =
         found.and_then(|(route, length)| purpose_of(route, parts, segments.get(length..)?));
     let (Some((route, length)), Some(purpose)) = (found, purpose) else {
@@ -77,15 +85,36 @@ pub fn route_of<'a>(
                 let message = format!("Weir has no route for {call}. {remedy}");
                 (meant.api, Refusal::new(Cause::NoRoute, message))
             }
-            (_, Some((route, length))) => {
-                let rest = texts.get(length..).unwrap_or_default().join("/");
-                (api, not_allowed(route, method, &rest))
-            }
+            (_, Some((route, length))) => (
+                api,
+                not_allowed(route, method, texts.get(length..).unwrap_or_default()),
+            ),
             (_, None) => (api, no_route(routes, &call)),
         });
     };
+    let entry = defaults::entry_of(route, method, texts.get(length..).unwrap_or_default()).cloned();
     let endpoint = Endpoint::new(api, parts, segments.split_off(length), purpose);
-    Ok((route, endpoint.map_err(|it| (api, it))?))
+    Ok((
+        route,
+        Endpoint {
+            entry,
+            ..endpoint.map_err(|it| (api, it))?
+        },
+    ))
+}
+
+/// An entry of `deny` holds whatever stands before it in the path, such as a version or a deployment.
+fn refuse_denied(route: &Route, method: &Method, rest: &[&str]) -> Result<(), Refusal> {
+    let is_denied = |denied: &Allowed| {
+        let path = rest.join("/");
+        let starts = std::iter::once(0).chain(path.match_indices('/').map(|it| it.0 + 1));
+        let mut ends = starts.filter_map(|at| path.get(at..));
+        ends.any(|it| denied.is_path(method, it))
+    };
+    match route.denied_paths.iter().any(is_denied) {
+        true => Err(Refusal::forbidden("the route's `deny` has this path")),
+        false => Ok(()),
+    }
 }
 
 /// The number of segments in the route's prefix, if the path begins with them.
@@ -139,6 +168,17 @@ fn refuse_preflight(parts: &Parts) -> Result<(), Refusal> {
 
 /// What the path is for; `None` if the route does not allow it. A list of models that `allow` names comes from the upstream.
 fn purpose_of(route: &Route, parts: &Parts, rest: &[Segment]) -> Option<Use> {
+    match defaults::use_of(route, &parts.method, &path::texts(rest)) {
+        Some(Use::Call) => Some(Use::Call),
+        Some(Use::Models | Use::Model(_)) | None if is_listed(route, parts, rest) => {
+            Some(Use::Call)
+        }
+        other => other,
+    }
+}
+
+/// True if the route's `allow` has the path.
+fn is_listed(route: &Route, parts: &Parts, rest: &[Segment]) -> bool {
     let texts = path::texts(rest);
     let allows = |rest: &str| {
         let with_slash = || {
@@ -154,26 +194,26 @@ fn purpose_of(route: &Route, parts: &Parts, rest: &[Segment]) -> Option<Use> {
             (*it).to_owned()
         }
     };
-    let is_listed = || {
-        let raw = Vec::from_iter(rest.iter().map(|it| it.text.replace('/', "%2F"))).join("/");
-        allows(&Vec::from_iter(texts.iter().map(name)).join("/")) && allows(&raw)
-    };
-    match defaults::use_of(route, &parts.method, &texts) {
-        Some(Use::Call) => Some(Use::Call),
-        Some(Use::Models | Use::Model(_)) | None if is_listed() => Some(Use::Call),
-        other => other,
-    }
+    let raw = Vec::from_iter(rest.iter().map(|it| it.text.replace('/', "%2F"))).join("/");
+    allows(&Vec::from_iter(texts.iter().map(name)).join("/")) && allows(&raw)
 }
 
-fn not_allowed(route: &Route, method: &Method, rest: &str) -> Refusal {
-    let entry = quoted(&format!("{method} {rest}"));
+fn not_allowed(route: &Route, method: &Method, rest: &[&str]) -> Refusal {
+    let entry = quoted(&format!("{method} {}", rest.join("/")));
+    let remedy = match defaults::entry_of(route, method, rest).map(|it| &it.class) {
+        Some(PathClass::State(kind)) => route.seal_remedy(kind),
+        _ if route.api == Api::Gemini && defaults::project_end(rest) > 0 => {
+            "end the `url` of each upstream with its project and location, or "
+        }
+        Some(_) | None => "",
+    };
     let prefix = if route.prefix.is_empty() {
         "/"
     } else {
         &route.prefix
     };
     Refusal::forbidden(format!(
-        "the route {prefix} does not allow this path. The gateway's operator can add {entry} to the route's `allow`"
+        "the route {prefix} does not allow this path. The gateway's operator can {remedy}add {entry} to the route's `allow`"
     ))
 }
 
@@ -197,6 +237,7 @@ impl Endpoint {
             ends_in_slash: api == Api::Http && raw.ends_with('/') && !segments.is_empty(),
             segments,
             purpose,
+            entry: None,
             work: Work::Other,
             model: None,
             is_stream: false,
@@ -226,6 +267,13 @@ impl Endpoint {
                 .map(|it| it.text.to_ascii_lowercase()),
         );
         let lower = Vec::from_iter(lower.iter().map(String::as_str));
+        // Vertex AI counts for Anthropic's models as if that were a model.
+        if lower.ends_with(&["models", "count-tokens:rawpredict"]) {
+            return Ok(Endpoint {
+                work: Work::Reads,
+                ..endpoint
+            });
+        }
         endpoint.model = model_of(&lower, &endpoint.segments);
         let after_model =
             (endpoint.model.as_ref().filter(|it| it.overrides_body)).map_or(0, |it| it.index + 1);
@@ -241,12 +289,63 @@ impl Endpoint {
         self.purpose != Use::Call
     }
 
-    /// Leaves the list of models to an upstream if one has no `models`, and a key with these `models` may see all.
-    /// Bedrock has its list on another host than its models.
+    /// Takes the seals off the path's ids, and notes the upstream of the one that has to have a seal.
+    ///
+    /// # Errors
+    /// That id is not the tenant's own, and the route's `allow` does not have the path.
+    pub(super) fn unseal(
+        &mut self,
+        route: &Route,
+        parts: &Parts,
+        sealer: &Sealer,
+        facts: &mut Facts,
+    ) -> Result<(), Refusal> {
+        let after_id = self.entry.as_ref().and_then(|it| it.pattern.after_id());
+        let id_at = after_id.and_then(|it| self.segments.len().checked_sub(it + 1));
+        let mut collection = String::new();
+        for (index, segment) in self.segments.iter_mut().enumerate() {
+            // Google's names have their collection in them.
+            let open = |id: &str| sealer.open(&route.upstreams, id);
+            let upstream = (segment.text.len() > SEAL_BYTES)
+                .then(|| {
+                    open(&segment.text).or_else(|| open(&format!("{collection}/{}", segment.text)))
+                })
+                .flatten();
+            if let Some(upstream) = upstream
+                && segment.drop_end(SEAL_BYTES)
+                && id_at.is_none_or(|it| it == index)
+            {
+                facts.note_state_at(upstream)?;
+            }
+            collection.clone_from(&segment.text);
+        }
+        if id_at.is_none() || facts.state_at.is_some() {
+            return Ok(());
+        }
+        // What is fetched by `allow` may be anybody's, so its ids must get no seals.
+        let entry = self.entry.take();
+        if is_listed(route, parts, &self.segments) {
+            return Ok(());
+        }
+        let why = match entry.as_ref().map(|it| &it.class) {
+            Some(PathClass::State(kind)) => route.why_out_of_reach(kind),
+            Some(_) | None => "has no id of your tenant",
+        };
+        Err(Refusal::forbidden(format!("the path {why}")))
+    }
+
+    /// True if the API's description says that the path costs nothing unless it names a model.
+    pub(super) fn is_free(&self) -> bool {
+        (self.entry.as_ref())
+            .is_some_and(|it| matches!(it.class, PathClass::Free | PathClass::State(_)))
+    }
+
+    /// Leaves the list of models to an upstream if one has no `models`, and a key with these `models` may see some that it
+    /// does not name. Bedrock has its list on another host than its models.
     #[must_use]
     pub fn for_key(mut self, route: &Route, models: &[String]) -> Endpoint {
         let is_open = route.upstreams.iter().any(|it| it.models.is_none())
-            && models::permits(models, models::ALL);
+            && (models.is_empty() || models.iter().any(|it| it.ends_with('*')));
         if self.purpose == Use::Models && is_open && route.api != Api::Bedrock {
             self.purpose = Use::Call;
         }
@@ -265,7 +364,7 @@ impl Endpoint {
             .is_some_and(|it| it.text.eq_ignore_ascii_case(name))
     }
 
-    /// Refuses a translation of sound that only a `*` in `allow` covers. It has no usage in any format, so it would be a
+    /// Refuses a translation of sound that `allow` does not spell out. It has no usage in any format, so it would be a
     /// transcription for free.
     pub(super) fn check_usage(&self, route: &Route) -> Result<(), Refusal> {
         let is_translation = route.api != Api::Http
@@ -292,7 +391,10 @@ impl Endpoint {
     /// True if the path calls something that Google or Bedrock names in the path, but that is no model, such as an endpoint.
     pub(super) fn hides_model(&self) -> bool {
         let has_method = self.segments.last().is_some_and(|it| it.text.contains(':'));
-        self.model.is_none() && (has_method || matches!(self.work, Work::Converse | Work::Invoke))
+        let is_count = self.ends_with("count-tokens:rawPredict");
+        self.model.is_none()
+            && !is_count
+            && (has_method || matches!(self.work, Work::Converse | Work::Invoke))
     }
 
     /// The path to append to the upstream's URL, with the upstream's own name for the model if it has one.
@@ -318,7 +420,13 @@ impl Endpoint {
         {
             path.extend(["/", taken]);
         }
-        for (index, segment) in self.segments.iter().enumerate().skip(is_doubled.into()) {
+        let texts = path::texts(&self.segments);
+        let skipped = match api == Api::Gemini && defaults::has_project(upstream) {
+            true => defaults::project_end(&texts)
+                .max(texts.first().is_some_and(|it| path::is_version(it)).into()),
+            false => is_doubled.into(),
+        };
+        for (index, segment) in self.segments.iter().enumerate().skip(skipped) {
             path.push('/');
             match (&self.model, own_name) {
                 (Some(model), Some(name)) if model.index == index => {
@@ -375,13 +483,18 @@ fn work_of(path: &[&str]) -> (Work, bool) {
         [.., "converse-stream"] => return (Work::Converse, true),
         [.., "invoke"] => Work::Invoke,
         [.., "invoke-with-response-stream"] => return (Work::Invoke, true),
-        [.., "embeddings" | "count_tokens" | "input_tokens"] => Work::Reads,
+        [
+            ..,
+            "embeddings" | "count_tokens" | "count-tokens" | "input_tokens",
+        ] => Work::Reads,
         [.., last] => match last.rsplit_once(':').map(|(_, method)| method) {
             Some("generatecontent") => Work::GenerateContent,
             Some("streamgeneratecontent") => return (Work::GenerateContent, true),
             Some("rawpredict") => Work::Invoke,
             Some("streamrawpredict") => return (Work::Invoke, true),
-            Some("embedcontent" | "batchembedcontents" | "counttokens") => Work::Reads,
+            Some("embedcontent" | "batchembedcontents" | "counttokens" | "computetokens") => {
+                Work::Reads
+            }
             _ => Work::Other,
         },
         [] => Work::Other,

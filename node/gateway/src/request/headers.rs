@@ -1,7 +1,8 @@
-//! The headers that an upstream gets. They pass unless they are named here, so that new features of providers work.
+//! The headers that an upstream gets. They pass unless the API's description names them, so that new features of providers work.
 
 use super::{key, models};
-use crate::config::Api;
+use crate::config::{Api, Route};
+use crate::description::Header;
 use crate::refusal::Refusal;
 use http::header::{ACCEPT_ENCODING, CONNECTION};
 use http::{HeaderMap, HeaderName, HeaderValue};
@@ -18,34 +19,6 @@ const HOP_BY_HOP: [&str; 9] = [
     "upgrade",
 ];
 
-/// No upstream gets these. A final `*` stands for any text.
-#[rustfmt::skip]
-const REMOVED: &[&str] = &[
-    // The gateway sends a message of its own.
-    "host", "content-length", "content-encoding", "accept-encoding", "expect", "http2-settings", "x-weir-*",
-    // Where the caller is.
-    "forwarded", "x-forwarded-*", "x-real-ip", "true-client-ip", "cf-connecting-ip", "via",
-    // Credentials, and the choice of an account.
-    "cookie*", "ocp-apim-subscription-key", "x-ms-authorization-auxiliary", "x-amz-date", "x-amz-security-token",
-    "x-amz-content-sha256", "openai-organization", "openai-project", "chatgpt-account-id", "anthropic-organization*",
-    "anthropic-workspace*", "x-goog-user-project", "x-goog-quota-user", "x-goog-iam-*",
-    // Another method, path or host.
-    "x-http-method*", "x-method-override", "x-original-*", "x-rewrite-url", "x-host", "x-envoy-*",
-];
-
-/// The upstreams of models do not get these either.
-#[rustfmt::skip]
-const REMOVED_FOR_MODELS: &[&str] = &[
-    // The body may have changed.
-    "content-md5", "content-digest", "repr-digest", "digest",
-    // Another model or operation, also at a further proxy.
-    "azureml-model-deployment", "x-ms-model-mesh-model-name", "x-ms-spillover-deployment", "x-model*", "x-gateway-*",
-    "x-ai-eg-*", "x-portkey-*", "x-litellm-*", "x-bf-*", "helicone-target-*", "helicone-fallbacks", "helicone-model-*",
-    "x-amz-target", "x-goog-request-params",
-    // An answer without its usage.
-    "x-goog-fieldmask", "x-goog-encode-response-if-executable", "x-goog-api-format-version", "prefer",
-];
-
 /// The formats in which the gateway can read a usage.
 const FORMATS: [&str; 4] = [
     "*/*",
@@ -54,13 +27,10 @@ const FORMATS: [&str; 4] = [
     "application/vnd.amazon.eventstream",
 ];
 
-/// Azure's Responses API takes the model of its tool for images here.
-const IMAGE_MODEL: &str = "x-ms-oai-image-generation-deployment";
-
 /// What decides about a request's headers.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Terms {
-    pub(super) api: Api,
+pub(super) struct Terms<'a> {
+    pub(super) route: &'a Route,
     /// True if the method can give a model work.
     pub(super) sends: bool,
     /// True if the answer is text with a usage, and never a sound or a file.
@@ -86,7 +56,7 @@ pub(crate) fn remove_hop_by_hop(headers: &mut HeaderMap) {
 /// The caller's headers as the upstream gets them.
 pub(super) fn forwarded(
     mut headers: HeaderMap,
-    terms: Terms,
+    terms: Terms<'_>,
     permits_model: &dyn Fn(&str) -> bool,
 ) -> Result<HeaderMap, Refusal> {
     remove_hop_by_hop(&mut headers);
@@ -98,9 +68,16 @@ pub(super) fn forwarded(
             .contains('_')
             .then(|| name.as_str().replace('_', "-"));
         let plain = dashed.as_deref().unwrap_or(name.as_str());
-        if plain == IMAGE_MODEL {
-            models::check(&String::from_utf8_lossy(value.as_bytes()), permits_model)?;
-        } else if is_removed(plain, value, terms) {
+        let is_removed = match terms.route.description.header(plain) {
+            Some(Header::Model) => {
+                models::check(&String::from_utf8_lossy(value.as_bytes()), permits_model)?;
+                false
+            }
+            Some(Header::Payer) => !terms.route.allows_field(plain),
+            Some(Header::Removed) => true,
+            None => key::HEADERS.contains(&plain) || hides_usage(plain, value, terms),
+        };
+        if is_removed {
             removed.push(name.clone());
         }
     }
@@ -111,22 +88,15 @@ pub(super) fn forwarded(
     Ok(headers)
 }
 
-fn is_removed(name: &str, value: &HeaderValue, terms: Terms) -> bool {
-    let fits = |it: &&str| {
-        it.strip_suffix('*')
-            .map_or(*it == name, |start| name.starts_with(start))
-    };
-    if key::HEADERS.contains(&name) || REMOVED.iter().any(fits) {
-        return true;
-    }
+fn hides_usage(name: &str, value: &HeaderValue, terms: Terms<'_>) -> bool {
     let is_read =
         |range: &str| FORMATS.contains(&range.split(';').next().unwrap_or_default().trim());
-    terms.api != Api::Http
+    terms.route.api != Api::Http
         && match name {
             "range" | "if-range" => terms.sends,
             "accept" | "x-amzn-bedrock-accept" => {
                 terms.answers_in_text && !value.to_str().is_ok_and(|it| it.split(',').all(is_read))
             }
-            _ => REMOVED_FOR_MODELS.iter().any(fits),
+            _ => false,
         }
 }

@@ -114,14 +114,19 @@ pub(crate) fn is_later_page(uri: &Uri) -> bool {
     })
 }
 
-/// The list that an upstream has given, with the models that the route names. If `listed` is no list, it has only those, and a
-/// warning.
-pub(crate) fn merged_models(route: &Route, listed: &[u8]) -> Response<Bytes> {
+/// What a key with these `models` may use of the list that an upstream has given, and on its first page of the models that are
+/// named. If `listed` is no list, it has only the named ones, and a warning.
+pub(crate) fn merged_models(
+    route: &Route,
+    models: &[String],
+    listed: &[u8],
+    is_first_page: bool,
+) -> Response<Bytes> {
     let (field, id) = match route.api {
         Api::Gemini => ("models", "name"),
         Api::OpenAi | Api::Azure | Api::Anthropic | Api::Bedrock | Api::Http => ("data", "id"),
     };
-    let named = names(route, &[]);
+    let named = names(route, models);
     let mut body: Value = serde_json::from_slice(listed).unwrap_or_default();
     let entries = match &mut body {
         // Together AI's list is a bare array.
@@ -137,7 +142,16 @@ pub(crate) fn merged_models(route: &Route, listed: &[u8]) -> Response<Bytes> {
         }
         return json_response(&own);
     };
-    for name in named {
+    entries.retain(|entry| {
+        let name = entry.get(id).and_then(Value::as_str).unwrap_or_default();
+        permits(
+            models,
+            name.strip_prefix("models/")
+                .filter(|_| route.api == Api::Gemini)
+                .unwrap_or(name),
+        )
+    });
+    for name in named.into_iter().filter(|_| is_first_page) {
         let added = entry(route.api, name);
         if !entries.iter().any(|it| it.get(id) == added.get(id)) {
             entries.push(added);

@@ -14,6 +14,19 @@ pub(super) struct Segment {
     pub(super) text: String,
 }
 
+impl Segment {
+    /// Removes so many bytes from the end, unless some of them are percent-encoded. Returns true if it has.
+    pub(super) fn drop_end(&mut self, bytes: usize) -> bool {
+        let end = self.text.get(self.text.len().saturating_sub(bytes)..);
+        let is_plain = end.is_some_and(|it| it.len() == bytes && self.raw.ends_with(it));
+        if is_plain {
+            self.raw.truncate(self.raw.len() - bytes);
+            self.text.truncate(self.text.len() - bytes);
+        }
+        is_plain
+    }
+}
+
 /// The segments of a path that are not empty. Those come from a base URL that ends in a slash.
 pub(super) fn segments(path: &str) -> Result<Vec<Segment>, Refusal> {
     let mut all = Vec::new();

@@ -7,7 +7,9 @@ use super::endpoint::{self, Endpoint, Work};
 use super::headers::{self, Terms};
 use super::{key_of, models, query, wishes_of};
 use crate::config::{Api, Route, Upstream};
+use crate::description::SealedIds;
 use crate::refusal::{Refusal, quoted};
+use crate::seal::{AnswerSealer, Sealer};
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
@@ -62,6 +64,11 @@ pub struct Prepared {
     uri: Uri,
     headers: HeaderMap,
     body: Edited,
+    /// The body after the upstream's `drop` and `set`, if they change it.
+    adapted: Option<Bytes>,
+    /// The upstreams that have refused the wish for a stream's usage.
+    objectors: Vec<String>,
+    sealer: Option<Sealer>,
 }
 
 /// Checks a request whose body is decoded, and makes of it what its first upstream gets. `permits_model` says whether the caller's key
@@ -77,26 +84,42 @@ pub fn prepare(
     permits_model: &dyn Fn(&str) -> bool,
     routing: Option<Routing<'_>>,
 ) -> Result<Prepared, Refusal> {
-    let (api, work, path) = (route.api, endpoint.work, endpoint.text());
-    let sends = endpoint::sends(&parts.method);
-    let query = parts.uri.query().unwrap_or_default();
-    let query = query::forwarded(api, query, key_of(&parts)?.as_deref(), sends)?;
+    let (work, sends) = (endpoint.work, endpoint::sends(&parts.method));
+    let secrets = route.secrets.clone().filter(|_| route.api != Api::Http);
+    let tenant = routing.map_or_else(Arc::default, |it| it.tenant.clone());
+    let sealer = secrets.map(|secrets| Sealer { secrets, tenant });
+    let (mut endpoint, mut facts) = (endpoint.clone(), Facts::default());
+    if let Some(sealer) = &sealer {
+        endpoint.unseal(route, &parts, sealer, &mut facts)?;
+    }
+    let (path, query) = (endpoint.text(), parts.uri.query().unwrap_or_default());
+    let query = query::forwarded(
+        route,
+        sealer.as_ref(),
+        query,
+        key_of(&parts)?.as_deref(),
+        sends,
+    )?;
     let labels = labels_of(route, &parts.headers)?;
     let context = Context {
         route,
-        endpoint,
+        endpoint: &endpoint,
         permits_model,
+        sealer: sealer.as_ref(),
+        is_priced: routing.is_none_or(|it| it.is_priced),
     };
-    endpoint.check_usage(route)?;
-    let facts = body::read(context, &parts, &body)?;
+    if context.is_priced {
+        endpoint.check_usage(route)?;
+    }
+    let facts = body::read(context, facts, &parts, &body)?;
     check_model(context, &facts, sends, &path)?;
-    let choice = Choice::of(route, endpoint, &facts, &labels, routing)?;
+    let choice = Choice::of(route, &endpoint, &facts, &labels, routing)?;
     let affinity = (routing.filter(|_| choice.upstreams.len() > 1))
         .and_then(|it| choice::affinity(it.tenant, work, &parts.headers, &facts, &body));
     let conversation =
         affinity.map(|it| choice::conversation(&it, route, &parts.headers, &facts, &body));
     let terms = Terms {
-        api,
+        route,
         sends,
         answers_in_text: work != Work::Other,
     };
@@ -118,7 +141,7 @@ pub fn prepare(
         choice,
         affinity,
         conversation,
-        endpoint: endpoint.clone(),
+        endpoint,
         facts,
         method: parts.method,
         path,
@@ -126,6 +149,9 @@ pub fn prepare(
         uri: Uri::default(),
         headers,
         body: Edited::new(body),
+        adapted: None,
+        objectors: Vec::new(),
+        sealer,
     };
     prepared.follow_choice(route)?;
     Ok(prepared)
@@ -177,6 +203,7 @@ fn check_model(
         route,
         endpoint,
         permits_model,
+        ..
     } = context;
     if let Some(model) = &facts.model {
         models::check(model, permits_model)?;
@@ -196,7 +223,8 @@ fn check_model(
         let estimate = Estimate::new("", path, b"").with_method("POST");
         endpoint.work == Work::Other && estimate.labels().any(|(name, _)| name == "generates")
     };
-    if is_hidden && !permits_model(models::ALL) && !only_stores() {
+    let is_free = || !facts.hides_model && (endpoint.is_free() || only_stores());
+    if is_hidden && !permits_model(models::ALL) && !is_free() {
         let message = "the gateway cannot tell which models this call uses, so it needs a key that permits all models";
         return Err(Refusal::forbidden(message));
     }
@@ -246,11 +274,42 @@ impl Prepared {
         )?;
         // Mistral always sends the usage, and refuses `stream_options`.
         let asks_for_usage = matches!(self.endpoint.work, Work::Chat | Work::Completions)
-            && upstream.provider != "mistral";
+            && upstream.provider != "mistral"
+            && !upstream.adaptation.drops("stream_options")
+            && !self.objectors.contains(&upstream.name);
         let (edits, hides_usage) = self.facts.edits(own_name.or(model), asks_for_usage);
+        self.adapted = None;
         self.body.set(edits);
+        if self.facts.is_json() && model.is_some() {
+            let generates = !matches!(self.endpoint.work, Work::Reads | Work::Other)
+                || self.endpoint.ends_with("interactions");
+            self.adapted = upstream.adaptation.body(self.body.bytes(), generates);
+        }
         (self.upstream, self.hides_usage) = (upstream, hides_usage);
         Ok(())
+    }
+
+    /// Notes that an upstream refuses the wish for a usage. Its request has to be [made](Prepared::aim_at) anew.
+    pub(crate) fn note_objection(&mut self, upstream: &Upstream) {
+        self.objectors.push(upstream.name.clone());
+    }
+
+    /// True if the request is made for this upstream as it should be.
+    pub(crate) fn is_aimed_at(&self, upstream: &str) -> bool {
+        self.upstream.name == upstream
+            && !(self.hides_usage && self.objectors.iter().any(|it| it == upstream))
+    }
+
+    /// What seals the ids in the answer of the present upstream; `None` if that has none.
+    pub(crate) fn answer_sealer(&self) -> Option<AnswerSealer> {
+        let (sealer, entry) = self.sealer.as_ref().zip(self.endpoint.entry.as_ref())?;
+        let is_false = |field: &Option<String>| field.as_deref().map(|it| self.facts.is_false(it));
+        let applies = |it: &&Arc<SealedIds>| {
+            is_false(&it.if_set).is_none_or(|it| it.is_some())
+                && is_false(&it.unless_false) != Some(Some(true))
+        };
+        let ids = Vec::from_iter(entry.seals.iter().filter(applies).cloned());
+        (!ids.is_empty()).then(|| AnswerSealer::new(sealer.clone(), self.upstream.clone(), ids))
     }
 
     /// Adds the labels of a call to the API of a model, and costs whose bounds hold at each of its upstreams.
@@ -285,6 +344,10 @@ impl Prepared {
             self.is_background |= estimate.is_background();
         }
         self.tokens = tokens;
+        if model.is_none() && self.endpoint.is_free() {
+            self.labels
+                .insert("generates".to_owned(), "nothing".to_owned());
+        }
     }
 
     /// True if the route, the caller or the request has given the call this label.
@@ -312,6 +375,14 @@ impl Prepared {
         self.choice.files_at.as_ref().map(|it| it.name.as_str())
     }
 
+    /// The upstream that has given the last sealed id which the call repeats.
+    pub(crate) fn last_sealed_at(&self) -> Option<&str> {
+        self.facts
+            .last_sealed_at
+            .as_ref()
+            .map(|it| it.name.as_str())
+    }
+
     /// True if the call sends back something that a provider has signed or encrypted.
     pub(crate) fn is_signed(&self) -> bool {
         self.facts.is_signed
@@ -319,7 +390,11 @@ impl Prepared {
 
     /// True if the call may be of use only at the upstream that has served an earlier one.
     pub(crate) fn has_state(&self) -> bool {
-        self.facts.is_signed || self.facts.uses_state
+        let facts = &self.facts;
+        facts.is_signed
+            || facts.uses_shared_state
+            || facts.state_at.is_some()
+            || facts.last_sealed_at.is_some()
     }
 
     /// True if the call asks a model for an answer in a format that the gateway knows.
@@ -337,9 +412,13 @@ impl Prepared {
         self.body.bytes().len()
     }
 
-    /// The memory that a batch of many requests takes beside its body.
+    /// The memory that the call takes beside its body: for a batch of many requests, and for an upstream's own copy.
     pub(crate) fn extra_bytes(&self) -> usize {
-        self.facts.extra_bytes()
+        let is_copied = self
+            .upstreams()
+            .iter()
+            .any(|it| it.adaptation.changes_bodies());
+        self.facts.extra_bytes() + usize::from(is_copied) * self.body_bytes()
     }
 
     /// Gives a call all its labels, its affinity, and its costs in the dimensions that its target `counts`.
@@ -393,10 +472,11 @@ impl Prepared {
 
     /// The request for one try. Its URI has only the path after the route's prefix, and the query.
     pub fn request(&self) -> Request<Bytes> {
-        let mut request = Request::new(self.body.bytes().clone());
+        let mut request = Request::new(self.adapted.as_ref().unwrap_or(self.body.bytes()).clone());
         *request.method_mut() = self.method.clone();
         *request.uri_mut() = self.uri.clone();
         *request.headers_mut() = self.headers.clone();
+        (self.upstream.adaptation).apply_to_headers(request.headers_mut());
         request
     }
 

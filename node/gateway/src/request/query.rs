@@ -2,8 +2,10 @@
 
 use super::body;
 use super::key;
-use crate::config::Api;
+use crate::config::{Api, Route};
+use crate::description::{FieldClass, folded};
 use crate::refusal::{Refusal, quoted};
+use crate::seal::{SEAL_BYTES, Sealer};
 
 /// These names are in lower case and without `-` and `_`, as are those below.
 const METHODS: [&str; 5] = [
@@ -34,14 +36,15 @@ const CREDENTIALS: [&str; 13] = [
 /// Parameters that can hide the usage, or put the answer into another format.
 const FORMATS: [&str; 5] = ["fields", "fieldmask", "callback", "alt", "outputdefaults"];
 
-/// The query without the caller's `key`.
+/// The query without the caller's `key`, and without seals.
 pub(super) fn forwarded(
-    api: Api,
+    route: &Route,
+    sealer: Option<&Sealer>,
     query: &str,
     key: Option<&str>,
     sends: bool,
 ) -> Result<String, Refusal> {
-    let mut kept = Vec::new();
+    let (api, mut kept) = (route.api, Vec::new());
     for pair in query.split('&') {
         match form_urlencoded::parse(pair.as_bytes()).next() {
             None => continue,
@@ -52,14 +55,21 @@ pub(super) fn forwarded(
                 }
                 return Err(key::differ("a header", "the parameter key"));
             }
-            Some(_) => kept.push(pair),
+            Some((_, value)) => {
+                let is_sealed =
+                    sealer.is_some_and(|it| it.open(&route.upstreams, &value).is_some());
+                let seal = value
+                    .get(value.len().saturating_sub(SEAL_BYTES)..)
+                    .filter(|_| is_sealed);
+                kept.push(seal.and_then(|it| pair.strip_suffix(it)).unwrap_or(pair));
+            }
         }
         // Some servers also end a parameter at a semicolon.
         for (name, value) in pair
             .split(';')
             .flat_map(|it| form_urlencoded::parse(it.as_bytes()))
         {
-            if let Some(fault) = fault_of(api, &name, &value, sends) {
+            if let Some(fault) = fault_of(route, &name, &value, sends) {
                 let message = format!(
                     "the parameter {} {fault}. Remove it from the URL",
                     quoted(&name)
@@ -71,13 +81,13 @@ pub(super) fn forwarded(
     Ok(kept.join("&"))
 }
 
-fn fault_of(api: Api, name: &str, value: &str, sends: bool) -> Option<&'static str> {
+fn fault_of(route: &Route, name: &str, value: &str, sends: bool) -> Option<&'static str> {
     // `a.b` and `a[b]` name a part of the body's field `a`, and Google puts `$` before the parameters of its front end.
     let start = name.split(['.', '[']).next().unwrap_or_default();
-    let plain = String::from_iter(body::folded(start.trim().trim_start_matches('$')));
+    let plain = String::from_iter(folded(start.trim().trim_start_matches('$')));
     let plain = plain.as_str();
     // Any other API may have a parameter of its own that is called `method` or `key`.
-    if api == Api::Http {
+    if route.api == Api::Http {
         let overrides = METHODS.contains(&plain) && !name.eq_ignore_ascii_case("method");
         let is_credential = CREDENTIALS.contains(&plain) && plain != "key";
         return match (overrides, is_credential) {
@@ -86,6 +96,21 @@ fn fault_of(api: Api, name: &str, value: &str, sends: bool) -> Option<&'static s
             (false, false) => None,
         };
     }
+    let is_guarded = || {
+        let keys = Vec::from_iter(
+            std::iter::once("").chain(name.split(['.', '[', ']']).filter(|it| !it.is_empty())),
+        );
+        let mut fields = keys
+            .iter()
+            .zip(keys.iter().skip(1))
+            .filter_map(|it| route.description.field(it.0, it.1));
+        fields.any(|it| {
+            !matches!(
+                it.class,
+                FieldClass::Own | FieldClass::Repeated | FieldClass::Plain
+            )
+        })
+    };
     let is_read = plain == "alt" && matches!(value, "sse" | "json" | "json;enum-encoding=int");
     if is_read {
         None
@@ -96,7 +121,9 @@ fn fault_of(api: Api, name: &str, value: &str, sends: bool) -> Option<&'static s
     } else if FORMATS.contains(&plain) || name.trim().starts_with('$') {
         Some("can change the answer so that the gateway cannot read its usage")
     } else if sends
-        && (body::is_field(plain) || matches!(plain, "deployment" | "deploymentid" | "engine"))
+        && (body::is_field(plain)
+            || is_guarded()
+            || matches!(plain, "deployment" | "deploymentid" | "engine"))
     {
         Some("belongs into the body, where the gateway checks it")
     } else {

@@ -1,8 +1,8 @@
 //! Serves HTTP/1.1 on one connection, and ends it in the way that tells its caller the truth.
 
-use super::probes;
 use super::socket::Socket;
 use super::watch::{LazyTimer, Wait, Watch};
+use super::{http2, probes};
 use crate::call;
 use crate::config::{Api, Bounds};
 use crate::limits::{HEAD_BYTES_MAX, HEADERS_MAX, IDLE_MAX, LINGER_MAX, LINGER_SILENCE};
@@ -43,7 +43,7 @@ pub(crate) struct OpenRequest {
 }
 
 impl OpenRequest {
-    fn new(watch: Arc<Watch>, handle: ConnectionHandle) -> OpenRequest {
+    pub(super) fn new(watch: Arc<Watch>, handle: ConnectionHandle) -> OpenRequest {
         watch.begin_request();
         OpenRequest {
             watch,
@@ -94,6 +94,8 @@ enum End {
     Finished,
     /// A request could not be parsed, and hyper has said so.
     Malformed,
+    /// The connection has begun with the preface of HTTP/2.
+    Http2,
     HeadTooSlow,
     ReaderTooSlow,
     Broken,
@@ -119,6 +121,7 @@ pub(super) async fn serve(io: Connection<Socket>, worker: &Arc<Worker>, port: Po
         if let Poll::Ready(served) = http.poll_without_shutdown(cx) {
             return Poll::Ready(match served {
                 Ok(()) => End::Finished,
+                Err(error) if error.is_parse_version_h2() => End::Http2,
                 Err(error) if error.is_parse() => End::Malformed,
                 Err(_) => End::Broken,
             });
@@ -143,8 +146,14 @@ pub(super) async fn serve(io: Connection<Socket>, worker: &Arc<Worker>, port: Po
     })
     .await;
     // This drops the call, if there still is one.
-    let io = http.into_parts().io.into_inner();
-    // Boxed, so that an open connection has no room for it.
+    let http1::Parts { io, read_buf, .. } = http.into_parts();
+    let io = io.into_inner();
+    // Boxed, so that an open connection has no room for these.
+    if matches!(end, End::Http2) {
+        let (reader, writer) = tokio::io::split(io);
+        let io = tokio::io::join(std::io::Cursor::new(read_buf).chain(reader), writer);
+        return Box::pin(http2::serve(io, (watch, handle), worker, port)).await;
+    }
     Box::pin(close(io, end, worker)).await;
 }
 
@@ -182,7 +191,7 @@ async fn close(mut io: Connection<Socket>, end: End, worker: &Worker) {
         End::HeadTooSlow => (head_too_slow(worker), true),
         // The system would otherwise keep what is unread for minutes.
         End::ReaderTooSlow => return watch.must_reset.store(true, Relaxed),
-        End::Broken => return,
+        End::Broken | End::Http2 => return,
     };
     watch.must_reset.store(false, Relaxed);
     let finish = async {

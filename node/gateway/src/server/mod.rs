@@ -1,11 +1,13 @@
 //! The gateway's ports.
 //!
 //! The first thread accepts connections, within the same limits and with the same evictions as a node. It wraps each in a
-//! `socket`, and hands it to the thread that has the fewest. There a `connection` serves HTTP/1.1, and passes every request
+//! `socket`, and hands it to the thread that has the fewest. There a `connection` serves HTTP/1.1 or hands over to `http2`,
+//! and passes every request
 //! but the `probes` on as a call. `watch` is how those three learn of each other, and `lag` tells when to shed. `upkeep` does
 //! what is due every second.
 
 mod connection;
+mod http2;
 mod lag;
 mod probes;
 mod socket;
@@ -23,9 +25,13 @@ use crate::config::Api;
 use crate::limits::{BUSY_RETRY_AFTER, CUT_WITHIN};
 use crate::refusal::{Cause, Refusal};
 use crate::shared::Worker;
+use crate::upstream::Stream;
 use bytes::Bytes;
+use futures::future::OptionFuture;
+use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 use http_body_util::Full;
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use tokio::net::TcpListener;
@@ -36,20 +42,40 @@ use weir_net::listen::{Incoming, movable_tcp};
 use weir_net::metrics::ConnectionMetrics;
 
 /// The open ports of a gateway.
-pub(crate) struct Listeners {
-    pub(crate) callers: TcpListener,
-    pub(crate) admin: Option<TcpListener>,
-    /// Set if callers use TLS.
-    pub(crate) certificate: Option<Certificate>,
+pub(crate) enum Listeners {
+    Tcp {
+        callers: TcpListener,
+        admin: Option<TcpListener>,
+        /// Set if callers use TLS.
+        certificate: Option<Arc<Certificate>>,
+    },
+    /// The connections of callers on another network than the machine's.
+    Hosted(BoxStream<'static, io::Result<Box<dyn Stream>>>),
 }
 
 /// Runs the gateway from its `first` thread until it has stopped. The `workers` serve the callers.
 pub(crate) async fn run(first: Arc<Worker>, workers: Vec<Arc<Worker>>, listeners: Listeners) {
     let (shared, stages) = (&first.shared, &first.shared.stages);
     let _stop = stages.stopped.clone().drop_guard();
-    let certificate = listeners.certificate.map(Arc::new);
+    let (sockets, admin, files) = match listeners {
+        Listeners::Tcp {
+            callers,
+            admin,
+            certificate,
+        } => {
+            let files = upkeep::follow_files(shared, certificate.clone());
+            let wrap =
+                move |tcp| Socket::new(tcp, certificate.as_deref().map(Certificate::acceptor));
+            (
+                movable_tcp(callers).map_ok(wrap).boxed(),
+                admin,
+                Some(files),
+            )
+        }
+        Listeners::Hosted(streams) => (streams.map_ok(Socket::hosted).boxed(), None, None),
+    };
     let serve = async {
-        let accept = accept_callers(&first, &workers, listeners.callers, certificate.as_deref());
+        let accept = accept_callers(&first, &workers, sockets);
         stages.closing.run_until_cancelled(accept).await;
         stages.cut.cancelled().await;
         shared.tasks.close();
@@ -67,10 +93,11 @@ pub(crate) async fn run(first: Arc<Worker>, workers: Vec<Arc<Worker>>, listeners
     };
     let beside = async {
         tokio::join!(
-            accept_operators(&first, listeners.admin),
+            accept_operators(&first, admin),
             upkeep::connect(shared),
             upkeep::watch_level(shared),
-            upkeep::follow_files(shared, certificate.clone()),
+            OptionFuture::from(files),
+            std::future::pending::<()>(),
         );
     };
     tokio::select! {
@@ -104,19 +131,15 @@ fn log_unreported(client: &Client) {
 async fn accept_callers(
     first: &Worker,
     workers: &[Arc<Worker>],
-    listener: TcpListener,
-    certificate: Option<&Certificate>,
+    sockets: BoxStream<'static, io::Result<Socket>>,
 ) {
-    let sockets = movable_tcp(listener).map_ok(|tcp| {
-        let acceptor = certificate.map(Certificate::acceptor);
-        Socket::new(tcp, acceptor)
-    });
     let (max, cut) = (
         first.shared.connections_max,
         first.shared.stages.cut.clone(),
     );
     let port_metrics = ConnectionMetrics::default().port_metrics("gateway");
-    let mut incoming = Incoming::new(sockets, max, port_metrics, cut).for_clients(no_room);
+    let mut incoming =
+        Incoming::new(sockets, max, port_metrics, cut).for_clients(|| no_room().map(Full::new));
     while let Some(accepted) = incoming.next().await {
         let idlest = workers.iter().min_by_key(|it| it.connections.load(Relaxed));
         if let (Ok(accepted), Some(worker)) = (accepted, idlest) {
@@ -145,10 +168,10 @@ async fn accept_operators(first: &Arc<Worker>, listener: Option<TcpListener>) {
 }
 
 /// The answer on a connection for which there is no room. Its route is not known.
-fn no_room() -> http::Response<Full<Bytes>> {
+fn no_room() -> http::Response<Bytes> {
     let refusal = Refusal::new(Cause::Overloaded, "the gateway has too many connections");
     let refusal = refusal.retry_after(BUSY_RETRY_AFTER);
-    refusal.response(Api::OpenAi).map(Full::new)
+    refusal.response(Api::OpenAi)
 }
 
 /// Counts a connection for its thread until it is dropped.

@@ -1,6 +1,7 @@
 //! A caller's socket, with or without TLS, which tells its connection's [`Watch`] how reading and writing go.
 
 use super::watch::Watch;
+use crate::upstream;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -20,6 +21,8 @@ enum Stream {
     /// The handshake runs on first use, and so on the thread that serves the connection.
     Handshake(Box<Accept<Movable>>),
     Tls(Box<TlsStream<Movable>>),
+    /// One on another network than the machine's.
+    Hosted(Box<dyn upstream::Stream>),
     Failed,
 }
 
@@ -40,6 +43,13 @@ impl Socket {
         }
     }
 
+    pub(super) fn hosted(stream: Box<dyn upstream::Stream>) -> Socket {
+        Socket {
+            stream: Stream::Hosted(stream),
+            watch: Arc::default(),
+        }
+    }
+
     fn poll_open(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Pin<&mut dyn Io>>> {
         if let Stream::Handshake(handshake) = &mut self.stream {
             let shaken = ready!(Pin::new(&mut **handshake).poll(cx));
@@ -54,6 +64,7 @@ impl Socket {
         match &mut self.stream {
             Stream::Plain(tcp) => Some(Pin::new(tcp)),
             Stream::Tls(tls) => Some(Pin::new(&mut **tls)),
+            Stream::Hosted(stream) => Some(Pin::new(stream)),
             Stream::Handshake(_) | Stream::Failed => None,
         }
     }
@@ -64,7 +75,7 @@ impl Drop for Socket {
         let tcp = match &self.stream {
             Stream::Plain(tcp) => tcp,
             Stream::Tls(tls) => tls.get_ref().0,
-            Stream::Handshake(_) | Stream::Failed => return,
+            Stream::Handshake(_) | Stream::Hosted(_) | Stream::Failed => return,
         };
         if let (Movable::Registered(tcp), true) = (tcp, self.watch.must_reset.load(Relaxed)) {
             // It fails only if the caller is gone.

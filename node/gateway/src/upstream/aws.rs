@@ -85,7 +85,7 @@ impl AwsKeys {
         let mut indirect = ["role_arn", "credential_process", "sso_session"].into_iter();
         if let Some(key) = indirect.find(|it| get(it).is_some()) {
             return Err(format!(
-                "has a profile with {key}, which the gateway does not follow; let another program write the resulting keys to a file"
+                "has a profile with {key}, which the gateway does not follow; set key_command = \"aws configure export-credentials\" instead"
             ));
         }
         AwsKeys::new(FILE_KEYS, FILE_KEYS.map(get), region)

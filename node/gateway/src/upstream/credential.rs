@@ -1,15 +1,17 @@
-//! What proves to an upstream who the gateway is, kept in step with the file that it came from.
+//! What proves to an upstream who the gateway is, kept in step with the file or the command that it came from.
 
 use super::aws::{self, AwsKeys};
+use super::command::KeyCommand;
 use super::secret::{Secret, read_text};
-use crate::limits::KEYS_REMEMBERED;
+use crate::limits::{KEY_COMMAND_RETRY_AFTER, KEYS_REMEMBERED};
+use crate::shared::lock;
 use bytes::Bytes;
 use http::header::AUTHORIZATION;
 use http::{HeaderName, HeaderValue, Request};
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
-use std::time::SystemTime;
+use std::time::{Instant, SystemTime};
 use weir_text::file_arg;
 
 /// The contents of a credential at one time.
@@ -46,6 +48,18 @@ pub(crate) struct Credential {
     in_force: RwLock<Arc<InForce>>,
     /// `None` for a variable or a pipe, which cannot change.
     file: Option<Mutex<Followed>>,
+    command: Option<Repeated>,
+}
+
+/// A command that is run again and again.
+struct Repeated {
+    command: KeyCommand,
+    /// The upstream's host, for the log. The command's own words may have a secret.
+    host: String,
+    /// `None` while it runs.
+    due_at: Mutex<Option<Instant>>,
+    /// What has been said about it since it last succeeded.
+    warned: Mutex<Option<String>>,
 }
 
 struct InForce {
@@ -70,7 +84,23 @@ impl Credential {
         Credential {
             in_force: RwLock::new(Arc::new(InForce::new(keys, &[]))),
             file: None,
+            command: None,
         }
+    }
+
+    /// Runs a command for the first keys, and lets [`Credential::refresh`] run it again. It blocks.
+    pub(crate) fn of_command(command: KeyCommand, host: &str) -> Result<Credential, String> {
+        let (keys, again_in) = command.run()?;
+        let command = Some(Repeated {
+            command,
+            host: host.to_owned(),
+            due_at: Mutex::new(Some(Instant::now() + again_in)),
+            warned: Mutex::new(None),
+        });
+        Ok(Credential {
+            command,
+            ..Credential::new(keys)
+        })
     }
 
     /// Lets [`Credential::refresh`] read the file again from which the keys came.
@@ -125,19 +155,62 @@ impl Credential {
         Ok(())
     }
 
-    /// Reads the file again, and puts its keys in force if they are whole. It returns a warning the first time that the file
-    /// has a problem. It blocks.
-    pub(crate) fn refresh(&self) -> Option<String> {
-        let mut file = (self.file.as_ref()?.lock()).unwrap_or_else(PoisonError::into_inner);
-        let (old, name) = (self.in_force(), file.path.display().to_string());
-        match file.read(&old.keys) {
+    /// Puts keys in force, and returns true if they are new.
+    fn replace(&self, keys: Keys) -> bool {
+        let old = self.in_force();
+        let has_changed = keys != old.keys;
+        if has_changed {
+            let new = Arc::new(InForce::new(keys, &old.secrets));
+            *(self.in_force.write()).unwrap_or_else(PoisonError::into_inner) = new;
+        }
+        has_changed
+    }
+
+    /// Starts the command if that is due. It gets a thread of its own, so that one which hangs delays no other key.
+    fn start_command(self: &Arc<Self>, repeated: &Repeated) {
+        let due_at = lock(&repeated.due_at).take_if(|it| *it <= Instant::now());
+        let credential = self.clone();
+        let run = move || credential.run_command();
+        if due_at.is_some() && std::thread::Builder::new().spawn(run).is_err() {
+            *lock(&repeated.due_at) = due_at;
+        }
+    }
+
+    fn run_command(&self) {
+        let Some(repeated) = &self.command else {
+            return;
+        };
+        let (again_in, fault) = match repeated.command.run() {
+            Ok((keys, again_in)) => {
+                self.replace(keys);
+                (again_in, None)
+            }
+            Err(why) => (KEY_COMMAND_RETRY_AFTER, Some(why)),
+        };
+        let (host, mut warned) = (&repeated.host, lock(&repeated.warned));
+        match &fault {
+            _ if fault == *warned => {}
+            Some(why) => {
+                tracing::warn!(host, "the last key stays in force, since key_command {why}")
+            }
+            None => tracing::info!(host, "key_command succeeds again"),
+        }
+        *warned = fault;
+        *lock(&repeated.due_at) = Some(Instant::now() + again_in);
+    }
+
+    /// Starts the command, or reads the file again and puts its keys in force if they are whole. It returns a warning the
+    /// first time that the file has a problem. It blocks.
+    pub(crate) fn refresh(self: &Arc<Self>) -> Option<String> {
+        if let Some(repeated) = &self.command {
+            self.start_command(repeated);
+        }
+        let mut file = lock(self.file.as_ref()?);
+        let name = file.path.display().to_string();
+        match file.read(&self.in_force().keys) {
             Ok(None) => None,
             Ok(Some(keys)) => {
-                let has_changed = keys != old.keys;
-                if has_changed {
-                    let new = Arc::new(InForce::new(keys, &old.secrets));
-                    *(self.in_force.write()).unwrap_or_else(PoisonError::into_inner) = new;
-                }
+                let has_changed = self.replace(keys);
                 if file.warned.take().is_some() || has_changed {
                     tracing::info!(file = name, "a key is reloaded");
                 }

@@ -5,17 +5,15 @@ use futures::future::BoxFuture;
 use http::{HeaderValue, Uri};
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::proxy::Tunnel;
-use hyper_util::rt::TokioIo;
 use ring::digest::{self, Digest, SHA256};
 use rustls::pki_types::ServerName;
 use std::path::Path;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
-use tower::{BoxError, Service, ServiceExt};
+use tower::{BoxError, ServiceExt};
 use weir_text::file_arg;
 use weir_tls::FileError;
 
@@ -93,6 +91,23 @@ impl Dialer {
         self.0.idle_timeout
     }
 
+    /// Connects within the time that is set, over `network` if there is one.
+    pub(super) async fn dial(
+        &self,
+        uri: Uri,
+        network: Option<&Dial>,
+    ) -> Result<Box<dyn Stream>, BoxError> {
+        let limit = self.0.connect_timeout;
+        let connect = async {
+            match network {
+                Some(dial) => Ok(dial(uri).await?),
+                None => self.connect(uri).await,
+            }
+        };
+        let connected = tokio::time::timeout(limit, connect).await;
+        connected.map_err(|_| format!("no connection within {limit:?}"))?
+    }
+
     async fn connect(&self, uri: Uri) -> Result<Box<dyn Stream>, BoxError> {
         let tcp = self.connect_tcp(&uri).await?;
         let Some(tls) = &self.0.tls else {
@@ -134,26 +149,10 @@ impl Dialer {
 }
 
 /// A connection in plain text or with TLS.
-pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+/// Connects to the server of a URL in place of TCP and TLS.
+pub type Dial =
+    Arc<dyn Fn(Uri) -> BoxFuture<'static, std::io::Result<Box<dyn Stream>>> + Send + Sync>;
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
-
-impl Service<Uri> for Dialer {
-    type Response = TokioIo<Box<dyn Stream>>;
-    type Error = BoxError;
-    type Future = BoxFuture<'static, Result<Self::Response, BoxError>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, uri: Uri) -> Self::Future {
-        let (dialer, limit) = (self.clone(), self.0.connect_timeout);
-        Box::pin(async move {
-            match tokio::time::timeout(limit, dialer.connect(uri)).await {
-                Ok(stream) => stream.map(TokioIo::new),
-                Err(_) => Err(format!("no connection within {limit:?}").into()),
-            }
-        })
-    }
-}

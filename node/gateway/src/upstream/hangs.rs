@@ -2,7 +2,7 @@
 //!
 //! The cluster sees only when calls end, and a grant does not say that its upstream is down.
 //!
-//! Calls are compared only with others of their [`Kind`]. A call is *overdue* once it has gone without a head for several times as
+//! Calls are compared only with others of their [`Kind`]. A call is *overdue* once it has gone without output for several times as
 //! long as the slowest recent success at any upstream. An upstream *hangs* if [`OVERDUE_UNTIL_HANGING`] calls have become overdue
 //! since its last answer. A healthy one that has some slow calls answers others meanwhile, and so does not hang.
 //!
@@ -43,7 +43,7 @@ pub(crate) struct Hangs {
 
 /// What is known of one kind of calls.
 struct History {
-    /// The longest time until the head of a success, since `period_began` and in the period before.
+    /// The longest time until the first output of a success, since `period_began` and in the period before.
     slowest: [Duration; 2],
     period_began: Instant,
     silences: BTreeMap<String, Silence>,
@@ -215,7 +215,7 @@ impl Hangs {
     }
 }
 
-/// A call that waits for the head of its answer. Dropping it says that none has come.
+/// A call that waits for its first output or error. Dropping it says that none has come.
 pub(crate) struct Awaited {
     hangs: Arc<Hangs>,
     kind: u64,
@@ -233,7 +233,7 @@ impl Awaited {
         self.due.filter(|_| self.is_probe).map(|it| it.0)
     }
 
-    /// Notes the head. An error that comes late is no sign of life, since it may be the timeout of a proxy.
+    /// Notes the output or error. An error that comes late is no sign of life, since it may be the timeout of a proxy.
     pub(crate) fn answered(self, is_success: bool, now: Instant) {
         let mut kinds = lock(&self.hangs.kinds);
         if is_success && !kinds.contains_key(&self.kind) {

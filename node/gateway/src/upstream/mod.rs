@@ -1,12 +1,14 @@
 //! Sends requests to providers.
 //!
 //! An [`Upstream`] is made from the file, and completes a request with its base URL, its headers and its `credential`, which
-//! is a `secret` or a signature for `aws`. The `pool` keeps the connections that `dial` makes. Scheme, host and port come from
+//! is a `secret` or a signature for `aws`, perhaps from a `command`. `adapt` has its own changes to requests. The `pool` keeps the connections that `dial` makes. Scheme, host and port come from
 //! the file alone, and no redirect is followed, so no caller can steer a key to another server. `hangs` notices an
 //! upstream that has stopped answering, `evidence` shows which errors are its own, and `owners` remembers which has served a
 //! conversation.
 
+mod adapt;
 mod aws;
+mod command;
 mod credential;
 mod dial;
 mod evidence;
@@ -17,9 +19,12 @@ mod secret;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use self::adapt::{Adaptation, Change};
 pub(crate) use self::aws::AwsKeys;
+pub(crate) use self::command::KeyCommand;
 pub(crate) use self::credential::{Credential, Format, Keys};
 pub(crate) use self::dial::{Authorities, Dialer, Proxy};
+pub use self::dial::{Dial, Stream};
 pub(crate) use self::evidence::{Evidence, Symptom};
 pub(crate) use self::hangs::{Awaited, Hangs, Kind};
 pub(crate) use self::owners::Owners;
@@ -33,6 +38,7 @@ use http::{HeaderMap, HeaderName, Method, Request, Uri, Version};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A server of a provider, as one route uses it.
 pub struct Upstream {
@@ -50,6 +56,11 @@ pub struct Upstream {
     /// `host`, and the fixed headers of the file. They replace those of a caller.
     pub(crate) headers: HeaderMap,
     pub(crate) dialer: Dialer,
+    pub(crate) adaptation: Adaptation,
+    /// The time without output after which a call goes to another upstream, if one takes it.
+    pub(crate) first_output_timeout: Option<Duration>,
+    /// The first byte of the seals of its ids.
+    pub(crate) seal_hint: u8,
 }
 
 impl Upstream {

@@ -3,7 +3,7 @@
 //! A request gets its connection in a step of its own, so that its grant can be checked between that and the write. The pools of
 //! HTTP libraries do both at once.
 
-use super::dial::Dialer;
+use super::dial::{Dial, Dialer};
 use crate::limits::{UPSTREAM_BUFFER_BYTES_MAX, UPSTREAM_IDLE_CONNECTIONS_MAX};
 use bytes::Bytes;
 use http::uri::Authority;
@@ -11,11 +11,11 @@ use http::{Request, Response, Uri};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{Builder, SendRequest};
+use hyper_util::rt::TokioIo;
 use std::collections::{HashMap, VecDeque};
 use std::error::Error;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use tokio::time::{Instant, sleep_until};
-use tower::ServiceExt;
 
 type Sender = SendRequest<Full<Bytes>>;
 
@@ -35,15 +35,17 @@ pub(crate) enum SendError {
 
 /// Connections to all upstreams. A connection's task runs where it was first needed, so each thread has a pool of its own.
 /// Connections outlast a reload that leaves their settings as they were.
-#[derive(Default)]
 pub(crate) struct Pool {
     /// For each host, one for each way of dialling it.
     servers: Mutex<HashMap<Authority, Vec<Arc<Server>>>>,
+    /// `None` for the machine's own network.
+    network: Option<Dial>,
 }
 
 /// The connections that can stand in for each other.
 struct Server {
     dialer: Dialer,
+    network: Option<Dial>,
     idle: Mutex<Idle>,
 }
 
@@ -68,8 +70,11 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Pool {
-    pub(crate) fn new() -> Pool {
-        Pool::default()
+    pub(crate) fn over(network: Option<Dial>) -> Pool {
+        Pool {
+            servers: Mutex::default(),
+            network,
+        }
     }
 
     /// Finds or opens a connection for a request with a whole URL.
@@ -106,7 +111,11 @@ impl Pool {
             !all.is_empty()
         });
         let (dialer, idle) = (dialer.clone(), Mutex::default());
-        let server = Arc::new(Server { dialer, idle });
+        let server = Arc::new(Server {
+            dialer,
+            network: self.network.clone(),
+            idle,
+        });
         servers
             .entry(host.clone())
             .or_default()
@@ -126,12 +135,15 @@ impl Server {
 
     async fn open(&self, url: Uri) -> Result<Sender, SendError> {
         let failed = |error: hyper::Error| SendError::NotSent(causes(&error));
-        let stream = self.dialer.clone().oneshot(url).await;
+        let stream = self.dialer.dial(url, self.network.as_ref()).await;
         let stream = stream.map_err(|error| SendError::NotSent(causes(&*error)))?;
         let mut builder = Builder::new();
         // Without vectored writes, a body may be copied into a buffer that the connection keeps.
         builder.max_buf_size(UPSTREAM_BUFFER_BYTES_MAX).writev(true);
-        let (mut sender, connection) = builder.handshake(stream).await.map_err(failed)?;
+        let (mut sender, connection) = builder
+            .handshake(TokioIo::new(stream))
+            .await
+            .map_err(failed)?;
         tokio::spawn(connection);
         sender.ready().await.map_err(failed)?;
         Ok(sender)

@@ -148,7 +148,7 @@ async fn signatures_equal_those_of_botocore() {
 
 #[tokio::test]
 async fn one_connection_carries_each_apis_key_across_reloads_and_no_redirect_is_followed() {
-    let (dir, pool) = (tempfile::tempdir().unwrap(), Pool::new());
+    let (dir, pool) = (tempfile::tempdir().unwrap(), Pool::over(None));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (host, mut stream) = (listener.local_addr().unwrap(), None);
     for (api, more, expected) in [
@@ -188,7 +188,7 @@ async fn one_connection_carries_each_apis_key_across_reloads_and_no_redirect_is_
 
 #[tokio::test]
 async fn a_request_is_broken_only_once_it_was_written() {
-    let (dir, pool) = (tempfile::tempdir().unwrap(), Pool::new());
+    let (dir, pool) = (tempfile::tempdir().unwrap(), Pool::over(None));
     std::fs::write(
         dir.path().join("ca"),
         include_str!("../config/tests/authority.pem"),
@@ -230,7 +230,7 @@ async fn a_request_is_broken_only_once_it_was_written() {
 
 #[tokio::test]
 async fn the_connection_of_a_request_that_is_held_back_serves_the_next_and_is_closed_when_idle() {
-    let (dir, pool) = (tempfile::tempdir().unwrap(), Pool::new());
+    let (dir, pool) = (tempfile::tempdir().unwrap(), Pool::over(None));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let lines = format!("url = 'http://{}'", listener.local_addr().unwrap());
     let upstream = upstream(dir.path(), "openai", &lines, b"").unwrap();
@@ -261,7 +261,7 @@ async fn a_proxy_is_asked_for_a_tunnel() {
         let tunnel = serve(&mut stream, "HTTP/1.1 200 OK\r\n\r\n").await;
         (tunnel, serve(&mut stream, OK).await)
     };
-    let pool = Pool::new();
+    let pool = Pool::over(None);
     let (answer, (tunnel, head)) = tokio::join!(upstream.send(&pool, post("/a", "")), served);
     assert_eq!(answer.unwrap().status(), 200);
     assert!(

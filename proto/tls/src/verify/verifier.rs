@@ -2,13 +2,17 @@
 
 use crate::certificate::parse;
 use crate::verify::authorities::{Authorities, CRYPTO};
+use rustls::CertificateError;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{WebPkiServerVerifier, verify_server_name};
 use rustls::crypto::{verify_tls13_signature, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
+use rustls::server::ParsedCertificate;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme};
 use std::sync::Arc;
 use webpki::EndEntityCert;
+use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 /// The methods, alike in both traits, which check that the other side has the key of its certificate.
 macro_rules! verify_signatures {
@@ -75,8 +79,50 @@ impl ServerCertVerifier for IsNode {
         let chain = [std::slice::from_ref(own), issuers].concat();
         match self.authorities.verify_node(&chain, self.meant, now) {
             Ok(_) => Ok(ServerCertVerified::assertion()),
-            Err(error) => Err(rustls::CertificateError::Other(OtherError(Arc::new(error))).into()),
+            Err(error) => Err(CertificateError::Other(OtherError(Arc::new(error))).into()),
         }
+    }
+
+    verify_signatures!();
+}
+
+/// Accepts a server on the web whose certificate a file names, or an authority in that file has signed.
+#[derive(Debug)]
+pub(crate) struct IsWebServer {
+    pub(crate) named: Vec<CertificateDer<'static>>,
+    pub(crate) chains: Arc<WebPkiServerVerifier>,
+}
+
+impl ServerCertVerifier for IsWebServer {
+    fn verify_server_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        issuers: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        if !self.named.contains(own) {
+            return (self.chains).verify_server_cert(own, issuers, name, ocsp, now);
+        }
+        // `openssl req -x509` marks its certificate as an authority, which webpki accepts of no server.
+        let (_, parsed) =
+            X509Certificate::from_der(own).map_err(|_| CertificateError::BadEncoding)?;
+        let (valid, now) = (parsed.validity(), now.as_secs().cast_signed());
+        if now < valid.not_before.timestamp() {
+            return Err(CertificateError::NotValidYet.into());
+        } else if now > valid.not_after.timestamp() {
+            return Err(CertificateError::Expired.into());
+        }
+        // Like OpenSSL, this takes the common name if there is no other.
+        let mut common_names = parsed.subject().iter_common_name();
+        let is_common_name = matches!(parsed.subject_alternative_name(), Ok(None))
+            && common_names
+                .any(|it| (it.as_str()).is_ok_and(|it| it.eq_ignore_ascii_case(&name.to_str())));
+        if !is_common_name {
+            verify_server_name(&ParsedCertificate::try_from(own)?, name)?;
+        }
+        Ok(ServerCertVerified::assertion())
     }
 
     verify_signatures!();

@@ -1,8 +1,9 @@
 //! Reads a multipart form. Parsers of forms forgive different mistakes, so only the plain syntax that all clients write is taken.
 
-use super::rules::{Reader, diverts, is_backdrop};
+use super::rules::{Reader, is_backdrop};
 use super::schema::{Rule, Shape};
 use super::{Context, Facts};
+use crate::description::FieldClass;
 use crate::limits::{FORM_HEAD_BYTES_MAX, FORM_PARTS_MAX, JSON_NAME_BYTES_MAX};
 use crate::refusal::{Refusal, quoted};
 use http::HeaderValue;
@@ -24,6 +25,10 @@ pub(super) fn read(
         let part = Part::read(body, at)?;
         // Frameworks take `model[]` and `model[0]` for values of `model`.
         let start = part.name.split(['[', '.']).next().unwrap_or_default();
+        let value = body.get(part.value.clone()).unwrap_or_default();
+        let text = Some(value).filter(|it| it.len() <= JSON_NAME_BYTES_MAX);
+        let text = text.and_then(|it| str::from_utf8(it).ok());
+        guard(&mut reader, &part, value, text)?;
         let Some((number, (name, rule))) = Shape::Top.find(start) else {
             continue;
         };
@@ -39,15 +44,7 @@ pub(super) fn read(
             }
             seen |= 1 << number;
         }
-        let value = body
-            .get(part.value.clone())
-            .filter(|it| it.len() <= JSON_NAME_BYTES_MAX);
-        note(
-            &mut reader,
-            (name, rule),
-            value.and_then(|it| str::from_utf8(it).ok()),
-            part.value,
-        )?;
+        note(&mut reader, (name, rule), text, part.value)?;
     }
     let is_token = !boundary.contains(|it| "(),/:=? ".contains(it));
     let quote = if is_token { "" } else { "\"" };
@@ -59,6 +56,39 @@ pub(super) fn read(
         content_type: content_type.ok(),
         ..reader.facts
     })
+}
+
+/// Checks a part by the API's description. `a[b][0]` and `a.b` stand for the field `b` within `a`.
+fn guard(
+    reader: &mut Reader<'_>,
+    part: &Part,
+    value: &[u8],
+    text: Option<&str>,
+) -> Result<(), Refusal> {
+    let keys = part.name.split(['[', ']', '.']);
+    let (description, mut parent) = (&reader.context.route.description, "");
+    for key in keys.filter(|it| !it.bytes().all(|it| it.is_ascii_digit()) && !value.is_empty()) {
+        match description.field(parent, key) {
+            Some(field) if field.class == FieldClass::Own => break,
+            // The call's own model has its own rule.
+            Some(field) if field.class == FieldClass::Model && parent.is_empty() => {}
+            Some(field) => {
+                let id = text.filter(|_| {
+                    matches!(field.class, FieldClass::State(..))
+                        && part.name.trim_end_matches(['[', ']']).ends_with(key)
+                });
+                let sealed_at = id.map(|it| reader.unseal(it, (value, part.value.clone())));
+                let sealed_at = sealed_at.transpose()?.flatten();
+                reader.guard_text(field, text, sealed_at)?;
+                if sealed_at.is_some() {
+                    break;
+                }
+            }
+            None => {}
+        }
+        parent = key;
+    }
+    Ok(())
 }
 
 /// Takes a field that matters. Its text is `None` if it is long, or no UTF-8.
@@ -80,20 +110,10 @@ fn note(
     } else if rule == Rule::Choices {
         let count = text.and_then(|it| it.parse().ok());
         reader.facts.output.choices = count.ok_or_else(|| wrong("a whole number"))?;
-    } else if rule == Rule::Diverts {
-        return Err(diverts(name));
     } else if rule == Rule::Format {
         reader.check_format(text)?;
-    } else if rule == Rule::StoredRequests {
-        reader.facts.hides_model = true;
-    } else if rule == Rule::Background {
-        reader.note_state(
-            name,
-            "background",
-            !is("false") && !text.is_some_and(is_backdrop),
-        )?;
-    } else if let Rule::State(entry) = rule {
-        reader.note_state(name, entry, !at.is_empty())?;
+    } else if rule == Rule::Background && !is("false") && !text.is_some_and(is_backdrop) {
+        reader.check_background()?;
     }
     Ok(())
 }

@@ -1,16 +1,19 @@
-//! Reads and checks a request's body, and makes the only two changes to it: the model's name and `include_usage`.
+//! Reads and checks a request's body, and makes the gateway's own changes to it: the model's name, `include_usage`, and ids
+//! without their seals.
 
 // `walk` goes through JSON and `form` through a form. Both look names up in `schema`, and `rules` says what each value means.
+// `guards` has the fields that the API's description names.
 // `opening` finds the start of a conversation on the way, and `edit` makes the changes.
 mod edit;
 mod form;
+mod guards;
 mod opening;
 mod rules;
 mod schema;
 mod walk;
 
 pub(super) use edit::Edited;
-pub(super) use schema::{folded, is_field};
+pub(super) use schema::is_field;
 
 use self::edit::Edit;
 use self::opening::Opening;
@@ -18,10 +21,13 @@ use super::endpoint::{Endpoint, Work};
 use crate::config::{Api, Route};
 use crate::limits::MENTION_BYTES;
 use crate::refusal::Refusal;
+use crate::seal::Sealer;
+use crate::upstream::Upstream;
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
 use http::{HeaderValue, Method};
 use std::ops::Range;
+use std::sync::Arc;
 use weir_client::limits::{ESTIMATE_TOKENS_MAX, OUTPUT_TOKENS_DEFAULT};
 
 /// What a body is checked against.
@@ -30,6 +36,10 @@ pub(super) struct Context<'a> {
     pub(super) route: &'a Route,
     pub(super) endpoint: &'a Endpoint,
     pub(super) permits_model: &'a dyn Fn(&str) -> bool,
+    /// `None` if the gateway has no secret for seals.
+    pub(super) sealer: Option<&'a Sealer>,
+    /// False if the call's target has no prices, so that a call needs no usage.
+    pub(super) is_priced: bool,
 }
 
 /// What a body that has passed its checks says. Places are offsets in its bytes.
@@ -41,8 +51,16 @@ pub(super) struct Facts {
     pub(super) names_own_model: bool,
     /// True if the body refers to requests that are stored elsewhere, with their models.
     pub(super) hides_model: bool,
-    /// True if the body refers to something that the provider stores.
-    pub(super) uses_state: bool,
+    /// True if the request refers to something that the provider stores for all tenants.
+    pub(super) uses_shared_state: bool,
+    /// The upstream that has the tenant's own state to which the request refers.
+    pub(super) state_at: Option<Arc<Upstream>>,
+    /// The upstream of the body's last sealed id, which may only be repeated.
+    pub(super) last_sealed_at: Option<Arc<Upstream>>,
+    /// Of the fields on which the seals of the answer depend, those that the body has, with whether each is false.
+    pub(super) conditions: Vec<(String, bool)>,
+    /// The places of the seals.
+    seals: Vec<Range<usize>>,
     /// True if the body sends back reasoning or results that a provider has signed or encrypted, and another may not accept.
     pub(super) is_signed: bool,
     pub(super) is_stream: bool,
@@ -125,8 +143,14 @@ impl Output {
     }
 }
 
-/// Reads a body as JSON or as a form. That of the API `http` and an uploaded file pass unread.
-pub(super) fn read(context: Context<'_>, parts: &Parts, body: &[u8]) -> Result<Facts, Refusal> {
+/// Adds to the facts of a request's head what its body says as JSON or as a form. That of the API `http` and an uploaded file
+/// pass unread.
+pub(super) fn read(
+    context: Context<'_>,
+    facts: Facts,
+    parts: &Parts,
+    body: &[u8],
+) -> Result<Facts, Refusal> {
     let Context {
         route, endpoint, ..
     } = context;
@@ -137,10 +161,7 @@ pub(super) fn read(context: Context<'_>, parts: &Parts, body: &[u8]) -> Result<F
         )));
     }
     let model = endpoint.model.as_ref().map(|it| it.name.clone());
-    let facts = Facts {
-        model,
-        ..Facts::default()
-    };
+    let facts = Facts { model, ..facts };
     let is_other = endpoint.work == Work::Other;
     if route.api == Api::Http || (is_other && body.is_empty()) {
         return Ok(facts);
@@ -168,6 +189,33 @@ pub(super) fn read(context: Context<'_>, parts: &Parts, body: &[u8]) -> Result<F
 }
 
 impl Facts {
+    /// Takes a reference to the tenant's own state. An id is sent only to the upstream that has made it, since the same one
+    /// could be another tenant's elsewhere.
+    pub(super) fn note_state_at(&mut self, upstream: &Arc<Upstream>) -> Result<(), Refusal> {
+        let first = &self.state_at.get_or_insert_with(|| upstream.clone()).name;
+        if *first == upstream.name {
+            return Ok(());
+        }
+        Err(Refusal::malformed(format!(
+            "the call refers to state at two upstreams, {first:?} and {:?}, and neither has the other's. Send the content of \
+             one instead. Or the gateway's operator can set `pin_responses = true`, which keeps all of a tenant's at one",
+            upstream.name
+        )))
+    }
+
+    /// Whether the field of a seal's condition is false; `None` if the body lacks it.
+    pub(super) fn is_false(&self, field: &str) -> Option<bool> {
+        self.conditions
+            .iter()
+            .find(|it| it.0 == field)
+            .map(|it| it.1)
+    }
+
+    /// True if the body was read as JSON.
+    pub(super) fn is_json(&self) -> bool {
+        self.content_type.is_some() && !self.is_form
+    }
+
     /// The most tokens that the model generates for all answers.
     pub(super) fn output_tokens_max(&self) -> u64 {
         let is_batch =
@@ -182,10 +230,10 @@ impl Facts {
 
     /// The memory that these facts and their edits take beyond that of a usual call.
     pub(super) fn extra_bytes(&self) -> usize {
-        self.mentions.len().saturating_sub(1) * MENTION_BYTES
+        (self.mentions.len().saturating_sub(1) + self.seals.len()) * MENTION_BYTES
     }
 
-    /// The edits, in order, that give the body the upstream's name for the model and, if wanted and a stream lacks it,
+    /// The edits, in order, that take the seals off, and give the body the upstream's name for the model and, if wanted and a stream lacks it,
     /// `include_usage`. The flag says whether that is added.
     pub(super) fn edits(&self, name: Option<&str>, asks_for_usage: bool) -> (Vec<Edit>, bool) {
         let usage = self
@@ -193,6 +241,7 @@ impl Facts {
             .filter(|_| asks_for_usage && self.is_stream);
         let adds_usage = usage.is_some();
         let mut edits = Vec::from_iter(usage.map(|(at, text)| (at, text.as_bytes().to_vec())));
+        edits.extend(self.seals.iter().map(|at| (at.clone(), Vec::new())));
         if let Some(name) = name {
             let is_renamed = Some(name) != self.model.as_deref();
             for mention in self

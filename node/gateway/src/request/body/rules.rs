@@ -1,5 +1,6 @@
 //! What the value of each field that matters means, and which values are refused.
 
+use super::guards::DIVERTS;
 use super::schema::{Field, Rule, Shape};
 use super::{Context, Facts, Mention, Output, Usage};
 use crate::config::Api;
@@ -7,10 +8,14 @@ use crate::limits::{JSON_NAME_BYTES_MAX, MODEL_MENTIONS_MAX};
 use crate::refusal::{Refusal, quoted};
 use crate::request::endpoint::Work;
 use crate::request::models;
-use percent_encoding::percent_decode_str;
+use crate::upstream::Upstream;
 use std::borrow::Cow;
 use std::ops::Range;
+use std::sync::Arc;
 use weir_client::limits::OUTPUT_TOKENS_DEFAULT;
+
+/// The kind of state that the items of stored responses are.
+const ITEMS: &str = "item_reference";
 
 /// A valid JSON value in a body.
 #[derive(Clone, Copy, Debug)]
@@ -20,6 +25,8 @@ pub(super) struct Value<'a> {
     pub(super) start: usize,
     /// In an array, the number of items that are strings or arrays.
     pub(super) texts: u64,
+    /// The upstream at which the tenant has got this id, if it is one with a seal.
+    pub(super) sealed_at: Option<&'a Arc<Upstream>>,
 }
 
 impl<'a> Value<'a> {
@@ -28,7 +35,7 @@ impl<'a> Value<'a> {
     }
 
     /// False for the values with which SDKs say that they do not use a field.
-    fn is_set(self) -> bool {
+    pub(super) fn is_set(self) -> bool {
         let has_content = || {
             !self
                 .raw
@@ -44,7 +51,7 @@ impl<'a> Value<'a> {
     }
 
     /// The text of a string that is short enough for a name.
-    fn text(self) -> Option<Cow<'a, str>> {
+    pub(super) fn text(self) -> Option<Cow<'a, str>> {
         let inner = self.raw.strip_prefix('"')?.strip_suffix('"')?;
         if inner.len() > JSON_NAME_BYTES_MAX {
             None
@@ -102,9 +109,9 @@ impl<'a> Value<'a> {
 #[derive(Debug, Default)]
 pub(super) struct Object<'a> {
     kind: Option<Value<'a>>,
-    has_id: bool,
+    id: Option<Value<'a>>,
     has_role: bool,
-    has_file_id: bool,
+    has_content: bool,
     data_bytes: u64,
     /// For a request within a batch, the output of the request around it.
     outer: Option<Output>,
@@ -112,7 +119,7 @@ pub(super) struct Object<'a> {
 
 /// Gathers the facts of a body.
 pub(super) struct Reader<'c> {
-    context: Context<'c>,
+    pub(super) context: Context<'c>,
     pub(super) facts: Facts,
     /// The number of requests around the one that is being read.
     depth: usize,
@@ -152,9 +159,6 @@ impl<'c> Reader<'c> {
             Rule::Enter(_) => {}
             Rule::Input(_) => output.has_prompt = true,
             Rule::Settings(shape) => self.note_settings(name, shape, value)?,
-            Rule::Prompt if value.raw.starts_with('{') => {
-                self.note_state(name, "prompt", value.is_set())?
-            }
             Rule::Prompt if self.context.endpoint.work == Work::Completions => {
                 output.prompts = value.texts
             }
@@ -164,36 +168,25 @@ impl<'c> Reader<'c> {
                     self.note_model(&model, value.place())?;
                 }
             }
-            Rule::ToolModel => {
-                if let Some(model) = value.model(name)? {
-                    models::check(&model, self.context.permits_model)?;
-                }
+            Rule::Replaces if value.raw == "null" => {}
+            Rule::Replaces => {
+                return Err(Refusal::forbidden(format!(
+                    "the field `{name}` {DIVERTS}. Leave it out"
+                )));
             }
-            Rule::Diverts if value.is_set() || value.raw == "false" => return Err(diverts(name)),
-            Rule::Diverts => {}
-            Rule::StoredRequests => self.facts.hides_model |= value.is_set(),
             Rule::Stream | Rule::IncludeUsage => self.note_stream(rule, value.flag(name)?, value),
             Rule::Maximum(obeyed_by) => self.note_maximum(obeyed_by, value.count(name)?),
             Rule::Choices => output.choices = output.choices.max(value.count(name)?.unwrap_or(0)),
             Rule::BestOf => output.best_of = value.count(name)?.unwrap_or(0),
-            Rule::State(entry) => self.note_state(name, entry, value.is_set())?,
             // The API for images has a field of this name for the colour.
             Rule::Background if value.text().is_some_and(|it| is_backdrop(&it)) => {}
-            Rule::Background => self.note_state(name, "background", value.flag(name)?)?,
-            Rule::Container => self.note_state(
-                name,
-                "container",
-                value.is_set() && !value.raw.starts_with('{'),
-            )?,
-            Rule::FileUri => {
-                let is_public = value.text().is_some_and(|it| is_public(&it));
-                self.note_state(name, "file_id", value.is_set() && !is_public)?;
-            }
+            Rule::Background if value.flag(name)? => self.check_background()?,
+            Rule::Background => {}
             Rule::Format if value.is_set() => self.check_format(value.text().as_deref())?,
             Rule::Format => {}
-            Rule::FileId => object.has_file_id = value.is_set(),
+            Rule::Content | Rule::Encrypted => object.has_content |= value.is_set(),
             Rule::Type => object.kind = Some(value).filter(|it| it.is_set()),
-            Rule::Id => object.has_id = value.is_set(),
+            Rule::Id => object.id = Some(value).filter(|it| it.is_set()),
             Rule::Role => {
                 object.has_role = value.is_set();
                 self.facts.opening.note_role(value.raw);
@@ -220,20 +213,19 @@ impl<'c> Reader<'c> {
         if kind == "text" {
             self.facts.text_bytes += object.data_bytes;
         }
-        // An item of reasoning that is not encrypted refers to a stored one by its id.
-        self.facts.is_signed |=
-            kind == "redacted_thinking" || (kind == "reasoning" && object.has_id);
-        // A result of Anthropic's code execution only names the files that it has made.
-        self.note_state(
-            "file_id",
-            "file_id",
-            object.has_file_id && !kind.ends_with("code_execution_output"),
-        )?;
-        // The type of a reference is optional.
-        let is_bare = object.has_id && object.kind.is_none() && !object.has_role;
-        let is_reference =
-            shape == Shape::Item && (is_bare || kind.eq_ignore_ascii_case("item_reference"));
-        self.note_state("item_reference", "item_reference", is_reference)
+        let is_reasoning = kind.eq_ignore_ascii_case("reasoning") && object.id.is_some();
+        self.facts.is_signed |= kind == "redacted_thinking" || is_reasoning;
+        // The type of a reference is optional. Reasoning without content is one too, but can be refused only where its owner
+        // has a seal to show.
+        let is_bare = object.id.is_some() && object.kind.is_none() && !object.has_role;
+        let is_reference = is_bare
+            || kind.eq_ignore_ascii_case(ITEMS)
+            || (is_reasoning && !object.has_content && self.context.route.seals(ITEMS));
+        if shape != Shape::Item || !is_reference {
+            return Ok(());
+        }
+        let name = if is_reasoning { "reasoning" } else { ITEMS };
+        self.note_state(name, ITEMS, object.id.and_then(|it| it.sealed_at))
     }
 
     /// Takes a model's name and its place.
@@ -320,10 +312,11 @@ impl<'c> Reader<'c> {
         }
     }
 
-    /// Refuses a format in which a transcription has no usage, unless the route's `allow` has the field.
+    /// Refuses a format in which a transcription has no usage, if it has to be billed and the route's `allow` lacks the field.
     pub(super) fn check_format(&self, format: Option<&str>) -> Result<(), Refusal> {
         let has_usage = matches!(format, Some("" | "json" | "verbose_json" | "diarized_json"));
         if has_usage
+            || !self.context.is_priced
             || !self.context.endpoint.ends_with("transcriptions")
             || self.context.route.allows_field("response_format")
         {
@@ -335,56 +328,29 @@ impl<'c> Reader<'c> {
         ))
     }
 
-    /// Refuses a field that is used, unless the route's `allow` has the entry.
-    pub(super) fn note_state(
-        &mut self,
-        name: &str,
-        entry: &str,
-        is_used: bool,
-    ) -> Result<(), Refusal> {
-        self.facts.uses_state |= is_used;
-        if !is_used || self.context.route.allows_field(entry) {
+    /// Refuses work that goes on after its answer, unless it needs no bill and its tenant can fetch it, or `allow` has it.
+    pub(super) fn check_background(&mut self) -> Result<(), Refusal> {
+        let Context {
+            route,
+            endpoint,
+            is_priced,
+            ..
+        } = self.context;
+        let is_sealed = endpoint
+            .entry
+            .as_ref()
+            .is_some_and(|it| !it.seals.is_empty());
+        self.facts.uses_shared_state |= !is_sealed;
+        if route.allows_field("background") || (is_sealed && !is_priced) {
             return Ok(());
         }
-        let instead = match entry {
-            "item_reference" => {
-                "Set `store: false`, so that your SDK sends the items themselves. In Vercel's AI SDK, that is \
-                 `providerOptions: { openai: { store: false } }`"
-            }
-            "previous_response_id" | "previous_interaction_id" | "conversation" => {
-                "Send the whole conversation instead"
-            }
-            "file_id" => "Send the file's content instead",
-            _ => "Leave it out",
-        };
-        Err(Refusal::forbidden(format!(
-            "`{name}` depends on what the provider stores, which every tenant of this route could read. {instead}. \
-             Or the gateway's operator can add \"{entry}\" to the route's `allow`"
-        )))
+        Err(Refusal::forbidden(
+            "with `background`, the gateway never learns what the call has used. Leave it out, and stream the answer. Or the \
+             gateway's operator can add \"background\" to the route's `allow`",
+        ))
     }
-}
-
-pub(super) fn diverts(name: &str) -> Refusal {
-    Refusal::forbidden(format!(
-        "the field `{name}` can make the provider serve another call than the one that is charged. Leave it out"
-    ))
 }
 
 pub(super) fn is_backdrop(text: &str) -> bool {
     matches!(text, "transparent" | "opaque" | "auto")
-}
-
-/// True for an address on the web, unless Google would read it with the gateway's credential.
-fn is_public(uri: &str) -> bool {
-    let uri = percent_decode_str(uri)
-        .decode_utf8_lossy()
-        .to_ascii_lowercase();
-    let Some(rest) = uri.strip_prefix("https://").or(uri.strip_prefix("http://")) else {
-        return false;
-    };
-    let host = rest.split(['/', '?', '#']).next().unwrap_or_default();
-    let is_of_google = ["googleapis.com", "cloud.google.com"]
-        .iter()
-        .any(|it| host.contains(it));
-    !host.is_empty() && host.is_ascii() && !is_of_google
 }

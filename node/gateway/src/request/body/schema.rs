@@ -1,8 +1,9 @@
-//! The fields that matter in the bodies of all APIs, by the object that they are in. A word elsewhere, as in the schema of a
-//! tool, means nothing.
+//! The fields by which a call is charged, in the bodies of all APIs, by the object that they are in. Those that are guarded at
+//! any depth are in the API's description.
 
 use self::Rule::*;
 use self::Shape::*;
+use crate::description::folded;
 use crate::request::endpoint::Work;
 
 /// What a value is, by its place. The items of a list have the list's shape, since Google takes one item in place of a list.
@@ -24,10 +25,8 @@ pub(super) enum Shape {
     Block,
     /// A block that has a file, whose strings are no text.
     Media,
-    Audio,
     /// Gemini's message, or a part of it.
     Part,
-    Tool,
     /// Anything that a model reads as text.
     Text,
     /// Anything else.
@@ -43,34 +42,27 @@ pub(super) enum Rule {
     Settings(Shape),
     /// What a model is to answer.
     Input(Shape),
-    /// Text, several texts that are answered one by one, or a stored prompt.
+    /// Text, or several texts that are answered one by one.
     Prompt,
     Model,
-    /// A further model that a tool calls.
-    ToolModel,
-    /// It chooses other models or hosts, or replaces a field that was checked.
-    Diverts,
-    /// It refers to stored requests, whose models are unknown.
-    StoredRequests,
+    /// It replaces a field that was checked.
+    Replaces,
     Stream,
     IncludeUsage,
     /// The most tokens of an answer, which these kinds of work obey.
     Maximum(&'static [Work]),
     Choices,
     BestOf,
-    /// It refers to stored state, which this entry of `allow` permits.
-    State(&'static str),
     Background,
     /// The format of the answer, which decides whether a transcription has a usage.
     Format,
-    /// The id of a stored container, or the settings of a new one.
-    Container,
-    FileId,
-    /// The address of a stored file, or a public one.
-    FileUri,
     Type,
     Id,
     Role,
+    /// The blocks of a message or an item.
+    Content,
+    /// Content that only its provider can read.
+    Encrypted,
     /// Text or base64, as the block's type says.
     Data,
     /// A file that may have any number of pages.
@@ -84,6 +76,7 @@ const REQUEST: &[Field] = &[
     ("model", Model),
     ("messages", Input(Block)),
     ("input", Input(Item)),
+    ("items", Enter(Item)),
     ("contents", Input(Part)),
     ("prompt", Prompt),
     ("stream", Stream),
@@ -110,7 +103,7 @@ const REQUEST: &[Field] = &[
     ("content", Enter(Part)),
     ("instructions", Enter(Text)),
     ("suffix", Enter(Text)),
-    ("tools", Enter(Tool)),
+    ("tools", Enter(Text)),
     ("functions", Enter(Text)),
     ("toolConfig", Enter(Text)),
     ("response_format", Format),
@@ -119,31 +112,12 @@ const REQUEST: &[Field] = &[
     ("images", Enter(Media)),
     ("mask", Enter(Media)),
     ("background", Background),
-    ("previous_response_id", State("previous_response_id")),
-    ("previous_interaction_id", State("previous_interaction_id")),
-    ("conversation", State("conversation")),
-    ("container", State("container")),
-    ("cachedContent", State("cachedContent")),
-    ("data_sources", State("data_sources")),
-    ("fileName", State("file_id")),
-    ("input_file_id", StoredRequests),
     ("requests", Enter(Inner)),
     ("request", Enter(Inner)),
     ("params", Enter(Inner)),
     ("batch", Enter(Inner)),
     ("inputConfig", Enter(Inner)),
     ("generateContentRequest", Enter(Inner)),
-    ("modelId", Diverts),
-    ("deployment_id", Diverts),
-    ("models", Diverts),
-    ("model_list", Diverts),
-    ("preset", Diverts),
-    ("fallbacks", Diverts),
-    ("context_window_fallbacks", Diverts),
-    ("content_policy_fallbacks", Diverts),
-    ("user_config", Diverts),
-    ("api_base", Diverts),
-    ("base_url", Diverts),
 ];
 
 const GENERATION: &[Field] = &[
@@ -157,22 +131,14 @@ const INFERENCE: &[Field] = &[
     ("maxTokenCount", Maximum(&[])),
 ];
 
-const ADDITIONAL: &[Field] = &[
-    ("model", Diverts),
-    ("max_tokens", Maximum(&[])),
-    ("fallbacks", Diverts),
-];
+const ADDITIONAL: &[Field] = &[("model", Replaces), ("max_tokens", Maximum(&[]))];
 
 const EXTRA: &[Field] = &[
     ("google", Settings(Extra)),
-    ("cached_content", State("cachedContent")),
-    ("previous_response_id", State("previous_response_id")),
-    ("model", Diverts),
-    ("models", Diverts),
-    ("fallbacks", Diverts),
-    ("stream", Diverts),
-    ("stream_options", Diverts),
-    ("n", Diverts),
+    ("model", Replaces),
+    ("stream", Replaces),
+    ("stream_options", Replaces),
+    ("n", Replaces),
     ("response_format", Format),
     ("max_tokens", Maximum(&[])),
     ("max_completion_tokens", Maximum(&[])),
@@ -180,7 +146,7 @@ const EXTRA: &[Field] = &[
 
 const BLOCK: &[Field] = &[
     ("role", Role),
-    ("content", Enter(Block)),
+    ("content", Content),
     ("type", Type),
     ("text", Enter(Text)),
     ("id", Id),
@@ -192,7 +158,7 @@ const BLOCK: &[Field] = &[
     ("toolUse", Enter(Text)),
     ("toolResult", Enter(Block)),
     ("json", Enter(Text)),
-    ("tools", Enter(Tool)),
+    ("tools", Enter(Text)),
     ("data", Data),
     ("source", Enter(Media)),
     ("file", Enter(Media)),
@@ -201,12 +167,8 @@ const BLOCK: &[Field] = &[
     ("document", Document),
     ("file_data", Document),
     ("video", Enter(Media)),
-    ("audio", Enter(Audio)),
-    ("file_id", FileId),
-    ("s3Location", State("file_id")),
+    ("encrypted_content", Encrypted),
 ];
-
-const AUDIO: &[Field] = &[("id", State("audio")), ("source", Enter(Media))];
 
 const PART: &[Field] = &[
     ("parts", Enter(Part)),
@@ -214,22 +176,6 @@ const PART: &[Field] = &[
     ("functionCall", Enter(Text)),
     ("functionResponse", Enter(Part)),
     ("response", Enter(Text)),
-    ("fileData", Enter(Part)),
-    ("fileUri", FileUri),
-];
-
-const TOOL: &[Field] = &[
-    ("model", ToolModel),
-    ("container", Container),
-    ("container_id", State("container")),
-    ("environment", Enter(Tool)),
-    ("skills", Enter(Tool)),
-    ("skill_id", State("container")),
-    ("file_ids", State("file_id")),
-    ("input_image_mask", Enter(Media)),
-    ("vector_store_ids", State("vector_store_ids")),
-    ("fileSearch", State("vector_store_ids")),
-    ("retrieval", State("vector_store_ids")),
 ];
 
 impl Shape {
@@ -244,9 +190,7 @@ impl Shape {
             Additional => ADDITIONAL,
             Extra => EXTRA,
             Item | Block | Media => BLOCK,
-            Audio => AUDIO,
             Part => PART,
-            Tool => TOOL,
             Text | Opaque => &[],
         }
     }
@@ -268,11 +212,7 @@ impl Shape {
 
     /// The shape of a value whose key is none of the fields.
     pub(super) fn of_others(self) -> Shape {
-        if matches!(self, Text | Tool) {
-            Text
-        } else {
-            Opaque
-        }
+        if self == Text { Text } else { Opaque }
     }
 
     /// True if a string under this key, in its quotes, is something that a provider has signed or encrypted.
@@ -298,26 +238,12 @@ impl Rule {
         match self {
             Enter(shape) | Settings(shape) | Input(shape) => shape,
             Prompt | Format => Text,
-            Container => Tool,
+            Content => Block,
             Document => Media,
-            Model | ToolModel | Diverts | StoredRequests | Stream | IncludeUsage | Maximum(_)
-            | Choices | BestOf | State(_) | Background | FileId | FileUri | Type | Id | Role
-            | Data => Opaque,
+            Model | Replaces | Stream | IncludeUsage | Maximum(_) | Choices | BestOf
+            | Background | Type | Id | Role | Encrypted | Data => Opaque,
         }
     }
-}
-
-/// A name as the most lenient server reads it. Go ignores case, also of the letters beyond ASCII that fold into it, and can ignore
-/// `_` and `-`. Google takes both `snake_case` and `camelCase`.
-pub(crate) fn folded(name: &str) -> impl Iterator<Item = char> {
-    name.chars()
-        .filter(|it| !matches!(it, '_' | '-'))
-        .map(|it| match it {
-            '\u{17f}' => 's',
-            '\u{212a}' => 'k',
-            '\u{130}' | '\u{131}' => 'i',
-            other => other.to_ascii_lowercase(),
-        })
 }
 
 /// True if some server could take a name for that of a field at the top of a body that matters.

@@ -4,12 +4,14 @@
 //! whether a container comes next, and takes every other value as a slice.
 
 use super::rules::{Object, Reader, Value};
-use super::schema::{Field, Shape, folded, is_other_spelling};
+use super::schema::{Field, Rule, Shape, is_other_spelling};
 use super::{Context, Facts};
 use crate::config::Api;
+use crate::description::{self, FieldClass, Reference, folded};
 use crate::limits::{JSON_KEY_BYTES_MAX, JSON_KEYS_MAX};
 use crate::refusal::{Refusal, quoted};
 use crate::request::endpoint::Work;
+use crate::seal::SEAL_BYTES;
 use serde::Deserialize;
 use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
@@ -17,7 +19,11 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 /// Adds what a JSON object says to the facts.
-pub(super) fn read(context: Context<'_>, facts: Facts, body: &[u8]) -> Result<Facts, Refusal> {
+pub(super) fn read<'a>(
+    context: Context<'a>,
+    facts: Facts,
+    body: &'a [u8],
+) -> Result<Facts, Refusal> {
     let invalid = |why: &dyn fmt::Display| {
         Refusal::malformed(format!("the body is not a valid JSON object: {why}"))
     };
@@ -45,7 +51,12 @@ pub(super) fn read(context: Context<'_>, facts: Facts, body: &[u8]) -> Result<Fa
     let mut parser = serde_json::Deserializer::from_str(text);
     let next = Next {
         walk: &mut walk,
-        shape: Shape::Top,
+        place: Place {
+            shape: Shape::Top,
+            key: "",
+            zone: Zone::Guarded,
+            guard: None,
+        },
     };
     match next.deserialize(&mut parser).and_then(|_| parser.end()) {
         Ok(()) => Ok(walk.reader.facts),
@@ -53,15 +64,36 @@ pub(super) fn read(context: Context<'_>, facts: Facts, body: &[u8]) -> Result<Fa
     }
 }
 
-struct Walk<'a, 'c> {
+struct Walk<'a> {
     text: &'a str,
     /// Where the last token ends.
     at: usize,
     /// True if the provider takes a name in `snake_case` as well as in `camelCase`.
     has_two_spellings: bool,
-    reader: Reader<'c>,
+    reader: Reader<'a>,
     /// Why the walk has stopped, unless the syntax is wrong.
     refusal: Option<Refusal>,
+}
+
+/// What a value is, by the keys that lead to it. The items of a list have the list's place.
+#[derive(Clone, Copy)]
+struct Place<'a> {
+    shape: Shape,
+    /// The last of the keys, without its quotes. It is empty at the top.
+    key: &'a str,
+    zone: Zone,
+    /// The entry of a field whose ids or models are checked one by one, if the value is its list or an item of that.
+    guard: Option<&'a description::Field>,
+}
+
+/// What the API's description means within a part of the body.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Zone {
+    Guarded,
+    /// Ids lose their seals, and nothing is refused.
+    Repeated,
+    /// Nothing.
+    Own,
 }
 
 /// The keys that an object has had.
@@ -73,7 +105,7 @@ struct Seen {
     keys: BTreeSet<String>,
 }
 
-impl<'a> Walk<'a, '_> {
+impl<'a> Walk<'a> {
     /// Moves to the next token that is no separator, and returns its first byte.
     fn peek(&mut self) -> Option<u8> {
         loop {
@@ -99,6 +131,7 @@ impl<'a> Walk<'a, '_> {
             raw: self.text.get(start..self.at).unwrap_or_default(),
             start,
             texts,
+            sealed_at: None,
         }
     }
 
@@ -154,13 +187,81 @@ impl<'a> Walk<'a, '_> {
     }
 }
 
-/// The value that comes next.
-struct Next<'w, 'a, 'c> {
-    walk: &'w mut Walk<'a, 'c>,
-    shape: Shape,
+impl<'a> Walk<'a> {
+    /// The entry of the API's description for a key in its quotes, and that key as it may be a parent.
+    fn entry(
+        &self,
+        outer: Place<'a>,
+        raw: &'a str,
+    ) -> Result<(&'a str, Option<&'a description::Field>), Refusal> {
+        let key = raw.get(1..raw.len() - 1).unwrap_or_default();
+        if outer.zone != Zone::Guarded {
+            return Ok((key, None));
+        }
+        if key.contains('\\') {
+            // Some encoders escape all beyond ASCII, but only a key within it can be a field, its parent or its type.
+            let plain: String = serde_json::from_str(raw).unwrap_or_default();
+            if folded(&plain).all(|it| it.is_ascii_alphanumeric()) {
+                let message = format!(
+                    "the key {} in the body has an escape. Write it without",
+                    quoted(key)
+                );
+                return Err(Refusal::malformed(message));
+            }
+        }
+        let description = &self.reader.context.route.description;
+        // A request within a batch, and fields that a proxy puts at the top, are guarded as if they were there.
+        let is_top = matches!(outer.shape, Shape::Inner | Shape::Extra | Shape::Additional);
+        let entry = description.field(outer.key, key);
+        Ok((
+            key,
+            entry.or_else(|| description.field("", key).filter(|_| is_top)),
+        ))
+    }
+
+    /// Takes a string that has just been passed.
+    fn note_string(&mut self, place: Place<'a>, value: &mut Value<'a>) -> Result<(), Refusal> {
+        let (facts, is_text) = (&mut self.reader.facts, place.shape.is_text());
+        facts.text_bytes += if is_text { value.raw.len() as u64 } else { 0 };
+        facts.opening.note_string(value.raw, value.start, is_text);
+        let may_be_id = place.zone != Zone::Own && (place.guard.is_some() || !is_text);
+        if may_be_id
+            && value.raw.len() > SEAL_BYTES
+            && self.reader.context.sealer.is_some()
+            && let Some(text) = value.text()
+        {
+            let written = value.raw.as_bytes().strip_suffix(b"\"").unwrap_or_default();
+            let at = value.start..value.start + written.len();
+            value.sealed_at = self.reader.unseal(&text, (written, at))?;
+        }
+        Ok(())
+    }
+
+    /// Takes a member at the top of the body, in case the seals of the answer depend on it.
+    fn note_condition(&mut self, key: &str, value: Value<'_>) {
+        let seals = self
+            .reader
+            .context
+            .endpoint
+            .entry
+            .iter()
+            .flat_map(|it| &it.seals);
+        let mut conditions = seals
+            .flat_map(|it| [&it.if_set, &it.unless_false])
+            .flatten();
+        if value.raw != "null" && (key == "store" || conditions.any(|it| it == key)) {
+            (self.reader.facts.conditions).push((key.to_owned(), value.raw == "false"));
+        }
+    }
 }
 
-impl<'a> DeserializeSeed<'a> for Next<'_, 'a, '_> {
+/// The value that comes next.
+struct Next<'w, 'a> {
+    walk: &'w mut Walk<'a>,
+    place: Place<'a>,
+}
+
+impl<'a> DeserializeSeed<'a> for Next<'_, 'a> {
     type Value = Value<'a>;
 
     fn deserialize<D: Deserializer<'a>>(self, parser: D) -> Result<Value<'a>, D::Error> {
@@ -168,24 +269,68 @@ impl<'a> DeserializeSeed<'a> for Next<'_, 'a, '_> {
             Some(b'{') => parser.deserialize_map(self),
             Some(b'[') => parser.deserialize_seq(self),
             first => {
-                let start = self.walk.at;
-                let raw = self.walk.pass(<&RawValue>::deserialize(parser)?);
-                if first == Some(b'"') {
-                    let (facts, is_text) = (&mut self.walk.reader.facts, self.shape.is_text());
-                    facts.text_bytes += if is_text { raw.len() as u64 } else { 0 };
-                    facts.opening.note_string(raw, start, is_text);
-                }
-                Ok(Value {
+                let Next { walk, place } = self;
+                let start = walk.at;
+                let raw = walk.pass(<&RawValue>::deserialize(parser)?);
+                let mut value = Value {
                     raw,
                     start,
                     texts: 0,
-                })
+                    sealed_at: None,
+                };
+                if first == Some(b'"') {
+                    (walk.note_string(place, &mut value))
+                        .map_err(|it| walk.stop::<D::Error>(it))?;
+                }
+                Ok(value)
             }
         }
     }
 }
 
-impl<'a> Visitor<'a> for Next<'_, 'a, '_> {
+/// A guarded field of an object that is harmless if the object has a certain type, which may come after it.
+#[derive(Default)]
+struct Excepted<'a> {
+    field: Option<(&'a description::Field, Value<'a>)>,
+    /// The object's type, which is `Some(None)` if it has several.
+    kind: Option<Option<Value<'a>>>,
+}
+
+impl<'a> Excepted<'a> {
+    fn note_type(&mut self, value: Value<'a>) {
+        self.kind = Some(self.kind.is_none().then_some(value));
+    }
+
+    fn guard_or_keep(
+        &mut self,
+        reader: &mut Reader<'_>,
+        field: &'a description::Field,
+        value: Value<'a>,
+    ) -> Result<(), Refusal> {
+        if field.except_types.is_empty() || self.field.is_some() {
+            return reader.guard(field, value);
+        }
+        self.field = Some((field, value));
+        Ok(())
+    }
+
+    fn guard(self, reader: &mut Reader<'_>) -> Result<(), Refusal> {
+        let Some((field, value)) = self.field else {
+            return Ok(());
+        };
+        let kind = self.kind.flatten().and_then(Value::text);
+        match field
+            .except_types
+            .iter()
+            .any(|it| Some(&**it) == kind.as_deref())
+        {
+            true => Ok(()),
+            false => reader.guard(field, value),
+        }
+    }
+}
+
+impl<'a> Visitor<'a> for Next<'_, 'a> {
     type Value = Value<'a>;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -193,52 +338,99 @@ impl<'a> Visitor<'a> for Next<'_, 'a, '_> {
     }
 
     fn visit_seq<A: SeqAccess<'a>>(self, mut items: A) -> Result<Value<'a>, A::Error> {
-        let Next { walk, shape } = self;
+        let Next { walk, mut place } = self;
         // A list in place of settings is refused when it ends.
-        let shape = if shape.is_strict() {
-            Shape::Opaque
-        } else {
-            shape
-        };
+        if place.shape.is_strict() {
+            place.shape = Shape::Opaque;
+        }
         let (start, mut texts) = (walk.at, 0);
         walk.at += 1;
-        while let Some(item) = items.next_element_seed(Next { walk, shape })? {
+        while let Some(item) = items.next_element_seed(Next { walk, place })? {
             texts += u64::from(item.raw.starts_with(['"', '[']));
             walk.reader.facts.opening.end_item(start);
+            if let Some(field) = place.guard.filter(|_| !item.raw.starts_with('[')) {
+                (walk.reader.guard(field, item)).map_err(|it| walk.stop::<A::Error>(it))?;
+            }
         }
         Ok(walk.close(start, texts))
     }
 
     fn visit_map<A: MapAccess<'a>>(self, mut entries: A) -> Result<Value<'a>, A::Error> {
-        let Next { walk, shape } = self;
-        let (start, mut seen) = (walk.at, Seen::default());
+        let Next { walk, place } = self;
+        let (start, shape) = (walk.at, place.shape);
+        let (mut seen, mut excepted) = (Seen::default(), Excepted::default());
         let mut object: Object<'a> = walk.reader.open(shape);
         walk.at += 1;
-        while let Some(key) = entries.next_key::<&RawValue>()? {
-            let key = walk.pass(key);
-            let field = walk
-                .field(shape, key, &mut seen)
-                .map_err(|it| walk.stop::<A::Error>(it))?;
+        while let Some(raw) = entries.next_key::<&RawValue>()? {
+            let raw = walk.pass(raw);
+            let found = walk
+                .field(shape, raw, &mut seen)
+                .and_then(|it| Ok((it, walk.entry(place, raw)?)));
+            let (field, (key, entry)) = found.map_err(|it| walk.stop::<A::Error>(it))?;
+            // The call's own model has its own rule, and at Azure the path's overrides it.
+            let is_own_model = field.is_some_and(|it| it.1 == Rule::Model);
+            let entry = entry.filter(|it| !(is_own_model && it.class == FieldClass::Model));
             if shape == Shape::Top {
                 walk.peek();
-                walk.reader.facts.opening.enter(key, walk.at);
+                walk.reader.facts.opening.enter(raw, walk.at);
             }
-            let inner = field.map_or(shape.of_others(), |(_, rule)| rule.shape());
-            let value = entries.next_value_seed(Next { walk, shape: inner })?;
+            let inner = Place::within(place, (key, entry), field, is_own_model);
+            let value = entries.next_value_seed(Next { walk, place: inner })?;
             if value.raw.starts_with('"') && value.raw.len() > 2 {
                 let facts = &mut walk.reader.facts;
-                facts.opening.note_entry(key, value.raw, value.start);
-                facts.is_signed |= shape.has_signature_at(key);
+                facts.opening.note_entry(raw, value.raw, value.start);
+                facts.is_signed |= shape.has_signature_at(raw);
             }
-            if let Some(field) = field {
-                walk.reader
-                    .note(field, value, &mut object)
-                    .map_err(|it| walk.stop::<A::Error>(it))?;
+            if shape == Shape::Top {
+                walk.note_condition(key, value);
             }
+            if folded(key).eq("type".chars()) {
+                excepted.note_type(value);
+            }
+            let mut checked = field.map_or(Ok(()), |it| walk.reader.note(it, value, &mut object));
+            if let Some(entry) =
+                entry.filter(|_| inner.guard.is_none() || !value.raw.starts_with('['))
+            {
+                checked =
+                    checked.and_then(|()| excepted.guard_or_keep(&mut walk.reader, entry, value));
+            }
+            checked.map_err(|it| walk.stop::<A::Error>(it))?;
         }
-        walk.reader
-            .close(shape, object)
-            .map_err(|it| walk.stop::<A::Error>(it))?;
+        let closed = excepted
+            .guard(&mut walk.reader)
+            .and_then(|()| walk.reader.close(shape, object));
+        closed.map_err(|it| walk.stop::<A::Error>(it))?;
         Ok(walk.close(start, 0))
+    }
+}
+
+impl<'a> Place<'a> {
+    /// The place of the value of a `key` in an object.
+    fn within(
+        outer: Place<'a>,
+        (key, entry): (&'a str, Option<&'a description::Field>),
+        field: Option<Field>,
+        is_own_model: bool,
+    ) -> Place<'a> {
+        let class = entry.map(|it| &it.class);
+        let is_by_item = |it: &&description::Field| {
+            matches!(
+                it.class,
+                FieldClass::Model | FieldClass::State(_, Reference::Id | Reference::Address)
+            )
+        };
+        Place {
+            shape: field.map_or(outer.shape.of_others(), |(_, rule)| rule.shape()),
+            // The empty key stands for the top.
+            key: if key.is_empty() { " " } else { key },
+            zone: match class {
+                // No two edits may overlap.
+                _ if is_own_model => Zone::Own,
+                Some(FieldClass::Own) => Zone::Own,
+                Some(FieldClass::Repeated) => Zone::Repeated,
+                Some(_) | None => outer.zone,
+            },
+            guard: entry.filter(is_by_item),
+        }
     }
 }

@@ -5,7 +5,7 @@ mod properties;
 mod routing;
 
 use super::*;
-use crate::config::{Config, FIELDS, Route};
+use crate::config::{Config, Route};
 use crate::refusal::Refusal;
 use bytes::Bytes;
 use http::request::Parts;
@@ -96,7 +96,13 @@ fn each_case_has_its_outcome() {
         }
         if let Some((start, _)) = found.split_once("\" to the route's `allow`") {
             let entry = start.rsplit('"').next().unwrap();
-            assert!(entry.contains(' ') || FIELDS.contains(&entry), "{found}");
+            assert!(
+                entry.contains(' ')
+                    || ROUTES
+                        .iter()
+                        .any(|it| it.description.allowable().contains(entry)),
+                "{found}"
+            );
         }
     }
     assert!(faults.is_empty(), "{}", faults.join("\n"));
@@ -188,8 +194,9 @@ fn the_upstream_lists_the_models_if_nothing_narrows_them() {
     for (call, models, expected) in [
         ("GET /sound/models", "", "generates"),
         ("GET /sound/models", "*", "generates"),
-        ("GET /sound/models", "m*", "warning"),
-        ("GET /sound/models", "m1 m*", "m1"),
+        ("GET /sound/models", "m*", "generates"),
+        ("GET /openai/v1/models", "m*", "warning"),
+        ("GET /sound/models", "m1 m2", "m1"),
         ("GET /sound/models/m1", "", "m1"),
         ("GET /openai/v1/models", "", "alias"),
     ] {

@@ -55,7 +55,8 @@ fn routed(upstreams: &str, tenant: &str, parts: Parts, body: &str) -> Result<Pre
     let (body, routing) = (
         Bytes::from(body.to_owned()),
         Routing {
-            tenant,
+            tenant: &tenant.into(),
+            is_priced: true,
             priority: "high",
             policy,
         },

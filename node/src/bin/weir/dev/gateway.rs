@@ -114,7 +114,7 @@ fn token_file(cluster: &Cluster, token: &str) -> anyhow::Result<NamedTempFile> {
 }
 
 /// The gateway's file. Its upstreams have the names of the profiles that the mock imitates. It takes few connections, since it
-/// shares its file descriptors with the nodes.
+/// shares its file descriptors with the nodes. Its token is random, and so also serves for seals.
 fn config(port: u16, servers: &[String], token_file: &Path, mock: SocketAddr) -> String {
     let servers = Value::from(servers.to_vec());
     let token_file = Value::from(&*token_file.to_string_lossy());
@@ -123,6 +123,7 @@ fn config(port: u16, servers: &[String], token_file: &Path, mock: SocketAddr) ->
 listen = "127.0.0.1:{port}"
 admin_listen = ""
 threads = 1
+seal_file = {token_file}
 limits = {{ connections_max = 1000 }}
 cluster = {{ servers = {servers}, token_file = {token_file} }}
 route = [

@@ -7,6 +7,7 @@ use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use tokio::time::{Instant, sleep};
+use weir_gateway::config::SEAL_FILE;
 use weir_gateway::limits::CONFIG_FILE_BYTES_MAX;
 use weir_node::access::draw_token;
 use weir_node::config::Config as NodeConfig;
@@ -150,6 +151,14 @@ impl Dir {
             gateway: token(GATEWAY_TOKEN)?,
             first_key: token(FIRST_KEY)?,
         })
+    }
+
+    /// Draws the secret for the seals of ids, unless there is one.
+    pub(super) fn draw_seal_secret(&self) -> Result<(), Failure> {
+        if self.file(SEAL_FILE).symlink_metadata().is_ok() {
+            return Ok(());
+        }
+        self.write(SEAL_FILE, &format!("{}\n", draw_token(&Random::system())))
     }
 
     pub(super) fn is_founded(&self) -> bool {

@@ -115,6 +115,7 @@ fn prepare(args: &MachineArgs, insecure: bool) -> Result<(Machine, Option<Policy
         // The gateway's file names one of them.
         dir.tokens()?;
     }
+    dir.draw_seal_secret()?;
     let file = dir.file(dir::GATEWAY_FILE);
     let gateway = Config::parse(&gateway_file.text, &file, insecure).map_err(Failure::usage)?;
     check::check_certificate(&gateway)?;
