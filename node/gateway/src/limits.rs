@@ -152,6 +152,9 @@ pub const JSON_KEY_BYTES_MAX: usize = 256;
 pub const JSON_NAME_BYTES_MAX: usize = 8 * 1024;
 /// How often a body may name its model, and how many sealed ids it may have, since each place is kept. Anthropic's batches have at most so many requests.
 pub const MODEL_MENTIONS_MAX: usize = 100_000;
+/// How many values of a body may lie on the way to an upstream's `drop` and `set`, since each is kept and may grow. A conversation
+/// of a million tokens has a few thousand.
+pub const ADAPTED_VALUES_MAX: usize = 100_000;
 /// The memory that each such place counts for: its entry, and two edits with the longest name.
 pub const MENTION_BYTES: usize = 384;
 /// The texts of a system prompt and a first message that tell a conversation. Those of an agent have about ten.
@@ -258,7 +261,7 @@ pub const KEY_COMMAND_EVERY: Duration = Duration::from_secs(60);
 pub const KEY_COMMAND_EVERY_MAX: Duration = Duration::from_secs(900);
 /// The time that it has. Clouds' tools take a few seconds.
 pub const KEY_COMMAND_WITHIN: Duration = Duration::from_secs(30);
-/// The pause after it has failed, which leaves many tries within the rest of a key's life.
+/// The pause after it has failed or its key was refused, which leaves many tries within the rest of a key's life.
 pub const KEY_COMMAND_RETRY_AFTER: Duration = Duration::from_secs(5);
 /// Bytes of a body that are hashed for a signature on the thread that serves, which takes under a millisecond.
 pub const SIGNED_IN_PLACE_BYTES_MAX: usize = 256 << 10;

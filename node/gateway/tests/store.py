@@ -26,7 +26,7 @@ def references(value: Any, key: str = "") -> Iterator[str]:
         for item in value:
             yield from references(item, key)
     elif isinstance(value, dict):
-        is_item = key in ("input", "items") and value.get("type") in (None, "item_reference", "reasoning")
+        is_item = key in ("input", "items") and value.get("type") != "code_interpreter_call"
         if "id" in value and (key in REFERENCES or (is_item and not value.get("content"))):
             yield value["id"]
         for name in value.keys() - OWN - ({"input"} if value.get("type") == "tool_use" else set()):
@@ -71,7 +71,7 @@ class Store:
                 return Reply([dumps({"data": [{"id": "chat"}], "models": [{"name": "models/chat"}]})])
             case "GET", [("files" | "responses" | "conversations") as kind]:
                 self.uses += [(self.caller, it) for it in self.things if it.startswith(kind[:4])]
-            case _, [_, name, "input_items" | "items"]:
+            case _, [kind, name, "input_items" | "items"] if name.startswith(kind[:4]):
                 return Reply([dumps({"data": self.things[name].get("input", []), "has_more": False})])
             case _, [_, name, *_] if name in self.things:
                 return Reply([dumps(self.things[name])])

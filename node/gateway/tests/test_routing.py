@@ -154,6 +154,23 @@ def test_a_call_without_output_goes_to_another_after_a_timeout(rig: Rig, setting
     eventually(lambda: rig.weir.grants("routed") == 0, "the call is released", PATIENCE_S, every=0.005)
 
 
+def test_a_stream_is_not_held_back_until_its_callers_timeout(rig: Rig) -> None:
+    began = time.monotonic()
+    caller, sent = rig.hold(call("pair", "openai stream").plus({"x-stainless-read-timeout": "2"}), after_steps=2)
+    assert caller.read(1)
+    assert time.monotonic() - began < 10
+    sent.finish()
+    assert (caller.answer().status, visited(rig)) == (200, ["main"])
+
+
+def test_a_silent_call_that_no_other_upstream_takes_is_billed(rig: Rig) -> None:
+    config = tables(rig.mock) | {"limits": {"upstream_silence": "1s"}}
+    rig.gateway = rig.stack.enter_context(gateway(rig.directory / "hasty", rig.weir, config).running())
+    caller, _ = rig.hold(call("pair").plus({"x-weir-priority": "batch"}))
+    assert (caller.answer().status, visited(rig)) == (504, ["main"])
+    eventually(lambda: rig.weir.ledger("routed", tenant=rig.tenant)[1], "the call is billed", PATIENCE_S)
+
+
 @pytest.mark.parametrize("status", [504, 524])
 def test_a_call_is_not_repeated_after_a_proxys_timeout(rig: Rig, status: int) -> None:
     rig.mock.script(error(status))

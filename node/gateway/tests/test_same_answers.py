@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 
 from answers import dumps
-from caller import Request, ask, fetch, get
+from caller import Request, ask, fetch, get, refused
 from rig import CLIENTS, HERE, Gateway, Rig, Table, gateway, routes, target, unique, write_secret
 from servers import eventually, free_port
 from store import ID, Store
@@ -95,6 +95,7 @@ def uses_of(it: str) -> list[Request]:
     said = {"type": "message", "id": it, "role": "assistant", "content": [{"annotations": [{"container_id": it}]}]}
     code = {"type": "code_interpreter", "container": it}
     items = [{"id": it}, {"type": "item_reference", "id": it}, {"type": "reasoning", "id": it, "summary": []}]
+    items += [{"type": "image_generation_call", "id": it}, {"id": it, "role": "assistant"}]
     items += [file, said, {"type": "code_interpreter_call", "container_id": it}, {"tools": {"add": [code]}}]
     fields: list[Table] = [{"previous_response_id": it}, {"conversation": it}, {"conversation": {"id": it}}]
     fields += [{"tools": [code]}, {"tools": [code | {"container": {"file_ids": [it]}}]}, {"metadata": note}]
@@ -102,7 +103,9 @@ def uses_of(it: str) -> list[Request]:
     of_claude: list[Table] = [{"container": it}, {"container": {"id": it}}, {"messages": [file]}]
     of_claude += [{"thread": {"previous_message_id": it}}, {"thread": {}, "metadata": note}]
     kinds = ("responses", "files", "conversations", "containers")
-    paths = [f"/openai/v1/{kind}{end}" for kind in kinds for end in ("", f"/{it}", f"/{it}/input_items", f"/{it}/items")]
+    paths = [
+        f"/openai/v1/{kind}{end}" for kind in kinds for end in ("", f"/{it}", f"/{it}/input_items", f"/{it}/items")
+    ]
     paths += [f"/anthropic/v1/files/{it}/content", f"/gemini/v1/interactions/{it}"]
     return [
         *(post(responses, **body, stream=stream) for body in fields for stream in (False, True)),
@@ -129,13 +132,18 @@ def test_no_tenant_reaches_anothers_state_with_any_id_that_it_has_seen(rig: Rig,
     # Two steps of a rotation, each on a gateway that has seen none of the other's calls.
     ports = [sealing(rig, provider, *it, target="roomy").port for it in ([old, new], [new, old])]
     draw, shown = random.Random(1), {"t-alice": set[str](), "t-bob": set[str]()}
+    # The provider repeats notes, which shows a tenant nothing new.
+    sent = {it: set[str]() for it in shown}
 
     def send(tenant: str, request: Request) -> int:
         store.caller, rig.tenant = tenant, tenant
         got = fetch(draw.choice(ports), rig.signed(request))
-        shown[tenant] |= {it[0] for it in ID.finditer(got.body.decode()) if it[2]}
+        sent[tenant] |= {it[0] for it in ID.finditer(request.body.decode())}
+        shown[tenant] |= {it[0] for it in ID.finditer(got.body.decode()) if it[2]} - sent[tenant]
         return got.status
 
+    assert send("t-alice", MAKERS[0]) == 200
+    at_openai = sorted(shown["t-alice"])
     assert {send(tenant, it) for tenant in shown for it in MAKERS} == {200}
     # Bob tries each use of Alice's ids, reads all that he has stored, and tries again with what that has shown him.
     for _ in range(2):
@@ -146,15 +154,39 @@ def test_no_tenant_reaches_anothers_state_with_any_id_that_it_has_seen(rig: Rig,
                 send("t-bob", request)
         for it in sorted(it for it in shown["t-bob"] if it.startswith(("resp", "conv"))):
             send("t-bob", get(f"/openai/v1/responses/{it}/input_items"))
+            send("t-bob", get(f"/openai/v1/conversations/{it}/items"))
     assert store.trespasses() == []
     assert {store.makers[it[:-24]] for it in shown["t-bob"]} == {"t-bob"}
 
-    for it in sorted(shown["t-alice"]):
+    for it in at_openai:
         before = len(store.uses)
         assert send("t-alice", post("/openai/v1/responses", previous_response_id=it)) == 200
         assert store.uses[before:] == [("t-alice", it[:-24])]
     ports[:] = [sealing(rig, provider, secrets.token_hex(32), target="roomy").port]
     assert send("t-alice", get(f"/openai/v1/responses/{it}")) == 403
+
+
+def test_the_items_of_a_conversation_keep_their_ids_if_those_are_the_tenants(rig: Rig, provider: Mock) -> None:
+    rig.gateway = sealing(rig, provider)
+    own, said = rig.served(MAKERS[0]).json()["output"], {"role": "user", "content": "Hello"}
+    items = [own[0], {"id": "msg_1"} | said, said | {"id": "msg_2"}]
+    made = rig.served(Request("/openai/v1/conversations", json.dumps({"items": items}, indent=1).encode())).json()
+    assert rig.served(get(f"/openai/v1/conversations/{made['id']}/items")).json()["data"] == [own[0], said, said]
+
+
+def test_an_item_without_a_seal_loses_its_id_if_nothing_is_stored(rig: Rig, provider: Mock) -> None:
+    rig.gateway, item = sealing(rig, provider), {"type": "reasoning", "id": "rs_1", "summary": []}
+    refused(rig.send(post("/openai/v1/responses", input=[item])), 403, "forbidden")
+    rig.send(post("/openai/v1/responses", input=[item], store=False))
+    assert json.loads(provider.exchange().body)["input"] == [{"type": "reasoning", "summary": []}]
+
+
+@pytest.mark.parametrize("kind", ["application/json", "application/vnd.api+json", "text/plain"])
+def test_a_file_needs_its_seal_to_get_into_a_container(rig: Rig, provider: Mock, kind: str) -> None:
+    rig.gateway = sealing(rig, provider)
+    (container,) = {it[0] for it in ID.finditer(rig.served(MAKERS[0]).body.decode()) if it[0].startswith("cntr")}
+    request = Request(f"/openai/v1/containers/{container}/files", dumps({"file_id": "file-1"}), {"content-type": kind})
+    refused(rig.send(request), 403, "forbidden")
 
 
 @pytest.mark.parametrize("allow", [["previous_response_id"], ["GET responses/*"]])
@@ -192,7 +224,7 @@ def test_each_suspect_field_of_an_sdk_is_guarded_or_classified(rig: Rig, provide
     files = [tomllib.loads((HERE.parent / f"apis/{it}.toml").read_text())["fields"] for it in ("models", api)]
     plain, within = (
         {snake(it) for file in files for kind in kinds for it in file.get(kind, [])}
-        for kinds in (["plain"], ["own", "repeated"])
+        for kinds in (["plain"], ["own", "own_objects", "repeated"])
     )
     rig.service_key = rig.weir.key(unique("narrow"), "--tenants", "t-*", "--models", "chat")
     suspects, unguarded = 0, set()
@@ -222,7 +254,11 @@ def test_an_operator_extends_an_api_and_denies_fields_and_paths(rig: Rig, provid
     own.reload()
     eventually(lambda: rig.send(post("/openai/v1/score")).status == 200, "the file is read")
     memory = rig.served(post("/openai/v1/responses", metadata={"own": "m-1"})).json()["metadata"]["own"]
-    bodies: list[Table] = [{"a": [{"memoryId": memory}]}, {"a": [{"memoryId": "m-1"}]}, {"tools": [{"server_url": "u"}]}]
+    bodies: list[Table] = [
+        {"a": [{"memoryId": memory}]},
+        {"a": [{"memoryId": "m-1"}]},
+        {"tools": [{"server_url": "u"}]},
+    ]
     assert [rig.send(post("/openai/v1/responses", **it)).status for it in bodies] == [200, 403, 403]
     assert b'"m-1"' in provider.received[-1].body
     assert rig.send(post("/azure/openai/deployments/chat/images/generations")).status == 403

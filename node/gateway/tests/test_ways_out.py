@@ -1,4 +1,4 @@
-"""Each strict rule has a way out: changed fields, keys from a command, certificates that sign themselves, and HTTP/2."""
+"""Each strict rule has a way out: changed fields, keys from a command, self-signed certificates, and HTTP/2."""
 
 import json
 import socket
@@ -38,6 +38,11 @@ def test_an_upstream_drops_and_sets_fields_and_flags(rig: Rig) -> None:
     rig.expect_exact_bill()
 
 
+def test_a_body_with_too_many_values_to_change_is_refused(rig: Rig) -> None:
+    rig.use_own_gateway(({"prefix": "/own/v1"}, {"set": {"thinking": {"type": "adaptive"}}}))
+    refused(rig.send(Request(OWN, dumps({"model": "chat", "thinking": [{}] * 100_000}))), 400, "malformed")
+
+
 def test_a_stream_is_sent_again_without_the_field_that_the_gateway_has_added(rig: Rig) -> None:
     request, objection = ask("openai stream"), Reply([dumps({"error": {"message": "No stream_options"}})], 400)
     rig.mock.script(objection)
@@ -64,7 +69,9 @@ def test_a_silent_stream_gets_comments(rig: Rig) -> None:
 
 def test_a_key_comes_from_a_command_and_outlasts_its_failure(rig: Rig, tmp_path: Path) -> None:
     def print_key(key: str, then: str = "true") -> None:
-        write_secret(tmp_path / "command", f"""echo '{{"access_token":"{key}","expires_in":2}}' | tee /dev/stderr;{then}""")
+        write_secret(
+            tmp_path / "command", f"""echo '{{"access_token":"{key}","expires_in":2}}' | tee /dev/stderr;{then}"""
+        )
 
     def sent_key() -> str:
         rig.served(ask())
@@ -83,13 +90,30 @@ def test_a_key_comes_from_a_command_and_outlasts_its_failure(rig: Rig, tmp_path:
     assert (sent_key(), "hush" in own.log()) == ("hush-second", False)
 
 
+def test_a_command_runs_again_when_its_key_is_refused(rig: Rig, tmp_path: Path) -> None:
+    write_secret(tmp_path / "token", '{"access_token":"revoked","expires_in":3600}')
+    config = routes(rig.mock.port)
+    del config["upstream"][0]["key_file"]
+    config["upstream"][0]["key_command"] = ["cat", str(tmp_path / "token")]
+    rig.gateway = rig.stack.enter_context(gateway(tmp_path / "own", rig.weir, config).running())
+    write_secret(tmp_path / "token", "renewed")
+    rig.mock.script(Reply([dumps({"error": {"code": "invalid_api_key"}})], 401))
+    refused(rig.send(ask()), 502, "upstream_refused_key")
+
+    def sends_new_key() -> bool:
+        rig.served(ask())
+        return rig.mock.received[-1].headers["authorization"] == "Bearer renewed"
+
+    eventually(sends_new_key, "the new key", PATIENCE_S, every=0.5)
+
+
 @pytest.mark.parametrize(
     ("names", "status"),
     [(["-addext", "subjectAltName=IP:127.0.0.1"], 200), ([], 200), (["-addext", "subjectAltName=DNS:a.test"], 502)],
 )
 def test_a_certificate_that_signs_itself_is_trusted_for_its_names(rig: Rig, names: list[str], status: int) -> None:
     cert, key, port = rig.directory / "own.crt", rig.directory / "own.key", free_port()
-    command = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=127.0.0.1".split()
+    command = ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", "/CN=127.0.0.1"]
     subprocess.run([*command, "-out", str(cert), "-keyout", str(key), *names], capture_output=True, check=True)
     with serving(Mock(free_port()), (port, Certificates(cert, cert, key).for_server())):
         rig.use_own_gateway(({"prefix": "/own/v1"}, {"url": f"https://127.0.0.1:{port}/v1", "ca": str(cert)}))
@@ -112,11 +136,14 @@ def test_the_list_of_models_has_those_that_a_keys_patterns_match(rig: Rig) -> No
 
 
 def test_calls_over_http2_are_served_and_one_that_breaks_off_leaves_the_others(rig: Rig) -> None:
-    with httpx.Client(base_url=f"http://127.0.0.1:{rig.gateway.port}", http1=False, http2=True, trust_env=False) as client:
+    own = rig.use_own_gateway(drain_after="100ms")
+    with httpx.Client(base_url=f"http://127.0.0.1:{own.port}", http1=False, http2=True, trust_env=False) as client:
 
         def send(request: Request) -> httpx.Response:
             headers = rig.signed(request).headers
-            return client.send(client.build_request("POST", request.target, content=request.body, headers=headers), stream=True)
+            return client.send(
+                client.build_request("POST", request.target, content=request.body, headers=headers), stream=True
+            )
 
         whole = send(ask())
         assert (whole.http_version, TEXT.encode() in whole.read()) == ("HTTP/2", True)
@@ -127,14 +154,22 @@ def test_calls_over_http2_are_served_and_one_that_breaks_off_leaves_the_others(r
         with pytest.raises(httpx.RemoteProtocolError, match="StreamReset"):
             broken.read()
         assert other.read() == rig.mock.exchange(2).sent
+        # This client reads nothing while it is idle, so it does not answer the ping that goes before a close.
+        own.process.terminate()
+        assert own.process.wait(PATIENCE_S) == 0
 
 
 def test_a_caller_over_http2_that_reads_nothing_loses_its_call(rig: Rig, certificates: Certificates) -> None:
     own = rig.use_own_gateway(tls=certificates.for_gateway(), limits={"reader_silence": "300ms"})
-    tls, request = ssl.create_default_context(cafile=certificates.ca), rig.signed(ask("openai stream", "solo", "say 9000 words"))
+    tls, request = (
+        ssl.create_default_context(cafile=certificates.ca),
+        rig.signed(ask("openai stream", "solo", "say 9000 words")),
+    )
     tls.set_alpn_protocols(["h2"])
     rig.mock.hold(after_steps=8000)
-    with tls.wrap_socket(socket.create_connection(("127.0.0.1", own.port), PATIENCE_S), server_hostname="127.0.0.1") as it:
+    with tls.wrap_socket(
+        socket.create_connection(("127.0.0.1", own.port), PATIENCE_S), server_hostname="127.0.0.1"
+    ) as it:
         http2 = h2.connection.H2Connection()
         http2.initiate_connection()
         line = {":method": "POST", ":scheme": "https", ":authority": "127.0.0.1", ":path": request.target}

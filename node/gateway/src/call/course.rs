@@ -11,7 +11,6 @@ use crate::refusal::{Cause, Refusal};
 use crate::request::Prepared;
 use crate::upstream::{Awaited, Symptom, Upstream};
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::time::Instant;
 use weir_client::Guard;
 
@@ -146,7 +145,7 @@ impl<'a> Exchange<'a> {
                 .as_ref()
                 .and_then(Awaited::probe_ends_at)
                 .filter(|_| one_try.may_withdraw());
-            let late_at = one_try.first_output_within.map(|it| Instant::now() + it);
+            let late_at = one_try.patience().map(|it| Instant::now() + it);
             let tried = if overdue_at.or(late_at).is_none() {
                 one_try.send(guard, awaited, std::future::pending()).await
             } else {
@@ -183,12 +182,14 @@ impl<'a> Exchange<'a> {
             route: self.route,
             silence,
             first_output_within: None,
+            began: self.record.began,
+            caller_timeout: self.caller_timeout,
             prepared,
             prospects: tries.prospects(&prepared.upstream.name, is_repeatable),
         };
         // Comments end a silence, and are no output.
-        let short_silence: Option<Duration> =
-            Some(silence).filter(|it| prepared.is_stream && *it <= SILENCE_BEFORE_OUTPUT_MAX);
+        let is_short = prepared.is_stream && silence <= SILENCE_BEFORE_OUTPUT_MAX;
+        let short_silence = one_try.patience().filter(|_| is_short);
         let within = prepared.upstream.first_output_timeout.or(short_silence);
         one_try.first_output_within = within.filter(|_| one_try.may_withdraw());
         one_try

@@ -60,6 +60,7 @@ pub(crate) async fn answer(
                 route,
                 open: &mut open,
                 record: &mut record,
+                caller_timeout: None,
             };
             (route.api, exchange.run(endpoint, parts, &mut body).await)
         }
@@ -99,6 +100,8 @@ struct Exchange<'a> {
     route: &'a Arc<Route>,
     open: &'a mut OpenRequest,
     record: &'a mut Record,
+    /// The timeout that the caller's SDK has told.
+    caller_timeout: Option<Duration>,
 }
 
 impl<'a> Exchange<'a> {
@@ -112,6 +115,7 @@ impl<'a> Exchange<'a> {
         let judged_at = Instant::now();
         let wishes = request::wishes_of(&parts.headers)?;
         let identity = key.identity(&self.route.target, &wishes)?;
+        self.caller_timeout = wishes.timeout;
         self.record.tenant = Some(identity.tenant.clone());
         let was_own_list = endpoint.lists_models();
         let endpoint = endpoint.for_key(self.route, &key.models);

@@ -14,7 +14,6 @@ use crate::upstream::{Awaited, Symptom};
 use bytes::Bytes;
 use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode};
-use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -39,8 +38,11 @@ pub(super) struct Try<'a> {
     pub(super) route: &'a Route,
     /// How long the upstream may be silent.
     pub(super) silence: Duration,
-    /// The time without output after which the call looks for another upstream, if it does.
+    /// How long the first output may take, if that is bounded and the call can leave.
     pub(super) first_output_within: Option<Duration>,
+    /// When the call came, and the silence after which its caller gives up.
+    pub(super) began: Instant,
+    pub(super) caller_timeout: Option<Duration>,
     pub(super) prepared: &'a Prepared,
     pub(super) prospects: Prospects,
 }
@@ -52,7 +54,7 @@ impl Try<'_> {
         &self,
         guard: Guard,
         awaited: Option<Awaited>,
-        elsewhere: impl Future<Output = Guard>,
+        mut elsewhere: impl Future<Output = Guard> + Unpin,
     ) -> Result<Tried, Untried> {
         if guard.is_ungated() {
             self.worker.shared.metrics.ungated.inc();
@@ -69,7 +71,6 @@ impl Try<'_> {
             self.prepared.request(),
             awaited,
         );
-        let mut elsewhere = pin!(elsewhere);
         let first = tokio::select! {
             biased;
             sent = &mut sending => Ok(sent),
@@ -79,21 +80,20 @@ impl Try<'_> {
             Ok(sent) => sent.map_err(Untried::Late)?,
             Err(other) => return Err(self.withdraw(sending.withdraw(), other)),
         };
-        let (response, awaited) = match sent {
-            Ok(answered) => answered,
+        // An ask for another upstream holds a place in the queue, so it ends as soon as it cannot help.
+        let is_success = sent.as_ref().is_ok_and(|it| it.status().is_success());
+        let elsewhere = is_success.then_some(elsewhere);
+        let response = match sent {
+            Ok(response) => response,
             Err(why) => return Ok(self.unanswered(running, &why, flight.elapsed()).await),
         };
         (self.worker.shared.metrics)
             .observe_upstream(&self.prepared.upstream.name, flight.elapsed());
         let (head, body) = flight.watch(running, response);
-        if !head.parts.status.is_success() {
-            awaited
-                .into_iter()
-                .for_each(|it| it.answered(false, Instant::now()));
+        let Some(elsewhere) = elsewhere else {
             return Ok(self.refused(head, body).await);
-        }
-        self.succeeded((flight, head, body), awaited, elsewhere)
-            .await
+        };
+        self.succeeded((flight, head, body), elsewhere).await
     }
 
     fn withdraw(&self, running: Option<Running>, other: Guard) -> Untried {
@@ -111,8 +111,7 @@ impl Try<'_> {
     async fn succeeded(
         &self,
         (flight, head, body): (Flight, Head, Watched<Source>),
-        awaited: Option<Awaited>,
-        elsewhere: Pin<&mut impl Future<Output = Guard>>,
+        elsewhere: impl Future<Output = Guard>,
     ) -> Result<Tried, Untried> {
         let (
             Head {
@@ -139,7 +138,8 @@ impl Try<'_> {
         let care = Care {
             hides_usage: prepared.hides_usage && is_read,
             needs_output: is_read && parts.status == StatusCode::OK && prepared.generates(),
-            keeps_alive: is_read && self.route.description.keeps_alive,
+            keeps_alive_for: (is_read && self.route.description.keeps_alive)
+                .then(|| self.caller_timeout.unwrap_or(Duration::MAX)),
             sealer: prepared.answer_sealer().filter(|_| is_read),
         };
         let timeout_left = (self.first_output_within).map(|it| it.saturating_sub(flight.elapsed()));
@@ -147,13 +147,11 @@ impl Try<'_> {
         let mut start = Start::Served;
         if is_read && prepared.upstreams().len() > 1 && prepared.method() == Method::POST {
             // The caller of a whole answer expects to hear nothing until that is complete.
-            let hold_max = prepared
-                .is_stream
-                .then(|| FIRST_EVENT_WITHIN + timeout_left.unwrap_or_default());
+            let hold_max = prepared.is_stream.then(|| self.hold_max(timeout_left));
             let first = tokio::select! {
                 biased;
                 start = Box::pin(relay.start(hold_max, self.prospects.has_other)) => Ok(start),
-                other = elsewhere => Err(other),
+                other = elsewhere, if timeout_left.is_some() => Err(other),
             };
             start = first.map_err(|other| self.withdraw(relay.withdraw(), other))?;
         }
@@ -163,9 +161,6 @@ impl Try<'_> {
             Start::Failed(error) => Box::pin(self.failed_early(*error)).await,
         };
         let is_served = outcome == Outcome::Served;
-        awaited
-            .into_iter()
-            .for_each(|it| it.answered(is_served, Instant::now()));
         if let Some(conversation) = prepared.conversation.filter(|_| is_served) {
             (self.worker.shared.owners).note(conversation, &prepared.upstream.name);
         }
@@ -174,6 +169,13 @@ impl Try<'_> {
             outcome,
             symptom,
         ))
+    }
+
+    /// How long a stream may be held back from now. Its caller has to hear of it well before its own timeout.
+    fn hold_max(&self, timeout_left: Option<Duration>) -> Duration {
+        let most = FIRST_EVENT_WITHIN + timeout_left.unwrap_or_default();
+        let left = |timeout: Duration| (timeout - timeout / 4).saturating_sub(self.began.elapsed());
+        self.caller_timeout.map_or(most, |it| left(it).min(most))
     }
 
     /// The server states the length of what it really sends.
@@ -186,6 +188,14 @@ impl Try<'_> {
     /// True if the call may be taken from an upstream that gives no output.
     pub(super) fn may_withdraw(&self) -> bool {
         self.prospects.has_other && self.prospects.is_repeatable
+    }
+
+    /// The time without output after which the call looks for another upstream; `None` if it cannot leave. The last twentieth of
+    /// the silence is for that ask, so that the call leaves before it has to be billed.
+    pub(super) fn patience(&self) -> Option<Duration> {
+        let before_silence = self.silence - self.silence / 20;
+        let within = (self.first_output_within).map_or(before_silence, |it| it.min(before_silence));
+        self.may_withdraw().then_some(within)
     }
 
     async fn unanswered(&self, mut running: Running, why: &Unanswered, after: Duration) -> Tried {
@@ -219,15 +229,14 @@ impl Try<'_> {
         if outcome != Outcome::Interrupted {
             self.note_failure(failure, error);
         }
-        // So of all the tries of a call, at most the last is billed without an answer.
+        // A model that was silent has worked on the call. Had another upstream had room in time, the call would have left it.
+        let is_repeated = outcome == Outcome::Interrupted || self.may_withdraw();
         match why {
             Unanswered::NotSent(_) if self.prepared.is_routed() => {
                 running.connection_failed().await
             }
             Unanswered::Unsendable(_) | Unanswered::NotSent(_) => running.not_sent().await,
-            Unanswered::Broken(_) | Unanswered::Silent if outcome != Outcome::Final => {
-                self.release_unserved(running)
-            }
+            Unanswered::Broken(_) if is_repeated => self.release_unserved(running),
             Unanswered::Broken(_) | Unanswered::Silent => {
                 Flight::release(self.worker, &mut running)
             }
@@ -270,6 +279,9 @@ impl Try<'_> {
         let known = self.error_of((status, &parts.headers, error), receipt, fault);
         let outcome = End::Error(known).outcome(self.prospects);
         let symptom = symptom.filter(|_| receipt.is_some_and(|it| it.verdict == Verdict::Failed));
+        if known.refuses_key {
+            self.prepared.upstream.note_refused_key();
+        }
         if outcome == Outcome::Failed && known.refuses_key {
             self.note_failure(
                 Failure::Key,

@@ -71,6 +71,7 @@ pub(super) struct Headers {
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Fields {
     pub(super) own: Vec<FieldPattern>,
+    pub(super) own_objects: Vec<FieldPattern>,
     pub(super) repeated: Vec<FieldPattern>,
     pub(super) plain: Vec<FieldPattern>,
     pub(super) model: Vec<FieldPattern>,

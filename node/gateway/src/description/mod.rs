@@ -92,6 +92,8 @@ pub(crate) struct Field {
 pub(crate) enum FieldClass {
     /// The caller's own schemas, arguments or notes, within which no name means anything.
     Own,
+    /// Likewise, if its value is an object. A list in its place has parts of the API.
+    OwnObject,
     /// A part of an earlier answer, which the provider does not act on. Its ids only lose their seals.
     Repeated,
     /// Nothing, although its name may suggest otherwise.
@@ -162,6 +164,7 @@ impl Description {
         let (fields, headers) = (&file.fields, &file.headers);
         let mut classes = vec![
             (&fields.own, FieldClass::Own),
+            (&fields.own_objects, FieldClass::OwnObject),
             (&fields.repeated, FieldClass::Repeated),
             (&fields.plain, FieldClass::Plain),
             (&fields.model, FieldClass::Model),

@@ -53,7 +53,7 @@ impl Relay {
     /// all of the answer. `has_other` says that the call has an upstream that it has not tried.
     pub(crate) async fn start(&mut self, hold_max: Option<Duration>, has_other: bool) -> Start {
         let (mut held, mut from, is_stream) = (Vec::<u8>::new(), 0_usize, hold_max.is_some());
-        (self.may_move, self.may_leave_silence) = (true, has_other);
+        self.may_move = true;
         let read = async {
             loop {
                 let rest = held.get(from..).unwrap_or_default();

@@ -72,8 +72,8 @@ pub(crate) enum Unanswered {
     Silent,
 }
 
-/// The head of an answer and the watch for its first output, or why there is none.
-type Sent = Result<(Response<Incoming>, Option<Awaited>), Unanswered>;
+/// The head of an answer, or why there is none.
+type Sent = Result<Response<Incoming>, Unanswered>;
 
 impl Flight {
     pub(crate) fn new(
@@ -210,10 +210,7 @@ impl Flight {
         };
         spawn_left(&self.worker.clone(), room, async move {
             match sent.await {
-                Ok((response, awaited)) => {
-                    awaited
-                        .into_iter()
-                        .for_each(|it| it.answered(response.status().is_success(), Instant::now()));
+                Ok(response) => {
                     let ((_, body), within) = (self.watch(running, response), self.silence);
                     let ending = self.dialect.map(|it| Ending::new(it, self.answers));
                     self.read_out(body, ending, within).await;
@@ -296,7 +293,11 @@ async fn in_time<T>(
 }
 
 async fn write(connected: Connected, awaited: Option<Awaited>, by: Instant) -> Sent {
-    Ok((in_time(by, connected.send()).await?, awaited))
+    let response = in_time(by, connected.send()).await?;
+    if let Some(awaited) = awaited {
+        awaited.answered(response.status().is_success(), Instant::now());
+    }
+    Ok(response)
 }
 
 impl Sending {

@@ -34,6 +34,7 @@ use http::{HeaderMap, HeaderValue};
 use http_body::Body;
 use std::future::poll_fn;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 use weir_client::provider::Response;
 use weir_client::provider::watched::{Running, Watched};
 
@@ -46,8 +47,8 @@ pub(crate) struct Care {
     pub(crate) hides_usage: bool,
     /// True if it has to have a model's output.
     pub(crate) needs_output: bool,
-    /// True if comments may be added to its events.
-    pub(crate) keeps_alive: bool,
+    /// Its caller's timeout, if comments may be added to its events.
+    pub(crate) keeps_alive_for: Option<Duration>,
     pub(crate) sealer: Option<AnswerSealer>,
 }
 
@@ -67,8 +68,6 @@ pub(crate) struct Relay {
     broken: Option<&'static str>,
     /// True while a break would send the call to another upstream.
     may_move: bool,
-    /// True if a silence would, too.
-    may_leave_silence: bool,
     /// The call of an answer that has ended with an error in that time. Its release depends on whose fault that is.
     ended: Option<Running>,
     /// True once an error has begun in the body, even if the call has been released since.
@@ -87,7 +86,7 @@ impl Relay {
         Care {
             hides_usage,
             needs_output,
-            keeps_alive,
+            keeps_alive_for,
             sealer,
         }: Care,
         secrets: &[Bytes],
@@ -119,11 +118,10 @@ impl Relay {
             hider: hides_usage.then(UsageHider::new),
             secret_hider: SecretHider::new(secrets),
             sealer,
-            keep_alive: (keeps_alive && has_events).then(KeepAlive::new),
+            keep_alive: keeps_alive_for.filter(|_| has_events).map(KeepAlive::new),
             held: Bytes::new(),
             broken: None,
             may_move: false,
-            may_leave_silence: false,
             ended: None,
             has_error: false,
             opening: needs_output.then(Opening::default),
@@ -250,7 +248,7 @@ impl Relay {
         };
         if let Some((flight, mut body)) = self.call.take() {
             let (shared, upstream) = (&flight.worker.shared, &flight.upstream.name);
-            if self.may_move && (reason == BROKE || self.may_leave_silence) {
+            if self.may_move && reason == BROKE {
                 body.running().blame_upstream();
             } else if flight.is_routed {
                 body.running().broke_off();

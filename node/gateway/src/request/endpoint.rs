@@ -12,6 +12,9 @@ use http::request::Parts;
 use http::{HeaderMap, Method};
 use std::sync::Arc;
 
+/// The segments of `projects/P/locations/L/COLLECTION`, with which a name at Vertex AI begins.
+const VERTEX_PARENT_SEGMENTS: usize = 5;
+
 /// A path that its route allows.
 #[derive(Clone, Debug)]
 pub struct Endpoint {
@@ -302,13 +305,16 @@ impl Endpoint {
     ) -> Result<(), Refusal> {
         let after_id = self.entry.as_ref().and_then(|it| it.pattern.after_id());
         let id_at = after_id.and_then(|it| self.segments.len().checked_sub(it + 1));
-        let mut collection = String::new();
+        let (mut collection, mut project) = (String::new(), String::new());
         for (index, segment) in self.segments.iter_mut().enumerate() {
-            // Google's names have their collection in them.
-            let open = |id: &str| sealer.open(&route.upstreams, id);
+            // Google's names begin with their collection, or at Vertex AI with their project.
+            let open =
+                |start: &String| sealer.open(&route.upstreams, &format!("{start}{}", segment.text));
             let upstream = (segment.text.len() > SEAL_BYTES)
                 .then(|| {
-                    open(&segment.text).or_else(|| open(&format!("{collection}/{}", segment.text)))
+                    [&String::new(), &collection, &project]
+                        .into_iter()
+                        .find_map(open)
                 })
                 .flatten();
             if let Some(upstream) = upstream
@@ -317,7 +323,11 @@ impl Endpoint {
             {
                 facts.note_state_at(upstream)?;
             }
-            collection.clone_from(&segment.text);
+            collection = format!("{}/", segment.text);
+            let is_in_name = (1..VERTEX_PARENT_SEGMENTS).contains(&project.matches('/').count());
+            if is_in_name || (project.is_empty() && segment.text == "projects") {
+                project += &collection;
+            }
         }
         if id_at.is_none() || facts.state_at.is_some() {
             return Ok(());

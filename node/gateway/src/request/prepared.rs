@@ -212,7 +212,8 @@ fn check_model(
         return Ok(());
     }
     let is_named = endpoint.model.is_some() || facts.names_own_model;
-    let needs_name = endpoint.work != Work::Other || Estimate::reads_form_at(path);
+    let needs_name =
+        endpoint.work != Work::Other || (context.is_priced && Estimate::reads_form_at(path));
     if !is_named && needs_name && !endpoint.hides_model() {
         return Err(Refusal::malformed(
             "the call names no model. Give one in the field `model`",
@@ -283,7 +284,7 @@ impl Prepared {
         if self.facts.is_json() && model.is_some() {
             let generates = !matches!(self.endpoint.work, Work::Reads | Work::Other)
                 || self.endpoint.ends_with("interactions");
-            self.adapted = upstream.adaptation.body(self.body.bytes(), generates);
+            self.adapted = upstream.adaptation.body(self.body.bytes(), generates)?;
         }
         (self.upstream, self.hides_usage) = (upstream, hides_usage);
         Ok(())

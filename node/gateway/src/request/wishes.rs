@@ -27,6 +27,8 @@ pub struct Wishes {
     pub labels: Vec<(String, String)>,
     /// The least of `x-weir-wait-ms` and half of the SDK's timeout, which leaves the other half for the call.
     pub wait_max: Option<Duration>,
+    /// The silence after which the SDK gives up.
+    pub timeout: Option<Duration>,
 }
 
 /// Reads the wishes. A value is UTF-8, and may be percent-encoded.
@@ -50,14 +52,16 @@ pub fn wishes_of(headers: &HeaderMap) -> Result<Wishes, Refusal> {
             (_, None) => return Err(unknown(name)),
         }
     }
-    let halves = TIMEOUTS.iter().filter_map(|name| {
+    let timeouts = TIMEOUTS.iter().filter_map(|name| {
         // An SDK without a timeout sends 0 or a word.
         let seconds: f64 = headers.get(*name)?.to_str().ok()?.parse().ok()?;
-        Duration::try_from_secs_f64(seconds / 2.0)
+        Duration::try_from_secs_f64(seconds)
             .ok()
             .filter(|it| !it.is_zero())
     });
-    wishes.wait_max = halves.chain(wishes.wait_max).min();
+    wishes.timeout = timeouts.min();
+    let half = wishes.timeout.map(|it| it / 2);
+    wishes.wait_max = half.into_iter().chain(wishes.wait_max).min();
     Ok(wishes)
 }
 

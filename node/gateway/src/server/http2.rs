@@ -4,7 +4,7 @@ use super::connection::{OpenRequest, Port};
 use super::watch::{LazyTimer, Wait, Watch};
 use super::{Counted, no_room, probes};
 use crate::call;
-use crate::limits::{HEAD_BYTES_MAX, HTTP2_WINDOW_BYTES, IDLE_MAX, STREAMS_MAX};
+use crate::limits::{HEAD_BYTES_MAX, HTTP2_WINDOW_BYTES, IDLE_MAX, LINGER_SILENCE, STREAMS_MAX};
 use crate::relay::{Content, Reply};
 use crate::shared::Worker;
 use bytes::Bytes;
@@ -47,18 +47,23 @@ pub(super) async fn serve(
     let mut http = pin!(builder.serve_connection(TokioIo::new(io), service));
     let mut closing = pin!(worker.closing.cancelled().fuse());
     let (mut timer, mut last_wait) = (LazyTimer::new(IDLE_MAX), None);
+    let mut is_closing = false;
     poll_fn(|cx| {
+        watch.task.register(cx.waker());
         if port == Port::Callers && closing.as_mut().poll(cx).is_ready() {
             http.as_mut().graceful_shutdown();
+            is_closing = true;
         }
         if http.as_mut().poll(cx).is_ready() {
             return Poll::Ready(());
         }
-        let wait = watch.wait();
+        // hyper would wait for the answer to a ping, which an idle client does not read. The last bytes may still be leaving.
+        let wait = (watch.wait(), is_closing.then(|| watch.writes()));
         if last_wait.replace(wait) != Some(wait) {
             let bounds = &worker.shared.config().bounds;
-            timer.set(match wait {
-                Wait::FirstRequest | Wait::Request(_) | Wait::Head(_) => Some(IDLE_MAX),
+            let idle_max = if is_closing { LINGER_SILENCE } else { IDLE_MAX };
+            timer.set(match wait.0 {
+                Wait::FirstRequest | Wait::Request(_) | Wait::Head(_) => Some(idle_max),
                 Wait::Call => None,
                 Wait::Reader(_) => Some(bounds.reader_silence),
             });

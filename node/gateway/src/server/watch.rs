@@ -3,6 +3,7 @@
 //! The socket and the requests only set flags. The connection's task reads them after each poll, and has one timer for all
 //! bounds. That timer is moved only if it would ring too late, so that neither a request nor a chunk touches it.
 
+use futures::task::AtomicWaker;
 use std::pin::Pin;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -10,7 +11,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::time::{Instant, Sleep, sleep};
 
-/// The state of one connection. Only its own task uses it, so the atomics order nothing.
+/// The state of one connection. Its tasks share a thread, so the atomics order nothing.
 #[derive(Default)]
 pub(super) struct Watch {
     requests_begun: AtomicU64,
@@ -26,6 +27,8 @@ pub(super) struct Watch {
     /// True if the caller may still be sending a body that was refused.
     pub(super) has_unread_body: AtomicBool,
     pub(super) has_shown_unknown_key: AtomicBool,
+    /// The connection's task, if its requests end in others.
+    pub(super) task: AtomicWaker,
 }
 
 /// What a connection waits for. The numbers tell one wait from the next of its kind.
@@ -50,6 +53,7 @@ impl Watch {
     pub(super) fn end_request(&self) {
         self.requests_ended.fetch_add(1, Relaxed);
         self.has_read.store(false, Relaxed);
+        self.task.wake();
     }
 
     pub(super) fn note_read(&self) {
@@ -65,10 +69,14 @@ impl Watch {
         self.is_write_blocked.store(is_blocked, Relaxed);
     }
 
+    pub(super) fn writes(&self) -> u64 {
+        self.writes.load(Relaxed)
+    }
+
     pub(super) fn wait(&self) -> Wait {
         let requests = self.requests_begun.load(Relaxed);
         if self.is_write_blocked.load(Relaxed) {
-            Wait::Reader(self.writes.load(Relaxed))
+            Wait::Reader(self.writes())
         } else if requests > self.requests_ended.load(Relaxed) {
             Wait::Call
         } else if self.has_read.load(Relaxed) {

@@ -1,12 +1,15 @@
 //! An upstream's `drop` and `set`: changes to a request that only this upstream needs.
 
+use crate::limits::ADAPTED_VALUES_MAX;
+use crate::refusal::Refusal;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue};
-use serde::de::{Deserializer, MapAccess, Visitor};
+use serde::de::{Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::Value;
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::iter::from_fn;
 
 /// What an upstream does to the requests that it gets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -38,13 +41,25 @@ impl Adaptation {
 
     /// A valid JSON object with the changes; `None` if there are none. Fields are set only if the call `generates`, since
     /// the requests that count tokens or embed take few.
-    pub(crate) fn body(&self, body: &[u8], generates: bool) -> Option<Bytes> {
-        let text = str::from_utf8(body)
-            .ok()
-            .filter(|_| self.changes_bodies())?;
-        self.body
-            .applied(text.trim_ascii(), generates)
-            .map(Bytes::from)
+    ///
+    /// # Errors
+    /// More than [`ADAPTED_VALUES_MAX`] values lie on the way to the changes.
+    pub(crate) fn body(&self, body: &[u8], generates: bool) -> Result<Option<Bytes>, Refusal> {
+        if !self.changes_bodies() {
+            return Ok(None);
+        }
+        let mut pass = Pass {
+            sets: generates,
+            values: 0,
+        };
+        let text = str::from_utf8(body).unwrap_or_default();
+        let changed = self.body.applied(text.trim_ascii(), &mut pass);
+        if pass.values > ADAPTED_VALUES_MAX {
+            return Err(Refusal::malformed(format!(
+                "the body has more than {ADAPTED_VALUES_MAX} values in the fields that an upstream's `drop` or `set` changes. Send fewer"
+            )));
+        }
+        Ok(changed.map(Bytes::from))
     }
 
     pub(crate) fn apply_to_headers(&self, headers: &mut HeaderMap) {
@@ -69,33 +84,34 @@ impl Adaptation {
 
 impl Change {
     /// The text of a value with this change, or `None` if it stays as it is. What is not changed keeps its bytes and its order.
-    fn applied(&self, text: &str, sets: bool) -> Option<String> {
+    fn applied(&self, text: &str, pass: &mut Pass) -> Option<String> {
         match (&self.set, text.as_bytes().first()) {
-            (Some(value), _) => sets.then(|| value.to_string()),
-            (None, Some(b'[')) => self.applied_to_list(text, sets),
-            (None, Some(b'{')) => self.applied_to_object(text, sets),
-            (None, Some(b'n')) => self.applied_to_object("{}", sets),
+            _ if self.is_dropped => None,
+            (Some(value), _) => pass.sets.then(|| value.to_string()),
+            (None, Some(b'[')) => self.applied_to_list(text, pass),
+            (None, Some(b'{')) => self.applied_to_object(text, pass),
+            (None, Some(b'n')) => self.applied_to_object("{}", pass),
             (None, _) => None,
         }
     }
 
-    fn applied_to_list(&self, text: &str, sets: bool) -> Option<String> {
+    fn applied_to_list(&self, text: &str, pass: &mut Pass) -> Option<String> {
         let (mut items, mut has_changed) = (Vec::new(), false);
-        for item in serde_json::from_str::<Vec<&RawValue>>(text).ok()? {
-            let is_dropped =
-                (self.dropped_items.iter()).any(|it| item.get().trim_matches('"') == it);
-            let changed = self.applied(item.get(), sets);
+        for (_, item) in pass.members(text)? {
+            let is_dropped = (self.dropped_items.iter()).any(|it| item.trim_matches('"') == it);
+            // Each level of lists within lists would parse the text again.
+            let changed = (!item.starts_with('['))
+                .then(|| self.applied(item, pass))
+                .flatten();
             has_changed |= is_dropped || changed.is_some();
-            items.extend((!is_dropped).then(|| changed.unwrap_or_else(|| item.get().to_owned())));
+            items.extend((!is_dropped).then(|| changed.unwrap_or_else(|| item.to_owned())));
         }
         has_changed.then(|| format!("[{}]", items.join(",")))
     }
 
-    fn applied_to_object(&self, text: &str, sets: bool) -> Option<String> {
-        let mut parser = serde_json::Deserializer::from_str(text);
-        let (old, mut new, mut has_changed) =
-            (parser.deserialize_map(Members).ok()?, Vec::new(), false);
-        let is_named = |key: &RawValue, name: &str| key.get().trim_matches('"') == name;
+    fn applied_to_object(&self, text: &str, pass: &mut Pass) -> Option<String> {
+        let (old, mut new, mut has_changed) = (pass.members(text)?, Vec::new(), false);
+        let is_named = |key: &str, name: &str| key.trim_matches('"') == name;
         for (key, value) in &old {
             let change = self
                 .fields
@@ -103,16 +119,15 @@ impl Change {
                 .find(|it| is_named(key, it.0))
                 .map(|it| it.1);
             let is_dropped = change.is_some_and(|it| it.is_dropped);
-            let changed = change.and_then(|it| it.applied(value.get(), sets));
+            let changed = change.and_then(|it| it.applied(value, pass));
             has_changed |= is_dropped || changed.is_some();
             new.extend(
-                (!is_dropped)
-                    .then(|| format!("{key}:{}", changed.as_deref().unwrap_or(value.get()))),
+                (!is_dropped).then(|| format!("{key}:{}", changed.as_deref().unwrap_or(value))),
             );
         }
-        for (name, change) in &self.fields {
-            let is_missing = old.iter().all(|it| !is_named(it.0, name));
-            if let Some(value) = change.applied("null", sets).filter(|_| is_missing) {
+        let is_missing = |name: &str| old.iter().all(|it| !is_named(it.0, name));
+        for (name, change) in self.fields.iter().filter(|it| is_missing(it.0)) {
+            if let Some(value) = change.applied("null", pass) {
                 new.push(format!("{}:{value}", Value::from(name.as_str())));
                 has_changed = true;
             }
@@ -121,17 +136,48 @@ impl Change {
     }
 }
 
-/// Reads the keys and values of an object as they are written.
-struct Members;
+/// The adaptation of one body.
+struct Pass {
+    /// True if fields are set as well as dropped.
+    sets: bool,
+    /// The number of values that it has read.
+    values: usize,
+}
+
+impl Pass {
+    /// The keys and values of an object as they are written, or the items of a list with empty keys. `None` past the bound.
+    fn members<'a>(&mut self, text: &'a str) -> Option<Vec<(&'a str, &'a str)>> {
+        let room = (ADAPTED_VALUES_MAX + 1).saturating_sub(self.values);
+        let members = serde_json::Deserializer::from_str(text).deserialize_any(Members(room));
+        // The text is valid, so it fails to parse only if some of it was left unread.
+        self.values += members.as_ref().map_or(room, Vec::len);
+        members.ok()
+    }
+}
+
+/// Reads at most so many members.
+struct Members(usize);
 
 impl<'a> Visitor<'a> for Members {
-    type Value = Vec<(&'a RawValue, &'a RawValue)>;
+    type Value = Vec<(&'a str, &'a str)>;
 
     fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str("an object")
+        formatter.write_str("an object or a list")
     }
 
     fn visit_map<A: MapAccess<'a>>(self, mut entries: A) -> Result<Self::Value, A::Error> {
-        std::iter::from_fn(|| entries.next_entry().transpose()).collect()
+        let entries = from_fn(|| entries.next_entry::<&RawValue, &RawValue>().transpose());
+        entries
+            .take(self.0)
+            .map(|it| it.map(|(key, value)| (key.get(), value.get())))
+            .collect()
+    }
+
+    fn visit_seq<A: SeqAccess<'a>>(self, mut items: A) -> Result<Self::Value, A::Error> {
+        let items = from_fn(|| items.next_element::<&RawValue>().transpose());
+        items
+            .take(self.0)
+            .map(|it| it.map(|item| ("", item.get())))
+            .collect()
     }
 }

@@ -166,6 +166,15 @@ impl Credential {
         has_changed
     }
 
+    /// Notes that the upstream has refused the key in force, so that a command runs again soon.
+    pub(super) fn note_refusal(&self) {
+        if let Some(repeated) = &self.command
+            && let Some(due_at) = &mut *lock(&repeated.due_at)
+        {
+            *due_at = (Instant::now() + KEY_COMMAND_RETRY_AFTER).min(*due_at);
+        }
+    }
+
     /// Starts the command if that is due. It gets a thread of its own, so that one which hangs delays no other key.
     fn start_command(self: &Arc<Self>, repeated: &Repeated) {
         let due_at = lock(&repeated.due_at).take_if(|it| *it <= Instant::now());

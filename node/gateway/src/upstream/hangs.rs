@@ -43,7 +43,7 @@ pub(crate) struct Hangs {
 
 /// What is known of one kind of calls.
 struct History {
-    /// The longest time until the first output of a success, since `period_began` and in the period before.
+    /// The longest time until the head of a success, since `period_began` and in the period before.
     slowest: [Duration; 2],
     period_began: Instant,
     silences: BTreeMap<String, Silence>,
@@ -215,7 +215,7 @@ impl Hangs {
     }
 }
 
-/// A call that waits for its first output or error. Dropping it says that none has come.
+/// A call that waits for the head of its answer. Dropping it says that none has come.
 pub(crate) struct Awaited {
     hangs: Arc<Hangs>,
     kind: u64,

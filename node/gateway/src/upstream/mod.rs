@@ -91,6 +91,11 @@ impl Upstream {
         (self.credential.as_ref()).map_or_else(Arc::default, |it| it.secrets())
     }
 
+    /// Notes that the upstream has refused the gateway's key.
+    pub(crate) fn note_refused_key(&self) {
+        self.credential.iter().for_each(|it| it.note_refusal());
+    }
+
     /// The path keeps its bytes: decoding `%2F` in the ARN of a model would name another path.
     fn address(&self, request: &mut Request<Bytes>) -> Result<(), http::Error> {
         let (mut parts, rest) = (

@@ -1,6 +1,7 @@
 //! Chooses the node through which a request goes while this node lacks its link to the leader.
 
 use crate::limits::DETOUR_AFTER_STALL_FOR;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::watch;
@@ -35,8 +36,8 @@ pub(crate) struct Detours {
     reachability: watch::Receiver<Reachability>,
     /// Picks one of the peers. It moves on when that fails, so requests stay with one that works.
     turn: AtomicUsize,
-    /// The leader that has last left a request without an answer, and when. Gossip misses a link that comes and goes.
-    stalled: Mutex<Option<(NodeId, Instant)>>,
+    /// When each leader has last left a request without an answer. Gossip misses a link that comes and goes.
+    stalled: Mutex<BTreeMap<NodeId, Instant>>,
 }
 
 impl Detours {
@@ -44,7 +45,7 @@ impl Detours {
         Detours {
             reachability: groups.reachability(),
             turn: AtomicUsize::new(0),
-            stalled: Mutex::new(None),
+            stalled: Mutex::default(),
             groups,
         }
     }
@@ -59,16 +60,15 @@ impl Detours {
 
     /// True if the link to a leader has lately lost a request, and no way round it has failed since.
     pub(crate) fn stalls(&self, leader: NodeId) -> bool {
-        (self.stalled())
-            .is_some_and(|(node, at)| node == leader && at.elapsed() < DETOUR_AFTER_STALL_FOR)
+        (self.stalled().get(&leader)).is_some_and(|at| at.elapsed() < DETOUR_AFTER_STALL_FOR)
     }
 
     /// Notes that a leader has had ample time for a request, and has not answered.
     pub(super) fn note_stall(&self, leader: NodeId) {
-        *self.stalled() = Some((leader, Instant::now()));
+        self.stalled().insert(leader, Instant::now());
     }
 
-    fn stalled(&self) -> MutexGuard<'_, Option<(NodeId, Instant)>> {
+    fn stalled(&self) -> MutexGuard<'_, BTreeMap<NodeId, Instant>> {
         self.stalled.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -90,6 +90,7 @@ impl Detours {
         if self.around(shard, former) == Some(hop) {
             self.turn.fetch_add(1, Ordering::Relaxed);
         }
-        *self.stalled() = None;
+        self.stalled()
+            .retain(|it, _| former.is_some_and(|former| *it != former));
     }
 }

@@ -86,7 +86,6 @@ impl End {
             End::Closed(after) if after < STALE_WITHIN && prospects.may_return => {
                 Outcome::Interrupted
             }
-            End::Closed(_) | End::Silent if !prospects.has_other => Outcome::Final,
             End::Closed(_) | End::Silent | End::Void => Outcome::Failed,
         }
     }
@@ -130,6 +129,7 @@ impl Outcome {
                 | Outcome::Disowned
                 | Outcome::Refused
                 | Outcome::Filtered
+                | Outcome::Objected
                 | Outcome::NoRoom => true,
                 Outcome::Failed | Outcome::Unreached => self == Outcome::Refused,
                 _ => false,

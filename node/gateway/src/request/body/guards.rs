@@ -1,6 +1,6 @@
 //! Applies the API's description to a body: which fields are refused, which need a model, and which ids need a seal.
 
-use super::rules::{Reader, Value};
+use super::rules::{CONVERSATIONS, Reader, Value};
 use crate::description::{Field, FieldClass, Reference};
 use crate::limits::MODEL_MENTIONS_MAX;
 use crate::refusal::{Refusal, quoted};
@@ -25,13 +25,19 @@ impl<'c> Reader<'c> {
         let Some(upstream) = opened.filter(|_| seal == written.last_chunk()) else {
             return Ok(None);
         };
+        self.remove(at.end - SEAL_BYTES..at.end)?;
+        self.facts.last_sealed_at = Some(upstream.clone());
+        Ok(Some(upstream))
+    }
+
+    /// Keeps a seal or an id from the upstream.
+    pub(super) fn remove(&mut self, at: Range<usize>) -> Result<(), Refusal> {
         if self.facts.seals.len() == MODEL_MENTIONS_MAX {
             let message = format!("the body has more than {MODEL_MENTIONS_MAX} ids. Send fewer");
             return Err(Refusal::malformed(message));
         }
-        self.facts.seals.push(at.end - SEAL_BYTES..at.end);
-        self.facts.last_sealed_at = Some(upstream.clone());
-        Ok(Some(upstream))
+        self.facts.seals.push(at);
+        Ok(())
     }
 
     /// Checks the value of a field, or one item of it.
@@ -43,7 +49,9 @@ impl<'c> Reader<'c> {
             FieldClass::Model | FieldClass::State(_, Reference::Id | Reference::Address) => {
                 !is_object
             }
-            FieldClass::Own | FieldClass::Repeated | FieldClass::Plain => false,
+            FieldClass::Own | FieldClass::OwnObject | FieldClass::Repeated | FieldClass::Plain => {
+                false
+            }
             FieldClass::AnyModel
             | FieldClass::Diverts
             | FieldClass::Payer
@@ -78,7 +86,9 @@ impl<'c> Reader<'c> {
                 "the route's `deny` has the field `{name}`. Leave it out"
             ))),
             _ if is_excepted => Ok(()),
-            FieldClass::Own | FieldClass::Repeated | FieldClass::Plain => Ok(()),
+            FieldClass::Own | FieldClass::OwnObject | FieldClass::Repeated | FieldClass::Plain => {
+                Ok(())
+            }
             FieldClass::Model => {
                 models::check(text.unwrap_or(models::ALL), self.context.permits_model)
             }
@@ -105,6 +115,7 @@ impl<'c> Reader<'c> {
         sealed_at: Option<&Arc<Upstream>>,
     ) -> Result<(), Refusal> {
         let route = self.context.route;
+        self.has_conversation |= kind == CONVERSATIONS;
         if let Some(upstream) = sealed_at {
             return self.facts.note_state_at(upstream);
         }

@@ -177,7 +177,11 @@ pub(super) fn read(
     }
     let is_upload = || {
         let path = endpoint.text();
-        path.ends_with("/files") && (kind != "application/json" || path.starts_with("/upload/"))
+        // What is added to a container may be a stored file, which JSON names.
+        let is_own = facts.state_at.is_some();
+        path.ends_with("/files")
+            && !is_own
+            && (kind != "application/json" || path.starts_with("/upload/"))
     };
     if is_other && is_upload() {
         return Ok(facts);

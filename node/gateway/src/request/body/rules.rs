@@ -16,6 +16,8 @@ use weir_client::limits::OUTPUT_TOKENS_DEFAULT;
 
 /// The kind of state that the items of stored responses are.
 const ITEMS: &str = "item_reference";
+/// The kind whose items a tenant can list.
+pub(super) const CONVERSATIONS: &str = "conversation";
 
 /// A valid JSON value in a body.
 #[derive(Clone, Copy, Debug)]
@@ -111,10 +113,35 @@ pub(super) struct Object<'a> {
     kind: Option<Value<'a>>,
     id: Option<Value<'a>>,
     has_role: bool,
-    has_content: bool,
+    /// True if it has more than what names an item, or describes one.
+    has_payload: bool,
+    /// The place of its id, from the key on and with a comma.
+    id_member: Range<usize>,
     data_bytes: u64,
     /// For a request within a batch, the output of the request around it.
     outer: Option<Output>,
+}
+
+impl Object<'_> {
+    /// Takes any member of an item, whose key begins at `key_at` in the `body`.
+    pub(super) fn note_member(
+        &mut self,
+        (key, key_at): (&str, usize),
+        value: Value<'_>,
+        body: &str,
+    ) {
+        if key == "id" {
+            let (before, after) = (body.get(..key_at), body.get(value.place().end..));
+            let rest = after.and_then(|it| it.trim_ascii_start().strip_prefix(','));
+            let start = before.and_then(|it| it.trim_ascii_end().strip_suffix(','));
+            self.id_member = match rest {
+                Some(rest) => key_at..body.len() - rest.len(),
+                None => start.map_or(key_at, str::len)..value.place().end,
+            };
+        }
+        let describes = matches!(key, "id" | "type" | "role" | "status" | "summary" | "phase");
+        self.has_payload |= !describes && value.is_set();
+    }
 }
 
 /// Gathers the facts of a body.
@@ -123,6 +150,10 @@ pub(super) struct Reader<'c> {
     pub(super) facts: Facts,
     /// The number of requests around the one that is being read.
     depth: usize,
+    /// The ids of items that have no seal, each with whether its item has a payload.
+    unsealed_items: Vec<(Range<usize>, bool)>,
+    /// True if the body names a conversation.
+    pub(super) has_conversation: bool,
 }
 
 impl<'c> Reader<'c> {
@@ -131,6 +162,8 @@ impl<'c> Reader<'c> {
             context,
             facts,
             depth: 0,
+            unsealed_items: Vec::new(),
+            has_conversation: false,
         }
     }
 
@@ -184,7 +217,6 @@ impl<'c> Reader<'c> {
             Rule::Background => {}
             Rule::Format if value.is_set() => self.check_format(value.text().as_deref())?,
             Rule::Format => {}
-            Rule::Content | Rule::Encrypted => object.has_content |= value.is_set(),
             Rule::Type => object.kind = Some(value).filter(|it| it.is_set()),
             Rule::Id => object.id = Some(value).filter(|it| it.is_set()),
             Rule::Role => {
@@ -215,17 +247,55 @@ impl<'c> Reader<'c> {
         }
         let is_reasoning = kind.eq_ignore_ascii_case("reasoning") && object.id.is_some();
         self.facts.is_signed |= kind == "redacted_thinking" || is_reasoning;
-        // The type of a reference is optional. Reasoning without content is one too, but can be refused only where its owner
-        // has a seal to show.
-        let is_bare = object.id.is_some() && object.kind.is_none() && !object.has_role;
-        let is_reference = is_bare
-            || kind.eq_ignore_ascii_case(ITEMS)
-            || (is_reasoning && !object.has_content && self.context.route.seals(ITEMS));
-        if shape != Shape::Item || !is_reference {
+        match shape {
+            Shape::Item => self.note_item(kind, &object),
+            Shape::Top => self.check_unsealed_items(),
+            _ => Ok(()),
+        }
+    }
+
+    /// Takes an item that may only name a stored one.
+    fn note_item(&mut self, kind: &str, item: &Object<'_>) -> Result<(), Refusal> {
+        let sealed_at = item.id.and_then(|it| it.sealed_at);
+        // The type of a reference is optional.
+        let is_bare = item.id.is_some() && item.kind.is_none() && !item.has_role;
+        if is_bare || kind.eq_ignore_ascii_case(ITEMS) {
+            return self.note_state(ITEMS, ITEMS, sealed_at);
+        }
+        // Any other type can be checked only where its owner has a seal to show.
+        match (
+            item.id.filter(|_| self.context.route.seals(ITEMS)),
+            sealed_at,
+        ) {
+            (Some(id), None) if !id.raw.starts_with('"') => {
+                return Err(id.mistyped("id", "a string"));
+            }
+            (Some(_), None) => self
+                .unsealed_items
+                .push((item.id_member.clone(), item.has_payload)),
+            (Some(_), Some(upstream)) if !item.has_payload => self.facts.note_state_at(upstream)?,
+            (Some(_), Some(_)) | (None, _) => {}
+        }
+        Ok(())
+    }
+
+    /// An item without a payload stands for a stored one, and so needs a seal. A call that stores nothing has got none, so that
+    /// id is removed. So is any that would get into a conversation, whose lists would give it a seal.
+    fn check_unsealed_items(&mut self) -> Result<(), Refusal> {
+        if self.unsealed_items.is_empty() {
             return Ok(());
         }
-        let name = if is_reasoning { "reasoning" } else { ITEMS };
-        self.note_state(name, ITEMS, object.id.and_then(|it| it.sealed_at))
+        let path = self.context.endpoint.text().to_ascii_lowercase();
+        let is_listed = self.has_conversation || path.contains("/conversations");
+        let is_stored = self.facts.is_false("store") != Some(true);
+        for (member, has_payload) in std::mem::take(&mut self.unsealed_items) {
+            if !has_payload && is_stored {
+                self.note_state("id", ITEMS, None)?;
+            } else if !has_payload || is_listed {
+                self.remove(member)?;
+            }
+        }
+        Ok(())
     }
 
     /// Takes a model's name and its place.

@@ -59,10 +59,6 @@ pub(super) enum Rule {
     Type,
     Id,
     Role,
-    /// The blocks of a message or an item.
-    Content,
-    /// Content that only its provider can read.
-    Encrypted,
     /// Text or base64, as the block's type says.
     Data,
     /// A file that may have any number of pages.
@@ -146,7 +142,7 @@ const EXTRA: &[Field] = &[
 
 const BLOCK: &[Field] = &[
     ("role", Role),
-    ("content", Content),
+    ("content", Enter(Block)),
     ("type", Type),
     ("text", Enter(Text)),
     ("id", Id),
@@ -167,7 +163,6 @@ const BLOCK: &[Field] = &[
     ("document", Document),
     ("file_data", Document),
     ("video", Enter(Media)),
-    ("encrypted_content", Encrypted),
 ];
 
 const PART: &[Field] = &[
@@ -238,10 +233,9 @@ impl Rule {
         match self {
             Enter(shape) | Settings(shape) | Input(shape) => shape,
             Prompt | Format => Text,
-            Content => Block,
             Document => Media,
             Model | Replaces | Stream | IncludeUsage | Maximum(_) | Choices | BestOf
-            | Background | Type | Id | Role | Encrypted | Data => Opaque,
+            | Background | Type | Id | Role | Data => Opaque,
         }
     }
 }

@@ -363,6 +363,7 @@ impl<'a> Visitor<'a> for Next<'_, 'a> {
         walk.at += 1;
         while let Some(raw) = entries.next_key::<&RawValue>()? {
             let raw = walk.pass(raw);
+            let key_at = walk.at - raw.len();
             let found = walk
                 .field(shape, raw, &mut seen)
                 .and_then(|it| Ok((it, walk.entry(place, raw)?)));
@@ -374,6 +375,8 @@ impl<'a> Visitor<'a> for Next<'_, 'a> {
                 walk.peek();
                 walk.reader.facts.opening.enter(raw, walk.at);
             }
+            let entry =
+                entry.filter(|it| it.class != FieldClass::OwnObject || walk.peek() == Some(b'{'));
             let inner = Place::within(place, (key, entry), field, is_own_model);
             let value = entries.next_value_seed(Next { walk, place: inner })?;
             if value.raw.starts_with('"') && value.raw.len() > 2 {
@@ -383,6 +386,8 @@ impl<'a> Visitor<'a> for Next<'_, 'a> {
             }
             if shape == Shape::Top {
                 walk.note_condition(key, value);
+            } else if shape == Shape::Item {
+                object.note_member((key, key_at), value, walk.text);
             }
             if folded(key).eq("type".chars()) {
                 excepted.note_type(value);
@@ -426,7 +431,7 @@ impl<'a> Place<'a> {
             zone: match class {
                 // No two edits may overlap.
                 _ if is_own_model => Zone::Own,
-                Some(FieldClass::Own) => Zone::Own,
+                Some(FieldClass::Own | FieldClass::OwnObject) => Zone::Own,
                 Some(FieldClass::Repeated) => Zone::Repeated,
                 Some(_) | None => outer.zone,
             },
