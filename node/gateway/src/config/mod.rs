@@ -7,7 +7,6 @@
 //!
 //! People paste keys into the wrong places, so a message quotes the file only through `quote`.
 
-mod adapt;
 mod apis;
 mod check;
 mod cluster;

@@ -93,13 +93,8 @@ pub fn prepare(
         endpoint.unseal(route, &parts, sealer, &mut facts)?;
     }
     let (path, query) = (endpoint.text(), parts.uri.query().unwrap_or_default());
-    let query = query::forwarded(
-        route,
-        sealer.as_ref(),
-        query,
-        key_of(&parts)?.as_deref(),
-        sends,
-    )?;
+    let key = key_of(&parts)?;
+    let query = query::forwarded(route, sealer.as_ref(), query, key.as_deref(), sends)?;
     let labels = labels_of(route, &parts.headers)?;
     let context = Context {
         route,

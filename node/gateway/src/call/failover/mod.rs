@@ -165,7 +165,17 @@ impl Tries {
             // A caller need not wait for that if another upstream has told it what is wrong.
             Outcome::Unreached if !self.has(Outcome::Refused) => doubled(UNREACHABLE_PAUSE_FIRST),
             Outcome::Interrupted => Duration::ZERO,
-            _ => return None,
+            Outcome::Served
+            | Outcome::Final
+            | Outcome::Failed
+            | Outcome::Unreached
+            | Outcome::Objected
+            | Outcome::Unfit
+            | Outcome::Disowned
+            | Outcome::Refused
+            | Outcome::Filtered
+            | Outcome::NoRoom
+            | Outcome::PassedOver => return None,
         };
         (sends < SENDS_MAX).then_some(ended_at + pause)
     }

@@ -132,7 +132,11 @@ impl Outcome {
                 | Outcome::Objected
                 | Outcome::NoRoom => true,
                 Outcome::Failed | Outcome::Unreached => self == Outcome::Refused,
-                _ => false,
+                Outcome::Served
+                | Outcome::Final
+                | Outcome::Busy(_)
+                | Outcome::Interrupted
+                | Outcome::PassedOver => false,
             }
     }
 }

@@ -247,11 +247,12 @@ impl<'c> Reader<'c> {
         }
         let is_reasoning = kind.eq_ignore_ascii_case("reasoning") && object.id.is_some();
         self.facts.is_signed |= kind == "redacted_thinking" || is_reasoning;
-        match shape {
-            Shape::Item => self.note_item(kind, &object),
-            Shape::Top => self.check_unsealed_items(),
-            _ => Ok(()),
+        if shape == Shape::Item {
+            self.note_item(kind, &object)?;
+        } else if shape == Shape::Top {
+            self.check_unsealed_items()?;
         }
+        Ok(())
     }
 
     /// Takes an item that may only name a stored one.

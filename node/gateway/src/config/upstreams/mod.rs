@@ -1,9 +1,11 @@
 //! The tables `[[upstream]]`.
 
+mod adapt;
+
 use super::quote::{begins_like_key, quoted};
 use super::reader::{ConfigError, Table, Value};
 use super::url::Url;
-use super::{Api, adapt, credentials};
+use super::{Api, credentials};
 use crate::limits::{SETTING_TIME_MAX, SETTING_TIMEOUT_MIN, UPSTREAM_IDLE_DEFAULT};
 use crate::seal::hint_of;
 use crate::upstream::{Adaptation, Authorities, Credential, Dialer, Proxy, Upstream};

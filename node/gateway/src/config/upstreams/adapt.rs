@@ -1,7 +1,7 @@
 //! The keys `drop` and `set` of an upstream.
 
-use super::quote::quoted;
-use super::reader::{ConfigError, Table, Value};
+use crate::config::quote::quoted;
+use crate::config::reader::{ConfigError, Table, Value};
 use crate::upstream::{Adaptation, Change};
 use http::HeaderName;
 
