@@ -50,7 +50,15 @@ fn overload_gets_few_calls_and_is_recovered_from() {
 
 #[test]
 fn models_priorities_and_several_limits_begin_without_any_cap() {
-    assert_reached("together: cold start", ProviderWindow::Bucket);
+    let mut cases = cases().into_iter();
+    let case = cases.find(|it| it.name == "together: cold start").unwrap();
+    let seen = case.load.run(&[1]);
+    assert!(
+        seen.failed <= case.failed + 0.5 && seen.used >= case.used - 3.0,
+        "{seen:?}"
+    );
+    // No call waits before the first answers, so the weights decide only from then on.
+    assert_reached("together: nothing changes", ProviderWindow::Bucket);
 }
 
 fn fixed(

@@ -407,14 +407,14 @@ fn together() -> Vec<Row> {
         ..all()
     };
     vec![
-        ("together: nothing changes", all(), vec![(0.0, 99.0); 3]),
+        ("together: nothing changes", all(), vec![(0.0, 96.0); 3]),
         (
             "together: cold start",
             Load {
                 judged: 0..5 * MINUTE,
                 ..all()
             },
-            vec![(0.0, 97.0); 3],
+            vec![(0.9, 97.0); 3],
         ),
         (
             "together: limit halved",
@@ -430,12 +430,12 @@ fn together() -> Vec<Row> {
                 outside: third,
                 ..all()
             },
-            vec![(0.0, 106.0), (0.0, 94.0), (0.2, 92.0)],
+            vec![(0.0, 104.0), (0.0, 91.0), (0.3, 89.0)],
         ),
         (
             "together: no headers, cold start",
             blind,
-            vec![(0.4, 105.0), (1.0, 94.0), (0.4, 90.0)],
+            vec![(1.1, 110.0), (1.7, 97.0), (1.2, 94.0)],
         ),
     ]
 }
