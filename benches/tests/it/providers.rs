@@ -75,23 +75,36 @@ fn fixed(
     }
 }
 
-fn run_under_rules_4(case: FirstCall) -> Figures {
+/// The calls that a new account lets out before its first answer: its burst, and a second at its pace.
+const FIRST_CALLS: f64 = 192.0 + 32.0;
+
+fn run_under(rules: Rules, case: FirstCall) -> Figures {
     let mut load = case.load();
-    load.rules = Rules::V4;
+    load.rules = rules;
     load.run(&[1])
 }
 
 /// The first whole window is used. It may lack a burst of a tenth of the cap that started before it and is still in the
 /// sliding log, and a few points for margins.
 ///
-/// No more calls get a 429 than under version 4 of the rules. A few do if a reset such as 31 s is taken for a rounded 30 s.
+/// With the slow start of version 5, no more calls get a 429 than under version 4. A few do if a reset such as 31 s is taken for a
+/// rounded 30 s. The quick start adds only those of its first calls.
 fn assert_used(case: FirstCall) {
-    let seen = case.load().run(&[1]);
-    assert!(seen.used >= 85.0, "{case:?}: {seen:?}");
-    if seen.throttled_calls > 0.0 {
-        let before = run_under_rules_4(case).throttled_calls;
-        assert!(seen.throttled_calls <= before, "{case:?}: {seen:?}");
+    let slow = run_under(Rules::V5, case);
+    assert!(slow.used >= 85.0, "{case:?}: {slow:?}");
+    if slow.throttled_calls > 0.0 {
+        let before = run_under(Rules::V4, case).throttled_calls;
+        assert!(slow.throttled_calls <= before, "{case:?}: {slow:?}");
     }
+    // The quick start spends earlier what the sliding log allows, so the two are compared from the first call on.
+    let [slow, quick] = [Rules::V5, Rules::NEWEST].map(|rules| {
+        let mut load = case.load();
+        (load.rules, load.judged.start) = (rules, 0);
+        load.run(&[1])
+    });
+    let is_as_good = quick.used >= 0.95 * slow.used
+        && quick.throttled_calls <= slow.throttled_calls + FIRST_CALLS;
+    assert!(is_as_good, "{case:?}: {quick:?} beside {slow:?}");
 }
 
 #[test]
@@ -116,8 +129,8 @@ fn a_fixed_second_is_used_equally_whenever_the_first_call_falls() {
     for (sixths, headers) in (1..6).zip(HEADERS) {
         let run = |first_reset| fixed(1, first_reset, headers).load().run(&[1]);
         let (seen, best) = (run(SECOND * sixths / 6), run(SECOND));
-        let is_equal =
-            best.used >= 85.0 && seen.used >= best.used - 1.5 && seen.throttled_calls == 0.0;
+        let is_served = seen.failed_calls == 0.0 && seen.throttled_calls <= FIRST_CALLS;
+        let is_equal = best.used >= 85.0 && seen.used >= best.used - 1.5 && is_served;
         assert!(is_equal, "{sixths}, {headers:?}: {seen:?} beside {best:?}");
     }
 }
@@ -134,6 +147,6 @@ fn buckets_and_sliding_windows_that_state_no_period_are_used_too() {
 
 #[test]
 fn rules_4_leave_most_of_the_second_window_unused() {
-    let seen = run_under_rules_4(fixed(60, 20 * SECOND, (Dialect::Dates, false)));
+    let seen = run_under(Rules::V4, fixed(60, 20 * SECOND, (Dialect::Dates, false)));
     assert!(seen.used < 50.0, "{seen:?}");
 }

@@ -74,7 +74,8 @@ pub struct Load {
     workers: u64,
     /// What the first worker makes of its responses, which come at once.
     lie: Option<fn(&mut Response)>,
-    judged: Range<Micros>,
+    /// The time that the figures are about.
+    pub judged: Range<Micros>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
