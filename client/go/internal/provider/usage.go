@@ -31,9 +31,10 @@ func usageIn(field string, fields object) object {
 	return fields
 }
 
-// merge lets later values replace earlier ones, unless they are 0: counts only grow in a stream, and some gateways send
-// zeros for those that an event does not tell.
+// merge lets later values replace earlier ones. Zeros do so only beside a count of the input, since some gateways send
+// them for what an event does not tell.
 func merge(known, later object) {
+	tellsAll := countsAnything(later["input_tokens"])
 	// In order, so that it is always the same fields that find no room.
 	for _, name := range slices.Sorted(maps.Keys(later)) {
 		before, isKnown := known[name]
@@ -42,7 +43,7 @@ func merge(known, later object) {
 		switch {
 		case wasObject && isObject:
 			merge(beforeFields, laterFields)
-		case isKnown && later[name] == json.Number("0"):
+		case isKnown && !tellsAll && later[name] == json.Number("0"):
 		case isKnown || len(known) < usageFieldsMax:
 			known[name] = later[name]
 		}

@@ -106,14 +106,15 @@ fn counts_anything(value: &Value) -> bool {
     }
 }
 
-/// Later values replace earlier ones, unless they are 0.
+/// Later values replace earlier ones. Zeros do so only beside a count of the input, since some gateways send them for what an event
+/// does not tell.
 fn merge(known: &mut Map<String, Value>, later: Map<String, Value>) {
+    let tells_all = later.get("input_tokens").is_some_and(counts_anything);
     for (name, value) in later {
         let has_room = known.len() < USAGE_FIELDS_MAX;
         match (known.get_mut(&name), value) {
             (Some(Value::Object(known)), Value::Object(later)) => merge(known, later),
-            // Counts only grow in a stream. Some gateways send zeros for those that an event does not tell.
-            (Some(_), value) if value == 0 => {}
+            (Some(_), value) if value == 0 && !tells_all => {}
             (Some(known), value) => *known = value,
             (None, value) if has_room => drop(known.insert(name, value)),
             (None, _) => {}

@@ -16,7 +16,10 @@ export function usageIn(field: string, fields: Json): Json {
   return Object.fromEntries(Object.entries(fields).filter(([it]) => /^(billed_units|tokens|cached_tokens)$/.test(it)));
 }
 
-/** Later values replace earlier ones, unless they are 0, which some gateways send for what an event does not tell. */
+/**
+ * Later values replace earlier ones. Zeros do so only beside a count of the input, since some gateways send them for
+ * what an event does not tell.
+ */
 export function merge(known: Json, later: Json): void {
   mergeFields(known, later);
   // Each object has a bounded number of fields, but a stream could fill four levels of them.
@@ -24,10 +27,12 @@ export function merge(known: Json, later: Json): void {
 }
 
 function mergeFields(known: Json, later: Json): void {
+  const tellsAll = countsAnything(later.input_tokens);
   for (const [name, value] of Object.entries(later)) {
     const before = known[name];
+    const isTold = tellsAll || value !== 0;
     if (isObject(before) && isObject(value)) mergeFields(before, value);
-    else if (before === undefined ? Object.keys(known).length < USAGE_FIELDS_MAX : value !== 0) known[name] = value;
+    else if (before === undefined ? Object.keys(known).length < USAGE_FIELDS_MAX : isTold) known[name] = value;
   }
 }
 
