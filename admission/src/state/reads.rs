@@ -51,6 +51,11 @@ impl State {
         self.targets.get(target)?.provider_of(grant)
     }
 
+    /// The tenant of a grant; `None` unless that is live.
+    pub fn tenant_of(&self, target: &TargetName, grant: GrantId) -> Option<&TenantName> {
+        self.targets.get(target)?.tenant_of(grant)
+    }
+
     /// What a leader prices the calls of a grant by; `None` unless it is live or its booking is open, under a policy with
     /// accounts.
     pub fn pricing_basis(&self, target: &TargetName, grant: GrantId) -> Option<PricingBasis<'_>> {

@@ -110,11 +110,17 @@ impl Preparer<'_> {
             response.reporter = reporter(&release.principal, address);
         }
         release.billing.is_confined = is_confined;
-        if (is_confined || self.isolation.confines_any()) && Claims::are_in(release) {
+        let subject = |release: &Release| {
             let subject = |state: &State| Subject::of(state, &release.target, release.grant);
             let subject = shards.replica(self.shard).map(|it| it.peek(subject));
-            self.claims
-                .weigh(release, &subject.unwrap_or_default(), is_confined);
+            subject.unwrap_or_default()
+        };
+        // This comes first, so that an error of one tenant confirms no claim of a principal either.
+        if !is_confined && self.isolation.has_keys() && Claims::are_about_billing(release) {
+            self.claims.weigh_billing(release, &subject(release));
+        }
+        if (is_confined || self.isolation.confines_any()) && Claims::are_in(release) {
+            self.claims.weigh(release, &subject(release), is_confined);
         }
         Ok(())
     }

@@ -64,6 +64,15 @@ impl Target {
         self.pricing_basis(id)?.labels.named(LabelName::PROVIDER)
     }
 
+    /// See [`State::tenant_of`](crate::State::tenant_of).
+    pub(crate) fn tenant_of(&self, id: GrantId) -> Option<&TenantName> {
+        Some(
+            self.fair_queue
+                .tenant(self.grants.live(id)?.queue)?
+                .tenant(),
+        )
+    }
+
     /// Changes a tenant's terms. The target has a policy, as for the three methods below.
     pub(crate) fn update_tenant(&mut self, now: Time, update: &UpdateTenant) -> Answer {
         (self.accounts).update_tenant(now, self.policies.settings(), update)

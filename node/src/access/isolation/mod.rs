@@ -21,7 +21,7 @@ pub(crate) use self::shares::{Share, Shares};
 
 use super::Access;
 use super::policy::Policy;
-use super::rights::Tenants;
+use super::rights::{Rights, Tenants};
 use super::verifier::Verifier;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -37,6 +37,8 @@ pub(super) struct Viewers {
     has_lists: bool,
     /// True if one is bound and not trusted.
     has_confined: bool,
+    /// True if the policy has keys for a gateway.
+    has_keys: bool,
 }
 
 impl Viewers {
@@ -44,6 +46,7 @@ impl Viewers {
         let mut viewers = Viewers::default();
         // A key neither reports to a node nor reads from one.
         let all = policy.principals.values().map(|it| &it.rights);
+        viewers.has_keys = all.clone().any(Rights::is_caller);
         for rights in all.filter(|it| !it.is_caller()) {
             viewers.has_confined |= rights.is_confined();
             match &rights.tenants {
@@ -79,6 +82,11 @@ impl Isolation {
     /// True if any principal of the policy is confined.
     pub(crate) fn confines_any(&self) -> bool {
         self.is_on() && self.0.viewers.has_confined
+    }
+
+    /// True if the holders of keys can provoke the errors that a gateway reports.
+    pub(crate) fn has_keys(&self) -> bool {
+        self.is_on() && self.0.viewers.has_keys
     }
 
     /// True if the owner of an operation is confined. So is one that was removed while its operation was on its way.

@@ -9,6 +9,9 @@
 //! | one has claimed the like within [`CLAIM_CONFIRMS_FOR`] | as much as any of them has claimed |
 //! | otherwise | nothing |
 //!
+//! A gateway is trusted, but its callers are not: a provider may repeat their words in an error, or refuse the bill of only one.
+//! So in a cluster with keys, the same table holds among tenants for a spent quota and a billing error.
+//!
 //! The call is billed as it was reported, and its caller is told what its response means, in every case. All this is in the
 //! leader's memory. A new leader knows of no other principal until its first ask, which costs the others a minute at most.
 
@@ -29,7 +32,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use weir_admission::{
     DimensionName, GrantId, LabelName, LabelValue, Micros, Principal, ProviderName, Reading,
-    Release, State, TargetName,
+    Release, State, TargetName, TenantName,
 };
 
 /// What the principals have lately done at the targets that this node leads.
@@ -52,6 +55,9 @@ struct Room {
 #[derive(Default)]
 struct OfTarget {
     users: Latest<()>,
+    tenants: Latest<(), TenantName>,
+    /// The spent quotas and billing errors that tenants have met.
+    billing: Latest<(Account, Trouble), TenantName>,
     /// Each claim is the end of its wait; `None` if it has none.
     troubles: Table<(Account, Trouble), Option<Instant>>,
     readings: Table<Limit, Reading>,
@@ -77,6 +83,7 @@ struct Account {
 #[derive(Default)]
 pub(super) struct Subject {
     account: Account,
+    tenant: Option<TenantName>,
     /// The policy's `slow_after`.
     slow_after: Option<Micros>,
 }
@@ -84,8 +91,12 @@ pub(super) struct Subject {
 impl Subject {
     pub(super) fn of(state: &State, target: &TargetName, grant: GrantId) -> Subject {
         let policy = state.policy(target);
+        let tenant = state.tenant_of(target, grant).cloned();
         let Some(provider) = policy.and_then(|it| it.provider.as_ref()) else {
-            return Subject::default();
+            return Subject {
+                tenant,
+                ..Subject::default()
+            };
         };
         let labels = state.pricing_basis(target, grant).map(|it| it.labels);
         let label = |name: &str| labels?.named(name).cloned();
@@ -95,41 +106,44 @@ impl Subject {
                 provider: label(LabelName::PROVIDER).filter(|_| is_by_label),
                 model: label(LabelName::MODEL),
             },
+            tenant,
             slow_after: policy.and_then(|it| it.slow_after),
         }
     }
+
+    /// What a claim of this kind is about. Billing refuses all models of a provider.
+    fn of_trouble(&self, trouble: Trouble) -> (Account, Trouble) {
+        let mut account = self.account.clone();
+        account.model.take_if(|_| trouble == Trouble::Unpaid);
+        (account, trouble)
+    }
 }
 
-/// The newest entry of each of the last three principals, the newest first. However much one principal says, it cannot push out
+/// The newest entry of each of the last three principals or tenants, the newest first. However much one says, it cannot push out
 /// the two that confirm each other.
-struct Latest<T>([Option<(Principal, Instant, T)>; 3]);
+struct Latest<T, By = Principal>([Option<(By, Instant, T)>; 3]);
 
-impl<T> Default for Latest<T> {
-    fn default() -> Latest<T> {
+impl<T, By> Default for Latest<T, By> {
+    fn default() -> Latest<T, By> {
         Latest([None, None, None])
     }
 }
 
-impl<T> Latest<T> {
-    fn put(&mut self, principal: &Principal, now: Instant, value: T) {
-        let mut moved = Some((principal.clone(), now, value));
+impl<T, By: Clone + PartialEq> Latest<T, By> {
+    fn put(&mut self, by: &By, now: Instant, value: T) {
+        let mut moved = Some((by.clone(), now, value));
         for place in &mut self.0 {
             std::mem::swap(place, &mut moved);
-            if moved.as_ref().is_none_or(|(it, ..)| it == principal) {
+            if moved.as_ref().is_none_or(|(it, ..)| it == by) {
                 break;
             }
         }
     }
 
-    /// The values of other principals that are younger than `age`, the newest first.
-    fn of_others(
-        &self,
-        principal: &Principal,
-        now: Instant,
-        age: Duration,
-    ) -> impl Iterator<Item = &T> {
+    /// The values of all but `own` that are younger than `age`, the newest first.
+    fn of_others(&self, own: &By, now: Instant, age: Duration) -> impl Iterator<Item = &T> {
         let entries = self.0.iter().flatten();
-        let others = entries.filter(move |(it, at, _)| it != principal && now - *at < age);
+        let others = entries.filter(move |(it, at, _)| it != own && now - *at < age);
         others.map(|(.., value)| value)
     }
 
@@ -186,11 +200,44 @@ impl Claims {
         }))
     }
 
-    /// Notes that a principal uses a target. That must exist, which bounds the memory.
-    pub(super) fn note_use(&self, target: &TargetName, principal: &Principal) {
+    /// Notes that a principal uses a target for a tenant. The target must exist, which bounds the memory.
+    pub(super) fn note_use(&self, target: &TargetName, principal: &Principal, tenant: &TenantName) {
         let (mut known, now) = self.lock();
         let of_target = known.targets.entry(target.clone()).or_default();
         of_target.users.put(principal, now, ());
+        of_target.tenants.put(tenant, now, ());
+    }
+
+    /// True if a release says that a quota is spent, or that billing has refused its call.
+    pub(super) fn are_about_billing(release: &Release) -> bool {
+        Refused::of(release).is_some_and(|it| it.trouble.is_of_billing())
+    }
+
+    /// Takes such a claim out of a release, unless a second tenant has met the like, or no other uses the target.
+    pub(super) fn weigh_billing(&self, release: &mut Release, subject: &Subject) {
+        let (mut known, now) = self.lock();
+        let of_target = known.targets.get_mut(&release.target);
+        let Some(((of_target, tenant), refused)) =
+            (of_target.zip(subject.tenant.as_ref())).zip(Refused::of(release))
+        else {
+            return release::shorten_wait(release, UNCONFIRMED_WAIT_MAX_US);
+        };
+        let (
+            claim,
+            OfTarget {
+                tenants, billing, ..
+            },
+        ) = (subject.of_trouble(refused.trouble), of_target);
+        let is_confirmed =
+            (billing.of_others(tenant, now, CLAIM_CONFIRMS_FOR)).any(|it| *it == claim);
+        billing.put(tenant, now, claim);
+        if is_confirmed {
+            return;
+        }
+        match tenants.of_others(tenant, now, SHARED_USE_FOR).next() {
+            Some(()) => release::withhold_refusal(release),
+            None => release::shorten_wait(release, UNCONFIRMED_WAIT_MAX_US),
+        }
     }
 
     /// True if [`Claims::weigh`] could find a claim in a release.
@@ -294,13 +341,8 @@ impl OfTarget {
         let Some(Refused { trouble, wait }) = Refused::of(release) else {
             return;
         };
-        let mut account = subject.account.clone();
-        if trouble == Trouble::Unpaid {
-            // Billing refuses all models of a provider.
-            account.model = None;
-        }
         let until = wait.map(|it| witness.now + Duration::from_micros(it));
-        let others = witness.compare(&mut self.troubles, (account, trouble), until);
+        let others = witness.compare(&mut self.troubles, subject.of_trouble(trouble), until);
         // The longest wait counts, or one principal could shorten what two others have reported.
         match others
             .into_iter()

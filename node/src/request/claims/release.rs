@@ -13,6 +13,12 @@ pub(super) enum Trouble {
     Slow,
 }
 
+impl Trouble {
+    pub(super) fn is_of_billing(self) -> bool {
+        matches!(self, Trouble::Exhausted | Trouble::Unpaid)
+    }
+}
+
 /// The claim that the provider has refused a call.
 pub(super) struct Refused {
     pub(super) trouble: Trouble,

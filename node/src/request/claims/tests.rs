@@ -9,13 +9,14 @@ use weir_admission::{
 const SECOND: Micros = 1_000_000;
 const DAY: Micros = 86_400 * SECOND;
 
-/// A target that these principals use. All but `fleet` are confined.
+/// A target that these principals use. All but `fleet` are confined, and those that begin with `key` stand for tenants of a gateway.
 fn used_by(principals: &[&str]) -> Claims {
     let claims = Claims::new();
     for name in principals {
         claims.note_use(
             &TargetName::new("llm").unwrap(),
             &Principal::new(name).unwrap(),
+            &TenantName::new(name).unwrap(),
         );
     }
     claims
@@ -43,9 +44,13 @@ fn weighed(claims: &Claims, principal: &str, model: &str, response: Response) ->
             provider: None,
             model,
         },
+        tenant: TenantName::new(principal).ok(),
         slow_after: Some(SECOND),
     };
-    claims.weigh(&mut release, &subject, principal != "fleet");
+    match principal.starts_with("key") {
+        true => claims.weigh_billing(&mut release, &subject),
+        false => claims.weigh(&mut release, &subject, principal != "fleet"),
+    }
     let response = *release.response.unwrap();
     if let CallOutcome::Throttled { retry_after } = release.outcome {
         assert!(retry_after <= response.wait);
@@ -171,6 +176,7 @@ async fn a_limit_that_was_read_alone_is_raised_by_the_next_principal() {
     claims.note_use(
         &TargetName::new("llm").unwrap(),
         &Principal::new("globex").unwrap(),
+        &TenantName::new("globex").unwrap(),
     );
     assert!(!passes("acme", 11));
     assert!(!passes("globex", 9));
@@ -189,4 +195,28 @@ async fn one_principal_leaves_room_for_the_claims_of_others() {
     assert_eq!(second, (Verdict::Throttled, DAY));
     advance(SHARED_USE_FOR).await;
     assert!(claims.lock().0.targets.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_billing_error_holds_other_tenants_only_once_a_second_has_met_it() {
+    use Verdict::{Exhausted, Failed, Unpaid};
+    let claims = used_by(&["key1", "key2"]);
+    #[rustfmt::skip]
+    let rows = [
+        (0, "key1", "a", Unpaid, Failed), (0, "key1", "b", Unpaid, Failed), (59, "key2", "c", Unpaid, Unpaid),
+        (60, "key1", "a", Unpaid, Failed), (0, "key2", "a", Exhausted, Failed), (0, "key1", "b", Exhausted, Failed),
+        (0, "key1", "a", Exhausted, Exhausted),
+    ];
+    for (seconds, tenant, model, claimed, left) in rows {
+        advance(Duration::from_secs(seconds)).await;
+        assert_eq!(
+            refused(&claims, tenant, model, claimed, 0),
+            (left, 0),
+            "{tenant} {model} {claimed:?}"
+        );
+    }
+    assert_eq!(
+        refused(&used_by(&["key1"]), "key1", "a", Unpaid, 0),
+        (Unpaid, 60 * SECOND)
+    );
 }
