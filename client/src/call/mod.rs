@@ -63,6 +63,8 @@ pub struct Call {
     pub(crate) traceparent: Option<Arc<AsciiMetadataValue>>,
     /// True if its asks are unary calls even where there is a session.
     pub(crate) is_unary: bool,
+    /// True if only the cluster may decide it.
+    pub(crate) is_gated: bool,
 }
 
 impl PartialEq for Call {
@@ -72,6 +74,7 @@ impl PartialEq for Call {
             && self.deadline_at == other.deadline_at
             && self.traceparent == other.traceparent
             && self.is_unary == other.is_unary
+            && self.is_gated == other.is_gated
     }
 }
 
@@ -88,6 +91,7 @@ impl Call {
         Call {
             terms: Terms::new(Fields::new(target.into(), tenant.into(), priority.into())),
             is_single: false,
+            is_gated: false,
             deadline: None,
             deadline_at: None,
             traceparent: None,
@@ -111,6 +115,14 @@ impl Call {
     /// detached, and whose receipt has a price.
     pub fn singly(mut self) -> Call {
         self.is_single = true;
+        self
+    }
+
+    /// Lets the call fail with [`Error::Unavailable`](crate::Error::Unavailable) in an outage, whatever the mode and the last
+    /// refusals say. It is for the gateway.
+    #[doc(hidden)]
+    pub fn only_gated(mut self) -> Call {
+        self.is_gated = true;
         self
     }
 
@@ -196,6 +208,8 @@ pub(crate) struct CheckedCall {
     pub(crate) traceparent: Option<Arc<AsciiMetadataValue>>,
     /// True if its asks are unary calls even where there is a session.
     pub(crate) is_unary: bool,
+    /// True if only the cluster may decide it.
+    pub(crate) is_gated: bool,
 }
 
 impl CheckedCall {
@@ -208,6 +222,7 @@ impl CheckedCall {
             terms: terms.clone(),
             traceparent: call.traceparent.clone(),
             is_unary: call.is_unary,
+            is_gated: call.is_gated,
         })
     }
 
@@ -223,6 +238,7 @@ impl CheckedCall {
             target,
             terms,
             traceparent: None,
+            is_gated: false,
             is_unary: false,
         }
     }

@@ -110,6 +110,9 @@ pub const MODEL_LIST_BYTES_MAX: usize = 4 << 20;
 pub const CONVERSATIONS_MAX: u64 = 1 << 18;
 /// How long an answer is read on for its usage, if its caller has left after the model has stopped.
 pub const USAGE_WITHIN: Duration = Duration::from_secs(2);
+/// How long a stream with a price is read on before that. A caller who leaves earlier has missed much of its answer, and one who has
+/// pressed Stop pays for no more than this.
+pub const READ_ON_FOR: Duration = Duration::from_secs(30);
 /// Bytes of gzip or deflate that are decoded at once. They give a megabyte at most.
 pub const INFLATE_STEP_BYTES: usize = 1024;
 /// Bytes that are decoded from zstd at once.

@@ -138,7 +138,7 @@ def test_an_error_that_is_too_long_keeps_only_its_status(rig: Rig) -> None:
 
 
 def test_a_caller_that_stops_reading_stops_its_upstream_and_is_cut_off(rig: Rig) -> None:
-    gateway = rig.use_own_gateway(limits={"reader_silence": "1s"})
+    gateway = rig.stop_streams_with_their_callers(limits={"reader_silence": "1s"})
     rig.mock.script(FLOOD)
     call = rig.open(ask("openai stream", unique("own")))
     call.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 64 * KIB)

@@ -1,6 +1,7 @@
-"""A route with `read_to_end` bills the usage of a call whose caller has left."""
+"""A stream with a price is read on after its caller has left, and with `read_to_end` any call is."""
 
 import signal
+import time
 from dataclasses import replace
 
 import pytest
@@ -30,9 +31,19 @@ def leave(rig: Rig, request: Request, after_steps: int) -> Exchange:
 @pytest.mark.parametrize("after_steps", [0, 5])
 @pytest.mark.parametrize("kind", STREAMS)
 def test_a_stream_that_its_caller_leaves_is_billed_for_its_usage(rig: Rig, kind: str, after_steps: int) -> None:
-    use_gateway(rig)
+    rig.use_own_gateway()
     leave(rig, ask(kind, unique("own"), "say 50 words"), after_steps).finish()
     rig.expect_exact_bill()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("after_steps", [0, 5])
+def test_by_default_a_stream_is_read_on_for_30_seconds(rig: Rig, after_steps: int) -> None:
+    began = time.monotonic()
+    sent = leave(rig, ask("openai stream", unique("own")), after_steps)
+    eventually(lambda: sent.is_abandoned, "the upstream is closed", 30 + PATIENCE_S)
+    assert time.monotonic() - began >= 30
+    assert rig.weir.estimated(rig.tenant) > 0
 
 
 @pytest.mark.parametrize(("kind", "after_steps"), [("openai", 0), ("openai stream", 3)])

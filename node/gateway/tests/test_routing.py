@@ -378,7 +378,9 @@ def test_a_call_that_was_taken_from_a_slow_upstream_comes_back_if_the_other_fail
 
 
 def test_a_callers_own_hang_ups_and_bad_requests_count_against_no_upstream(rig: Rig) -> None:
-    request = call("pair", "openai stream")
+    request, config = call("pair", "openai stream"), tables(rig.mock)
+    config["route"] = [it | {"read_to_end": False} for it in config["route"]]
+    rig.gateway = rig.stack.enter_context(gateway(rig.directory / "stopping", rig.weir, config).running())
     for _ in range(6):
         caller, _ = rig.hold(request)
         caller.hang_up()

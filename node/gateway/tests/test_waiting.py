@@ -224,6 +224,7 @@ def test_an_answer_that_never_comes_is_billed_and_not_repeated(rig: Rig) -> None
 
 @pytest.mark.parametrize("kind", STREAMS)
 def test_a_caller_that_leaves_a_stream_ends_it_and_pays_for_what_it_got(rig: Rig, kind: str) -> None:
+    rig.stop_streams_with_their_callers()
     # At most three chunks come before the first word.
     words, chunks = 400, 403
     call, sent = rig.hold(ask(kind, unique("own"), "say 500 words"), after_steps=1 + chunks)

@@ -160,7 +160,7 @@ def test_calls_over_http2_are_served_and_one_that_breaks_off_leaves_the_others(r
 
 
 def test_a_caller_over_http2_that_reads_nothing_loses_its_call(rig: Rig, certificates: Certificates) -> None:
-    own = rig.use_own_gateway(tls=certificates.for_gateway(), limits={"reader_silence": "300ms"})
+    own = rig.stop_streams_with_their_callers(tls=certificates.for_gateway(), limits={"reader_silence": "300ms"})
     tls, request = (
         ssl.create_default_context(cafile=certificates.ca),
         rig.signed(ask("openai stream", "solo", "say 9000 words")),

@@ -30,6 +30,9 @@ impl AttemptDriver {
                 may_have_happened: self.state.is_in_doubt(),
             });
         }
+        if self.call.is_gated {
+            return Err(self.refuse("only the cluster may decide this call"));
+        }
         shared.refusals.check(&self.call, Instant::now())?;
         if let Some(answer) = self.answer_if_held(shard) {
             return Ok(answer);

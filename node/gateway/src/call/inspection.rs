@@ -87,6 +87,7 @@ impl Exchange<'_> {
                 priority: outline.priority(&priority),
                 policy: &outline.upstreams,
                 is_priced: outline.is_priced(),
+                has_budget: outline.has_budget,
             };
             let permits = |it: &str| key.permits_model(it);
             let prepared =

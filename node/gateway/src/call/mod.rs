@@ -157,6 +157,7 @@ impl<'a> Exchange<'a> {
             digest,
             identity,
             judged_at,
+            guards_credit: self.config.cluster.guards_credit,
         };
         let answer = self.wait_and_send(admission, place).await;
         match lister {

@@ -25,6 +25,10 @@ pub(crate) struct Outline {
     pub(super) upstreams: PolicyUpstreams,
     /// True if the policy has no prices at all.
     is_free: bool,
+    /// True if a limit counts money.
+    pub(super) has_budget: bool,
+    /// True if one of those never resets.
+    pub(super) has_credit: bool,
     /// The label in the `each` of every limit that has an account for each member of a tenant, by the limit's name.
     members: BTreeMap<String, String>,
     /// The routes that have been compared with these upstreams. A reload makes new routes.
@@ -50,7 +54,11 @@ impl Outline {
             let is_always_set = [LabelName::TENANT, LabelName::PRIORITY, LabelName::PROVIDER];
             (!is_always_set.contains(&label)).then(|| (limit.name.clone(), label.to_owned()))
         });
+        let mut money =
+            (policy.scoped_limits.iter()).filter(|it| it.dimension == DimensionName::MICRO_USD);
         Outline {
+            has_budget: named.clone().any(|it| it == DimensionName::MICRO_USD),
+            has_credit: money.any(|it| it.calendar() == wire::CalendarUnit::Never),
             first_priority: first.map(|it| it.name.clone()).unwrap_or_default(),
             dimensions: Some(named.chain(usual).map(str::to_owned).into_tree()),
             upstreams: PolicyUpstreams::of(policy),
@@ -102,6 +110,7 @@ impl Outline {
             && self.dimensions == other.dimensions
             && self.upstreams == other.upstreams
             && self.is_free == other.is_free
+            && (self.has_budget, self.has_credit) == (other.has_budget, other.has_credit)
             && self.members == other.members
     }
 

@@ -32,6 +32,8 @@ pub(super) struct Admission<'a> {
     pub(super) identity: Identity,
     /// When the key was last found to permit the call.
     pub(super) judged_at: Instant,
+    /// See [`Cluster::guards_credit`](crate::config::Cluster::guards_credit).
+    pub(super) guards_credit: bool,
 }
 
 /// The grant of a call that has not been sent. Dropping it refunds the call.
@@ -114,6 +116,7 @@ impl Admission<'_> {
             priority: self.outline.priority(&self.identity.priority),
             policy: &self.outline.upstreams,
             is_priced: self.outline.is_priced(),
+            has_budget: self.outline.has_budget,
         };
         self.prepared.choose_again(self.route, routing)?;
         Ok(self.tries())
@@ -348,7 +351,10 @@ impl Admission<'_> {
     fn call(&self, ask: &Ask) -> Call {
         let call = (self.prepared).call(self.call.clone(), &|it| self.outline.counts(it));
         // A prepaid call has no booking of its own, and so could not be billed for its prompt if its caller leaves.
-        let call = call.singly();
+        let call = match self.guards_credit && self.outline.has_credit {
+            true => call.singly().only_gated(),
+            false => call.singly(),
+        };
         match self.prepared.is_routed() {
             true => call
                 .upstreams(ask.upstreams.clone())

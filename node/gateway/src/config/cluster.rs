@@ -28,6 +28,8 @@ pub struct Cluster {
     pub servers: Vec<String>,
     /// What happens to calls in a long outage.
     pub mode: Mode,
+    /// True if the file names no mode, so that prepaid credit is not spent in an outage.
+    pub guards_credit: bool,
     /// This gateway's share of every cap in [`Mode::Local`], in millionths.
     pub local_share_ppm: Option<u32>,
     /// How long the cluster must be silent before the mode decides; `None` for the client's default.
@@ -80,6 +82,7 @@ impl Cluster {
         Ok(Cluster {
             servers: table.or("servers", vec![SERVER.to_owned()], servers)?,
             mode,
+            guards_credit: table.get("mode").is_none(),
             local_share_ppm: local_share_ppm(table, mode)?,
             ungated_after: table.or("ungated_after", None, |it| it.duration(&outages).map(Some))?,
             region: table.or("region", None, |it| Ok(Some(it.name()?.to_owned())))?,

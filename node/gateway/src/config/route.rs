@@ -153,8 +153,8 @@ pub struct Route {
     pub caller_labels: Vec<String>,
     /// Those of `caller_labels` without which a call is refused.
     pub required_labels: Vec<String>,
-    /// True if streams, and calls that hold slots, are read to their end after their caller has left.
-    pub read_to_end: bool,
+    /// True if streams, and calls that hold slots, are read to their end after their caller has left; `None` if the file does not say.
+    pub read_to_end: Option<bool>,
 }
 
 impl Route {

@@ -99,7 +99,7 @@ fn route(table: &Table<'_>, declared: &[Declared<'_>], known: &Apis) -> Result<R
         secrets: known.secrets.clone(),
         caller_labels: settable,
         required_labels: required,
-        read_to_end: table.or("read_to_end", false, Value::boolean)?,
+        read_to_end: table.or("read_to_end", None, |it| it.boolean().map(Some))?,
         labels,
     })
 }

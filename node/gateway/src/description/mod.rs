@@ -16,8 +16,8 @@ use http::Method;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The entries of `allow` for fields that keep an answer from having a usage.
-const UNBILLED_FIELDS: [&str; 2] = ["background", "response_format"];
+/// The entries of `allow` for calls whose answers have no usage: two fields, and a word for batches and other jobs.
+const UNBILLED_FIELDS: [&str; 3] = ["background", "response_format", "unbilled"];
 /// What SDKs put before the paths of the files, and so what an entry of `allow` may have there.
 const STARTS: [&str; 5] = ["", "v1/", "v1beta/", "openai/", "openai/v1/"];
 

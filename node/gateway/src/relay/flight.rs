@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | before its request is written | is not used | nothing |
 //! | a call that is no stream and holds no slot, or any of a route with `read_to_end` | is read to its end | its usage |
+//! | a stream that has a price and holds no slot, unless `read_to_end` is false | is read for up to 30 s | its usage, if it ends by then |
 //! | any other answer after the model has stopped | is read for a moment | its usage |
 //! | anything else | is closed, which stops the model | what has arrived, and the input's upper bound unless that was counted |
 //!
@@ -12,7 +13,7 @@
 use super::ending::Ending;
 use super::source::Source;
 use crate::config::{Api, Upstream};
-use crate::limits::USAGE_WITHIN;
+use crate::limits::{READ_ON_FOR, USAGE_WITHIN};
 use crate::request::{Dialect, Prepared};
 use crate::shared::Worker;
 use crate::upstream::{Awaited, Connected, SendError};
@@ -35,12 +36,31 @@ use tokio::time::{Instant, timeout, timeout_at};
 use weir_client::provider::watched::{Framing, Running, Watched};
 use weir_client::{Guard, provider};
 
+/// For how long a stream is read after its caller has left.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ReadOn {
+    No,
+    /// For [`READ_ON_FOR`], unless it holds slots. Otherwise a caller could leave just before the usage, and pay for no reasoning.
+    Briefly,
+    ToEnd,
+}
+
+impl ReadOn {
+    pub(crate) fn of(read_to_end: Option<bool>, is_priced: bool) -> ReadOn {
+        match read_to_end {
+            Some(true) => ReadOn::ToEnd,
+            None if is_priced => ReadOn::Briefly,
+            Some(false) | None => ReadOn::No,
+        }
+    }
+}
+
 /// What is known of one try. It counts as a running call for as long as it exists.
 pub(crate) struct Flight {
     pub(super) worker: Arc<Worker>,
     pub(super) upstream: Arc<Upstream>,
     pub(super) is_routed: bool,
-    read_to_end: bool,
+    read_on: ReadOn,
     pub(super) is_stream: bool,
     pub(super) api: Api,
     method: Method,
@@ -87,7 +107,7 @@ impl Flight {
             worker,
             upstream: prepared.upstream.clone(),
             is_routed: prepared.is_routed(),
-            read_to_end: prepared.read_to_end,
+            read_on: prepared.read_on,
             is_stream: prepared.is_stream,
             api,
             method: prepared.method().clone(),
@@ -148,11 +168,18 @@ impl Flight {
         }
     }
 
-    /// True if the provider does all its work whether or not anybody listens, and nobody waits for its end. Also if the route
-    /// wants the usage of every call, and this one is not yet released. It then keeps its slots, since the model still works.
-    fn goes_on(&self, running: &Running) -> bool {
-        let is_wanted = self.read_to_end && running.response().is_some();
-        (is_wanted || (!self.is_stream && !running.holds_slots())) && self.method != Method::GET
+    /// For how long a call goes on without its caller; `None` if it is stopped. The provider does all the work for a whole answer
+    /// whether or not anybody listens. Slots are kept only if the route wants the usage of every call, since others wait for them.
+    fn goes_on_for(&self, running: &Running) -> Option<Duration> {
+        let is_running = running.response().is_some();
+        match self.read_on {
+            _ if self.method == Method::GET => None,
+            ReadOn::ToEnd if is_running => Some(self.silence),
+            _ if running.holds_slots() => None,
+            _ if !self.is_stream => Some(self.silence),
+            ReadOn::Briefly if is_running => Some(READ_ON_FOR),
+            ReadOn::No | ReadOn::Briefly | ReadOn::ToEnd => None,
+        }
     }
 
     /// Room to read on without a caller, if that `is_worth` it. If not, the call ends here.
@@ -187,14 +214,14 @@ impl Flight {
     /// Ends a call whose caller has left during its answer. `ending` has read the same bytes as `body`.
     pub(super) fn leave_answer(self, mut body: Watched<Source>, ending: Option<Ending>) {
         let running = body.running();
-        let goes_on = self.goes_on(running);
-        let within = if goes_on { self.silence } else { USAGE_WITHIN };
+        let goes_on_for = self.goes_on_for(running);
+        let within = goes_on_for.unwrap_or(USAGE_WITHIN);
         // Reading to the end also keeps the connection for the next call.
         let is_nearly_over = !self.is_stream
             || running
                 .response()
                 .is_none_or(provider::Response::has_all_output);
-        if let Some(room) = self.read_on_or_end(goes_on || is_nearly_over, running) {
+        if let Some(room) = self.read_on_or_end(goes_on_for.is_some() || is_nearly_over, running) {
             spawn_left(
                 &self.worker.clone(),
                 room,
@@ -205,13 +232,20 @@ impl Flight {
 
     /// Ends a call whose caller has left before its answer.
     fn leave_unanswered(self, mut running: Running, sent: BoxFuture<'static, Sent>) {
-        let Some(room) = self.read_on_or_end(self.goes_on(&running), &mut running) else {
+        let goes_on_for = self.goes_on_for(&running);
+        let room = self.read_on_or_end(goes_on_for.is_some(), &mut running);
+        let Some((room, within)) = room.zip(goes_on_for) else {
             return;
         };
         spawn_left(&self.worker.clone(), room, async move {
-            match sent.await {
+            let until = Instant::now() + within;
+            let Ok(sent) = timeout_at(until, sent).await else {
+                return running.abandon(self.input_tokens_max);
+            };
+            match sent {
                 Ok(response) => {
-                    let ((_, body), within) = (self.watch(running, response), self.silence);
+                    let (_, body) = self.watch(running, response);
+                    let within = until.saturating_duration_since(Instant::now());
                     let ending = self.dialect.map(|it| Ending::new(it, self.answers));
                     self.read_out(body, ending, within).await;
                 }

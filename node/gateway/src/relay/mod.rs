@@ -16,7 +16,7 @@ mod source;
 mod void;
 
 pub(crate) use self::first_event::{EarlyError, Start};
-pub(crate) use self::flight::{Flight, Head, Sending, Unanswered};
+pub(crate) use self::flight::{Flight, Head, ReadOn, Sending, Unanswered};
 pub(crate) use self::reply::{Content, Reply};
 pub(crate) use self::source::Source;
 

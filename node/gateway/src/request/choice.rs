@@ -27,6 +27,8 @@ pub struct Routing<'a> {
     pub(crate) policy: &'a PolicyUpstreams,
     /// False if the policy is known to have no prices.
     pub(crate) is_priced: bool,
+    /// True if one of its limits counts money.
+    pub(crate) has_budget: bool,
 }
 
 /// Where a call may go.

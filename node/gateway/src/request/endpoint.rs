@@ -11,6 +11,7 @@ use http::header::{ACCESS_CONTROL_REQUEST_METHOD, UPGRADE};
 use http::request::Parts;
 use http::{HeaderMap, Method};
 use std::sync::Arc;
+use weir_client::provider::Estimate;
 
 /// The segments of `projects/P/locations/L/COLLECTION`, with which a name at Vertex AI begins.
 const VERTEX_PARENT_SEGMENTS: usize = 5;
@@ -391,6 +392,22 @@ impl Endpoint {
             "a translation has no usage and cannot be billed. Use audio/transcriptions. Or the gateway's operator can add {entry} \
              to the route's `allow`"
         )))
+    }
+
+    /// Refuses to start a batch or a like job, whose use no answer tells, unless `allow` accepts that.
+    pub(super) fn check_job(&self, route: &Route) -> Result<(), Refusal> {
+        let is_job = || Estimate::new("", &self.text(), b"").is_background();
+        if self.work != Work::Other
+            || route.api == Api::Http
+            || !is_job()
+            || route.allows_field("unbilled")
+        {
+            return Ok(());
+        }
+        Err(Refusal::forbidden(
+            "the gateway never learns what a batch or a like job uses, so it would count in no budget. Send its calls one by one. Or \
+             the gateway's operator can add \"unbilled\" to the route's `allow`",
+        ))
     }
 
     /// The path after the route's prefix, with a leading slash and without percent-encoding.

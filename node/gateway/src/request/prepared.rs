@@ -9,6 +9,7 @@ use super::{key_of, models, query, wishes_of};
 use crate::config::{Api, Route, Upstream};
 use crate::description::SealedIds;
 use crate::refusal::{Refusal, quoted};
+use crate::relay::ReadOn;
 use crate::seal::{AnswerSealer, Sealer};
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
@@ -47,8 +48,7 @@ pub struct Prepared {
     pub hides_usage: bool,
     /// How many alternative answers the call asks for, which is at least 1.
     pub answers: u64,
-    /// The route's `read_to_end`.
-    pub(crate) read_to_end: bool,
+    pub(crate) read_on: ReadOn,
     labels: BTreeMap<String, String>,
     pub(super) tokens: Option<Tokens>,
     is_background: bool,
@@ -103,9 +103,7 @@ pub fn prepare(
         sealer: sealer.as_ref(),
         is_priced: routing.is_none_or(|it| it.is_priced),
     };
-    if context.is_priced {
-        endpoint.check_usage(route)?;
-    }
+    check_billing(context, sends && routing.is_some_and(|it| it.has_budget))?;
     let facts = body::read(context, facts, &parts, &body)?;
     check_model(context, &facts, sends, &path)?;
     let choice = Choice::of(route, &endpoint, &facts, &labels, routing)?;
@@ -129,7 +127,7 @@ pub fn prepare(
             || (facts.is_stream && !matches!(work, Work::GenerateContent | Work::Converse)),
         hides_usage: false,
         answers: facts.output.answers(),
-        read_to_end: route.read_to_end,
+        read_on: ReadOn::of(route.read_to_end, context.is_priced),
         labels,
         tokens: None,
         is_background: false,
@@ -185,6 +183,17 @@ fn labels_of(route: &Route, headers: &HeaderMap) -> Result<BTreeMap<String, Stri
         )));
     }
     Ok(labels)
+}
+
+/// Refuses a call that cannot be billed. A job is refused only if it `spends_budget`, since the others can be reported later.
+fn check_billing(context: Context<'_>, spends_budget: bool) -> Result<(), Refusal> {
+    if spends_budget {
+        context.endpoint.check_job(context.route)?;
+    }
+    match context.is_priced {
+        true => context.endpoint.check_usage(context.route),
+        false => Ok(()),
+    }
 }
 
 /// Checks that the key permits whatever model the call can use.

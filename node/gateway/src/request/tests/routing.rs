@@ -57,6 +57,7 @@ fn routed(upstreams: &str, tenant: &str, parts: Parts, body: &str) -> Result<Pre
         Routing {
             tenant: &tenant.into(),
             is_priced: true,
+            has_budget: false,
             priority: "high",
             policy,
         },
