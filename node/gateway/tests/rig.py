@@ -350,10 +350,10 @@ class Rig:
         assert self.mock.invoice > 0
         self.weir.expect_bill(self.mock.invoice, tenant=tenant or self.tenant)
 
-    def stop_streams_with_their_callers(self, **config: object) -> Gateway:
+    def stop_streams_with_their_callers(self, before: Sequence[str] = (), **config: object) -> Gateway:
         """Uses a gateway whose routes have `read_to_end = false`."""
         tables = [it | {"read_to_end": False} for it in routes(self.mock.port)["route"]]
-        return self.use_own_gateway(route=tables, before=(), **config)
+        return self.use_own_gateway(route=tables, before=before, **config)
 
     def use_own_gateway(self, *more: tuple[Table, Table], before: Sequence[str] = (), **config: object) -> Gateway:
         """Sends the test's further calls through a new gateway, which has these further routes and settings."""

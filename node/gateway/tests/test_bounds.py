@@ -156,7 +156,7 @@ def test_a_caller_that_stops_reading_stops_its_upstream_and_is_cut_off(rig: Rig)
 def test_the_bounds_hold_under_a_cap_on_memory(rig: Rig) -> None:
     # Offered: 1.8 GiB of bodies, 64 GiB in compressed ones, and 7 GiB of answers that nobody reads.
     cap, limits = 640 * MIB, {"bodies_max": 256 * MIB, "reader_silence": "5s"}
-    gateway = rig.use_own_gateway(before=["prlimit", f"--data={cap}"], limits=limits)
+    gateway = rig.stop_streams_with_their_callers(before=["prlimit", f"--data={cap}"], limits=limits)
     holder = rig.take_slot()
 
     def status(request: Request) -> int | None:

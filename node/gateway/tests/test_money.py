@@ -28,12 +28,14 @@ def test_a_billing_error_holds_other_tenants_only_once_a_second_has_met_it(rig: 
     def send(tenant: str) -> int:
         return rig.send(ask().at(OWN).plus({"x-weir-tenant": tenant, "x-weir-wait-ms": "5000"})).status
 
+    second_key = rig.weir.key(unique("second"), "--tenants", "t-*")
     use_target(rig)
     error = Reply([dumps({"error": {"message": message}})], status, JSON)
     assert send("t-other") == 200
-    for _ in range(10):
+    for number in range(10):
         rig.mock.script(error)
-        assert (send("t-one"), send("t-other")) == (429, 200)
+        assert (send(f"t-{number}"), send("t-other")) == (429, 200)
+    rig.service_key = second_key
     rig.mock.script(error)
     assert (send("t-two"), send("t-other"), len(rig.mock.received)) == (429, 429, 22)
 

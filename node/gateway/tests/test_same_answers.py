@@ -176,7 +176,7 @@ def test_the_items_of_a_conversation_keep_their_ids_if_those_are_the_tenants(rig
 
 def test_an_item_without_a_seal_loses_its_id_if_nothing_is_stored(rig: Rig, provider: Mock) -> None:
     rig.gateway, item = sealing(rig, provider), {"type": "reasoning", "id": "rs_1", "summary": []}
-    refused(rig.send(post("/openai/v1/responses", input=[item])), 403, "forbidden")
+    refused(rig.send(post("/openai/v1/responses", input=[item | {"more": 1}])), 403, "forbidden")
     rig.send(post("/openai/v1/responses", input=[item], store=False))
     assert json.loads(provider.exchange().body)["input"] == [{"type": "reasoning", "summary": []}]
 

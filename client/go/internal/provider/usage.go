@@ -34,7 +34,10 @@ func usageIn(field string, fields object) object {
 // merge lets later values replace earlier ones. Zeros do so only beside a count of the input, since some gateways send
 // them for what an event does not tell.
 func merge(known, later object) {
-	tellsAll := countsAnything(later["input_tokens"])
+	mergeFields(known, later, countsAnything(later["input_tokens"]))
+}
+
+func mergeFields(known, later object, tellsAll bool) {
 	// In order, so that it is always the same fields that find no room.
 	for _, name := range slices.Sorted(maps.Keys(later)) {
 		before, isKnown := known[name]
@@ -42,7 +45,7 @@ func merge(known, later object) {
 		laterFields, isObject := later[name].(object)
 		switch {
 		case wasObject && isObject:
-			merge(beforeFields, laterFields)
+			mergeFields(beforeFields, laterFields, tellsAll)
 		case isKnown && !tellsAll && later[name] == json.Number("0"):
 		case isKnown || len(known) < usageFieldsMax:
 			known[name] = later[name]

@@ -110,10 +110,16 @@ fn counts_anything(value: &Value) -> bool {
 /// does not tell.
 fn merge(known: &mut Map<String, Value>, later: Map<String, Value>) {
     let tells_all = later.get("input_tokens").is_some_and(counts_anything);
+    merge_fields(known, later, tells_all);
+}
+
+fn merge_fields(known: &mut Map<String, Value>, later: Map<String, Value>, tells_all: bool) {
     for (name, value) in later {
         let has_room = known.len() < USAGE_FIELDS_MAX;
         match (known.get_mut(&name), value) {
-            (Some(Value::Object(known)), Value::Object(later)) => merge(known, later),
+            (Some(Value::Object(known)), Value::Object(later)) => {
+                merge_fields(known, later, tells_all)
+            }
             (Some(_), value) if value == 0 && !tells_all => {}
             (Some(known), value) => *known = value,
             (None, value) if has_room => drop(known.insert(name, value)),

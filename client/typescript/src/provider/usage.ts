@@ -21,17 +21,16 @@ export function usageIn(field: string, fields: Json): Json {
  * what an event does not tell.
  */
 export function merge(known: Json, later: Json): void {
-  mergeFields(known, later);
+  mergeFields(known, later, countsAnything(later.input_tokens));
   // Each object has a bounded number of fields, but a stream could fill four levels of them.
   shrink(known, RESPONSE_MAX.usage);
 }
 
-function mergeFields(known: Json, later: Json): void {
-  const tellsAll = countsAnything(later.input_tokens);
+function mergeFields(known: Json, later: Json, tellsAll: boolean): void {
   for (const [name, value] of Object.entries(later)) {
     const before = known[name];
     const isTold = tellsAll || value !== 0;
-    if (isObject(before) && isObject(value)) mergeFields(before, value);
+    if (isObject(before) && isObject(value)) mergeFields(before, value, tellsAll);
     else if (before === undefined ? Object.keys(known).length < USAGE_FIELDS_MAX : isTold) known[name] = value;
   }
 }

@@ -54,11 +54,13 @@ impl Outline {
             let is_always_set = [LabelName::TENANT, LabelName::PRIORITY, LabelName::PROVIDER];
             (!is_always_set.contains(&label)).then(|| (limit.name.clone(), label.to_owned()))
         });
-        let mut money =
-            (policy.scoped_limits.iter()).filter(|it| it.dimension == DimensionName::MICRO_USD);
+        let enforced = (policy.scoped_limits.iter()).filter(|it| it.enforce != Some(false));
+        let mut budgets = enforced.filter(|it| it.dimension == DimensionName::MICRO_USD);
+        let has_rate_of_money =
+            (policy.limits.iter()).any(|it| it.dimension == DimensionName::MICRO_USD);
         Outline {
-            has_budget: named.clone().any(|it| it == DimensionName::MICRO_USD),
-            has_credit: money.any(|it| it.calendar() == wire::CalendarUnit::Never),
+            has_budget: has_rate_of_money || budgets.clone().next().is_some(),
+            has_credit: budgets.any(|it| it.calendar() == wire::CalendarUnit::Never),
             first_priority: first.map(|it| it.name.clone()).unwrap_or_default(),
             dimensions: Some(named.chain(usual).map(str::to_owned).into_tree()),
             upstreams: PolicyUpstreams::of(policy),

@@ -12,6 +12,7 @@ use crate::shared::Worker;
 use crate::telemetry::Failure;
 use crate::upstream::{Awaited, Symptom};
 use bytes::Bytes;
+use futures::future::OptionFuture;
 use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode};
 use std::sync::Arc;
@@ -82,7 +83,7 @@ impl Try<'_> {
         };
         // An ask for another upstream holds a place in the queue, so it ends as soon as it cannot help.
         let is_success = sent.as_ref().is_ok_and(|it| it.status().is_success());
-        let elsewhere = is_success.then_some(elsewhere);
+        let elsewhere = (is_success && self.first_output_within.is_some()).then_some(elsewhere);
         let response = match sent {
             Ok(response) => response,
             Err(why) => return Ok(self.unanswered(running, &why, flight.elapsed()).await),
@@ -90,9 +91,9 @@ impl Try<'_> {
         (self.worker.shared.metrics)
             .observe_upstream(&self.prepared.upstream.name, flight.elapsed());
         let (head, body) = flight.watch(running, response);
-        let Some(elsewhere) = elsewhere else {
+        if !is_success {
             return Ok(self.refused(head, body).await);
-        };
+        }
         self.succeeded((flight, head, body), elsewhere).await
     }
 
@@ -111,7 +112,7 @@ impl Try<'_> {
     async fn succeeded(
         &self,
         (flight, head, body): (Flight, Head, Watched<Source>),
-        elsewhere: impl Future<Output = Guard>,
+        elsewhere: Option<impl Future<Output = Guard>>,
     ) -> Result<Tried, Untried> {
         let (
             Head {
@@ -151,7 +152,7 @@ impl Try<'_> {
             let first = tokio::select! {
                 biased;
                 start = Box::pin(relay.start(hold_max, self.prospects.has_other)) => Ok(start),
-                other = elsewhere, if timeout_left.is_some() => Err(other),
+                Some(other) = OptionFuture::from(elsewhere) => Err(other),
             };
             start = first.map_err(|other| self.withdraw(relay.withdraw(), other))?;
         }

@@ -84,6 +84,8 @@ struct Account {
 pub(super) struct Subject {
     account: Account,
     tenant: Option<TenantName>,
+    /// The name of the call's key, if that can choose among tenants.
+    key: Option<TenantName>,
     /// The policy's `slow_after`.
     slow_after: Option<Micros>,
 }
@@ -107,6 +109,7 @@ impl Subject {
                 model: label(LabelName::MODEL),
             },
             tenant,
+            key: label(LabelName::GATEWAY_KEY).and_then(|it| TenantName::new(it.as_str()).ok()),
             slow_after: policy.and_then(|it| it.slow_after),
         }
     }
@@ -228,9 +231,11 @@ impl Claims {
                 tenants, billing, ..
             },
         ) = (subject.of_trouble(refused.trouble), of_target);
+        // A key must not confirm its own error in the name of a second tenant.
+        let party = subject.key.as_ref().unwrap_or(tenant);
         let is_confirmed =
-            (billing.of_others(tenant, now, CLAIM_CONFIRMS_FOR)).any(|it| *it == claim);
-        billing.put(tenant, now, claim);
+            (billing.of_others(party, now, CLAIM_CONFIRMS_FOR)).any(|it| *it == claim);
+        billing.put(party, now, claim);
         if is_confirmed {
             return;
         }

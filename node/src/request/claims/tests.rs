@@ -45,6 +45,7 @@ fn weighed(claims: &Claims, principal: &str, model: &str, response: Response) ->
             model,
         },
         tenant: TenantName::new(principal).ok(),
+        key: None,
         slow_after: Some(SECOND),
     };
     match principal.starts_with("key") {

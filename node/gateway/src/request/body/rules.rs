@@ -10,6 +10,7 @@ use crate::request::endpoint::Work;
 use crate::request::models;
 use crate::upstream::Upstream;
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use weir_client::limits::OUTPUT_TOKENS_DEFAULT;
@@ -115,6 +116,8 @@ pub(super) struct Object<'a> {
     has_role: bool,
     /// True if it has more than what names an item, or describes one.
     has_payload: bool,
+    /// True if that is content, which is the only payload of reasoning.
+    has_content: bool,
     /// The place of its id, from the key on and with a comma.
     id_member: Range<usize>,
     data_bytes: u64,
@@ -141,6 +144,7 @@ impl Object<'_> {
         }
         let describes = matches!(key, "id" | "type" | "role" | "status" | "summary" | "phase");
         self.has_payload |= !describes && value.is_set();
+        self.has_content |= matches!(key, "content" | "encrypted_content") && value.is_set();
     }
 }
 
@@ -152,6 +156,8 @@ pub(super) struct Reader<'c> {
     depth: usize,
     /// The ids of items that have no seal, each with whether its item has a payload.
     unsealed_items: Vec<(Range<usize>, bool)>,
+    /// The upstreams of the other items' seals, by name.
+    items_at: BTreeMap<String, Arc<Upstream>>,
     /// True if the body names a conversation.
     pub(super) has_conversation: bool,
 }
@@ -163,6 +169,7 @@ impl<'c> Reader<'c> {
             facts,
             depth: 0,
             unsealed_items: Vec::new(),
+            items_at: BTreeMap::new(),
             has_conversation: false,
         }
     }
@@ -263,6 +270,10 @@ impl<'c> Reader<'c> {
         if is_bare || kind.eq_ignore_ascii_case(ITEMS) {
             return self.note_state(ITEMS, ITEMS, sealed_at);
         }
+        let has_payload = match kind.eq_ignore_ascii_case("reasoning") {
+            true => item.has_content,
+            false => item.has_payload,
+        };
         // Any other type can be checked only where its owner has a seal to show.
         match (
             item.id.filter(|_| self.context.route.seals(ITEMS)),
@@ -273,9 +284,13 @@ impl<'c> Reader<'c> {
             }
             (Some(_), None) => self
                 .unsealed_items
-                .push((item.id_member.clone(), item.has_payload)),
-            (Some(_), Some(upstream)) if !item.has_payload => self.facts.note_state_at(upstream)?,
-            (Some(_), Some(_)) | (None, _) => {}
+                .push((item.id_member.clone(), has_payload)),
+            (Some(_), Some(upstream)) if !has_payload => self.facts.note_state_at(upstream)?,
+            (Some(_), Some(upstream)) => drop(
+                self.items_at
+                    .insert(upstream.name.clone(), upstream.clone()),
+            ),
+            (None, _) => {}
         }
         Ok(())
     }
@@ -283,11 +298,15 @@ impl<'c> Reader<'c> {
     /// An item without a payload stands for a stored one, and so needs a seal. A call that stores nothing has got none, so that
     /// id is removed. So is any that would get into a conversation, whose lists would give it a seal.
     fn check_unsealed_items(&mut self) -> Result<(), Refusal> {
-        if self.unsealed_items.is_empty() {
+        if self.unsealed_items.is_empty() && self.items_at.is_empty() {
             return Ok(());
         }
         let path = self.context.endpoint.text().to_ascii_lowercase();
         let is_listed = self.has_conversation || path.contains("/conversations");
+        // A seal of one upstream must not turn into that of another.
+        for upstream in self.items_at.values().filter(|_| is_listed) {
+            self.facts.note_state_at(upstream)?;
+        }
         let is_stored = self.facts.is_false("store") != Some(true);
         for (member, has_payload) in std::mem::take(&mut self.unsealed_items) {
             if !has_payload && is_stored {
