@@ -77,7 +77,7 @@ async def test_a_call_that_has_to_wait_again_gives_up_its_connection(
     way: Way, weir: Cluster, provider: Provider, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(_exchange, "HOLD_MAX_S", 0.05)
-    target, events = weir.target({"requests": 2}, priorities=BATCH), list[str]()
+    target, events = weir.target({"requests": 10}, priorities=BATCH), list[str]()
 
     def make_it_wait() -> None:
         stall()
