@@ -96,14 +96,15 @@ pub use encoding::codec::DecodeError;
 pub use estimate::{Booked, Expected, Forecast, KnownEnd};
 pub use meters::provider_margin;
 pub use operation::{
-    AdjustTenant, AdminOperation, AdminOutcome, Admit, AdmitOutcome, Admitted, AskName, Billing,
-    BranchId, Calendar, CalendarPeriod, CallOutcome, CancelOutcome, Certainty, Clearing, Deferred,
-    DeletePolicy, Delivered, EstimateCause, Extend, ExtendOutcome, Extent, GrantId, LedgerRow,
-    LeftOut, Lent, Notice, NoticeKey, Operation, Outcome, PolicyOutcome, PrepaidBill, PrepaidUse,
-    PutPolicy, Reading, Refusal, Rejected, Release, ReleaseOutcome, Released, Renew, RenewOutcome,
-    Report, ReportOutcome, ResetLimit, Response, Routing, SystemOperation, SystemOutcome,
-    TakeLedger, TakeOutcome, TenantOutcome, TenantRefusal, TenantTable, Terms, Threshold, Transfer,
-    UnwakeInherited, UpdateTenant, Verdict, WalkTenant, WallTime, WorkerOperation, WorkerOutcome,
+    AdjustTenant, AdminOperation, AdminOutcome, Admit, AdmitOutcome, Admitted, AskName, Asker,
+    Billing, BranchId, Calendar, CalendarPeriod, CallOutcome, CancelOutcome, Certainty, Clearing,
+    Deferred, DeletePolicy, Delivered, EstimateCause, Extend, ExtendOutcome, Extent, GrantId,
+    LedgerRow, LeftOut, Lent, Notice, NoticeKey, Operation, Outcome, PolicyOutcome, PrepaidBill,
+    PrepaidUse, PutPolicy, Reading, Refusal, Rejected, Release, ReleaseOutcome, Released, Renew,
+    RenewOutcome, Report, ReportOutcome, ResetLimit, Response, Routing, SystemOperation,
+    SystemOutcome, TakeLedger, TakeOutcome, TenantOutcome, TenantRefusal, TenantTable, Terms,
+    Threshold, Transfer, UnwakeInherited, UpdateTenant, Verdict, WalkTenant, WallTime,
+    WorkerOperation, WorkerOutcome,
 };
 pub use policy::{
     Blocks, CalendarUnit, EnforcedBy, Estimate, Headroom, InitialUse, Key, KeyDefault, KeyRange,

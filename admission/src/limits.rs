@@ -171,6 +171,10 @@ pub const PRIORITY_CREDIT_NS: i128 = 200_000_000;
 /// How far a priority or tenant that waits can fall behind and still catch up, in nanoseconds of cap time. Others use
 /// what its callers sleep through: with the credit of an idle one, it would not get its share.
 pub const WAITING_CREDIT_NS: i128 = 2_000_000_000;
+/// A call is large if a provider's rate takes longer than this to allow it. Nobody minds a shorter pause.
+pub(crate) const LARGE_CALL_TAKES: Micros = SECOND;
+/// A call may pass the pause of one that is at least this many times as large.
+pub(crate) const PASSING_CALL_PART: u64 = 4;
 /// Takes the place of [`WAITING_CREDIT_NS`] in the queue of a provider account. One call of a language model can take seconds
 /// of such a cap, and so can the errors in the estimates of a backlog.
 pub(crate) const PROVIDER_CREDIT_NS: u64 = 8_000_000_000;
@@ -278,6 +282,9 @@ pub const POLICY_ENTRIES_BYTES_MAX: usize = 1_400_000;
 pub const TTL_MIN: Micros = 10 * SECOND;
 /// Longest time for which a slot outlives its last heartbeat. A grant has to outlive its slots.
 pub const TTL_MAX: Micros = 300 * SECOND;
+/// For how long a priced call keeps its reservation after the last heartbeat, if its caller has promised heartbeats. That outlasts
+/// an election, and frees a dead gateway's credit within 30 s.
+pub const HEARTBEAT_TTL: Micros = 20 * SECOND;
 /// Heartbeats in one TTL: two can be lost.
 pub const HEARTBEATS_PER_TTL: u64 = 3;
 /// How long calls are taken to keep a slot until some have ended.

@@ -74,6 +74,12 @@ pub enum Bug {
     RoutedCallNotCounted,
     /// A call has the target's prices, although its upstream has its own.
     UpstreamPriceIgnored,
+    /// The pause after a large call holds all tenants.
+    PauseShared,
+    /// A call that fails by its own fault costs its tenant neither turn nor rate.
+    FailureForgiven,
+    /// Every call overdraws a limit that has anything left for certain.
+    OverdraftUnbounded,
 }
 
 #[cfg(not(feature = "planted-bugs"))]
@@ -92,7 +98,14 @@ thread_local! {
 
 #[cfg(feature = "planted-bugs")]
 impl Bug {
-    /// Every bug.
+    /// The bugs that only a hostile tenant shows.
+    pub const OF_TENANTS: [Bug; 3] = [
+        Bug::PauseShared,
+        Bug::FailureForgiven,
+        Bug::OverdraftUnbounded,
+    ];
+
+    /// Every other bug.
     pub const ALL: [Bug; 34] = [
         Bug::SyncSkipped,
         Bug::VoteNotSynced,

@@ -35,7 +35,7 @@ pub enum Rules {
     /// by patterns, and a changed limit inherits by one rule. A followed limit forgets the use that its provider has reset.
     /// Calls can be routed among upstreams.
     V5,
-    /// Corrections of the order in accounts and of some counts.
+    /// A tenant's calls cost only that tenant. The order in accounts and some counts are corrected.
     V6,
 }
 
@@ -553,6 +553,42 @@ impl Rules {
     /// Every target has the shard's secret. Before, one from rules without accounts got it only with its next policy, and
     /// then no longer found the charges and terms that operators had entered until then.
     pub(crate) const fn gives_all_targets_the_secret(self) -> bool {
+        self.includes(Rules::V6)
+    }
+}
+
+/// Version 6, for tenants that are not trusted.
+impl Rules {
+    /// What a provider counts of a call beyond its use, as after an error, counts in its tenant's turns and rates too. Before, it
+    /// was refunded there, so free calls could use up a shared limit.
+    pub(crate) const fn counts_failures_for_tenants(self) -> bool {
+        self.includes(Rules::V6)
+    }
+
+    /// Other tenants' small calls pass the pause that a large call causes in a provider account. Before, they waited for all of it.
+    pub(crate) const fn confines_pauses(self) -> bool {
+        self.includes(Rules::V6)
+    }
+
+    /// An ask says whether its caller is confined, and whether it sends heartbeats. A fixed window can have an overdraft.
+    pub const fn knows_askers(self) -> bool {
+        self.includes(Rules::V6)
+    }
+
+    /// An answer that was cut off is billed for what its leader estimates from that call alone. Before, that was raised to
+    /// the mean of other calls.
+    pub const fn bills_cut_answers_alone(self) -> bool {
+        self.includes(Rules::V6)
+    }
+
+    /// A call that was reported as running and never sent counts nowhere. Before, it stayed in the provider's limits and in the
+    /// ledger's number of calls.
+    pub(crate) const fn forgets_unsent_reports(self) -> bool {
+        self.includes(Rules::V6)
+    }
+
+    /// Each tenant has its own ids of adjustments. Before, one tenant's id was refused for all others.
+    pub(crate) const fn keeps_adjustment_ids_apart(self) -> bool {
         self.includes(Rules::V6)
     }
 }

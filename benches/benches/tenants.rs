@@ -133,6 +133,7 @@ impl Run {
             labels: weir_admission::Labels::NONE,
             calls: 0,
             routing: None,
+            asker: Default::default(),
         }));
         match outcome {
             Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(admitted))) => {

@@ -341,6 +341,8 @@ pub const HEARTBEAT_EVERY_MIN: Duration = Duration::from_micros(TTL_MIN / HEARTB
 pub const HEARTBEAT_EVERY_MAX: Duration = Duration::from_micros(TTL_MAX / HEARTBEATS_PER_TTL);
 /// How often [`Guard::keep_alive`](crate::Guard::keep_alive) extends a grant, which lasts ten minutes at least: two may fail.
 pub const EXTEND_EVERY: Duration = Duration::from_secs(180);
+/// Between the heartbeats of a call that has promised them. Two in a row can be lost before the cluster ends its grant.
+pub(crate) const PROMISED_HEARTBEAT_EVERY: Duration = Duration::from_secs(6);
 /// Shortest timeout of a heartbeat. Nobody waits for it, and a slow shard must not get each one twice.
 pub const HEARTBEAT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 /// Heartbeats that are sent to one shard at the same time: enough for 10 000 calls under the shortest TTL, 150 ms away.
@@ -382,6 +384,9 @@ pub(crate) const USAGE_TOTALS_BYTES: usize = 1_024;
 pub(crate) const CHOICES_MAX: usize = 128;
 /// Different search queries of one answer that are counted. Gemini runs a few dozen at most, and a call with more is estimated.
 pub(crate) const SEARCH_QUERIES_MAX: usize = 256;
+/// Things beside a usage that may have a fee, of which an answer passes on so many, each with a name of up to so many bytes.
+/// One marks the booking, and the others only help an operator.
+pub(crate) const EXTRAS_MAX: (usize, usize) = (8, 48);
 /// Levels of an event in which output is counted. Gemini's arguments of a function begin in the seventh.
 pub(crate) const OUTPUT_DEPTH_MAX: usize = 16;
 /// Bytes of the headers of a frame in AWS's event stream. Bedrock's have about a hundred, so a body with more is something else.

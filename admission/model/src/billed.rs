@@ -15,7 +15,6 @@ pub(crate) struct Range {
     pub(crate) lower: u64,
     pub(crate) upper: u64,
     pub(crate) estimate: u64,
-    is_learned: bool,
 }
 
 /// The ranges of a call, in the dimensions in which it may use anything.
@@ -63,7 +62,6 @@ impl Ranges {
                 lower,
                 upper,
                 estimate: lower + mean.unwrap_or(guess),
-                is_learned: mean.is_some(),
             };
             ranges.extend((upper > 0).then_some((dimension, range)));
         }
@@ -112,7 +110,7 @@ impl End<'_> {
         let input = range.lower * u64::from(dimension.as_str() == "tokens");
         let is_streamed = has_output(dimension) && !self.billing.is_whole;
         let counted = self.billing.output.filter(|_| is_streamed);
-        let is_raised = is_streamed && self.is_cut() && (range.is_learned || counted.is_none());
+        let is_raised = is_streamed && self.is_cut() && counted.is_none();
         match told.or(counted.map(|output| input + output)) {
             _ if !self.is_billed() || self.billing.is_refused => 0,
             None => range.estimate,

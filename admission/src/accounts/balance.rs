@@ -103,7 +103,10 @@ impl Tracked {
             ScopedKind::Fixed if self.shape.is_credit() => UNITS_MAX,
             ScopedKind::Fixed => {
                 let added = account.and_then(|it| it.kept(self.id)?.last_added().try_into().ok());
-                terms.cap.saturating_add(added.unwrap_or(0))
+                match terms.cap.saturating_add(added.unwrap_or(0)) {
+                    1.. if self.has_overdraft => UNITS_MAX,
+                    cap => cap,
+                }
             }
             ScopedKind::Bucket if self.depth != self.shape.per => {
                 let depth = product(terms.cap, self.depth).checked_div(self.shape.per.into());

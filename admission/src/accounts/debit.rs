@@ -36,6 +36,8 @@ pub(crate) struct Debits {
     pub(crate) places: Vec<AccountPlace>,
     /// When the grant loses its slots in limits on running calls unless a heartbeat comes; `None` if it never took any.
     pub(super) lease: Option<Lease>,
+    /// When the grant ends unless a heartbeat comes; `None` unless it has a price, and its caller has promised heartbeats.
+    pub(super) watch: Option<Lease>,
     pub(crate) bill: Option<Bill>,
     /// The first limit with `enforce = false` that would have made the call wait, if any.
     would_hold: Option<LimitName>,
@@ -89,7 +91,7 @@ canonical!(Debits {
     lease,
     bill,
     would_hold,
-    provider; V5: basis, is_routed
+    provider; V5: basis, is_routed; V6: watch
 });
 canonical!(Debit {
     limit,
@@ -128,6 +130,7 @@ impl Debits {
         (self.bill.is_some() || !self.list.is_empty()).then_some(Debits {
             places: Vec::new(),
             lease: None,
+            watch: None,
             would_hold: None,
             provider: None,
             ..self
@@ -142,7 +145,8 @@ impl Debits {
     /// Fills in three fields of the answer to an admitted call: how often it must send a heartbeat to keep its slots (0
     /// if it has none), the first unenforced limit that would have made it wait, and its upstream.
     pub(crate) fn tell(&self, admitted: &mut Admitted) {
-        admitted.extend_every = self.lease.map_or(0, |lease| lease.ttl / HEARTBEATS_PER_TTL);
+        let ttl = |lease: Lease| self.watch.map_or(lease.ttl, |it| it.ttl.min(lease.ttl));
+        admitted.extend_every = self.lease.map_or(0, |it| ttl(it) / HEARTBEATS_PER_TTL);
         admitted.would_hold.clone_from(&self.would_hold);
         admitted.upstream = self.upstream().cloned();
     }
@@ -181,7 +185,7 @@ impl Accounts {
             }
             self.queues.account_changed(now, stop.account);
         }
-        self.slots.add(debits.lease);
+        self.leases.slots.add(debits.lease);
         debits
     }
 
@@ -337,10 +341,27 @@ impl Accounts {
         }
     }
 
+    /// Takes these `units` out of the provider account of a call that was reported to have begun at `start`, and was never sent.
+    pub(crate) fn refund_ungated(
+        &mut self,
+        now: Time,
+        route: &AccountRoute,
+        start: Time,
+        units: &Units,
+    ) {
+        if let Some(stop) = route.provider_stop()
+            && let Some(account) = self.providers.get_mut(stop.account)
+        {
+            account.refund_ungated(now, start, units);
+            self.queues.account_changed(now, stop.account);
+        }
+    }
+
     /// Ends a grant, whose charges are `debits`: frees its slots in limits on running calls, and stops expecting a
     /// refund from it in fixed windows. The other charges stay as they are.
     pub(crate) fn end(&mut self, now: Time, debits: &mut Debits) {
         self.free_slots(now, debits);
+        self.leases.watches.remove(debits.watch.take());
         for debit in debits.list.iter_mut().filter(|it| it.refundable > 0) {
             let units = std::mem::take(&mut debit.refundable);
             self.table

@@ -8,6 +8,7 @@ use crate::invariant::{Checked, ensure};
 use crate::limits::{CREDIT_WAIT, HOLDING_START, WALL_SKEW, WOULD_HOLD_TENANTS_MAX};
 use crate::meters::{Dimensions, SharedMeter};
 use crate::types::time::Time;
+use crate::types::units::{Units, at};
 use crate::{
     CalendarPeriod, CalendarUnit, DimensionName, EnforcedBy, Kind, Limit, Micros, ScopedKind,
     ScopedLimit, TenantName,
@@ -53,6 +54,8 @@ pub(super) struct Tracked {
     /// How often an operator has reset the limit for all accounts. A counter that was last changed under another number
     /// counts as empty.
     pub(super) resets: u32,
+    /// The limit's `overdraft`.
+    pub(super) has_overdraft: bool,
 }
 
 /// Which of a limit's fixed windows an account has.
@@ -195,6 +198,7 @@ impl Tracked {
             counts: Counts::default(),
             by_day: BTreeMap::new(),
             resets: 0,
+            has_overdraft: false,
         }
     }
 
@@ -204,6 +208,17 @@ impl Tracked {
         self.index = dimensions.index_of(&limit.dimension).unwrap_or(usize::MAX);
         self.depth = limit.burst.unwrap_or(self.shape.per);
         self.is_provided = limit.enforced_by == EnforcedBy::Provider;
+        self.has_overdraft = limit.overdraft;
+    }
+
+    /// The room that one call with these `units` needs in order to start.
+    pub(super) fn room_for(&self, units: &Units) -> u64 {
+        let cost = at(units, self.index);
+        if self.has_overdraft {
+            cost.min(1)
+        } else {
+            cost
+        }
     }
 
     /// If the limit follows billing days, gives it a window for each of these.
@@ -337,7 +352,7 @@ canonical!(Tracked {
     holding,
     held_until,
     spent_until,
-    counts; V5: by_day, resets, opens_by_day
+    counts; V5: by_day, resets, opens_by_day; V6: has_overdraft
 });
 canonical!(Cycle { day, shift });
 canonical!(Shape {

@@ -80,7 +80,7 @@ use limit::Tracked;
 use notices::Review;
 use queues::Queues;
 use scope::Scope;
-use slots::Slots;
+use slots::AllLeases;
 use std::collections::BTreeSet;
 use table::Table;
 use tenants::TermsTable;
@@ -101,7 +101,7 @@ pub(crate) struct Accounts {
     /// What operators have set for single tenants outside the policy.
     terms: TermsTable,
     queues: Queues,
-    slots: Slots,
+    leases: AllLeases,
     providers: Providers,
     /// How late after its start a call may be sent under the policy's limits, by default and at most. `None` if the
     /// policy has neither scoped limits nor a provider.
@@ -211,7 +211,7 @@ impl Accounts {
             &self.terms.records,
             queues.by_id,
             queues.shed,
-            &self.slots,
+            &self.leases,
             &self.providers,
         ]
     }
@@ -225,7 +225,7 @@ impl Accounts {
             &mut self.terms.records,
             queues.by_id,
             queues.shed,
-            &mut self.slots,
+            &mut self.leases,
             &mut self.providers,
         ]
     }

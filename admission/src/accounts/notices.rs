@@ -17,7 +17,7 @@ use crate::encoding::codec::{
 use crate::limits::SWEEP_PER_OPERATION_MAX;
 use crate::planted::Bug;
 use crate::types::time::Time;
-use crate::types::units::{Units, at};
+use crate::types::units::Units;
 use crate::{Notice, NoticeKey, Page, Policy, Rules, ScopedLimit, TenantName, Threshold};
 
 /// What became of the notices of one threshold in an account's present window.
@@ -312,7 +312,7 @@ impl Accounts {
         for stop in &route.stops {
             self.change_marks(now, caller.policy, stop.account, |it| {
                 let (cost, left) = (
-                    at(units, it.tracked.index),
+                    it.tracked.room_for(units),
                     it.balance.after(it.balance.certain()),
                 );
                 // A call that is larger than the whole cap says nothing about an account, unless its credit is low.

@@ -234,12 +234,13 @@ impl Accounts {
             } else {
                 self.slot_credit_ns(now, caller, stop)
             };
+            let handicap = self.handicap(now, waiter, stop);
             let order = self.queues.open(stop, caller.policy);
             if credit_ns > 0 {
                 order.widen_credit(credit_ns);
                 order.forfeit(member, self.rules);
             }
-            let tag = order.next_place(member, self.rules).tag;
+            let tag = order.next_tag(member, handicap, self.rules);
             order.take_place(member, Place { tag, serial }, share, caller.policy);
             places.push(AccountPlace { stop, tag, share });
         }

@@ -3,12 +3,13 @@
 
 use super::wait::Delay;
 use super::{AccountRoute, AccountWait, Accounts, Caller, Debits, Stop, Waiter};
-use crate::estimate::Charge;
+use crate::estimate::{Bounds, Charge};
 use crate::limits::{RISING_ASKS_PER_SECOND, RISING_SLEEP};
 use crate::meters::Start;
 use crate::providers::{Debit, Party, ProviderAccountState, Sent};
 use crate::queue::order::Sums;
 use crate::types::time::Time;
+use crate::types::units::{Share, Units};
 use crate::{LimitName, Micros, ProviderAccount, Response, Rules};
 
 /// The value of `Stop::scope`, which is otherwise an index into the target's scopes, that marks the account as one that
@@ -61,7 +62,8 @@ impl Accounts {
         let Some(account) = self.provider_at(stop) else {
             return Delay::default();
         };
-        let (start, obstacle) = account.earliest(now, caller.policy, charge, ahead);
+        let (start, obstacle) =
+            account.earliest_for(now, caller.policy, (caller.digest, charge), ahead);
         let time = start.since(now);
         Delay {
             time,
@@ -69,6 +71,28 @@ impl Accounts {
             obstacle,
             ..Delay::default()
         }
+    }
+
+    /// The part of a grant's `charge` that its provider counts as reservations; `None` if it has no provider account.
+    pub(crate) fn reserved_at_provider(&self, debits: &Debits, charge: &Units) -> Option<Units> {
+        let mut bounds = Bounds {
+            lower: Units::default(),
+            upper: *charge,
+        };
+        self.providers
+            .of_debit(debits.provider?)?
+            .reserve(&mut bounds);
+        Some(bounds.lower)
+    }
+
+    /// How far behind the front a new place begins in the queue of `stop`: see [`ProviderAccountState::handicap`].
+    pub(super) fn handicap(&self, now: Time, waiter: &Waiter<'_>, stop: Stop) -> Share {
+        let account = self
+            .provider_at(stop)
+            .filter(|_| self.rules.confines_pauses());
+        account.map_or(Share::NONE, |it| {
+            it.handicap(now, waiter.caller.digest, &waiter.charge.units)
+        })
     }
 
     /// The name of the provider's limit or pause that causes this `wait`, for the answer to the deferred call. `None`
@@ -132,6 +156,9 @@ impl Accounts {
         )?;
         if charge.calls == 0 {
             account.await_answer(Party::of(caller.digest, caller.labels), start.at);
+        }
+        if self.rules.confines_pauses() {
+            account.note_start(start.at, caller.digest, &charge.units);
         }
         Some(account.charge(now, caller.policy, (start, charge), is_wanted))
     }

@@ -4,6 +4,9 @@
 //! last heartbeat. A lapse frees only the slots. The grant can still be released, and a late heartbeat takes the slots
 //! again, even above the cap, because the call is evidently running.
 //!
+//! A priced call whose caller has promised heartbeats is *watched* in the same way, with a lease of its own. When that lapses, the
+//! whole grant ends, so that a dead gateway keeps no reservation.
+//!
 //! Heartbeats cannot arrive while a shard has no leader. A leader writes ticks to the log while any slot is held, so a
 //! gap in the log shows that there was none. After a gap, no slot lapses until every live worker has had time to send a
 //! heartbeat.
@@ -15,7 +18,7 @@ use super::{AccountRoute, Accounts, Debits};
 use crate::encoding::codec::{canonical, transient};
 use crate::estimate::Holding;
 use crate::invariant::{Checked, ensure};
-use crate::limits::HEARTBEATS_PER_TTL;
+use crate::limits::{HEARTBEAT_TTL, HEARTBEATS_PER_TTL};
 use crate::planted::Bug;
 use crate::types::time::Time;
 use crate::types::units::{Units, at};
@@ -35,22 +38,28 @@ pub(super) struct Lease {
     until: Option<Time>,
 }
 
-/// Tracks when each running call of a target loses its slots, the units of limits on running calls, unless its worker
-/// sends a heartbeat.
+/// The leases of one target.
 #[derive(Debug, Default)]
-pub(super) struct Slots {
-    /// No call loses its slots for a missing heartbeat before this time. It is set after a gap in the Raft log, during
-    /// which heartbeats could not arrive.
+pub(super) struct AllLeases {
+    pub(super) slots: Leases,
+    pub(super) watches: Leases,
+}
+
+/// Tracks when each lease of one kind lapses unless its worker sends a heartbeat.
+#[derive(Debug, Default)]
+pub(super) struct Leases {
+    /// No lease lapses before this time. It is set after a gap in the Raft log, during which heartbeats could not arrive.
     grace_until: Time,
     schedule: Schedule,
 }
 
-/// The grants that hold slots in limits on running calls, ordered by when they lose them unless a heartbeat comes.
+/// The grants that have a lease, ordered by when it lapses.
 #[derive(Debug, Default)]
 struct Schedule(BTreeSet<(Time, GrantId)>);
 
 canonical!(Lease { grant, ttl, until });
-canonical!(Slots {
+canonical!(AllLeases { slots; V6: watches });
+canonical!(Leases {
     grace_until,
     schedule
 });
@@ -73,15 +82,49 @@ impl Lease {
     }
 }
 
-impl Slots {
+impl Leases {
     pub(super) fn add(&mut self, lease: Option<Lease>) {
         self.schedule.0.extend(lease.and_then(Lease::listing));
+    }
+
+    pub(super) fn remove(&mut self, lease: Option<Lease>) {
+        if let Some(listing) = lease.and_then(Lease::listing) {
+            self.schedule.0.remove(&listing);
+        }
+    }
+
+    /// Keeps a lease for at least one TTL from `now`.
+    fn renew(&mut self, now: Time, lease: &mut Lease) {
+        self.remove(Some(*lease));
+        lease.until = lease.until.max(Some(now.after(lease.ttl)));
+        self.add(Some(*lease));
+    }
+
+    /// The grant whose heartbeat is most overdue; `None` if none is, and during a grace time.
+    fn next_lapse(&self, now: Time) -> Option<GrantId> {
+        let (until, grant) = self.schedule.0.first()?;
+        (now >= self.grace_until.max(*until)).then_some(*grant)
+    }
+
+    /// After a gap of over half the `ttl`, lets no lease lapse for one heartbeat interval. A gap that begins during such a
+    /// grace time starts no new one, so that a shard that keeps failing still frees the leases of dead workers.
+    fn note_gap(&mut self, (from, now): (Time, Time), ttl: Micros) {
+        if now.since(from) > ttl / 2 && from >= self.grace_until {
+            self.grace_until = now.after(ttl / HEARTBEATS_PER_TTL);
+        }
     }
 }
 
 impl Debits {
     pub(crate) fn is_leased_only_to(&self, grant: GrantId) -> bool {
-        self.lease.is_none_or(|lease| lease.grant == grant)
+        self.lease
+            .iter()
+            .chain(&self.watch)
+            .all(|it| it.grant == grant)
+    }
+
+    pub(crate) fn is_watched(&self) -> bool {
+        self.watch.is_some()
     }
 
     pub(crate) fn holds_slots(&self) -> bool {
@@ -90,32 +133,40 @@ impl Debits {
 }
 
 impl Accounts {
-    /// True if any grant of the target holds slots, which are the units of a limit on running calls.
-    pub(crate) fn holds_slots(&self) -> bool {
-        !self.slots.schedule.0.is_empty()
+    /// True if any grant of the target holds slots or is watched, so that time has to pass in the log.
+    pub(crate) fn has_leases(&self) -> bool {
+        !(self.leases.slots.schedule.0.is_empty() && self.leases.watches.schedule.0.is_empty())
+    }
+
+    /// Lets a grant that begins at `start` end when its heartbeats stop.
+    pub(crate) fn watch(&mut self, grant: GrantId, start: Time, debits: &mut Debits) {
+        debits.watch = Some(Lease::shortest(None, grant, start, HEARTBEAT_TTL));
+        self.leases.watches.add(debits.watch);
+    }
+
+    /// A watched grant whose heartbeats have stopped.
+    pub(crate) fn next_silent(&self, now: Time) -> Option<GrantId> {
+        self.leases.watches.next_lapse(now)
     }
 
     /// The grant whose heartbeat is most overdue, and whose slots should therefore be freed. `None` if none is overdue
     /// at `now`, or while workers have a grace time after a gap in the Raft log.
     pub(crate) fn next_lapse(&self, now: Time) -> Option<GrantId> {
-        let (until, grant) = self.slots.schedule.0.first()?;
-        (now >= self.slots.grace_until.max(*until)).then_some(*grant)
+        self.leases.slots.next_lapse(now)
     }
 
-    /// Records that the Raft log had no entry between `from` and `now`, so that no heartbeat could arrive. If that is
-    /// over half the shortest TTL of slots, no slot expires for one heartbeat interval. A gap that begins during such a
-    /// grace time starts no new one, so that a shard that keeps failing still frees the slots of dead workers.
+    /// Records that the Raft log had no entry between `from` and `now`, so that no heartbeat could arrive.
     pub(crate) fn note_gap(&mut self, from: Time, now: Time) {
         let slots = self
             .setup
             .limits
             .iter()
             .filter(|it| it.shape.kind == ScopedKind::Slots);
-        if let Some(ttl) = slots.map(|it| it.shape.per).min()
-            && now.since(from) > ttl / 2
-            && from >= self.slots.grace_until
-        {
-            self.slots.grace_until = now.after(ttl / HEARTBEATS_PER_TTL);
+        if let Some(ttl) = slots.map(|it| it.shape.per).min() {
+            self.leases.slots.note_gap((from, now), ttl);
+        }
+        if !self.leases.watches.schedule.0.is_empty() {
+            self.leases.watches.note_gap((from, now), HEARTBEAT_TTL);
         }
     }
 
@@ -125,14 +176,17 @@ impl Accounts {
         if let Some(lease) = &mut debits.lease
             && let Some(until) = lease.until.take()
         {
-            self.slots.schedule.0.remove(&(until, lease.grant));
+            self.leases.slots.schedule.0.remove(&(until, lease.grant));
             self.change_slots(now, &debits.list, u64::saturating_sub);
         }
     }
 
     /// Lets the grant with these `debits` keep its slots in limits on running calls for at least one TTL from `now`. If
-    /// they have expired, it takes them again, even above the cap. Does nothing for a grant that never took slots.
+    /// they have expired, it takes them again, even above the cap. A watched grant is kept likewise.
     pub(crate) fn heartbeat(&mut self, now: Time, debits: &mut Debits) {
+        if let Some(watch) = &mut debits.watch {
+            self.leases.watches.renew(now, watch);
+        }
         let Some(lease) = debits
             .lease
             .as_mut()
@@ -140,12 +194,10 @@ impl Accounts {
         else {
             return;
         };
-        match lease.listing() {
-            Some(old) => drop(self.slots.schedule.0.remove(&old)),
-            None => self.change_slots(now, &debits.list, u64::saturating_add),
+        if lease.until.is_none() {
+            self.change_slots(now, &debits.list, u64::saturating_add);
         }
-        lease.until = lease.until.max(Some(now.after(lease.ttl)));
-        self.slots.add(debits.lease);
+        self.leases.slots.renew(now, lease);
     }
 
     fn change_slots(&mut self, now: Time, list: &[Debit], change: fn(u64, u64) -> u64) {
@@ -217,7 +269,7 @@ impl Accounts {
             }
         }
         if debits.holds_slots() {
-            self.slots.add(debits.lease);
+            self.leases.slots.add(debits.lease);
             self.change_slots(now, &new, u64::saturating_add);
         }
         debits.list.append(&mut new);
@@ -226,7 +278,8 @@ impl Accounts {
     /// For a grant that was read from a snapshot, schedules again the time at which it loses its slots, if it holds
     /// any.
     pub(crate) fn restore_grant(&mut self, debits: &Debits) {
-        self.slots.add(debits.lease);
+        self.leases.slots.add(debits.lease);
+        self.leases.watches.add(debits.watch);
     }
 
     /// Checks that the accounts count exactly the slots (units of limits on running calls) that the live grants still
@@ -238,7 +291,13 @@ impl Accounts {
                 .is_some_and(|it| it.shape.kind == ScopedKind::Slots)
         };
         let (mut expected, mut leases) = (BTreeMap::<_, u64>::new(), 0usize);
-        for debits in debits.filter(|debits| debits.holds_slots()) {
+        let debits = Vec::from_iter(debits);
+        let watched = debits.iter().filter_map(|it| it.watch?.listing());
+        ensure(
+            BTreeSet::from_iter(watched) == self.leases.watches.schedule.0,
+            "watched grants end in time",
+        )?;
+        for debits in debits.into_iter().filter(|debits| debits.holds_slots()) {
             leases = leases.saturating_add(1);
             for debit in debits
                 .list
@@ -250,7 +309,7 @@ impl Accounts {
             }
         }
         ensure(
-            leases == self.slots.schedule.0.len(),
+            leases == self.leases.slots.schedule.0.len(),
             "slots that are held lapse in time",
         )?;
         let held = self

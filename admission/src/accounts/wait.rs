@@ -161,7 +161,7 @@ impl Accounts {
         let spent = limits.filter_map(|(key, (position, tracked, limit))| {
             let terms = self.terms((tracked, limit), caller);
             let balance = tracked.balance(now, terms, self.table.get(key));
-            let (cost, left) = (at(units, tracked.index), balance.after(balance.certain()));
+            let (cost, left) = (tracked.room_for(units), balance.after(balance.certain()));
             let room_in = balance.resets_at().map_or(CREDIT_WAIT, |at| at.since(now));
             let is_spent = cost > 0 && left.saturating_sub_unsigned(cost) < 0;
             is_spent.then_some((!limit.is_credit(), position, room_in))
@@ -328,7 +328,11 @@ impl Accounts {
         let terms = self.terms((tracked, limit), caller);
         // Clamp the cost of a waiting call that exceeds a lowered cap. The call has to reach the front of the queue,
         // where its caller is woken and gets the rejection.
-        let cost = at(&charge.units, tracked.index).min(tracked.largest_fitting(terms, account));
+        let cost = match charge.calls {
+            0 | 1 => tracked.room_for(&charge.units),
+            2.. => at(&charge.units, tracked.index),
+        };
+        let cost = cost.min(tracked.largest_fitting(terms, account));
         if cost == 0 {
             return open;
         }
@@ -338,7 +342,14 @@ impl Accounts {
             calls_ahead: ahead.count,
         };
         let account = account.filter(|_| tracked.is_shared || !Bug::AccountIgnored.is_planted());
-        let earliest = tracked.balance(now, terms, account).earliest(need);
+        let balance = tracked.balance(now, terms, account);
+        if Bug::OverdraftUnbounded.is_planted()
+            && limit.overdraft
+            && balance.after(balance.certain()) > 0
+        {
+            return open;
+        }
+        let earliest = balance.earliest(need);
         earliest.max(open).max(terms.spent_until)
     }
 
@@ -378,7 +389,7 @@ impl Accounts {
             let balance = tracked.balance(now, self.terms((tracked, limit), caller), account);
             let gauge = balance.gauge;
             let left = gauge.raised_cap().saturating_sub(balance.used());
-            (at(&charge.units, tracked.index) > left)
+            (tracked.room_for(&charge.units) > left)
                 .then(|| gauge.end.unwrap_or(now.after(gauge.per)))
         });
         resets

@@ -21,8 +21,11 @@ pub struct Expected {
     pub estimate: u64,
     /// True if the call's upper bound is above its lower one.
     pub is_open: bool,
-    /// True if the estimate rests on the use of earlier calls, and is no mere guess.
+    /// True if an answer that is cut off is billed at least the estimate. Only rules before version 6 set this, once the
+    /// estimate rests on the use of earlier calls.
     pub is_learned: bool,
+    /// The call's upper bound; 0 if it is unknown, as before version 6.
+    pub upper: u64,
 }
 
 canonical_newtype!(Forecast);
@@ -31,7 +34,7 @@ canonical!(Expected {
     lower,
     estimate,
     is_open,
-    is_learned
+    is_learned; V6: upper
 });
 
 /// What is known of how one call ended.
@@ -109,6 +112,7 @@ impl Forecast {
                 estimate: lower.saturating_add(above).min(upper),
                 is_open: upper > lower,
                 is_learned: mean.is_some_and(|it| it.is_learned),
+                upper,
             }
         });
         Forecast(each.collect())

@@ -4,6 +4,7 @@
 //! provider would answer 429. A customer's quota must not, or the customer would pay for nothing.
 
 use super::{Charge, Counted};
+use crate::limits::PACED_PERIOD_MAX;
 use crate::types::units::{DimensionSet, Units, at};
 use crate::{EnforcedBy, Limit, Micros, ProviderCounts, ScopedKind, ScopedLimit};
 
@@ -39,10 +40,20 @@ impl Counting {
         }
     }
 
+    /// True for a tenant's own limit over a period that is short enough to be paced.
+    fn is_own_rate(self) -> bool {
+        self.is_of_tenant && self.per.is_some_and(|per| per <= PACED_PERIOD_MAX)
+    }
+
+    /// True if a rate would still count a call of this age.
+    pub(crate) fn counts_after(self, age: Micros) -> bool {
+        self.per.is_none_or(|per| age < per)
+    }
+
     /// True if the limit follows what becomes known of a call this long after its start, once its grant has ended. After its
     /// period, a rate would hold or speed up the calls of today for one that it no longer counts.
     pub(crate) fn follows_after(self, age: Micros) -> bool {
-        self.is_own && self.per.is_none_or(|per| age < per)
+        self.is_own && self.counts_after(age)
     }
 }
 
@@ -116,6 +127,8 @@ pub(crate) struct Recount<'a> {
     pub(crate) own: Option<&'a Units>,
     /// The same with what shared limits do not take; `None` if they take all.
     pub(crate) of_tenant: Option<&'a Units>,
+    /// The least that a tenant's own rates count, whatever it is billed for.
+    pub(crate) in_own_rates: Option<&'a Units>,
     /// True if a correction may replace `own`. It then counts as an exact cost, which is all that an open booking records.
     pub(crate) is_open: bool,
     /// False if shared limits that count reservations are to count only the use.
@@ -129,7 +142,11 @@ impl Recount<'_> {
         let own = of_tenant.or(self.own).filter(|_| counting.is_own);
         let old = self.charge.at(counting.index);
         let reserves = counting.reserves && (self.keeps_reservations || counting.is_of_tenant);
-        let least = if reserves { old.paced } else { 0 };
+        let kept = self.in_own_rates.filter(|_| counting.is_own_rate());
+        let least = match reserves {
+            true => old.paced,
+            false => kept.map_or(0, |it| at(it, counting.index)),
+        };
         let used = at(own.or(self.of_provider)?, counting.index).max(least);
         let new = if own.is_some() && self.is_open {
             Counted::exact(used)

@@ -2,6 +2,7 @@
 
 use super::Target;
 use crate::calls::AdmissionKey;
+use crate::ledger::Keying;
 use crate::queue::TenantQueue;
 use crate::queue::ticket::Presence;
 use crate::types::time::Time;
@@ -165,7 +166,7 @@ impl Target {
         if gains(Rules::gives_all_targets_the_secret) {
             let secret = self.accounts.adopt_secret(secret);
             self.ledger.rekey(secret);
-            self.adjustments.rekey(secret);
+            self.adjustments.rekey(Keying { secret, rules });
         }
     }
 

@@ -343,6 +343,12 @@ impl Target {
             withheld: self.withheld(uses.of_tenant, uses.own),
             reserved: Amounts::default(),
             debits,
+            of_provider: match call.end.open_cause() {
+                Some(EstimateCause::Running) if self.rules.forgets_unsent_reports() => {
+                    self.dimensions.amounts(uses.of_provider)
+                }
+                _ => Amounts::default(),
+            },
         };
         self.add_booking(now, attempt, booking);
     }

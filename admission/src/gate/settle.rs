@@ -11,7 +11,7 @@ use crate::queue::ticket::{Presence, Ticket};
 use crate::queue::{Ending, Event, Member};
 use crate::types::owner::Owner;
 use crate::types::time::Time;
-use crate::types::units::{Known, Units, is_zero};
+use crate::types::units::{Known, Units, at, is_zero};
 use crate::{
     Amounts, Billing, Booked, CallOutcome, CancelOutcome, EnforcedBy, EstimateCause, ExtendOutcome,
     GrantId, KnownEnd, Micros, Refusal, ReleaseOutcome, Released, Response, ScopedLimit,
@@ -28,6 +28,8 @@ pub(crate) struct CallEnd<'a> {
     pub(crate) sent_late: Option<Micros>,
     pub(crate) response: Option<&'a Response>,
     pub(crate) billing: Billing,
+    /// True if the ledger has counted the call already, by a report that has been reversed.
+    pub(crate) is_counted: bool,
 }
 
 impl<'a> CallEnd<'a> {
@@ -72,6 +74,14 @@ struct OwnUse {
     is_open: bool,
 }
 
+/// What a provider keeps of a call's charge, whatever the call has used.
+#[derive(Clone, Copy)]
+pub(super) struct Kept {
+    pub(super) units: Units,
+    /// True if the request has failed by its own fault. Its tenant's rates then keep these units too, and not only its turns.
+    pub(super) is_by_request: bool,
+}
+
 impl Target {
     /// When a grant that is given or extended now ends, unless it is released.
     pub(super) fn grant_expiry(&self, now: Time) -> Time {
@@ -100,6 +110,10 @@ impl Target {
         }
         self.bookings.forget_replaced(id, &grant);
         let reversal = self.reverse_unheard(now, (&grant, owner), &end);
+        let end = CallEnd {
+            is_counted: reversal.is_some() && self.rules.forgets_unsent_reports(),
+            ..end
+        };
         let price = self.end_grant(now, id, &mut grant, end, journal.as_deref_mut());
         if let (Some(reversal), Some(Some(settlement))) = (reversal, journal) {
             settlement.include(reversal);
@@ -117,6 +131,7 @@ impl Target {
         journal: Journal<'_>,
     ) -> Option<Booked> {
         let ceiling = self.ceiling_of(now, grant, &end);
+        let kept = self.kept_by_provider(grant, &end);
         let believed = ceiling.map(|it| self.believed(grant, &end, it));
         self.follow_response(
             now,
@@ -156,7 +171,13 @@ impl Target {
             of_tenant,
             is_open: cause.is_some(),
         });
-        self.settle(now, grant, (&used, own.as_ref()), end.sent_late, journal);
+        self.settle(
+            now,
+            grant,
+            (&used, own.as_ref(), kept),
+            end.sent_late,
+            journal,
+        );
         if let Some((cause, own)) = cause.zip(own) {
             self.keep_open(
                 now,
@@ -261,7 +282,7 @@ impl Target {
         &mut self,
         now: Time,
         grant: &mut Grant,
-        (used, own): (&Units, Option<&OwnUse>),
+        (used, own, kept): (&Units, Option<&OwnUse>, Option<Kept>),
         sent_late: Option<Micros>,
         journal: Journal<'_>,
     ) {
@@ -277,11 +298,18 @@ impl Target {
             of_provider: Some(used),
             own: own.map(|it| &it.shared),
             of_tenant: own.map(|it| &it.of_tenant),
+            in_own_rates: kept
+                .as_ref()
+                .filter(|it| it.is_by_request)
+                .map(|it| &it.units),
             is_open: corrected_later.is_some(),
             keeps_reservations: own.is_none_or(|it| it.keeps_reservations),
         };
         if let Some(debits) = &mut debits {
-            self.end_accounts(now, grant, debits, Some(used), Ending::Over);
+            let in_turns = kept.map_or(*used, |it| {
+                std::array::from_fn(|index| at(used, index).max(at(&it.units, index)))
+            });
+            self.end_accounts(now, grant, debits, Some(&in_turns), Ending::Over);
             self.as_caller(grant.queue, debits, |accounts, caller, debits| {
                 let sent = (grant.start, sent_late);
                 accounts.recount(now, (caller, debits), sent, |it| recount.change(it));

@@ -1,6 +1,7 @@
 //! Expires use, late callers, grants and remembered ids, and keeps their number bounded.
 
 use super::Target;
+use crate::GrantId;
 use crate::collections::by_tenant::Capacity;
 use crate::grants::{Expiry, Grant};
 use crate::invariant::Certain;
@@ -34,17 +35,23 @@ impl Target {
     /// grant stays until it leaves the log.
     fn expire_next_grant(&mut self, now: Time) -> bool {
         let next = self.grants.next_expiry(now);
-        if let Expiry::Of(id) = next
-            && let Some(mut grant) = self
-                .grants
-                .expire(now, id)
-                .certain("only live grants expire")
+        if let Expiry::Of(id) = next {
+            self.expire_grant(now, id);
+        }
+        !matches!(next, Expiry::None)
+    }
+
+    /// Ends a live grant that was never released.
+    pub(super) fn expire_grant(&mut self, now: Time, id: GrantId) {
+        if let Some(mut grant) = self
+            .grants
+            .expire(now, id)
+            .certain("only live grants expire")
         {
             self.abandon(now, id, &mut grant);
             self.fair_queue
                 .end_grant(now, grant.queue, Share::NONE, Ending::Over);
         }
-        !matches!(next, Expiry::None)
     }
 
     /// Forgets up to `most` ended grants with their calls, and returns their number.
@@ -175,6 +182,7 @@ mod tests {
             calls: 0,
             scoped: None,
             needs_answer: true,
+            asker: Default::default(),
         };
         let id = GrantId {
             index: 1,

@@ -8,12 +8,12 @@ use crate::invariant::{Checked, ensure};
 use crate::limits::{ADJUSTMENT_MEMORY, ADJUSTMENTS_MAX};
 use crate::planted::Bug;
 use crate::types::time::Time;
-use crate::{AdjustTenant, AdjustmentId, Page, TenantName, TenantRefusal, TenantTable, Transfer};
+use crate::{AdjustTenant, Page, Rules, TenantName, TenantRefusal, TenantTable, Transfer};
 
 /// The adjustments that one target remembers.
 #[derive(Debug, Default)]
 pub(crate) struct Adjustments {
-    /// By the keyed digest of the id.
+    /// By the keyed digest of the tenant and the id.
     applied: DigestMap<Applied>,
     /// Not stored.
     holdings: Holdings,
@@ -65,8 +65,21 @@ impl Record for Applied {
     }
 }
 
-fn key_of(secret: u128, id: &AdjustmentId) -> u128 {
-    keyed(secret, b'j', [id.as_str().as_bytes()])
+/// How the key of an adjustment is made.
+#[derive(Clone, Copy)]
+pub(crate) struct Keying {
+    pub(crate) secret: u128,
+    pub(crate) rules: Rules,
+}
+
+impl Keying {
+    fn key_of(self, AdjustTenant { tenant, id, .. }: &AdjustTenant) -> u128 {
+        let (tenant, id) = (tenant.as_str().as_bytes(), id.as_str().as_bytes());
+        match self.rules.keeps_adjustment_ids_apart() {
+            true => keyed(self.secret, b'J', [tenant, id]),
+            false => keyed(self.secret, b'j', [id]),
+        }
+    }
 }
 
 impl AdjustTenant {
@@ -85,9 +98,9 @@ impl Adjustments {
     ///
     /// # Errors
     /// Its id stands for another, or it cannot be remembered. None is forgotten early, since it could then be applied twice.
-    pub(crate) fn is_new(&self, secret: u128, new: &AdjustTenant) -> Result<bool, TenantRefusal> {
+    pub(crate) fn is_new(&self, keying: Keying, new: &AdjustTenant) -> Result<bool, TenantRefusal> {
         let held = |_| self.holdings.count(&new.tenant);
-        match self.applied.get(key_of(secret, &new.id)) {
+        match self.applied.get(keying.key_of(new)) {
             Some(known) if known.adjustment.repeats(new) => {
                 Ok(Bug::AdjustmentRepeated.is_planted())
             }
@@ -97,8 +110,8 @@ impl Adjustments {
         }
     }
 
-    pub(crate) fn remember(&mut self, now: Time, secret: u128, adjustment: &AdjustTenant) {
-        let key = key_of(secret, &adjustment.id);
+    pub(crate) fn remember(&mut self, now: Time, keying: Keying, adjustment: &AdjustTenant) {
+        let key = keying.key_of(adjustment);
         self.applied.get_or_insert_with(key, || {
             self.holdings.insert(&adjustment.tenant, (now, key));
             Applied {
@@ -109,15 +122,15 @@ impl Adjustments {
         });
     }
 
-    /// Moves each adjustment that was remembered under another secret to its key under this `secret`.
-    pub(crate) fn rekey(&mut self, secret: u128) {
+    /// Moves each adjustment that was remembered under another key to the one that it has now.
+    pub(crate) fn rekey(&mut self, keying: Keying) {
         let all = self.applied.sorted();
-        let misplaced = all.filter(|(key, it)| *key != key_of(secret, &it.adjustment.id));
+        let misplaced = all.filter(|(key, it)| *key != keying.key_of(&it.adjustment));
         let misplaced = misplaced.map(|(key, it)| (key, it.at, it.adjustment.clone()));
         for (key, at, adjustment) in Vec::from_iter(misplaced) {
             self.holdings.remove(&adjustment.tenant, (at, key));
             self.applied.remove(key);
-            self.remember(at, secret, &adjustment);
+            self.remember(at, keying, &adjustment);
         }
     }
 
@@ -159,11 +172,11 @@ impl Adjustments {
         }
     }
 
-    pub(crate) fn check(&self, secrets: &[u128]) -> Checked {
+    pub(crate) fn check(&self, secrets: &[u128], rules: Rules) -> Checked {
         let is_sound = |key, it: &Applied| {
             secrets
                 .iter()
-                .any(|secret| key == key_of(*secret, &it.adjustment.id))
+                .any(|&secret| key == Keying { secret, rules }.key_of(&it.adjustment))
         };
         ensure(
             self.applied.all(is_sound) && self.holdings.total() == self.len(),

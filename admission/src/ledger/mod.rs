@@ -38,7 +38,7 @@ use crate::{
 use row::{Names, OVERFLOW, Row};
 use std::collections::BTreeSet;
 
-pub(crate) use adjustments::{Adjustments, Fields as AdjustmentFields};
+pub(crate) use adjustments::{Adjustments, Fields as AdjustmentFields, Keying};
 pub(crate) use bill::Bill;
 pub(crate) use open::{BookingKey, Fields as BookingFields, OpenBooking, OpenBookings};
 pub(crate) use row::Detail;

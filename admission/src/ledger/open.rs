@@ -73,6 +73,8 @@ pub(crate) struct OpenBooking {
     /// The least that those of them count which count reservations; empty if the policy has no such limit.
     pub(crate) reserved: Amounts,
     pub(crate) debits: Debits,
+    /// What the provider's limits count for a call that was reported as running; else empty.
+    pub(crate) of_provider: Amounts,
 }
 
 impl OpenBooking {
@@ -137,7 +139,7 @@ canonical!(OpenBooking {
     counted,
     withheld,
     reserved,
-    debits
+    debits; V6: of_provider
 });
 
 impl Record for Open {

@@ -41,6 +41,25 @@ impl SharedMeter {
         self.meters.earliest(now, now, &demand).start
     }
 
+    /// Like [`SharedMeter::earliest`] for a sliding limit, without its pacer.
+    pub(crate) fn room_at(
+        &self,
+        now: Time,
+        policy: &Policy,
+        charge: &Charge,
+        ahead: &Units,
+    ) -> Time {
+        let demand = Demand {
+            charge,
+            ahead,
+            room: Units::default(),
+            sigmas_milli: policy.estimate_sigmas_milli,
+            unpaced: true,
+            spacing: Spacing::Refill,
+        };
+        self.meters.earliest(now, now, &demand).start
+    }
+
     /// Charges a granted start. `busy` is the horizon if other calls wait.
     #[inline]
     pub(crate) fn charge(

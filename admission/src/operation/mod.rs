@@ -42,7 +42,7 @@ pub use tenant::{
     UpdateTenant, WalkTenant,
 };
 pub use worker::{
-    Admit, AdmitOutcome, Admitted, AskName, CallOutcome, CancelOutcome, Deferred, Extend,
+    Admit, AdmitOutcome, Admitted, AskName, Asker, CallOutcome, CancelOutcome, Deferred, Extend,
     ExtendOutcome, Extent, GrantId, Rejected, Release, ReleaseOutcome, Released, Report,
     ReportOutcome, WorkerOperation, WorkerOutcome,
 };

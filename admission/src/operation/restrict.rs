@@ -57,6 +57,7 @@ impl WorkerOperation {
                 keep_if(windows, &mut admit.answer_within);
                 keep_if(labels, &mut admit.labels);
                 keep_if(rules.prepays(), &mut admit.calls);
+                keep_if(rules.knows_askers(), &mut admit.asker);
             }
             WorkerOperation::Release(release) => {
                 keep_if(windows, &mut release.sent_late);

@@ -108,6 +108,19 @@ pub struct Admit {
     /// [`ROUTED_LABELS_MAX`](crate::limits::ROUTED_LABELS_MAX) others, and gets no prepaid grant. Refused before
     /// [`Rules::V5`](crate::Rules::V5).
     pub routing: Option<Box<Routing>>,
+    /// What is known of the caller. Ignored before [`Rules::V6`](crate::Rules::V6).
+    pub asker: Asker,
+}
+
+/// What the rules have to know of the caller of an ask.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Asker {
+    /// True if it sends an [`Extend`] at least three times in each [`HEARTBEAT_TTL`](crate::limits::HEARTBEAT_TTL) while its call
+    /// runs. When those stop, a call with a price is booked at its estimate, and its reservation is freed.
+    pub sends_heartbeats: bool,
+    /// See [`Billing::is_confined`]. Beside other tenants, one ask then gets at most half of a shared limit, unless its tenant
+    /// has a limit of its own in that dimension.
+    pub is_confined: bool,
 }
 
 impl Admit {

@@ -2,7 +2,7 @@
 
 use super::scoped::refuse_if;
 use crate::limits::NOTIFY_AT_MAX;
-use crate::{CalendarUnit, EnforcedBy, LabelName, ScopedKind, ScopedLimit, Threshold};
+use crate::{CalendarUnit, EnforcedBy, Estimate, LabelName, ScopedKind, ScopedLimit, Threshold};
 
 const PAYMENT_REQUIRED: u32 = 402;
 /// The HTTP statuses of a rejection. The second is "Too Many Requests".
@@ -110,4 +110,17 @@ pub(super) fn check_low_balance(limit: &ScopedLimit) -> Option<String> {
         limit.notify_below.is_some() && !limit.is_credit(),
         "needs per = \"never\"; for other fixed windows use notify_at",
     )
+}
+
+pub(super) fn check_overdraft(limit: &ScopedLimit) -> Option<String> {
+    let is_ours = limit.kind == ScopedKind::Fixed && limit.enforced_by == EnforcedBy::Us;
+    let reserves_less = limit.reserve_max.is_some() || limit.estimate == Some(Estimate::Learned);
+    refuse_if(
+        limit.overdraft && !is_ours,
+        "needs kind = \"fixed\", and each or enforced_by = \"us\"",
+    )
+    .or(refuse_if(
+        limit.overdraft && reserves_less,
+        "reserves each call's whole upper bound; remove reserve_max and estimate",
+    ))
 }

@@ -9,7 +9,7 @@ use crate::limits::{
     PRICED_VALUES_V4_MAX, UNITS_MAX,
 };
 use crate::planted::Bug;
-use crate::types::pattern::{best_match, shared_start};
+use crate::types::pattern::{best_match, shared_start, undated};
 use crate::{DimensionName, LabelName, LabelValue, Labels, Policy, Prices, Rules, Upstream};
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -46,6 +46,8 @@ pub struct PriceRow {
 pub struct PriceEntry<'a> {
     /// The entry's name in the policy.
     pub name: &'a LabelValue,
+    /// The name or pattern that has matched, which differs if it is an alias.
+    pub matched: &'a LabelValue,
     /// The price of each dimension.
     pub plain: &'a UnitPrices,
     /// What else the entry says, if anything.
@@ -56,6 +58,11 @@ impl PriceEntry<'_> {
     /// True for the entry `*`, which stands for all values without one of their own.
     pub fn is_default(&self) -> bool {
         self.name.as_str() == LabelValue::OTHERS
+    }
+
+    /// True if only `*` has matched, be it an alias.
+    fn is_by_default(&self) -> bool {
+        self.matched.as_str() == LabelValue::OTHERS
     }
 
     /// True if all its prices are 0.
@@ -105,23 +112,10 @@ macro_rules! priced {
 
 priced!(Policy, Upstream);
 
-/// An entry, and the name by which a value has found it: the entry's own, or an alias.
-#[derive(Clone, Copy)]
-struct Found<'a> {
-    by: &'a LabelValue,
-    entry: PriceEntry<'a>,
-}
-
-impl Found<'_> {
-    fn is_by_default(&self) -> bool {
-        self.by.as_str() == LabelValue::OTHERS
-    }
-}
-
 impl<'a> PriceTable<'a> {
     /// See [`Policy::price_entry`].
     #[inline]
-    fn find(self, value: Option<&str>) -> Option<Found<'a>> {
+    fn find(self, value: Option<&str>) -> Option<PriceEntry<'a>> {
         let (by_value, aliases) = (self.prices.values().next()?, self.aliases);
         let find = |name: &str| {
             let aliased = || {
@@ -134,12 +128,21 @@ impl<'a> PriceTable<'a> {
         let value = value.unwrap_or_default();
         let shared = || longest_shared(by_value, value).max(longest_shared(aliases, value));
         let (by, (name, plain)) = best_match(value, shared, find)?;
-        let entry = PriceEntry {
+        Some(PriceEntry {
             name,
+            matched: by,
             plain,
             details: self.details.get(name),
-        };
-        Some(Found { by, entry })
+        })
+    }
+
+    /// True if the name that has matched an `entry` has other plain prices with some date.
+    pub(super) fn has_other_snapshot(self, entry: &PriceEntry<'_>) -> bool {
+        let (name, dated) = (entry.matched.as_str(), format!("{}-2", entry.matched));
+        let from = (Bound::Included(dated.as_str()), Bound::Unbounded);
+        let after = self.prices.values().flat_map(|it| it.range::<str, _>(from));
+        let mut alike = after.take_while(|(it, _)| it.as_str().starts_with(&dated));
+        alike.any(|(it, plain)| undated(it.as_str()) == Some(name) && plain != entry.plain)
     }
 
     /// The plain prices of the entry with exactly this name.
@@ -171,7 +174,7 @@ impl Policy {
     /// The target's entry for this value of the priced label: that of its name, or else of its name without a date, or else of
     /// the longest pattern that matches. Aliases are followed. A call without the label gets the entry `*`.
     pub fn price_entry(&self, value: Option<&str>) -> Option<PriceEntry<'_>> {
-        self.price_table().find(value).map(|it| it.entry)
+        self.price_table().find(value)
     }
 
     /// The same for a call to an `upstream`, whose own entries come before all of the target's. Unless the upstream has an
@@ -186,14 +189,28 @@ impl Policy {
         let at_upstream = |value: Option<&str>| upstream?.price_table().find(value);
         let own = at_upstream(value);
         if let Some(own) = own.filter(|it| !it.is_by_default()) {
-            return Some(own.entry);
+            return Some(own);
         }
         let of_target = self.price_table().find(value);
         // If both have a `*`, the upstream's comes first, even if the target's is an alias.
         let alias =
-            of_target.filter(|it| it.by != it.entry.name && !(it.is_by_default() && own.is_some()));
-        let aliased = alias.and_then(|it| at_upstream(Some(it.entry.name.as_str())));
-        aliased.or(own).or(of_target).map(|it| it.entry)
+            of_target.filter(|it| it.matched != it.name && !(it.is_by_default() && own.is_some()));
+        let aliased = alias.and_then(|it| at_upstream(Some(it.name.as_str())));
+        aliased.or(own).or(of_target)
+    }
+
+    /// True if the prices that `value` gets by this `entry` may be those of another model. So they are by a pattern that stands
+    /// for more than the value, and by its name without a date if another date has other prices. A target's only entry holds for all.
+    pub fn is_price_doubtful(&self, entry: &PriceEntry<'_>, value: &str) -> bool {
+        let Some(prefix) = entry.matched.pattern_prefix() else {
+            return entry.matched.as_str() != value && self.price_table().has_other_snapshot(entry);
+        };
+        let entries = self.price_tables().flat_map(|it| it.prices.values());
+        let is_only = prefix.is_empty() && entries.map(BTreeMap::len).sum::<usize>() == 1;
+        let name = undated(value)
+            .or(value.strip_suffix("-latest"))
+            .unwrap_or(value);
+        !is_only && (name.is_empty() || name != prefix.trim_end_matches('-'))
     }
 
     /// True for a call that says that it generates nothing, such as an upload or a poll, unless requests have a price. It has

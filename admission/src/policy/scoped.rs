@@ -209,6 +209,14 @@ keys! {
             default: None => "no notice",
             also: credit::check_low_balance,
         }
+        /// For a fixed window: each call reserves its whole upper bound, and starts if anything is left beside the reservations of
+        /// the running calls. So the limit can be used up completely, and is overdrawn by one call at most.
+        overdraft: bool {
+            since: V6,
+            range: Flag,
+            default: false,
+            also: credit::check_overdraft,
+        }
     }
 }
 

@@ -4,12 +4,13 @@
 use super::backoff::Backoff;
 use super::hold::Hold;
 use super::limit::{Context, Followed, Interval, Origin, SECOND, start_cap, usual_start_cap};
+use super::pause::Pause;
 use super::reporters::Reporters;
 use super::setup::{Name, Setup};
 use super::upstreams::Breaker;
 use super::{AccountKey, Debit, scaled};
 use crate::encoding::codec::canonical;
-use crate::estimate::{Bounds, Charge};
+use crate::estimate::{Bounds, Charge, Counted};
 use crate::invariant::{Checked, ensure};
 use crate::limits::{
     PROBE_EVERY, PROVIDER_ACCOUNT_IDLE, PROVIDER_ACCOUNT_LIMITS_MAX, PROVIDER_ACCOUNT_MEMORY,
@@ -56,6 +57,8 @@ pub(crate) struct ProviderAccountState {
     pub(super) sole_user: Option<u128>,
     /// The circuit breaker, which counts nothing unless the account is an upstream's.
     pub(super) breaker: Breaker,
+    /// The pause after the last large call, which may be over.
+    pub(super) pause: Option<Pause>,
 }
 
 canonical!(ProviderAccountState {
@@ -72,7 +75,7 @@ canonical!(ProviderAccountState {
     is_proven,
     paid_at,
     wanted_at,
-    advanced_at; V5: sole_user, breaker
+    advanced_at; V5: sole_user, breaker; V6: pause
 });
 
 /// What delays a call longest in a provider account.
@@ -286,6 +289,24 @@ impl ProviderAccountState {
         self.last_used = now;
     }
 
+    /// Reverses [`ProviderAccountState::charge_ungated`].
+    pub(crate) fn refund_ungated(&mut self, now: Time, at_time: Time, units: &Units) {
+        let start = Start {
+            at: at_time,
+            within: None,
+        };
+        for limit in self
+            .limits
+            .iter_mut()
+            .filter(|it| now.since(at_time) < it.known.per)
+        {
+            let (per, units) = (limit.known.per, at(units, limit.index));
+            let refund = |_: &_, _| Some((Counted::exact(units), Counted::NONE));
+            limit.meter.meters.revise(now, (start, None), refund);
+            limit.history.replace(now, per, at_time, units, 0);
+        }
+    }
+
     /// Records that a call waits for the account, and which limit would delay a call with this charge longest. Only
     /// such a limit has its cap raised by trial. Calls ahead in the queue are left out, because they may be waiting for
     /// something else, and would make a cap rise that no call tests.
@@ -360,6 +381,7 @@ impl ProviderAccountState {
             advanced_at: now,
             sole_user: None,
             breaker: Breaker::default(),
+            pause: None,
         };
         account.follow_policy(now, setup, rules);
         account

@@ -18,6 +18,7 @@
 //! | `search.rs` | the cap where it reports none or a wrong one: slow start, and a cut after a 429 |
 //! | `backoff.rs` | the pace while it is overloaded |
 //! | `hold.rs` | the pause after a Retry-After, a spent quota or a billing error |
+//! | `pause.rs` | the pause after a large call, which other tenants' small calls pass |
 //! | `upstreams/` | whether an upstream is down, and how large and how full it is |
 //!
 //! There are no timers. Instead, the sweep before each operation [advances](Providers::advance) whatever depends on
@@ -29,6 +30,7 @@ mod history;
 mod hold;
 mod lengthening;
 mod limit;
+mod pause;
 mod prepaid;
 mod reading;
 mod reported;
@@ -241,6 +243,12 @@ impl Providers {
     pub(crate) fn debited(&mut self, debit: Debit) -> Option<&mut ProviderAccountState> {
         self.following.0.as_ref()?;
         self.accounts.iter_mut().find(|it| it.id == debit.account)
+    }
+
+    /// Like [`Providers::debited`], for reading.
+    pub(crate) fn of_debit(&self, debit: Debit) -> Option<&ProviderAccountState> {
+        self.following.0.as_ref()?;
+        self.accounts.iter().find(|it| it.id == debit.account)
     }
 
     /// Applies what depends on time to all accounts, at most once in [`PROVIDER_ADVANCE_EVERY`], and removes idle ones.

@@ -63,7 +63,7 @@ use crate::invariant::Certain;
 use crate::limits::{UNDERSERVED_MEMORY, UNDERSERVED_NS};
 use crate::queue::ticket::Place;
 use crate::types::time::Time;
-use crate::types::units::Units;
+use crate::types::units::{Share, Units};
 use crate::{PriorityName, PriorityUse, Rules, TenantCalls, TenantName};
 use priority::PriorityQueue;
 use returns::Returns;
@@ -169,6 +169,11 @@ impl FairQueue {
     /// Number of tenants with state, counted per priority.
     pub(crate) fn tenant_count(&self) -> usize {
         self.tenants.len()
+    }
+
+    /// True if any other tenant has state.
+    pub(crate) fn has_other_than(&self, tenant: &TenantName) -> bool {
+        self.by_tenant.count(tenant, self.tenants.len()) < self.tenants.len()
     }
 
     /// The number of a tenant's tickets in all its queues, but at most `most`.
@@ -281,6 +286,21 @@ impl FairQueue {
             tag: self.priority(member.rank).map_or(finish, tag),
             serial: self.next_serial,
         }
+    }
+
+    /// The tag of the [next place](FairQueue::next_place), but at least a `handicap` behind that of a tenant that has been idle.
+    pub(crate) fn next_tag(&self, member: Member<'_>, handicap: Share, rules: Rules) -> Tag {
+        let next = self.next_place(member, rules).tag;
+        let Some(priority) = self
+            .priority(member.rank)
+            .filter(|_| handicap != Share::NONE)
+        else {
+            return next;
+        };
+        let usual = Weight { own: 1, unit: 1 };
+        let weight =
+            (self.tenants.get(member.queue)).map_or(usual, |it| it.weight_among(self.usual_weight));
+        next.max(priority.idle_tag(Tag::NEVER).after(handicap, weight))
     }
 
     pub(crate) fn view(&self) -> Vec<PriorityUse> {

@@ -127,6 +127,7 @@ impl Dispatch<'_> {
             sent_late: release.sent_late,
             response,
             billing,
+            is_counted: false,
         };
         let (id, owner) = (release.grant, digests.owner);
         let wait = target.reported_wait(now, release);
@@ -198,6 +199,7 @@ impl Dispatch<'_> {
                 sent_late: None,
                 response: None,
                 billing: Billing::default(),
+                is_counted: false,
             },
             bounds: Bounds::default(),
             scoped: scoped.as_ref(),

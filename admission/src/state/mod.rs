@@ -194,7 +194,7 @@ impl State {
         let now = Time::from(self.now);
         if now.since(before) > TTL_MIN / 2 {
             self.targets.change_where(
-                |target| target.accounts().holds_slots(),
+                |target| target.accounts().has_leases(),
                 |target| target.note_gap(before, now),
             );
         }

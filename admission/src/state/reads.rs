@@ -298,7 +298,7 @@ impl State {
     pub fn holds_slots(&self) -> bool {
         self.targets
             .iter()
-            .any(|(_, target)| target.accounts().holds_slots())
+            .any(|(_, target)| target.accounts().has_leases())
     }
 
     /// Explains the answer that an ask would get, as of the last stamp. Expired tickets that were not swept

@@ -100,6 +100,7 @@ pub(super) fn ask_of<'a>(
             2.. => target.calls_to_prepay(admit, &bounds, scoped),
         },
         scoped,
+        asker: admit.asker,
         needs_answer: true,
     })
 }

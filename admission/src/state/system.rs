@@ -56,7 +56,7 @@ impl State {
         let concerned = self.targets.iter().filter_map(|(name, target)| {
             let is_due = books && target.next_booking_at().is_some_and(|at| at <= now);
             let rounds = if is_due { TICK_SWEEPS_MAX } else { 1 };
-            (is_due || target.accounts().holds_slots()).then(|| (name.clone(), rounds))
+            (is_due || target.accounts().has_leases()).then(|| (name.clone(), rounds))
         });
         for (name, rounds) in Vec::from_iter(concerned) {
             (0..rounds).any(|_| self.sweep(&name));

@@ -29,7 +29,7 @@ impl LabelValue {
 }
 
 /// A value without the date at its end, if it has one.
-fn undated(value: &str) -> Option<&str> {
+pub(crate) fn undated(value: &str) -> Option<&str> {
     DATES.into_iter().find_map(|form| {
         let (name, date) = value.split_at_checked(value.len().checked_sub(form.len())?)?;
         let mut pairs = date.bytes().zip(form.bytes());

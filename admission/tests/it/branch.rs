@@ -53,6 +53,7 @@ pub(crate) fn ask(id: u64, cost: u64) -> Admit {
         answer_within: 0,
         calls: 0,
         routing: None,
+        asker: Default::default(),
     }
 }
 

@@ -42,6 +42,7 @@ fn ask(id: usize, class: usize, of: usize, tokens: u64) -> Admit {
         answer_within: 0,
         calls: 0,
         routing: None,
+        asker: Default::default(),
     }
 }
 

@@ -57,6 +57,7 @@ fn ask(id: &str, (attempt, ask): (u64, u32), requests: u64, tokens: (u64, u64)) 
         answer_within: 0,
         calls: 0,
         routing: None,
+        asker: Default::default(),
     })
 }
 

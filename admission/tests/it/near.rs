@@ -104,6 +104,7 @@ fn ask(number: usize, caller: Caller) -> Operation {
         answer_within: 0,
         calls: 0,
         routing: None,
+        asker: Default::default(),
     })
 }
 

@@ -6,6 +6,7 @@ mod changes;
 mod dead;
 mod isolation;
 mod memory;
+mod tenants;
 
 use crate::make::{amounts, limit, policy, principal, priority, put, target, tenant};
 use weir_admission::limits::{
@@ -82,6 +83,7 @@ fn admit(of: &str, id: &str, ask: u32, cost: u64) -> Operation {
         answer_within: 0,
         calls: 0,
         routing: None,
+        asker: Default::default(),
     })
 }
 

@@ -106,6 +106,7 @@ impl Fleet {
             answer_within: self.pick([0, 0, 50 * MS, SECOND]),
             calls: 0,
             routing: None,
+            asker: Default::default(),
         }
     }
 
@@ -304,6 +305,7 @@ fn overslept_under_rules_1() -> State {
             answer_within: 0,
             calls: 0,
             routing: None,
+            asker: Default::default(),
         })
     };
     // The lower cap lets the ticket of the second call lapse. Its caller then returns a little late.

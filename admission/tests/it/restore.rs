@@ -46,6 +46,7 @@ fn starts(state: &mut State, steps: std::ops::Range<u64>, cost: u64) -> Vec<u64>
             answer_within: 0,
             calls: 0,
             routing: None,
+            asker: Default::default(),
         };
         let outcomes = state.apply(step + 2, state.now().after(STEP), &[Operation::from(admit)]);
         let [Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(grant)))] = &outcomes[..]

@@ -608,6 +608,7 @@ fn admit(args: &[Argument]) -> Result<Operation, Failure> {
         answer_within: duration(args, "within")?.unwrap_or(0),
         calls: number(args, "prepay", 0)?,
         routing: upstreams::routing(args)?,
+        asker: Default::default(),
     }))
 }
 

@@ -236,6 +236,7 @@ impl Shard {
             labels: Labels::new(vec![model()]).unwrap(),
             calls: 0,
             routing: None,
+            asker: Default::default(),
         };
         let mut shard = Shard {
             state: State::with_rules(rules),

@@ -31,6 +31,7 @@ fn first_ask() -> Admit {
         answer_within: 0,
         calls: 0,
         routing: None,
+        asker: Default::default(),
     }
 }
 

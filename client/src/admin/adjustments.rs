@@ -67,7 +67,9 @@ impl Client {
             terms: &terms,
             id: "",
         };
-        lock(&self.owner.shared.spent).forget_if(call, |hold| has_room_again(&hold.limit));
+        let mut spent = lock(&self.owner.shared.spent);
+        spent.forget_if(call, |hold| has_room_again(&hold.limit));
+        spent.note_top_up(tokio::time::Instant::now());
         Ok(answer)
     }
 

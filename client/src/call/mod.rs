@@ -133,6 +133,14 @@ impl Call {
         self.singly()
     }
 
+    /// Promises that the call is [watched](crate::provider::watched::Running::with_heartbeats) while it runs. Shared with the gateway,
+    /// and no part of the stable interface.
+    #[doc(hidden)]
+    pub fn sends_heartbeats(mut self) -> Call {
+        self.terms.to_mut().sends_heartbeats = true;
+        self.singly()
+    }
+
     /// Units the call uses in a dimension; the lower bound if [`Call::cost_max`] is set too. At least one
     /// dimension must be above zero; at most 8 are allowed.
     pub fn cost(mut self, dimension: impl Into<String>, units: u64) -> Call {

@@ -43,6 +43,7 @@ pub(crate) struct Fields {
     pub(super) labels: ByName<String>,
     pub(super) calls: u32,
     pub(super) with_remaining: bool,
+    pub(super) sends_heartbeats: bool,
     /// `None` if the call says nothing about upstreams.
     pub(super) routing: Option<Box<Routing>>,
 }
@@ -122,6 +123,7 @@ impl Terms {
             labels: self.labels.to_map(),
             calls: self.calls,
             with_remaining: self.with_remaining,
+            sends_heartbeats: self.sends_heartbeats,
             upstreams: routing.upstreams,
             avoid: routing.avoid,
             affinity: routing.affinity,
@@ -183,6 +185,7 @@ impl Fields {
             labels: ByName::default(),
             calls: 0,
             with_remaining: false,
+            sends_heartbeats: false,
             routing: None,
         }
     }
@@ -204,6 +207,7 @@ impl From<AdmitRequest> for Fields {
             labels: ByName(Vec::from_iter(ask.labels)),
             calls: ask.calls,
             with_remaining: ask.with_remaining,
+            sends_heartbeats: ask.sends_heartbeats,
             routing: (routing != Routing::default()).then(|| Box::new(routing)),
         }
     }
@@ -240,6 +244,10 @@ impl CallTerms for Fields {
 
     fn calls(&self) -> u32 {
         self.calls
+    }
+
+    fn sends_heartbeats(&self) -> bool {
+        self.sends_heartbeats
     }
 
     fn with_remaining(&self) -> bool {

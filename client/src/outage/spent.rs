@@ -146,6 +146,8 @@ pub struct Spent {
     /// The limits of each target that have shown to be spent, the latest last. A target is removed with its last
     /// account.
     targets: BTreeMap<Arc<str>, Scopes>,
+    /// When the holder has last made a top-up or a refund.
+    topped_up_at: Option<Instant>,
 }
 
 #[derive(Default)]
@@ -315,6 +317,16 @@ impl Spent {
                 .map_or("", |it| it.dimension.as_str());
             hold.learned_at < asked_at && (dimension.is_empty() || charged(dimension))
         });
+    }
+
+    /// Notes that the holder has just made a top-up or a refund.
+    pub fn note_top_up(&mut self, now: Instant) {
+        self.topped_up_at = Some(now);
+    }
+
+    /// True if the answer to an ask that was sent at `asked_at` may be from before a top-up, and so shows nothing.
+    pub fn is_overtaken(&self, asked_at: Instant) -> bool {
+        self.topped_up_at.is_some_and(|it| asked_at <= it)
     }
 
     /// Forgets those holds of a call and of its accounts that are outdated, as by a top-up.

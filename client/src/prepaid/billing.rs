@@ -40,13 +40,16 @@ impl Biller {
         }))
     }
 
-    fn pricing(&self) -> Option<Pricing<'_>> {
+    /// The prices of a call whose response names this `model`.
+    fn pricing(&self, model: &str) -> Option<Pricing<'_>> {
+        let asked = &self.rules.model;
         Some(Pricing {
             plain: &self.rules.plain,
             details: Some(self.rules.details.as_ref()?),
             use_stated_cost: self.rules.use_stated_cost,
             // The leader has resolved the rows with a date.
             day: 0,
+            is_doubtful: !asked.is_empty() && !weir_usage::is_same_model(asked, model),
         })
     }
 
@@ -146,7 +149,7 @@ impl Bill {
         let (biller, totals) = (&*self.biller, &mut self.totals);
         let stated = end.used.to_map(key);
         let stated = amounts(stated.iter().map(|(name, units)| (name.as_str(), *units)));
-        let pricing = biller.pricing();
+        let pricing = biller.pricing(end.response.as_ref().map_or("", |it| &it.model));
         let billed = weir_usage::bill(
             end.ended.as_deref(),
             &stated,

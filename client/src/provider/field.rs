@@ -40,6 +40,10 @@ pub(super) enum Field {
     Sources,
     /// A source that is a place in Google Maps.
     Maps,
+    /// An object that shows some use beside the usage.
+    Extra,
+    /// How quickly Bedrock has served the call.
+    Latency,
     #[default]
     Other,
 }
@@ -69,6 +73,9 @@ impl Field {
             b"webSearchQueries" => Field::Queries,
             b"groundingChunks" => Field::Sources,
             b"maps" => Field::Maps,
+            b"latency" => Field::Latency,
+            b"container" | b"guardrail" | b"usage_breakdown" => Field::Extra,
+            _ if key.ends_with(b"_usage") || key.ends_with(b"Usage") => Field::Extra,
             _ => Field::Other,
         }
     }

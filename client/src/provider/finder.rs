@@ -79,6 +79,8 @@ pub(super) struct Finder {
     /// The containers that are open in the document. An excerpt counts its own.
     levels: Vec<Level>,
     field: Field,
+    /// The name of that field, if it is an [extra](Field::Extra).
+    extra: Vec<u8>,
     place: Place,
     /// The copy that is being made, and the field that it is of.
     excerpt: Option<(Excerpt, Field)>,
@@ -108,6 +110,7 @@ impl Finder {
             document: None,
             levels: Vec::new(),
             field: Field::Other,
+            extra: Vec::new(),
             place: Place::Elsewhere,
             excerpt: None,
             searches: None,
@@ -206,6 +209,9 @@ impl Finder {
     fn open(&mut self, container: Container, field: Field, place: Place) -> bool {
         let (is_array, at_top) = (container == Container::Array, self.levels.is_empty());
         let is_shallow = !is_array && self.is_shallow();
+        if field == Field::Extra && is_shallow && !self.is_in_errors {
+            self.usage.extras.add(&self.extra);
+        }
         let subject = match (field, is_shallow) {
             _ if self.is_in_errors && is_array => return false,
             _ if self.is_in_errors => Subject::Error(self.quotes),
@@ -302,6 +308,9 @@ impl Finder {
 
     fn key(&mut self, key: &[u8]) {
         self.field = Field::named(key);
+        if self.field == Field::Extra {
+            key.clone_into(&mut self.extra);
+        }
         self.place = match self.levels.last().map(|it| (it.place, it.field)) {
             None => Place::at_top(key),
             Some((Place::Elsewhere, _)) => Place::Elsewhere,
@@ -329,6 +338,9 @@ impl Finder {
                 ..
             }]
         );
+        if field == Field::Latency && text == b"optimized" && self.is_shallow() {
+            self.usage.extras.add(b"optimized_latency");
+        }
         if field == Field::Stop && !matches!(text, b"" | b"null") {
             self.has_stopped = true;
             self.choices.stop();
@@ -410,7 +422,7 @@ impl Sink for Finder {
         }
         if let Some(searches) = &mut self.searches {
             if !(matches!(token, Token::Close) && searches.is_at_top()) {
-                return searches.take(token);
+                return searches.take(token, &mut self.usage.extras);
             }
             searches.raise(&mut self.usage.searches);
             self.searches = None;

@@ -161,6 +161,16 @@ impl Response {
         self
     }
 
+    /// Names an option of the request that may have a fee which no answer shows. No part of the stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_extra(mut self, option: Option<&str>) -> Response {
+        if let Some((body, option)) = self.body.as_mut().zip(option) {
+            body.add_extra(option);
+        }
+        self
+    }
+
     /// True if the caller has said that the call goes on, and so knows that it has to settle it again.
     pub(crate) fn is_declared_background(&self) -> bool {
         self.is_background

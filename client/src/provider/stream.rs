@@ -65,6 +65,11 @@ impl Stream {
         self.finder.choices.expected = count;
     }
 
+    /// Notes that the request has asked for something that may have a fee.
+    pub(super) fn add_extra(&mut self, name: &str) {
+        self.finder.usage.extras.add(name.as_bytes());
+    }
+
     pub(super) fn feed(&mut self, mut bytes: &[u8]) {
         if self.format == Format::Unknown {
             let is_padding =

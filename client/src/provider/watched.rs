@@ -35,6 +35,16 @@ impl Running {
         }
     }
 
+    /// Like [`Running::new`], for a call that has [promised heartbeats](crate::Call::sends_heartbeats).
+    pub fn with_heartbeats(mut guard: Guard) -> Running {
+        let holds_slots = guard.has_heartbeats();
+        guard.keep_promise();
+        Running {
+            call: Some((guard, Response::missing())),
+            holds_slots,
+        }
+    }
+
     /// True if others may be waiting for the call to end.
     pub fn holds_slots(&self) -> bool {
         self.holds_slots
@@ -90,8 +100,13 @@ impl Running {
     /// Has the call released like a proxy's error, whatever its response says. That costs nothing, but counts as a request, and
     /// for the circuit breaker of its upstream.
     pub fn blame_upstream(&mut self) {
+        self.keep_only_status(502);
+    }
+
+    /// Has the call released with this status, and nothing else of its response.
+    pub fn keep_only_status(&mut self, status: u16) {
         if let Some(response) = self.response_mut() {
-            *response = Response::new("POST", 502, [("", ""); 0], Duration::ZERO);
+            *response = Response::new("POST", status, [("", ""); 0], Duration::ZERO);
             response.end();
         }
     }

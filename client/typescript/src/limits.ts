@@ -174,6 +174,8 @@ export const USAGE_TOTALS_BYTES = 1024;
 export const CHOICES_MAX = 128;
 /** Different search queries of one answer that are counted. Gemini runs a few dozen at most, and a call with more is estimated. */
 export const SEARCH_QUERIES_MAX = 256;
+/** Things beside a usage that may have a fee, of which an answer passes on so many. One marks the booking. */
+export const EXTRAS_MAX = 8;
 /** Levels of an event in which output is looked for. The arguments of Gemini's calls begin in the eighth. */
 export const OUTPUT_DEPTH_MAX = 16;
 /** Largest message of AWS's event stream that is read. Those of models have a few hundred bytes. */

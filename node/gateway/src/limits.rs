@@ -181,6 +181,10 @@ pub const TEXT_BYTES_PER_TOKEN_USUAL: u64 = 4;
 pub const DOCUMENT_BYTES_PER_TOKEN: u64 = 32;
 /// The most tokens that such a call's documents count for. It is a usual context window, and scans have many bytes for few tokens.
 pub const DOCUMENT_TOKENS_MAX: u64 = 200_000;
+/// An error quotes its request if that has the first so many bytes of the message. No phrase that a profile believes is shorter.
+pub(crate) const QUOTED_BYTES: usize = 16;
+/// The output that a limit with an overdraft reserves for an answer without a maximum. No model of the large providers gives more.
+pub const MODEL_OUTPUT_TOKENS_MAX: u64 = 128_000;
 /// The bytes of an unfinished event that are held back in case it is the usage, which has less than a tenth of that.
 pub const USAGE_EVENT_BYTES_MAX: usize = 16 * 1024;
 /// The bytes of the shortest secret that answers are searched for. A shorter one is a placeholder, and would match anywhere.

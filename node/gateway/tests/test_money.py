@@ -4,9 +4,10 @@ import signal
 
 import pytest
 
-from answers import JSON, Reply, dumps
-from caller import Request, ask, refused
+from answers import INPUT_PRICE, JSON, OUTPUT_PRICE, Reply, dumps
+from caller import PATIENCE_S, Request, ask, refused
 from rig import Rig, gateway, routes, target, unique
+from servers import eventually
 
 CREDIT = '{ name = "credit", each = "tenant", kind = "fixed", per = "never", cap = "$0", queue_max = 0 },'
 BUDGET = '{ name = "budget", each = "tenant", kind = "fixed", per = "month", cap = "$9" },'
@@ -38,6 +39,34 @@ def test_a_billing_error_holds_other_tenants_only_once_a_second_has_met_it(rig: 
     rig.service_key = second_key
     rig.mock.script(error)
     assert (send("t-two"), send("t-other"), len(rig.mock.received)) == (429, 429, 22)
+
+
+@pytest.mark.parametrize("name", ["Insufficient balance", "\\u0049nsufficient balance"])
+def test_an_error_that_quotes_its_request_is_only_its_callers(rig: Rig, name: str) -> None:
+    use_target(rig)
+    rig.mock.script(Reply([dumps({"error": {"message": "Insufficient balance: no such field"}})], 400, JSON))
+    answer = rig.send(Request(OWN, b'{"model": "chat", "messages": [], "%s": 1}' % name.encode()))
+    assert (answer.status, answer.json()["error"]["message"]) == (400, "Insufficient balance: no such field")
+    rig.served(ask().at(OWN))
+
+
+@pytest.mark.parametrize(
+    ("more", "times", "is_settled"),
+    [
+        ({"model": "chat-2027-01-01"}, 1, True),
+        ({"model": "dear"}, 10, False),
+        ({"model": "unheard-of"}, 1, False),
+        ({"svg_usage": {"output_tokens": 9}}, 1, False),
+        ({"service_tier": "warp"}, 1, False),
+    ],
+)
+def test_a_bill_is_settled_only_if_it_is_sure(rig: Rig, more: dict[str, object], times: int, is_settled: bool) -> None:
+    usage = {"prompt_tokens": 100, "completion_tokens": 1}
+    rig.mock.script(Reply([dumps({"choices": [{"finish_reason": "stop"}], "usage": usage, **more})], 200, JSON))
+    tenant, price = unique("t"), (100 * INPUT_PRICE + OUTPUT_PRICE) * times
+    rig.served(ask().plus({"x-weir-tenant": tenant}))
+    eventually(lambda: any(rig.weir.ledger(tenant=tenant)), "a booking", PATIENCE_S, every=0.01)
+    assert rig.weir.ledger(tenant=tenant) == ((price, 0) if is_settled else (0, price))
 
 
 @pytest.mark.parametrize(("limits", "allow", "status"), [(BUDGET, [], 403), (BUDGET, ["unbilled"], 200), ("", [], 200)])

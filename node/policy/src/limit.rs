@@ -70,6 +70,7 @@ impl FileLimit {
             refuse_with: None,
             notify_at,
             notify_below: None,
+            overdraft: false,
         } = &self.keys
         else {
             return None;

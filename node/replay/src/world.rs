@@ -204,6 +204,7 @@ impl<'a> World<'a> {
             labels: caller.labels.clone(),
             calls: 0,
             routing: wish.routing.clone(),
+            asker: Default::default(),
         }
     }
 

@@ -115,6 +115,9 @@ pub const PREPAID_STEP_PAUSE_MAX: Duration = Duration::from_secs(5);
 /// The newest adjustments of a tenant among which an outage looks for a top-up or a refund, for each call that it would hold. Few
 /// tenants get more between two of their calls.
 pub const HELD_ADJUSTMENTS_MAX: usize = 8;
+/// A top-up that is dated at most this long before a refusal may have been committed after it. That covers a slow commit, the
+/// answer's way back, and clocks that differ a little.
+pub const TOP_UP_RACES_FOR: Duration = Duration::from_secs(5);
 
 /// An answer to Envoy leaves when this part of its timeout is left, for the request's way here and the answer's way back.
 pub const ENVOY_MARGIN_PART: u32 = 4;

@@ -143,6 +143,18 @@ pub const SESSION_BILLING_BYTES_MAX: usize = SESSION_OUTGOING_BYTES_MAX / 4;
 pub const SUSPENSION_ASSUMED_US: u64 = 3_600_000_000;
 /// How often a node warns of the same doubt about a target's bills. It usually concerns every call.
 pub const BILLING_WARNING_EVERY: Duration = Duration::from_secs(3600);
+/// Pairs of a target and something without a sure price that a metric names. Providers choose these names.
+pub const UNPRICED_NAMES_MAX: usize = 256;
+/// The tokens a second that a model is taken to generate until one of its calls has told. That is usual for a large model.
+pub const PACE_DEFAULT: f64 = 50.0;
+/// The slowest and the fastest pace that a call can teach, so that no caller sets the estimates of others at will.
+pub const PACE_WITHIN: (f64, f64) = (10.0, 500.0);
+/// The least time and tokens of a call that teaches a pace. A shorter one is mostly the wait for its first token.
+pub const PACE_SAMPLE_MIN: (Duration, u64) = (Duration::from_secs(1), 100);
+/// About so many of its last calls make up a model's pace.
+pub const PACE_MEMORY: f64 = 16.0;
+/// Models whose pace a node keeps, in under 1 MiB.
+pub const PACES_MAX: usize = 4_096;
 /// Answers in one frame sent by a node.
 pub const SESSION_ANSWERS_MAX: usize = 512;
 /// Timeout for the hello of a new session.

@@ -3,13 +3,13 @@
 //! The prices stay in the replica, which is locked while they are applied, but never while a response is parsed. Nothing here
 //! reads more than one entry of them.
 
+use super::prices::{self, Match};
 use super::setting::{Setting, Stake};
 use crate::shards::Shards;
 use std::time::Duration;
 use weir_admission::{
-    Amounts, Billing, CallOutcome, DimensionName, EstimateCause, Forecast, GrantId, LabelName,
-    LabelValue, Labels, Policy, PriceEntry, PricingBasis, Release, Report, Stamp, State,
-    TargetName,
+    Amounts, Billing, CallOutcome, DimensionName, EstimateCause, Expected, Forecast, GrantId,
+    LabelName, Labels, Policy, PricingBasis, Release, Report, Stamp, State, TargetName,
 };
 use weir_proto::call::{Ignored, Unparsed};
 use weir_proto::convert::billing;
@@ -81,6 +81,8 @@ struct Terms<'a> {
     day: u32,
     /// Tells whether its cost names a dimension.
     has_cost: &'a dyn Fn(&DimensionName) -> bool,
+    /// The time since its grant's start, and the most tokens that it may generate; `None` if either is unknown.
+    course: Option<(Duration, u64)>,
 }
 
 impl Setting {
@@ -205,6 +207,7 @@ impl Setting {
                 policy: basis.policy,
                 labels: basis.labels,
                 day: clocks.day_of(&basis),
+                course: output_max(forecast).map(|most| (clocks.age_of(&basis), most)),
                 has_cost: &|name| {
                     forecast
                         .get(name)
@@ -216,12 +219,13 @@ impl Setting {
     }
 
     fn price_report(&self, shards: &Shards, report: &Report, end: &End<'_>) -> Option<Billed> {
-        let day = day_before(wall(shards), report.age);
+        let day = day_before(wall(shards), Duration::from_micros(report.age));
         peek(shards, end.target, |state| {
             let terms = Terms {
                 policy: state.policy_of_report(report)?,
                 labels: &report.labels,
                 day,
+                course: None,
                 has_cost: &|name| report.cost_max.get(name).or(report.cost.get(name)) > Some(0),
             };
             Some(self.price(shards, &terms, end))
@@ -229,14 +233,31 @@ impl Setting {
     }
 
     fn price(&self, shards: &Shards, terms: &Terms<'_>, end: &End<'_>) -> Billed {
-        let entry = entry_for(terms.policy, terms.labels, end.model);
-        let pricing = entry.map(|entry| Pricing {
+        let matched = prices::entry_for(terms.policy, terms.labels, end.model);
+        let entry = matched.map(|it| it.entry);
+        let pricing = matched.map(|Match { entry, is_doubtful }| Pricing {
+            is_doubtful,
             plain: entry.plain,
             details: entry.details,
             use_stated_cost: terms.policy.use_stated_cost,
             day: terms.day,
         });
-        let billed = bill(end.ended, end.stated, &self.dimensions, pricing.as_ref());
+        let mut ended = end.ended.copied();
+        if let Some(((ended, entry), course)) = ended.as_mut().zip(entry).zip(terms.course) {
+            shards
+                .bookings()
+                .paces
+                .apply((end.target, entry.name), course, ended);
+        }
+        let billed = bill(
+            ended.as_ref(),
+            end.stated,
+            &self.dimensions,
+            pricing.as_ref(),
+        );
+        if let Some(what) = &billed.unpriced {
+            shards.bookings().note_doubt(end.target, what);
+        }
         let is_free = end.outcome == CallOutcome::Ok && billed.billing.price.unwrap_or(0) == 0;
         if let Some(entry) = entry.filter(|_| is_free) {
             let paid = entry.plain.iter().filter(|(_, price)| **price > 0);
@@ -261,40 +282,32 @@ pub(super) fn rules_of(
     peek(shards, target, |state| {
         let basis = state.pricing_basis(target, grant)?;
         let (policy, day) = (basis.policy, clocks.day_of(&basis));
-        let entry = entry_for(policy, basis.labels, "");
-        let mut rules = billing::write(entry, policy.use_stated_cost, day, basis.forecast?);
-        // The response to a single call could name a model with other prices, which the holder does not get.
-        let has_others = has_several_entries(policy, basis.labels);
-        if let Some(details) = &mut rules.details {
-            details.estimated |= has_others && entry.is_some_and(|it| it.is_default());
+        let matched = prices::entry_for(policy, basis.labels, "");
+        let mut rules = billing::write(
+            matched.map(|it| it.entry),
+            policy.use_stated_cost,
+            day,
+            basis.forecast?,
+        );
+        if let Some((details, matched)) = rules.details.as_mut().zip(matched) {
+            details.estimated |= matched.is_doubtful;
+            rules.model = prices::checked_model(policy, basis.labels, &matched.entry)
+                .unwrap_or_default()
+                .to_owned();
         }
         Some(rules)
     })
 }
 
-/// True if a call with these labels could get another entry of the prices, if its response named another model.
-fn has_several_entries(policy: &Policy, labels: &Labels) -> bool {
-    let own = (policy.upstream_of(labels)).and_then(|it| it.prices.values().next());
-    // An upstream's entry for all other values hides the target's entries.
-    let hides = own.is_some_and(|it| it.contains_key(LabelValue::OTHERS));
-    let of_target = policy.prices.values().next().filter(|_| !hides);
-    let tables = own.into_iter().chain(of_target);
-    tables.map(|entries| entries.len()).sum::<usize>() > 1
-}
-
-/// The prices of a call with these labels, whose response names this `model`.
-fn entry_for<'a>(policy: &'a Policy, labels: &Labels, model: &str) -> Option<PriceEntry<'a>> {
-    let label = policy
-        .priced_label()
-        .filter(|_| !policy.is_free_call(labels))?;
-    let (upstream, value) = (policy.upstream_of(labels), labels.named(label.as_str()));
-    let entry = policy.price_entry_at(upstream, value.map(LabelValue::as_str));
-    if model.is_empty() || entry.is_some_and(|it| !it.is_default()) {
-        return entry;
-    }
-    // Google's responses name a model as a resource.
-    let model = model.strip_prefix("models/").unwrap_or(model);
-    policy.price_entry_at(upstream, Some(model))
+/// The most tokens that a call may generate; `None` under rules that keep no upper bounds.
+fn output_max(Forecast(expected): &Forecast) -> Option<u64> {
+    let span = |it: &Expected| match it.dimension.as_str() {
+        DimensionName::OUTPUT_TOKENS | DimensionName::OUTPUT => Some((true, it.upper)),
+        DimensionName::TOKENS => Some((false, it.upper.saturating_sub(it.lower))),
+        _ => None,
+    };
+    let known = expected.iter().filter(|it| it.upper > 0);
+    known.filter_map(span).max().map(|(_, most)| most)
 }
 
 /// Whether a call has allowed for output, from each dimension of its cost and whether that may be above 0. `None` if the cost
@@ -335,8 +348,11 @@ impl Clocks {
 
     /// The day on which a grant's call has started.
     fn day_of(&self, basis: &PricingBasis<'_>) -> u32 {
-        let age = (self.now.as_micros()).saturating_sub(basis.started.as_micros());
-        day_before(self.wall, age)
+        day_before(self.wall, self.age_of(basis))
+    }
+
+    fn age_of(&self, basis: &PricingBasis<'_>) -> Duration {
+        Duration::from_micros((self.now.as_micros()).saturating_sub(basis.started.as_micros()))
     }
 }
 
@@ -344,9 +360,9 @@ fn wall(shards: &Shards) -> Duration {
     (shards.groups().host().wall)()
 }
 
-/// The day that it was `age_us` before `wall`, in days since the Unix epoch.
-fn day_before(wall: Duration, age_us: u64) -> u32 {
-    let then = wall.saturating_sub(Duration::from_micros(age_us));
+/// The day that it was an `age` before `wall`, in days since the Unix epoch.
+fn day_before(wall: Duration, age: Duration) -> u32 {
+    let then = wall.saturating_sub(age);
     u32::try_from(then.as_secs() / DAY_SECONDS).unwrap_or(u32::MAX)
 }
 

@@ -13,6 +13,7 @@ mod checked;
 pub(crate) mod choices;
 mod fault;
 pub(crate) mod normalize;
+mod prices;
 pub(crate) mod priority;
 mod setting;
 

@@ -210,6 +210,7 @@ impl Setting {
             // Not empty, or clients would go on with the tables that they had under this name.
             tables: profile.usage_tables().unwrap_or("null").to_owned(),
             full_tables: profile.full_usage_tables().unwrap_or("null").to_owned(),
+            further_tables: profile.further_usage_tables().to_owned(),
             dimensions: self.dimensions.iter().map(ToString::to_string).collect(),
             follows_provider: self.provider.is_some(),
             billing: super::bill::rules_of(shards, target, grant),

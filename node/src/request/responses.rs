@@ -54,11 +54,10 @@ pub(super) fn prepare_for_log(
         } else if let Operation::Worker(WorkerOperation::Report(report)) = operation {
             preparer.report(report, metadata)?;
         } else if let Operation::Worker(WorkerOperation::Admit(ask)) = operation
-            && ask.calls > 0
             && isolation.confines(&ask.principal)
         {
             // The holder of a prepaid grant bills its calls itself. This ask gets an ordinary one, and its sender asks singly.
-            ask.calls = 0;
+            (ask.calls, ask.asker.is_confined) = (0, true);
         }
     }
     Ok(())
@@ -198,7 +197,7 @@ impl Told {
             && let Some(rules) = &mut decision.usage_rules
         {
             if self.profiles.contains(&rules.profile) {
-                (rules.tables, rules.full_tables) = Default::default();
+                (rules.tables, rules.full_tables, rules.further_tables) = Default::default();
             } else {
                 self.profiles.push(rules.profile.clone());
             }

@@ -1,5 +1,8 @@
 //! Tells operators of calls whose prices are guesses: by a metric, and by a warning once an hour for each target and cause.
 
+mod paces;
+
+use self::paces::Paces;
 use crate::limits::BILLING_WARNING_EVERY;
 use crate::telemetry::metrics::BookingMetrics;
 use std::collections::BTreeMap;
@@ -13,6 +16,7 @@ use weir_text::plural::quoted;
 pub(crate) struct Bookings {
     metrics: BookingMetrics,
     warned: Arc<Mutex<BTreeMap<Subject, Instant>>>,
+    pub(crate) paces: Arc<Paces>,
 }
 
 /// What a warning is about: a target, and the cause of an estimate or `None` for calls that cost nothing by mistake.
@@ -20,8 +24,12 @@ type Subject = (TargetName, Option<EstimateCause>);
 
 impl Bookings {
     pub(super) fn new(metrics: BookingMetrics) -> Bookings {
-        let warned = Arc::default();
-        Bookings { metrics, warned }
+        let (warned, paces) = Default::default();
+        Bookings {
+            metrics,
+            warned,
+            paces,
+        }
     }
 
     /// Counts the estimates among the bookings of an entry.
@@ -49,6 +57,17 @@ impl Bookings {
                 target_name = %target,
                 "a call named no dimension that has a price, so it spent no budget; name one of {} in its cost or its use",
                 quoted(priced.iter().map(|it| it.as_str()))
+            );
+        }
+    }
+
+    /// Counts a call whose prices do not cover `what` for sure, and warns of the first.
+    pub(crate) fn note_doubt(&self, target: &TargetName, what: &str) {
+        if self.metrics.unpriced(target, what) {
+            tracing::warn!(
+                target_name = %target,
+                what,
+                "a call has used something that has no sure price; give it one, or list a count in its profile's `free`"
             );
         }
     }

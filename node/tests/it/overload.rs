@@ -34,6 +34,7 @@ fn operation(number: u64) -> Operation {
         labels: weir_admission::Labels::NONE,
         calls: 0,
         routing: None,
+        asker: Default::default(),
     })
 }
 

@@ -95,6 +95,8 @@ pub struct Ask {
     pub avoid: Vec<String>,
     /// A hash of the call's conversation; 0 without one.
     pub affinity: u64,
+    /// True if the caller promises heartbeats while its call runs.
+    pub sends_heartbeats: bool,
 }
 
 /// Identifies a grant to the caller that owns it.

@@ -78,6 +78,7 @@ impl AskReader {
             labels,
             calls,
             routing: None,
+            asker: Default::default(),
         });
         is_valid(&admit, context).then_some(admit)
     }

@@ -26,6 +26,9 @@ pub trait CallTerms {
     fn routing(&self) -> Option<(&[String], &[String], u64)> {
         None
     }
+    fn sends_heartbeats(&self) -> bool {
+        false
+    }
 }
 
 impl CallTerms for v1::AdmitRequest {
@@ -63,6 +66,10 @@ impl CallTerms for v1::AdmitRequest {
 
     fn with_remaining(&self) -> bool {
         self.with_remaining
+    }
+
+    fn sends_heartbeats(&self) -> bool {
+        self.sends_heartbeats
     }
 
     fn routing(&self) -> Option<(&[String], &[String], u64)> {
@@ -105,6 +112,7 @@ impl AskNumbers {
             upstreams: _,
             avoid: _,
             affinity: _,
+            sends_heartbeats: _,
         } = request;
         AskNumbers {
             attempt,
@@ -180,6 +188,9 @@ impl Operation {
                 if affinity != 0 {
                     fixed64::encode(18, &affinity, &mut ask.0);
                 }
+            }
+            if call.sends_heartbeats() {
+                prost::encoding::bool::encode(19, &true, &mut ask.0);
             }
         });
     }

@@ -15,7 +15,7 @@ const WHAT: &str = "batch";
 
 /// The newest format of batches that this version reads. A format has the number of the version of the rules that brought
 /// it, so this rises only with a version that adds an operation, a field or a key.
-pub const BATCH_FORMAT: u32 = Rules::V5.number();
+pub const BATCH_FORMAT: u32 = Rules::V6.number();
 
 /// Initial buffer size per operation: that of a typical ask.
 const OPERATION_CAPACITY: usize = 192;

@@ -8,10 +8,10 @@ use super::reader::Reader;
 use super::values::{Stored, fields};
 use super::writer::{Output, Writer};
 use weir_admission::{
-    AdjustTenant, AdminOperation, Admit, AskName, BranchId, Calendar, CalendarPeriod, DeletePolicy,
-    Delivered, Extend, LedgerRow, Operation, PrepaidUse, Release, Renew, Report, ResetLimit,
-    Routing, Rules, SystemOperation, TakeLedger, UnwakeInherited, UpdateTenant, WalkTenant,
-    WorkerOperation,
+    AdjustTenant, AdminOperation, Admit, AskName, Asker, BranchId, Calendar, CalendarPeriod,
+    DeletePolicy, Delivered, Extend, LedgerRow, Operation, PrepaidUse, Release, Renew, Report,
+    ResetLimit, Routing, Rules, SystemOperation, TakeLedger, UnwakeInherited, UpdateTenant,
+    WalkTenant, WorkerOperation,
 };
 
 /// Defines `write` and `read` from rows of: number, first format, pattern. Errors call the value as the pattern does.
@@ -76,8 +76,10 @@ fields! {
         dry_run, wake;
         V2: answer_within;
         V4: labels, calls;
-        V5: routing
+        V5: routing;
+        V6: asker
     }
+    Asker { sends_heartbeats, is_confined }
     Routing { upstreams, avoid, affinity }
     Release { target, principal, grant, actual, outcome; V2: sent_late; V4: response, prepaid; V5: billing }
     #[check(check_prepaid)]

@@ -200,6 +200,7 @@ fn a_prepaid_grant_gets_the_prices_of_its_day() {
     let dated = details(vec![row(None, 2), row(Some(100), 3), row(Some(101), 4)]);
     let entry = PriceEntry {
         name: &LabelValue::new("large").unwrap(),
+        matched: &LabelValue::new("large").unwrap(),
         plain: &[(name("input"), 1)].into(),
         details: Some(&dated),
     };
@@ -209,6 +210,7 @@ fn a_prepaid_grant_gets_the_prices_of_its_day() {
         estimate: 30,
         is_open: true,
         is_learned: true,
+        upper: 0,
     }]);
     let read = |entry| billing::read(&billing::write(entry, true, 100, &forecast));
     let rules = read(Some(entry));

@@ -230,6 +230,7 @@ pub(crate) fn admit() -> Admit {
         labels: weir_admission::Labels::NONE,
         calls: 0,
         routing: None,
+        asker: Default::default(),
     }
 }
 
@@ -253,6 +254,7 @@ fn admit_plain() -> Admit {
         labels: weir_admission::Labels::NONE,
         calls: 0,
         routing: None,
+        asker: Default::default(),
     }
 }
 

@@ -21,7 +21,7 @@ prop_compose! {
     fn ask()(
         [target, tenant, priority, admission_id] in [TEXT; 4],
         [attempt, deadline_us, answer_within_us] in [number(), number(), number()],
-        (ask, dry_run, wake, with_remaining) in any::<(u32, bool, bool, bool)>(),
+        (ask, dry_run, wake, with_remaining, sends_heartbeats) in any::<(u32, bool, bool, bool, bool)>(),
         cost in btree_map(TEXT, number(), 0..3),
         cost_max in btree_map(TEXT, number(), 0..3),
         calls in prop_oneof![Just(0), any::<u32>()],
@@ -30,7 +30,7 @@ prop_compose! {
     ) -> v1::AdmitRequest {
         v1::AdmitRequest {
             target, tenant, priority, admission_id, attempt, ask, cost, cost_max, labels, deadline_us, dry_run, wake,
-            answer_within_us, calls, with_remaining, upstreams, avoid, affinity,
+            answer_within_us, calls, with_remaining, upstreams, avoid, affinity, sends_heartbeats,
         }
     }
 }

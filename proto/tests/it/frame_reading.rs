@@ -30,8 +30,8 @@ prop_compose! {
     ) -> v1::AdmitRequest {
         v1::AdmitRequest {
             target, tenant, priority, admission_id, attempt, ask, cost, cost_max, labels, deadline_us, dry_run, wake,
-            answer_within_us, calls, with_remaining: false, upstreams: Vec::new(), avoid: Vec::new(), affinity: 0,
-        }
+            answer_within_us, calls, with_remaining: false, upstreams: Vec::new(), avoid: Vec::new(), affinity: 0, sends_heartbeats: false,
+}
     }
 }
 

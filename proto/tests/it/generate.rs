@@ -141,6 +141,7 @@ pub(crate) fn admit() -> impl Strategy<Value = Admit> {
                 labels,
                 calls: 0,
                 routing: None,
+                asker: Default::default(),
             }
         })
 }

@@ -14,6 +14,7 @@ mod errors;
 mod fixtures;
 mod fixtures_v4;
 mod fixtures_v5;
+mod fixtures_v6;
 mod frame;
 mod frame_reading;
 mod generate;

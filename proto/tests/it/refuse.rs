@@ -83,6 +83,7 @@ fn admit() -> v1::AdmitRequest {
         upstreams: Vec::new(),
         avoid: Vec::new(),
         affinity: 0,
+        sends_heartbeats: false,
     }
 }
 

@@ -3,6 +3,7 @@
 use crate::fixtures::{Fixture, batches_v1, batches_v2, batches_v3};
 use crate::fixtures_v4::batches_v4;
 use crate::fixtures_v5::batches_v5;
+use crate::fixtures_v6::batches_v6;
 use std::path::PathBuf;
 use weir_admission::{
     Key, KeyRange, Limit, Policy, Priority, ProviderLimit, ScopedLimit, Upstream,
@@ -17,6 +18,7 @@ fn fixtures() -> impl Iterator<Item = (u32, Fixture)> {
         batches_v3(),
         batches_v4(),
         batches_v5(),
+        batches_v6(),
     ];
     (1..)
         .zip(formats)

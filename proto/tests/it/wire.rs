@@ -69,6 +69,7 @@ pub(crate) fn admit(admit: &Admit, labels: BTreeMap<String, String>) -> v1::Admi
         upstreams: names(admit.routing.iter().flat_map(|it| &it.upstreams)),
         avoid: names(admit.routing.iter().flat_map(|it| &it.avoid)),
         affinity: admit.routing.as_ref().map_or(0, |it| it.affinity),
+        sends_heartbeats: false,
     }
 }
 

@@ -1,5 +1,6 @@
 //! What a call counts for, by its response.
 
+use crate::limits::BYTES_PER_TOKEN;
 use crate::{Counting, Ending, Reply, Tier, Usage, Weights};
 use weir_admission::limits::UNITS_MAX;
 use weir_admission::{DimensionName, Verdict};
@@ -65,6 +66,15 @@ impl Ended {
             self.ending,
             Ending::Served | Ending::Cut | Ending::Background
         )
+    }
+
+    /// Takes a call whose end is unseen to have generated at least so many `tokens`.
+    pub fn assume_output(&mut self, tokens: u64) {
+        if matches!(self.ending, Ending::Cut | Ending::NoResponse) {
+            self.output_bytes = self
+                .output_bytes
+                .max(Some(tokens.saturating_mul(BYTES_PER_TOKEN)));
+        }
     }
 
     /// The usage, if it counts tokens.

@@ -12,3 +12,5 @@ pub const BYTES_PER_TOKEN: u64 = 4;
 /// Tokens of output that a stream's first event may count before any has been sent. Anthropic's counts the few with which
 /// the model has begun. A higher count without any text stands for hidden reasoning, which is billed.
 pub(crate) const ANNOUNCED_OUTPUT_MAX: u64 = 32;
+/// A stated cost confirms the computed one if they differ by at most one part in this many. Providers round theirs.
+pub(crate) const STATED_COST_TOLERANCE: u64 = 100;

@@ -2,7 +2,7 @@
 
 use crate::UsageFormat;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Where a provider's usage objects have their numbers, and what its limits count of them.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
@@ -12,6 +12,31 @@ pub struct Tables {
     pub usage: Vec<UsageFormat>,
     /// How the provider's limits count a call, by the names of its dimensions.
     pub dimension: BTreeMap<String, Counting>,
+    /// What clients of version 1.1 would refuse, and so travels apart; `None` from their nodes.
+    #[serde(skip)]
+    pub further: Option<FurtherTables>,
+}
+
+/// What a profile says of usage beside its forms. Readers pass over keys that they do not know.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(default)]
+pub struct FurtherTables {
+    /// The keys below which no number of a usage object has a price of its own.
+    pub free: BTreeSet<String>,
+    /// How many of the first forms add to the others.
+    pub added_forms: usize,
+}
+
+impl FurtherTables {
+    /// The form in which a prepaid grant carries them.
+    pub fn to_json(&self) -> String {
+        serde_json::to_string(self).unwrap_or_default()
+    }
+
+    /// Reverses [`FurtherTables::to_json`].
+    pub fn from_json(text: &str) -> Option<FurtherTables> {
+        serde_json::from_str(text).ok()
+    }
 }
 
 impl Tables {
@@ -22,6 +47,7 @@ impl Tables {
         let simple = Tables {
             usage: usage.collect(),
             dimension: self.dimension.clone(),
+            further: None,
         };
         simple.to_full_json()
     }

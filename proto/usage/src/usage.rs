@@ -1,5 +1,6 @@
 //! The use that a response reports.
 
+use crate::word::Word;
 use crate::{Kind, Tier};
 use weir_admission::limits::UNITS_MAX;
 
@@ -49,6 +50,8 @@ pub struct Usage {
     pub(crate) lacks_output: bool,
     /// True if the provider bills some of the use at prices for which there is no kind.
     pub(crate) has_unpriced: bool,
+    /// The first key with a number above 0 that the profile neither reads nor knows to be free; empty if there is none.
+    pub(crate) unknown: Word,
     /// True if the numbers cannot be those of a response that was still under way.
     pub(crate) is_final: bool,
 }

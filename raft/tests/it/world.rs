@@ -550,6 +550,7 @@ pub(crate) fn admit(name: &str, id: u64) -> Operation {
         labels: weir_admission::Labels::NONE,
         calls: 0,
         routing: None,
+        asker: Default::default(),
     })
 }
 

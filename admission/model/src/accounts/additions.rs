@@ -16,7 +16,11 @@ impl Auditor {
         holds(adjust.transfer.is_none(), || {
             "the auditor follows no charges and refunds".into()
         })?;
-        let expected = match self.adjustments.iter().find(|it| it.id == adjust.id) {
+        let expected = match self
+            .adjustments
+            .iter()
+            .find(|it| (&it.tenant, &it.id) == (&adjust.tenant, &adjust.id))
+        {
             Some(known) if contents(known) == contents(adjust) => {
                 TenantOutcome::Adjusted { is_new: false }
             }

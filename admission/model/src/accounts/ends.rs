@@ -61,7 +61,7 @@ impl Auditor {
         {
             let (price, is_estimate) = (u128::from(booked.pico_usd), booked.estimated.is_some());
             let sums = Sums {
-                calls: replaced.is_none().into(),
+                calls: (replaced.is_none() && !grant.is_counted).into(),
                 settled: price * u128::from(!is_estimate),
                 estimated: price * u128::from(is_estimate),
                 reversed: replaced.map_or(0, |it| it.pico_usd.into()),
@@ -147,6 +147,13 @@ impl Auditor {
         if is_news {
             self.book_call(id, end);
             self.recount(id, end);
+            // Not even a provider has counted a running call that was never sent.
+            if stage == 2 && end.outcome == CallOutcome::NotSent {
+                let age = self.now.saturating_sub(self.grants[&id].start);
+                self.correct(id, |it| {
+                    it.rate_per.is_none_or(|per| age < per).then_some(0)
+                });
+            }
             self.grants.get_mut(&id).unwrap().corrected_at = (end.stage() == 0).then_some(self.now);
         }
         is_news
@@ -176,6 +183,7 @@ impl Auditor {
                 billing: Billing::default(),
             };
             self.correct_booking(id, &unsent);
+            self.grants.get_mut(&release.grant).unwrap().is_counted = true;
         }
     }
 

@@ -103,6 +103,8 @@ struct Grant {
     principal: Option<Principal>,
     /// True once another attempt of its call has asked.
     is_superseded: bool,
+    /// True if the ledger has counted its call by a report that was never sent.
+    is_counted: bool,
     caller: Caller,
     start: u64,
     charged: Amounts,
@@ -143,6 +145,7 @@ impl Grant {
             attempt: 0,
             principal: None,
             is_superseded: false,
+            is_counted: false,
             caller: caller.clone(),
             start: 0,
             charged: Amounts::default(),

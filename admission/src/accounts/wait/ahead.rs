@@ -38,7 +38,7 @@ impl Accounts {
         let may_pass = |other: &Units| self.may_pass(now, waiter, stop, other);
         let in_order = self.queues.order(stop.queue).map(|order| {
             let place = positions.and_then(|positions| positions.place_in(stop.queue));
-            let next = || order.next_place(member, self.rules).tag;
+            let next = || order.next_tag(member, self.handicap(now, waiter, stop), self.rules);
             let tag = place.map_or_else(next, |place| place.tag);
             let ahead = order.ahead(member.rank, Place { tag, serial }, among);
             // If all that is ahead fits, so does the first call, which takes longer to find.
@@ -113,9 +113,14 @@ impl Accounts {
         fixed.map(move |(_, tracked, limit)| {
             let terms = self.terms((tracked, limit), caller);
             let balance = tracked.balance(now, terms, self.table.get(stop.account));
+            let left = u64::try_from(balance.after(balance.certain())).unwrap_or(0);
             Rest {
                 index: tracked.index,
-                units: u64::try_from(balance.after(balance.certain())).unwrap_or(0),
+                units: if left > 0 && limit.overdraft {
+                    u64::MAX
+                } else {
+                    left
+                },
                 end: balance.gauge.end.unwrap_or(Time::MAX),
                 is_provided: tracked.is_provided,
             }

@@ -33,7 +33,7 @@ use crate::queue::ticket::{Place, Ticket};
 use crate::queue::{Event, Member, TenantQueue};
 use crate::types::time::Time;
 use crate::types::units::Share;
-use crate::{AdmitOutcome, Admitted, Deferred, GrantId, Micros, Rejected};
+use crate::{AdmitOutcome, Admitted, Asker, Deferred, GrantId, Micros, Rejected};
 
 /// An ask with its names resolved against the policy.
 pub(crate) struct Ask<'a> {
@@ -57,6 +57,7 @@ pub(crate) struct Ask<'a> {
     pub(crate) calls: u32,
     /// The call's accounts and prices; `None` under a policy without either.
     pub(crate) scoped: Option<&'a Scoped>,
+    pub(crate) asker: Asker,
     /// False on replicas that apply the ask but build no reply, such as followers. No decision depends on this.
     pub(crate) needs_answer: bool,
 }
@@ -102,7 +103,7 @@ impl Target {
         if let Some(scoped) = ask.scoped {
             return self.decide_scoped(now, id, ask, scoped);
         }
-        if let Some(never) = self.meters.never_fits(&ask.bounds, self.policies.version()) {
+        if let Some(never) = self.never_fits(now, ask) {
             self.drop_ticket(now, ask.id.key);
             return Err(never);
         }
@@ -139,12 +140,19 @@ impl Target {
         }
     }
 
+    /// The rejection of a call that a limit of the whole target can never admit, or that a confined caller may not make.
+    #[inline]
+    fn never_fits(&self, now: Time, ask: &Ask<'_>) -> Option<Rejected> {
+        let never = self.meters.never_fits(&ask.bounds, self.policies.version());
+        never.or_else(|| (ask.asker.is_confined).then(|| self.exceeds_half(now, ask))?)
+    }
+
     /// The answer to a dry run.
     pub(crate) fn ask_dry(&self, now: Time, ask: &Ask<'_>) -> AdmitOutcome {
         if let Some(scoped) = ask.scoped {
             return self.ask_dry_scoped(now, ask, scoped);
         }
-        if let Some(never) = self.meters.never_fits(&ask.bounds, self.policies.version()) {
+        if let Some(never) = self.never_fits(now, ask) {
             return AdmitOutcome::Rejected(never);
         }
         let claim = self.claim(ask);

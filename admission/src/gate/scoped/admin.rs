@@ -3,7 +3,7 @@
 use crate::accounts::Caller;
 use crate::calls::AdmissionKey;
 use crate::gate::Target;
-use crate::ledger::{Bill, Entry};
+use crate::ledger::{Bill, Entry, Keying};
 use crate::types::time::Time;
 use crate::{
     AccountsView, AdjustTenant, Booking, Calendar, Clearing, EnforcedBy, GrantId, LabelName,
@@ -97,7 +97,11 @@ impl Target {
 
     pub(crate) fn adjust_tenant(&mut self, now: Time, adjust: &AdjustTenant) -> Answer {
         let (policy, secret) = (self.policies.settings(), self.accounts.secret());
-        if !self.adjustments.is_new(secret, adjust)? {
+        let keying = Keying {
+            secret,
+            rules: self.rules,
+        };
+        if !self.adjustments.is_new(keying, adjust)? {
             return Ok(TenantOutcome::Adjusted { is_new: false });
         }
         let caller = Caller {
@@ -111,7 +115,7 @@ impl Target {
             let bill = Bill::without_prices(policy, &adjust.labels);
             self.book(now, Entry::of_transfer(&adjust.tenant, &bill, transfer));
         }
-        self.adjustments.remember(now, secret, adjust);
+        self.adjustments.remember(now, keying, adjust);
         Ok(TenantOutcome::Adjusted { is_new: true })
     }
 

@@ -333,11 +333,13 @@ impl Target {
                 .caller(self.policies.settings(), ask.member.tenant),
             self.policies.version(),
         );
-        let never = self.meters.never_fits(&ask.bounds, version);
-        never.or_else(|| {
-            self.accounts
-                .never_fits(now, (caller, call.route), &ask.bounds, version)
-        })
+        let of_accounts =
+            || (self.accounts).never_fits(now, (caller, call.route), &ask.bounds, version);
+        let never = self
+            .meters
+            .never_fits(&ask.bounds, version)
+            .or_else(of_accounts);
+        never.or_else(|| (ask.asker.is_confined).then(|| self.exceeds_half(now, ask))?)
     }
 
     /// The answer to a call that waits for the longest of its accounts, or for the target's queue (`target_wait`) after them.
@@ -437,6 +439,9 @@ impl Target {
         debits.bill.clone_from(&scoped.bill);
         if let Some(bill) = &mut debits.bill {
             bill.charge(|dimension| self.dimensions.units_of(&claim.charge.units, dimension));
+        }
+        if ask.asker.sends_heartbeats && ask.calls == 0 && debits.bill.is_some() {
+            self.accounts.watch(id, start.at, &mut debits);
         }
         debits.basis = self.rules.tells_estimates_apart().then(|| Basis {
             policy_version: self.policies.version(),

@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | is released | what is known, plus the [`Forecast`] of the rest | the same |
 //! | is never released | its forecast, when the grant expires | the same, or a reservation until the booking closes |
+//! | has lost its heartbeats | its forecast, after [`HEARTBEAT_TTL`](crate::limits::HEARTBEAT_TTL) | the same |
 //! | is released or reported while its booking is open | the same as if it came in time, with a reversal | the same, in the window that was charged |
 
 use crate::accounts::Basis;
@@ -37,6 +38,7 @@ impl Target {
         let policy = self.policies.settings();
         let of_tenant = self.fair_queue.usage(queue).map(|it| it.usage);
         let follows_prices = self.dimensions.billed().money;
+        let is_alone = self.rules.bills_cut_answers_alone();
         let mut each = Vec::new();
         for (index, dimension) in self.dimensions.iter() {
             let (lower, upper) = (at(&bounds.lower, index), at(&bounds.upper, index));
@@ -55,7 +57,8 @@ impl Target {
                 lower,
                 estimate: lower.saturating_add(mean.unwrap_or_else(guess)),
                 is_open: span > 0,
-                is_learned: mean.is_some(),
+                is_learned: mean.is_some() && !is_alone,
+                upper: if is_alone { upper } else { 0 },
             });
         }
         Forecast(each)
@@ -142,15 +145,22 @@ impl Target {
             Some(basis) => bill.booked(&basis.forecast, &known),
             None => bill.price(|dimension| beyond_charge.get(dimension)),
         };
-        self.book_grant(now, id, grant, booked)
+        self.book_grant(now, id, grant, (booked, end.is_counted))
     }
 
-    fn book_grant(&mut self, now: Time, id: GrantId, grant: &Grant, booked: Booked) -> Billed {
+    fn book_grant(
+        &mut self,
+        now: Time,
+        id: GrantId,
+        grant: &Grant,
+        (booked, is_counted): (Booked, bool),
+    ) -> Billed {
         let queue = self.fair_queue.tenant(grant.queue);
         let Some((bill, queue)) = grant.bill().zip(queue.certain("grants have a queue")) else {
             return Billed::default();
         };
-        let entry = Entry::of_call(queue.tenant(), bill, booked);
+        let mut entry = Entry::of_call(queue.tenant(), bill, booked);
+        entry.calls = u32::from(!is_counted);
         let row = (self.ledger).book(
             now,
             (self.accounts.secret(), grant.basis().is_some()),
@@ -181,6 +191,8 @@ impl Target {
         let Some(debits) = &mut grant.debits else {
             return;
         };
+        // Without heartbeats, nothing tells whether the call still runs, so a hard limit keeps what it has reserved.
+        let keeps_reservation = !debits.is_watched();
         self.accounts.end(now, debits);
         let nothing = Amounts::default();
         let end = unknown_end(&nothing);
@@ -191,13 +203,14 @@ impl Target {
                 ..bill.price(|_| None)
             },
         });
-        let billed = booked.map_or_else(Billed::default, |it| self.book_grant(now, id, grant, it));
+        let billed = booked.map_or_else(Billed::default, |it| {
+            self.book_grant(now, id, grant, (it, false))
+        });
         let Some(estimate) = self.own_use(grant.basis(), &end, booked) else {
             return;
         };
-        // The call may still be running, so a hard limit keeps what it has reserved.
         let own = std::array::from_fn(|index| {
-            let is_reserved = !grant.charge.is_open(index);
+            let is_reserved = keeps_reservation && !grant.charge.is_open(index);
             let least = if is_reserved {
                 at(&grant.charge.units, index)
             } else {
@@ -211,6 +224,7 @@ impl Target {
             of_provider: None,
             own: Some(&own),
             of_tenant: None,
+            in_own_rates: None,
             is_open: true,
             keeps_reservations: true,
         };

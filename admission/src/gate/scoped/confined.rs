@@ -11,14 +11,16 @@
 //! All tokens are paid for by their kinds, and a kind by all tokens. Of the paid use beyond the grant, shared limits take the
 //! proportion that fits the tenant's tightest limit. The tenant's own accounts and the ledger get all that is claimed.
 
-use crate::gate::{CallEnd, Target};
+use crate::estimate::Bounds;
+use crate::gate::{Ask, CallEnd, Target};
 use crate::grants::Grant;
 use crate::ledger::Bill;
+use crate::limits::UNITS_MAX;
 use crate::types::time::Time;
 use crate::types::units::{DimensionSet, Proportion, Units, at};
 use crate::{
-    Amounts, Booked, CallOutcome, DimensionName, Labels, PriorityName, Response, TenantName,
-    Verdict,
+    Amounts, Booked, CallOutcome, DimensionName, Labels, PriorityName, Rejected, Response,
+    TenantName, Verdict,
 };
 
 /// What a confined caller says that a call has used.
@@ -77,6 +79,35 @@ impl Believed {
 }
 
 impl Target {
+    /// The rejection of a confined caller's ask for more than half of a limit that other tenants use too. Any smaller share
+    /// would reject honest prompts, and protect nobody from a caller that asks again.
+    pub(in crate::gate) fn exceeds_half(&self, now: Time, ask: &Ask<'_>) -> Option<Rejected> {
+        if !self.fair_queue.has_other_than(ask.member.tenant) {
+            return None;
+        }
+        let (policy, version) = (self.policies.settings(), self.policies.version());
+        let caller = (ask.scoped).map(|it| (it.route.caller(policy, ask.member.tenant), &it.route));
+        let limited = caller.map(|it| self.accounts.paying_dimensions(now, it, now));
+        let doubled: Units = std::array::from_fn(|index| match at(&ask.bounds.lower, index) {
+            _ if limited.is_some_and(|it| it.contains(index)) => 0,
+            units @ (0 | 1) => units,
+            units => units.saturating_mul(2).min(UNITS_MAX),
+        });
+        let bounds = Bounds {
+            lower: doubled,
+            upper: doubled,
+        };
+        let of_accounts = || self.accounts.never_fits(now, caller?, &bounds, version);
+        let mut rejected = self
+            .meters
+            .never_fits(&bounds, version)
+            .or_else(of_accounts)?;
+        if let Rejected::NeverFits { cap, cost, .. } = &mut rejected {
+            (*cap, *cost) = (*cap / 2, *cost / 2);
+        }
+        Some(rejected)
+    }
+
     /// The ceiling of a call with this `end`; `None` unless its caller is confined.
     pub(in crate::gate) fn ceiling(
         &self,

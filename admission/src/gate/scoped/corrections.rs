@@ -1,6 +1,7 @@
 //! Keeps the estimate of a call open, and replaces it when the truth comes late.
 //!
-//! The provider's limits see no correction. By then the provider has counted the call, and may have said what is left.
+//! The provider's limits see no correction, unless a reported call was never sent. The provider has counted any other call
+//! by then, and may have said what is left.
 
 use super::bookings::{Billed, unknown_end};
 use super::{Ceiling, Claimed};
@@ -51,6 +52,7 @@ impl Target {
             withheld: self.withheld(own, shared),
             reserved: self.reservation_of(grant),
             debits,
+            of_provider: Amounts::default(),
         };
         self.add_booking(now, BookingKey::of_grant(id), booking);
     }
@@ -192,7 +194,19 @@ impl Target {
             }),
             ceiling => Ceiling::bound(ceiling, &own),
         };
+        let of_provider = std::mem::take(&mut open.of_provider);
+        let unsent = (end.outcome == CallOutcome::NotSent && !of_provider.is_empty())
+            .then(|| self.dimensions.each(|it| of_provider.get(it).unwrap_or(0)));
+        if let Some(units) = &unsent {
+            let route = self.accounts.route(&open.tenant, &open.priority, &labels);
+            self.accounts
+                .refund_ungated(now, &route, open.start.at, units);
+        }
         let change = |it: Counting| {
+            if let Some(units) = unsent.as_ref().filter(|_| !it.is_own) {
+                let old = Counted::exact(at(units, it.index));
+                return it.counts_after(age).then_some((old, Counted::NONE));
+            }
             let least = if it.reserves {
                 at(&reserved, it.index)
             } else {
@@ -244,6 +258,7 @@ impl Target {
                 sent_late: None,
                 response: None,
                 billing,
+                is_counted: false,
             };
             self.recount_booking(now, &mut open, (&end, booked), None);
         }

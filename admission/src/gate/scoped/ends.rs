@@ -119,6 +119,14 @@ impl Target {
         })
     }
 
+    /// Ends the watched grants whose heartbeats have stopped, a bounded number of them. True if no more are due.
+    pub(super) fn end_silent_grants(&mut self, now: Time) -> bool {
+        (0..SLOT_LAPSES_PER_OPERATION_MAX).any(|_| {
+            let silent = self.accounts.next_silent(now);
+            silent.inspect(|id| self.expire_grant(now, *id)).is_none()
+        })
+    }
+
     fn lapse_slots_of(&mut self, now: Time, id: GrantId) -> Option<()> {
         let live = self
             .grants

@@ -128,13 +128,14 @@ impl Target {
         }
         let done = [
             self.lapse_slots(now),
+            self.end_silent_grants(now),
             self.accounts.sweep(now),
             self.sweep_bookings(now),
             (0..SWEEP_PER_OPERATION_MAX).any(|_| !self.adjustments.forget_next(now)),
             self.accounts.continue_review(now, self.policies.settings()),
             self.balance(now),
         ];
-        done == [true; 6]
+        done == [true; 7]
     }
 
     /// Rebuilds what is not stored.
@@ -172,7 +173,7 @@ impl Target {
             false => &secrets[..],
         };
         self.ledger.check(secrets)?;
-        self.adjustments.check(secrets)?;
+        self.adjustments.check(secrets, self.rules)?;
         (self.bookings).check(replaced_grants(&self.grants, &self.calls))?;
         let owns_its_lease = |id| {
             self.grants

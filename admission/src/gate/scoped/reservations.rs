@@ -1,6 +1,6 @@
 //! In which dimensions a call is charged more than its estimate, and how much.
 //!
-//! A dimension is reserved if a limit of the call in it says so: by `estimate = "reserve"`, or because its provider counts
+//! A dimension is reserved if a limit of the call in it says so: by `estimate = "reserve"` or `overdraft`, or because its provider counts
 //! reservations. SDKs send a model's largest output as their maximum, so a hard budget must not reserve tokens too. Money is a
 //! dimension of its own, which lets the provider's limits count an estimate meanwhile.
 //!
@@ -76,7 +76,12 @@ impl Target {
         let has_cap = policy.estimate == Estimate::Reserve
             && (self.accounts).has_followed_limit(route, index, |has_cap, _| has_cap);
         let all = (plain.map(|it| (it.estimate, it.reserve_max)))
-            .chain(scoped.map(|it| (it.estimate, it.reserve_max)))
+            .chain(scoped.map(|it| {
+                (
+                    it.overdraft.then_some(Estimate::Reserve).or(it.estimate),
+                    it.reserve_max,
+                )
+            }))
             .chain(has_cap.then_some((None, None)));
         all.filter(|(estimate, _)| estimate.unwrap_or(policy.estimate) == Estimate::Reserve)
             .map(|(_, most)| most.unwrap_or(u64::MAX))

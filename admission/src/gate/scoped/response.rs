@@ -1,10 +1,12 @@
 //! What a release does with the provider's response.
 
+use crate::gate::settle::Kept;
 use crate::gate::{CallEnd, Target};
 use crate::grants::Grant;
+use crate::planted::Bug;
 use crate::providers::Sent;
 use crate::types::time::Time;
-use crate::types::units::{Known, Units, at};
+use crate::types::units::{Known, Units, at, is_zero};
 use crate::{Amounts, CallOutcome, DimensionName, Response, Verdict};
 
 impl Target {
@@ -71,6 +73,40 @@ impl Target {
             }
         }
         known
+    }
+
+    /// What a followed provider's limits lose to a call beyond its use; `None` if nothing. That is its whole charge after an
+    /// error, since even a refund does not give its time back, and else its reservations.
+    #[inline]
+    pub(in crate::gate) fn kept_by_provider(
+        &self,
+        grant: &Grant,
+        end: &CallEnd<'_>,
+    ) -> Option<Kept> {
+        let debits =
+            (grant.debits.as_deref()).filter(|_| self.rules.counts_failures_for_tenants())?;
+        let reserved = self
+            .accounts
+            .reserved_at_provider(debits, &grant.charge.units)?;
+        let is_overloaded = end
+            .response
+            .is_some_and(|it| it.verdict == Verdict::Overloaded);
+        match end.outcome {
+            CallOutcome::Ok => (!is_zero(&reserved)).then_some(Kept {
+                units: reserved,
+                is_by_request: false,
+            }),
+            CallOutcome::Failed if !is_overloaded && !Bug::FailureForgiven.is_planted() => {
+                Some(Kept {
+                    units: self.with_money(&grant.charge.units, 0),
+                    is_by_request: end
+                        .response
+                        .is_some_and(|it| !it.is_fault && !it.is_partial)
+                        && end.open_cause().is_none(),
+                })
+            }
+            CallOutcome::Failed | CallOutcome::Throttled { .. } | CallOutcome::NotSent => None,
+        }
     }
 
     /// Settles a call in its provider account, which then follows the response. A call that was not sent has none, and

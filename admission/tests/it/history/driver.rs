@@ -337,6 +337,7 @@ impl<'a> Driver<'a> {
             answer_within: *within,
             calls: 0,
             routing: None,
+            asker: Default::default(),
         })
     }
 

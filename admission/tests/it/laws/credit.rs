@@ -94,6 +94,7 @@ impl Shop {
             answer_within: 0,
             calls: 0,
             routing: None,
+            asker: Default::default(),
         });
         match outcome {
             Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(it))) => it.grant,

@@ -30,6 +30,7 @@ fn ask(view: &TargetView, tenant: &str, id: &str, priority: usize, parts: [u64; 
         answer_within: 0,
         calls: 0,
         routing: None,
+        asker: Default::default(),
     }
 }
 

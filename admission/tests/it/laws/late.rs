@@ -70,6 +70,7 @@ fn ask(id: u64, input: u64) -> Operation {
         answer_within: 0,
         calls: 0,
         routing: None,
+        asker: Default::default(),
     })
 }
 

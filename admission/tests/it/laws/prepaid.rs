@@ -55,6 +55,7 @@ impl World {
             labels: Labels::NONE,
             calls,
             routing: None,
+            asker: Default::default(),
         }
     }
 

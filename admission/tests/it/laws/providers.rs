@@ -160,6 +160,7 @@ fn ask(id: u64, model: &str, (least, most): (u64, u64)) -> Admit {
         labels: Labels::new(vec![label]).unwrap(),
         calls: 0,
         routing: None,
+        asker: Default::default(),
     }
 }
 

@@ -35,6 +35,7 @@ fn ask(state: &State, place: usize, call: &Call, ask: u32) -> Operation {
         answer_within: 0,
         calls: 0,
         routing: None,
+        asker: Default::default(),
     })
 }
 

@@ -212,6 +212,7 @@ impl Run<'_> {
             answer_within: 0,
             calls: 0,
             routing: None,
+            asker: Default::default(),
         }
     }
 

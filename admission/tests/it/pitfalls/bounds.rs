@@ -60,6 +60,7 @@ impl Shard {
             answer_within: 0,
             calls: 0,
             routing: None,
+            asker: Default::default(),
         }
     }
 

@@ -48,6 +48,7 @@ fn ask(of: &str, id: usize, labels: Labels) -> Operation {
         answer_within: 0,
         calls: 0,
         routing: None,
+        asker: Default::default(),
     })
 }
 

@@ -117,6 +117,7 @@ impl Shard {
             labels: weir_admission::Labels::NONE,
             calls: 0,
             routing: None,
+            asker: Default::default(),
         };
         let put = PutPolicy {
             target: template.target.clone(),

@@ -193,6 +193,7 @@ impl Run<'_> {
             labels: labels(Some(&call.model.to_string())),
             calls: 0,
             routing: None,
+            asker: Default::default(),
         };
         let Outcome::Worker(WorkerOutcome::Admit(outcome)) = self.apply(ask.into()) else {
             unreachable!("an ask was refused");

@@ -79,6 +79,7 @@ pub(super) fn call(number: usize, group: &Group, [least, most]: [u64; 2], window
         labels: weir_admission::Labels::NONE,
         calls: 0,
         routing: None,
+        asker: Default::default(),
     }
 }
 

@@ -281,6 +281,7 @@ impl Run<'_> {
             labels: Labels::new(pairs).unwrap_or_default(),
             calls: 0,
             routing: (!setting.draws).then(|| Box::new(routing)),
+            asker: Default::default(),
         }
     }
 

@@ -80,6 +80,7 @@ pub(super) fn ask(load: &Load, caller: &Caller) -> Operation {
         labels: labels(group.model),
         calls: 0,
         routing: None,
+        asker: Default::default(),
     })
 }
 

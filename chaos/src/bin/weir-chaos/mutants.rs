@@ -27,6 +27,8 @@ fn faults_for(bug: Bug) -> &'static [Fault] {
         | Bug::CorrectionNotReversed
         | Bug::ReportForgottenEarly
         | Bug::LostSpendHidden => &[],
+        // The simulation with gateways looks for these.
+        Bug::PauseShared | Bug::FailureForgiven | Bug::OverdraftUnbounded => &[],
         Bug::ResetOnEveryCalendar => &[Fault::Transfer],
         Bug::AccountIgnored | Bug::HeartbeatIgnored | Bug::EstimateNotBooked => &[Fault::Kill],
         Bug::AdjustmentRepeated | Bug::NoticeIdReused => &[Fault::Kill],

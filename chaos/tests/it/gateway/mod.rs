@@ -3,6 +3,8 @@
 //! Each seed draws a cluster, two gateways, and upstreams of which one is sound and the others have faults. The judge compares what
 //! a caller gets with what the same request would get straight from an upstream. `GATEWAY_SEEDS=100..600` tries other seeds.
 
+mod invoice;
+mod tenants;
 mod upstream;
 
 use bytes::Bytes;
@@ -18,6 +20,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
 use turmoil::net::{TcpListener, TcpStream};
 use upstream::{Act, FAULTS, PORT, Sends, Upstream};
 use weir_chaos::sim::{Cluster, ClusterOptions};
@@ -116,7 +119,11 @@ impl Case {
                 Instant::now(),
                 format!("gateway-{}", rng.random_range(0..2)),
             );
-            let got = timeout(ANSWERED_WITHIN, post(&gateway, caller, &request)).await;
+            let got = timeout(
+                ANSWERED_WITHIN,
+                post_as(&gateway, &format!("t{}", caller % 3), &request),
+            )
+            .await;
             let serves =
                 |it: &&Upstream| matches!(it.act_for(call), Act::Serves | Act::ServesStrictly);
             let straight = Vec::from_iter(
@@ -133,12 +140,12 @@ impl Case {
     }
 }
 
-async fn post(gateway: &str, caller: u64, body: &Value) -> turmoil::Result<(u16, String)> {
+async fn post_as(gateway: &str, tenant: &str, body: &Value) -> turmoil::Result<(u16, String)> {
     let stream = TokioIo::new(TcpStream::connect((gateway, PORT)).await?);
     let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
-    tokio::task::spawn_local(connection);
-    let request = hyper::Request::post("/chat/completions")
-        .header("x-weir-tenant", format!("t{}", caller % 3));
+    // A caller that gives up closes its connection.
+    let _connection = AbortOnDropHandle::new(tokio::task::spawn_local(connection));
+    let request = hyper::Request::post("/chat/completions").header("x-weir-tenant", tenant);
     let response = sender
         .send_request(request.body(Full::new(Bytes::from(body.to_string())))?)
         .await?;
@@ -172,18 +179,21 @@ async fn host_gateway(config: Config, options: Options) -> turmoil::Result {
     std::future::pending().await
 }
 
-fn play(case: &Case) -> turmoil::Result {
-    let tick = Duration::from_millis(2);
+fn simulation(seed: u64, tick: Duration) -> turmoil::Sim<'static> {
     let mut builder = turmoil::Builder::new();
     builder
-        .rng_seed(case.seed)
+        .rng_seed(seed)
         .simulation_duration(600 * SECOND)
         .tcp_capacity(65_536);
-    let mut sim = builder
+    builder
         .tick_duration(tick)
         .min_message_latency(tick)
         .max_message_latency(tick)
-        .build();
+        .build()
+}
+
+fn play(case: &Case) -> turmoil::Result {
+    let mut sim = simulation(case.seed, Duration::from_millis(2));
     let cluster = Cluster::with_options(
         &mut sim,
         ClusterOptions {

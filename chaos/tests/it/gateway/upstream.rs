@@ -167,7 +167,7 @@ impl Upstream {
     }
 }
 
-async fn read_request(stream: &mut BufReader<TcpStream>) -> io::Result<Value> {
+pub(super) async fn read_request(stream: &mut BufReader<TcpStream>) -> io::Result<Value> {
     let (mut line, mut body) = (String::new(), Vec::new());
     while stream.read_line(&mut line).await? > 2 {
         if let Some(length) = line.strip_prefix("content-length: ") {

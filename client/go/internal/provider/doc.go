@@ -29,6 +29,8 @@ const (
 	choicesMax = 128
 	// Different search queries of one answer that are counted. Gemini runs a few dozen at most, and a call with more is estimated.
 	searchQueriesMax = 256
+	// Things beside a usage that may have a fee, of which an answer passes on so many. One marks the booking.
+	extrasMax = 8
 	// Levels of an event in which output is looked for. The arguments of Gemini's calls begin in the eighth.
 	outputDepthMax = 16
 	// The largest message of AWS's event stream that is read. Those of models have a few hundred bytes.

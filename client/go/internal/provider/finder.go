@@ -68,6 +68,7 @@ type finder struct {
 	queries            map[string]bool // Gemini's searches, of which Google bills each different one once
 	hasMaps            bool            // Gemini's answer rests on Google Maps, which has a fee
 	tools              object          // the last tool_usage of OpenAI's Responses API that has counted anything
+	extras             extras
 	choices            choices
 	isUsageOfChoices   bool // the answer as a whole has had none
 	progress           progress
@@ -99,7 +100,7 @@ func (f *finder) take(kind tokenKind, raw []byte) bool {
 	}
 	if f.searches != nil {
 		if kind != tokenClose || !f.searches.isAtTop() {
-			return f.searches.take(kind, raw)
+			return f.searches.take(kind, raw, &f.extras)
 		}
 		f.searches.raise(&f.searchCounts)
 		f.searches = nil
@@ -256,6 +257,9 @@ func (f *finder) openObject(name string, at place) bool {
 	case f.isNearTop() && usageFields[name], name == "usage" && f.isAlongChoice(1):
 		f.excerpt, f.excerptField = usageExcerpt(), name
 	default:
+		if f.isNearTop() && isExtra(name) {
+			f.extras.add(name)
+		}
 		return f.enter(level{name, false, at})
 	}
 	return true
@@ -333,6 +337,9 @@ func (f *finder) text(name string, raw []byte) {
 	}
 	if len(raw) > 0 && f.isAlongChoice(3) {
 		f.addQuery(unescaped(raw))
+	}
+	if name == "latency" && string(raw) == "optimized" && f.isNearTop() {
+		f.extras.add("optimized_latency")
 	}
 	// Bedrock's Converse has the tier in an object.
 	if name == "type" && inner.name == "serviceTier" && f.isNearTop() {

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"slices"
 	"strconv"
+	"strings"
 )
 
 // paidTools have a fee. The type of a call's item is the name with "_call".
@@ -19,6 +20,7 @@ const (
 	inList searchDepth = iota
 	inItem
 	inAction
+	inEnvironment
 )
 
 // searches counts the searches and runs of code among the items of one output of OpenAI's Responses API. They are billed, but
@@ -42,7 +44,7 @@ func (s *searches) raise(most *toolCounts) {
 }
 
 // take is for all tokens in the list. It returns false to skip the container that a token opens.
-func (s *searches) take(kind tokenKind, raw []byte) bool {
+func (s *searches) take(kind tokenKind, raw []byte, noted *extras) bool {
 	name := s.field
 	s.field = ""
 	switch {
@@ -52,9 +54,11 @@ func (s *searches) take(kind tokenKind, raw []byte) bool {
 		s.depth, s.tool, s.isFree = inItem, -1, false
 	case kind == tokenObject && s.depth == inItem && name == "action":
 		s.depth = inAction
+	case kind == tokenObject && s.depth == inItem && name == "environment":
+		s.depth = inEnvironment
 	case kind == tokenObject, kind == tokenArray:
 		return false
-	case kind == tokenClose && s.depth == inAction:
+	case kind == tokenClose && s.depth != inItem:
 		s.depth = inItem
 	case kind == tokenClose:
 		if s.depth = inList; s.tool >= 0 && !s.isFree {
@@ -62,6 +66,14 @@ func (s *searches) take(kind tokenKind, raw []byte) bool {
 		}
 	case kind == tokenText && name == "type" && s.depth == inItem:
 		s.tool = slices.IndexFunc(paidTools[:], func(tool string) bool { return string(raw) == tool+"_call" })
+		if item := string(raw); s.tool < 0 && strings.HasSuffix(item, "_call") && item != "function_call" {
+			noted.add(item)
+		}
+	case kind == tokenText && name == "type" && s.depth == inEnvironment:
+		// A shell runs at the caller, unless it is in a container.
+		if strings.HasPrefix(string(raw), "container") {
+			noted.add("container")
+		}
 	case kind == tokenText && name == "type":
 		s.isFree = string(raw) != "search"
 	}

@@ -139,7 +139,7 @@ func (s *stream) finish(parts *wire.Response, hasEnded bool) {
 		parts.Error = redacted(text, f.keepsQuotes, !hasEnded || len(s.plain) == textBytesMax)
 	}
 	addSearches(f.usage, f.searchCounts)
-	addOutside(f.usage, len(f.queries), f.hasMaps, f.tools)
+	addOutside(f.usage, len(f.queries), f.hasMaps, f.tools, f.extras)
 	fieldCount := len(f.usage)
 	parts.Error, parts.Usage = truncated(parts.Error, errorBytesMax), shrunk(f.usage, usageBytesMax)
 	parts.Model, parts.ServiceTier = f.model, cmp.Or(f.serviceTier, parts.ServiceTier)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"maps"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -67,8 +68,28 @@ func countsAnything(value any) bool {
 	return false
 }
 
+// extras has the names of what an answer shows beside its usage, and what may have a fee. The cluster's profile knows which are free.
+type extras []string
+
+var plainName = regexp.MustCompile(`^[\w-]{1,48}$`)
+
+// isExtra is true for the name of an object that shows some use beside the usage.
+func isExtra(field string) bool {
+	return field == "container" || field == "guardrail" || field == "usage_breakdown" ||
+		(strings.HasSuffix(field, "_usage") && field != "tool_usage") || strings.HasSuffix(field, "Usage")
+}
+
+func (e *extras) add(name string) {
+	if !plainName.MatchString(name) {
+		name = "other"
+	}
+	if len(*e) < extrasMax && !slices.Contains(*e, name) {
+		*e = append(*e, name)
+	}
+}
+
 // addOutside adds the use that an answer has told outside its usage object, unless that is empty.
-func addOutside(usage object, queries int, hasMaps bool, tools object) {
+func addOutside(usage object, queries int, hasMaps bool, tools object, noted extras) {
 	if len(usage) == 0 {
 		return
 	}
@@ -80,6 +101,15 @@ func addOutside(usage object, queries int, hasMaps bool, tools object) {
 	}
 	if tools != nil && usage["tool_usage"] == nil {
 		usage["tool_usage"] = tools
+	}
+	counts := object{}
+	for _, name := range noted {
+		if name != "image_generation_call" || !countsAnything(tools["image_gen"]) {
+			counts[name] = json.Number("1")
+		}
+	}
+	if len(counts) > 0 && usage["extras"] == nil {
+		usage["extras"] = counts
 	}
 }
 

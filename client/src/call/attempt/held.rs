@@ -34,6 +34,9 @@ impl AttemptDriver {
         }
         let (mut spent, call) = (lock(&shared.spent), self.call.subject());
         match (shown, decision) {
+            (Some(shown), _) if shown.extent.credit && spent.is_overtaken(asked_at) => {
+                spent.answered(call)
+            }
             (Some(shown), _) => spent.learn(call, &shown, Instant::now()),
             (None, Decision::Admitted(it)) => {
                 let charged =

@@ -7,7 +7,7 @@
 use super::live_grant::GuardTask;
 use crate::limits::{
     BACKOFF_MAX, EXTEND_EVERY, HEARTBEAT_EVERY_MAX, HEARTBEAT_EVERY_MIN, HEARTBEAT_TIMEOUT_MIN,
-    HEARTBEATS_IN_FLIGHT_MAX, OUTAGE_NEAR,
+    HEARTBEATS_IN_FLIGHT_MAX, OUTAGE_NEAR, PROMISED_HEARTBEAT_EVERY,
 };
 use crate::lock::lock;
 use crate::routing::shard_table::ShardKey;
@@ -72,6 +72,12 @@ impl Schedule {
     pub(super) const KEEP_ALIVE: Schedule = Schedule {
         first_in: EXTEND_EVERY,
         every: EXTEND_EVERY,
+    };
+
+    /// The schedule for a grant without slots whose ask has promised heartbeats.
+    pub(super) const PROMISED: Schedule = Schedule {
+        first_in: PROMISED_HEARTBEAT_EVERY,
+        every: PROMISED_HEARTBEAT_EVERY,
     };
 
     /// The schedule for a grant whose TTL and last heartbeat are unknown.

@@ -362,11 +362,20 @@ impl Guard {
     /// Extends the grant in the background for as long as the guard lives, for a call that may outlast ten minutes. A
     /// prepaid grant is extended anyway.
     pub fn keep_alive(&mut self) {
+        self.beat(Schedule::KEEP_ALIVE);
+    }
+
+    /// Sends the heartbeats that the ask has [promised](crate::Call::sends_heartbeats).
+    pub(crate) fn keep_promise(&mut self) {
+        self.beat(Schedule::PROMISED);
+    }
+
+    /// Starts heartbeats, unless the grant has them for its slots.
+    fn beat(&mut self, schedule: Schedule) {
         if let (Right::Granted { grant }, None) = (&self.0.right, &self.0.heartbeats) {
             let (grant, target) = (grant.clone(), self.0.target.clone());
             let request = move || grant.extend_request();
-            let task =
-                heartbeat::start(&self.0.owner.shared, target, Schedule::KEEP_ALIVE, request);
+            let task = heartbeat::start(&self.0.owner.shared, target, schedule, request);
             self.0.heartbeats = Some(task);
         }
     }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use weir_admission::Verdict;
 use weir_proto::v1::{ProviderResponse, UsageRules};
-use weir_usage::{Ended, Reply, Tables};
+use weir_usage::{Ended, FurtherTables, Reply, Tables};
 
 /// The newest tables of each profile, with their text. Not every grant repeats them.
 #[derive(Default)]
@@ -31,14 +31,17 @@ impl Profiles {
             "" => &rules.tables,
             _ => &rules.full_tables,
         };
-        let is_same = |(text, _): &(String, _)| text == given;
+        let is_same =
+            |(text, _): &(String, _)| text.strip_prefix(given) == Some(&rules.further_tables);
         if !given.is_empty() && !known.get(&rules.profile).is_some_and(is_same) {
             known.remove(&rules.profile);
             if known.len() >= PREPAID_PROFILES_MAX {
                 known.clear();
             }
-            let tables = Arc::new(Tables::from_json(given)?);
-            known.insert(rules.profile.clone(), (given.clone(), tables));
+            let mut tables = Tables::from_json(given)?;
+            tables.further = FurtherTables::from_json(&rules.further_tables);
+            let text = format!("{given}{}", rules.further_tables);
+            known.insert(rules.profile.clone(), (text, Arc::new(tables)));
         }
         Some(UsageReader {
             tables: known.get(&rules.profile)?.1.clone(),

@@ -3,7 +3,7 @@
 pub(super) mod choices;
 pub(super) mod searches;
 
-use crate::limits::{SEARCH_QUERIES_MAX, USAGE_FIELDS_MAX};
+use crate::limits::{EXTRAS_MAX, SEARCH_QUERIES_MAX, USAGE_FIELDS_MAX};
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 use weir_proto::limits::RESPONSE_USAGE_BYTES_MAX;
@@ -26,6 +26,7 @@ pub(super) struct Usage {
     pub(super) has_maps: bool,
     /// The last `tool_usage` of OpenAI's Responses API that has counted anything.
     tools: Option<Value>,
+    pub(super) extras: Extras,
 }
 
 impl Usage {
@@ -78,11 +79,19 @@ impl Usage {
             merge(&mut self.fields, missing);
         }
         let queries = (!self.queries.is_empty()).then(|| Value::from(self.queries.len()));
+        let has_images = (self.tools.as_ref()).is_some_and(|it| counts_anything(&it["image_gen"]));
+        let extras = self
+            .extras
+            .0
+            .into_iter()
+            .filter(|it| !has_images || it != "image_generation_call");
+        let extras = Map::from_iter(extras.map(|name| (name, Value::from(1))));
         let maps = self.has_maps.then(|| Value::from(1));
         for (name, value) in [
             ("web_search_queries", queries),
             ("maps_requests", maps),
             ("tool_usage", self.tools),
+            ("extras", (!extras.is_empty()).then(|| extras.into())),
         ] {
             if let Some(value) = value
                 && !self.fields.is_empty()
@@ -93,6 +102,24 @@ impl Usage {
         let count = self.fields.len();
         let text = fitted(&mut self.fields, RESPONSE_USAGE_BYTES_MAX);
         (text, self.is_cut || self.fields.len() < count)
+    }
+}
+
+/// The names of what an answer shows beside its usage, and what may have a fee. The cluster's profile knows which are free.
+#[derive(Debug, Default)]
+pub(super) struct Extras(BTreeSet<String>);
+
+impl Extras {
+    pub(super) fn add(&mut self, name: &[u8]) {
+        let (count_max, bytes_max) = EXTRAS_MAX;
+        if self.0.len() < count_max {
+            let is_plain = name.len() <= bytes_max
+                && name
+                    .iter()
+                    .all(|it| it.is_ascii_alphanumeric() || b"_-".contains(it));
+            let name = str::from_utf8(name).ok().filter(|_| is_plain);
+            self.0.insert(name.unwrap_or("other").to_owned());
+        }
     }
 }
 

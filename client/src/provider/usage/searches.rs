@@ -1,5 +1,7 @@
-//! Counts the searches and runs of code in OpenAI's Responses API, which are billed but missing from its usage object.
+//! Counts the searches and runs of code in OpenAI's Responses API, which are billed but missing from its usage object. Other tools are
+//! noted by name.
 
+use super::Extras;
 use crate::provider::lexer::{Container, Token};
 use serde_json::{Map, Value};
 
@@ -16,6 +18,7 @@ enum Depth {
     List,
     Item,
     Action,
+    Environment,
 }
 
 /// The field whose value comes next.
@@ -23,6 +26,7 @@ enum Depth {
 enum Key {
     Type,
     Action,
+    Environment,
     #[default]
     Other,
 }
@@ -53,7 +57,7 @@ impl Searches {
     }
 
     /// As [`Sink::take`](super::lexer::Sink::take), for all tokens in the list.
-    pub(in crate::provider) fn take(&mut self, token: Token<'_>) -> bool {
+    pub(in crate::provider) fn take(&mut self, token: Token<'_>, extras: &mut Extras) -> bool {
         match (token, self.depth, std::mem::take(&mut self.key)) {
             (Token::Open(Container::Object), Depth::List, _) => {
                 (self.depth, self.tool, self.is_free) = (Depth::Item, None, false);
@@ -61,8 +65,11 @@ impl Searches {
             (Token::Open(Container::Object), Depth::Item, Key::Action) => {
                 self.depth = Depth::Action;
             }
+            (Token::Open(Container::Object), Depth::Item, Key::Environment) => {
+                self.depth = Depth::Environment
+            }
             (Token::Open(_), _, _) => return false,
-            (Token::Close, Depth::Action, _) => self.depth = Depth::Item,
+            (Token::Close, Depth::Action | Depth::Environment, _) => self.depth = Depth::Item,
             (Token::Close, Depth::Item, _) => {
                 if let Some(count) = self.tool.and_then(|it| self.counts.get_mut(it)) {
                     *count += u64::from(!self.is_free);
@@ -71,9 +78,19 @@ impl Searches {
             }
             (Token::Key(b"type"), _, _) => self.key = Key::Type,
             (Token::Key(b"action"), _, _) => self.key = Key::Action,
+            (Token::Key(b"environment"), _, _) => self.key = Key::Environment,
+            // A shell runs at the caller, unless it is in a container.
+            (Token::Text(text), Depth::Environment, Key::Type)
+                if text.starts_with(b"container") =>
+            {
+                extras.add(b"container")
+            }
             (Token::Text(text), Depth::Item, Key::Type) => {
                 let name = text.strip_suffix(b"_call");
                 self.tool = TOOLS.iter().position(|it| Some(it.as_bytes()) == name);
+                if self.tool.is_none() && name.is_some_and(|it| it != b"function") {
+                    extras.add(text);
+                }
             }
             (Token::Text(text), Depth::Action, Key::Type) => self.is_free = text != b"search",
             (Token::Close | Token::Key(_) | Token::Text(_) | Token::Atom(_), _, _) => {}

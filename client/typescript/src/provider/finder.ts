@@ -12,7 +12,7 @@ import { emptyObject, Excerpt } from "./excerpt.js";
 import { unescaped, type Sink, type Token } from "./lexer.js";
 import { hasNoNewText, placeAtTop, placeWithin, TextSize, type Place } from "./output.js";
 import { isWord, namesTier, tierIn } from "./redact.js";
-import { countsAnything, INVOCATION_METRICS, mayHoldUsage, merge, usageIn } from "./usage.js";
+import { addExtra, countsAnything, INVOCATION_METRICS, isExtra, mayHoldUsage, merge, usageIn } from "./usage.js";
 import { Choices } from "./usage/choices.js";
 import { Searches } from "./usage/searches.js";
 
@@ -65,6 +65,8 @@ export class Finder implements Sink {
   hasMaps = false;
   /** The last `tool_usage` of OpenAI's Responses API that has counted anything. */
   tools: Json | undefined;
+  /** The names of what the answer shows beside its usage, and what may have a fee. */
+  readonly extras = new Set<string>();
   readonly choices = new Choices();
   /** True if the usage is from the choices, because the answer as a whole has had none. */
   isUsageOfChoices = false;
@@ -105,7 +107,7 @@ export class Finder implements Sink {
       return true;
     }
     if (this.#searches) {
-      if (token !== "close" || !this.#searches.isAtTop()) return this.#searches.take(token, raw);
+      if (token !== "close" || !this.#searches.isAtTop()) return this.#searches.take(token, raw, this.extras);
       this.#searches.raise(this.searchCounts);
       this.#searches = undefined;
       return true;
@@ -204,6 +206,7 @@ export class Finder implements Sink {
       // Moonshot's streams have it only in a choice.
       [this.#excerpt, this.#excerptField] = [new Excerpt("usage", false), field];
     } else {
+      if (this.#isNearTop() && isExtra(field)) addExtra(this.extras, field);
       return this.#enter(field, false, place);
     }
     return true;
@@ -256,6 +259,7 @@ export class Finder implements Sink {
     if (!inner || this.#isInErrors) return;
     if (raw !== "" && raw !== "null" && STOP_REASONS.includes(field)) this.#hasStopped = this.choices.hasStopped = true;
     if (raw !== "" && this.#isAlongChoice(3)) this.#addQuery(unescaped(raw));
+    if (field === "latency" && raw === "optimized" && this.#isNearTop()) addExtra(this.extras, "optimized_latency");
     // Bedrock's Converse has the tier in an object.
     if (field === "type" && inner.name === "serviceTier" && this.#isNearTop()) this.#answerText(inner.name, raw);
     else if (this.#describesAnswer()) this.#answerText(field, raw);

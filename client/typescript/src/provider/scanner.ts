@@ -77,7 +77,7 @@ export class Scanner {
     this.#finder.breakOff();
     const { progress, error, usage, model, serviceTier, outputBytes, hasSeveral } = this.#finder;
     addSearches(usage, this.#finder.searchCounts);
-    const fits = addOutside(usage, this.#finder.queries.size, this.#finder.hasMaps, this.#finder.tools);
+    const fits = addOutside(usage, this.#finder);
     // The usage of one choice lacks the output of the others.
     const lacksChoices = this.#finder.isUsageOfChoices && this.#finder.choices.areSeveral();
     const endsWell = hasEnded && !this.#frames?.isInMessage() && (this.#isError || !error);

@@ -1,6 +1,6 @@
 /** Gathers the usage objects of a body into one, and makes that fit a node's bound. It interprets nothing. */
 
-import { RESPONSE_MAX, USAGE_FIELDS_MAX } from "../limits.js";
+import { EXTRAS_MAX, RESPONSE_MAX, USAGE_FIELDS_MAX } from "../limits.js";
 import { byteLength, isObject, objectOf, type Json } from "../util/index.js";
 
 /** Only the last event of Bedrock's `invoke-with-response-stream` has this field. */
@@ -39,12 +39,31 @@ function mergeFields(known: Json, later: Json, tellsAll: boolean): void {
 export const countsAnything = (value: unknown): boolean =>
   typeof value === "number" ? value > 0 : typeof value === "object" && Object.values(value ?? {}).some(countsAnything);
 
+/** True for the name of an object that shows some use beside the usage. */
+export const isExtra = (field: string): boolean =>
+  /^(container|guardrail|usage_breakdown)$|(_usage|Usage)$/.test(field) && field !== "tool_usage";
+
+/** Notes something that may have a fee. The cluster's profile knows what is free. */
+export function addExtra(extras: Set<string>, name: string): void {
+  if (extras.size < EXTRAS_MAX) extras.add(/^[\w-]{1,48}$/.test(name) ? name : "other");
+}
+
+/** What an answer has told of its use outside its usage object. */
+interface Outside {
+  readonly queries: ReadonlySet<string>;
+  readonly hasMaps: boolean;
+  readonly tools: Json | undefined;
+  readonly extras: ReadonlySet<string>;
+}
+
 /** Adds the use that an answer has told outside its usage object, unless that is empty. False if not all of both fits. */
-export function addOutside(usage: Json, queries: number, hasMaps: boolean, tools: Json | undefined): boolean {
+export function addOutside(usage: Json, { queries, hasMaps, tools, extras }: Outside): boolean {
   if (Object.keys(usage).length === 0) return true;
-  if (queries > 0) usage.web_search_queries ??= queries;
+  if (queries.size > 0) usage.web_search_queries ??= queries.size;
   if (hasMaps) usage.maps_requests ??= 1;
   if (tools) usage.tool_usage ??= tools;
+  const names = [...extras].filter((it) => it !== "image_generation_call" || !countsAnything(tools?.image_gen));
+  if (names.length > 0) usage.extras ??= Object.fromEntries(names.map((it) => [it, 1]));
   const count = Object.keys(usage).length;
   shrink(usage, RESPONSE_MAX.usage);
   return Object.keys(usage).length === count;

@@ -6,6 +6,7 @@
 //! An error about the gateway's own key may quote that, and an SDK would tell its user that their own key is wrong. The others are for
 //! the caller to see, unless another upstream serves the call.
 
+use crate::limits::QUOTED_BYTES;
 use http::{HeaderMap, StatusCode};
 use serde_json::Value;
 use weir_proto::response::{self, ERROR_TYPE_HEADER};
@@ -152,6 +153,24 @@ pub(super) fn refuses_key(status: StatusCode, headers: &HeaderMap, body: &[u8]) 
     let body: Value = serde_json::from_slice(body).unwrap_or_default();
     let error = body.get(0).unwrap_or(&body).get("error");
     error.is_some_and(|it| refuses(&it.to_string()))
+}
+
+/// True if the message of an error about a request may begin with that request's own words, as it does for an unknown field.
+/// Its caller could then make it say anything. Only who hides words writes letters or spaces as escapes.
+pub(super) fn quotes_request(status: StatusCode, error: &[u8], request: &[u8]) -> bool {
+    if !matches!(
+        status,
+        StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY
+    ) {
+        return false;
+    }
+    let error: serde_json::Value = serde_json::from_slice(error).unwrap_or_default();
+    let message = error.get("error").unwrap_or(&error).get("message");
+    let Some(start) = message.and_then(|it| it.as_str()?.as_bytes().get(..QUOTED_BYTES)) else {
+        return false;
+    };
+    let escapes: [&[u8]; 5] = [b"\\u0020", b"\\u004", b"\\u005", b"\\u006", b"\\u007"];
+    (escapes.into_iter().chain([start])).any(|it| memchr::memmem::find(request, it).is_some())
 }
 
 #[cfg(test)]

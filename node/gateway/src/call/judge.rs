@@ -46,6 +46,20 @@ impl Try<'_> {
         )
     }
 
+    /// An `error`, or nothing if its words may be those of the request. The call is then released without them too.
+    pub(super) fn believed<'e>(
+        &self,
+        status: StatusCode,
+        error: &'e [u8],
+        running: &mut Running,
+    ) -> &'e [u8] {
+        if !fault::quotes_request(status, error, self.prepared.request().body()) {
+            return error;
+        }
+        running.keep_only_status(status.as_u16());
+        &[]
+    }
+
     /// What is wrong with the upstream of a routed call, by an error that would otherwise be the caller's.
     pub(super) fn fault_of(
         &self,

@@ -29,6 +29,8 @@ pub(crate) struct Outline {
     pub(super) has_budget: bool,
     /// True if one of those never resets.
     pub(super) has_credit: bool,
+    /// True if one of them has an overdraft, and so needs each call's true maximum.
+    pub(super) has_overdraft: bool,
     /// The label in the `each` of every limit that has an account for each member of a tenant, by the limit's name.
     members: BTreeMap<String, String>,
     /// The routes that have been compared with these upstreams. A reload makes new routes.
@@ -60,6 +62,7 @@ impl Outline {
             (policy.limits.iter()).any(|it| it.dimension == DimensionName::MICRO_USD);
         Outline {
             has_budget: has_rate_of_money || budgets.clone().next().is_some(),
+            has_overdraft: budgets.clone().any(|it| it.overdraft),
             has_credit: budgets.any(|it| it.calendar() == wire::CalendarUnit::Never),
             first_priority: first.map(|it| it.name.clone()).unwrap_or_default(),
             dimensions: Some(named.chain(usual).map(str::to_owned).into_tree()),
@@ -113,6 +116,7 @@ impl Outline {
             && self.upstreams == other.upstreams
             && self.is_free == other.is_free
             && (self.has_budget, self.has_credit) == (other.has_budget, other.has_credit)
+            && self.has_overdraft == other.has_overdraft
             && self.members == other.members
     }
 

@@ -349,7 +349,17 @@ impl Admission<'_> {
 
     /// The call as one try asks for it.
     fn call(&self, ask: &Ask) -> Call {
-        let call = (self.prepared).call(self.call.clone(), &|it| self.outline.counts(it));
+        let (call, counts) = (self.call.clone(), |it: &str| self.outline.counts(it));
+        let call = match self.outline.has_overdraft {
+            true => self.prepared.bounded_call(call, &counts),
+            false => self.prepared.call(call, &counts),
+        };
+        // Only a budget has reservations that a dead gateway would keep from others for long.
+        let call = if self.outline.has_budget {
+            call.sends_heartbeats()
+        } else {
+            call
+        };
         // A prepaid call has no booking of its own, and so could not be billed for its prompt if its caller leaves.
         let call = match self.guards_credit && self.outline.has_credit {
             true => call.singly().only_gated(),

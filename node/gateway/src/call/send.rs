@@ -46,6 +46,8 @@ pub(super) struct Try<'a> {
     pub(super) caller_timeout: Option<Duration>,
     pub(super) prepared: &'a Prepared,
     pub(super) prospects: Prospects,
+    /// True if the ask has promised heartbeats.
+    pub(super) sends_heartbeats: bool,
 }
 
 impl Try<'_> {
@@ -68,7 +70,11 @@ impl Try<'_> {
         );
         let mut sending = Sending::new(
             flight,
-            Running::new(guard),
+            if self.sends_heartbeats {
+                Running::with_heartbeats(guard)
+            } else {
+                Running::new(guard)
+            },
             self.prepared.request(),
             awaited,
         );
@@ -265,7 +271,7 @@ impl Try<'_> {
         let is_over = body.read_ahead(ERROR_BYTES_MAX, ERROR_WITHIN).await;
         let text = (body.is_whole() && !is_encoded).then(|| Bytes::from(body.bytes_ahead()));
         let (name, status) = (&self.prepared.upstream.name, parts.status);
-        let error = text.as_deref().unwrap_or_default();
+        let error = self.believed(status, text.as_deref().unwrap_or_default(), body.running());
         let fault = self.fault_of(status, &parts.headers, error);
         let symptom = self.symptom_of(status, &parts.headers, error);
         self.blame_if_known(body.running(), fault, symptom);

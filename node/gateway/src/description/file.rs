@@ -43,6 +43,7 @@ pub(super) fn names_for(api: Api) -> (&'static [&'static str], &'static [&'stati
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct ApiFile {
     pub(super) keep_alive: Option<bool>,
+    pub(super) fees: Vec<String>,
     pub(super) paths: Paths,
     pub(super) headers: Headers,
     pub(super) fields: Fields,

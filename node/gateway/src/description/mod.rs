@@ -26,6 +26,8 @@ const STARTS: [&str; 5] = ["", "v1/", "v1beta/", "openai/", "openai/v1/"];
 pub(crate) struct Description {
     /// True if the API's SDKs skip a comment in a stream.
     pub(crate) keeps_alive: bool,
+    /// The fields and headers of a request that have a fee which its answer may not show.
+    pub(crate) fees: Vec<String>,
     paths: Vec<Arc<Path>>,
     /// By the folded name. The first whose parent fits applies.
     fields: HashMap<Vec<u8>, Vec<Field>>,
@@ -229,6 +231,7 @@ impl Description {
 
     fn add_paths(&mut self, file: &ApiFile) {
         self.keeps_alive = file.keep_alive.unwrap_or(self.keeps_alive);
+        self.fees.extend_from_slice(&file.fees);
         let plain = [
             (&file.paths.billed, PathClass::Billed),
             (&file.paths.free, PathClass::Free),

@@ -69,6 +69,7 @@ pub(crate) struct Flight {
     /// `None` unless the answer is to be a model's stream.
     pub(super) dialect: Option<Dialect>,
     input_tokens_max: u64,
+    fee: Option<String>,
     /// How long the upstream may be silent.
     silence: Duration,
     sent_at: Instant,
@@ -115,6 +116,7 @@ impl Flight {
             answers: prepared.answers,
             dialect: prepared.dialect(),
             input_tokens_max: prepared.input_tokens_max(),
+            fee: prepared.fee.clone(),
             silence,
             sent_at: Instant::now(),
         }
@@ -135,7 +137,9 @@ impl Flight {
         let (method, host) = (self.method.as_str(), self.upstream.url.host());
         let read = provider::Response::new(method, status, &parts.headers, self.elapsed());
         let read = read.at_endpoint(host.unwrap_or_default(), &self.path);
-        let read = read.with_answers(self.answers);
+        let read = read
+            .with_answers(self.answers)
+            .with_extra(self.fee.as_deref());
         let coding = parts.headers.get_all(TRANSFER_ENCODING).iter().next_back();
         let is_chunked =
             coding.is_some_and(|it| it.as_bytes().to_ascii_lowercase().ends_with(b"chunked"));

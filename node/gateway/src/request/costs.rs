@@ -2,10 +2,14 @@
 
 use super::body::Facts;
 use super::endpoint::Work;
+use crate::config::Route;
 use crate::limits::{
-    DOCUMENT_BYTES_PER_TOKEN, DOCUMENT_TOKENS_MAX, TEXT_BYTES_PER_TOKEN_MAX,
-    TEXT_BYTES_PER_TOKEN_USUAL,
+    DOCUMENT_BYTES_PER_TOKEN, DOCUMENT_TOKENS_MAX, MODEL_OUTPUT_TOKENS_MAX,
+    TEXT_BYTES_PER_TOKEN_MAX, TEXT_BYTES_PER_TOKEN_USUAL,
 };
+use http::HeaderMap;
+use memchr::memmem;
+use weir_client::limits::{ESTIMATE_TOKENS_MAX, OUTPUT_TOKENS_DEFAULT};
 use weir_client::provider::Estimate;
 
 type Costs = [(&'static str, u64, u64); 3];
@@ -69,6 +73,19 @@ impl Tokens {
         })
     }
 
+    /// The bounds of a request that names no maximum, whose output has been guessed. The sum keeps the guess, since only
+    /// rates count it.
+    pub(super) fn without_maximum(self) -> Tokens {
+        let answers = self.output_max / OUTPUT_TOKENS_DEFAULT;
+        let output_max = answers
+            .saturating_mul(MODEL_OUTPUT_TOKENS_MAX)
+            .min(ESTIMATE_TOKENS_MAX);
+        Tokens {
+            output_max: output_max.max(self.output_max),
+            ..self
+        }
+    }
+
     /// Bounds that hold at either of two upstreams.
     pub(super) fn covering(self, other: Tokens) -> Tokens {
         Tokens {
@@ -88,4 +105,12 @@ impl Tokens {
             ("output_tokens", 0, self.output_max),
         ]
     }
+}
+
+/// The first of an API's options with a fee that a request may have. A prompt that quotes one only marks its own bill.
+pub(super) fn fee_of(route: &Route, headers: &HeaderMap, body: &[u8]) -> Option<String> {
+    let is_in_body = |name: &str| memmem::find(body, format!("\"{name}\"").as_bytes()).is_some();
+    let mut fees = route.description.fees.iter();
+    fees.find(|it| headers.contains_key(it.as_str()) || is_in_body(it))
+        .cloned()
 }

@@ -2,7 +2,7 @@
 
 use super::body::{self, Context, Edited, Facts};
 use super::choice::{self, Choice, Routing};
-use super::costs::Tokens;
+use super::costs::{self, Tokens};
 use super::endpoint::{self, Endpoint, Work};
 use super::headers::{self, Terms};
 use super::{key_of, models, query, wishes_of};
@@ -49,6 +49,8 @@ pub struct Prepared {
     /// How many alternative answers the call asks for, which is at least 1.
     pub answers: u64,
     pub(crate) read_on: ReadOn,
+    /// The first field or header with a fee that the answer may not show.
+    pub(crate) fee: Option<String>,
     labels: BTreeMap<String, String>,
     pub(super) tokens: Option<Tokens>,
     is_background: bool,
@@ -96,6 +98,7 @@ pub fn prepare(
     let key = key_of(&parts)?;
     let query = query::forwarded(route, sealer.as_ref(), query, key.as_deref(), sends)?;
     let labels = labels_of(route, &parts.headers)?;
+    let fee = costs::fee_of(route, &parts.headers, &body);
     let context = Context {
         route,
         endpoint: &endpoint,
@@ -127,6 +130,7 @@ pub fn prepare(
             || (facts.is_stream && !matches!(work, Work::GenerateContent | Work::Converse)),
         hides_usage: false,
         answers: facts.output.answers(),
+        fee,
         read_on: ReadOn::of(route.read_to_end, context.is_priced),
         labels,
         tokens: None,
@@ -428,6 +432,19 @@ impl Prepared {
 
     /// Gives a call all its labels, its affinity, and its costs in the dimensions that its target `counts`.
     pub fn call(&self, call: Call, counts: &dyn Fn(&str) -> bool) -> Call {
+        self.call_with(self.tokens, call, counts)
+    }
+
+    /// Like [`Prepared::call`], with an upper bound that holds even if the request names no maximum.
+    pub(crate) fn bounded_call(&self, call: Call, counts: &dyn Fn(&str) -> bool) -> Call {
+        let tokens = match self.facts.output.has_maximum() {
+            true => self.tokens,
+            false => self.tokens.map(Tokens::without_maximum),
+        };
+        self.call_with(tokens, call, counts)
+    }
+
+    fn call_with(&self, tokens: Option<Tokens>, call: Call, counts: &dyn Fn(&str) -> bool) -> Call {
         let call = if self.is_background {
             call.singly()
         } else {
@@ -442,7 +459,7 @@ impl Prepared {
             Some(affinity) => call.affinity(affinity),
             None => call,
         };
-        let mut costs = match self.tokens {
+        let mut costs = match tokens {
             Some(tokens) => tokens.costs().to_vec(),
             None if counts("requests") => Vec::new(),
             None => Tokens::NONE.to_vec(),

@@ -315,6 +315,7 @@ impl World {
             labels: weir_admission::Labels::NONE,
             calls: 0,
             routing: None,
+            asker: Default::default(),
         })
     }
 

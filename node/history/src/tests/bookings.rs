@@ -84,6 +84,7 @@ impl Leader {
             labels: Labels::NONE,
             calls: 0,
             routing: None,
+            asker: Default::default(),
         }));
         let (index, offset) = (self.index, 0);
         GrantId { index, offset }

@@ -9,7 +9,7 @@ use weir_proto::v1 as wire;
 pub(crate) const KEYS: [&str; 3] = ["start_cap", "min_cap", "window"];
 
 /// The keys of other limits that it cannot have.
-const FOREIGN_KEYS: [&str; 16] = [
+const FOREIGN_KEYS: [&str; 17] = [
     "each",
     "kind",
     "caps",
@@ -26,6 +26,7 @@ const FOREIGN_KEYS: [&str; 16] = [
     "refuse_with",
     "notify_at",
     "notify_below",
+    "overdraft",
 ];
 
 /// A limit that follows the provider. Which mistake it has depends on the target's `provider`, which may stand later in

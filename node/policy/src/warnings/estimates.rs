@@ -53,7 +53,7 @@ fn of_target(policy: &wire::Policy, limits: &[wire::ScopedLimit]) -> Option<&'st
 fn soft_budget(limit: &wire::ScopedLimit, policy: &wire::Policy) -> Option<String> {
     let is_unset = [limit.estimate(), policy.estimate()] == [wire::Estimate::Unspecified; 2];
     let counts_use = limit.provider_counts() != wire::ProviderCounts::Reservation;
-    (is_budget(limit, policy) && is_unset && counts_use).then(|| {
+    (is_budget(limit, policy) && is_unset && counts_use && !limit.overdraft).then(|| {
         "calls that cost more than their learned estimates can overshoot this budget; set estimate = \"reserve\" and \
          reserve_max = \"$0.25\" in it for a hard one, or estimate = \"learned\" to accept that"
             .into()
@@ -65,7 +65,7 @@ fn is_unbounded(limit: &wire::ScopedLimit, policy: &wire::Policy) -> bool {
 }
 
 fn whole_bound_in_budget(limit: &wire::ScopedLimit, policy: &wire::Policy) -> Option<String> {
-    (is_budget(limit, policy) && is_unbounded(limit, policy)).then(|| {
+    (is_budget(limit, policy) && is_unbounded(limit, policy) && !limit.overdraft).then(|| {
         "a call reserves the price of its whole upper bound, which SDKs set to as much as 128,000 tokens, and is refused \
          unless that fits what is left; add reserve_max = \"$0.25\", or one as high as the cap if that is meant"
             .into()

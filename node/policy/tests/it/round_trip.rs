@@ -81,8 +81,8 @@ prop_compose! {
             follows_billing_day: is_month && has_each && has_zone,
             refuse_with: refuse_with.filter(|_| is_ours && !is_slots),
             notify_at: notify_at.into_iter().filter(|_| kind == 3 && !is_credit).collect(),
-            notify_below: reserve_max.filter(|_| is_credit),
-        }
+            notify_below: reserve_max.filter(|_| is_credit), overdraft: false,
+}
     }
 }
 

@@ -20,6 +20,11 @@ pub(crate) struct File {
     pub(crate) error: Vec<Spanned<ErrorRule>>,
     pub(crate) quota: Vec<Spanned<QuotaRule>>,
     pub(crate) usage: Vec<Spanned<UsageFormat>>,
+    /// The keys of a usage object below which no number has a price of its own.
+    pub(crate) free: List<String>,
+    /// How many of the first forms of `usage` add to those of the profile that extends nothing.
+    #[serde(skip)]
+    pub(crate) added_forms: usize,
 }
 
 /// Declares a table whose keys are inherited one by one.
@@ -211,7 +216,9 @@ impl File {
         self.body.inherit(&parent.body);
         self.error.extend_from_slice(&parent.error);
         self.quota.extend_from_slice(&parent.quota);
+        self.added_forms = self.usage.len() + parent.added_forms;
         self.usage.extend_from_slice(&parent.usage);
+        self.free.0.extend_from_slice(&parent.free);
     }
 }
 

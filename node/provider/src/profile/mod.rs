@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 use values::Header;
 use weir_admission::DimensionName;
 use weir_admission::lean::IntoTree as _;
-use weir_usage::Tables;
+use weir_usage::{FurtherTables, Tables};
 
 /// The description of how to read one provider's responses.
 #[derive(Debug, Default)]
@@ -37,12 +37,19 @@ pub struct Profile {
     pub(crate) usage: Tables,
     usage_json: String,
     full_usage_json: String,
+    further_usage_json: String,
 }
 
 impl Profile {
     fn new(name: &str, file: File) -> Profile {
         let dimensions = file.dimension.iter();
+        let further = FurtherTables {
+            free: file.free.iter().cloned().into_tree(),
+            added_forms: file.added_forms,
+        };
+        let further_usage_json = further.to_json();
         let usage = Tables {
+            further: Some(further),
             usage: file.usage.iter().map(|it| it.get_ref().clone()).collect(),
             dimension: dimensions
                 .map(|(name, it)| (name.0.to_string(), it.counting()))
@@ -52,6 +59,7 @@ impl Profile {
             name: name.to_owned(),
             usage_json: usage.to_json(),
             full_usage_json: usage.to_full_json(),
+            further_usage_json,
             usage,
             ..Profile::default()
         };
@@ -89,7 +97,14 @@ impl Profile {
 
     /// As [`Profile::usage_tables`], with the keys and paths that only newer clients understand.
     pub fn full_usage_tables(&self) -> Option<&str> {
-        Some(self.full_usage_json.as_str()).filter(|it| it.len() <= USAGE_TABLES_BYTES_MAX)
+        Some(self.full_usage_json.as_str())
+            .filter(|it| it.len() + self.further_usage_json.len() <= USAGE_TABLES_BYTES_MAX)
+    }
+
+    /// The [`FurtherTables`] that go with [`Profile::full_usage_tables`], as JSON; empty if there are none of those.
+    pub fn further_usage_tables(&self) -> &str {
+        self.full_usage_tables()
+            .map_or("", |_| &self.further_usage_json)
     }
 
     pub(crate) fn dimension(&self, name: &DimensionName) -> Option<&Dimension> {

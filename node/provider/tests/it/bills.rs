@@ -61,6 +61,7 @@ impl Entry {
             details: Some(&self.details),
             use_stated_cost: self.use_stated_cost,
             day: TODAY,
+            is_doubtful: false,
         };
         let has_prices = !self.plain.is_empty() || self.details != PriceDetails::default();
         let pricing = has_prices.then_some(&pricing);
@@ -162,6 +163,59 @@ fn what_clients_forward_has_the_price_that_was_computed_by_hand() {
 }
 
 #[test]
+fn no_recorded_answer_is_settled_with_an_unknown_count_tool_or_tier() {
+    let (profiles, mut settled) = (Profiles::built_in(), 0);
+    for (row, sample) in forwarded(CONFORMANCE) {
+        let entry = Entry::of(row["prices"].as_str().unwrap());
+        let bill = |sample: &Sample| {
+            let ended = sample
+                .parse(profiles.for_label(row["provider"].as_str()))
+                .ended;
+            entry.bill(
+                Some(&ended),
+                &Amounts::default(),
+                &DimensionName::OF_PROVIDERS,
+            )
+        };
+        let (before, usage) = (bill(&sample).billing, &row["forwarded"]["usage"]);
+        if before.estimated.is_some() || before.price == Some(0) || !usage.is_object() {
+            continue;
+        }
+        settled += 1;
+        let with = |key: &str, value: Value| {
+            let mut usage = usage.clone();
+            usage[key] = value;
+            Sample {
+                usage: usage.to_string(),
+                ..sample.clone()
+            }
+        };
+        let tier = Sample {
+            service_tier: "warp".into(),
+            ..sample.clone()
+        };
+        for (changed, what) in [
+            (with("smell_tokens", 5.into()), "smell_tokens"),
+            (
+                with("extras", serde_json::json!({"oracle_call": 1})),
+                "extras.oracle_call",
+            ),
+            (tier, "service_tier"),
+        ] {
+            let billed = bill(&changed);
+            assert!(
+                billed.billing.estimated.is_some(),
+                "{what} in {}",
+                row["name"]
+            );
+            assert_eq!(billed.unpriced.as_deref(), Some(what), "{}", row["name"]);
+        }
+        assert_eq!(bill(&with("smell_tokens", 0.into())).billing, before);
+    }
+    assert!(settled >= 20, "{settled}");
+}
+
+#[test]
 fn a_profile_can_read_lists_and_headers_of_its_own() {
     let file = r#"
         [[usage]]
@@ -200,6 +254,27 @@ fn a_profile_can_read_lists_and_headers_of_its_own() {
         " input=50021 output=4300 seconds=4 tokens=54321"
     );
     assert_eq!(used("status 200\nx-acme-token-count: 7"), " tokens=7");
+}
+
+#[test]
+fn a_form_of_an_operator_adds_to_the_built_in_one() {
+    let file = "free = 'latency_ms'\n[[usage]]\ninput = 'prompt_tokens'\noutput = 'completion_tokens'\noutput_image = 'svg_tokens'";
+    let profiles = Profiles::with_files(&[("acme.toml".into(), file.into())]).unwrap();
+    let usage = r#"{"prompt_tokens":100,"completion_tokens":20,"svg_tokens":5,"latency_ms":9,"prompt_tokens_details":{"cached_tokens":60}}"#;
+    let sample = Sample {
+        status: 200,
+        usage: usage.into(),
+        ..Sample::default()
+    };
+    let ended = sample.parse(profiles.get("acme").unwrap()).ended;
+    let entry = Entry::of(
+        r#"{ input = "10", output = "100", extra = { cache_read = "1", output_image = "1000" } }"#,
+    );
+    let billing = entry.bill(Some(&ended), &Amounts::default(), &[]).billing;
+    assert_eq!(
+        (billing.price, billing.estimated),
+        (Some((400 + 60 + 1_500 + 5_000) * 1_000_000), None)
+    );
 }
 
 #[test]

@@ -108,6 +108,7 @@ pub(crate) fn ask(id: u64, tenant: &str, priority: &str, model: &str) -> Admit {
         labels: Labels::new(vec![label]).unwrap(),
         calls: 0,
         routing: None,
+        asker: Default::default(),
     }
 }
 

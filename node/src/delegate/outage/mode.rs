@@ -5,7 +5,7 @@ use super::{lock, subject};
 use crate::delegate::admit::{Admission, Admitting, Permit, no_decision};
 use crate::delegate::micros;
 use crate::delegate::seal::{Grant, Ungated};
-use crate::limits::{HELD_ADJUSTMENTS_MAX, HELD_RETRY, ID_REUSES_MAX};
+use crate::limits::{HELD_ADJUSTMENTS_MAX, HELD_RETRY, ID_REUSES_MAX, TOP_UP_RACES_FOR};
 use crate::operation::normalize::tenant_under;
 use std::collections::BTreeMap;
 use tokio::time::{Instant, sleep_until};
@@ -75,18 +75,16 @@ impl Admitting<'_> {
         }
     }
 
-    /// What keeps the call from going out, unless this node's replica has a top-up or a refund from after the cluster's answer.
+    /// What keeps the call from going out, unless this node's replica has a top-up or a refund that may be from after the cluster's answer.
     fn hold(&self, terms: &v1::AdmitRequest, now: Instant) -> Option<Hold> {
         let (spent, call) = (&self.delegate.outages.spent, subject(terms));
         lock(spent).hold(call, None, now)?;
         let adjustments = self.last_adjustments().unwrap_or_default();
-        // Any time between the two readings shifts the answer against the top-up, which may be only a moment younger.
-        // In this order, a stall errs towards the customer who has paid.
         let (wall, read_at) = (self.delegate.wall(), Instant::now());
         let mut spent = lock(spent);
         spent.forget_if(call, |hold| {
             let age = read_at.saturating_duration_since(hold.learned_at);
-            let learned_at = micros(wall.saturating_sub(age));
+            let learned_at = micros(wall.saturating_sub(age + TOP_UP_RACES_FOR));
             let mut later = adjustments.iter().filter(|(it, _)| it.at > learned_at);
             later.any(|(it, quota)| makes_room(it, quota, hold, terms))
         });

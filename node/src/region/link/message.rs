@@ -10,7 +10,7 @@ use std::net::IpAddr;
 use std::slice::from_ref;
 use std::sync::Arc;
 use weir_admission::{
-    DimensionName, Operation, Rules, ShardId, Stamp, SystemOperation, WorkerOperation,
+    Asker, DimensionName, Operation, Rules, ShardId, Stamp, SystemOperation, WorkerOperation,
 };
 use weir_net::tls::Presented;
 use weir_proto::call::restrict_report;
@@ -90,12 +90,21 @@ pub(super) fn write_operations(
             None => Bytes::new(),
         };
     }
+    let mut operations = Cow::from(operations);
+    if let [Operation::Worker(WorkerOperation::Admit(ask))] = &*operations
+        && ask.asker != Asker::default()
+    {
+        // The receiver finds out by itself whether the caller is confined.
+        message.sends_heartbeats = ask.asker.sends_heartbeats;
+        let mut ask = ask.clone();
+        ask.asker = Asker::default();
+        operations = vec![(*ask).into()].into();
+    }
     if operations.iter().any(is_routed) {
         // An older receiver finds no batch and refuses the message. Without its upstreams, the call would escape their limits.
-        message.billed_batch = encode_batch(Stamp::ZERO, operations).map_err(bad_batch)?;
+        message.billed_batch = encode_batch(Stamp::ZERO, &operations).map_err(bad_batch)?;
         return Ok(message);
     }
-    let mut operations = Cow::from(operations);
     message.billed_batch = take_newer(&mut operations, Rules::V4)?;
     message.full_batch = take_newer(&mut operations, COMMON_FORMAT)?;
     message.batch = encode_batch(Stamp::ZERO, &operations).map_err(bad_batch)?;
@@ -134,7 +143,10 @@ fn read_operations(message: &CheckedOperation) -> Result<Vec<Operation>, WireErr
 }
 
 /// The operation `at` this position of a message, with its remarks.
-fn checked(at: u32, operation: Operation, message: &CheckedOperation) -> Checked {
+fn checked(at: u32, mut operation: Operation, message: &CheckedOperation) -> Checked {
+    if let Operation::Worker(WorkerOperation::Admit(ask)) = &mut operation {
+        ask.asker.sends_heartbeats = message.sends_heartbeats;
+    }
     let v4 = <[u8; 4]>::try_from(&*message.address).map(IpAddr::from);
     let v6 = <[u8; 16]>::try_from(&*message.address).map(IpAddr::from);
     let unparsed = if is_report(&operation) {
@@ -204,7 +216,7 @@ pub(in crate::region) fn unreadable() -> WireError {
 mod tests {
     use super::*;
     use crate::operation::release_of;
-    use weir_admission::{Amounts, CallOutcome, Principal, Response, Verdict};
+    use weir_admission::{Amounts, Asker, CallOutcome, Principal, Response, Verdict};
     use weir_proto::call;
     use weir_proto::convert::{RequestContext, admit};
     use weir_proto::v1::{AdmitRequest, Grant, ProviderResponse, ReleaseRequest, UngatedCall};
@@ -234,6 +246,34 @@ mod tests {
         sent[0].restrict_to(Rules::V3).unwrap();
         assert_eq!(decode_batch(&message.batch).unwrap().1, sent);
         assert!(write_operations(&sent, &[]).unwrap().full_batch.is_empty());
+    }
+
+    #[test]
+    fn a_promise_of_heartbeats_reaches_a_new_leader_and_its_ask_an_old_one() {
+        let request = AdmitRequest {
+            target: "api".into(),
+            tenant: "acme".into(),
+            priority: "p".into(),
+            admission_id: "a".into(),
+            attempt: 1,
+            ask: 1,
+            cost: [("requests".into(), 1)].into(),
+            sends_heartbeats: true,
+            ..AdmitRequest::default()
+        };
+        let context = RequestContext {
+            principal: &Principal::new("worker").unwrap(),
+            shards: 1,
+            wakes: false,
+        };
+        let sent = [Operation::from(admit::read(request, context).unwrap())];
+        let message = write_operations(&sent, &[]).unwrap();
+        assert_eq!(Checked::read(&message).unwrap().operation, sent[0]);
+        assert!(message.billed_batch.is_empty() && message.full_batch.is_empty());
+        let old = decode_batch(&message.batch).unwrap().1;
+        assert!(
+            matches!(&old[..], [Operation::Worker(WorkerOperation::Admit(it))] if it.asker == Asker::default())
+        );
     }
 
     #[test]

@@ -144,6 +144,7 @@ fn admit(number: u64) -> Operation {
         labels: weir_admission::Labels::NONE,
         calls: 0,
         routing: None,
+        asker: Default::default(),
     })
 }
 

@@ -47,6 +47,8 @@ pub fn newest_keys(policy: &Policy) -> String {
         keys_of_accounts(policy)
     } else if needed.introduces(Rules::tells_estimates_apart) {
         keys_of_billing(policy)
+    } else if needed.introduces(Rules::knows_askers) {
+        vec!["overdrafts (overdraft)"]
     } else {
         Vec::new()
     };

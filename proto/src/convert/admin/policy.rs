@@ -100,6 +100,7 @@ message! {
         refuse_with => refuse_with,
         notify_at => notify_at,
         notify_below => notify_below,
+        overdraft => overdraft,
     }
 }
 

@@ -13,8 +13,8 @@ use crate::v1;
 use v1::admit_response::Decision;
 use weir_admission::limits::{ADMISSION_ID_BYTES_MAX, CALLER_DURATION_MAX};
 use weir_admission::{
-    Admit, AdmitOutcome, Admitted, Deferred, DimensionName, Extent, Labels, LimitLeft, Micros,
-    Outcome, PriorityName, ShardId, TargetName, TenantName, WorkerOutcome,
+    Admit, AdmitOutcome, Admitted, Asker, Deferred, DimensionName, Extent, Labels, LimitLeft,
+    Micros, Outcome, PriorityName, ShardId, TargetName, TenantName, WorkerOutcome,
 };
 
 impl From<v1::AdmitRequest> for call::Ask {
@@ -40,6 +40,7 @@ impl From<v1::AdmitRequest> for call::Ask {
             upstreams,
             avoid,
             affinity,
+            sends_heartbeats,
         } = message;
         call::Ask {
             target,
@@ -60,6 +61,7 @@ impl From<v1::AdmitRequest> for call::Ask {
             upstreams,
             avoid,
             affinity,
+            sends_heartbeats,
         }
     }
 }
@@ -115,6 +117,10 @@ pub(crate) fn check(
             answer_within,
             calls: request.calls,
             routing,
+            asker: Asker {
+                sends_heartbeats: request.sends_heartbeats,
+                is_confined: false,
+            },
         })
     };
     fields.finish(admit())

@@ -19,6 +19,8 @@ pub struct BillingRules {
     pub use_stated_cost: bool,
     /// What the grant's mean call is expected to use.
     pub forecast: Forecast,
+    /// Unless empty, the model that the prices are for.
+    pub model: String,
 }
 
 /// The message for a grant whose calls have the prices of `entry`, and start on this `day` since the Unix epoch.
@@ -40,6 +42,7 @@ pub fn write(
         details: entry.map(|it| details(it).unwrap_or_default()),
         use_stated_cost,
         forecast: expected.collect(),
+        model: String::new(),
     }
 }
 
@@ -72,6 +75,7 @@ pub fn read(message: &v1::BillingRules) -> BillingRules {
             lower: it.lower,
             estimate: it.estimate,
             is_open: it.estimate > it.lower,
+            upper: 0,
             is_learned: it.is_learned,
         })
     });
@@ -80,6 +84,7 @@ pub fn read(message: &v1::BillingRules) -> BillingRules {
         details: message.details.as_ref().map(read_details),
         use_stated_cost: message.use_stated_cost,
         forecast: Forecast(expected.collect()),
+        model: message.model.clone(),
     }
 }
 

@@ -6,7 +6,7 @@
 mod known;
 mod rates;
 
-use crate::limits::BYTES_PER_TOKEN;
+use crate::limits::{BYTES_PER_TOKEN, STATED_COST_TOLERANCE};
 use crate::{Ended, Ending, Kind, Tier};
 use known::{Known, Names};
 use rates::Rates;
@@ -26,6 +26,8 @@ pub struct Pricing<'a> {
     pub use_stated_cost: bool,
     /// The day on which the call started, in days since the Unix epoch, in UTC.
     pub day: u32,
+    /// True if these may be the prices of another model than the one that has answered.
+    pub is_doubtful: bool,
 }
 
 /// What a call has used, and how it is billed.
@@ -37,6 +39,8 @@ pub struct Billed {
     pub billing: Billing,
     /// The caller's names that no dimension counts and no price concerns, and `micro_usd` where it follows from prices.
     pub ignored: Vec<DimensionName>,
+    /// What the prices do not cover for sure: a key of the usage, a kind of use, `model`, `service_tier` or `stated_cost`.
+    pub unpriced: Option<String>,
 }
 
 /// Bills a call under a policy with these `dimensions`.
@@ -68,7 +72,7 @@ pub fn bill(
     let steps = usage.and_then(|it| it.step_prompts.filter(|_| it.prompt() == input));
     let prompts = steps.unwrap_or((input, input));
     let rates = pricing.map(|it| Rates::new(it, tier, region, prompts, &names));
-    if let Some(rates) = &rates {
+    let unpriced = rates.as_ref().and_then(|rates| {
         let call = Call {
             ended,
             names: &names,
@@ -76,8 +80,8 @@ pub fn bill(
             actual: &actual,
             rates,
         };
-        call.price(&mut billing);
-    }
+        call.price(&mut billing)
+    });
     let is_priced = |name: &str| rates.as_ref().is_some_and(|it| it.concerns(name));
     let ignored = stated.iter().map(|it| it.0);
     let ignored = ignored.filter(|it| {
@@ -88,6 +92,7 @@ pub fn bill(
         actual,
         billing,
         ignored: ignored.cloned().collect(),
+        unpriced,
     }
 }
 
@@ -106,7 +111,7 @@ fn unpriced(ended: &Ended, known: &Known) -> Billing {
         Ending::Served => (None, is_complete, arrived.filter(|_| !has_output)),
         Ending::Cut if known.is_output_stated => (None, false, None),
         Ending::Cut => (Some(EstimateCause::Partial), false, arrived),
-        Ending::NoResponse => (Some(EstimateCause::NoResponse), false, None),
+        Ending::NoResponse => (Some(EstimateCause::NoResponse), false, arrived),
         Ending::Unserved => (None, true, None),
         Ending::MaybeUnserved => (Some(EstimateCause::Partial), true, None),
     };
@@ -133,7 +138,8 @@ struct Call<'a> {
 }
 
 impl Call<'_> {
-    fn price(&self, billing: &mut Billing) {
+    /// Enters the price, and returns what is [unpriced](Billed::unpriced).
+    fn price(&self, billing: &mut Billing) -> Option<String> {
         let Pricing {
             plain,
             details,
@@ -145,7 +151,7 @@ impl Call<'_> {
         let cost = usage.and_then(|it| it.cost_pico_usd.filter(|_| use_stated_cost));
         if cost.is_some() && ending == Some(Ending::Served) {
             (billing.price, billing.is_whole) = (cost, true);
-            return;
+            return None;
         }
         let is_unserved = matches!(ending, Some(Ending::Unserved | Ending::MaybeUnserved));
         let metered = self.metered();
@@ -172,23 +178,48 @@ impl Call<'_> {
                 billing.estimated = Some(EstimateCause::NoUsage);
             }
         }
-        let is_guess = details.is_some_and(|it| it.estimated)
-            || self.lacks_price()
-            || self.rates.differs_by_step();
-        if is_guess && (price > 0 || !is_unserved) {
+        if price == 0 && is_unserved {
+            return None;
+        }
+        let unpriced = self.unpriced(price).map(str::to_owned);
+        if unpriced.is_some()
+            || details.is_some_and(|it| it.estimated)
+            || self.rates.differs_by_step()
+        {
             billing.estimated.get_or_insert(EstimateCause::DefaultPrice);
         }
+        unpriced
     }
 
-    /// True if the call has used a tool, a service tier, a region or anything else for which the entry has no price. An entry
-    /// that is free, or has only a price for requests, includes them all.
-    fn lacks_price(&self) -> bool {
-        let mut tools = Kind::ALL.into_iter().filter(|it| it.is_of_tool());
-        let is_unpriced = |it: Kind| self.known.units(it) > 0 && !self.rates.covers(it);
-        let usage = self.ended.and_then(|it| it.usage.as_ref());
-        let has_unpriced = usage.is_some_and(|it| it.has_unpriced);
-        (tools.any(is_unpriced) || has_unpriced || self.rates.lacks_row())
-            && self.rates.is_metered()
+    /// The first thing about the call for which the computed `price` may be wrong. An entry that is free, or has only a price for
+    /// requests, includes all use.
+    fn unpriced(&self, price: u64) -> Option<&str> {
+        let (rates, usage) = (self.rates, self.ended.and_then(|it| it.usage.as_ref()));
+        let stated = usage
+            .and_then(|it| it.cost_pico_usd)
+            .filter(|_| !rates.pricing.use_stated_cost);
+        let is_contradicted =
+            stated.is_some_and(|it| it.abs_diff(price) > it / STATED_COST_TOLERANCE);
+        let lacks_price = |it: &Kind| match it.is_of_tool() {
+            true => !rates.covers(*it),
+            false => rates.is_borrowed(*it),
+        };
+        let mut used = Kind::ALL.into_iter().filter(|it| self.known.units(*it) > 0);
+        let doubts = [
+            rates.pricing.is_doubtful.then_some("model"),
+            is_contradicted.then_some("stated_cost"),
+            usage
+                .map(|it| it.unknown.as_str())
+                .filter(|it| !it.is_empty()),
+            used.find(lacks_price).map(Kind::name),
+            usage.filter(|it| it.has_unpriced).map(|_| "unpriced"),
+            rates.lacks_row().then_some("service_tier"),
+        ];
+        doubts
+            .into_iter()
+            .flatten()
+            .next()
+            .filter(|_| rates.is_metered())
     }
 
     fn is_paid(&self, kind: Kind) -> bool {

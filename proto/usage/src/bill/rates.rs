@@ -12,6 +12,17 @@ const STAND_INS: [(Kind, Kind); 2] = [
     (Kind::ImageToolOutput, Kind::OutputImage),
 ];
 
+/// The kinds for which providers usually have another price than for their parents.
+const PRICED_APART: [Kind; 7] = [
+    Kind::CacheRead,
+    Kind::CacheWrite,
+    Kind::CacheWrite1h,
+    Kind::CacheReadAudio,
+    Kind::InputAudio,
+    Kind::OutputAudio,
+    Kind::OutputImage,
+];
+
 /// The price of one unit of each kind, in pico-USD. `None` stands for no price, which is not the same as a price of 0.
 pub(super) struct Rates<'a> {
     pub(super) pricing: &'a Pricing<'a>,
@@ -21,6 +32,8 @@ pub(super) struct Rates<'a> {
     prompt: u64,
     shortest_prompt: u64,
     kinds: ByKind<Option<u64>>,
+    /// True where the price is above 0, and that of a parent.
+    is_inherited: ByKind<bool>,
     /// The price of any token, which is added to that of its kind.
     pub(super) tokens: Option<u64>,
     pub(super) requests: Option<u64>,
@@ -43,6 +56,7 @@ impl<'a> Rates<'a> {
             prompt,
             shortest_prompt,
             kinds: ByKind::default(),
+            is_inherited: ByKind::default(),
             tokens: None,
             requests: None,
             has_others: false,
@@ -59,6 +73,9 @@ impl<'a> Rates<'a> {
         }
         for kind in Kind::ALL {
             let inherited = kind.parent().and_then(|it| rates.of(it));
+            rates
+                .is_inherited
+                .set(kind, rates.of(kind).is_none() && inherited > Some(0));
             rates.kinds.set(kind, rates.of(kind).or(inherited));
         }
         rates
@@ -67,6 +84,11 @@ impl<'a> Rates<'a> {
     /// The price of a kind, or else of its nearest ancestor that has one.
     pub(super) fn of(&self, kind: Kind) -> Option<u64> {
         self.kinds.get(kind)
+    }
+
+    /// True if a kind has its parent's price, although it probably costs something else.
+    pub(super) fn is_borrowed(&self, kind: Kind) -> bool {
+        self.is_inherited.get(kind) && PRICED_APART.contains(&kind)
     }
 
     /// The price that has exactly this name.
@@ -97,9 +119,6 @@ impl<'a> Rates<'a> {
     }
 
     /// True if the call's service tier or region probably has prices that the entry lacks.
-    ///
-    /// Other tiers than those with list prices of their own stand for capacity that was bought in advance, or are unknown.
-    /// An entry that tells no tiers apart is taken to hold for them.
     pub(super) fn lacks_row(&self) -> bool {
         let (tier, region) = (&self.tier, &self.region);
         let rows = self.pricing.details.into_iter().flat_map(|it| &it.when);
@@ -112,7 +131,7 @@ impl<'a> Rates<'a> {
             // A model that only makes decisions has no price for output, and needs no row.
             self.is_paid_within(Kind::Output)
         } else {
-            !tier.is_standard() && (tier.has_list_prices() || conditions.clone().next().is_some())
+            !tier.is_standard()
         };
         (tier_matters && !has_row(tier)) || (region.is_one_region() && !has_row(region))
     }

@@ -96,6 +96,14 @@ impl Field {
         self.text.matches('.').count() < 2 && self.steps.iter().all(|it| matches!(it, Step::Key(_)))
     }
 
+    /// What is left of a path of `keys` that begins with the keys of this one.
+    pub(crate) fn strip<'k>(&self, keys: &'k [&'k str]) -> Option<&'k [&'k str]> {
+        self.steps.iter().try_fold(keys, |keys, step| match step {
+            Step::Key(own) => keys.split_first().filter(|it| it.0 == own).map(|it| it.1),
+            Step::Each | Step::Test { .. } => Some(keys),
+        })
+    }
+
     /// Calls `found` with each value at this path.
     pub(crate) fn visit<'a>(&self, root: Tree<'a>, found: &mut impl FnMut(Tree<'a>)) {
         follow(&self.steps, root, found);

@@ -35,6 +35,30 @@ macro_rules! usage_format {
                 [$(&self.$first,)* $(&self.$later,)*].into_iter().flat_map(|it| it.iter())
             }
 
+            /// This form with the fields of an `inherited` one after its own. A form that reads the input elsewhere stays as it is.
+            pub(crate) fn completed(&self, inherited: &UsageFormat) -> UsageFormat {
+                let has = |list: &[Field], field: &Field| list.iter().any(|it| it.as_str() == field.as_str());
+                if !self.input.is_empty() && !self.input.iter().any(|it| has(&inherited.input, it)) {
+                    return self.clone();
+                }
+                let both = |own: &[Field], other: &[Field]| {
+                    List(own.iter().chain(other.iter().filter(|it| !has(own, it))).cloned().collect())
+                };
+                // A flag describes the fields beside which it stands.
+                let caches = if self.cache_read.is_empty() && self.cache_write.is_empty() { inherited } else { self };
+                let reasons = if self.reasoning.is_empty() { inherited } else { self };
+                let tiers = if self.service_tier_number.is_empty() { inherited } else { self };
+                UsageFormat {
+                    $($first: both(&self.$first, &inherited.$first),)*
+                    $($later: both(&self.$later, &inherited.$later),)*
+                    service_tier_names: tiers.service_tier_names.clone(),
+                    input_includes_cache: caches.input_includes_cache,
+                    output_excludes_reasoning: reasons.output_excludes_reasoning,
+                    in_headers: self.in_headers,
+                    is_final: self.is_final || inherited.is_final,
+                }
+            }
+
             /// The form with only the keys and paths that version 1.0 reads; `None` if it could not be recognized then.
             pub(crate) fn simplified(&self) -> Option<UsageFormat> {
                 let simple = |all: &[Field]| List(all.iter().filter(|it| it.is_simple()).cloned().collect());
@@ -134,6 +158,16 @@ impl UsageFormat {
         self.has_tokens()
             || others.any(|it| !it.is_empty())
             || costs.iter().any(|it| !it.is_empty())
+    }
+
+    /// True if the form reads the value at these `keys`, also within a step of the call.
+    pub(crate) fn reads(&self, keys: &[&str]) -> bool {
+        let is_read = |keys: &[&str]| {
+            self.fields()
+                .any(|it| it.strip(keys).is_some_and(<[_]>::is_empty))
+        };
+        let mut steps = self.add.iter().chain(self.steps.iter());
+        is_read(keys) || steps.any(|it| it.strip(keys).is_some_and(is_read))
     }
 
     pub(crate) fn has_tokens(&self) -> bool {

@@ -9,7 +9,8 @@ mod tree;
 pub use field::Field;
 pub use format::UsageFormat;
 
-use crate::limits::USAGE_BYTES_MAX;
+use crate::limits::{PATH_KEYS_MAX, USAGE_BYTES_MAX};
+use crate::word::Word;
 use crate::{Tables, Tier, Usage};
 use tree::Tree;
 use weir_admission::limits::UNITS_MAX;
@@ -75,16 +76,26 @@ impl Tables {
         around: &[Tree<'_>],
         in_headers: bool,
     ) -> Option<Usage> {
-        let mut formats = self.usage.iter().filter(|it| it.in_headers == in_headers);
-        let (format, mut usage) = formats.find_map(|format| {
-            if !format.when.is_empty() {
-                count(&format.when, object)?;
+        let added = self.further.as_ref().map_or(0, |it| it.added_forms);
+        let (added, inherited) = self.usage.split_at_checked(added)?;
+        let first = |forms| first_applying(forms, object, in_headers);
+        let completed;
+        let (format, mut usage) = match (first(added), first(inherited)) {
+            (Some((own, _)), Some((other, _))) => {
+                completed = own.completed(other);
+                (&completed, read_as(&completed, object)?)
             }
-            if count(&format.unless, object).is_some() {
-                return None;
+            (own, other) => own.or(other)?,
+        };
+        if let Some(further) = self.further.as_ref().filter(|_| !in_headers) {
+            let is_known = |keys: &[&str]| {
+                format.reads(keys) || keys.iter().any(|it| further.free.contains(*it))
+            };
+            let mut path = Vec::with_capacity(PATH_KEYS_MAX);
+            if object.find_unknown(&mut path, &is_known) {
+                usage.unknown = Word::new(&path.join("."));
             }
-            Some((format, read_as(format, object)?))
-        })?;
+        }
         for field in format.add.iter() {
             field.visit(object, &mut |it| {
                 let others = it.items().filter_map(|it| read_as(format, it));
@@ -105,6 +116,20 @@ impl Tables {
         // Gateways that do not know the usage send zeros.
         Some(usage).filter(Usage::has_use)
     }
+}
+
+/// The first of some `forms` that applies to an `object`, with what it reads there.
+fn first_applying<'f>(
+    forms: &'f [UsageFormat],
+    object: Tree<'_>,
+    in_headers: bool,
+) -> Option<(&'f UsageFormat, Usage)> {
+    let mut forms = forms.iter().filter(|it| it.in_headers == in_headers);
+    forms.find_map(|format| {
+        let is_met = format.when.is_empty() || count(&format.when, object).is_some();
+        let applies = is_met && count(&format.unless, object).is_none();
+        Some((format, applies.then(|| read_as(format, object))??))
+    })
 }
 
 /// The shortest and the longest prompt of a call's steps; `None` unless they account for `all` its tokens of input.

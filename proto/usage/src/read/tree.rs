@@ -82,6 +82,26 @@ impl<'a> Tree<'a> {
         found.last().map(|it| it.1)
     }
 
+    /// True if a number above 0 stands at keys that are not known. They are then added to the `path` so far.
+    pub(crate) fn find_unknown(
+        self,
+        path: &mut Vec<&'a str>,
+        is_known: &impl Fn(&[&str]) -> bool,
+    ) -> bool {
+        if let Some(Value::Number(number)) = self.value() {
+            return number > 0.0 && !is_known(path);
+        }
+        self.children().any(|(key, child)| {
+            let depth = path.len();
+            path.extend(Some(key).filter(|it| !it.is_empty()));
+            let is_found = child.find_unknown(path, is_known);
+            if !is_found {
+                path.truncate(depth);
+            }
+            is_found
+        })
+    }
+
     /// The items of a list. Any other value is its own only item.
     pub(crate) fn items(self) -> impl Iterator<Item = Tree<'a>> {
         let is_list = matches!(self.value(), Some(Value::List));

@@ -113,6 +113,7 @@ impl Fleet<'_> {
             answer_within: plan.reply_window,
             calls: call.prepaid_calls * u32::from(may_prepay && routing.is_none()),
             routing,
+            asker: Default::default(),
         }
     }
 

@@ -122,6 +122,7 @@ fn ask(tenant: &str, tokens: u64, upstreams: &[&str]) -> Admit {
         .unwrap(),
         calls: 0,
         routing: (!upstreams.is_empty()).then(|| Box::new(routing)),
+        asker: Default::default(),
     }
 }
 

@@ -2,7 +2,7 @@
 
 import { isObject, type Json } from "../../util/index.js";
 import type { Token } from "../lexer.js";
-import { merge } from "../usage.js";
+import { addExtra, merge } from "../usage.js";
 
 /** The tools that have a fee. The type of a call's item is the name with `_call`. */
 const TOOLS = ["web_search", "file_search", "code_interpreter"];
@@ -10,7 +10,7 @@ const TOOLS = ["web_search", "file_search", "code_interpreter"];
 /** The searches among the items of one `output`. */
 export class Searches {
   readonly #counts = new Map<string, number>();
-  #depth: "list" | "item" | "action" = "list";
+  #depth: "list" | "item" | "action" | "environment" = "list";
   /** The field whose value comes next. */
   #field = "";
   /** The tool that the open item calls. */
@@ -29,22 +29,25 @@ export class Searches {
   }
 
   /** As `Sink.take`, for all tokens in the list. */
-  take(token: Token, raw: string): boolean {
+  take(token: Token, raw: string, extras: Set<string>): boolean {
     const [field, depth] = [this.#field, this.#depth];
     this.#field = token === "key" ? raw : "";
     if (token === "{" && depth === "list") {
       [this.#depth, this.#tool, this.#isFree] = ["item", undefined, false];
-    } else if (token === "{" && depth === "item" && field === "action") {
-      this.#depth = "action";
+    } else if (token === "{" && depth === "item" && (field === "action" || field === "environment")) {
+      this.#depth = field;
     } else if (token === "{" || token === "[") {
       return false;
     } else if (token === "close") {
       if (depth === "item" && this.#tool && !this.#isFree)
         this.#counts.set(this.#tool, (this.#counts.get(this.#tool) ?? 0) + 1);
-      this.#depth = depth === "action" ? "item" : "list";
+      this.#depth = depth === "item" ? "list" : "item";
     } else if (token === "text" && field === "type") {
       if (depth === "item") this.#tool = TOOLS.find((it) => raw === `${it}_call`);
-      else this.#isFree = raw !== "search";
+      if (depth === "item" && !this.#tool && raw.endsWith("_call") && raw !== "function_call") addExtra(extras, raw);
+      // A shell runs at the caller, unless it is in a container.
+      if (depth === "environment" && raw.startsWith("container")) addExtra(extras, "container");
+      if (depth === "action") this.#isFree = raw !== "search";
     }
     return true;
   }

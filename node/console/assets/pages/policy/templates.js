@@ -111,9 +111,8 @@ each = "tenant"
 kind = "fixed"
 per = "never"
 cap = "$0"
-# A running call counts for the most that it can cost, up to reserve_max.
-estimate = "reserve"
-reserve_max = "$0.25"
+# A running call counts for the most that it can cost, and only one may overdraw the credit.
+overdraft = true
 # A call without credit is rejected at once, and its caller gets the status 402.
 queue_max = 0
 refuse_with = 402
@@ -126,8 +125,7 @@ each = "user"
 kind = "fixed"
 per = "week"
 cap = "$20"
-estimate = "reserve"
-reserve_max = "$0.25"
+overdraft = true
 queue_max = 0
 `,
   },

@@ -87,6 +87,7 @@ impl Gate {
             labels: Labels::new(vec![model]).unwrap(),
             calls: 0,
             routing: None,
+            asker: Default::default(),
         };
         let outcome = self.apply(ask.into());
         if let Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(it))) = &outcome {

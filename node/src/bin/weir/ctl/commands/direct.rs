@@ -49,6 +49,7 @@ pub(in crate::ctl) async fn admit(
         upstreams: routing.upstreams,
         avoid: routing.avoid,
         affinity: routing.affinity,
+        sends_heartbeats: false,
     };
     if let Some(region) = &args.region {
         check_region(client, region).await?;

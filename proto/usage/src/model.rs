@@ -1,0 +1,63 @@
+//! Whether the model that an answer names is the one that was asked for.
+
+/// A model's name without its folders, as in `models/` or `openai/`, and without a date or `-latest` at its end.
+fn bare(name: &str) -> String {
+    let name = name.rsplit('/').next().unwrap_or(name);
+    let mut name = name.strip_suffix("-latest").unwrap_or(name);
+    // Dates and the numbers of snapshots have at least three digits, unlike the 5 in `claude-opus-4-5`.
+    let start = name.trim_end_matches(|it: char| it.is_ascii_digit() || matches!(it, '-' | '@'));
+    let mut numbers = name
+        .match_indices(['-', '@'])
+        .map(|(at, _)| at)
+        .filter(|at| *at >= start.len());
+    let is_long = |at: &usize| {
+        name.get(at + 1..at + 4)
+            .is_some_and(|it| it.bytes().all(|it| it.is_ascii_digit()))
+    };
+    if let Some(at) = numbers.find(is_long) {
+        name = name.get(..at).unwrap_or(name);
+    }
+    name.to_ascii_lowercase().replace('.', "-")
+}
+
+/// True if the `asked` name has the `answered` one in it, as that of a deployment or of a model in one region has.
+pub fn is_named_after(asked: &str, answered: &str) -> bool {
+    let (asked, answered) = (bare(asked), bare(answered));
+    asked != answered && asked.contains(&answered)
+}
+
+/// True if an answer names no model, the one that was asked for, or a snapshot of that.
+pub fn is_same_model(asked: &str, answered: &str) -> bool {
+    answered.is_empty() || asked == answered || bare(asked).contains(&bare(answered))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn snapshots_and_folders_make_no_other_model() {
+        for (asked, answered, is_same) in [
+            ("gpt-4o", "gpt-4o-2024-08-06", true),
+            ("claude-opus-4-5", "claude-opus-4-5-20251101", true),
+            ("mistral-large-latest", "mistral-large-2411", true),
+            ("gemini-2.0-flash", "models/gemini-2.0-flash-001", true),
+            (
+                "eu.anthropic.claude-opus-4-5-20251101-v1:0",
+                "claude-opus-4-5-20251101",
+                true,
+            ),
+            ("gpt-5", "gpt-5-pro", false),
+            ("claude-opus-4", "claude-opus-4-5", false),
+            ("deepseek-chat", "deepseek-v4-flash", false),
+        ] {
+            assert_eq!(
+                is_same_model(asked, answered),
+                is_same,
+                "{asked} {answered}"
+            );
+        }
+        assert!(is_named_after("gpt-5-eu", "gpt-5-2025-08-07"));
+        assert!(!is_named_after("gpt-4o", "gpt-4o-2024-05-13"));
+    }
+}
