@@ -587,6 +587,11 @@ impl Rules {
         self.includes(Rules::V6)
     }
 
+    /// A call's use is taken to vary by no more than its bounds allow. Before, one tenant's huge calls raised the margin of all.
+    pub(crate) const fn bounds_variance(self) -> bool {
+        self.includes(Rules::V6)
+    }
+
     /// Each tenant has its own ids of adjustments. Before, one tenant's id was refused for all others.
     pub(crate) const fn keeps_adjustment_ids_apart(self) -> bool {
         self.includes(Rules::V6)

@@ -212,7 +212,10 @@ impl Target {
             units.insert(dimension.clone(), fitting(mean));
             let prior = of_all.running(span, first, of_target, sigmas_milli);
             let (mean, variance) = learned.running(span, prior, of_queue, sigmas_milli);
-            guessed.insert(dimension.clone(), (fitting(mean), variance));
+            guessed.insert(
+                dimension.clone(),
+                (fitting(mean), variance.min(u128::from(span).pow(2))),
+            );
         }
         Charge {
             units: without_zeros(units),

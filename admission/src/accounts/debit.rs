@@ -145,8 +145,7 @@ impl Debits {
     /// Fills in three fields of the answer to an admitted call: how often it must send a heartbeat to keep its slots (0
     /// if it has none), the first unenforced limit that would have made it wait, and its upstream.
     pub(crate) fn tell(&self, admitted: &mut Admitted) {
-        let ttl = |lease: Lease| self.watch.map_or(lease.ttl, |it| it.ttl.min(lease.ttl));
-        admitted.extend_every = self.lease.map_or(0, |it| ttl(it) / HEARTBEATS_PER_TTL);
+        admitted.extend_every = self.lease.map_or(0, |lease| lease.ttl / HEARTBEATS_PER_TTL);
         admitted.would_hold.clone_from(&self.would_hold);
         admitted.upstream = self.upstream().cloned();
     }

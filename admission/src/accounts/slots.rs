@@ -123,6 +123,11 @@ impl Debits {
             .all(|it| it.grant == grant)
     }
 
+    /// When the grant ends unless a heartbeat comes; `None` unless it is watched.
+    pub(crate) fn silent_at(&self) -> Option<Time> {
+        self.watch?.until
+    }
+
     pub(crate) fn is_watched(&self) -> bool {
         self.watch.is_some()
     }
@@ -140,7 +145,9 @@ impl Accounts {
 
     /// Lets a grant that begins at `start` end when its heartbeats stop.
     pub(crate) fn watch(&mut self, grant: GrantId, start: Time, debits: &mut Debits) {
-        debits.watch = Some(Lease::shortest(None, grant, start, HEARTBEAT_TTL));
+        // An operator who lets slots outlast a longer silence means the whole call to.
+        let ttl = debits.lease.map_or(0, |it| it.ttl).max(HEARTBEAT_TTL);
+        debits.watch = Some(Lease::shortest(None, grant, start, ttl));
         self.leases.watches.add(debits.watch);
     }
 

@@ -200,6 +200,9 @@ impl Charge {
                 *running = units.saturating_add(cost.units).min(largest);
                 *variance = cost.variance;
             }
+            if rules.bounds_variance() {
+                *variance = u128::from(span).saturating_pow(2).min(*variance);
+            }
             *units = units.saturating_add(above.units).min(largest);
             uncertain.dimensions.insert(index);
         }

@@ -154,8 +154,7 @@ mod tests {
             &Principal::new("admin").unwrap(),
             None,
         );
-        let mut cost = [0; crate::limits::DIMENSIONS_MAX];
-        cost[0] = 1;
+        let cost = std::array::from_fn(|index| u64::from(index == 0));
         let ask = Ask {
             id: AskId {
                 key: 1,
@@ -182,7 +181,8 @@ mod tests {
             calls: 0,
             scoped: None,
             needs_answer: true,
-            asker: Default::default(),
+            sends_heartbeats: false,
+            confined_cost: None,
         };
         let id = GrantId {
             index: 1,

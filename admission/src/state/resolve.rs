@@ -100,7 +100,8 @@ pub(super) fn ask_of<'a>(
             2.. => target.calls_to_prepay(admit, &bounds, scoped),
         },
         scoped,
-        asker: admit.asker,
+        sends_heartbeats: admit.asker.sends_heartbeats,
+        confined_cost: admit.asker.is_confined.then_some(&admit.cost),
         needs_answer: true,
     })
 }

@@ -64,6 +64,8 @@ pub struct PricingBasis<'a> {
     pub labels: &'a Labels,
     /// When the call started, in cluster time.
     pub started: Stamp,
+    /// The last time at which it may have run, for all that the cluster has heard. A release can come much later.
+    pub ended_by: Stamp,
     /// What one call of the grant is expected to use; `None` for a grant of rules that had no such estimate, which ignore
     /// the leader's price.
     pub forecast: Option<&'a Forecast>,

@@ -69,7 +69,7 @@ impl Client {
         };
         let mut spent = lock(&self.owner.shared.spent);
         spent.forget_if(call, |hold| has_room_again(&hold.limit));
-        spent.note_top_up(tokio::time::Instant::now());
+        spent.note_top_up(call, tokio::time::Instant::now());
         Ok(answer)
     }
 

@@ -146,8 +146,8 @@ pub struct Spent {
     /// The limits of each target that have shown to be spent, the latest last. A target is removed with its last
     /// account.
     targets: BTreeMap<Arc<str>, Scopes>,
-    /// When the holder has last made a top-up or a refund.
-    topped_up_at: Option<Instant>,
+    /// When the holder has last made a top-up or a refund for each tenant.
+    topped_up_at: Recent<Instant, SPENT_ACCOUNTS_MAX>,
 }
 
 #[derive(Default)]
@@ -319,14 +319,17 @@ impl Spent {
         });
     }
 
-    /// Notes that the holder has just made a top-up or a refund.
-    pub fn note_top_up(&mut self, now: Instant) {
-        self.topped_up_at = Some(now);
+    /// Notes that the holder has just made a top-up or a refund for a call's tenant.
+    pub fn note_top_up(&mut self, call: Subject<'_, impl CallTerms>, now: Instant) {
+        self.topped_up_at
+            .insert(Subject { id: "", ..call }.key(), now, None);
     }
 
     /// True if the answer to an ask that was sent at `asked_at` may be from before a top-up, and so shows nothing.
-    pub fn is_overtaken(&self, asked_at: Instant) -> bool {
-        self.topped_up_at.is_some_and(|it| asked_at <= it)
+    pub fn is_overtaken(&self, call: Subject<'_, impl CallTerms>, asked_at: Instant) -> bool {
+        self.topped_up_at
+            .get(Subject { id: "", ..call }.key())
+            .is_some_and(|it| asked_at <= *it)
     }
 
     /// Forgets those holds of a call and of its accounts that are outdated, as by a top-up.

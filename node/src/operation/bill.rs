@@ -5,7 +5,7 @@
 
 use super::prices::{self, Match};
 use super::setting::{Setting, Stake};
-use crate::shards::Shards;
+use crate::shards::{Course, Shards};
 use std::time::Duration;
 use weir_admission::{
     Amounts, Billing, CallOutcome, DimensionName, EstimateCause, Expected, Forecast, GrantId,
@@ -81,8 +81,8 @@ struct Terms<'a> {
     day: u32,
     /// Tells whether its cost names a dimension.
     has_cost: &'a dyn Fn(&DimensionName) -> bool,
-    /// The time since its grant's start, and the most tokens that it may generate; `None` if either is unknown.
-    course: Option<(Duration, u64)>,
+    /// `None` for a reported call, and under rules that keep no upper bounds.
+    course: Option<Course>,
 }
 
 impl Setting {
@@ -92,6 +92,7 @@ impl Setting {
         shards: &Shards,
         release: &mut Release,
         unparsed: Option<&Unparsed>,
+        is_confined: bool,
     ) -> IgnoredNames {
         release.billing = Billing::default();
         let (mut stake, mut ended) = (self.stake, None);
@@ -106,12 +107,14 @@ impl Setting {
         let so_far = (release.outcome, &release.actual);
         let end = End::new(&release.target, so_far, unparsed, ended.as_ref());
         let billed = match (stake, &release.prepaid) {
-            (Some(Stake::Prices), None) => self.price_grant(shards, release.grant, &end),
+            (Some(Stake::Prices), None) => {
+                self.price_grant(shards, release.grant, &end, !is_confined)
+            }
             (Some(stake), None) => self.bill_unpriced(stake, &end),
             // The holder of a prepaid grant has billed its calls, so the result serves only for the warning.
-            (Some(Stake::Prices), Some(step)) if step.is_last() && step.started > 0 => {
-                self.price_grant(shards, release.grant, &end).and(None)
-            }
+            (Some(Stake::Prices), Some(step)) if step.is_last() && step.started > 0 => self
+                .price_grant(shards, release.grant, &end, !is_confined)
+                .and(None),
             (None, _) | (Some(_), Some(_)) => None,
         };
         let Some((fields, ignored)) = billed.map(|it| end.conclude(it)) else {
@@ -198,7 +201,13 @@ impl Setting {
     }
 
     /// The bill of a grant's call; `None` if the grant is from rules without bills, or is forgotten.
-    fn price_grant(&self, shards: &Shards, grant: GrantId, end: &End<'_>) -> Option<Billed> {
+    fn price_grant(
+        &self,
+        shards: &Shards,
+        grant: GrantId,
+        end: &End<'_>,
+        is_trusted: bool,
+    ) -> Option<Billed> {
         let clocks = Clocks::read(shards, end.target);
         peek(shards, end.target, |state| {
             let basis = state.pricing_basis(end.target, grant)?;
@@ -207,7 +216,11 @@ impl Setting {
                 policy: basis.policy,
                 labels: basis.labels,
                 day: clocks.day_of(&basis),
-                course: output_max(forecast).map(|most| (clocks.age_of(&basis), most)),
+                course: output_max(forecast).map(|most| Course {
+                    lasted: clocks.run_of(&basis),
+                    most,
+                    is_trusted,
+                }),
                 has_cost: &|name| {
                     forecast
                         .get(name)
@@ -244,10 +257,11 @@ impl Setting {
         });
         let mut ended = end.ended.copied();
         if let Some(((ended, entry), course)) = ended.as_mut().zip(entry).zip(terms.course) {
+            let model = terms.labels.named(LabelName::MODEL).unwrap_or(entry.name);
             shards
                 .bookings()
                 .paces
-                .apply((end.target, entry.name), course, ended);
+                .apply((end.target, model), course, ended);
         }
         let billed = bill(
             ended.as_ref(),
@@ -301,13 +315,18 @@ pub(super) fn rules_of(
 
 /// The most tokens that a call may generate; `None` under rules that keep no upper bounds.
 fn output_max(Forecast(expected): &Forecast) -> Option<u64> {
-    let span = |it: &Expected| match it.dimension.as_str() {
-        DimensionName::OUTPUT_TOKENS | DimensionName::OUTPUT => Some((true, it.upper)),
-        DimensionName::TOKENS => Some((false, it.upper.saturating_sub(it.lower))),
-        _ => None,
+    let named = |names: &[&str]| {
+        expected
+            .iter()
+            .find(|it| names.contains(&it.dimension.as_str()))
     };
-    let known = expected.iter().filter(|it| it.upper > 0);
-    known.filter_map(span).max().map(|(_, most)| most)
+    let span = |it: &Expected| it.upper.saturating_sub(it.lower);
+    if expected.iter().all(|it| it.upper == 0) {
+        return None;
+    }
+    let output = named(&[DimensionName::OUTPUT_TOKENS, DimensionName::OUTPUT]).map(|it| it.upper);
+    let input = named(&[DimensionName::INPUT_TOKENS, DimensionName::INPUT]).map_or(0, span);
+    output.or(named(&[DimensionName::TOKENS]).map(|it| span(it).saturating_sub(input)))
 }
 
 /// Whether a call has allowed for output, from each dimension of its cost and whether that may be above 0. `None` if the cost
@@ -348,12 +367,17 @@ impl Clocks {
 
     /// The day on which a grant's call has started.
     fn day_of(&self, basis: &PricingBasis<'_>) -> u32 {
-        day_before(self.wall, self.age_of(basis))
+        day_before(self.wall, between(basis.started, self.now))
     }
 
-    fn age_of(&self, basis: &PricingBasis<'_>) -> Duration {
-        Duration::from_micros((self.now.as_micros()).saturating_sub(basis.started.as_micros()))
+    /// For how long a grant's call has run at most.
+    fn run_of(&self, basis: &PricingBasis<'_>) -> Duration {
+        between(basis.started, self.now.min(basis.ended_by))
     }
+}
+
+fn between(earlier: Stamp, later: Stamp) -> Duration {
+    Duration::from_micros(later.as_micros().saturating_sub(earlier.as_micros()))
 }
 
 fn wall(shards: &Shards) -> Duration {

@@ -87,7 +87,7 @@ impl Preparer<'_> {
         let (shards, address) = (self.shards, self.address.filter(|_| !is_confined));
         let setting = self.setting(&release.target);
         let unparsed = unparsed_of(metadata);
-        let ignored = setting.end_release(shards, release, unparsed);
+        let ignored = setting.end_release(shards, release, unparsed, is_confined);
         let is_partial = release.response.as_ref().is_some_and(|it| it.is_partial);
         let is_read = setting.has_provider() || (is_partial && setting.knows_partial());
         if let Some(response) = &release.response {

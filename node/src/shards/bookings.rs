@@ -2,6 +2,7 @@
 
 mod paces;
 
+pub(crate) use self::paces::Course;
 use self::paces::Paces;
 use crate::limits::BILLING_WARNING_EVERY;
 use crate::telemetry::metrics::BookingMetrics;

@@ -28,6 +28,7 @@ pub(crate) use self::demand::{CallsByRegion, Demand};
 pub(crate) use self::refusals::Refusals;
 
 use self::bookings::Bookings;
+pub(crate) use self::bookings::Course;
 use self::counted::Counted;
 use self::liveness::Liveness;
 use self::throttles::Throttles;

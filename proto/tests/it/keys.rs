@@ -135,7 +135,7 @@ fn policy() -> impl Strategy<Value = Policy> {
     ]
 }
 
-/// Sets the keys of version 5 that the `bits` choose. They depend on other keys, so few drawn ones are valid.
+/// Sets the keys of versions 5 and 6 that the `bits` choose. They depend on other keys, so few drawn ones are valid.
 fn with_keys_of_billing(mut policy: Policy, bits: u32, price: u64) -> Policy {
     let is_set = |bit: u32| bits >> bit & 1 == 1;
     for limit in policy.limits.iter_mut().filter(|_| is_set(0)) {
@@ -145,6 +145,8 @@ fn with_keys_of_billing(mut policy: Policy, bits: u32, price: u64) -> Policy {
         limit.estimate = is_set(2).then_some(Estimate::Learned);
         limit.inherits = is_set(3).then(|| limit.name.clone());
         limit.begins_empty = !is_set(3) && is_set(4);
+        limit.overdraft =
+            is_set(11) && !is_set(2) && limit.kind == weir_admission::ScopedKind::Fixed;
     }
     let first = policy.prices.values().find_map(|it| it.keys().next());
     if let Some(name) = first.cloned() {

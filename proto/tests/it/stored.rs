@@ -40,19 +40,19 @@ fn said(error: StoredError) -> String {
 #[test]
 fn a_newer_format_is_refused() {
     let mut bytes = batch();
-    bytes[0] = 6;
+    bytes[0] = 7;
     assert_eq!(
         decode_batch(&bytes).unwrap_err(),
         StoredError::NewerFormat {
             what: "batch",
-            found: 6,
-            known: 5
+            found: 7,
+            known: 6
         }
     );
     bytes.splice(0..1, [252, 0xff, 0xff, 0xff, 0xff]);
     assert_eq!(
         said(decode_batch(&bytes).unwrap_err()),
-        "batch has format 4294967295, the newest known here is 5"
+        "batch has format 4294967295, the newest known here is 6"
     );
 }
 

@@ -4,6 +4,18 @@
 fn bare(name: &str) -> String {
     let name = name.rsplit('/').next().unwrap_or(name);
     let mut name = name.strip_suffix("-latest").unwrap_or(name);
+    // A snapshot may have a revision, as in `text-embedding-ada-002-v2`.
+    if let Some((snapshot, revision)) = name.rsplit_once("-v")
+        && revision.len() == 1
+        && snapshot
+            .bytes()
+            .rev()
+            .take_while(u8::is_ascii_digit)
+            .count()
+            >= 3
+    {
+        name = snapshot;
+    }
     // Dates and the numbers of snapshots have at least three digits, unlike the 5 in `claude-opus-4-5`.
     let start = name.trim_end_matches(|it: char| it.is_ascii_digit() || matches!(it, '-' | '@'));
     let mut numbers = name
@@ -47,6 +59,8 @@ mod tests {
                 "claude-opus-4-5-20251101",
                 true,
             ),
+            ("text-embedding-ada-002", "text-embedding-ada-002-v2", true),
+            ("deepseek-v3", "deepseek-v4", false),
             ("gpt-5", "gpt-5-pro", false),
             ("claude-opus-4", "claude-opus-4-5", false),
             ("deepseek-chat", "deepseek-v4-flash", false),

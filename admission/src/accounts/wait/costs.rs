@@ -6,7 +6,7 @@ use crate::estimate::Bounds;
 use crate::limits::UNITS_MAX;
 use crate::types::time::Time;
 use crate::types::units::{DimensionSet, Proportion, Units, at};
-use crate::{Policy, ProviderCounts, ScopedKind, ScopedLimit};
+use crate::{Policy, ProviderCounts, Rejected, ScopedKind, ScopedLimit};
 
 impl Accounts {
     /// The enforced limits in all accounts of a route.
@@ -91,6 +91,42 @@ impl Accounts {
             let left = tracked.capacity(now, terms, account).saturating_sub(others);
             part.at_most(left, at(units, tracked.index))
         })
+    }
+
+    /// The dimensions in which a limit of the tenant itself bounds the size of a call.
+    pub(crate) fn limited_for_tenant(&self, policy: &Policy, route: &AccountRoute) -> DimensionSet {
+        let mut dimensions = DimensionSet::default();
+        for (tracked, limit) in self.enforced_on(policy, route) {
+            if !tracked.is_shared && limit.member_label().is_none() && !limit.overdraft {
+                dimensions.insert(tracked.index);
+            }
+        }
+        dimensions
+    }
+
+    /// The rejection of a call whose lower bound exceeds a limit on its `route` that all tenants share.
+    pub(crate) fn exceeds_shared(
+        &self,
+        now: Time,
+        (caller, route): (Caller<'_>, &AccountRoute),
+        bounds: &Bounds,
+        policy_version: u64,
+    ) -> Option<Rejected> {
+        let mut shared = self.in_accounts(caller, route).filter(|it| it.0.is_shared);
+        let too_large = shared.find_map(|(tracked, limit, terms, account)| {
+            let (cap, cost) = (
+                tracked.capacity(now, terms, account),
+                at(&bounds.lower, tracked.index),
+            );
+            (cost > cap).then(|| Rejected::NeverFits {
+                limit: limit.name.clone(),
+                cap,
+                cost,
+                policy_version,
+            })
+        });
+        too_large
+            .or_else(|| self.ask_provider(route, |it| it.never_fits(bounds, policy_version))?)
     }
 
     /// The dimensions in which a call with this `start` uses up a limit of its tenant, whatever members the caller invents.

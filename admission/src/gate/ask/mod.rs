@@ -33,7 +33,7 @@ use crate::queue::ticket::{Place, Ticket};
 use crate::queue::{Event, Member, TenantQueue};
 use crate::types::time::Time;
 use crate::types::units::Share;
-use crate::{AdmitOutcome, Admitted, Asker, Deferred, GrantId, Micros, Rejected};
+use crate::{AdmitOutcome, Admitted, Amounts, Deferred, GrantId, Micros, Rejected};
 
 /// An ask with its names resolved against the policy.
 pub(crate) struct Ask<'a> {
@@ -57,7 +57,9 @@ pub(crate) struct Ask<'a> {
     pub(crate) calls: u32,
     /// The call's accounts and prices; `None` under a policy without either.
     pub(crate) scoped: Option<&'a Scoped>,
-    pub(crate) asker: Asker,
+    pub(crate) sends_heartbeats: bool,
+    /// The lower bound that its caller has stated; `None` unless that is confined.
+    pub(crate) confined_cost: Option<&'a Amounts>,
     /// False on replicas that apply the ask but build no reply, such as followers. No decision depends on this.
     pub(crate) needs_answer: bool,
 }
@@ -144,7 +146,10 @@ impl Target {
     #[inline]
     fn never_fits(&self, now: Time, ask: &Ask<'_>) -> Option<Rejected> {
         let never = self.meters.never_fits(&ask.bounds, self.policies.version());
-        never.or_else(|| (ask.asker.is_confined).then(|| self.exceeds_half(now, ask))?)
+        never.or_else(|| {
+            ask.confined_cost
+                .and_then(|it| self.exceeds_half(now, ask, it))
+        })
     }
 
     /// The answer to a dry run.

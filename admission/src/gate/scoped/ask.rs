@@ -339,7 +339,10 @@ impl Target {
             .meters
             .never_fits(&ask.bounds, version)
             .or_else(of_accounts);
-        never.or_else(|| (ask.asker.is_confined).then(|| self.exceeds_half(now, ask))?)
+        never.or_else(|| {
+            ask.confined_cost
+                .and_then(|it| self.exceeds_half(now, ask, it))
+        })
     }
 
     /// The answer to a call that waits for the longest of its accounts, or for the target's queue (`target_wait`) after them.
@@ -440,7 +443,7 @@ impl Target {
         if let Some(bill) = &mut debits.bill {
             bill.charge(|dimension| self.dimensions.units_of(&claim.charge.units, dimension));
         }
-        if ask.asker.sends_heartbeats && ask.calls == 0 && debits.bill.is_some() {
+        if ask.sends_heartbeats && ask.calls == 0 && debits.bill.is_some() {
             self.accounts.watch(id, start.at, &mut debits);
         }
         debits.basis = self.rules.tells_estimates_apart().then(|| Basis {

@@ -95,11 +95,11 @@ impl Target {
 
     /// See [`State::pricing_basis`](crate::State::pricing_basis).
     pub(crate) fn pricing_basis(&self, id: GrantId) -> Option<PricingBasis<'_>> {
-        let (debits, start) = match self.grants.live(id) {
-            Some(grant) => (grant.debits.as_deref()?, grant.start),
+        let (debits, start, end) = match self.grants.live(id) {
+            Some(grant) => (grant.debits.as_deref()?, grant.start, grant.expires),
             None => {
                 let booking = self.bookings.get(BookingKey::of_grant(id))?;
-                (&booking.debits, booking.start)
+                (&booking.debits, booking.start, booking.booked_at)
             }
         };
         let basis = debits.basis.as_ref();
@@ -108,6 +108,7 @@ impl Target {
             policy: self.policies.at_version(version)?,
             labels: &debits.labels,
             started: Stamp::from_micros(start.at.since(Time::ZERO)),
+            ended_by: Stamp::from_micros(debits.silent_at().unwrap_or(end).since(Time::ZERO)),
             forecast: basis.map(|it| &it.forecast),
         })
     }

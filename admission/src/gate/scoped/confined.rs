@@ -81,23 +81,42 @@ impl Believed {
 impl Target {
     /// The rejection of a confined caller's ask for more than half of a limit that other tenants use too. Any smaller share
     /// would reject honest prompts, and protect nobody from a caller that asks again.
-    pub(in crate::gate) fn exceeds_half(&self, now: Time, ask: &Ask<'_>) -> Option<Rejected> {
+    pub(in crate::gate) fn exceeds_half(
+        &self,
+        now: Time,
+        ask: &Ask<'_>,
+        cost: &Amounts,
+    ) -> Option<Rejected> {
         if !self.fair_queue.has_other_than(ask.member.tenant) {
             return None;
         }
         let (policy, version) = (self.policies.settings(), self.policies.version());
         let caller = (ask.scoped).map(|it| (it.route.caller(policy, ask.member.tenant), &it.route));
-        let limited = caller.map(|it| self.accounts.paying_dimensions(now, it, now));
-        let doubled: Units = std::array::from_fn(|index| match at(&ask.bounds.lower, index) {
-            _ if limited.is_some_and(|it| it.contains(index)) => 0,
-            units @ (0 | 1) => units,
-            units => units.saturating_mul(2).min(UNITS_MAX),
+        let limited = caller.map(|(_, route)| self.accounts.limited_for_tenant(policy, route));
+        // SDKs set a high maximum by themselves. Only in money does that stay reserved for as long as the call runs.
+        let (stated, money) = (
+            self.dimensions.each(|it| cost.get(it).unwrap_or(0)),
+            self.dimensions.billed().money,
+        );
+        let doubled: Units = std::array::from_fn(|index| {
+            match at(
+                if money.contains(index) {
+                    &ask.bounds.lower
+                } else {
+                    &stated
+                },
+                index,
+            ) {
+                _ if limited.is_some_and(|it| it.contains(index)) => 0,
+                units @ (0 | 1) => units,
+                units => units.saturating_mul(2).min(UNITS_MAX),
+            }
         });
         let bounds = Bounds {
             lower: doubled,
             upper: doubled,
         };
-        let of_accounts = || self.accounts.never_fits(now, caller?, &bounds, version);
+        let of_accounts = || self.accounts.exceeds_shared(now, caller?, &bounds, version);
         let mut rejected = self
             .meters
             .never_fits(&bounds, version)

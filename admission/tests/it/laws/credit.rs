@@ -152,16 +152,16 @@ proptest! {
         for step in steps {
             match step {
                 Step::Pay { whose, id, units } => {
-                    let expected = match payments.get(&id) {
+                    let expected = match payments.get(&(whose, id)) {
                         None => TenantOutcome::Adjusted { is_new: true },
-                        Some(known) if *known == (whose, units, shop.limit.clone()) => TenantOutcome::Adjusted { is_new: false },
+                        Some(known) if *known == (units, shop.limit.clone()) => TenantOutcome::Adjusted { is_new: false },
                         Some(_) => TenantOutcome::Refused(TenantRefusal::IdConflict),
                     };
-                    payments.entry(id).or_insert_with(|| {
+                    payments.entry((whose, id)).or_insert_with(|| {
                         balances[whose] += units;
                         is_low[whose] = balances[whose] < LOW;
                         is_told[whose] &= is_low[whose];
-                        (whose, units, shop.limit.clone())
+                        (units, shop.limit.clone())
                     });
                     prop_assert_eq!(shop.pay(whose, id, units), Outcome::Admin(AdminOutcome::Tenant(expected)));
                 }

@@ -237,7 +237,7 @@ fn a_request_that_is_repeated_after_an_unheard_ungated_answer_counts_once() {
 
 #[test]
 fn an_adjustments_id_is_its_tenants_own_and_one_from_before_the_upgrade_counts_once() {
-    let mut shard = Shard::new(Vec::new(), Policy::default());
+    let mut shard = Shard::new(vec![limit("any", 1)], Policy::default());
     let mut policy = priced();
     policy
         .priorities

@@ -23,6 +23,8 @@ use weir_gateway::Config;
 const CAP: u64 = 20_000;
 const TRAFFIC_FOR: Duration = Duration::from_secs(30);
 const QUIET: [&str; 3] = ["ann", "bob", "eve"];
+/// What each of them pays, in micro-USD.
+const QUIET_PAYS: u64 = 1_000_000;
 const NEIGHBOUR: &str = "neighbour";
 const NEIGHBOURS_CALLERS: u64 = 6;
 /// The most output of a dear call, and the most that such a call costs in micro-USD.
@@ -123,7 +125,7 @@ impl Case {
             let (status, body) = post_as("gateway-0", tenant, &request).await?;
             let mut seen = seen.borrow_mut();
             seen.waits
-                .push(began.elapsed() - Duration::from_millis(200));
+                .push(began.elapsed().saturating_sub(Duration::from_millis(200)));
             seen.breaches
                 .extend((status != 200).then(|| format!("{tenant} gets {status} {body}")));
         }
@@ -169,7 +171,7 @@ impl Case {
         );
         client.put_target("llm", policy, None).await?;
         for (tenant, micro_usd) in QUIET
-            .map(|it| (it, 1_000_000))
+            .map(|it| (it, QUIET_PAYS))
             .into_iter()
             .chain([(NEIGHBOUR, of_neighbour)])
         {
@@ -204,12 +206,12 @@ impl Case {
             let settled = (rows().map(|it| it.settled_pico_usd).sum::<u128>() / 1_000_000) as u64;
             let booked = (rows().map(|it| it.total_pico_usd()).sum::<u128>() / 1_000_000) as u64;
             let billed = invoice.borrow().get(tenant).copied().unwrap_or(0);
-            let used = client.quota(QuotaQuery::new("llm", tenant)).await?.limits[0].used;
+            let balance = client.quota(QuotaQuery::new("llm", tenant)).await?.limits[0].balance();
             let is_unseen = tenant == NEIGHBOUR && self.kills_gateway_after.is_some();
             let paid = if tenant == NEIGHBOUR {
                 self.payments.iter().sum()
             } else {
-                u64::MAX / 2
+                QUIET_PAYS
             };
             let laws = [
                 (
@@ -217,12 +219,12 @@ impl Case {
                     "is settled for what is billed",
                 ),
                 (booked == settled || is_unseen, "has no estimates"),
-                (used == booked, "has nothing reserved"),
+                (balance == i128::from(paid) - i128::from(booked), "has nothing reserved"),
                 (booked <= paid + DEAREST, "overdraws by one call at most"),
             ];
             let broken = laws.into_iter().filter(|it| !it.0);
             let sums = format!(
-                "paid {paid}, billed {billed}, settled {settled}, booked {booked}, used {used}"
+                "paid {paid}, billed {billed}, settled {settled}, booked {booked}, left {balance}"
             );
             (seen.borrow_mut().breaches)
                 .extend(broken.map(|(_, law)| format!("not true: {tenant} {law}: {sums}")));

@@ -34,7 +34,7 @@ impl AttemptDriver {
         }
         let (mut spent, call) = (lock(&shared.spent), self.call.subject());
         match (shown, decision) {
-            (Some(shown), _) if shown.extent.credit && spent.is_overtaken(asked_at) => {
+            (Some(shown), _) if shown.extent.credit && spent.is_overtaken(call, asked_at) => {
                 spent.answered(call)
             }
             (Some(shown), _) => spent.learn(call, &shown, Instant::now()),

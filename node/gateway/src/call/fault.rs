@@ -156,7 +156,7 @@ pub(super) fn refuses_key(status: StatusCode, headers: &HeaderMap, body: &[u8]) 
 }
 
 /// True if the message of an error about a request may begin with that request's own words, as it does for an unknown field.
-/// Its caller could then make it say anything. Only who hides words writes letters or spaces as escapes.
+/// Its caller could then make it say anything.
 pub(super) fn quotes_request(status: StatusCode, error: &[u8], request: &[u8]) -> bool {
     if !matches!(
         status,
@@ -169,8 +169,25 @@ pub(super) fn quotes_request(status: StatusCode, error: &[u8], request: &[u8]) -
     let Some(start) = message.and_then(|it| it.as_str()?.as_bytes().get(..QUOTED_BYTES)) else {
         return false;
     };
-    let escapes: [&[u8]; 5] = [b"\\u0020", b"\\u004", b"\\u005", b"\\u006", b"\\u007"];
-    (escapes.into_iter().chain([start])).any(|it| memchr::memmem::find(request, it).is_some())
+    memchr::memmem::find(&unescaped(request), start).is_some()
+}
+
+/// JSON in which each escape of the form `\u00XX` is replaced by its byte.
+fn unescaped(mut json: &[u8]) -> Vec<u8> {
+    let mut plain = Vec::with_capacity(json.len());
+    while let Some((first, rest)) = json.split_first() {
+        let escape = json.strip_prefix(b"\\u00").and_then(|it| {
+            let (digits, rest) = it.split_at_checked(2)?;
+            Some((
+                u8::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()?,
+                rest,
+            ))
+        });
+        let (byte, rest) = escape.unwrap_or((*first, rest));
+        plain.push(byte);
+        json = rest;
+    }
+    plain
 }
 
 #[cfg(test)]

@@ -46,18 +46,21 @@ impl Try<'_> {
         )
     }
 
-    /// An `error`, or nothing if its words may be those of the request. The call is then released without them too.
-    pub(super) fn believed<'e>(
+    /// True if the words of an `error` may be those of the request. They must then hold no other call, and close no upstream.
+    fn is_quotation(&self, status: StatusCode, error: &[u8]) -> bool {
+        fault::quotes_request(status, error, self.prepared.request().body())
+    }
+
+    /// Has a call released without the words of its `error`, if they are a quotation.
+    pub(super) fn withhold_quotation(
         &self,
         status: StatusCode,
-        error: &'e [u8],
+        error: &[u8],
         running: &mut Running,
-    ) -> &'e [u8] {
-        if !fault::quotes_request(status, error, self.prepared.request().body()) {
-            return error;
+    ) {
+        if self.is_quotation(status, error) {
+            running.keep_only_status(status.as_u16());
         }
-        running.keep_only_status(status.as_u16());
-        &[]
     }
 
     /// What is wrong with the upstream of a routed call, by an error that would otherwise be the caller's.
@@ -82,7 +85,10 @@ impl Try<'_> {
             upstream.own_name(model).or(model).unwrap_or_default(),
             self.prepared.has_state(),
         );
-        let fault = Fault::of(status, headers, error, call);
+        let fault = match Fault::of(status, headers, error, call) {
+            Some(Fault::Closed) if self.is_quotation(status, error) => Some(Fault::Doubtful),
+            fault => fault,
+        };
         if fault == Some(Fault::Closed)
             && let Some(missed) = self.worker.shared.warnings.due("closed")
         {

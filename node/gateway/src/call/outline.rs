@@ -29,8 +29,10 @@ pub(crate) struct Outline {
     pub(super) has_budget: bool,
     /// True if one of those never resets.
     pub(super) has_credit: bool,
-    /// True if one of them has an overdraft, and so needs each call's true maximum.
+    /// True if any limit has an overdraft, and so needs each call's true maximum.
     pub(super) has_overdraft: bool,
+    /// True if that concerns the sum of all tokens, by its dimension or by a price.
+    pub(super) has_overdraft_in_sum: bool,
     /// The label in the `each` of every limit that has an account for each member of a tenant, by the limit's name.
     members: BTreeMap<String, String>,
     /// The routes that have been compared with these upstreams. A reload makes new routes.
@@ -48,6 +50,7 @@ impl Outline {
             .chain(of_upstreams)
             .flat_map(|it| it.values.values());
         let priced = entries.flat_map(|it| it.pico_usd.keys());
+        let is_sum_priced = priced.clone().any(|it| it == DimensionName::TOKENS);
         let usual = (policy.provider.iter()).flat_map(|_| DimensionName::OF_PROVIDERS);
         let named = plain.chain(scoped).chain(priced).map(String::as_str);
         let first = policy.priorities.first();
@@ -62,7 +65,11 @@ impl Outline {
             (policy.limits.iter()).any(|it| it.dimension == DimensionName::MICRO_USD);
         Outline {
             has_budget: has_rate_of_money || budgets.clone().next().is_some(),
-            has_overdraft: budgets.clone().any(|it| it.overdraft),
+            has_overdraft: policy.scoped_limits.iter().any(|it| it.overdraft),
+            has_overdraft_in_sum: policy
+                .scoped_limits
+                .iter()
+                .any(|it| it.overdraft && (it.dimension == DimensionName::TOKENS || is_sum_priced)),
             has_credit: budgets.any(|it| it.calendar() == wire::CalendarUnit::Never),
             first_priority: first.map(|it| it.name.clone()).unwrap_or_default(),
             dimensions: Some(named.chain(usual).map(str::to_owned).into_tree()),
@@ -117,6 +124,7 @@ impl Outline {
             && self.is_free == other.is_free
             && (self.has_budget, self.has_credit) == (other.has_budget, other.has_credit)
             && self.has_overdraft == other.has_overdraft
+            && self.has_overdraft_in_sum == other.has_overdraft_in_sum
             && self.members == other.members
     }
 

@@ -351,7 +351,9 @@ impl Admission<'_> {
     fn call(&self, ask: &Ask) -> Call {
         let (call, counts) = (self.call.clone(), |it: &str| self.outline.counts(it));
         let call = match self.outline.has_overdraft {
-            true => self.prepared.bounded_call(call, &counts),
+            true => self
+                .prepared
+                .bounded_call(call, &counts, self.outline.has_overdraft_in_sum),
             false => self.prepared.call(call, &counts),
         };
         // Only a budget has reservations that a dead gateway would keep from others for long.

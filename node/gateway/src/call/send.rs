@@ -271,7 +271,8 @@ impl Try<'_> {
         let is_over = body.read_ahead(ERROR_BYTES_MAX, ERROR_WITHIN).await;
         let text = (body.is_whole() && !is_encoded).then(|| Bytes::from(body.bytes_ahead()));
         let (name, status) = (&self.prepared.upstream.name, parts.status);
-        let error = self.believed(status, text.as_deref().unwrap_or_default(), body.running());
+        let error = text.as_deref().unwrap_or_default();
+        self.withhold_quotation(status, error, body.running());
         let fault = self.fault_of(status, &parts.headers, error);
         let symptom = self.symptom_of(status, &parts.headers, error);
         self.blame_if_known(body.running(), fault, symptom);
@@ -290,18 +291,7 @@ impl Try<'_> {
             self.prepared.upstream.note_refused_key();
         }
         if outcome == Outcome::Failed && known.refuses_key {
-            self.note_failure(
-                Failure::Key,
-                &format!("it answers {status} to the gateway's key; replace that key"),
-            );
-            let message = format!(
-                "the upstream {name:?} refuses the gateway's own key. Your key is not at fault; the gateway's operator has to correct this"
-            );
-            return (
-                Err(Refusal::new(Cause::UpstreamRefusedKey, message)),
-                outcome,
-                None,
-            );
+            return (Err(self.refused_key(status)), outcome, None);
         }
         // A plain API's 402 may be about the caller's own payment.
         let spent =
@@ -333,6 +323,19 @@ impl Try<'_> {
             outcome,
             symptom,
         )
+    }
+
+    /// For a call whose upstream answers with this `status` to the gateway's own key.
+    fn refused_key(&self, status: http::StatusCode) -> Refusal {
+        let name = &self.prepared.upstream.name;
+        self.note_failure(
+            Failure::Key,
+            &format!("it answers {status} to the gateway's key; replace that key"),
+        );
+        let message = format!(
+            "the upstream {name:?} refuses the gateway's own key. Your key is not at fault; the gateway's operator has to correct this"
+        );
+        Refusal::new(Cause::UpstreamRefusedKey, message)
     }
 
     /// For a call whose model is not served by the `keeper` of its tenant's state.

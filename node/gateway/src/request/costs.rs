@@ -73,15 +73,20 @@ impl Tokens {
         })
     }
 
-    /// The bounds of a request that names no maximum, whose output has been guessed. The sum keeps the guess, since only
-    /// rates count it.
-    pub(super) fn without_maximum(self) -> Tokens {
+    /// The bounds of a request that names no maximum, whose output has been guessed. Unless the bound is needed `in_sum` too, that
+    /// keeps the guess, since only rates count it.
+    pub(super) fn without_maximum(self, in_sum: bool) -> Tokens {
         let answers = self.output_max / OUTPUT_TOKENS_DEFAULT;
         let output_max = answers
             .saturating_mul(MODEL_OUTPUT_TOKENS_MAX)
             .min(ESTIMATE_TOKENS_MAX);
         Tokens {
             output_max: output_max.max(self.output_max),
+            sum_max: self.sum_max.max(if in_sum {
+                self.input_max + output_max
+            } else {
+                0
+            }),
             ..self
         }
     }

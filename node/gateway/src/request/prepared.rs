@@ -436,10 +436,15 @@ impl Prepared {
     }
 
     /// Like [`Prepared::call`], with an upper bound that holds even if the request names no maximum.
-    pub(crate) fn bounded_call(&self, call: Call, counts: &dyn Fn(&str) -> bool) -> Call {
+    pub(crate) fn bounded_call(
+        &self,
+        call: Call,
+        counts: &dyn Fn(&str) -> bool,
+        in_sum: bool,
+    ) -> Call {
         let tokens = match self.facts.output.has_maximum() {
             true => self.tokens,
-            false => self.tokens.map(Tokens::without_maximum),
+            false => self.tokens.map(|it| it.without_maximum(in_sum)),
         };
         self.call_with(tokens, call, counts)
     }

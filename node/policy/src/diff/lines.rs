@@ -86,6 +86,7 @@ pub(super) fn lines(policy: &wire::Policy, scoped: &BTreeSet<&str>) -> Vec<Line>
         let is_shown = |setting: &Setting| match setting.key {
             "enforce" => scoped.contains(limit.name.as_str()),
             "burst" => true,
+            "overdraft" => limit.overdraft,
             "notify_at" => !limit.notify_at.is_empty(),
             _ => !setting.json.is_null(),
         };

@@ -56,6 +56,7 @@ fn file_with(table: &str, name: &str, value: &str) -> String {
         "reserve_max" => ("estimate = 'reserve'\n", [].as_slice()),
         "inherits" | "refuse_with" => ("each = 'tenant'\n", [].as_slice()),
         "starts" | "notify_at" if value != "[]" => (MONTHLY, ["per"].as_slice()),
+        "overdraft" if value == "true" => (MONTHLY, ["per"].as_slice()),
         "notify_below" => ("kind = 'fixed'\nper = 'never'\n", ["per"].as_slice()),
         _ => ("", [].as_slice()),
     };
@@ -154,6 +155,7 @@ const EDGES: &[(&str, &str, &[&str], &[&str])] = &[
     ("[[target.limit]]", "refuse_with", &["402", "429"], &["0", "403"]),
     ("[[target.limit]]", "notify_at", &["[]", "[1, 2, 3, 100]"], &["[0]", "[101]", "[1, 2, 3, 4, 5]", "[80, 80]"]),
     ("[[target.limit]]", "notify_below", &["1", "70368744177664"], &["0", "70368744177665"]),
+    ("[[target.limit]]", "overdraft", &["true", "false"], &["1"]),
     ("[[target]]", "prepaid", &["true", "false"], &["\"no\"", "0"]),
     ("[[target]]", "share", &["1", "100"], &["0", "101"]),
     ("[[target]]", "slow_after", &["\"1ms\"", "\"10m\""], &["\"999us\"", "\"601s\""]),
@@ -281,7 +283,7 @@ fn writing_out_a_default_changes_nothing() {
         assert_eq!(accepts(key, &value).ok(), left_out, "{key:?}");
         written.push(key.name);
     }
-    assert_eq!(written.len(), 27, "{written:?}");
+    assert_eq!(written.len(), 28, "{written:?}");
 }
 
 #[test]

@@ -27,12 +27,13 @@ pub(super) fn of(policy: &wire::Policy, limits: &[wire::ScopedLimit]) -> Vec<Str
         }));
     }
     warnings.extend(limits.iter().filter_map(|it| overruled(it, policy, limits)));
+    warnings.extend(enforced().filter_map(|it| beside_overdraft(it, limits)));
     warnings
 }
 
 fn reserves(limit: &wire::ScopedLimit, policy: &wire::Policy) -> bool {
     let own = Some(limit.estimate()).filter(|it| *it != wire::Estimate::Unspecified);
-    own.unwrap_or(policy.estimate()) == wire::Estimate::Reserve
+    limit.overdraft || own.unwrap_or(policy.estimate()) == wire::Estimate::Reserve
 }
 
 fn of_target(policy: &wire::Policy, limits: &[wire::ScopedLimit]) -> Option<&'static str> {
@@ -103,4 +104,18 @@ fn overruled(
         "limit {:?}: estimate = \"learned\" has no effect, since limit {:?} makes all calls reserve {:?}",
         limit.name, other.name, limit.dimension
     ))
+}
+
+/// A limit with an overdraft makes calls reserve their whole upper bound in all limits of its dimension.
+fn beside_overdraft(limit: &wire::ScopedLimit, limits: &[wire::ScopedLimit]) -> Option<String> {
+    let is_quota = limit.kind() == wire::ScopedKind::Fixed && limit.each.is_some();
+    let other = limits
+        .iter()
+        .find(|it| it.overdraft && it.dimension == limit.dimension)?;
+    (is_quota && !limit.overdraft).then(|| {
+        format!(
+            "limit {:?} refuses a call unless its whole upper bound fits, which limit {:?} makes it reserve; set overdraft = true in both",
+            limit.name, other.name
+        )
+    })
 }

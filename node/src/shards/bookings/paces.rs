@@ -8,19 +8,35 @@ use std::time::Duration;
 use weir_admission::{LabelValue, TargetName};
 use weir_usage::{Ended, Ending};
 
-/// Tokens of output a second, for each target and entry of its prices.
+/// What is known of how one call has run.
+#[derive(Clone, Copy)]
+pub(crate) struct Course {
+    pub(crate) lasted: Duration,
+    /// The most tokens that it may generate.
+    pub(crate) most: u64,
+    /// False if its caller is confined, and so teaches nothing.
+    pub(crate) is_trusted: bool,
+}
+
+/// Tokens of output a second, for each target and model.
 #[derive(Default)]
 pub(crate) struct Paces(Mutex<BTreeMap<(TargetName, LabelValue), f64>>);
 
 impl Paces {
-    /// Learns from a call that has `lasted` so long. If its end is unseen, it gets the output of that time instead, up to its `most`.
+    /// Learns from a call. If its end is unseen, it gets the output of its time instead.
     pub(crate) fn apply(
         &self,
         (target, model): (&TargetName, &LabelValue),
-        (lasted, most): (Duration, u64),
+        Course {
+            lasted,
+            most,
+            is_trusted,
+        }: Course,
         ended: &mut Ended,
     ) {
-        let served = ended.usage.filter(|_| ended.ending == Ending::Served);
+        let served = ended
+            .usage
+            .filter(|_| is_trusted && ended.ending == Ending::Served);
         let (lasted_min, tokens_min) = PACE_SAMPLE_MIN;
         let sample = served
             .map(|it| it.output)
@@ -54,7 +70,15 @@ mod tests {
         let (paces, target) = (Paces::default(), TargetName::new("llm").unwrap());
         let apply = |model, seconds, most, mut ended| {
             let key = (&target, &LabelValue::new(model).unwrap());
-            paces.apply(key, (Duration::from_secs(seconds), most), &mut ended);
+            paces.apply(
+                key,
+                Course {
+                    lasted: Duration::from_secs(seconds),
+                    most,
+                    is_trusted: true,
+                },
+                &mut ended,
+            );
             bill(Some(&ended), &Amounts::default(), &[], None)
                 .billing
                 .output

@@ -104,6 +104,16 @@ impl Field {
         })
     }
 
+    /// True if this path leads through these `keys`.
+    pub(crate) fn begins_with(&self, keys: &[&str]) -> bool {
+        let mut own = self.steps.iter().filter_map(|step| match step {
+            Step::Key(key) => Some(key),
+            Step::Each | Step::Test { .. } => None,
+        });
+        keys.iter()
+            .all(|key| own.next().is_some_and(|it| it == key))
+    }
+
     /// Calls `found` with each value at this path.
     pub(crate) fn visit<'a>(&self, root: Tree<'a>, found: &mut impl FnMut(Tree<'a>)) {
         follow(&self.steps, root, found);

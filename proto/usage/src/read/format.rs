@@ -2,6 +2,7 @@
 
 use crate::{Field, List};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 
 macro_rules! usage_format {
     (
@@ -48,6 +49,13 @@ macro_rules! usage_format {
                 let caches = if self.cache_read.is_empty() && self.cache_write.is_empty() { inherited } else { self };
                 let reasons = if self.reasoning.is_empty() { inherited } else { self };
                 let tiers = if self.service_tier_number.is_empty() { inherited } else { self };
+                let mut inherited = inherited.clone();
+                if caches.input_includes_cache != inherited.input_includes_cache {
+                    (inherited.cache_read, inherited.cache_write) = Default::default();
+                }
+                if reasons.output_excludes_reasoning != inherited.output_excludes_reasoning {
+                    inherited.reasoning = List::default();
+                }
                 UsageFormat {
                     $($first: both(&self.$first, &inherited.$first),)*
                     $($later: both(&self.$later, &inherited.$later),)*
@@ -160,14 +168,22 @@ impl UsageFormat {
             || costs.iter().any(|it| !it.is_empty())
     }
 
-    /// True if the form reads the value at these `keys`, also within a step of the call.
-    pub(crate) fn reads(&self, keys: &[&str]) -> bool {
-        let is_read = |keys: &[&str]| {
+    /// True if the form reads the value at these `keys`, or if it is at or below a `free` key. Such a key counts only in a place that
+    /// the form knows, since an unknown object may have any names.
+    pub(crate) fn knows(&self, keys: &[&str], free: &BTreeSet<String>) -> bool {
+        let is_known = |keys: &[&str]| {
+            let is_place = |place: &[&str]| {
+                matches!(place, [] | ["extras"]) || self.fields().any(|it| it.begins_with(place))
+            };
+            let mut places = (0..keys.len()).filter_map(|at| keys.split_at_checked(at));
             self.fields()
                 .any(|it| it.strip(keys).is_some_and(<[_]>::is_empty))
+                || places.any(|(place, rest)| {
+                    rest.first().is_some_and(|it| free.contains(*it)) && is_place(place)
+                })
         };
         let mut steps = self.add.iter().chain(self.steps.iter());
-        is_read(keys) || steps.any(|it| it.strip(keys).is_some_and(is_read))
+        is_known(keys) || steps.any(|it| it.strip(keys).is_some_and(is_known))
     }
 
     pub(crate) fn has_tokens(&self) -> bool {

@@ -88,9 +88,7 @@ impl Tables {
             (own, other) => own.or(other)?,
         };
         if let Some(further) = self.further.as_ref().filter(|_| !in_headers) {
-            let is_known = |keys: &[&str]| {
-                format.reads(keys) || keys.iter().any(|it| further.free.contains(*it))
-            };
+            let is_known = |keys: &[&str]| format.knows(keys, &further.free);
             let mut path = Vec::with_capacity(PATH_KEYS_MAX);
             if object.find_unknown(&mut path, &is_known) {
                 usage.unknown = Word::new(&path.join("."));

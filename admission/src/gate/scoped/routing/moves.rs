@@ -10,7 +10,7 @@ use crate::gate::{Ask, Scoped, Target};
 use crate::limits::{MOVE_CHECK_EVERY, WALK_EVERY, WALK_STEPS_MAX};
 use crate::queue::order::Key;
 use crate::types::time::Time;
-use crate::{Asker, LabelName, Labels};
+use crate::{LabelName, Labels};
 
 impl Target {
     /// Moves a waiting routed call as far as it gets now, at the upstream that is now its best. A call that no upstream of a new
@@ -122,7 +122,8 @@ impl Target {
             window: None,
             calls: 0,
             scoped: Some(&stem),
-            asker: Asker::default(),
+            sends_heartbeats: false,
+            confined_cost: None,
             needs_answer: false,
         };
         let request = self.request(now, (&ask, &stem), &routed.routing).ok()?;
