@@ -18,6 +18,7 @@ const FILES: &[&str] = &[
     "weir/v1/history.proto",
     "weir/v1/http.proto",
     "weir/v1/keys.proto",
+    "weir/v1/gateways.proto",
     "weir/v1/members.proto",
     "weir/v1/overview.proto",
     "weir/v1/replay.proto",

@@ -1,12 +1,16 @@
 """The gateway's guides run as they are written, with the mock of `weir dev` as every provider."""
 
+import csv
 import json
 import re
-import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
+from dataclasses import dataclass
 from http.client import HTTPConnection
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
+from tempfile import mkdtemp
+from threading import Thread
 
 import pytest
 
@@ -15,6 +19,7 @@ from terminal import Terminal, terminal
 
 # What the guide to your own model asks of its server, and the time that the mock then takes for each token.
 SLOTS, CALLS, TOKENS, TOKEN_MS = 2, 11, 20, 15
+KEYS = {"PROVIDER_KEY": "sk-of-the-mock", "ANTHROPIC_KEY": "sk-ant-of-the-mock"}
 
 
 @pytest.fixture(scope="module")
@@ -34,16 +39,49 @@ def status_of(address: str, path: str, body: object) -> int:
         return connection.getresponse().status
 
 
+def typed(shell: Terminal, command: str) -> str:
+    shell.type(command)
+    result = wait_for(shell)
+    assert result.code == 0, result.output
+    return result.output
+
+
+@dataclass
+class Table:
+    url: str
+    body: bytes
+
+
 @contextmanager
-def gateway(reader: Reader, directory: Path, base: int) -> Iterator[tuple[str, Terminal]]:
+def table_of_prices() -> Iterator[Table]:
+    """Serves a table in LiteLLM's form, behind a redirect."""
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            self.send_response(200 if self.path == "/moved" else 302)
+            self.send_header("location", "/moved")
+            self.end_headers()
+            self.wfile.write(table.body)
+
+    models = {
+        name: {"litellm_provider": provider, "mode": "chat", "input_cost_per_token": 2e-6, "output_cost_per_token": it}
+        for name, provider, it in [("gpt-5", "openai", 1e-5), ("claude-sonnet-5", "anthropic", 1.5e-5)]
+    }
+    with HTTPServer(("127.0.0.1", 0), Handler) as server:
+        table = Table(f"http://127.0.0.1:{server.server_port}/prices.json", json.dumps(models).encode())
+        Thread(target=server.serve_forever, daemon=True).start()
+        yield table
+        server.shutdown()
+
+
+@contextmanager
+def gateway(reader: Reader, directory: Path, base: int, flags: str = "") -> Iterator[tuple[str, Terminal]]:
     """Runs the page's first command. Yields what that has printed, and a second terminal."""
-    environment = install(directory)
-    with (
-        terminal(directory, environment | {"PROVIDER_KEY": "sk-of-the-mock"}) as first,
-        terminal(directory, environment) as second,
-    ):
+    home = Path(mkdtemp(dir=directory))
+    environment = install(home)
+    with terminal(directory, environment | KEYS) as first, terminal(directory, environment) as second:
         ports = f"--listen 127.0.0.1:{base + GATEWAY} --node-port {base}"
-        yield reader.start(first, reader.steps[0], ports, directory / "gateway.log"), second
+        yield reader.start(first, reader.steps[0], f"{ports} {flags}", home / "gateway.log"), second
         first.interrupt()
         assert wait_for(first).code == 0
 
@@ -51,31 +89,57 @@ def gateway(reader: Reader, directory: Path, base: int) -> Iterator[tuple[str, T
 def test_the_guide_to_hosted_providers_runs_as_written(tmp_path: Path, mock: str) -> None:
     base, openai = free_base_port(), {"https://api.openai.com": f"http://{mock}"}
     reader = Reader.of("docs/guides/gateway.md", base, openai | {"https://api.anthropic.com": f"http://{mock}"})
-    (_, program), (_, policy), (_, second_route) = reader.files
+    (_, program), *_ = reader.files
     (tmp_path / "hello.py").write_text(program)
-    (tmp_path / "policy.toml").write_text(policy)
-    start, *with_one_route, with_two_routes = reader.steps
+    start, *steps = reader.steps
 
-    with gateway(reader, tmp_path, base) as (greeting, shell):
+    with table_of_prices() as table, gateway(reader, tmp_path, base, f"--prices {table.url}") as (greeting, shell):
         in_readme = Reader.of("README.md", base, openai).steps[-1]
-        assert in_readme.command == start.command
+        assert start.command.startswith(in_readme.command)
         assert in_readme.shows(greeting)
-        for step in with_one_route:
+        for step in steps:
             output = reader.run(shell, step)
             assert output.strip() or step.command != "python hello.py"
+        assert "$500" in typed(shell, "weir ctl --data weir-data quota llm --tenant ci")
+        assert "eve" in typed(shell, "weir ctl --data weir-data tenants llm")
+        assert "check the spelling" in typed(shell, "weir ctl --data weir-data tenant llm evee --cap budget=1usd 2>&1")
+        assert 'budget = "$20/month"' in typed(shell, "weir ctl --data weir-data export llm")
 
-        (tmp_path / "weir-data/anthropic.key").touch(0o600)
-        (tmp_path / "weir-data/anthropic.key").write_text("sk-ant-of-the-mock\n")
-        with (tmp_path / "weir-data/gateway.toml").open("a") as file:
-            file.write(second_route)
-        [reload] = re.findall(r"`(kill -HUP \d+)`", greeting)
-        shell.type(reload)
-        assert wait_for(shell).code == 0
-        deadline = time.monotonic() + PATIENCE_S
-        while status_of(f"127.0.0.1:{base + GATEWAY}", "/anthropic/v1/messages", {}) == 404:
-            assert time.monotonic() < deadline, (tmp_path / "gateway.log").read_text()
-            time.sleep(0.02)
-        reader.run(shell, with_two_routes)
+        # The table lacks this model.
+        body = json.dumps({"model": "claude-new", "max_tokens": 9, "messages": [{"role": "user", "content": "Hi"}]})
+        typed(shell, f"curl -sf 127.0.0.1:{base + GATEWAY}/anthropic/v1/messages -H \"x-api-key: $(cat bob.key)\" -d '{body}'")
+        [row] = csv.DictReader(typed(shell, "weir ctl --data weir-data ledger llm --tenant bob --csv").splitlines())
+        assert float(row["settled_usd"]) == 0 < float(row["estimated_usd"])
+        assert "bob" in typed(shell, "weir ctl --data weir-data spend --csv")
+
+
+def test_prices_follow_their_table_but_outlast_its_failure_and_keep_the_users_own(tmp_path: Path, mock: str) -> None:
+    base = free_base_port()
+    urls = dict.fromkeys(["https://api.openai.com", "https://api.anthropic.com"], f"http://{mock}")
+    reader = Reader.of("docs/guides/gateway.md", base, urls)
+    export = "weir ctl --data weir-data export llm"
+
+    with table_of_prices() as table:
+        flags, good = f"--prices {table.url}", table.body
+        table.body = good[:-1]
+        with terminal(tmp_path, install(tmp_path) | KEYS) as shell:
+            shell.type(f"{reader.steps[0].command} {flags}")
+            refused = wait_for(shell)
+        assert (refused.code, "with --prices" in refused.output) == (2, True), refused.output
+
+        table.body = good
+        with gateway(reader, tmp_path, base, flags) as (_, shell):
+            typed(shell, f"{export} | sed 's/\"15[.0]*\"/\"11\"/' | weir ctl --data weir-data apply -f - --yes")
+        table.body = good.replace(b"1e-05", b"7e-05").replace(b"1.5e-05", b"9e-05")
+        with gateway(reader, tmp_path, base, flags) as (_, shell):
+            refreshed = typed(shell, export)
+        assert re.search(r'gpt-5\b.*output_tokens = "70', refreshed), refreshed
+        assert re.search(r'claude-sonnet-5\b.*output_tokens = "11', refreshed), refreshed
+
+        table.body = b"<html>"
+        with gateway(reader, tmp_path, base, flags) as (greeting, shell):
+            assert "the last prices stay in force" in greeting
+            assert typed(shell, export) == refreshed
 
 
 def test_the_guide_to_your_own_model_runs_as_written(tmp_path: Path, mock: str) -> None:

@@ -44,6 +44,9 @@ pub enum MoneyError {
         "must be a whole number of units, such as 2000, or dollars with their sign, such as $49.99"
     )]
     NotWhole,
+    /// A [`Cap`] has a plus sign, as if it were added.
+    #[error("must be the whole cap, without a plus sign; `weir ctl adjust --add` adds to a cap")]
+    Relative,
     /// An [`Addition`] has a sign in a wrong place, or several.
     #[error("must have at most one sign, before the amount, as in -$20")]
     MisplacedSign,
@@ -149,6 +152,13 @@ impl Cap {
     /// # Errors
     /// The text is neither. [`MoneyError::NotWhole`] if it does not look like money.
     pub fn parse(text: &str) -> Result<Cap, MoneyError> {
+        if text
+            .split(|it: char| it.is_ascii_digit())
+            .next()
+            .is_some_and(|it| it.contains('+'))
+        {
+            return Err(MoneyError::Relative);
+        }
         if names_dollars(text) {
             return parse(text, MICRO).map(Cap::Money);
         }

@@ -214,7 +214,7 @@ impl Target {
             let (mean, variance) = learned.running(span, prior, of_queue, sigmas_milli);
             guessed.insert(
                 dimension.clone(),
-                (fitting(mean), variance.min(u128::from(span).pow(2))),
+                (fitting(mean), variance.min(9 * u128::from(span).pow(2))),
             );
         }
         Charge {

@@ -26,6 +26,13 @@ const UNSEEN_MAX: u128 = 3;
 /// To make up for it, the variance grows by this many times the square of what running calls cost more than others.
 /// Measured on real traffic. Costs that do not follow durations keep their margin.
 const TAIL_FACTOR: u128 = 8;
+
+/// The most variance, with its tail, that calls of this `span` could have taught.
+pub(super) fn variance_max(span: u64) -> u128 {
+    u128::from(span)
+        .saturating_pow(2)
+        .saturating_mul(TAIL_FACTOR + 1)
+}
 /// The mean of many calls strays far less than one of them, so its squared distance counts once for each, up to this many.
 /// Beyond that, rounding would pass for variance, and the margin for the error of the mean covers what is missed.
 const VARIANCE_CALLS_MAX: u64 = 256;

@@ -201,7 +201,7 @@ impl Charge {
                 *variance = cost.variance;
             }
             if rules.bounds_variance() {
-                *variance = u128::from(span).saturating_pow(2).min(*variance);
+                *variance = learned::variance_max(span).min(*variance);
             }
             *units = units.saturating_add(above.units).min(largest);
             uncertain.dimensions.insert(index);

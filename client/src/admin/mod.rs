@@ -14,6 +14,7 @@ pub(crate) mod adjustments;
 pub(crate) mod backup;
 mod calls;
 mod cluster;
+mod gateways;
 pub(crate) mod history;
 pub(crate) mod keys;
 pub(crate) mod ledger;

@@ -29,7 +29,7 @@ for (const role of ["observer", "tenant-admin", "policy-admin", "cluster-admin"]
     const has = async (name: string) => (await tab.page.getByRole("button", { name }).count()) > 0;
     const isAdmin = role !== "observer";
     const editsPolicies = isAdmin && role !== "tenant-admin";
-    const pages = ["Overview", "Tenants", "Spend", "Ledger", "Explain", "Policy", "Cluster"];
+    const pages = ["Overview", "Tenants", "Spend", "Ledger", "Explain", "Policy", "Gateways", "Cluster"];
     assert.deepEqual(await navigation(tab), isAdmin ? [...pages, "Keys"] : pages);
     for (const page of PAGES) {
       await visit(tab, page);

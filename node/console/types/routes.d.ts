@@ -7,6 +7,7 @@ export interface Reads {
   "v1/audit": [Api.ReadAuditRequest, Api.ReadAuditResponse];
   "v1/budgets": [Api.ClusterBudgetsRequest, Api.ReadBudgetsResponse];
   "v1/explain": [With<Api.ExplainRequest, { affinity: string }>, Api.ExplainResponse];
+  "v1/gateways": [Api.ListGatewaysRequest, Api.ListGatewaysResponse];
   "v1/history": [Api.ReadHistoryRequest, Api.ClusterHistory];
   "v1/keys": [Api.ListKeysRequest, Api.ListKeysResponse];
   "v1/ledger": [Api.ReadLedgerRequest, Api.ReadLedgerResponse];

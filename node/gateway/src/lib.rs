@@ -45,4 +45,4 @@ mod upstream;
 pub use config::Config;
 pub use gateway::{Gateway, Network, StartError};
 pub use telemetry::{link_spans, set_build};
-pub use upstream::{Dial, Stream};
+pub use upstream::{Dial, Stream, download};

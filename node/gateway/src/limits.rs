@@ -185,6 +185,26 @@ pub const DOCUMENT_TOKENS_MAX: u64 = 200_000;
 pub(crate) const QUOTED_BYTES: usize = 16;
 /// The output that a limit with an overdraft reserves for an answer without a maximum. No model of the large providers gives more.
 pub const MODEL_OUTPUT_TOKENS_MAX: u64 = 128_000;
+/// How often a gateway tells the nodes of new refusals, so that an operator finds one within ten seconds.
+pub const REPORT_EVERY: Duration = Duration::from_secs(2);
+/// How often it reports although nothing is new, so that its silence means something.
+pub const REPORT_AT_LEAST_EVERY: Duration = Duration::from_secs(8);
+/// The kinds of refusal that are remembered of one tenant, and of all. A flood then displaces only its own tenant's.
+pub const REFUSALS_MAX: (usize, usize) = (8, 160);
+/// As much of a refusal's message as is remembered. With the names, all refusals then fit into a report.
+pub const REFUSAL_MESSAGE_BYTES_MAX: usize = 640;
+/// How long a refusal is remembered, so that one of last night is still there.
+pub const REFUSAL_MEMORY: Duration = Duration::from_secs(24 * 3600);
+/// How long a refusal waits for something that only improves its message: the caller's key, or its quota.
+pub const REFUSAL_LOOKUP_WITHIN: Duration = Duration::from_millis(500);
+/// How long a tenant's quota is used again, so that a flood of refusals causes one read in this time.
+pub const QUOTA_MEMORY: Duration = Duration::from_secs(1);
+/// The most quotas that are read in that time.
+pub const QUOTAS_MAX: usize = 128;
+/// How long a download may take, with all its redirects. A table of prices has a few megabytes.
+pub const DOWNLOAD_WITHIN: Duration = Duration::from_secs(30);
+/// The redirects that a download follows, as browsers once did.
+pub const DOWNLOAD_REDIRECTS_MAX: usize = 5;
 /// The bytes of an unfinished event that are held back in case it is the usage, which has less than a tenth of that.
 pub const USAGE_EVENT_BYTES_MAX: usize = 16 * 1024;
 /// The bytes of the shortest secret that answers are searched for. A shorter one is a placeholder, and would match anywhere.

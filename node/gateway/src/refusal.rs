@@ -13,6 +13,9 @@ use weir_client::{Error, RejectReason, Rejection};
 #[cfg(test)]
 mod tests;
 
+/// Stands between a sentence for the caller and the message of the cluster.
+const DETAIL: &str = ". In detail: ";
+
 /// Why the gateway itself answers a call with an error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
@@ -139,6 +142,46 @@ impl Cause {
         }
     }
 
+    /// What the gateway's operator can do about it.
+    pub(crate) fn remedy(self) -> &'static str {
+        match self {
+            Cause::KeyMissing | Cause::KeyUnknown | Cause::KeyExpired => {
+                "Make a key for the caller."
+            }
+            Cause::Forbidden => {
+                "Make a key that permits this, or add it to `allow` in the gateway's route."
+            }
+            Cause::NoRoute => "Correct the caller's base URL or model, or add an upstream for it.",
+            Cause::Malformed => {
+                "Give the model a price if it lacks one. Otherwise the caller has to correct its request."
+            }
+            Cause::KeysDiffer | Cause::Encoding | Cause::Timeout => {
+                "The caller has to correct its request."
+            }
+            Cause::TooLarge => "Raise `body_max` in the gateway's file.",
+            Cause::Upgrade => "Nothing, if the caller goes on over HTTP, as Codex does.",
+            Cause::NeverFits => "Raise the limit, or have the caller make smaller calls.",
+            Cause::Spent(_) => "Raise the tenant's cap or top it up, or wait for the reset.",
+            Cause::NoRoom(_) | Cause::WaitOver => {
+                "Raise the limit that the target's page shows to be full, or `wait_max` in the gateway's file."
+            }
+            Cause::TenantBusy | Cause::Overloaded | Cause::Draining => {
+                "Add a gateway, or have the caller make fewer calls at once."
+            }
+            Cause::ClusterSilent => "Bring a majority of the nodes back.",
+            Cause::Misconfigured | Cause::Internal => {
+                "Read the gateway's log, and run `weir gateway --check`."
+            }
+            Cause::UpstreamUnreachable | Cause::UpstreamSilent => {
+                "Check the upstream, its URL and the network."
+            }
+            Cause::UpstreamRefusedKey => "Replace the provider's key.",
+            Cause::UpstreamRefusedAccount => {
+                "Pay the provider or raise its quota, and run `weir ctl resume`."
+            }
+        }
+    }
+
     /// True if the same call can succeed later without anybody changing anything.
     fn is_passing(self) -> bool {
         let is_lasting = matches!(
@@ -175,6 +218,13 @@ impl Refusal {
     pub fn retry_after(mut self, wait: Duration) -> Refusal {
         self.retry_after = Some(wait);
         self
+    }
+
+    /// Replaces the cluster's own words about a spent limit, if the message has any.
+    pub(crate) fn replace_detail(&mut self, plain: &str) {
+        if let Some((start, _)) = self.message.split_once(DETAIL) {
+            self.message = format!("{start}. {plain}");
+        }
     }
 
     /// Stands for an error about the gateway's account at `upstream`, whose text would tell the caller to buy credit. `wait` is
@@ -325,7 +375,7 @@ fn explained(rejection: &Rejection) -> String {
         _ if rejection.is_spent() => "too little of the quota is left for this call",
         _ => return detail,
     };
-    format!("{plain}. In detail: {detail}")
+    format!("{plain}{DETAIL}{detail}")
 }
 
 fn not_admitted(target: &str, why: &str) -> String {

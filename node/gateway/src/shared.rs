@@ -1,11 +1,11 @@
 //! What the threads of a gateway have in common, and what each has for itself.
 
-use crate::call::{Outlines, Room};
+use crate::call::{Outlines, Quotas, Room};
 use crate::config::Config;
 use crate::keys::Keys;
 use crate::limits::{CONNECTIONS_PER_LEFT_CALL, SHED_CONNECTIONS_MIN};
 use crate::server::Lag;
-use crate::telemetry::{Metrics, Warnings};
+use crate::telemetry::{Metrics, Refusals, Warnings};
 use crate::upstream::{Dial, Evidence, Hangs, Owners, Pool};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -77,6 +77,8 @@ pub(crate) struct Shared {
     pub(crate) connections_max: usize,
     pub(crate) metrics: Metrics,
     pub(crate) warnings: Warnings,
+    pub(crate) refusals: Refusals,
+    pub(crate) quotas: Quotas,
     pub(crate) stages: Stages,
     /// The connections of callers, and what remains to be done for their calls. Draining waits for them.
     pub(crate) tasks: TaskTracker,
@@ -105,6 +107,8 @@ impl Shared {
             connections_max,
             metrics: Metrics::new(),
             warnings: Warnings::default(),
+            refusals: Refusals::default(),
+            quotas: Quotas::default(),
             stages,
             tasks: TaskTracker::new(),
             config: Mutex::new(config),

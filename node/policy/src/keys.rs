@@ -5,8 +5,9 @@ mod tests;
 
 use crate::entries::{PRICES_EXAMPLE, PROVIDER_PRICES_EXAMPLE};
 use crate::key::{Description, Key, Table};
-use crate::limit::FileLimit;
 use crate::limit::followed::Followed;
+use crate::limit::short::ShortForms;
+use crate::limit::{FileLimit, limits_of};
 use crate::prices::source::Source;
 use crate::priority::FilePriority;
 use crate::read::{Entries, Item, Reader};
@@ -39,6 +40,7 @@ pub(crate) struct Target {
     dollars: Option<(&'static str, usize)>,
     /// The limits that wait for `provider` to be read.
     followed: Vec<Followed>,
+    short_forms: ShortForms,
 }
 
 /// For each limit in a policy's three lists, its index among the limits of the file.
@@ -169,6 +171,7 @@ impl Table for Target {
                 keys.swap(one, other);
             }
             keys.push(prices_from());
+            keys.extend(ShortForms::keys());
             keys
         });
         &KEYS
@@ -193,6 +196,11 @@ impl Table for Target {
             "price_details" => reader.price_details(item, &mut self.policy)?,
             "price_aliases" => reader.price_aliases(item, &mut self.policy)?,
             "prices_from" => self.source = Some(Source::read(reader, item)?),
+            _ if ShortForms::KEYS.contains(&key) => {
+                let read = self.short_forms.read(key, Reader::amount_text(item));
+                read.map_err(|rule| reader.error(item, format!("{key} {rule}")))?;
+                self.dollars.get_or_insert((key, reader.line(item)));
+            }
             _ => return Ok(false),
         }
         Ok(true)
@@ -211,6 +219,15 @@ impl Table for Target {
 
     fn finish(&mut self, reader: &Reader<'_>, given: &Entries<'_, '_>) -> Result<(), String> {
         self.check_provider(reader, given)?;
+        for short in self.short_forms.limits() {
+            let name = &short.name;
+            if let Some(item) = given.get(name)
+                && limits_of(&self.policy).iter().any(|it| it.name == *name)
+            {
+                return Err(reader.error(item, format!("{name} adds a limit of that name, which the target has already; remove one of the two")));
+            }
+            self.policy.scoped_limits.push(short);
+        }
         for followed in self.followed.drain(..) {
             let limit = followed.in_policy(&self.policy)?;
             self.policy.provider_limits.push(limit);
@@ -239,8 +256,8 @@ impl Table for Target {
 pub(crate) fn prices_from() -> Key {
     let mut row = Policy::prices;
     (row.name, row.since) = ("prices_from", Rules::V5);
-    row.range = KeyRange::Map("file, providers, models, qualify, highest");
+    row.range = KeyRange::Map("file, providers, models, qualify, highest, fallback");
     row.default = || KeyDefault::Words("none");
-    row.doc = "An open table from which `weir ctl apply` takes prices. Entries in `prices` win over the table's.";
+    row.doc = "A file or URL with an open table, from which `weir ctl apply` takes prices. Entries in `prices` win over the table's.";
     Key::new(&row)
 }

@@ -49,6 +49,7 @@ pub use self::file::{FileTarget, parse, parse_with};
 pub use self::key::Description;
 pub use self::keys::reference;
 pub use self::limit::period::first_day;
+pub use self::limit::short::Budget;
 pub use self::prices::write::details_json;
 pub use self::setting::{
     Setting, limit_settings, provider_limit_settings, scoped_limit_settings, settings,

@@ -3,6 +3,7 @@
 pub(crate) mod followed;
 mod notices;
 pub(crate) mod period;
+pub(crate) mod short;
 
 use self::followed::Followed;
 use crate::key::{Key, Table};

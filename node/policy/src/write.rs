@@ -3,6 +3,7 @@
 use crate::key::{Key, TIME, Table};
 use crate::keys::Target;
 use crate::limit::period::minutes_like_months;
+use crate::limit::short::ShortForms;
 use crate::limit::{DAY, FileLimit, limits_of};
 use crate::prices::write::{Layout, lines};
 use crate::priority::FilePriority;
@@ -24,12 +25,14 @@ const INLINE_BYTES_MAX: usize = 90;
 pub fn write(name: &str, policy: &wire::Policy) -> String {
     let mut text = format!("{}\nname = {}\n", Target::HEADER, quoted(name));
     text += &scalars(Target::keys(), settings(policy));
+    let mut limits = limits_of(policy);
+    text += &ShortForms::take_from(&mut limits, |it| limit_keys(it, policy));
     let weights = policy.tenant_weights.iter();
     let weights = weights.map(|(tenant, weight)| (tenant.clone(), weight.to_string()));
     text += &table("tenant_weights", weights);
     text += &table("tiers", lists(&policy.tiers));
     text += &lines(policy, Layout::Together);
-    for limit in limits_of(policy) {
+    for limit in limits {
         text += &format!("\n{}\n", FileLimit::HEADER);
         text += &limit_keys(&limit, policy);
     }

@@ -88,6 +88,8 @@ methods! {
     KeysService/CreateKey: TENANT_ADMIN;
     KeysService/ListKeys: TENANT_ADMIN;
     KeysService/RevokeKey: TENANT_ADMIN;
+    GatewaysService/ReportGateway: CLIENT;
+    GatewaysService/ListGateways: OBSERVER;
     AuditService/ReadAudit: CLUSTER_ADMIN;
     BackupService/Backup: CLUSTER_ADMIN;
 }

@@ -32,6 +32,12 @@ impl Admin {
         request: &wire::CreateKeyRequest,
     ) -> Result<wire::CreateKeyResponse, WireError> {
         let caller = self.authorize(caller, Method::CreateKey)?;
+        if request.budget.is_some() {
+            return Err(crate::error::malformed(
+                "budget",
+                "is only for HTTP; over gRPC, set the tenant's cap with UpdateTenant".into(),
+            ));
+        }
         let (version, mut answer) = self.shards.access().create_key(&caller, request).await?;
         answer.nodes_behind = self.spread(version).await;
         Ok(answer)

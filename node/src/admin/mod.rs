@@ -25,6 +25,7 @@
 //! | [`members`] | members, placement and the feature level | the catalog | any node |
 //! | `access` | principals and their credentials | the catalog | any node |
 //! | `keys` | the keys of callers at a gateway | the catalog | any node |
+//! | `gateways` | their routes and recent refusals | the memory of each node | any node |
 //! | `audit` | who changed what | beside the catalog | any node |
 //! | [`cluster`] | routes, status and leadership | the memory of each node | any node; a change by the node that it affects |
 //! | [`history`] | past use | the disk of the node that decided | each node for its own part |
@@ -61,6 +62,7 @@ mod audit;
 mod backup;
 pub mod cluster;
 pub(crate) mod coordinator;
+mod gateways;
 pub mod history;
 pub mod json;
 mod keys;
@@ -103,6 +105,7 @@ pub(crate) struct Admin {
     target_locks: TargetLocks,
     tenant_trail: TenantTrail,
     summaries: Summaries,
+    gateways: gateways::Reports,
     peer_status: PeerStatus,
     /// One permit for each part of a backup that may be in memory.
     backup_permits: Arc<Semaphore>,
@@ -125,6 +128,7 @@ impl Admin {
             target_locks: TargetLocks::new(),
             tenant_trail: TenantTrail::new(shards.groups()),
             summaries: Summaries::default(),
+            gateways: gateways::Reports::default(),
             peer_status: PeerStatus::new(shards),
             backup_permits: Arc::new(Semaphore::new(BACKUP_PARTS_AT_ONCE)),
             certificates: None,

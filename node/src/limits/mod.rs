@@ -155,6 +155,12 @@ pub const PACE_SAMPLE_MIN: (Duration, u64) = (Duration::from_secs(1), 100);
 pub const PACE_MEMORY: f64 = 16.0;
 /// Models whose pace a node keeps, in under 1 MiB.
 pub const PACES_MAX: usize = 4_096;
+/// Gateways whose reports a node keeps, in at most 16 MiB.
+pub const GATEWAYS_MAX: usize = 64;
+/// The size of one such report, which has room for all the refusals that a gateway remembers.
+pub const GATEWAY_REPORT_BYTES_MAX: usize = 256 * 1024;
+/// How long a node shows a gateway that has gone silent, so that an operator sees that it has.
+pub const GATEWAY_MEMORY: Duration = Duration::from_secs(600);
 /// Answers in one frame sent by a node.
 pub const SESSION_ANSWERS_MAX: usize = 512;
 /// Timeout for the hello of a new session.

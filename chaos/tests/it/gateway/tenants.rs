@@ -219,7 +219,10 @@ impl Case {
                     "is settled for what is billed",
                 ),
                 (booked == settled || is_unseen, "has no estimates"),
-                (balance == i128::from(paid) - i128::from(booked), "has nothing reserved"),
+                (
+                    balance == i128::from(paid) - i128::from(booked),
+                    "has nothing reserved",
+                ),
                 (booked <= paid + DEAREST, "overdraws by one call at most"),
             ];
             let broken = laws.into_iter().filter(|it| !it.0);

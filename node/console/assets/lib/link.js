@@ -2,7 +2,7 @@
 
 import { queryString } from "./api.js";
 
-/** @typedef {"overview" | "target" | "tenant" | "spend" | "ledger" | "explain" | "policy" | "cluster" | "keys"} PageName */
+/** @typedef {"overview" | "target" | "tenant" | "spend" | "ledger" | "explain" | "policy" | "gateways" | "cluster" | "keys"} PageName */
 /** @typedef {Record<string, string | number | undefined>} Params */
 
 /** A link such as `#/target?name=openai/gpt`. Empty parameters are left out. @param {PageName} page @param {Params} [params] */

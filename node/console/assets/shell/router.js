@@ -20,6 +20,7 @@ export const ROUTES = [
   { name: "ledger", title: "Ledger", need: "observer" },
   { name: "explain", title: "Explain", need: "unbound" },
   { name: "policy", title: "Policy", need: "observer" },
+  { name: "gateways", title: "Gateways", need: "observer" },
   { name: "cluster", title: "Cluster", need: "observer" },
   { name: "keys", title: "Keys", need: "tenant-admin" },
   { name: "target", title: "Target", need: "unbound", within: "overview" },

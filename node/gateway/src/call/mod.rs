@@ -3,6 +3,7 @@
 //! The steps come in the order of their costs, so that a stranger can cause only the cheapest: the route, shedding, the key,
 //! `room` for the `body`, and the `inspection` of that. On its `course`, the call then waits in the `queue`, and `send` makes one try
 //! of it. `judge` reads from an error whether that is the `fault` of its upstream, and `failover` decides where the call goes next.
+//! `quota` tells the caller what is left.
 
 mod body;
 mod course;
@@ -12,10 +13,12 @@ mod inspection;
 mod judge;
 mod outline;
 mod queue;
+mod quota;
 mod room;
 mod send;
 
 pub(crate) use self::outline::{Outline, Outlines};
+pub(crate) use self::quota::Quotas;
 pub(crate) use self::room::Room;
 
 use self::body::RequestBody;
@@ -23,7 +26,7 @@ use self::queue::Admission;
 use self::room::Held;
 use crate::config::{Config, Route};
 use crate::keys::{Digest, Key};
-use crate::limits::{BUSY_RETRY_AFTER, MODEL_LIST_BYTES_MAX};
+use crate::limits::{BUSY_RETRY_AFTER, MODEL_LIST_BYTES_MAX, REFUSAL_LOOKUP_WITHIN};
 use crate::refusal::{Cause, Refusal, header_text};
 use crate::relay::{Content, Reply};
 use crate::request::{self, Endpoint};
@@ -32,11 +35,11 @@ use crate::shared::Worker;
 use crate::telemetry::Record;
 use http::header::ORIGIN;
 use http::request::Parts;
-use http::{HeaderMap, HeaderValue, Request, Response, Uri, Version};
+use http::{HeaderMap, HeaderValue, Method, Request, Response, Uri, Version};
 use hyper::body::Incoming;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 /// The upstream's answer, or why there is none.
 type Answer = Result<Response<Content>, Refusal>;
@@ -62,9 +65,23 @@ pub(crate) async fn answer(
                 record: &mut record,
                 caller_timeout: None,
             };
-            (route.api, exchange.run(endpoint, parts, &mut body).await)
+            let mut answer = exchange.run(endpoint, parts, &mut body).await;
+            if let (Err(refusal), Some(tenant)) = (&mut answer, &record.tenant)
+                && matches!(refusal.cause, Cause::Spent(_))
+            {
+                Box::pin(quota::explain(
+                    &worker.shared,
+                    (&route.target, tenant),
+                    refusal,
+                ))
+                .await;
+            }
+            (route.api, answer)
         }
-        Err((api, refusal)) => (api, Err(refusal)),
+        Err((api, refusal)) => {
+            let answer = without_route(worker, (&mut open, &mut record), &parts, refusal);
+            (api, Box::pin(answer).await)
+        }
     };
     record.request_bytes = body.bytes;
     if !body.discard().await {
@@ -72,6 +89,7 @@ pub(crate) async fn answer(
     }
     let mut response = answer.unwrap_or_else(|refusal| {
         record.reason = refusal.cause.as_str();
+        worker.shared.refusals.note(&record, &refusal);
         refusal.response(api).map(Content::Whole)
     });
     if version < Version::HTTP_11 && response.body().length().is_none() {
@@ -80,6 +98,64 @@ pub(crate) async fn answer(
     record.answered(response.status());
     add_own_headers(response.headers_mut(), &record);
     response.map(|content| Reply::new(content, Some(record), open))
+}
+
+/// Answers a request that no route takes: with the quota if it asks for that, and otherwise with the `refusal`. The key is looked
+/// up either way, so that an operator sees whose calls are refused.
+async fn without_route(
+    worker: &Worker,
+    (open, record): (&mut OpenRequest, &mut Record),
+    parts: &Parts,
+    refusal: Refusal,
+) -> Answer {
+    if worker.sheds(record.began) {
+        return Err(refusal);
+    }
+    let key = async {
+        judge(
+            worker,
+            (open, record),
+            Digest::of(request::key_of(parts)?.as_deref()),
+            &parts.headers,
+        )
+        .await
+    };
+    if parts.method != Method::GET || parts.uri.path() != quota::PATH {
+        let _only_recorded = timeout(REFUSAL_LOOKUP_WITHIN, key).await;
+        return Err(refusal);
+    }
+    let (key, wishes, shared) = (
+        key.await?,
+        request::wishes_of(&parts.headers)?,
+        &worker.shared,
+    );
+    Ok(quota::answer(shared, &shared.config(), &key, &wishes)
+        .await?
+        .map(Content::Whole))
+}
+
+/// The valid key with this `digest`.
+async fn judge(
+    worker: &Worker,
+    (open, record): (&mut OpenRequest, &mut Record),
+    digest: Digest,
+    headers: &HeaderMap,
+) -> Result<Arc<Key>, Refusal> {
+    let (keys, is_suspect) = (&worker.shared.keys, open.has_shown_unknown_key());
+    let key = keys.find(digest, is_suspect).await.inspect_err(|refusal| {
+        if refusal.cause == Cause::KeyUnknown {
+            open.note_unknown_key();
+        }
+    })?;
+    record.key = Some(key.clone());
+    key.check_expiry(SystemTime::now())?;
+    if key.is_anonymous() && is_from_foreign_page(headers) {
+        let message =
+            "a web page needs a key from `weir ctl key create`, even while access control is off";
+        return Err(Refusal::forbidden(message));
+    }
+    open.note_valid_key();
+    Ok(key)
 }
 
 fn add_own_headers(headers: &mut HeaderMap, record: &Record) {
@@ -111,7 +187,8 @@ impl<'a> Exchange<'a> {
             return Err(self.shed());
         }
         let digest = Digest::of(request::key_of(&parts)?.as_deref());
-        let key = self.judge(digest, &parts.headers).await?;
+        let seen = (&mut *self.open, &mut *self.record);
+        let key = judge(self.worker, seen, digest, &parts.headers).await?;
         let judged_at = Instant::now();
         let wishes = request::wishes_of(&parts.headers)?;
         let identity = key.identity(&self.route.target, &wishes)?;
@@ -178,23 +255,6 @@ impl<'a> Exchange<'a> {
             );
         }
         Refusal::new(Cause::Overloaded, "the gateway is overloaded").retry_after(BUSY_RETRY_AFTER)
-    }
-
-    async fn judge(&mut self, digest: Digest, headers: &HeaderMap) -> Result<Arc<Key>, Refusal> {
-        let (keys, is_suspect) = (&self.worker.shared.keys, self.open.has_shown_unknown_key());
-        let key = keys.find(digest, is_suspect).await.inspect_err(|refusal| {
-            if refusal.cause == Cause::KeyUnknown {
-                self.open.note_unknown_key();
-            }
-        })?;
-        self.record.key = Some(key.clone());
-        key.check_expiry(SystemTime::now())?;
-        if key.is_anonymous() && is_from_foreign_page(headers) {
-            let message = "a web page needs a key from `weir ctl key create`, even while access control is off";
-            return Err(Refusal::forbidden(message));
-        }
-        self.open.note_valid_key();
-        Ok(key)
     }
 }
 

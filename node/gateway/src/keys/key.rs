@@ -16,7 +16,7 @@ pub(crate) struct Key {
     /// Empty for a caller that is let in because access control is off.
     pub(crate) id: String,
     /// The tenant of calls that name none.
-    tenant: Arc<str>,
+    pub(crate) tenant: Arc<str>,
     /// The patterns of further tenants that calls may name.
     tenants: Vec<String>,
     targets: Vec<String>,

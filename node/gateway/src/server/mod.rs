@@ -64,6 +64,11 @@ pub(crate) async fn run(first: Arc<Worker>, workers: Vec<Arc<Worker>>, listeners
             certificate,
         } => {
             let files = upkeep::follow_files(shared, certificate.clone());
+            let reports = callers
+                .local_addr()
+                .ok()
+                .map(|it| crate::telemetry::keep_reporting(shared, it));
+            let files = futures::future::join(files, OptionFuture::from(reports));
             let wrap =
                 move |tcp| Socket::new(tcp, certificate.as_deref().map(Certificate::acceptor));
             (

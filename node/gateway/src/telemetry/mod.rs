@@ -1,12 +1,15 @@
-//! What an operator sees of a gateway: its `metrics`, and the `record` of each request, which makes its log line and its span.
+//! What an operator sees of a gateway: its `metrics`, its `report` to the nodes, and the `record` of each request, which makes
+//! its log line and its span.
 
 mod metrics;
 mod record;
+mod report;
 
 pub use self::metrics::set_build;
 pub(crate) use self::metrics::{Breaker, Failure, Metrics};
 pub(crate) use self::record::Record;
 pub use self::record::link_spans;
+pub(crate) use self::report::{Refusals, keep_reporting};
 
 use crate::limits::SHOWN_NAME_BYTES_MAX;
 use crate::shared::lock;

@@ -110,6 +110,16 @@ impl FileLimit {
     }
 }
 
+/// The period of the calendar that a word may mean.
+pub(super) fn unit_meant(text: &str) -> Option<wire::CalendarUnit> {
+    let plain = text.to_lowercase().replace(' ', "");
+    let one = format!("1{plain}");
+    let is_meant = |(word, others): &(&str, &[&str])| {
+        *word == plain || others.iter().any(|it| *it == plain || *it == one)
+    };
+    Some(CALENDAR.get(SYNONYMS.iter().position(is_meant)?)?.1)
+}
+
 /// What follows the refusal of a `per` that may have been meant as a period of the calendar; empty for any other.
 fn calendar_hint(text: &str) -> String {
     let plain = text.to_lowercase().replace(' ', "");

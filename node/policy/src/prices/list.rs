@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use weir_admission::lean::IntoTree as _;
+use weir_admission::{DimensionName, LabelValue};
 use weir_proto::v1 as wire;
 
 /// The prices of one model.
@@ -95,6 +96,47 @@ impl PriceList {
         }));
         self.0.extend(moved);
         self
+    }
+
+    /// The part of this list that differs from an `other`.
+    #[must_use]
+    pub fn without(mut self, other: &PriceList) -> PriceList {
+        self.0
+            .retain(|name, priced| other.0.get(name) != Some(priced));
+        self
+    }
+
+    /// Adds the patterns that [`Options::fallback`](super::Options::fallback) describes.
+    pub(super) fn add_fallbacks(&mut self) {
+        let price = |entry: &Entry| {
+            let of = |names: [&str; 2]| {
+                names
+                    .iter()
+                    .find_map(|it| entry.plain.get(*it).copied())
+                    .unwrap_or(0)
+            };
+            of([DimensionName::INPUT_TOKENS, DimensionName::INPUT])
+                .saturating_add(of([DimensionName::OUTPUT_TOKENS, DimensionName::OUTPUT]))
+        };
+        let mut dearest: BTreeMap<String, Entry> = BTreeMap::new();
+        for (name, entry) in self.entries().filter(|it| price(it.1) > 0) {
+            let family = name
+                .split_once('-')
+                .filter(|_| !name.contains('/'))
+                .map(|it| format!("{}-*", it.0));
+            for pattern in family.into_iter().chain([LabelValue::OTHERS.to_owned()]) {
+                if dearest
+                    .get(&pattern)
+                    .is_none_or(|it| price(it) < price(entry))
+                {
+                    dearest.insert(pattern, entry.clone());
+                }
+            }
+        }
+        for (pattern, mut entry) in dearest {
+            entry.details.estimated = true;
+            self.0.entry(pattern).or_insert(Priced::Entry(entry));
+        }
     }
 
     /// All names in order, each with what it stands for.

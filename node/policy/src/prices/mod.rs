@@ -46,6 +46,9 @@ pub struct Options {
     pub qualify: bool,
     /// Where a price rises with the size of the prompt, take the highest for all sizes.
     pub highest: bool,
+    /// Bill a model that the table lacks as an estimate, at the prices of the dearest one whose name begins with the same word, or
+    /// else of the dearest of all.
+    pub fallback: bool,
     /// Import only what version 4 of the rules has: a price for each dimension, and no aliases or patterns.
     pub plain: bool,
     /// The day of the plain prices, in days since the Unix epoch. Later changes become rows of `when`.
@@ -139,6 +142,13 @@ impl Notes {
 }
 
 impl Table {
+    /// True if [`Options::providers`] may have this name.
+    pub fn has_provider(&self, name: &str) -> bool {
+        self.models
+            .iter()
+            .any(|it| it.provider == name || it.company == name)
+    }
+
     /// Converts the prices that the options select.
     ///
     /// # Errors
@@ -148,7 +158,10 @@ impl Table {
         let names = Names::select(self, options)?;
         let mapping = Mapping::new(names.models(), options)?;
         let mut notes = Notes::default();
-        let prices = names.price(|model| mapping.entry(model), &mut notes);
+        let mut prices = names.price(|model| mapping.entry(model), &mut notes);
+        if options.fallback && !options.plain {
+            prices.add_fallbacks();
+        }
         let notes = notes.finish();
         check_size(&prices, &notes, options)?;
         Ok(Import { prices, notes })

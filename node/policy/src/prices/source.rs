@@ -75,14 +75,17 @@ impl Source {
                 names.ok_or_else(|| wrong("one or more names in quotes, or left out for all"))
             };
             match key {
-                "file" => file = Some(typed(item).ok_or_else(|| wrong("a path in quotes"))?),
+                "file" => {
+                    file = Some(typed(item).ok_or_else(|| wrong("a path or a URL in quotes"))?)
+                }
                 "providers" => options.providers = names()?,
                 "models" => options.models = names()?,
                 "qualify" => options.qualify = flag()?,
                 "highest" => options.highest = flag()?,
+                "fallback" => options.fallback = flag()?,
                 _ => {
                     let message = format!(
-                        "unknown field `{key}` in prices_from, expected one of `file`, `providers`, `models`, `qualify`, `highest`"
+                        "unknown field `{key}` in prices_from, expected one of `file`, `providers`, `models`, `qualify`, `highest`, `fallback`"
                     );
                     return Err(reader.error(item, message));
                 }

@@ -14,7 +14,7 @@ use super::rights::{Rights, Tenants};
 use super::{Access, Caller, Credential, TokenHash, stored};
 use crate::error::{catalog_error, malformed};
 use tokio::time::Instant;
-use weir_admission::Principal;
+use weir_admission::{Principal, TenantName};
 use weir_net::tls::Presented;
 use weir_proto::error::{Reason, WireError};
 use weir_proto::spelling::composed;
@@ -71,6 +71,30 @@ impl Access {
             token: is_key.then(|| view::token(token)),
             not_a_caller: !is_key,
         })
+    }
+
+    /// The own tenants of the keys for a target, by this node's copy of the policy.
+    pub(crate) fn tenants_with_keys(&self, target: &str) -> Vec<TenantName> {
+        let verifier = self.verifier();
+        let all = verifier.policy.principals.iter();
+        let keys =
+            all.filter(|(_, it)| it.rights.is_caller() && it.rights.targets.contains(target));
+        Vec::from_iter(keys.filter_map(|(name, it)| match &it.rights.tenants {
+            Tenants::Bound(tenant) => Some(tenant.clone()),
+            Tenants::Among(_) => TenantName::new(name.as_str()).ok(),
+        }))
+    }
+
+    /// True if the cluster has keys, and none of them can call for a tenant.
+    pub(crate) fn lacks_key_for(&self, tenant: &str) -> bool {
+        let verifier = self.verifier();
+        let mut keys = verifier
+            .policy
+            .principals
+            .iter()
+            .filter(|(_, it)| it.rights.is_caller())
+            .peekable();
+        keys.peek().is_some() && !keys.any(|(name, it)| calls_for(name, &it.rights, tenant))
     }
 
     /// The keys that `by` manages, by a linearizable read of the catalog.

@@ -8,11 +8,13 @@
 //! - `targets` lists the targets of all shards.
 //! - `summaries` merges the pages that consoles poll from the answers of all `leaders`.
 //! - `history` sums what all nodes have recorded, and keeps `recent` answers that were costly.
+//! - `keys` makes a key with its budget.
 //! - `policies` applies the targets of a policy file with the [planner](super::planner), replays them, and exports policies.
 //!
 //! Requests and answers travel encoded, as they do between nodes, so an answer that needs no merging is never decoded here.
 
 mod history;
+mod keys;
 mod leaders;
 mod policies;
 mod recent;

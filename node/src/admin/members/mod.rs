@@ -42,11 +42,17 @@ impl Admin {
         &self,
         caller: &Caller,
     ) -> Result<wire::Membership, WireError> {
-        self.authorize(caller, Method::ListMembers)?;
+        let caller = self.authorize(caller, Method::ListMembers)?;
         // Brings this node's copy up to date. An old one will do: an outage is when operators need the list most.
         drop(timeout(FRESH_MEMBERS_WAIT, self.groups().catalog().read()).await);
         // The view comes first: a peer's dismissal is noted before that peer is missed.
-        let view = view(self.groups());
+        let mut view = view(self.groups());
+        // A pool is the name of a target, or the start of it.
+        for home in view.shards.iter_mut().filter_map(|it| it.home.as_mut()) {
+            if !caller.sees(&home.pool) && !caller.sees(&format!("{}/", home.pool)) {
+                home.pool.clear();
+            }
+        }
         if self.groups().is_dismissed() {
             let message = "this node is no longer a member of the cluster; ask another";
             return Err(WireError::new(Reason::Stopping, message));

@@ -35,6 +35,7 @@ pub(crate) use self::budgets::Query as BudgetsQuery;
 pub(super) use self::cache::Change;
 pub(crate) use self::targets::{Query as OverviewQuery, add_totals};
 pub(crate) use self::tenant::Query as TenantQuery;
+pub(super) use self::tenant::is_named;
 
 use self::budgets::Budgets;
 use self::cache::SummaryCache;

@@ -68,7 +68,13 @@ impl Admin {
                     })
                 })?;
             }
-            (row.target, row.is_known) = (name.as_str().into(), listed.entry.is_known);
+            let has_key = || {
+                self.shards
+                    .access()
+                    .tenants_with_keys(name.as_str())
+                    .contains(&tenant.0)
+            };
+            (row.target, row.is_known) = (name.as_str().into(), listed.entry.is_known || has_key());
             Some(row)
         };
         Ok(wire::ReadTenantResponse {
@@ -292,7 +298,7 @@ fn queues(
 }
 
 /// True if the policy gives a tenant a weight, a tier or a cap.
-fn is_named(policy: &Policy, tenant: &TenantName) -> bool {
+pub(in crate::admin) fn is_named(policy: &Policy, tenant: &TenantName) -> bool {
     let has_cap = |limit: &ScopedLimit| {
         let each = limit.each.as_ref().map(LabelName::as_str);
         each == Some(LabelName::TENANT) && limit.caps.contains_key(tenant.as_str())

@@ -9,6 +9,7 @@ use crate::admin::Admin;
 use crate::limits::{TENANT_NAMES_PER_STEP, TENANTS_PER_STEP};
 use prost::Message;
 use tokio::task::yield_now;
+use weir_admission::lean::LeanSort as _;
 use weir_admission::{Rules, State, TargetName, TenantName};
 use weir_proto::convert::needs::lists_need;
 use weir_proto::convert::tenants::{
@@ -35,7 +36,21 @@ impl Admin {
         let query = read_tenants(&request)?;
         let target = &query.target;
         self.begin_list(&caller, target).await?;
-        let names = self.find_tenants(&caller, &query, request.refused).await;
+        let mut names = self.find_tenants(&caller, &query, request.refused).await;
+        if !request.refused {
+            let with_keys = self
+                .shards
+                .access()
+                .tenants_with_keys(target.as_str())
+                .into_iter();
+            names.extend(with_keys.filter(|it| {
+                it.as_str().starts_with(&request.prefix)
+                    && Some(it) >= query.from.as_ref()
+                    && caller.sees_tenant(it.as_str())
+            }));
+            names.lean_sort_by_key(Clone::clone);
+            names.dedup();
+        }
         let refusals = self.shards.refusals(self.shards.shard_of(target));
         let (mut tenants, mut bytes) = (Vec::new(), 0);
         let wanted = &names[..names.len().min(query.most)];

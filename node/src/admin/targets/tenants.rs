@@ -84,6 +84,7 @@ impl Admin {
         (resets.transpose()).map_err(|error| list_for_update(&self.shards, target, error))?;
         let mut warnings = checked?;
         warnings.extend(self.unused_billing_day(&update));
+        warnings.extend(self.unknown_tenant(&update));
         if !self.groups().feature_level().rules().sells_credit() {
             warnings.extend(closed);
         }
@@ -115,6 +116,19 @@ impl Admin {
             warnings.extend(self.left_out(target, Omission::BillingDay));
         }
         Ok(wire::UpdateTenantResponse { warnings, ..answer })
+    }
+
+    /// The warning about terms for a name that may be misspelt. Without keys, terms usually come before all else.
+    fn unknown_tenant(&self, UpdateTenant { target, tenant, .. }: &UpdateTenant) -> Option<String> {
+        let is_known = self.peek_shard(target, |state, now| {
+            Some(
+                state.tenant(target, tenant, now)?.is_known
+                    || crate::admin::overview::is_named(state.policy(target)?, tenant),
+            )
+        })?;
+        (!is_known && self.shards.access().lacks_key_for(tenant.as_str())).then(|| {
+            format!("the tenant {:?} has no key, and has not called; check the spelling. The change is stored", tenant.as_str())
+        })
     }
 
     /// The warning about a billing day that no limit follows. It is kept for a later policy.

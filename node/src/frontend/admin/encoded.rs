@@ -16,6 +16,7 @@ use weir_proto::v1::access_service_server::AccessService;
 use weir_proto::v1::accounts_service_server::AccountsService;
 use weir_proto::v1::audit_service_server::AuditService;
 use weir_proto::v1::cluster_service_server::ClusterService;
+use weir_proto::v1::gateways_service_server::GatewaysService;
 use weir_proto::v1::history_service_server::HistoryService;
 use weir_proto::v1::keys_service_server::KeysService;
 use weir_proto::v1::members_service_server::MembersService;
@@ -114,6 +115,8 @@ pub(crate) async fn call(
         Method::CreateKey => call.to(|request| it.create_key(request)).await,
         Method::ListKeys => call.to(|request| it.list_keys(request)).await,
         Method::RevokeKey => call.to(|request| it.revoke_key(request)).await,
+        Method::ReportGateway => call.to(|request| it.report_gateway(request)).await,
+        Method::ListGateways => call.to(|request| it.list_gateways(request)).await,
         Method::ReadAudit => call.to(|request| it.read_audit(request)).await,
         Method::Backup => Err(internal("a backup is a stream")),
     }

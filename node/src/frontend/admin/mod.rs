@@ -16,6 +16,7 @@ mod backup;
 mod cluster;
 mod encoded;
 mod forwarded;
+mod gateways;
 mod history;
 mod large_responses;
 mod members;
@@ -37,6 +38,7 @@ use weir_proto::v1::accounts_service_server::AccountsServiceServer;
 use weir_proto::v1::audit_service_server::AuditServiceServer;
 use weir_proto::v1::backup_service_server::BackupServiceServer;
 use weir_proto::v1::cluster_service_server::ClusterServiceServer;
+use weir_proto::v1::gateways_service_server::GatewaysServiceServer;
 use weir_proto::v1::history_service_server::HistoryServiceServer;
 use weir_proto::v1::keys_service_server::KeysServiceServer;
 use weir_proto::v1::liveness_service_server::LivenessServiceServer;
@@ -60,6 +62,8 @@ pub(crate) fn add_to(routes: Routes, admin: &Admin) -> Routes {
     let audit = AuditServiceServer::new(service()).max_decoding_message_size(small);
     let backup = BackupServiceServer::new(service()).max_decoding_message_size(small);
     let cluster = ClusterServiceServer::new(service()).max_decoding_message_size(small);
+    let gateways = GatewaysServiceServer::new(service())
+        .max_decoding_message_size(crate::limits::GATEWAY_REPORT_BYTES_MAX + small);
     let keys = KeysServiceServer::new(service()).max_decoding_message_size(small);
     let liveness = LivenessServiceServer::new(service()).max_decoding_message_size(small);
     let members = MembersServiceServer::new(service()).max_decoding_message_size(small);
@@ -94,6 +98,7 @@ pub(crate) fn add_to(routes: Routes, admin: &Admin) -> Routes {
         .add_service(LargeResponses::new(tenants, &[]).seldom_large(tenants::PAGES))
         .add_service(LargeResponses::new(accounts, accounts::LARGE))
         .add_service(LargeResponses::new(access, access::LARGE))
+        .add_service(LargeResponses::new(gateways, gateways::LARGE))
         .add_service(LargeResponses::new(keys, access::LARGE_OF_KEYS))
         .add_service(LargeResponses::new(audit, audit::LARGE))
         .add_service(LargeResponses::new(overview, overview::LARGE))

@@ -187,7 +187,7 @@ fn name_and_summary<'a>(
         ),
         Way::AtNode => (method.name(), Some("Lets a node lead again.")),
         Way::Brief | Way::Overview | Way::Tenant | Way::Budgets => (method.name(), None),
-        Way::Here => (method.name(), None),
+        Way::Here | Way::Key => (method.name(), None),
     }
 }
 

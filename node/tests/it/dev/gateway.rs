@@ -6,9 +6,8 @@ use crate::gateway_command::call;
 use crate::support::PATIENCE;
 use weir_kit::until;
 
-/// The base URL that comes after the mock provider's.
 fn base_url(greeting: &str) -> String {
-    let rest = greeting.split("OPENAI_BASE_URL=").nth(2).expect(greeting);
+    let rest = greeting.split("OPENAI_BASE_URL=").nth(1).expect(greeting);
     rest.split(' ').next().unwrap().to_owned()
 }
 

@@ -5,10 +5,10 @@ use crate::command::run;
 use serde_json::{Value, json};
 use std::net::TcpListener;
 
-/// The URL that `weir dev` gives OpenAI's SDK.
+/// The mock provider's URL for OpenAI's SDK.
 pub(super) fn base_url(greeting: &str) -> &str {
-    let (_, rest) = greeting.split_once("OPENAI_BASE_URL=").expect(greeting);
-    rest.split(' ').next().unwrap()
+    let (_, rest) = greeting.split_once("of OpenAI, at ").expect(greeting);
+    rest.split(',').next().unwrap()
 }
 
 #[tokio::test]

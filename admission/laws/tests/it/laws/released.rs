@@ -18,6 +18,8 @@ fn decides_as_released(log: &Log) -> Verdict {
         let batch = encode_batch(entry.stamp(), &entry.batch).unwrap();
         let expected = (released.apply(entry.index, &batch)).map_err(|what| Breach { at, what })?;
         let answers = format!("{:?} {:?}", entry.apply_to(&mut state), state.bookings());
+        // A policy now shows a key that the release lacks.
+        let answers = answers.replace(", overdraft: false", "");
         ensure(answers == expected, at, || {
             format!("the release answers {expected}")
         })?;

@@ -221,7 +221,8 @@ impl Account<'_> {
             used.high = most;
         }
         // A reservation may outlast the estimate of a call that has expired.
-        let may_reserve = keys.estimate == Some(Estimate::Reserve) || index == REQUESTS;
+        let may_reserve =
+            keys.estimate == Some(Estimate::Reserve) || keys.overdraft || index == REQUESTS;
         if may_reserve && !charge.is_settled {
             used.high = most;
         }

@@ -296,6 +296,10 @@ fn vary_scoped_keys(random: &mut Random, limit: &mut ScopedLimit, rules: Rules) 
         limit.inherits = random.maybe(5, &[name!(LimitName, "s0")]);
         limit.begins_empty = random.percent(5);
         limit.refuse_with = random.maybe(15, &[402, 429]);
+        limit.overdraft = rules.knows_askers()
+            && limit.refuse_with.is_some()
+            && (limit.kind, limit.enforced_by, limit.estimate)
+                == (ScopedKind::Fixed, EnforcedBy::Us, None);
     }
 }
 

@@ -33,6 +33,7 @@ const keyDialog = component(() => {
         priorities: namesIn(form, "priorities")?.names,
         targets: namesIn(form, "targets")?.names,
         expires: form.text("expires") || undefined,
+        budget: form.text("budget") || undefined,
         sha256,
       });
       await onchanged();
@@ -60,6 +61,12 @@ const keyDialog = component(() => {
           label: "Tenant",
           placeholder: session.boundTenant || "The same as the name",
           hint: "All its calls count for this tenant.",
+        }),
+        form.input({
+          name: "budget",
+          label: "Budget",
+          placeholder: "That of every tenant",
+          hint: "Of its tenant, such as $50/month.",
         }),
         form.input({ name: "models", label: "Models", placeholder: "All", hint: patterns }),
         form.input({

@@ -2,6 +2,7 @@
 
 import { card, pageHeader } from "../../components/card.js";
 import { field } from "../../components/controls.js";
+import * as gateways from "../../components/gateways.js";
 import { empty, loaded } from "../../components/notice.js";
 import { targetPicker } from "../../components/picker.js";
 import { tenantLink } from "../../components/text.js";
@@ -51,6 +52,7 @@ export function choose(page) {
     () => (session.can("observer") ? topSpenders(SHOWN) : null),
     () => ({ top: {} }),
   );
+  const refused = page.read("v1/gateways", () => (session.can("observer") ? {} : null), gateways.EVERY_MS);
   const none = empty(
     { title: "No tenant has spent anything lately", icon: "tenant" },
     "Type a tenant's name above. It need not have made a call yet.",
@@ -70,6 +72,7 @@ export function choose(page) {
       ),
     ),
     list?.view(),
+    gateways.refusalsCard(refused.data),
     missingNodes(poll.data),
     session.can("observer") &&
       card(

@@ -2,6 +2,7 @@
 
 import { card, pageHeader, stat, stats } from "../../components/card.js";
 import { button, searchBox } from "../../components/controls.js";
+import * as gateways from "../../components/gateways.js";
 import { empty, loaded, notice } from "../../components/notice.js";
 import { isCurrent } from "../../components/refusal.js";
 import { pager } from "../../components/table.js";
@@ -39,8 +40,10 @@ export default function tenantPage(page) {
   const poll = page.read("v1/tenant", query, EVERY_MS);
   // The record adds up a tenant of that name with others.
   const spend = session.can("observer") && tenant !== OTHER ? spending(page, tenant) : undefined;
+  const refused = page.read("v1/gateways", () => (session.can("observer") ? { tenant } : null), gateways.EVERY_MS);
   let isWanted = bound !== "";
-  const isHidden = () => !isWanted && poll.data !== undefined && isUnknown(page, poll.data);
+  const isRefused = () => refused.data?.gateways.some((it) => it.refusals.length > 0);
+  const isHidden = () => !isWanted && !isRefused() && poll.data !== undefined && isUnknown(page, poll.data);
   const quotas = targets(page, tenant, poll, isHidden);
   const picker = tenantPicker();
   return () => [
@@ -54,6 +57,7 @@ export default function tenantPage(page) {
     named !== "" &&
       named !== tenant &&
       notice({ tone: "info" }, "The link names another tenant, but your credential is bound to this one."),
+    gateways.refusalsCard(refused.data),
     isHidden()
       ? unknown(page, () => (isWanted = true))
       : loaded(poll, (answer) => [figures(answer, page.param("search") !== "", spend?.figure()), quotas.view(answer)]),

@@ -24,6 +24,12 @@ pub(super) struct CredentialArgs {
 }
 
 impl CredentialArgs {
+    /// Takes these files unless flags name others.
+    pub(super) fn default_to(&mut self, token_file: PathBuf, ca: Option<PathBuf>) {
+        self.token_file.get_or_insert(token_file);
+        self.ca = self.ca.take().or(ca);
+    }
+
     /// Refuses standard input as both a file for TLS and the token or the command's `input`. One of them would get what is
     /// meant for the other, and complain of that. The files for TLS may share it, as one PEM bundle.
     pub(super) fn check_stdin(&self, input: Option<&Path>) -> Result<(), CtlError> {

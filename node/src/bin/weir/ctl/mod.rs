@@ -25,18 +25,21 @@ mod connect;
 mod converge;
 mod credentials;
 mod error;
+mod http;
 mod outage;
 mod progress;
 mod show;
 mod unknown;
 mod when;
 
+pub(crate) use self::commands::apply::prices::{read as read_price_table, today};
 pub(crate) use self::commands::apply::unattended::PolicyFile;
 pub(crate) use self::error::CtlError;
 
 use self::args::{AdmitArgs, CancelArgs, ExplainArgs, ReleaseArgs};
 use self::commands::accounts::adjust::{self, AdjustArgs, AdjustmentsArgs};
 use self::commands::accounts::ledger::{self, LedgerArgs};
+use self::commands::accounts::spend::{self, SpendArgs};
 use self::commands::accounts::tenant::{self, QuotaArgs, TenantArgs};
 use self::commands::accounts::tenants::{self, ResetArgs, TenantsArgs};
 use self::commands::apply::delete::{self, DeleteArgs};
@@ -74,6 +77,9 @@ pub(crate) struct CtlArgs {
         display_order = LAST
     )]
     server: Vec<String>,
+    /// The directory of `weir gateway --data`, from which the server and the admin's token are taken.
+    #[arg(long = "data", id = "gateway_data", value_name = "DIR", global = true, display_order = LAST)]
+    data: Option<PathBuf>,
     #[command(flatten)]
     credentials: CredentialArgs,
     /// Output format.
@@ -141,6 +147,8 @@ enum Command {
     Adjustments(AdjustmentsArgs),
     /// Forget what all tenants have used of one limit, after confirmation on a terminal.
     Reset(ResetArgs),
+    /// Report what was spent in a month.
+    Spend(SpendArgs),
     /// Show or export what each tenant has spent, and take it out of the ledger once it is billed.
     #[command(after_long_help = columns::LEDGER)]
     Ledger(LedgerArgs),
@@ -253,7 +261,20 @@ impl Command {
 }
 
 /// Runs a command and prints its answer.
-pub(crate) async fn run(args: CtlArgs) -> Exit {
+pub(crate) async fn run(mut args: CtlArgs) -> Exit {
+    match args
+        .data
+        .as_deref()
+        .map(crate::gateway::Contact::in_dir)
+        .transpose()
+    {
+        Ok(Some(contact)) => {
+            args.server = vec![contact.server];
+            args.credentials.default_to(contact.token_file, contact.ca);
+        }
+        Ok(None) => {}
+        Err(message) => return failed(&CtlError::Usage(message)),
+    }
     let servers = args.server.clone();
     let client = match client(&args) {
         Ok(client) => client,
@@ -362,6 +383,7 @@ async fn answer(client: Client, args: CtlArgs) -> Result<(String, Exit), CtlErro
         Command::Adjust(args) => adjust::adjust(&client, args, form).await?,
         Command::Adjustments(args) => adjust::adjustments(&client, args, form).await?,
         Command::Reset(args) => tenants::reset(&client, args, form).await?,
+        Command::Spend(args) => return spend::run(&client, args, form).await,
         Command::Ledger(args) => return ledger::run(&client, args, form).await,
         Command::Admit(args) => return commands::direct::admit(&client, args, form).await,
         Command::Explain(args) => commands::direct::explain(&client, args, form).await?,

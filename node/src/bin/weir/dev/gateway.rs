@@ -155,10 +155,9 @@ impl DevGateway {
         format!(
             r#"
 A gateway at {url} queues calls to the mock provider under the target llm.
-{moved}{keys}. To call through it, use these variables instead:
+{moved}{keys}. To call through it, use these variables. For Anthropic, the base URL is {url}/anthropic.
 
   export OPENAI_BASE_URL={url}/openai/v1 OPENAI_API_KEY={key}
-  export ANTHROPIC_BASE_URL={url}/anthropic ANTHROPIC_API_KEY={key}
 "#
         )
     }

@@ -77,10 +77,8 @@ impl Listening {
         format!(
             r#"
 A mock provider at {url} allows each model {requests} requests and {tokens} tokens per 1m.
-{moved}Point the SDKs of OpenAI and Anthropic at it, and later halve its limit:
+{moved}It takes any key, and speaks the APIs of OpenAI, at {url}/v1, and of Anthropic. To halve its limit:
 
-  export OPENAI_BASE_URL={url}/v1 OPENAI_API_KEY=mock
-  export ANTHROPIC_BASE_URL={url} ANTHROPIC_API_KEY=mock
   curl {url}/mock -d '{{"requests_per_minute": {half}}}'
 "#
         )

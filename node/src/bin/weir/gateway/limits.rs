@@ -23,3 +23,7 @@ pub(super) const RESTARTS_MAX: u32 = 5;
 pub(super) const RECOVERED_AFTER: Duration = Duration::from_secs(60);
 /// The longest name of a variable that a message repeats. Providers' keys are longer, or are not written as such names are.
 pub(super) const VARIABLE_SHOWN_BYTES_MAX: usize = 31;
+/// How often prices are fetched again. Tables change a few times a week.
+pub(super) const PRICES_EVERY: Duration = Duration::from_secs(24 * 3600);
+/// How soon they are fetched again after a failure.
+pub(super) const PRICES_RETRY: Duration = Duration::from_secs(3600);

@@ -9,6 +9,8 @@ mod limits;
 mod machine;
 mod serve;
 
+pub(crate) use self::machine::Contact;
+
 use self::machine::MachineArgs;
 use self::serve::{Signals, Source};
 use crate::ctl::CtlError;
@@ -23,7 +25,7 @@ use weir_node::listen::BindError;
 const CONFIG_VARIABLE: &str = "WEIR_GATEWAY_CONFIG";
 
 const AFTER_HELP: &str = "\
-On one machine:  weir gateway --upstream https://api.openai.com/v1 --key-env OPENAI_API_KEY --data DIR
+On one machine:  weir gateway --upstream https://api.openai.com/v1 --key-env OPENAI_API_KEY --data DIR --budget '$20/month'
 With a cluster:  weir gateway --config FILE
 
 SIGHUP reads the file again. SIGTERM and Ctrl-C let running calls end, and a second one stops at once.

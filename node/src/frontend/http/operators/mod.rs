@@ -198,6 +198,7 @@ impl Operators {
         };
         let answer = match route.way {
             Way::Here => relay().anywhere().await,
+            Way::Key => (cluster.create_key(caller, typed(&request)?).await).map(encoded),
             Way::AtNode => {
                 let node = request.get_field_by_name("node_id");
                 let node = NodeId(node.and_then(|it| it.as_u64()).unwrap_or(0));

@@ -39,6 +39,8 @@ pub(in crate::frontend::http) enum Way {
     AtNode,
     /// Like `Here`, but the request may ask for brief policies.
     Brief,
+    /// This node makes a key, and the leaders of its targets set its tenant's budget.
+    Key,
     /// The leaders of all shards summarize their targets.
     Overview,
     /// They tell what they know of one tenant.
@@ -139,8 +141,9 @@ routes! {
     Get    "/v1/access"          GetAccess     Here    PAGE  [];
     Post   "/v1/access"          ChangeAccess  Here    SMALL [];
     Get    "/v1/keys"            ListKeys      Here    PAGE  [];
-    Post   "/v1/keys"            CreateKey     Here    SMALL [name];
+    Post   "/v1/keys"            CreateKey     Key     SMALL [name];
     Delete "/v1/keys"            RevokeKey     Here    SMALL [];
+    Get    "/v1/gateways"        ListGateways  Here    LARGE [];
     Get    "/v1/audit"           ReadAudit     Here    PAGE  [];
 }
 
@@ -198,7 +201,7 @@ impl Route {
             Way::WhatIf => message("weir.v1.ReplayPoliciesRequest"),
             Way::Shares => message("weir.v1.ReadSharesRequest"),
             Way::Spend | Way::SpendFile => Ok(descriptor_of(self.method)?.input()),
-            Way::Here | Way::AtNode | Way::Targets | Way::History => {
+            Way::Here | Way::Key | Way::AtNode | Way::Targets | Way::History => {
                 Ok(descriptor_of(self.method)?.input())
             }
         }
@@ -225,7 +228,7 @@ impl Route {
             Way::Apply => message("weir.v1.ApplyPoliciesResponse").map(Some),
             Way::WhatIf => message("weir.v1.ReplayPoliciesResponse").map(Some),
             Way::History => message("weir.v1.ClusterHistory").map(Some),
-            Way::Here | Way::AtNode | Way::Targets => {
+            Way::Here | Way::Key | Way::AtNode | Way::Targets => {
                 Ok(Some(descriptor_of(self.method)?.output()))
             }
         }
@@ -250,9 +253,9 @@ mod tests {
             for method in service.methods().filter(|it| !it.is_server_streaming()) {
                 let name = format!("{}/{}", service.name(), method.name());
                 // The probe has a route among the workers', and a policy file stands for batches of puts and previews.
-                // Only gateways look keys up, and they speak gRPC.
+                // Only gateways look keys up and report, and they speak gRPC.
                 if ["LivenessService", "PoliciesService"].contains(&service.name())
-                    || method.name() == "LookUpKey"
+                    || ["LookUpKey", "ReportGateway"].contains(&method.name())
                 {
                     continue;
                 }

@@ -2,10 +2,12 @@
 
 use super::access::{list, warn};
 use crate::ctl::unknown::Reference;
-use crate::ctl::{CtlError, Form, show};
+use crate::ctl::{CtlError, Form, http, show};
 use clap::{Args, Subcommand};
+use serde_json::{Value, json};
 use weir_client::Client;
 use weir_node::access::TokenHash;
+use weir_policy::Budget;
 use weir_proto::v1 as wire;
 
 #[derive(Clone, Debug, Subcommand)]
@@ -62,6 +64,9 @@ pub(in crate::ctl) struct CreateArgs {
     /// When it expires: a time from now such as 30d, or a date or time in UTC such as 2027-01-31T18:00. Default: never.
     #[arg(long, value_name = "WHEN")]
     expires: Option<String>,
+    /// Give its tenant this budget in place of the target's, such as '$50/month'.
+    #[arg(long, conflicts_with = "tenants", value_parser = Budget::parse_flag)]
+    budget: Option<Budget>,
 }
 
 impl CreateArgs {
@@ -95,7 +100,10 @@ pub(in crate::ctl) async fn run(
 ) -> Result<String, CtlError> {
     match command {
         KeyCommand::Create(args) => {
-            let answer = client.send_create_key(args.request()?).await?;
+            let answer = match (args.budget, args.request()?) {
+                (Some(budget), request) => create_with_budget(client, request, budget).await?,
+                (None, request) => client.send_create_key(request).await?,
+            };
             let key = answer.key.unwrap_or_default();
             if form == Form::Table {
                 eprintln!("note: {}", show::key_summary(&key));
@@ -115,6 +123,43 @@ pub(in crate::ctl) async fn run(
             Ok(show::revoked_keys(&answer.keys, form))
         }
     }
+}
+
+/// Only the HTTP API reaches the catalog and the targets' shards in one request.
+async fn create_with_budget(
+    client: &Client,
+    request: wire::CreateKeyRequest,
+    budget: Budget,
+) -> Result<wire::CreateKeyResponse, CtlError> {
+    let mut body = json!({
+        "name": request.name, "tenant": request.tenant, "targets": request.targets, "models": request.models,
+        "priorities": request.priorities, "expires": request.expires, "budget": budget.to_string(),
+    });
+    if let Some(fields) = body.as_object_mut() {
+        fields.retain(|_, it| !it.is_null() && *it != json!([]));
+    }
+    let answer = http::request(client, "/v1/keys", Some(body)).await?.json();
+    let at = |path: &str| answer.pointer(path).cloned().unwrap_or_default();
+    let text = |path| at(path).as_str().unwrap_or_default().to_owned();
+    let texts = |path| serde_json::from_value(at(path)).unwrap_or_default();
+    let number = |path| Value::as_u64(&at(path)).unwrap_or(0);
+    Ok(wire::CreateKeyResponse {
+        secret: text("/secret"),
+        key: Some(wire::Key {
+            name: text("/key/name"),
+            id: text("/key/id"),
+            tenant: text("/key/tenant"),
+            tenants: texts("/key/tenants"),
+            targets: texts("/key/targets"),
+            models: texts("/key/models"),
+            priorities: texts("/key/priorities"),
+            added_unix_s: number("/key/added_unix_s"),
+            expires_unix_s: number("/key/expires_unix_s"),
+            expired: false,
+        }),
+        nodes_behind: serde_json::from_value(at("/nodes_behind")).unwrap_or_default(),
+        warnings: texts("/warnings"),
+    })
 }
 
 /// Takes a text for an id if a key has it, and otherwise for a name. Whoever has found a leaked key may also give the key itself.

@@ -24,8 +24,8 @@ mod watch;
 
 pub(super) use self::access::*;
 pub(super) use self::accounts::{
-    adjusted, adjustments, ledger, ledger_csv, limit_reset, quota, taken, tenant_deleted, tenants,
-    terms,
+    adjusted, adjustments, gateway_refusals, ledger, ledger_csv, limit_reset, quota, spend, taken,
+    tenant_deleted, tenants, terms,
 };
 pub(super) use self::decision::*;
 pub(super) use self::explain::*;

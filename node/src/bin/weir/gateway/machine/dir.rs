@@ -21,6 +21,10 @@ pub(super) const NODE_DATA: &str = "node";
 pub(super) const ADMIN_TOKEN: &str = "admin.token";
 pub(super) const GATEWAY_TOKEN: &str = "gateway.token";
 pub(super) const FIRST_KEY: &str = "first.key";
+/// The URL or the path of the table from which prices are taken each day.
+pub(super) const PRICES_SOURCE: &str = "prices.source";
+/// The prices that were last taken from it.
+pub(super) const PRICES_FILE: &str = "prices.toml";
 /// Exists once the cluster has its principals. From then on they are the user's, and a revoked one must not come back.
 const FOUNDED: &str = "founded";
 /// Locked by the command.

@@ -5,7 +5,7 @@
 
 use super::dir::{Dir, GATEWAY_FILE, GATEWAY_TOKEN, NODE_DATA, NODE_FILE};
 use super::flags::{Key, Wishes};
-use super::upstream::{Api, host_of, is_exposed};
+use super::providers::{self, Provider};
 use crate::ctl::PolicyFile;
 use crate::gateway::Failure;
 use std::collections::BTreeMap;
@@ -43,14 +43,12 @@ type Values = BTreeMap<&'static str, String>;
 struct Template {
     name: &'static str,
     keys: &'static [&'static str],
-    render: fn(&Values) -> String,
+    render: fn(&Values, &[Provider]) -> String,
 }
 
 const GATEWAY: Template = Template {
     name: GATEWAY_FILE,
-    keys: &[
-        LISTEN, INSECURE, TLS_CERT, TLS_KEY, SERVERS, API, TARGET, URL, KEY_ENV, KEY_FILE,
-    ],
+    keys: &[LISTEN, INSECURE, TLS_CERT, TLS_KEY, SERVERS, TARGET],
     render: gateway_file,
 };
 
@@ -61,7 +59,7 @@ const NODE: Template = Template {
 };
 
 /// The text as a value in TOML.
-fn literal(text: &str) -> String {
+pub(super) fn literal(text: &str) -> String {
     Value::from(text).to_string()
 }
 
@@ -72,23 +70,15 @@ fn line(values: &Values, key: &str) -> String {
     value.map_or_else(String::new, |value| format!("{name} = {value}\n"))
 }
 
-fn gateway_file(values: &Values) -> String {
+fn gateway_file(values: &Values, providers: &[Provider]) -> String {
     let value = |key: &str| values.get(key).map_or("", String::as_str);
     let when = |holds: bool, text: &'static str| if holds { text } else { "" };
-    let [listen, cert, tls_key, api, target, url, key_env, key_file] = [
-        LISTEN, TLS_CERT, TLS_KEY, API, TARGET, URL, KEY_ENV, KEY_FILE,
-    ]
-    .map(|it| line(values, it));
-    let (is_insecure, has_key) = (
-        value(INSECURE) == "true",
-        key_env.len() + key_file.len() > 0,
-    );
-    let insecure = when(is_insecure, "insecure = true\n");
-    let upstream_insecure = when(has_key && is_exposed(value(URL)), insecure);
+    let [listen, cert, tls_key, target] =
+        [LISTEN, TLS_CERT, TLS_KEY, TARGET].map(|it| line(values, it));
+    let insecure = when(value(INSECURE) == "true", "insecure = true\n");
     let tls = when(!cert.is_empty(), "\n[tls]\n");
     let server = literal(value(SERVERS));
-    let prefix = Api::named(value(API)).map_or("", Api::prefix);
-    let name = literal(&host_of(value(URL)).unwrap_or_default());
+    let providers = providers::tables(providers, &target, insecure);
     format!(
         r#"# The gateway. You may edit this file, for example to add a route. SIGHUP reads it again, and
 # `weir gateway --print-default-config` explains every key.
@@ -96,18 +86,11 @@ fn gateway_file(values: &Values) -> String {
 [cluster]
 servers = [{server}]
 token_file = "{GATEWAY_TOKEN}"
-
-[[route]]
-prefix = "{prefix}"
-{api}{target}upstreams = [{name}]
-
-[[upstream]]
-name = {name}
-{url}{key_env}{key_file}{upstream_insecure}"#
+{providers}"#
     )
 }
 
-fn node_file(values: &Values) -> String {
+fn node_file(values: &Values, _: &[Provider]) -> String {
     let data_dir = line(values, DATA_DIR);
     let addresses = ADDRESSES.map(|key| line(values, key)).concat();
     format!(
@@ -157,6 +140,7 @@ pub(super) struct Draft {
     /// True if the file has more or other text than its template gives.
     pub(super) is_edited: bool,
     values: Values,
+    providers: Vec<Provider>,
     /// What the flags change in an existing file.
     notes: Vec<String>,
     /// The text to run with.
@@ -171,9 +155,10 @@ impl Draft {
         let first =
             |key: &&'static str| Some((*key, values_at(&document, key).into_iter().next()?));
         let values = Values::from_iter(template.keys.iter().filter_map(first));
+        let providers = Provider::all_in(&document);
         let is_edited = old
             .as_ref()
-            .is_some_and(|it| *it != (template.render)(&values));
+            .is_some_and(|it| *it != (template.render)(&values, &providers));
         Ok(Draft {
             text: old.clone().unwrap_or_default(),
             template,
@@ -181,6 +166,7 @@ impl Draft {
             document,
             is_edited,
             values,
+            providers,
             notes: Vec::new(),
         })
     }
@@ -189,9 +175,10 @@ impl Draft {
         values_at(&self.document, key).iter().any(|it| it == value)
     }
 
-    /// The variable that has the key of the first upstream with one.
-    pub(super) fn key_variable(&self) -> Option<&str> {
-        self.values.get(KEY_ENV).map(String::as_str)
+    /// The variables that have the keys of upstreams.
+    pub(super) fn key_variables(&self) -> Vec<String> {
+        let document: Option<toml::Table> = toml::from_str(&self.text).ok();
+        values_at(&Value::Table(document.unwrap_or_default()), KEY_ENV)
     }
 
     /// Gives a key its value in a new file.
@@ -235,7 +222,7 @@ impl Draft {
 
     fn finish(mut self) -> Draft {
         if !self.is_edited {
-            self.text = (self.template.render)(&self.values);
+            self.text = (self.template.render)(&self.values, &self.providers);
         }
         self
     }
@@ -285,22 +272,25 @@ pub(super) fn plan(
     }
     plan_upstream(&mut gateway, wishes)?;
     if !gateway.is_edited {
-        check_exposure(&gateway.values)?;
+        check_exposure(&gateway)?;
     }
     Ok([node.finish(), gateway.finish()])
 }
 
 /// Refuses keys in plain text on a network. The gateway would do so too, but in terms of a file that the user has never seen.
-fn check_exposure(values: &Values) -> Result<(), Failure> {
+fn check_exposure(
+    Draft {
+        values, providers, ..
+    }: &Draft,
+) -> Result<(), Failure> {
     let listen = values
         .get(LISTEN)
         .and_then(|it| it.parse::<SocketAddr>().ok());
-    let has_key = values.contains_key(KEY_ENV) || values.contains_key(KEY_FILE);
     let rule = if values.contains_key(INSECURE) {
         return Ok(());
     } else if listen.is_some_and(|it| !it.ip().is_loopback()) && !values.contains_key(TLS_CERT) {
         "other machines can reach --listen, and their keys would not be encrypted; add --tls-cert and --tls-key"
-    } else if has_key && values.get(URL).is_some_and(|it| is_exposed(it)) {
+    } else if providers.iter().any(Provider::exposes_key) {
         "the key would go to --upstream without encryption; use https://"
     } else {
         return Ok(());
@@ -331,34 +321,26 @@ fn plan_node(node: &mut Draft, dir: &Dir, wishes: &Wishes) -> Result<(), Failure
 }
 
 fn plan_upstream(gateway: &mut Draft, wishes: &Wishes) -> Result<(), Failure> {
-    let upstream = wishes.upstream.as_ref();
-    if let Some(upstream) = upstream.filter(|it| !gateway.has(URL, &it.url)) {
-        let has_same_host =
-            gateway.values.get(URL).and_then(|it| host_of(it)) == host_of(&upstream.url);
-        gateway.set("--upstream", URL, &upstream.url)?;
-        gateway.follow("--upstream", API, Some(upstream.api.name()));
-        gateway.notes.extend(upstream.note.clone());
-        if wishes.key.is_none() && !has_same_host {
-            if upstream.needs_key {
-                return Err(Failure::usage(
-                    "this upstream needs a key; name its variable with --key-env, or its file with --key-file",
-                ));
-            }
-            // One provider's key must not be sent to another.
-            gateway.follow("--upstream", KEY_ENV, None);
-            gateway.follow("--upstream", KEY_FILE, None);
+    if !gateway.is_edited {
+        gateway.providers =
+            providers::plan(&gateway.providers, &wishes.providers, &mut gateway.notes)?;
+        return Ok(());
+    }
+    // These only check that the edited file agrees.
+    for wish in &wishes.providers {
+        if let Some(upstream) = &wish.upstream {
+            gateway.set("--upstream", URL, &upstream.url)?;
+        }
+        if let Some(api) = wish.api {
+            gateway.set("--api", API, api.name())?;
+        }
+        match &wish.key {
+            Some(Key::Variable(name)) => gateway.set("--key-env", KEY_ENV, name)?,
+            Some(Key::File(path)) => gateway.set("--key-file", KEY_FILE, path)?,
+            None => {}
         }
     }
-    if let Some(api) = wishes.api {
-        gateway.set("--api", API, api.name())?;
-    }
-    let (flag, key, value, other) = match &wishes.key {
-        Some(Key::Variable(name)) => ("--key-env", KEY_ENV, name, KEY_FILE),
-        Some(Key::File(path)) => ("--key-file", KEY_FILE, path, KEY_ENV),
-        None => return Ok(()),
-    };
-    gateway.follow(flag, other, None);
-    gateway.set(flag, key, value)
+    Ok(())
 }
 
 /// The target of a new gateway's route.

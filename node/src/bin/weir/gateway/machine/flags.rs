@@ -10,8 +10,11 @@ use crate::gateway::limits::VARIABLE_SHOWN_BYTES_MAX;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use weir_node::config::tilde;
+use weir_policy::Budget;
 
 const HEADING: &str = "On one machine";
+/// Stands in the place of the key of a server that needs none.
+const NO_KEY: &str = "none";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, clap::Args)]
 pub(in crate::gateway) struct MachineArgs {
@@ -19,19 +22,27 @@ pub(in crate::gateway) struct MachineArgs {
     /// one that it has changes the files.
     #[arg(long, value_name = "DIR", help_heading = HEADING)]
     data: Option<PathBuf>,
-    /// Base URL of the provider, or of your own model server, for example https://api.openai.com/v1.
+    /// Base URL of the provider, or of your own model server, for example https://api.openai.com/v1. May be repeated. At a later
+    /// start, it is added, or replaces those with the same API.
     #[allow(rustdoc::bare_urls, reason = "this is the text of --help")]
     #[arg(long, value_name = "URL", help_heading = HEADING)]
-    upstream: Option<String>,
-    /// Name of the environment variable that has the provider's key. Leave it out for a server that needs none.
+    upstream: Vec<String>,
+    /// Name of the environment variable that has the provider's key. Give one for each --upstream, in the same order.
+    /// Write `none` for a server that needs no key, or leave the flag out if none does.
     #[arg(long, value_name = "VARIABLE", help_heading = HEADING)]
-    key_env: Option<String>,
-    /// File that has the provider's key. It is read again every second.
+    key_env: Vec<String>,
+    /// File that has the provider's key, in place of --key-env. It is read again every second.
     #[arg(long, value_name = "FILE", conflicts_with = "key_env", help_heading = HEADING)]
-    key_file: Option<PathBuf>,
-    /// The API that the upstream speaks. Default: that of a well-known host, and otherwise openai.
+    key_file: Vec<PathBuf>,
+    /// The API that each upstream speaks. Default: that of a well-known host, and otherwise openai.
     #[arg(long, value_enum, help_heading = HEADING)]
-    api: Option<Api>,
+    api: Vec<Api>,
+    /// Give each tenant this budget, such as '$20/month'. It needs --prices, which has a default.
+    #[arg(long, conflicts_with = "policy", value_parser = Budget::parse_flag, help_heading = HEADING)]
+    pub(super) budget: Option<Budget>,
+    /// Take prices from this table of LiteLLM or genai-prices, now and each day. Default with --budget: LiteLLM's, from GitHub.
+    #[arg(long, value_name = "URL|FILE", help_heading = HEADING)]
+    prices: Option<String>,
     /// Apply this policy file at the start, in place of the policies in force. Default at the first start: a target that follows
     /// the provider's limits.
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
@@ -71,17 +82,26 @@ fn parse_listen(text: &str) -> Result<SocketAddr, String> {
 }
 
 /// Where the provider's key is.
+#[derive(Clone, PartialEq, Eq)]
 pub(super) enum Key {
     Variable(String),
     File(String),
 }
 
-/// What the flags ask for, checked. Paths are absolute, since they are written into files.
-pub(super) struct Wishes {
-    pub(super) data: PathBuf,
+/// What the flags say of one upstream.
+pub(super) struct Wish {
     pub(super) upstream: Option<Upstream>,
     pub(super) key: Option<Key>,
     pub(super) api: Option<Api>,
+}
+
+/// What the flags ask for, checked. Paths are absolute, since they are written into files.
+pub(super) struct Wishes {
+    pub(super) data: PathBuf,
+    /// One for each upstream. Without `--upstream`, they change those that the file has, in its order.
+    pub(super) providers: Vec<Wish>,
+    /// The URL or the path of a table.
+    pub(super) prices: Option<String>,
     pub(super) target: Option<String>,
     pub(super) listen: Option<SocketAddr>,
     /// The certificate and its key.
@@ -95,22 +115,21 @@ impl Wishes {
         let data = args.data.as_deref().ok_or_else(|| {
             Failure::usage("add --data DIR, the directory in which the node keeps keys and spend, for example --data weir")
         })?;
-        let key = match (&args.key_env, &args.key_file) {
-            (Some(name), _) => Some(Key::Variable(key_variable(name)?)),
-            (None, Some(file)) => Some(Key::File(key_file(file)?)),
-            (None, None) => None,
-        };
         let tls = match args.tls_cert.as_deref().zip(args.tls_key.as_deref()) {
             Some((cert, key)) => Some((absolute("--tls-cert", cert)?, absolute("--tls-key", key)?)),
             None => None,
         };
-        let upstream = args.upstream.as_deref();
-        let upstream = upstream.map(|url| Upstream::read(url, args.api));
+        let source = |it: &str| {
+            if it.contains("://") {
+                Ok(it.trim().to_owned())
+            } else {
+                absolute("--prices", Path::new(it))
+            }
+        };
         Ok(Wishes {
             data: absolute("--data", data)?.into(),
-            upstream: upstream.transpose().map_err(Failure::usage)?,
-            key,
-            api: args.api,
+            providers: providers(args)?,
+            prices: args.prices.as_deref().map(source).transpose()?,
             target: args.target.clone(),
             listen: args.listen,
             tls,
@@ -120,8 +139,43 @@ impl Wishes {
     }
 
     pub(super) fn has_upstream(&self) -> bool {
-        self.upstream.is_some()
+        self.providers.iter().any(|it| it.upstream.is_some())
     }
+}
+
+/// Pairs the flags that can be repeated by their order. One that is missing could send a key to the wrong server.
+fn providers(args: &MachineArgs) -> Result<Vec<Wish>, Failure> {
+    let counts = [
+        args.upstream.len(),
+        args.key_env.len() + args.key_file.len(),
+        args.api.len(),
+    ];
+    let count = counts.into_iter().max().unwrap_or(0);
+    if counts.iter().any(|it| ![0, count].contains(it)) {
+        return Err(Failure::usage(
+            "give --key-env or --key-file, and --api, once for each --upstream or not at all; write --key-env none for a server without a key",
+        ));
+    }
+    let wish = |at: usize| {
+        let variable = args
+            .key_env
+            .get(at)
+            .filter(|it| *it != NO_KEY)
+            .map(|it| key_variable(it).map(Key::Variable));
+        let file = args
+            .key_file
+            .get(at)
+            .filter(|it| *it != Path::new(NO_KEY))
+            .map(|it| key_file(it).map(Key::File));
+        let (key, api) = (variable.or(file).transpose()?, args.api.get(at).copied());
+        let upstream = args.upstream.get(at).map(|url| Upstream::read(url, api));
+        Ok(Wish {
+            upstream: upstream.transpose().map_err(Failure::usage)?,
+            key,
+            api,
+        })
+    };
+    (0..count).map(wish).collect()
 }
 
 fn absolute(flag: &str, path: &Path) -> Result<String, Failure> {

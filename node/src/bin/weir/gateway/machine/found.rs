@@ -1,10 +1,10 @@
 //! What the cluster is given before the gateway listens: a policy, and at the first start its principals.
 //!
 //! Every change can be repeated, and the directory counts as founded only after the last. Later starts leave the cluster as the user
-//! has made it, apart from `--policy`.
+//! has made it, apart from `--policy`, `--budget` and the prices.
 
-use super::Machine;
 use super::dir::{ADMIN_TOKEN, GATEWAY_FILE, Tokens};
+use super::{Machine, prices};
 use crate::ctl::{CtlError, PolicyFile};
 use crate::gateway::Failure;
 use crate::gateway::limits::{FOUND_WITHIN, RETRY_PAUSE};
@@ -25,19 +25,23 @@ const DEFAULT_POLICY: &str = "[[target]]\nname = \"any\"\nprovider = \"any\"\n";
 /// Sets the cluster up. Returns true if that was its founding.
 pub(super) async fn set_up(machine: &Machine, policy: Option<PolicyFile>) -> Result<bool, Failure> {
     let dir = &machine.dir;
+    let (fetched, budget) = (machine.prices.as_ref(), machine.budget);
+    let is_priced = fetched.is_some() || budget.is_some();
     if dir.is_founded() {
-        let Some(policy) = policy else {
-            return Ok(false);
-        };
-        let token = dir.token(ADMIN_TOKEN)?.ok_or_else(|| {
-            let file = dir.file(ADMIN_TOKEN);
-            Failure::usage(format!(
-                "--policy needs an admin's token in {}; put one there, or use `weir ctl apply` in place of the flag",
-                file.display()
-            ))
-        })?;
-        let admin = connect(machine, &token).await?;
-        apply(machine, &admin, policy).await?;
+        if let Some(policy) = policy {
+            apply(machine, &admin_of(machine, "--policy").await?, policy).await?;
+        }
+        if is_priced {
+            let flag = if budget.is_some() {
+                "--budget"
+            } else {
+                "--prices"
+            };
+            let admin = admin_of(machine, flag).await?;
+            prices::put(machine, &admin, fetched, budget)
+                .await
+                .map_err(|it| it.during(flag))?;
+        }
         return Ok(false);
     }
     let tokens = dir.tokens()?;
@@ -50,10 +54,26 @@ pub(super) async fn set_up(machine: &Machine, policy: Option<PolicyFile>) -> Res
         apply(machine, &admin, policy).await?;
     }
     for target in targets_of(machine) {
-        create_target(&admin, target).await.map_err(failed)?;
+        create_target(&admin, target, budget.is_some())
+            .await
+            .map_err(failed)?;
+    }
+    if is_priced {
+        prices::put(machine, &admin, fetched, budget)
+            .await
+            .map_err(failed)?;
     }
     dir.set_founded()?;
     Ok(true)
+}
+
+/// A client with the admin's token of a founded directory, which this `flag` needs.
+pub(super) async fn admin_of(machine: &Machine, flag: &str) -> Result<Client, Failure> {
+    let token = machine.dir.token(ADMIN_TOKEN)?.ok_or_else(|| {
+        let file = machine.dir.file(ADMIN_TOKEN);
+        Failure::usage(format!("{flag} needs an admin's token in {}; put one there, or use `weir ctl apply` in place of the flag", file.display()))
+    })?;
+    connect(machine, &token).await
 }
 
 /// A client of this machine's node, once that answers.
@@ -134,9 +154,10 @@ async fn apply(machine: &Machine, admin: &Client, policy: PolicyFile) -> Result<
 }
 
 /// Gives a target the default policy, unless it has one.
-async fn create_target(admin: &Client, name: &str) -> Result<(), Failure> {
+async fn create_target(admin: &Client, name: &str, gets_budget: bool) -> Result<(), Failure> {
     for default in weir_policy::parse(DEFAULT_POLICY).map_err(Failure::failed)? {
         match admin.put_target(name, default.policy, Some(0)).await {
+            Ok(_) if gets_budget => {}
             Ok(_) => eprintln!(
                 "note: target {name} follows the provider's limits, and has no budgets yet"
             ),

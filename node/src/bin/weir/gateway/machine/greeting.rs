@@ -84,8 +84,7 @@ fn text(machine: &Machine, address: SocketAddr, key: Option<&str>) -> String {
     let server = &node.members.get(&node.node).unwrap_or(&node.listen).client;
     let tls = node.tls.as_ref().filter(|it| it.mode == TlsMode::Require);
     let console = format!("{}://{server}/", scheme(tls.is_some()));
-    let ca = tls.map_or_else(String::new, |it| format!(" WEIR_CA={}", word(&it.ca)));
-    let (weir, server, token) = (command_name(), quoted(server), word(&dir.file(ADMIN_TOKEN)));
+    let (weir, token) = (command_name(), word(&dir.file(ADMIN_TOKEN)));
     let (data, file) = (word(dir.path()), word(&dir.file(GATEWAY_FILE)));
     let pid = std::process::id();
     format!(
@@ -93,15 +92,14 @@ fn text(machine: &Machine, address: SocketAddr, key: Option<&str>) -> String {
 The gateway is running. A program needs only these variables:
 
 {exports}
-{others}{whose}To make a key for another tenant, point `weir ctl` at the node:
+{others}{whose}To make a key for another tenant:
 
-  export WEIR_SERVER={server} WEIR_TOKEN="$(cat {token})"{ca}
-  {weir} ctl key create acme
+  {weir} ctl --data {data} key create acme
 
 Console: {console}
 Sign in with the token in {token}.
 
-To add a route, edit {file}, and run `kill -HUP {pid}`.
+To add a provider, start again with its --upstream. Or edit {file}, and run `kill -HUP {pid}`.
 Keys and spend are kept. `{weir} gateway --data {data}` starts it again.
 Stop with Ctrl-C.
 "#

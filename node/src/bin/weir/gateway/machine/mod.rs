@@ -4,7 +4,7 @@
 //! A start takes these steps, each of which can be repeated after a crash:
 //!
 //! 1. It checks the `flags`, among them the `upstream`, and locks the `dir`.
-//! 2. It writes the two `files`, or changes them as the flags say.
+//! 2. It writes the two `files` with their `providers`, or changes them as the flags say, and fetches the `prices`.
 //! 3. It runs the `node` as a child process, which has neither the provider's key nor a life beyond this process.
 //! 4. The first time, it makes the principals and turns access control on (`found`). Only then does the gateway listen.
 //! 5. It prints the `greeting`, and serves as any gateway does. The node stops last, when it has all releases.
@@ -15,6 +15,8 @@ mod flags;
 mod found;
 mod greeting;
 mod node;
+mod prices;
+mod providers;
 #[cfg(test)]
 mod tests;
 mod upstream;
@@ -24,15 +26,18 @@ pub(super) use self::flags::MachineArgs;
 use self::dir::Dir;
 use self::flags::Wishes;
 use self::node::Node;
+use self::prices::Fetched;
 use super::serve::{self, LOG, Signals, Source};
 use super::{Failure, check, off_thread};
 use crate::ctl::PolicyFile;
 use rustix::fs::Mode;
 use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
 use weir_gateway::config::Config;
-use weir_node::config::{Config as NodeConfig, env_overlay, file_overlay};
+use weir_node::config::{Config as NodeConfig, TlsMode, env_overlay, file_overlay};
 use weir_node::listen::{BindError, bind};
 use weir_node::systemd;
+use weir_policy::Budget;
 
 /// A data directory whose files are written and right.
 struct Machine {
@@ -40,6 +45,45 @@ struct Machine {
     source: Source,
     gateway: Config,
     node: NodeConfig,
+    budget: Option<Budget>,
+    /// `None` unless this start has fetched them.
+    prices: Option<Fetched>,
+}
+
+/// How an operator on this machine reaches the node of a data directory.
+pub(crate) struct Contact {
+    pub(crate) server: String,
+    pub(crate) token_file: PathBuf,
+    /// `None` unless the node requires TLS.
+    pub(crate) ca: Option<PathBuf>,
+}
+
+impl Contact {
+    /// # Errors
+    /// The directory is no gateway's, or cannot be read.
+    pub(crate) fn in_dir(dir: &Path) -> Result<Contact, String> {
+        let (file, token_file) = (dir.join(dir::NODE_FILE), dir.join(dir::ADMIN_TOKEN));
+        if let Err(error) = std::fs::metadata(&token_file) {
+            return Err(format!(
+                "--data: {}: {error}; name the directory of `weir gateway --data`, as the user who runs that",
+                token_file.display()
+            ));
+        }
+        let node = node_config(&file).map_err(|it| it.during("--data").message)?;
+        Ok(Contact {
+            server: node
+                .members
+                .get(&node.node)
+                .unwrap_or(&node.listen)
+                .client
+                .clone(),
+            token_file,
+            ca: node
+                .tls
+                .filter(|it| it.mode == TlsMode::Require)
+                .map(|it| it.ca),
+        })
+    }
 }
 
 /// Runs both until a stop signal, or until the node has failed for good.
@@ -93,7 +137,10 @@ async fn serve_with(
         if let Err(Failure { message, .. }) = greeting::print(machine, address, is_new).await {
             tracing::error!(target: LOG, error = message, "the base URL and the key were not printed");
         }
-        node.failed().await
+        tokio::select! {
+            failure = node.failed() => failure,
+            never = prices::keep_fresh(machine) => never,
+        }
     };
     serve::serve(gateway, &machine.source, signals, failed).await
 }
@@ -106,9 +153,9 @@ fn prepare(args: &MachineArgs, insecure: bool) -> Result<(Machine, Option<Policy
     let [node_file, gateway_file] = files::plan(&dir, &wishes, policy.as_ref())?;
     if node_file.is_edited {
         // Flags leave such a file as it is, so it can be judged before anything is written.
-        dir.check_node_is_ours(&node_config(&dir)?)?;
+        dir.check_node_is_ours(&node_config(&dir.file(dir::NODE_FILE))?)?;
     }
-    if let Some(variable) = gateway_file.key_variable() {
+    for variable in &gateway_file.key_variables() {
         dir.check_provider_key(variable, &std::env::var(variable).unwrap_or_default())?;
     }
     if !dir.is_founded() {
@@ -119,10 +166,11 @@ fn prepare(args: &MachineArgs, insecure: bool) -> Result<(Machine, Option<Policy
     let file = dir.file(dir::GATEWAY_FILE);
     let gateway = Config::parse(&gateway_file.text, &file, insecure).map_err(Failure::usage)?;
     check::check_certificate(&gateway)?;
+    let prices = Fetched::for_flags(&dir, &gateway, &wishes, args.budget.is_some())?;
     node_file.save(&dir)?;
     gateway_file.save(&dir)?;
 
-    let node = node_config(&dir)?;
+    let node = node_config(&dir.file(dir::NODE_FILE))?;
     dir.check_node_data(&node)?;
     let source = Source { file, insecure };
     let machine = Machine {
@@ -130,14 +178,16 @@ fn prepare(args: &MachineArgs, insecure: bool) -> Result<(Machine, Option<Policy
         source,
         gateway,
         node,
+        budget: args.budget,
+        prices,
     };
     Ok((machine, policy))
 }
 
 /// The node's settings, as its process will read them.
-fn node_config(dir: &Dir) -> Result<NodeConfig, Failure> {
+fn node_config(file: &Path) -> Result<NodeConfig, Failure> {
     let overlays = [
-        file_overlay(&dir.file(dir::NODE_FILE)).map_err(Failure::usage)?,
+        file_overlay(file).map_err(Failure::usage)?,
         env_overlay(std::env::vars_os()).map_err(Failure::usage)?,
     ];
     NodeConfig::from_overlays(overlays).map_err(Failure::usage)

@@ -96,10 +96,18 @@ fn flags_change_the_files_until_the_user_has_edited_them() {
     assert!(text(GATEWAY_FILE).contains("key_file"));
     drop(machine);
 
-    start(&data, &["--upstream=http://127.0.0.1:1/v1"]).unwrap();
+    let machine = start(&data, &["--upstream=http://127.0.0.1:1/v1"]).unwrap();
+    assert_eq!(machine.gateway.routes.len(), 2, "another API is added");
+    assert_eq!(
+        text(GATEWAY_FILE).matches("key_file").count(),
+        1,
+        "another host does not get the key"
+    );
+    drop(machine);
+    start(&data, &["--upstream=http://127.0.0.1:2", "--api=anthropic"]).unwrap();
     assert!(
         !text(GATEWAY_FILE).contains("key_file"),
-        "another host does not get the key"
+        "the same API is replaced"
     );
 
     let edited = text(GATEWAY_FILE) + "# mine\n";
@@ -113,6 +121,32 @@ fn flags_change_the_files_until_the_user_has_edited_them() {
     let message = refusal(&data, &["--node-port=9400"]);
     assert!(message.contains("set cluster.servers there"), "{message}");
     assert_eq!((text(GATEWAY_FILE), text(NODE_FILE)), (edited, node_file));
+}
+
+#[test]
+fn each_upstream_gets_its_own_route_and_only_its_own_key() {
+    let dir = tempfile::tempdir().unwrap();
+    let (data, key) = (dir.path().join("data"), dir.path().join("key"));
+    std::fs::write(&key, "sk-provider").unwrap();
+    let key_file = format!("--key-file={}", key.display());
+    let mut flags = vec![
+        "--upstream=http://127.0.0.1:1/v1",
+        "--upstream=https://api.groq.com",
+        &key_file,
+    ];
+    assert!(refusal(&data, &flags).contains("once for each --upstream"));
+    flags.insert(1, "--key-file=none");
+    let text = || std::fs::read_to_string(data.join(GATEWAY_FILE)).unwrap();
+    drop(start(&data, &flags).unwrap());
+    let first = text();
+    let (own, second) = first.split_once("/openai-2/v1").unwrap();
+    assert!(
+        !own.contains("key_file") && second.contains("key_file"),
+        "{first}"
+    );
+    drop(start(&data, &["--upstream=https://api.groq.com"]).unwrap());
+    assert_eq!(text(), first);
+    assert!(refusal(&data, &[&key_file]).contains("several upstreams"));
 }
 
 #[test]

@@ -113,7 +113,9 @@ fn in_dimension<T>(limit: &str, parsed: Parsed<T>, dimension: &str) -> Result<T,
         (true, Ok((_, false)) | Err(MoneyError::NotWhole)) => Err(format!(
             "this limit counts money, so write {limit}=49.99usd, or '{limit}=$49.99' in single quotes; {SHELL}"
         )),
-        (true, Err(rule)) => Err(format!("the amount {rule}")),
+        (true, Err(rule)) | (false, Err(rule @ MoneyError::Relative)) => {
+            Err(format!("the amount {rule}"))
+        }
         (false, _) => Err(format!(
             "the amount must be a whole number of {dimension}, such as 2000"
         )),
@@ -147,6 +149,7 @@ mod tests {
             ("", "micro_usd", Err("in single quotes")),
             ("$0.0000001", "micro_usd", Err("at most 6 decimals")),
             ("$5", "tokens", Err("a whole number of tokens")),
+            ("+100", "tokens", Err("without a plus sign")),
             ("-1", "tokens", Err("a whole number of tokens")),
         ] {
             match (in_dimension("l", cap(amount), dimension), expected) {

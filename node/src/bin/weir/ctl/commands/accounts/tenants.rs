@@ -57,9 +57,27 @@ pub(in crate::ctl) async fn list(
                 // An empty table would deny that such tenants have accounts.
                 return Ok("no tenant to list\n".to_owned());
             }
-            return Ok(show::tenants(&request, &all, form));
+            let listed = show::tenants(&request, &all, form);
+            return Ok(match form {
+                Form::Table => listed + &refused_at_gateways(client, &request).await,
+                Form::Json => listed,
+            });
         }
     }
+}
+
+/// The refusals that may never have reached the target. Older nodes and some roles tell none.
+async fn refused_at_gateways(client: &Client, request: &wire::ListTenantsRequest) -> String {
+    let listed = client
+        .list_gateways(wire::ListGatewaysRequest::default())
+        .await
+        .unwrap_or_default();
+    let all = listed.gateways.iter().flat_map(|it| &it.refusals);
+    show::gateway_refusals(all.filter(|it| {
+        [&*request.target, ""].contains(&&*it.target)
+            && !it.tenant.is_empty()
+            && it.tenant.starts_with(&request.prefix)
+    }))
 }
 
 pub(in crate::ctl) async fn reset(

@@ -36,8 +36,8 @@ pub(in crate::ctl) enum PricesCommand {
 
 #[derive(Clone, Debug, Args)]
 pub(in crate::ctl) struct ImportArgs {
-    /// data.json of pydantic/genai-prices, or model_prices_and_context_window.json of LiteLLM; `-` reads standard
-    /// input.
+    /// data.json of pydantic/genai-prices, or model_prices_and_context_window.json of LiteLLM, as a file or a URL;
+    /// `-` reads standard input.
     file: PathBuf,
     /// Only the models of these providers, separated by commas. An earlier one keeps a name that several have.
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
@@ -153,8 +153,12 @@ fn wrong(file: &Path, error: impl Display) -> CtlError {
     CtlError::Usage(format!("{}: {error}", file.display()))
 }
 
-fn read(file: &Path) -> Result<String, String> {
-    let bytes = file_arg::read(file, PRICE_TABLE_BYTES_MAX).map_err(|error| error.to_string())?;
+/// The text of a table in a file, or at a URL.
+pub(crate) fn read(source: &Path) -> Result<String, String> {
+    let bytes = match source.to_str().filter(|it| it.contains("://")) {
+        Some(url) => weir_gateway::download(url, PRICE_TABLE_BYTES_MAX)?,
+        None => file_arg::read(source, PRICE_TABLE_BYTES_MAX).map_err(|error| error.to_string())?,
+    };
     String::from_utf8(bytes).map_err(|_| "not UTF-8; save it as UTF-8".into())
 }
 
@@ -165,13 +169,8 @@ pub(super) fn tables_beside(policy_file: &Path) -> Tables<'_> {
         .parent()
         .filter(|_| is_file)
         .unwrap_or(Path::new(""));
-    Tables::new(day_of(when::now_s()), move |name| {
-        if name.contains("://") {
-            return Err(
-                "must be a file, since Weir fetches nothing; download the table first".into(),
-            );
-        }
-        let path = if name == "-" {
+    Tables::new(today(), move |name| {
+        let path = if name == "-" || name.contains("://") {
             PathBuf::from(name)
         } else {
             folder.join(name)
@@ -191,6 +190,11 @@ pub(super) async fn takes_details(client: &Client) -> Result<bool, CtlError> {
         );
     }
     Ok(takes)
+}
+
+/// In days since the Unix epoch.
+pub(crate) fn today() -> u32 {
+    day_of(when::now_s())
 }
 
 fn day_of(unix_s: u64) -> u32 {

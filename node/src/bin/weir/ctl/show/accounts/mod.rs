@@ -9,10 +9,12 @@ pub(super) mod balances;
 mod ledger;
 mod quota;
 pub(super) mod scoped;
+mod spend;
 mod tenants;
 
 pub(in crate::ctl) use self::ledger::{ledger, ledger_csv, taken};
 pub(in crate::ctl) use self::quota::{quota, terms};
+pub(in crate::ctl) use self::spend::{gateway_refusals, spend};
 pub(in crate::ctl) use self::tenants::{
     adjusted, adjustments, limit_reset, tenant_deleted, tenants,
 };

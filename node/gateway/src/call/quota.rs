@@ -1,0 +1,156 @@
+//! Tells the holder of a key what its tenant has left: on request, and in the refusal for a spent budget.
+
+use crate::config::Config;
+use crate::keys::Key;
+use crate::limits::{BUSY_RETRY_AFTER, QUOTA_MEMORY, QUOTAS_MAX, REFUSAL_LOOKUP_WITHIN};
+use crate::refusal::{Cause, Refusal};
+use crate::request::Wishes;
+use crate::shared::{Shared, lock};
+use bytes::Bytes;
+use http::header::{CACHE_CONTROL, CONTENT_TYPE};
+use http::{HeaderValue, Response};
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, SystemTime};
+use time::OffsetDateTime;
+use tokio::sync::OnceCell;
+use tokio::time::{Instant, timeout};
+use weir_admission::{DimensionName, LabelName};
+use weir_client::{LimitLeft, QuotaQuery};
+use weir_proto::money;
+
+/// Where a key's holder asks.
+pub(super) const PATH: &str = "/weir/quota";
+
+/// A tenant's own limits at one target.
+type Read = Result<Arc<[LimitLeft]>, Refusal>;
+type ByTargetAndTenant = BTreeMap<(String, String), (Instant, Arc<OnceCell<Read>>)>;
+
+/// The quotas that have been asked for in the last moment.
+#[derive(Default)]
+pub(crate) struct Quotas(Mutex<ByTargetAndTenant>);
+
+async fn read(shared: &Shared, target: &str, tenant: &str) -> Read {
+    let cell = {
+        let (mut all, key) = (
+            lock(&shared.quotas.0),
+            (target.to_owned(), tenant.to_owned()),
+        );
+        all.retain(|_, (at, _)| at.elapsed() < QUOTA_MEMORY);
+        if all.len() >= QUOTAS_MAX && !all.contains_key(&key) {
+            return Err(
+                Refusal::new(Cause::Overloaded, "too many tenants ask for their quotas")
+                    .retry_after(BUSY_RETRY_AFTER),
+            );
+        }
+        all.entry(key)
+            .or_insert_with(|| (Instant::now(), Arc::default()))
+            .1
+            .clone()
+    };
+    let ask = || async {
+        let quota = shared.client.quota(QuotaQuery::new(target, tenant)).await;
+        let limits = quota
+            .map_err(|error| Refusal::of_client(&error, target))?
+            .limits
+            .into_iter();
+        // What is left of a shared limit would tell what the other tenants use.
+        Ok(limits
+            .filter(|it| it.enforce && it.each.as_deref() == Some(LabelName::TENANT))
+            .collect())
+    };
+    cell.get_or_init(ask).await.clone()
+}
+
+/// The answer at [`PATH`]: the tenant's own limits at each target to which its key may call.
+pub(super) async fn answer(
+    shared: &Shared,
+    config: &Config,
+    key: &Key,
+    wishes: &Wishes,
+) -> Result<Response<Bytes>, Refusal> {
+    let targets = BTreeSet::from_iter(config.routes.iter().map(|it| it.target.as_str()));
+    let (permitted, refused): (Vec<_>, Vec<_>) = (targets.into_iter())
+        .map(|target| key.identity(target, wishes).map(|it| (target, it.tenant)))
+        .partition(Result::is_ok);
+    let (mut tenant, mut limits) = (key.tenant.clone(), Vec::new());
+    for found in if permitted.is_empty() {
+        refused
+    } else {
+        permitted
+    } {
+        let target;
+        (target, tenant) = found?;
+        limits.extend(
+            read(shared, target, &tenant)
+                .await?
+                .iter()
+                .map(|it| as_json(target, it)),
+        );
+    }
+    let mut response =
+        Response::new(format!("{:#}\n", json!({"tenant": &*tenant, "limits": limits})).into());
+    let headers = [
+        (CONTENT_TYPE, "application/json"),
+        (CACHE_CONTROL, "no-store"),
+    ];
+    response
+        .headers_mut()
+        .extend(headers.map(|(name, it)| (name, HeaderValue::from_static(it))));
+    Ok(response)
+}
+
+fn as_json(target: &str, limit: &LimitLeft) -> Value {
+    json!({
+        "target": target, "name": limit.name, "dimension": limit.dimension, "cap": limit.cap, "used": limit.used,
+        "remaining": limit.remaining, "resets_in_s": limit.resets_in.map(|it| it.as_secs()), "summary": summary(limit),
+    })
+}
+
+/// Puts amounts into the refusal for a tenant's own spent limit, if the cluster tells them soon.
+pub(super) async fn explain(
+    shared: &Shared,
+    (target, tenant): (&str, &str),
+    refusal: &mut Refusal,
+) {
+    let limits = timeout(REFUSAL_LOOKUP_WITHIN, read(shared, target, tenant)).await;
+    let limits = limits.ok().and_then(Result::ok).unwrap_or_default();
+    if let Some(limit) = limits
+        .iter()
+        .find(|it| Some(&it.name) == refusal.limit.as_ref())
+    {
+        refusal.replace_detail(&summary(limit));
+    }
+}
+
+/// Such as "$19.90 of $20.00 is used. It resets on 2027-02-01 at 00:00 UTC."
+fn summary(limit: &LimitLeft) -> String {
+    let amount = |units: u64| match limit.dimension.as_str() {
+        DimensionName::MICRO_USD => money::micro_usd(units),
+        dimension => format!("{units} {dimension}"),
+    };
+    let held = limit.held.map(|it| {
+        format!(
+            ", of which {} is held for calls without a known end",
+            amount(it.units)
+        )
+    });
+    let next = match limit.resets_in {
+        Some(wait) if limit.kind == "fixed" => format!(" It resets on {} UTC.", minute_after(wait)),
+        None if limit.is_credit => " Only a top-up adds to it.".to_owned(),
+        Some(_) | None => String::new(),
+    };
+    format!(
+        "{} of {} is used{}.{next}",
+        amount(limit.used),
+        amount(limit.cap),
+        held.unwrap_or_default()
+    )
+}
+
+/// The minute that is nearest to the end of a `wait`.
+fn minute_after(wait: Duration) -> String {
+    let at = OffsetDateTime::from(SystemTime::now() + wait + Duration::from_secs(30));
+    format!("{} at {:02}:{:02}", at.date(), at.hour(), at.minute())
+}

@@ -1,0 +1,226 @@
+//! `--budget` and `--prices`: keeps the prices of the gateway's targets equal to those of an open table.
+//!
+//! The directory has the table's place, and the prices that were last taken from it. An entry of a policy that differs from those
+//! is the user's own, and stays.
+
+use super::Machine;
+use super::dir::{Dir, PRICES_FILE, PRICES_SOURCE};
+use super::flags::Wishes;
+use super::found::admin_of;
+use crate::ctl::{read_price_table, today};
+use crate::gateway::limits::{PRICES_EVERY, PRICES_RETRY};
+use crate::gateway::serve::LOG;
+use crate::gateway::{Failure, off_thread};
+use std::collections::BTreeSet;
+use std::path::Path;
+use tokio::time::sleep;
+use weir_admission::LabelName;
+use weir_client::Client;
+use weir_gateway::config::{Api, Config, Route};
+use weir_policy::prices::{Options, PriceList, Table};
+use weir_policy::{Budget, priced_label};
+use weir_proto::v1 as wire;
+use weir_provider::Profiles;
+
+const DEFAULT_SOURCE: &str =
+    "https://raw.githubusercontent.com/BerriAI/litellm/main/model_prices_and_context_window.json";
+/// What either table may call a provider that a profile or an API names otherwise.
+const OTHER_NAMES: [(&str, &str); 5] = [
+    ("gemini", "google"),
+    ("bedrock", "aws"),
+    ("xai", "x-ai"),
+    ("together", "together_ai"),
+    ("fireworks", "fireworks_ai"),
+];
+
+/// The prices of one download.
+pub(super) struct Fetched {
+    source: String,
+    prices: PriceList,
+}
+
+impl Fetched {
+    /// The prices that the flags call for at once, if any. It blocks. A failure is only a warning if earlier ones are in force.
+    pub(super) fn for_flags(
+        dir: &Dir,
+        gateway: &Config,
+        wishes: &Wishes,
+        has_budget: bool,
+    ) -> Result<Option<Fetched>, Failure> {
+        let known = dir.token(PRICES_SOURCE)?;
+        let source = wishes
+            .prices
+            .clone()
+            .or(known.clone())
+            .or(has_budget.then(|| DEFAULT_SOURCE.to_owned()));
+        let Some(source) =
+            source.filter(|_| has_budget || wishes.prices.is_some() || wishes.has_upstream())
+        else {
+            return Ok(None);
+        };
+        eprintln!(
+            "note: prices come from {}, now and each day",
+            shown(&source)
+        );
+        match Fetched::from(&source, &providers_of(gateway)) {
+            Ok(fetched) => Ok(Some(fetched)),
+            Err(why) if known == Some(source) => {
+                eprintln!("warning: {why}; the last prices stay in force");
+                Ok(None)
+            }
+            Err(why) => Err(Failure::usage(format!(
+                "{why}; name another URL or a file with --prices"
+            ))),
+        }
+    }
+
+    /// Takes the models of each upstream's provider: the first of its names that the table has.
+    fn from(source: &str, providers: &[Vec<String>]) -> Result<Fetched, String> {
+        let failed = |why| format!("cannot take prices from {}: {why}", shown(source));
+        let table = read_price_table(Path::new(source))
+            .and_then(|it| Table::read(&it))
+            .map_err(failed)?;
+        let mut options = Options::default();
+        (options.for_provider, options.fallback, options.day) = (true, true, today());
+        for name in providers
+            .iter()
+            .filter_map(|names| names.iter().find(|it| table.has_provider(it)))
+        {
+            options
+                .providers
+                .extend(Some(name.clone()).filter(|it| !options.providers.contains(it)));
+        }
+        let prices = table.import(&options).map_err(failed)?.prices;
+        Ok(Fetched {
+            source: source.to_owned(),
+            prices,
+        })
+    }
+}
+
+/// A source without the query, which may have a token.
+fn shown(source: &str) -> &str {
+    source.split('?').next().unwrap_or(source)
+}
+
+fn routes_with_models(gateway: &Config) -> impl Iterator<Item = &Route> {
+    gateway
+        .routes
+        .iter()
+        .map(|it| &**it)
+        .filter(|it| it.api != Api::Http)
+}
+
+/// For each upstream, the names that a table may have for its provider.
+fn providers_of(gateway: &Config) -> Vec<Vec<String>> {
+    let each = routes_with_models(gateway).flat_map(|route| {
+        route.upstreams.iter().map(|upstream| {
+            let profiles = Profiles::built_in();
+            let profile = profiles.find(&upstream.provider).map(|it| it.name());
+            let names = profile
+                .into_iter()
+                .chain([route.api.as_str()])
+                .flat_map(|name| {
+                    std::iter::once(name).chain(
+                        OTHER_NAMES
+                            .iter()
+                            .filter(move |it| it.0 == name)
+                            .map(|it| it.1),
+                    )
+                });
+            names.map(str::to_owned).collect()
+        })
+    });
+    each.collect()
+}
+
+/// Puts new prices, a budget or both into the policy of each target.
+pub(super) async fn put(
+    machine: &Machine,
+    admin: &Client,
+    fetched: Option<&Fetched>,
+    budget: Option<Budget>,
+) -> Result<(), Failure> {
+    let last = std::fs::read_to_string(machine.dir.file(PRICES_FILE))
+        .ok()
+        .and_then(|it| weir_policy::parse(&it).ok()?.pop());
+    let last = last.map(|it| PriceList::of(&it.policy)).unwrap_or_default();
+    for name in BTreeSet::from_iter(routes_with_models(&machine.gateway).map(|it| &it.target)) {
+        let target = admin.get_target(name).await?;
+        let old = target.policy.unwrap_or_default();
+        let mut policy = old.clone();
+        match (
+            fetched,
+            priced_label(&old).filter(|it| *it != LabelName::MODEL),
+        ) {
+            (Some(_), Some(label)) => eprintln!(
+                "warning: target {name} keeps its prices, since they depend on {label:?} and not on the model"
+            ),
+            (Some(Fetched { prices, .. }), None) => prices
+                .clone()
+                .overlaid(&PriceList::of(&old).without(&last))
+                .put(LabelName::MODEL, &mut policy),
+            (None, _) => {}
+        }
+        if let Some(budget) = budget {
+            budget.set_in(&mut policy);
+            eprintln!(
+                "note: each tenant has a budget of {} at target {name}",
+                budget.limit_in(&policy).map_or(budget, |it| Budget {
+                    per: Some(it.calendar()),
+                    ..budget
+                })
+            );
+        }
+        if policy != old {
+            admin.put_target(name, policy, Some(target.version)).await?;
+        }
+    }
+    let Some(Fetched { source, prices }) = fetched else {
+        return Ok(());
+    };
+    let mut taken = wire::Policy::default();
+    prices.clone().put(LabelName::MODEL, &mut taken);
+    let text = format!(
+        "# The prices that were last taken from the table. Do not edit them here.\n[[target]]\nname = \"table\"\n{}",
+        weir_policy::write_prices(&taken)
+    );
+    machine.dir.write(PRICES_FILE, &text)?;
+    machine.dir.write(PRICES_SOURCE, &format!("{source}\n"))
+}
+
+/// Fetches the prices again each day, for as long as the directory names their source. Never returns.
+pub(super) async fn keep_fresh(machine: &Machine) -> Failure {
+    let refresh = || async {
+        let Some(source) = machine.dir.token(PRICES_SOURCE)? else {
+            return Ok(());
+        };
+        let providers = providers_of(&machine.gateway);
+        let fetched =
+            off_thread(move || Fetched::from(&source, &providers).map_err(Failure::failed)).await?;
+        put(
+            machine,
+            &admin_of(machine, "--prices").await?,
+            Some(&fetched),
+            None,
+        )
+        .await?;
+        tracing::info!(target: LOG, source = shown(&fetched.source), "the prices are up to date");
+        Ok::<_, Failure>(())
+    };
+    if machine.prices.is_some() {
+        sleep(PRICES_EVERY).await;
+    }
+    loop {
+        let refreshed = refresh().await;
+        if let Err(Failure { message, .. }) = &refreshed {
+            tracing::warn!(target: LOG, error = message, "the last prices stay in force");
+        }
+        sleep(if refreshed.is_ok() {
+            PRICES_EVERY
+        } else {
+            PRICES_RETRY
+        })
+        .await;
+    }
+}

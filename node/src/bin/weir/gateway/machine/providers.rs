@@ -1,0 +1,184 @@
+//! The routes of the gateway's file, each with its one upstream, and what flags do to them.
+
+use super::files::literal;
+use super::flags::{Key, Wish};
+use super::upstream::{Api, Upstream, host_of, is_exposed};
+use crate::gateway::Failure;
+use toml::Value;
+
+/// One route and its upstream.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Provider {
+    api: Api,
+    url: String,
+    pub(super) key: Option<Key>,
+}
+
+impl Provider {
+    /// Those of a document, if it is as [`tables`] writes it.
+    pub(super) fn all_in(document: &Value) -> Vec<Provider> {
+        let tables = |name| {
+            document
+                .get(name)
+                .and_then(Value::as_array)
+                .into_iter()
+                .flatten()
+        };
+        let text = |table: &Value, key| Some(table.get(key)?.as_str()?.to_owned());
+        Vec::from_iter(
+            tables("route")
+                .zip(tables("upstream"))
+                .filter_map(|(route, upstream)| {
+                    Some(Provider {
+                        api: Api::named(&text(route, "api")?)?,
+                        url: text(upstream, "url")?,
+                        key: text(upstream, "key_env")
+                            .map(Key::Variable)
+                            .or(text(upstream, "key_file").map(Key::File)),
+                    })
+                }),
+        )
+    }
+
+    /// True if its key would cross a network without TLS.
+    pub(super) fn exposes_key(&self) -> bool {
+        self.key.is_some() && is_exposed(&self.url)
+    }
+
+    /// The one that a flag names. It keeps the key of an earlier one at its host, but never gets that of another host.
+    fn wished(upstream: &Upstream, wish: &Wish, earlier: &[Provider]) -> Result<Provider, Failure> {
+        let same = earlier
+            .iter()
+            .find(|it| it.url == upstream.url && wish.api.is_none_or(|api| api == it.api));
+        let at_host = || {
+            earlier.iter().find(|it| {
+                host_of(&it.url) == host_of(&upstream.url)
+                    && (it.api == upstream.api || earlier.len() == 1)
+            })
+        };
+        let key = wish
+            .key
+            .clone()
+            .or(same.or_else(at_host).and_then(|it| it.key.clone()));
+        if key.is_none() && upstream.needs_key && same.is_none() {
+            return Err(Failure::usage(
+                "this upstream needs a key; name its variable with --key-env, or its file with --key-file",
+            ));
+        }
+        Ok(Provider {
+            api: same.map_or(upstream.api, |it| it.api),
+            url: upstream.url.clone(),
+            key,
+        })
+    }
+
+    /// True if it gives way to a `new` one: that has its API or the place of its key, or its own key is gone.
+    fn is_replaced_by(&self, new: &Provider) -> bool {
+        let is_unset =
+            matches!(&self.key, Some(Key::Variable(name)) if std::env::var_os(name).is_none());
+        let loses_key =
+            self.key.is_some() && self.key == new.key && host_of(&self.url) != host_of(&new.url);
+        self.api == new.api || is_unset || loses_key
+    }
+}
+
+/// The providers after a start with these `wishes`. Each change to the `earlier` ones gets a note.
+pub(super) fn plan(
+    earlier: &[Provider],
+    wishes: &[Wish],
+    notes: &mut Vec<String>,
+) -> Result<Vec<Provider>, Failure> {
+    let named = wishes
+        .iter()
+        .filter_map(|wish| Some(Provider::wished(wish.upstream.as_ref()?, wish, earlier)));
+    let named = named.collect::<Result<Vec<_>, _>>()?;
+    let mut all = earlier.to_vec();
+    if named.is_empty() && ![0, all.len()].contains(&wishes.len()) {
+        return Err(Failure::usage(
+            "the gateway has several upstreams; say with --upstream which one is meant",
+        ));
+    }
+    for (provider, wish) in all.iter_mut().zip(wishes).filter(|_| named.is_empty()) {
+        provider.api = wish.api.unwrap_or(provider.api);
+        provider.key = wish.key.clone().or(provider.key.take());
+    }
+    if !named.iter().all(|it| earlier.contains(it)) {
+        all.retain(|old| !named.iter().any(|new| old.is_replaced_by(new)));
+        all.extend(named);
+        notes.extend(
+            wishes
+                .iter()
+                .filter_map(|it| it.upstream.as_ref()?.note.clone()),
+        );
+    }
+    let gone = earlier
+        .iter()
+        .filter(|old| !all.iter().any(|it| it.url == old.url));
+    notes.extend(gone.map(|it| {
+        format!(
+            "--upstream has removed {}; to keep that too, name both, each with its key",
+            it.url
+        )
+    }));
+    let changed = all
+        .iter()
+        .filter(|it| !earlier.is_empty() && !earlier.contains(it));
+    notes.extend(changed.map(|it| {
+        format!(
+            "the flags have set the upstream {} for {}",
+            it.url,
+            it.api.name()
+        )
+    }));
+    Ok(all)
+}
+
+/// Their part of the file. `target` and `insecure` are whole lines.
+pub(super) fn tables(providers: &[Provider], target: &str, insecure: &str) -> String {
+    let each = providers.iter().enumerate().map(|(at, provider)| {
+        let (Provider { api, url, key }, host) =
+            (provider, host_of(&provider.url).unwrap_or_default());
+        // The second of a kind gets a 2 after the kind's name.
+        let number = |is_alike: &dyn Fn(&Provider) -> bool| match providers
+            .iter()
+            .take(at)
+            .filter(|it| is_alike(it))
+            .count()
+        {
+            0 => String::new(),
+            before => format!("-{}", before + 1),
+        };
+        let prefix = api.prefix().replacen(
+            api.name(),
+            &format!("{}{}", api.name(), number(&|it| it.api == *api)),
+            1,
+        );
+        let name = literal(&format!(
+            "{host}{}",
+            number(&|it| host_of(&it.url).as_ref() == Some(&host))
+        ));
+        let key = match key {
+            Some(Key::Variable(name)) => format!("key_env = {}\n", literal(name)),
+            Some(Key::File(path)) => format!("key_file = {}\n", literal(path)),
+            None => String::new(),
+        };
+        let (api, url, insecure) = (
+            api.name(),
+            literal(url),
+            if provider.exposes_key() { insecure } else { "" },
+        );
+        format!(
+            r#"
+[[route]]
+prefix = "{prefix}"
+api = "{api}"
+{target}upstreams = [{name}]
+
+[[upstream]]
+name = {name}
+url = {url}
+{key}{insecure}"#
+        )
+    });
+    each.collect()
+}
