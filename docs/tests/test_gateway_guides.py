@@ -19,6 +19,8 @@ from terminal import Terminal, terminal
 
 # What the guide to your own model asks of its server, and the time that the mock then takes for each token.
 SLOTS, CALLS, TOKENS, TOKEN_MS = 2, 11, 20, 15
+# The mock's address tells neither.
+APIS = "--api openai --api anthropic"
 KEYS = {"PROVIDER_KEY": "sk-of-the-mock", "ANTHROPIC_KEY": "sk-ant-of-the-mock"}
 
 
@@ -93,7 +95,7 @@ def test_the_guide_to_hosted_providers_runs_as_written(tmp_path: Path, mock: str
     (tmp_path / "hello.py").write_text(program)
     start, *steps = reader.steps
 
-    with table_of_prices() as table, gateway(reader, tmp_path, base, f"--prices {table.url}") as (greeting, shell):
+    with table_of_prices() as table, gateway(reader, tmp_path, base, f"{APIS} --prices {table.url}") as (greeting, shell):
         in_readme = Reader.of("README.md", base, openai).steps[-1]
         assert start.command.startswith(in_readme.command)
         assert in_readme.shows(greeting)
@@ -120,7 +122,7 @@ def test_prices_follow_their_table_but_outlast_its_failure_and_keep_the_users_ow
     export = "weir ctl --data weir-data export llm"
 
     with table_of_prices() as table:
-        flags, good = f"--prices {table.url}", table.body
+        flags, good = f"{APIS} --prices {table.url}", table.body
         table.body = good[:-1]
         with terminal(tmp_path, install(tmp_path) | KEYS) as shell:
             shell.type(f"{reader.steps[0].command} {flags}")

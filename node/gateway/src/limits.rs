@@ -189,8 +189,8 @@ pub const MODEL_OUTPUT_TOKENS_MAX: u64 = 128_000;
 pub const REPORT_EVERY: Duration = Duration::from_secs(2);
 /// How often it reports although nothing is new, so that its silence means something.
 pub const REPORT_AT_LEAST_EVERY: Duration = Duration::from_secs(8);
-/// The kinds of refusal that are remembered of one tenant, and of all. A flood then displaces only its own tenant's.
-pub const REFUSALS_MAX: (usize, usize) = (8, 160);
+/// The kinds of refusal that are remembered of one key, and of all. A flood then displaces only its own key's.
+pub const REFUSALS_MAX: (usize, usize) = (32, 160);
 /// As much of a refusal's message as is remembered. With the names, all refusals then fit into a report.
 pub const REFUSAL_MESSAGE_BYTES_MAX: usize = 640;
 /// How long a refusal is remembered, so that one of last night is still there.
@@ -199,8 +199,8 @@ pub const REFUSAL_MEMORY: Duration = Duration::from_secs(24 * 3600);
 pub const REFUSAL_LOOKUP_WITHIN: Duration = Duration::from_millis(500);
 /// How long a tenant's quota is used again, so that a flood of refusals causes one read in this time.
 pub const QUOTA_MEMORY: Duration = Duration::from_secs(1);
-/// The most quotas that are read in that time.
-pub const QUOTAS_MAX: usize = 128;
+/// The most quotas that are read in that time for one key, and for all.
+pub const QUOTAS_MAX: (usize, usize) = (32, 256);
 /// How long a download may take, with all its redirects. A table of prices has a few megabytes.
 pub const DOWNLOAD_WITHIN: Duration = Duration::from_secs(30);
 /// The redirects that a download follows, as browsers once did.

@@ -213,6 +213,16 @@ impl Caller {
         self.rights().is_none_or(|it| it.targets.contains(target))
     }
 
+    /// True if the caller may see some target of this pool.
+    pub(crate) fn sees_pool(&self, pool: &str) -> bool {
+        let start = format!("{pool}/");
+        let mut patterns = self
+            .rights()
+            .into_iter()
+            .flat_map(|it| it.targets.entries());
+        self.sees(pool) || self.sees(&start) || patterns.any(|it| it.starts_with(&start))
+    }
+
     /// True if a policy may show this tenant to the caller.
     pub(crate) fn sees_tenant(&self, tenant: &str) -> bool {
         self.rights().is_none_or(|it| it.tenants.contains(tenant))

@@ -8,11 +8,12 @@ use prost::Message as _;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::time::Instant;
+use weir_admission::Principal;
 use weir_proto::error::{Reason, WireError};
 use weir_proto::spelling::composed;
 use weir_proto::v1 as wire;
 
-type ByName = BTreeMap<String, (Instant, Arc<wire::Gateway>)>;
+type ByName = BTreeMap<(String, Principal), (Instant, Arc<wire::Gateway>)>;
 
 #[derive(Clone, Default)]
 pub(super) struct Reports(Arc<Mutex<ByName>>);
@@ -33,9 +34,10 @@ impl Admin {
     pub(crate) fn report_gateway(
         &self,
         caller: &Caller,
-        gateway: wire::Gateway,
+        mut gateway: wire::Gateway,
     ) -> Result<(), WireError> {
-        if self.authorize(caller, Method::ReportGateway)?.is_confined() {
+        let caller = self.authorize(caller, Method::ReportGateway)?;
+        if caller.is_confined() {
             return Err(WireError::new(
                 Reason::Forbidden,
                 "a principal that is bound to a tenant cannot be a gateway",
@@ -47,8 +49,15 @@ impl Admin {
                 format!("must take at most {GATEWAY_REPORT_BYTES_MAX} bytes"),
             ));
         }
+        gateway.routes.retain(|it| caller.sees(&it.target));
+        gateway
+            .refusals
+            .retain(|it| it.target.is_empty() || caller.sees(&it.target));
         let mut all = self.gateways.recent();
-        all.insert(gateway.name.clone(), (Instant::now(), Arc::new(gateway)));
+        all.insert(
+            (gateway.name.clone(), caller.name().clone()),
+            (Instant::now(), Arc::new(gateway)),
+        );
         let oldest = all
             .iter()
             .min_by_key(|(_, (at, _))| *at)

@@ -169,7 +169,10 @@ pub(super) fn quotes_request(status: StatusCode, error: &[u8], request: &[u8]) -
     let Some(start) = message.and_then(|it| it.as_str()?.as_bytes().get(..QUOTED_BYTES)) else {
         return false;
     };
-    memchr::memmem::find(&unescaped(request), start).is_some()
+    let has = |text: &[u8], part: &[u8]| memchr::memmem::find(text, part).is_some();
+    // JSON needs no escape for a space or a letter.
+    let mut escapes = [b"\\u002", b"\\u004", b"\\u005", b"\\u006", b"\\u007"].into_iter();
+    has(request, start) || (escapes.any(|it| has(request, it)) && has(&unescaped(request), start))
 }
 
 /// JSON in which each escape of the form `\u00XX` is replaced by its byte.

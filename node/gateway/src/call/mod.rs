@@ -66,11 +66,13 @@ pub(crate) async fn answer(
                 caller_timeout: None,
             };
             let mut answer = exchange.run(endpoint, parts, &mut body).await;
-            if let (Err(refusal), Some(tenant)) = (&mut answer, &record.tenant)
+            if let (Err(refusal), Some(key), Some(tenant)) =
+                (&mut answer, &record.key, &record.tenant)
                 && matches!(refusal.cause, Cause::Spent(_))
             {
                 Box::pin(quota::explain(
                     &worker.shared,
+                    key,
                     (&route.target, tenant),
                     refusal,
                 ))

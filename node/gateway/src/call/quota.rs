@@ -25,20 +25,21 @@ pub(super) const PATH: &str = "/weir/quota";
 
 /// A tenant's own limits at one target.
 type Read = Result<Arc<[LimitLeft]>, Refusal>;
-type ByTargetAndTenant = BTreeMap<(String, String), (Instant, Arc<OnceCell<Read>>)>;
+type ByKeyTargetAndTenant = BTreeMap<[String; 3], (Instant, Arc<OnceCell<Read>>)>;
 
 /// The quotas that have been asked for in the last moment.
 #[derive(Default)]
-pub(crate) struct Quotas(Mutex<ByTargetAndTenant>);
+pub(crate) struct Quotas(Mutex<ByKeyTargetAndTenant>);
 
-async fn read(shared: &Shared, target: &str, tenant: &str) -> Read {
+async fn read(shared: &Shared, asker: &Key, (target, tenant): (&str, &str)) -> Read {
     let cell = {
         let (mut all, key) = (
             lock(&shared.quotas.0),
-            (target.to_owned(), tenant.to_owned()),
+            [&asker.id, target, tenant].map(str::to_owned),
         );
         all.retain(|_, (at, _)| at.elapsed() < QUOTA_MEMORY);
-        if all.len() >= QUOTAS_MAX && !all.contains_key(&key) {
+        let own = all.keys().filter(|[id, ..]| *id == asker.id).count();
+        if (own >= QUOTAS_MAX.0 || all.len() >= QUOTAS_MAX.1) && !all.contains_key(&key) {
             return Err(
                 Refusal::new(Cause::Overloaded, "too many tenants ask for their quotas")
                     .retry_after(BUSY_RETRY_AFTER),
@@ -83,7 +84,7 @@ pub(super) async fn answer(
         let target;
         (target, tenant) = found?;
         limits.extend(
-            read(shared, target, &tenant)
+            read(shared, key, (target, &tenant))
                 .await?
                 .iter()
                 .map(|it| as_json(target, it)),
@@ -111,10 +112,11 @@ fn as_json(target: &str, limit: &LimitLeft) -> Value {
 /// Puts amounts into the refusal for a tenant's own spent limit, if the cluster tells them soon.
 pub(super) async fn explain(
     shared: &Shared,
-    (target, tenant): (&str, &str),
+    key: &Key,
+    account: (&str, &str),
     refusal: &mut Refusal,
 ) {
-    let limits = timeout(REFUSAL_LOOKUP_WITHIN, read(shared, target, tenant)).await;
+    let limits = timeout(REFUSAL_LOOKUP_WITHIN, read(shared, key, account)).await;
     let limits = limits.ok().and_then(Result::ok).unwrap_or_default();
     if let Some(limit) = limits
         .iter()

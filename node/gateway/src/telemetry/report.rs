@@ -13,9 +13,9 @@ use std::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 use weir_client::wire;
 
-/// One entry for each tenant, target and reason, with the time of its last call. The newest is last.
+/// One entry for each tenant, target and reason, with the time of its last call and the id of that call's key. The newest is last.
 #[derive(Default)]
-pub(crate) struct Refusals(Mutex<Vec<(Instant, wire::GatewayRefusal)>>);
+pub(crate) struct Refusals(Mutex<Vec<(Instant, wire::GatewayRefusal, String)>>);
 
 impl Refusals {
     pub(crate) fn note(&self, record: &Record, refusal: &Refusal) {
@@ -24,48 +24,50 @@ impl Refusals {
             .as_ref()
             .or(record.key.as_ref().map(|it| &it.tenant));
         let message = &refusal.message;
-        self.add(wire::GatewayRefusal {
-            tenant: shown(tenant.map_or("", |it| it)).to_owned(),
-            target: record
-                .route
-                .as_ref()
-                .map(|it| it.target.clone())
-                .unwrap_or_default(),
-            reason: refusal.cause.as_str().to_owned(),
-            status: refusal.cause.status().as_u16().into(),
-            count: 1,
-            model: shown(record.model.as_deref().unwrap_or_default()).to_owned(),
-            message: message
-                .split_at(message.floor_char_boundary(REFUSAL_MESSAGE_BYTES_MAX))
-                .0
-                .to_owned(),
-            remedy: refusal.cause.remedy().to_owned(),
-            ago_us: 0,
-        });
+        self.add(
+            record.key.as_ref().map_or("", |it| &it.id),
+            wire::GatewayRefusal {
+                tenant: shown(tenant.map_or("", |it| it)).to_owned(),
+                target: record
+                    .route
+                    .as_ref()
+                    .map(|it| it.target.clone())
+                    .unwrap_or_default(),
+                reason: refusal.cause.as_str().to_owned(),
+                status: refusal.cause.status().as_u16().into(),
+                count: 1,
+                model: shown(record.model.as_deref().unwrap_or_default()).to_owned(),
+                message: message
+                    .split_at(message.floor_char_boundary(REFUSAL_MESSAGE_BYTES_MAX))
+                    .0
+                    .to_owned(),
+                remedy: refusal.cause.remedy().to_owned(),
+                ago_us: 0,
+            },
+        );
     }
 
-    fn add(&self, mut new: wire::GatewayRefusal) {
-        let (mut all, (of_tenant_max, all_max)) = (lock(&self.0), REFUSALS_MAX);
-        let own = || {
-            all.iter()
-                .map(|it| &it.1)
-                .enumerate()
-                .filter(|(_, it)| it.tenant == new.tenant)
+    fn add(&self, key: &str, mut new: wire::GatewayRefusal) {
+        let (mut all, (of_key_max, all_max)) = (lock(&self.0), REFUSALS_MAX);
+        let is_same = |it: &wire::GatewayRefusal| {
+            (&it.tenant, &it.target, &it.reason, it.status)
+                == (&new.tenant, &new.target, &new.reason, new.status)
         };
-        let same = own().find(|(_, it)| {
-            (&it.target, &it.reason, it.status) == (&new.target, &new.reason, new.status)
+        let same = all.iter().position(|it| is_same(&it.1));
+        let is_key_full = all.iter().filter(|it| it.2 == key).count() >= of_key_max;
+        let oldest = all.iter().position(|it| {
+            if is_key_full {
+                it.2 == key
+            } else {
+                all.len() >= all_max
+            }
         });
-        let earlier = same.map_or(0, |(_, it)| it.count);
-        let oldest = || own().next().filter(|_| own().count() >= of_tenant_max);
-        if let Some(at) = same
-            .or_else(oldest)
-            .map(|it| it.0)
-            .or((all.len() >= all_max).then_some(0))
-        {
-            all.remove(at);
+        match (same, oldest) {
+            (Some(at), _) => new.count += all.remove(at).1.count,
+            (None, Some(at)) => drop(all.remove(at)),
+            (None, None) => {}
         }
-        new.count += earlier;
-        all.push((Instant::now(), new));
+        all.push((Instant::now(), new, key.to_owned()));
     }
 
     fn has_any_since(&self, time: Instant) -> bool {
@@ -78,7 +80,7 @@ impl Refusals {
             .iter()
             .rev()
             .take_while(|it| it.0.elapsed() < REFUSAL_MEMORY);
-        Vec::from_iter(recent.map(|(at, it)| wire::GatewayRefusal {
+        Vec::from_iter(recent.map(|(at, it, _)| wire::GatewayRefusal {
             ago_us: u64::try_from(at.elapsed().as_micros()).unwrap_or(u64::MAX),
             ..it.clone()
         }))
@@ -135,15 +137,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_flood_displaces_only_its_own_tenants_refusals() {
+    fn a_flood_displaces_only_its_own_keys_refusals() {
         let refusals = Refusals::default();
         let add = |tenant: &str, status| {
-            refusals.add(wire::GatewayRefusal {
-                tenant: tenant.into(),
-                status,
-                count: 1,
-                ..Default::default()
-            })
+            refusals.add(
+                tenant,
+                wire::GatewayRefusal {
+                    tenant: tenant.into(),
+                    status,
+                    count: 1,
+                    ..Default::default()
+                },
+            )
         };
         add("quiet", 402);
         add("quiet", 402);

@@ -38,6 +38,9 @@ async fn follow(url: &str, bytes_max: usize) -> Result<Vec<u8>, String> {
             .scheme_str()
             .zip(uri.authority())
             .ok_or("this is no URL")?;
+        if host.as_str().contains('@') {
+            return Err("the URL must have no user or password".into());
+        }
         let response = get(&uri, host.as_str()).await?;
         let (status, location) = (
             response.status(),
@@ -47,6 +50,7 @@ async fn follow(url: &str, bytes_max: usize) -> Result<Vec<u8>, String> {
                 .and_then(|it| it.to_str().ok()),
         );
         url = match location.filter(|_| status.is_redirection()) {
+            Some(rest) if rest.starts_with("//") => format!("{scheme}:{rest}"),
             Some(path) if path.starts_with('/') => format!("{scheme}://{host}{path}"),
             Some(other) if scheme == "https" && !other.starts_with("https://") => {
                 return Err("the server redirects to a URL without TLS".into());

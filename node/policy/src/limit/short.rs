@@ -58,6 +58,21 @@ impl Budget {
         Budget::parse(text).map_err(|rule| format!("it {rule}"))
     }
 
+    /// What a policy gives each tenant in its limit `budget`, if it has that.
+    pub fn of(policy: &wire::Policy) -> Option<Budget> {
+        Budget::among(&policy.scoped_limits)
+    }
+
+    fn among(limits: &[wire::ScopedLimit]) -> Option<Budget> {
+        let limit = limits
+            .iter()
+            .find(|it| it.name == BUDGET && Budget::is_in(it))?;
+        Some(Budget {
+            micro_usd: limit.cap,
+            per: Some(limit.calendar()),
+        })
+    }
+
     /// Gives each tenant this budget. A policy's earlier `budget` keeps its other keys, and its period if this names none.
     pub fn set_in(self, policy: &mut wire::Policy) {
         let has_overdraft = policy
@@ -160,13 +175,8 @@ impl ShortForms {
         limits: &mut Vec<wire::ScopedLimit>,
         written: impl Fn(&wire::ScopedLimit) -> String,
     ) -> String {
-        let named = |name| limits.iter().find(|it| it.name == name);
-        let budget = named(BUDGET).filter(|it| Budget::is_in(it));
-        let budget = budget.map(|it| Budget {
-            micro_usd: it.cap,
-            per: Some(it.calendar()),
-        });
-        let credit = named(CREDIT).map(|it| it.cap);
+        let budget = Budget::among(limits);
+        let credit = limits.iter().find(|it| it.name == CREDIT).map(|it| it.cap);
         for (budget, credit) in [(budget, credit), (None, credit), (budget, None)] {
             let short = ShortForms { budget, credit }.limits();
             let kept = limits.len().saturating_sub(short.len());

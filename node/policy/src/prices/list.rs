@@ -98,6 +98,19 @@ impl PriceList {
         self
     }
 
+    /// Like [`PriceList::overlaid`], but a name or pattern of the `own` list, other than `*`, also displaces the names that it matches.
+    #[must_use]
+    pub fn beneath(mut self, own: &PriceList) -> PriceList {
+        let patterns = own.0.keys().filter(|it| *it != LabelValue::OTHERS);
+        let patterns = Vec::from_iter(patterns.filter_map(|it| LabelValue::new(it).ok()));
+        let is_displaced =
+            |name: &String| !own.0.contains_key(name) && patterns.iter().any(|it| it.matches(name));
+        self.0.retain(|name, priced| {
+            !is_displaced(name) && !matches!(priced, Priced::Alias(other) if is_displaced(other))
+        });
+        self.overlaid(own)
+    }
+
     /// The part of this list that differs from an `other`.
     #[must_use]
     pub fn without(mut self, other: &PriceList) -> PriceList {

@@ -49,7 +49,7 @@ impl Admin {
         let mut view = view(self.groups());
         // A pool is the name of a target, or the start of it.
         for home in view.shards.iter_mut().filter_map(|it| it.home.as_mut()) {
-            if !caller.sees(&home.pool) && !caller.sees(&format!("{}/", home.pool)) {
+            if !caller.sees_pool(&home.pool) {
                 home.pool.clear();
             }
         }

@@ -225,7 +225,15 @@ pub fn of_home(membership: &wire::Membership, target: &str, place: &str) -> Opti
     let name = TargetName::new(composed.as_deref().unwrap_or(target)).ok()?;
     let shard = weir_admission::shard_of(&name, shards);
     let home = membership.shards.get(shard.0 as usize)?.home.as_ref()?;
-    let (other, pool) = (&home.place, &home.pool);
+    // The name of a pool is hidden from who may see none of its targets.
+    let (other, pool) = (
+        &home.place,
+        if home.pool.is_empty() {
+            "POOL"
+        } else {
+            &home.pool
+        },
+    );
     match home.source() {
         _ if other == place => None,
         wire::HomeSource::Operator => Some(format!(

@@ -62,6 +62,7 @@ use weir_node::exit::{EXIT_CODES, Exit};
 
 /// Place of the flags that all commands share in their help: after those of the command.
 const LAST: usize = 100;
+const DEFAULT_SERVER: &str = "127.0.0.1:7400";
 
 /// Arguments of `weir ctl`.
 #[derive(Clone, Debug, Args)]
@@ -71,7 +72,7 @@ pub(crate) struct CtlArgs {
     #[arg(
         long,
         env = "WEIR_SERVER",
-        default_value = "127.0.0.1:7400",
+        default_value = DEFAULT_SERVER,
         value_delimiter = ',',
         global = true,
         display_order = LAST
@@ -268,6 +269,13 @@ pub(crate) async fn run(mut args: CtlArgs) -> Exit {
         .map(crate::gateway::Contact::in_dir)
         .transpose()
     {
+        Ok(Some(contact))
+            if args.server != [DEFAULT_SERVER] && args.server != [&*contact.server] =>
+        {
+            return failed(&CtlError::usage(
+                "--data has another node than --server or WEIR_SERVER; keep one of them",
+            ));
+        }
         Ok(Some(contact)) => {
             args.server = vec![contact.server];
             args.credentials.default_to(contact.token_file, contact.ca);

@@ -27,3 +27,5 @@ pub(super) const VARIABLE_SHOWN_BYTES_MAX: usize = 31;
 pub(super) const PRICES_EVERY: Duration = Duration::from_secs(24 * 3600);
 /// How soon they are fetched again after a failure.
 pub(super) const PRICES_RETRY: Duration = Duration::from_secs(3600);
+/// How often the gateway's file is compared, so that a provider that was added there soon has its prices.
+pub(super) const FILE_LOOK_EVERY: Duration = Duration::from_secs(2);

@@ -77,6 +77,12 @@ fn dollars_in(amount: Amount<'_>, text: &str) -> Result<i128, String> {
             Addition::Units(units) => (false, i128::from(units)),
         })
     } else {
+        // Only a cap could be taken for an addition.
+        let text = if amount.limit.is_none() {
+            text.trim().trim_start_matches('+')
+        } else {
+            text
+        };
         Cap::parse(text).map(|it| match it {
             Cap::Money(micro_usd) => (true, i128::from(micro_usd)),
             Cap::Units(units) => (false, i128::from(units)),

@@ -9,7 +9,7 @@ use crate::ctl::Form;
 use weir_client::TargetList;
 use weir_node::exit::Exit;
 use weir_node::plural::counted;
-use weir_policy::{provider_limit_settings, settings, upstream_prices};
+use weir_policy::{Budget, provider_limit_settings, settings, upstream_prices};
 use weir_proto::v1 as wire;
 
 /// A list that lacks a shard is not a success.
@@ -92,6 +92,10 @@ fn text(target: &wire::Target) -> String {
         text += &format!("{}\n", hold(&target.name, target.held_for_us));
     }
     text += &reported_waits(target);
+    text.extend(
+        Budget::of(&policy)
+            .map(|it| format!("each tenant has a budget of {it}, unless it has its own\n")),
+    );
     text += &scoped::summary(target);
     text += &providers::summary(target);
     text += &late_line(target);

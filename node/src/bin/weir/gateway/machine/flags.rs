@@ -92,16 +92,19 @@ pub(super) enum Key {
 pub(super) struct Wish {
     pub(super) upstream: Option<Upstream>,
     pub(super) key: Option<Key>,
+    /// False if the flags leave the key as it is, and true also for `none`.
+    pub(super) sets_key: bool,
     pub(super) api: Option<Api>,
 }
 
 /// What the flags ask for, checked. Paths are absolute, since they are written into files.
 pub(super) struct Wishes {
     pub(super) data: PathBuf,
-    /// One for each upstream. Without `--upstream`, they change those that the file has, in its order.
+    /// One for each upstream. One without `--upstream` changes the only one that the file has.
     pub(super) providers: Vec<Wish>,
     /// The URL or the path of a table.
     pub(super) prices: Option<String>,
+    pub(super) has_policy: bool,
     pub(super) target: Option<String>,
     pub(super) listen: Option<SocketAddr>,
     /// The certificate and its key.
@@ -129,6 +132,7 @@ impl Wishes {
         Ok(Wishes {
             data: absolute("--data", data)?.into(),
             providers: providers(args)?,
+            has_policy: args.policy.is_some(),
             prices: args.prices.as_deref().map(source).transpose()?,
             target: args.target.clone(),
             listen: args.listen,
@@ -172,6 +176,7 @@ fn providers(args: &MachineArgs) -> Result<Vec<Wish>, Failure> {
         Ok(Wish {
             upstream: upstream.transpose().map_err(Failure::usage)?,
             key,
+            sets_key: args.key_env.len() + args.key_file.len() > 0,
             api,
         })
     };

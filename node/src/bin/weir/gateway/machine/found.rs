@@ -30,6 +30,9 @@ pub(super) async fn set_up(machine: &Machine, policy: Option<PolicyFile>) -> Res
     if dir.is_founded() {
         if let Some(policy) = policy {
             apply(machine, &admin_of(machine, "--policy").await?, policy).await?;
+            if fetched.is_none() {
+                prices::end_updates(dir);
+            }
         }
         if is_priced {
             let flag = if budget.is_some() {
@@ -38,7 +41,7 @@ pub(super) async fn set_up(machine: &Machine, policy: Option<PolicyFile>) -> Res
                 "--prices"
             };
             let admin = admin_of(machine, flag).await?;
-            prices::put(machine, &admin, fetched, budget)
+            prices::put((machine, &machine.gateway), &admin, fetched, budget)
                 .await
                 .map_err(|it| it.during(flag))?;
         }
@@ -59,7 +62,7 @@ pub(super) async fn set_up(machine: &Machine, policy: Option<PolicyFile>) -> Res
             .map_err(failed)?;
     }
     if is_priced {
-        prices::put(machine, &admin, fetched, budget)
+        prices::put((machine, &machine.gateway), &admin, fetched, budget)
             .await
             .map_err(failed)?;
     }

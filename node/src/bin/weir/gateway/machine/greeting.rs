@@ -99,7 +99,7 @@ The gateway is running. A program needs only these variables:
 Console: {console}
 Sign in with the token in {token}.
 
-To add a provider, start again with its --upstream. Or edit {file}, and run `kill -HUP {pid}`.
+To add a provider, start again with one more --upstream. Or edit {file}, and run `kill -HUP {pid}`.
 Keys and spend are kept. `{weir} gateway --data {data}` starts it again.
 Stop with Ctrl-C.
 "#

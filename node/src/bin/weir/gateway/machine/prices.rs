@@ -4,16 +4,17 @@
 //! is the user's own, and stays.
 
 use super::Machine;
-use super::dir::{Dir, PRICES_FILE, PRICES_SOURCE};
+use super::dir::{Dir, GATEWAY_FILE, PRICES_FILE, PRICES_SOURCE};
 use super::flags::Wishes;
 use super::found::admin_of;
 use crate::ctl::{read_price_table, today};
-use crate::gateway::limits::{PRICES_EVERY, PRICES_RETRY};
+use crate::gateway::limits::{FILE_LOOK_EVERY, PRICES_EVERY, PRICES_RETRY};
 use crate::gateway::serve::LOG;
 use crate::gateway::{Failure, off_thread};
 use std::collections::BTreeSet;
 use std::path::Path;
-use tokio::time::sleep;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
 use weir_admission::LabelName;
 use weir_client::Client;
 use weir_gateway::config::{Api, Config, Route};
@@ -24,11 +25,12 @@ use weir_provider::Profiles;
 
 const DEFAULT_SOURCE: &str =
     "https://raw.githubusercontent.com/BerriAI/litellm/main/model_prices_and_context_window.json";
-/// What either table may call a provider that a profile or an API names otherwise.
-const OTHER_NAMES: [(&str, &str); 5] = [
+/// What either table may call a provider that a host, a profile or an API names otherwise.
+const OTHER_NAMES: [(&str, &str); 6] = [
     ("gemini", "google"),
     ("bedrock", "aws"),
-    ("xai", "x-ai"),
+    ("x", "xai"),
+    ("x", "x-ai"),
     ("together", "together_ai"),
     ("fireworks", "fireworks_ai"),
 ];
@@ -47,7 +49,9 @@ impl Fetched {
         wishes: &Wishes,
         has_budget: bool,
     ) -> Result<Option<Fetched>, Failure> {
-        let known = dir.token(PRICES_SOURCE)?;
+        let known = dir
+            .token(PRICES_SOURCE)?
+            .filter(|_| !wishes.has_policy || wishes.prices.is_some());
         let source = wishes
             .prices
             .clone()
@@ -91,6 +95,11 @@ impl Fetched {
                 .extend(Some(name.clone()).filter(|it| !options.providers.contains(it)));
         }
         let prices = table.import(&options).map_err(failed)?.prices;
+        let chosen = Some(options.providers.join(", ")).filter(|it| !it.is_empty());
+        eprintln!(
+            "note: took the prices of {}; other models are billed as estimates, at the dearest",
+            chosen.as_deref().unwrap_or("all providers")
+        );
         Ok(Fetched {
             source: source.to_owned(),
             prices,
@@ -98,9 +107,14 @@ impl Fetched {
     }
 }
 
-/// A source without the query, which may have a token.
+/// A source without the query and the user, which may have a token.
 fn shown(source: &str) -> &str {
-    source.split('?').next().unwrap_or(source)
+    let source = source.split('?').next().unwrap_or(source);
+    source
+        .rsplit('@')
+        .next()
+        .filter(|_| source.contains("://"))
+        .unwrap_or(source)
 }
 
 fn routes_with_models(gateway: &Config) -> impl Iterator<Item = &Route> {
@@ -117,8 +131,11 @@ fn providers_of(gateway: &Config) -> Vec<Vec<String>> {
         route.upstreams.iter().map(|upstream| {
             let profiles = Profiles::built_in();
             let profile = profiles.find(&upstream.provider).map(|it| it.name());
-            let names = profile
+            // The `deepseek` of `api.deepseek.com`.
+            let company = upstream.url.host().and_then(|it| it.rsplit('.').nth(1));
+            let names = company
                 .into_iter()
+                .chain(profile)
                 .chain([route.api.as_str()])
                 .flat_map(|name| {
                     std::iter::once(name).chain(
@@ -136,7 +153,7 @@ fn providers_of(gateway: &Config) -> Vec<Vec<String>> {
 
 /// Puts new prices, a budget or both into the policy of each target.
 pub(super) async fn put(
-    machine: &Machine,
+    (machine, gateway): (&Machine, &Config),
     admin: &Client,
     fetched: Option<&Fetched>,
     budget: Option<Budget>,
@@ -145,7 +162,7 @@ pub(super) async fn put(
         .ok()
         .and_then(|it| weir_policy::parse(&it).ok()?.pop());
     let last = last.map(|it| PriceList::of(&it.policy)).unwrap_or_default();
-    for name in BTreeSet::from_iter(routes_with_models(&machine.gateway).map(|it| &it.target)) {
+    for name in BTreeSet::from_iter(routes_with_models(gateway).map(|it| &it.target)) {
         let target = admin.get_target(name).await?;
         let old = target.policy.unwrap_or_default();
         let mut policy = old.clone();
@@ -158,19 +175,14 @@ pub(super) async fn put(
             ),
             (Some(Fetched { prices, .. }), None) => prices
                 .clone()
-                .overlaid(&PriceList::of(&old).without(&last))
+                .beneath(&PriceList::of(&old).without(&last))
                 .put(LabelName::MODEL, &mut policy),
             (None, _) => {}
         }
         if let Some(budget) = budget {
             budget.set_in(&mut policy);
-            eprintln!(
-                "note: each tenant has a budget of {} at target {name}",
-                budget.limit_in(&policy).map_or(budget, |it| Budget {
-                    per: Some(it.calendar()),
-                    ..budget
-                })
-            );
+            let budget = Budget::of(&policy).unwrap_or(budget);
+            eprintln!("note: each tenant has a budget of {budget} at target {name}");
         }
         if policy != old {
             admin.put_target(name, policy, Some(target.version)).await?;
@@ -189,38 +201,70 @@ pub(super) async fn put(
     machine.dir.write(PRICES_SOURCE, &format!("{source}\n"))
 }
 
-/// Fetches the prices again each day, for as long as the directory names their source. Never returns.
-pub(super) async fn keep_fresh(machine: &Machine) -> Failure {
-    let refresh = || async {
-        let Some(source) = machine.dir.token(PRICES_SOURCE)? else {
-            return Ok(());
-        };
-        let providers = providers_of(&machine.gateway);
-        let fetched =
-            off_thread(move || Fetched::from(&source, &providers).map_err(Failure::failed)).await?;
-        put(
-            machine,
-            &admin_of(machine, "--prices").await?,
-            Some(&fetched),
-            None,
-        )
-        .await?;
-        tracing::info!(target: LOG, source = shown(&fetched.source), "the prices are up to date");
-        Ok::<_, Failure>(())
-    };
-    if machine.prices.is_some() {
-        sleep(PRICES_EVERY).await;
+/// Ends the updates, so that a policy file stays as it was applied.
+pub(super) fn end_updates(dir: &Dir) {
+    if std::fs::remove_file(dir.file(PRICES_SOURCE)).is_ok() {
+        eprintln!(
+            "note: --policy has ended the daily updates of prices; add --prices to keep them"
+        );
     }
-    loop {
-        let refreshed = refresh().await;
-        if let Err(Failure { message, .. }) = &refreshed {
-            tracing::warn!(target: LOG, error = message, "the last prices stay in force");
-        }
-        sleep(if refreshed.is_ok() {
+}
+
+/// Fetches the prices again each day and when the gateway's file changes, for as long as the directory names their source. Never returns.
+pub(super) async fn keep_fresh(machine: &Machine) -> Failure {
+    let file = || {
+        machine
+            .dir
+            .read(GATEWAY_FILE)
+            .ok()
+            .flatten()
+            .unwrap_or_default()
+    };
+    let (mut text, mut wait) = (
+        file(),
+        if machine.prices.is_some() {
             PRICES_EVERY
         } else {
-            PRICES_RETRY
-        })
-        .await;
+            Duration::ZERO
+        },
+    );
+    loop {
+        let due = Instant::now() + wait;
+        while Instant::now() < due && file() == text {
+            sleep(FILE_LOOK_EVERY).await;
+        }
+        text = file();
+        wait = match refresh(machine, &text).await {
+            Ok(()) => PRICES_EVERY,
+            Err(Failure { message, .. }) => {
+                tracing::warn!(target: LOG, error = message, "the last prices stay in force");
+                PRICES_RETRY
+            }
+        };
     }
+}
+
+/// Fetches and puts the prices for a gateway whose file has this `text`.
+async fn refresh(machine: &Machine, text: &str) -> Result<(), Failure> {
+    let Some(source) = machine.dir.token(PRICES_SOURCE)? else {
+        return Ok(());
+    };
+    let (text, file, insecure) = (
+        text.to_owned(),
+        machine.source.file.clone(),
+        machine.source.insecure,
+    );
+    let (gateway, fetched) = off_thread(move || {
+        let gateway = Config::parse(&text, &file, insecure).map_err(Failure::usage)?;
+        let fetched = Fetched::from(&source, &providers_of(&gateway)).map_err(Failure::failed)?;
+        Ok((gateway, fetched))
+    })
+    .await?;
+    put(
+        (machine, &gateway),
+        &admin_of(machine, "--prices").await?,
+        Some(&fetched),
+        None,
+    )
+    .await
 }

@@ -56,10 +56,8 @@ impl Provider {
                     && (it.api == upstream.api || earlier.len() == 1)
             })
         };
-        let key = wish
-            .key
-            .clone()
-            .or(same.or_else(at_host).and_then(|it| it.key.clone()));
+        let kept = same.or_else(at_host).filter(|_| !wish.sets_key);
+        let key = wish.key.clone().or(kept.and_then(|it| it.key.clone()));
         if key.is_none() && upstream.needs_key && same.is_none() {
             return Err(Failure::usage(
                 "this upstream needs a key; name its variable with --key-env, or its file with --key-file",
@@ -93,24 +91,41 @@ pub(super) fn plan(
         .filter_map(|wish| Some(Provider::wished(wish.upstream.as_ref()?, wish, earlier)));
     let named = named.collect::<Result<Vec<_>, _>>()?;
     let mut all = earlier.to_vec();
-    if named.is_empty() && ![0, all.len()].contains(&wishes.len()) {
-        return Err(Failure::usage(
-            "the gateway has several upstreams; say with --upstream which one is meant",
-        ));
+    match (&mut all[..], wishes) {
+        _ if wishes.is_empty() || !named.is_empty() => {}
+        ([only], [wish]) => {
+            only.api = wish.api.unwrap_or(only.api);
+            only.key = wish
+                .key
+                .clone()
+                .or(only.key.take().filter(|_| !wish.sets_key));
+        }
+        _ => {
+            return Err(Failure::usage(
+                "for several upstreams, say with --upstream which one a key or an API is for",
+            ));
+        }
     }
-    for (provider, wish) in all.iter_mut().zip(wishes).filter(|_| named.is_empty()) {
-        provider.api = wish.api.unwrap_or(provider.api);
-        provider.key = wish.key.clone().or(provider.key.take());
-    }
-    if !named.iter().all(|it| earlier.contains(it)) {
-        all.retain(|old| !named.iter().any(|new| old.is_replaced_by(new)));
-        all.extend(named);
+    // One that is named again keeps its place, and so its route.
+    let is_same = |one: &Provider, other: &Provider| (one.api, &one.url) == (other.api, &other.url);
+    let (known, new): (Vec<_>, Vec<_>) = named
+        .into_iter()
+        .partition(|it| earlier.iter().any(|old| is_same(old, it)));
+    all.retain_mut(|old| match known.iter().find(|it| is_same(old, it)) {
+        Some(named) => {
+            old.key.clone_from(&named.key);
+            true
+        }
+        None => !new.iter().any(|it| old.is_replaced_by(it)),
+    });
+    if !new.is_empty() {
         notes.extend(
             wishes
                 .iter()
                 .filter_map(|it| it.upstream.as_ref()?.note.clone()),
         );
     }
+    all.extend(new);
     let gone = earlier
         .iter()
         .filter(|old| !all.iter().any(|it| it.url == old.url));
