@@ -285,6 +285,8 @@ pub const TTL_MAX: Micros = 300 * SECOND;
 /// For how long a priced call keeps its reservation after the last heartbeat, if its caller has promised heartbeats. That outlasts
 /// an election, and frees a dead gateway's credit within 30 s.
 pub const HEARTBEAT_TTL: Micros = 20 * SECOND;
+/// The tokens a second that a model is taken to generate if nothing tells better. That is usual for a large model.
+pub const OUTPUT_PER_SECOND: u64 = 50;
 /// Heartbeats in one TTL: two can be lost.
 pub const HEARTBEATS_PER_TTL: u64 = 3;
 /// How long calls are taken to keep a slot until some have ended.

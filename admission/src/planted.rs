@@ -76,8 +76,8 @@ pub enum Bug {
     UpstreamPriceIgnored,
     /// The pause after a large call holds all tenants.
     PauseShared,
-    /// A call that fails by its own fault costs its tenant neither turn nor rate.
-    FailureForgiven,
+    /// A call whose heartbeats have stopped keeps its reservation.
+    SilenceIgnored,
     /// Every call overdraws a limit that has anything left for certain.
     OverdraftUnbounded,
 }
@@ -101,7 +101,7 @@ impl Bug {
     /// The bugs that only a hostile tenant shows.
     pub const OF_TENANTS: [Bug; 3] = [
         Bug::PauseShared,
-        Bug::FailureForgiven,
+        Bug::SilenceIgnored,
         Bug::OverdraftUnbounded,
     ];
 

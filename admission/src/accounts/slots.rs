@@ -128,6 +128,17 @@ impl Debits {
         self.watch?.until
     }
 
+    /// For how long a watched call has run from its `start` at most, if it has ended with its heartbeats.
+    pub(crate) fn heard_for(&self, start: Time) -> Option<Micros> {
+        let Lease { ttl, until, .. } = self.watch?;
+        Some(
+            until?
+                .since(start)
+                .saturating_sub(ttl)
+                .saturating_add(ttl / HEARTBEATS_PER_TTL),
+        )
+    }
+
     pub(crate) fn is_watched(&self) -> bool {
         self.watch.is_some()
     }
@@ -153,7 +164,10 @@ impl Accounts {
 
     /// A watched grant whose heartbeats have stopped.
     pub(crate) fn next_silent(&self, now: Time) -> Option<GrantId> {
-        self.leases.watches.next_lapse(now)
+        self.leases
+            .watches
+            .next_lapse(now)
+            .filter(|_| !Bug::SilenceIgnored.is_planted())
     }
 
     /// The grant whose heartbeat is most overdue, and whose slots should therefore be freed. `None` if none is overdue

@@ -123,6 +123,24 @@ impl Forecast {
         self.0.iter().find(|it| it.dimension == *dimension)
     }
 
+    /// The most tokens that the call may generate. `None` if its caller has said how many, and under rules that keep no upper bounds.
+    pub fn output_max(&self) -> Option<u64> {
+        let named = |names: &[&str]| {
+            self.0
+                .iter()
+                .find(|it| names.contains(&it.dimension.as_str()) && it.upper > 0)
+        };
+        let span = |it: &Expected| it.upper.saturating_sub(it.lower);
+        match named(&[DimensionName::OUTPUT_TOKENS, DimensionName::OUTPUT]) {
+            Some(output) => output.is_open.then_some(output.upper),
+            None => {
+                let input =
+                    named(&[DimensionName::INPUT_TOKENS, DimensionName::INPUT]).map_or(0, span);
+                named(&[DimensionName::TOKENS]).map(|it| span(it).saturating_sub(input))
+            }
+        }
+    }
+
     /// The units of a dimension that a call is billed for, and that the limits which we enforce count.
     pub fn own_use(&self, dimension: &DimensionName, end: &KnownEnd<'_>) -> u64 {
         if !end.is_billed() || end.billing.is_refused {

@@ -59,6 +59,8 @@ pub(crate) struct ProviderAccountState {
     pub(super) breaker: Breaker,
     /// The pause after the last large call, which may be over.
     pub(super) pause: Option<Pause>,
+    /// When the last call that was not large has started.
+    pub(super) small_at: Option<Time>,
 }
 
 canonical!(ProviderAccountState {
@@ -75,7 +77,7 @@ canonical!(ProviderAccountState {
     is_proven,
     paid_at,
     wanted_at,
-    advanced_at; V5: sole_user, breaker; V6: pause
+    advanced_at; V5: sole_user, breaker; V6: pause, small_at
 });
 
 /// What delays a call longest in a provider account.
@@ -382,6 +384,7 @@ impl ProviderAccountState {
             sole_user: None,
             breaker: Breaker::default(),
             pause: None,
+            small_at: None,
         };
         account.follow_policy(now, setup, rules);
         account

@@ -2,7 +2,7 @@
 //!
 //! A pacer lets a call start at once, and then pauses for as long as the limit takes to allow it. That may be most of a minute.
 //! Meanwhile the small calls of other tenants may start at the same pace, as far as the window has room. They lengthen the pause,
-//! so that its tenant gets only what they leave.
+//! so that its tenant gets only what they leave. A large call leaves them that room.
 
 use super::account::{Obstacle, ProviderAccountState};
 use crate::encoding::codec::canonical;
@@ -68,6 +68,10 @@ impl ProviderAccountState {
     ) -> (Time, Option<Obstacle>) {
         let (paced, obstacle) = self.earliest(now, policy, charge, ahead);
         let pause = self.pause_at(now).filter(|_| paced > now);
+        let (paced, obstacle) = match self.leaves_room_at(now, policy, charge, ahead) {
+            Some((time, limit)) if time > paced => (time, Some(limit)),
+            Some(_) | None => (paced, obstacle),
+        };
         let Some(pause) = pause.filter(|it| it.lets_pass(tenant, self.time_for(&charge.units)))
         else {
             return (paced, obstacle);
@@ -76,6 +80,35 @@ impl ProviderAccountState {
         let turn = pause.passes_at.after(self.time_for(&ahead.units));
         let passing = rooms.fold(self.hold.earliest(now, ahead.count).max(turn), Time::max);
         (passing.min(paced), obstacle.filter(|_| passing > now))
+    }
+
+    /// When a large call would leave room in each window for the calls that may pass its pause, and the limit that decides.
+    /// `None` for a small call, and unless several tenants use the account and small calls have lately come.
+    fn leaves_room_at(
+        &self,
+        now: Time,
+        policy: &Policy,
+        charge: &Charge,
+        ahead: &Sums,
+    ) -> Option<(Time, Obstacle)> {
+        let small_at = self.small_at.filter(|_| {
+            self.sole_user.is_none() && self.time_for(&charge.units) > LARGE_CALL_TAKES
+        })?;
+        let paced = self
+            .bounded()
+            .filter(|it| it.known.per <= PACED_PERIOD_MAX && now.since(small_at) < it.known.per);
+        let each = paced.filter_map(|limit| {
+            let (cost, mut units) = (at(&charge.units, limit.index), ahead.units);
+            let room =
+                (cost / PASSING_CALL_PART).min(limit.largest_fitting().saturating_sub(cost) / 2);
+            let others = units.get_mut(limit.index)?;
+            *others = others.saturating_add(room);
+            Some((
+                limit.meter.room_at(now, policy, charge, &units),
+                Obstacle::Limit(limit.id),
+            ))
+        });
+        each.max_by_key(|(time, _)| *time)
     }
 
     /// How far behind the front of the queue a tenant's call with these `units` begins: by the rest of the tenant's pause, and
@@ -92,6 +125,9 @@ impl ProviderAccountState {
     /// Notes that a tenant's call with these `units` begins at `start`.
     pub(crate) fn note_start(&mut self, start: Time, tenant: u128, units: &Units) {
         let (length, pause) = (self.time_for(units), self.pause_at(start));
+        if length <= LARGE_CALL_TAKES {
+            self.small_at = Some(start);
+        }
         let until = pause.map_or(start, |it| it.until).after(length);
         self.pause = match pause {
             Some(pause) if pause.lets_pass(tenant, length) => Some(Pause {

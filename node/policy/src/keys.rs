@@ -197,7 +197,13 @@ impl Table for Target {
             "price_aliases" => reader.price_aliases(item, &mut self.policy)?,
             "prices_from" => self.source = Some(Source::read(reader, item)?),
             _ if ShortForms::KEYS.contains(&key) => {
-                let read = self.short_forms.read(key, Reader::amount_text(item));
+                let text = Some(Reader::amount_text(item)).filter(|it| !it.is_empty());
+                let read = self.short_forms.read(
+                    key,
+                    text.ok_or_else(|| {
+                        reader.wrong_type(key, "one amount of dollars in quotes", item)
+                    })?,
+                );
                 read.map_err(|rule| reader.error(item, format!("{key} {rule}")))?;
                 self.dollars.get_or_insert((key, reader.line(item)));
             }

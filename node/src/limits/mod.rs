@@ -145,8 +145,6 @@ pub const SUSPENSION_ASSUMED_US: u64 = 3_600_000_000;
 pub const BILLING_WARNING_EVERY: Duration = Duration::from_secs(3600);
 /// Pairs of a target and something without a sure price that a metric names. Providers choose these names.
 pub const UNPRICED_NAMES_MAX: usize = 256;
-/// The tokens a second that a model is taken to generate until one of its calls has told. That is usual for a large model.
-pub const PACE_DEFAULT: f64 = 50.0;
 /// The slowest and the fastest pace that a call can teach, so that no caller sets the estimates of others at will.
 pub const PACE_WITHIN: (f64, f64) = (10.0, 500.0);
 /// The least time and tokens of a call that teaches a pace. A shorter one is mostly the wait for its first token.

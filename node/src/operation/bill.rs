@@ -7,9 +7,10 @@ use super::prices::{self, Match};
 use super::setting::{Setting, Stake};
 use crate::shards::{Course, Shards};
 use std::time::Duration;
+use weir_admission::Forecast;
 use weir_admission::{
-    Amounts, Billing, CallOutcome, DimensionName, EstimateCause, Expected, Forecast, GrantId,
-    LabelName, Labels, Policy, PricingBasis, Release, Report, Stamp, State, TargetName,
+    Amounts, Billing, CallOutcome, DimensionName, EstimateCause, GrantId, LabelName, Labels,
+    Policy, PricingBasis, Release, Report, Stamp, State, TargetName,
 };
 use weir_proto::call::{Ignored, Unparsed};
 use weir_proto::convert::billing;
@@ -216,7 +217,7 @@ impl Setting {
                 policy: basis.policy,
                 labels: basis.labels,
                 day: clocks.day_of(&basis),
-                course: output_max(forecast).map(|most| Course {
+                course: forecast.output_max().map(|most| Course {
                     lasted: clocks.run_of(&basis),
                     most,
                     is_trusted,
@@ -311,22 +312,6 @@ pub(super) fn rules_of(
         }
         Some(rules)
     })
-}
-
-/// The most tokens that a call may generate; `None` under rules that keep no upper bounds.
-fn output_max(Forecast(expected): &Forecast) -> Option<u64> {
-    let named = |names: &[&str]| {
-        expected
-            .iter()
-            .find(|it| names.contains(&it.dimension.as_str()))
-    };
-    let span = |it: &Expected| it.upper.saturating_sub(it.lower);
-    if expected.iter().all(|it| it.upper == 0) {
-        return None;
-    }
-    let output = named(&[DimensionName::OUTPUT_TOKENS, DimensionName::OUTPUT]).map(|it| it.upper);
-    let input = named(&[DimensionName::INPUT_TOKENS, DimensionName::INPUT]).map_or(0, span);
-    output.or(named(&[DimensionName::TOKENS]).map(|it| span(it).saturating_sub(input)))
 }
 
 /// Whether a call has allowed for output, from each dimension of its cost and whether that may be above 0. `None` if the cost

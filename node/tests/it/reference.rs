@@ -33,6 +33,7 @@ const PARTS: [(&str, &[&str]); 13] = [
             "prepaid_",
             "estimate_",
             "estimated_",
+            "unpriced_",
             "http_prepaid_",
             "long_polls",
             "proxy_",
@@ -189,6 +190,7 @@ async fn make_calls(cluster: &Cluster) {
     near.admit_wait(&call).await.unwrap_err();
 
     let priced = "prices.model.'*' = { tokens = '1' }
+        prices.model.other = { tokens = '2' }
         limit = [{ dimension = 'requests', kind = 'slots', cap = 1, ttl = '30s' }]";
     let priced = parsed(&format!("{HIGH}\n{priced}"));
     near.put_target("priced", priced, None).await.unwrap();

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | is released | what is known, plus the [`Forecast`] of the rest | the same |
 //! | is never released | its forecast, when the grant expires | the same, or a reservation until the booking closes |
-//! | has lost its heartbeats | its forecast, after [`HEARTBEAT_TTL`](crate::limits::HEARTBEAT_TTL) | the same |
+//! | has lost its heartbeats | its input and the output of its time, after [`HEARTBEAT_TTL`](crate::limits::HEARTBEAT_TTL) | the same |
 //! | is released or reported while its booking is open | the same as if it came in time, with a reversal | the same, in the window that was charged |
 
 use crate::accounts::Basis;
@@ -14,6 +14,7 @@ use crate::grants::Grant;
 use crate::invariant::Certain;
 use crate::ledger::{BookingKey, Detail, Entry};
 use crate::limits::OUTPUT_GUESS_MAX;
+use crate::limits::OUTPUT_PER_SECOND;
 use crate::meters::Start;
 use crate::queue::QueueKey;
 use crate::types::time::Time;
@@ -30,6 +31,8 @@ pub(in crate::gate) struct Billed {
     pub(in crate::gate) booked: Option<Booked>,
     pub(super) row: Detail,
 }
+
+const SECOND: Micros = 1_000_000;
 
 /// Forecasts.
 impl Target {
@@ -194,9 +197,15 @@ impl Target {
         };
         // Without heartbeats, nothing tells whether the call still runs, so a hard limit keeps what it has reserved.
         let keeps_reservation = !debits.is_watched();
+        let heard_for = debits.heard_for(grant.start.at);
         self.accounts.end(now, debits);
         let nothing = Amounts::default();
-        let end = unknown_end(&nothing);
+        let mut end = unknown_end(&nothing);
+        // The mean of other calls would let their tenants set this one's bill.
+        let most = grant.basis().and_then(|it| it.forecast.output_max());
+        end.billing.output = heard_for
+            .zip(most)
+            .map(|(time, most)| (time.saturating_mul(OUTPUT_PER_SECOND) / SECOND).min(most));
         let booked = grant.bill().map(|bill| match grant.basis() {
             Some(basis) => bill.booked(&basis.forecast, &end),
             None => Booked {

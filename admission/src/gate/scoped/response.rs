@@ -3,7 +3,6 @@
 use crate::gate::settle::Kept;
 use crate::gate::{CallEnd, Target};
 use crate::grants::Grant;
-use crate::planted::Bug;
 use crate::providers::Sent;
 use crate::types::time::Time;
 use crate::types::units::{Known, Units, at, is_zero};
@@ -96,15 +95,13 @@ impl Target {
                 units: reserved,
                 is_by_request: false,
             }),
-            CallOutcome::Failed if !is_overloaded && !Bug::FailureForgiven.is_planted() => {
-                Some(Kept {
-                    units: self.with_money(&grant.charge.units, 0),
-                    is_by_request: end
-                        .response
-                        .is_some_and(|it| !it.is_fault && !it.is_partial)
-                        && end.open_cause().is_none(),
-                })
-            }
+            CallOutcome::Failed if !is_overloaded => Some(Kept {
+                units: self.with_money(&grant.charge.units, 0),
+                is_by_request: end
+                    .response
+                    .is_some_and(|it| !it.is_fault && !it.is_partial)
+                    && end.open_cause().is_none(),
+            }),
             CallOutcome::Failed | CallOutcome::Throttled { .. } | CallOutcome::NotSent => None,
         }
     }

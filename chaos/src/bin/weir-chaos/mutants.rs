@@ -28,7 +28,7 @@ fn faults_for(bug: Bug) -> &'static [Fault] {
         | Bug::ReportForgottenEarly
         | Bug::LostSpendHidden => &[],
         // The simulation with gateways looks for these.
-        Bug::PauseShared | Bug::FailureForgiven | Bug::OverdraftUnbounded => &[],
+        Bug::PauseShared | Bug::SilenceIgnored | Bug::OverdraftUnbounded => &[],
         Bug::ResetOnEveryCalendar => &[Fault::Transfer],
         Bug::AccountIgnored | Bug::HeartbeatIgnored | Bug::EstimateNotBooked => &[Fault::Kill],
         Bug::AdjustmentRepeated | Bug::NoticeIdReused => &[Fault::Kill],

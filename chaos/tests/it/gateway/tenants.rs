@@ -206,7 +206,8 @@ impl Case {
             let settled = (rows().map(|it| it.settled_pico_usd).sum::<u128>() / 1_000_000) as u64;
             let booked = (rows().map(|it| it.total_pico_usd()).sum::<u128>() / 1_000_000) as u64;
             let billed = invoice.borrow().get(tenant).copied().unwrap_or(0);
-            let balance = client.quota(QuotaQuery::new("llm", tenant)).await?.limits[0].balance();
+            let quota = client.quota(QuotaQuery::new("llm", tenant)).await?;
+            let balance = quota.limit("credit").unwrap().balance();
             let is_unseen = tenant == NEIGHBOUR && self.kills_gateway_after.is_some();
             let paid = if tenant == NEIGHBOUR {
                 self.payments.iter().sum()
@@ -392,16 +393,27 @@ fn a_tenant_costs_only_itself_and_pays_what_the_provider_bills() {
 fn each_planted_bug_about_tenants_is_found() {
     for (bug, act) in Bug::OF_TENANTS
         .into_iter()
-        .zip([Act::Huge, Act::Invalid, Act::Dear])
+        .zip([Act::Huge, Act::HangsUp, Act::Dear])
     {
-        let cases = (0..).map(Case::draw).filter(move |it| it.acts == [act]);
-        let finds = move || {
+        let kills = bug == Bug::SilenceIgnored;
+        let cases = (0..)
+            .map(Case::draw)
+            .filter(move |it| it.acts == [act] && it.kills_gateway_after.is_some() == kills);
+        let with_bug = move |case: Case| {
             bug.plant();
-            cases.take(8).find_map(|it| it.breach())
+            case.breach()
         };
-        assert!(
-            std::thread::spawn(finds).join().unwrap().is_some(),
-            "{bug:?}"
-        );
+        let finds = move || {
+            let shows = |case: &Case| {
+                let planted = case.clone();
+                std::thread::spawn(move || with_bug(planted))
+                    .join()
+                    .unwrap()
+                    .is_some()
+                    && case.breach().is_none()
+            };
+            cases.take(8).find(shows)
+        };
+        assert!(finds().is_some(), "{bug:?}");
     }
 }

@@ -248,7 +248,12 @@ impl Flight {
             };
             match sent {
                 Ok(response) => {
-                    let (_, body) = self.watch(running, response);
+                    let (head, mut body) = self.watch(running, response);
+                    // Such an error may quote the request, which is no longer there to compare it with.
+                    if let status @ (400 | 422) = head.parts.status.as_u16() {
+                        body.running().keep_only_status(status);
+                        return Flight::release(&self.worker, body.running());
+                    }
                     let within = until.saturating_duration_since(Instant::now());
                     let ending = self.dialect.map(|it| Ending::new(it, self.answers));
                     self.read_out(body, ending, within).await;

@@ -111,6 +111,23 @@ impl PriceList {
         self.overlaid(own)
     }
 
+    /// These prices of an import with fallbacks, after a `newer` one. A model that has vanished from the table or become free keeps
+    /// its price, since a table that is half broken must not give calls away.
+    #[must_use]
+    pub fn updated(mut self, mut newer: PriceList) -> PriceList {
+        let is_fallback = |name: &str, it: &Priced| {
+            name.ends_with('*') && matches!(it, Priced::Entry(it) if it.details.estimated)
+        };
+        self.0.retain(|name, it| !is_fallback(name, it));
+        newer.0.retain(|name, it| {
+            let is_free = matches!(it, Priced::Entry(it) if it.is_free());
+            !(is_fallback(name, it) || (is_free && self.0.contains_key(name)))
+        });
+        let mut all = self.overlaid(&newer);
+        all.add_fallbacks();
+        all
+    }
+
     /// The part of this list that differs from an `other`.
     #[must_use]
     pub fn without(mut self, other: &PriceList) -> PriceList {

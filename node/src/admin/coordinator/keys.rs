@@ -84,8 +84,8 @@ impl Coordinator {
                 break;
             }
         }
-        let rule = "needs a target that gives each tenant a budget for the same period; start the gateway with --budget, or add \
-                    budget = \"$20/month\" to its policy. If the target has another period, name that one";
+        let rule = "must have the period of its target's budget, or none, as in $50. If the target has no budget yet, start the gateway \
+                    with --budget, or add budget = \"$20/month\" to its policy";
         Some(updates)
             .filter(|it| !it.is_empty())
             .ok_or_else(|| wrong(rule))

@@ -1,10 +1,11 @@
 //! How fast each model generates, by which a call is billed whose end nobody has seen. A model may reason for minutes without any
 //! text. A new leader learns anew, since the result is only an estimate.
 
-use crate::limits::{PACE_DEFAULT, PACE_MEMORY, PACE_SAMPLE_MIN, PACE_WITHIN, PACES_MAX};
+use crate::limits::{PACE_MEMORY, PACE_SAMPLE_MIN, PACE_WITHIN, PACES_MAX};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
+use weir_admission::limits::OUTPUT_PER_SECOND;
 use weir_admission::{LabelValue, TargetName};
 use weir_usage::{Ended, Ending};
 
@@ -47,7 +48,7 @@ impl Paces {
         let mut paces = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let (key, seconds) = ((target.clone(), model.clone()), lasted.as_secs_f64());
         let Some(tokens) = sample else {
-            let pace = paces.get(&key).unwrap_or(&PACE_DEFAULT);
+            let pace = paces.get(&key).copied().unwrap_or(OUTPUT_PER_SECOND as f64);
             return ended.assume_output(most.min((pace * seconds) as u64));
         };
         if paces.len() >= PACES_MAX && !paces.contains_key(&key) {

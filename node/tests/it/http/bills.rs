@@ -36,7 +36,7 @@ fn endings() -> Vec<Ending> {
     let served = |more| said(with(json!({"status": 200, "usage": usage}), more));
     let overloaded = json!({"type": "error", "error": {"type": "overloaded_error"}});
     let counts = json!({"x-amzn-bedrock-input-token-count": "80", "x-amzn-bedrock-output-token-count": "20"});
-    let long = with(usage.clone(), json!({"padding": vec![1_000_000; 700]}));
+    let long = with(usage.clone(), json!({"padding": vec!["seven"; 700]}));
     vec![
         ("small", served(json!({})), 280, None),
         ("small", served(json!({"usage": long})), 280, None),

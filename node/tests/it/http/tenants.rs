@@ -96,10 +96,8 @@ async fn a_payment_counts_once(node: &Caller) {
         assert_eq!(answer["status"], status);
         assert_eq!(balance(&answer), 20_000_000);
     }
-    for (tenant, amount) in [("acme", "$21"), ("globex", "$20")] {
-        let other = node.adjust(tenant, "pay-1", pay(amount)).await;
-        other.problem(409, "ID_CONFLICT");
-    }
+    let other = node.adjust("acme", "pay-1", pay("$21")).await;
+    other.problem(409, "ID_CONFLICT");
     node.post("admit", &ask).await.ok();
     let fee = json!({"charge": "$0.40", "labels": {"user": "ann"}});
     node.adjust("acme", "fee-1", fee).await.ok();

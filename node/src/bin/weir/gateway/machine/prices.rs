@@ -162,18 +162,19 @@ pub(super) async fn put(
         .ok()
         .and_then(|it| weir_policy::parse(&it).ok()?.pop());
     let last = last.map(|it| PriceList::of(&it.policy)).unwrap_or_default();
+    let prices = fetched.map(|it| last.clone().updated(it.prices.clone()));
     for name in BTreeSet::from_iter(routes_with_models(gateway).map(|it| &it.target)) {
         let target = admin.get_target(name).await?;
         let old = target.policy.unwrap_or_default();
         let mut policy = old.clone();
         match (
-            fetched,
+            &prices,
             priced_label(&old).filter(|it| *it != LabelName::MODEL),
         ) {
             (Some(_), Some(label)) => eprintln!(
                 "warning: target {name} keeps its prices, since they depend on {label:?} and not on the model"
             ),
-            (Some(Fetched { prices, .. }), None) => prices
+            (Some(prices), None) => prices
                 .clone()
                 .beneath(&PriceList::of(&old).without(&last))
                 .put(LabelName::MODEL, &mut policy),
@@ -183,16 +184,22 @@ pub(super) async fn put(
             budget.set_in(&mut policy);
             let budget = Budget::of(&policy).unwrap_or(budget);
             eprintln!("note: each tenant has a budget of {budget} at target {name}");
+            let has_terms = target.accounts.is_some_and(|it| it.tenants_with_terms > 0);
+            if has_terms && Budget::of(&old).is_some_and(|it| it.per != budget.per) {
+                eprintln!(
+                    "warning: tenants' own budgets are for the earlier period, and no longer hold; set them again with `weir ctl tenant --cap`"
+                );
+            }
         }
         if policy != old {
             admin.put_target(name, policy, Some(target.version)).await?;
         }
     }
-    let Some(Fetched { source, prices }) = fetched else {
+    let Some((Fetched { source, .. }, prices)) = fetched.zip(prices) else {
         return Ok(());
     };
     let mut taken = wire::Policy::default();
-    prices.clone().put(LabelName::MODEL, &mut taken);
+    prices.put(LabelName::MODEL, &mut taken);
     let text = format!(
         "# The prices that were last taken from the table. Do not edit them here.\n[[target]]\nname = \"table\"\n{}",
         weir_policy::write_prices(&taken)
