@@ -95,7 +95,10 @@ def test_the_guide_to_hosted_providers_runs_as_written(tmp_path: Path, mock: str
     (tmp_path / "hello.py").write_text(program)
     start, *steps = reader.steps
 
-    with table_of_prices() as table, gateway(reader, tmp_path, base, f"{APIS} --prices {table.url}") as (greeting, shell):
+    with (
+        table_of_prices() as table,
+        gateway(reader, tmp_path, base, f"{APIS} --prices {table.url}") as (greeting, shell),
+    ):
         in_readme = Reader.of("README.md", base, openai).steps[-1]
         assert start.command.startswith(in_readme.command)
         assert in_readme.shows(greeting)
@@ -109,7 +112,10 @@ def test_the_guide_to_hosted_providers_runs_as_written(tmp_path: Path, mock: str
 
         # The table lacks this model.
         body = json.dumps({"model": "claude-new", "max_tokens": 9, "messages": [{"role": "user", "content": "Hi"}]})
-        typed(shell, f"curl -sf 127.0.0.1:{base + GATEWAY}/anthropic/v1/messages -H \"x-api-key: $(cat bob.key)\" -d '{body}'")
+        typed(
+            shell,
+            f"curl -sf 127.0.0.1:{base + GATEWAY}/anthropic/v1/messages -H \"x-api-key: $(cat bob.key)\" -d '{body}'",
+        )
         [row] = csv.DictReader(typed(shell, "weir ctl --data weir-data ledger llm --tenant bob --csv").splitlines())
         assert float(row["settled_usd"]) == 0 < float(row["estimated_usd"])
         assert "bob" in typed(shell, "weir ctl --data weir-data spend --csv")
@@ -131,7 +137,7 @@ def test_prices_follow_their_table_but_outlast_its_failure_and_keep_the_users_ow
 
         table.body = good
         with gateway(reader, tmp_path, base, flags) as (_, shell):
-            typed(shell, f"{export} | sed 's/\"15[.0]*\"/\"11\"/' | weir ctl --data weir-data apply -f - --yes")
+            typed(shell, f'{export} | sed \'s/"15[.0]*"/"11"/\' | weir ctl --data weir-data apply -f - --yes')
         table.body = good.replace(b"1e-05", b"7e-05").replace(b"1.5e-05", b"9e-05")
         with gateway(reader, tmp_path, base, flags) as (_, shell):
             refreshed = typed(shell, export)
@@ -139,8 +145,8 @@ def test_prices_follow_their_table_but_outlast_its_failure_and_keep_the_users_ow
         assert re.search(r'claude-sonnet-5\b.*output_tokens = "11', refreshed), refreshed
 
         table.body = b"<html>"
-        with gateway(reader, tmp_path, base, flags) as (greeting, shell):
-            assert "the last prices stay in force" in greeting
+        with gateway(reader, tmp_path, base, flags) as (_, shell):
+            assert any("the last prices stay in force" in it.read_text() for it in tmp_path.glob("*/gateway.log"))
             assert typed(shell, export) == refreshed
 
 

@@ -1,10 +1,12 @@
 //! One provider account, which has the provider's limits for one model. It decides when a call fits those limits, and
 //! adapts them as time passes and when the policy changes.
 
+mod pause;
+
+use self::pause::Pause;
 use super::backoff::Backoff;
 use super::hold::Hold;
 use super::limit::{Context, Followed, Interval, Origin, SECOND, start_cap, usual_start_cap};
-use super::pause::Pause;
 use super::reporters::Reporters;
 use super::setup::{Name, Setup};
 use super::upstreams::Breaker;
@@ -58,9 +60,9 @@ pub(crate) struct ProviderAccountState {
     /// The circuit breaker, which counts nothing unless the account is an upstream's.
     pub(super) breaker: Breaker,
     /// The pause after the last large call, which may be over.
-    pub(super) pause: Option<Pause>,
+    pause: Option<Pause>,
     /// When the last call that was not large has started.
-    pub(super) small_at: Option<Time>,
+    small_at: Option<Time>,
 }
 
 canonical!(ProviderAccountState {

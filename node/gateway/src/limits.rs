@@ -197,7 +197,9 @@ pub const REFUSAL_MESSAGE_BYTES_MAX: usize = 640;
 pub const REFUSAL_MEMORY: Duration = Duration::from_secs(24 * 3600);
 /// How long a refusal waits for something that only improves its message: the caller's key, or its quota.
 pub const REFUSAL_LOOKUP_WITHIN: Duration = Duration::from_millis(500);
-/// How long a tenant's quota is used again, so that a flood of refusals causes one read in this time.
+/// The least time between two reads of one quota, so that a flood of refusals causes few.
+pub const QUOTA_EVERY: Duration = Duration::from_millis(200);
+/// How long a read counts towards the next bound.
 pub const QUOTA_MEMORY: Duration = Duration::from_secs(1);
 /// The most quotas that are read in that time for one key, and for all.
 pub const QUOTAS_MAX: (usize, usize) = (32, 256);

@@ -7,10 +7,9 @@ use super::prices::{self, Match};
 use super::setting::{Setting, Stake};
 use crate::shards::{Course, Shards};
 use std::time::Duration;
-use weir_admission::Forecast;
 use weir_admission::{
-    Amounts, Billing, CallOutcome, DimensionName, EstimateCause, GrantId, LabelName, Labels,
-    Policy, PricingBasis, Release, Report, Stamp, State, TargetName,
+    Amounts, Billing, CallOutcome, DimensionName, EstimateCause, Forecast, GrantId, LabelName,
+    Labels, Policy, PricingBasis, Release, Report, Stamp, State, TargetName,
 };
 use weir_proto::call::{Ignored, Unparsed};
 use weir_proto::convert::billing;

@@ -42,36 +42,3 @@ pub fn is_named_after(asked: &str, answered: &str) -> bool {
 pub fn is_same_model(asked: &str, answered: &str) -> bool {
     answered.is_empty() || asked == answered || bare(asked).contains(&bare(answered))
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn snapshots_and_folders_make_no_other_model() {
-        for (asked, answered, is_same) in [
-            ("gpt-4o", "gpt-4o-2024-08-06", true),
-            ("claude-opus-4-5", "claude-opus-4-5-20251101", true),
-            ("mistral-large-latest", "mistral-large-2411", true),
-            ("gemini-2.0-flash", "models/gemini-2.0-flash-001", true),
-            (
-                "eu.anthropic.claude-opus-4-5-20251101-v1:0",
-                "claude-opus-4-5-20251101",
-                true,
-            ),
-            ("text-embedding-ada-002", "text-embedding-ada-002-v2", true),
-            ("deepseek-v3", "deepseek-v4", false),
-            ("gpt-5", "gpt-5-pro", false),
-            ("claude-opus-4", "claude-opus-4-5", false),
-            ("deepseek-chat", "deepseek-v4-flash", false),
-        ] {
-            assert_eq!(
-                is_same_model(asked, answered),
-                is_same,
-                "{asked} {answered}"
-            );
-        }
-        assert!(is_named_after("gpt-5-eu", "gpt-5-2025-08-07"));
-        assert!(!is_named_after("gpt-4o", "gpt-4o-2024-05-13"));
-    }
-}

@@ -2,7 +2,9 @@
 
 use crate::config::Config;
 use crate::keys::Key;
-use crate::limits::{BUSY_RETRY_AFTER, QUOTA_MEMORY, QUOTAS_MAX, REFUSAL_LOOKUP_WITHIN};
+use crate::limits::{
+    BUSY_RETRY_AFTER, QUOTA_EVERY, QUOTA_MEMORY, QUOTAS_MAX, REFUSAL_LOOKUP_WITHIN,
+};
 use crate::refusal::{Cause, Refusal};
 use crate::request::Wishes;
 use crate::shared::{Shared, lock};
@@ -15,7 +17,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 use time::OffsetDateTime;
 use tokio::sync::OnceCell;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 use weir_admission::{DimensionName, LabelName};
 use weir_client::{LimitLeft, QuotaQuery};
 use weir_proto::money;
@@ -27,12 +29,12 @@ pub(super) const PATH: &str = "/weir/quota";
 type Read = Result<Arc<[LimitLeft]>, Refusal>;
 type ByKeyTargetAndTenant = BTreeMap<[String; 3], (Instant, Arc<OnceCell<Read>>)>;
 
-/// The quotas that have been asked for in the last moment.
+/// The latest read of each quota, with its beginning. A request joins only one that has yet to begin, and so sees all earlier changes.
 #[derive(Default)]
 pub(crate) struct Quotas(Mutex<ByKeyTargetAndTenant>);
 
 async fn read(shared: &Shared, asker: &Key, (target, tenant): (&str, &str)) -> Read {
-    let cell = {
+    let (begins_at, cell) = {
         let (mut all, key) = (
             lock(&shared.quotas.0),
             [&asker.id, target, tenant].map(str::to_owned),
@@ -45,12 +47,16 @@ async fn read(shared: &Shared, asker: &Key, (target, tenant): (&str, &str)) -> R
                     .retry_after(BUSY_RETRY_AFTER),
             );
         }
-        all.entry(key)
-            .or_insert_with(|| (Instant::now(), Arc::default()))
-            .1
-            .clone()
+        let now = Instant::now();
+        let next = all.entry(key).and_modify(|next| {
+            if next.0 <= now {
+                *next = (now.max(next.0 + QUOTA_EVERY), Arc::default());
+            }
+        });
+        next.or_insert_with(|| (now, Arc::default())).clone()
     };
     let ask = || async {
+        sleep_until(begins_at).await;
         let quota = shared.client.quota(QuotaQuery::new(target, tenant)).await;
         let limits = quota
             .map_err(|error| Refusal::of_client(&error, target))?

@@ -16,7 +16,6 @@ mod backup;
 mod cluster;
 mod encoded;
 mod forwarded;
-mod gateways;
 mod history;
 mod large_responses;
 mod members;
@@ -98,7 +97,7 @@ pub(crate) fn add_to(routes: Routes, admin: &Admin) -> Routes {
         .add_service(LargeResponses::new(tenants, &[]).seldom_large(tenants::PAGES))
         .add_service(LargeResponses::new(accounts, accounts::LARGE))
         .add_service(LargeResponses::new(access, access::LARGE))
-        .add_service(LargeResponses::new(gateways, gateways::LARGE))
+        .add_service(LargeResponses::new(gateways, overview::LARGE_OF_GATEWAYS))
         .add_service(LargeResponses::new(keys, access::LARGE_OF_KEYS))
         .add_service(LargeResponses::new(audit, audit::LARGE))
         .add_service(LargeResponses::new(overview, overview::LARGE))

@@ -18,7 +18,10 @@ const UPSTREAMS_SHOWN = 5;
 /** @param {Page} page */
 export default function gateways(page) {
   const poll = page.read("v1/gateways", () => ({}), EVERY_MS);
-  const none = empty({ title: "No gateway has reported", icon: "gateways" }, "One appears within seconds of its start.");
+  const none = empty(
+    { title: "No gateway has reported", icon: "gateways" },
+    "One appears within seconds of its start.",
+  );
   return () => [
     pageHeader({ title: "Gateways", about: "Where programs send their calls, and which calls are refused there." }),
     loaded(poll, (it) => (it.gateways.length > 0 ? [it.gateways.map(routesCard), refusalsCard(it)] : card({}, none))),

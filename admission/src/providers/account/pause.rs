@@ -4,7 +4,7 @@
 //! Meanwhile the small calls of other tenants may start at the same pace, as far as the window has room. They lengthen the pause,
 //! so that its tenant gets only what they leave. A large call leaves them that room.
 
-use super::account::{Obstacle, ProviderAccountState};
+use super::{Obstacle, ProviderAccountState};
 use crate::encoding::codec::canonical;
 use crate::estimate::Charge;
 use crate::limits::{LARGE_CALL_TAKES, PACED_PERIOD_MAX, PASSING_CALL_PART};
