@@ -63,6 +63,8 @@ pub(crate) struct ProviderAccountState {
     pause: Option<Pause>,
     /// When the last call that was not large has started.
     small_at: Option<Time>,
+    /// The start of the largest call that may still be in a window, and the length of its pause.
+    longest: Option<(Time, Micros)>,
 }
 
 canonical!(ProviderAccountState {
@@ -79,7 +81,7 @@ canonical!(ProviderAccountState {
     is_proven,
     paid_at,
     wanted_at,
-    advanced_at; V5: sole_user, breaker; V6: pause, small_at
+    advanced_at; V5: sole_user, breaker; V6: pause, small_at, longest
 });
 
 /// What delays a call longest in a provider account.
@@ -387,6 +389,7 @@ impl ProviderAccountState {
             breaker: Breaker::default(),
             pause: None,
             small_at: None,
+            longest: None,
         };
         account.follow_policy(now, setup, rules);
         account

@@ -40,6 +40,8 @@ pub struct Response {
     is_background: bool,
     /// True if the request's path says so.
     starts_job: bool,
+    /// True if the request has named another model than the call's label, so that the answer's model says nothing.
+    is_renamed: bool,
     /// True if the caller says that its call has failed, whatever the provider did.
     pub(crate) has_failed: bool,
 }
@@ -82,6 +84,7 @@ impl Response {
             region: None,
             is_background: false,
             starts_job: false,
+            is_renamed: false,
             has_failed: false,
         }
     }
@@ -171,6 +174,13 @@ impl Response {
         self
     }
 
+    /// Says whether the request had the upstream's own name for the call's model. No part of the stable interface.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn renamed(self, is_renamed: bool) -> Response {
+        Response { is_renamed, ..self }
+    }
+
     /// True if the caller has said that the call goes on, and so knows that it has to settle it again.
     pub(crate) fn is_declared_background(&self) -> bool {
         self.is_background
@@ -256,7 +266,10 @@ impl From<Response> for v1::ProviderResponse {
             response.headers.retain(|name, _| !counts_tokens(name));
         }
         let found = response.body.map(|it| it.finish(response.has_ended));
-        let found = found.unwrap_or_default();
+        let mut found = found.unwrap_or_default();
+        if response.is_renamed {
+            found.model.clear();
+        }
         let in_body = Some(found.service_tier).filter(|it| !it.is_empty());
         let tier = response.tier.or(response.tier_of_path.map(str::to_owned));
         let tier = tier.or(in_body).or(response.tier_in_header);

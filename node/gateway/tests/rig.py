@@ -1,12 +1,12 @@
 """A cluster with access control, the mock, and gateways between the two."""
 
+import itertools
 import json
 import os
 import re
 import signal
 import ssl
 import subprocess
-import uuid
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
@@ -50,7 +50,8 @@ ROOMY = """
 
 def target(name: str, limits: str = "", more: str = "") -> str:
     """The policy of a target that has the mock's prices. Tests that upset a provider's account use a model `own-*`."""
-    priced = "".join(f'prices.model."{it}" = {PRICE}\n' for it in ("chat", "solo", "rare", "brief", "own-*"))
+    models = ("chat", "solo", "rare", "brief", "own", "own-a.b:0", "own-a/b:0", "own-*")
+    priced = "".join(f'prices.model."{it}" = {PRICE}\n' for it in models)
     dear = f'{{ input_tokens = "{INPUT_PRICE // 10**5}", output_tokens = "{OUTPUT_PRICE // 10**5}" }}'
     return (
         f'[[target]]\nname = "{name}"\nprovider = "any"\nreply_window = "5s"\n{priced}prices.model.dear = {dear}\n'
@@ -79,8 +80,12 @@ POLICY = (
 )
 
 
+_DATES = itertools.count(20_000_000)
+
+
 def unique(prefix: str) -> str:
-    return f"{prefix}-{uuid.uuid4().hex[:12]}"
+    """It ends like a date, so that a model has the sure price of its `prefix`."""
+    return f"{prefix}-{next(_DATES)}"
 
 
 def toml(value: object) -> str:

@@ -77,7 +77,7 @@ def test_a_key_has_only_its_models_and_targets(rig: Rig) -> None:
     refused(rig.send_plain(ask().at("/plain-budget/v1/chat/completions").plus(key)), 403)
     assert rig.mock.received == []
     assert [it["id"] for it in rig.send_plain(get("/openai/v1/models").plus(key)).json()["data"]] == ["chat"]
-    assert {rig.send_plain(ask(model=it).plus(key)).status for it in ("chat", "own-1")} == {200}
+    assert {rig.send_plain(ask(model=it).plus(key)).status for it in ("chat", unique("own"))} == {200}
     rig.expect_exact_bill()
 
 

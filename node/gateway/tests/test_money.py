@@ -45,7 +45,7 @@ def test_a_billing_error_holds_other_tenants_only_once_a_second_has_met_it(rig: 
 def test_an_error_that_quotes_its_request_is_only_its_callers(rig: Rig, name: str) -> None:
     use_target(rig)
     rig.mock.script(Reply([dumps({"error": {"message": "Insufficient balance: no such field"}})], 400, JSON))
-    answer = rig.send(Request(OWN, b'{"model": "chat", "messages": [], "%s": 1}' % name.encode()))
+    answer = rig.send(Request(OWN, b'{"model": "chat", "messages": [], "x": "%s"}' % name.encode()))
     assert (answer.status, answer.json()["error"]["message"]) == (400, "Insufficient balance: no such field")
     rig.served(ask().at(OWN))
 

@@ -54,6 +54,14 @@ impl ProviderAccountState {
         times.max().unwrap_or(0)
     }
 
+    fn longest_period(&self) -> Micros {
+        let periods = self.bounded().map(|it| it.known.per);
+        periods
+            .filter(|it| *it <= PACED_PERIOD_MAX)
+            .max()
+            .unwrap_or(0)
+    }
+
     fn pause_at(&self, now: Time) -> Option<Pause> {
         self.pause.filter(|it| now < it.until)
     }
@@ -91,16 +99,23 @@ impl ProviderAccountState {
         charge: &Charge,
         ahead: &Sums,
     ) -> Option<(Time, Obstacle)> {
-        let small_at = self.small_at.filter(|_| {
-            self.sole_user.is_none() && self.time_for(&charge.units) > LARGE_CALL_TAKES
-        })?;
+        let takes = self.time_for(&charge.units);
+        let small_at = self
+            .small_at
+            .filter(|_| self.sole_user.is_none() && takes > LARGE_CALL_TAKES)?;
         let paced = self
             .bounded()
             .filter(|it| it.known.per <= PACED_PERIOD_MAX && now.since(small_at) < it.known.per);
         let each = paced.filter_map(|limit| {
             let (cost, mut units) = (at(&charge.units, limit.index), ahead.units);
+            // A full window gets no room back for as long as its largest call took.
+            let (_, longest) = self
+                .longest
+                .filter(|it| now.since(it.0) < limit.known.per)
+                .unwrap_or((now, takes));
+            let largest = cost.saturating_mul(longest.max(takes)).checked_div(takes)?;
             let room =
-                (cost / PASSING_CALL_PART).min(limit.largest_fitting().saturating_sub(cost) / 2);
+                (largest / PASSING_CALL_PART).min(limit.largest_fitting().saturating_sub(cost) / 2);
             let others = units.get_mut(limit.index)?;
             *others = others.saturating_add(room);
             Some((
@@ -127,6 +142,10 @@ impl ProviderAccountState {
         let (length, pause) = (self.time_for(units), self.pause_at(start));
         if length <= LARGE_CALL_TAKES {
             self.small_at = Some(start);
+        } else if self.longest.is_none_or(|(at, longest)| {
+            length >= longest || start.since(at) >= self.longest_period()
+        }) {
+            self.longest = Some((start, length));
         }
         let until = pause.map_or(start, |it| it.until).after(length);
         self.pause = match pause {

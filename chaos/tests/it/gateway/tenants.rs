@@ -294,24 +294,37 @@ impl Case {
         Ok(seen.take())
     }
 
-    /// What is wrong with this seed, if anything.
-    fn breach(&self) -> Option<String> {
+    fn judge(&self) -> Verdict {
         let played = self.busy().play().and_then(|busy| Ok([busy, self.play()?]));
         weir_clock::unset();
-        let [mut busy, mut hostile] = match played {
-            Ok(both) => both,
-            Err(error) => return Some(format!("{error}: {self:?}")),
-        };
-        let (bound, wait) = (busy.wait_p95().mul_f64(1.1), hostile.wait_p95());
-        let slower = (wait > bound)
-            .then(|| format!("the others wait {wait:?}, where {bound:?} are allowed"));
-        let first = busy
-            .breaches
-            .into_iter()
-            .chain(hostile.breaches)
-            .chain(slower)
-            .next();
-        first.map(|it| format!("{it}: {self:?}"))
+        let [mut busy, mut hostile] = played.unwrap_or_else(|error| panic!("{error}: {self:?}"));
+        Verdict {
+            wait: hostile.wait_p95(),
+            allowed: busy.wait_p95().mul_f64(1.1),
+            breach: busy.breaches.into_iter().chain(hostile.breaches).next(),
+        }
+    }
+
+    fn has_huge_prompts(&self) -> bool {
+        self.acts
+            .iter()
+            .any(|it| [Act::Huge, Act::Invalid].contains(it))
+    }
+}
+
+/// What one seed has shown.
+struct Verdict {
+    /// The first call of the others that has failed, or the first wrong bill.
+    breach: Option<String>,
+    /// The 95th percentile of the others' waits, and the most that it may be.
+    wait: Duration,
+    allowed: Duration,
+}
+
+impl Verdict {
+    fn slowdown(&self) -> Option<String> {
+        let Verdict { wait, allowed, .. } = self;
+        (wait > allowed).then(|| format!("the others wait {wait:?}, where {allowed:?} are allowed"))
     }
 }
 
@@ -382,11 +395,31 @@ fn config() -> Config {
     Config::parse(text, Path::new("gateway.toml"), false).unwrap()
 }
 
+/// Fails with each seed that `is_chosen` and in which `find` finds something.
+fn check(is_chosen: impl Fn(&Case) -> bool, find: impl Fn(&Case, Verdict) -> Option<String>) {
+    let cases = crate::seeds("TENANT_SEEDS", 0..12)
+        .map(Case::draw)
+        .filter(is_chosen);
+    let found =
+        Vec::from_iter(cases.filter_map(|it| Some(format!("{}: {it:?}", find(&it, it.judge())?))));
+    assert!(found.is_empty(), "{}", found.join("\n"));
+}
+
 #[test]
 fn a_tenant_costs_only_itself_and_pays_what_the_provider_bills() {
-    let cases = crate::seeds("TENANT_SEEDS", 0..12).map(Case::draw);
-    let breaches = Vec::from_iter(cases.filter_map(|it| it.breach()));
-    assert!(breaches.is_empty(), "{}", breaches.join("\n"));
+    check(
+        |_| true,
+        |case, it| {
+            it.breach
+                .clone()
+                .or(it.slowdown().filter(|_| !case.has_huge_prompts()))
+        },
+    );
+}
+
+#[test]
+fn huge_prompts_slow_the_others_no_more_than_a_busy_neighbour() {
+    check(Case::has_huge_prompts, |_, it| it.slowdown());
 }
 
 #[test]
@@ -398,22 +431,17 @@ fn each_planted_bug_about_tenants_is_found() {
         let kills = bug == Bug::SilenceIgnored;
         let cases = (0..)
             .map(Case::draw)
-            .filter(move |it| it.acts == [act] && it.kills_gateway_after.is_some() == kills);
-        let with_bug = move |case: Case| {
-            bug.plant();
-            case.breach()
-        };
-        let finds = move || {
-            let shows = |case: &Case| {
-                let planted = case.clone();
-                std::thread::spawn(move || with_bug(planted))
-                    .join()
-                    .unwrap()
-                    .is_some()
-                    && case.breach().is_none()
+            .filter(|it| it.acts == [act] && it.kills_gateway_after.is_some() == kills);
+        let shows = |case: Case| {
+            let plain = case.judge();
+            let with_bug = move || {
+                bug.plant();
+                case.judge()
             };
-            cases.take(8).find(shows)
+            let planted = std::thread::spawn(with_bug).join().unwrap();
+            let is_slower = planted.wait > plain.allowed.max(plain.wait.mul_f64(1.1));
+            plain.breach.is_none() && (planted.breach.is_some() || is_slower)
         };
-        assert!(finds().is_some(), "{bug:?}");
+        assert!(cases.take(8).any(shows), "{bug:?}");
     }
 }

@@ -128,7 +128,13 @@ pub(super) async fn explain(
         .iter()
         .find(|it| Some(&it.name) == refusal.limit.as_ref())
     {
-        refusal.replace_detail(&summary(limit));
+        let remedy = match limit.remaining {
+            0 => "",
+            _ => {
+                " While a call runs, the cost of a long answer is held for it, so a lower max_tokens may fit."
+            }
+        };
+        refusal.replace_detail(&(summary(limit) + remedy));
     }
 }
 
@@ -146,7 +152,7 @@ fn summary(limit: &LimitLeft) -> String {
     });
     let next = match limit.resets_in {
         Some(wait) if limit.kind == "fixed" => format!(" It resets on {} UTC.", minute_after(wait)),
-        None if limit.is_credit => " Only a top-up adds to it.".to_owned(),
+        None if limit.is_credit => " A top-up adds to it.".to_owned(),
         Some(_) | None => String::new(),
     };
     format!(

@@ -70,6 +70,7 @@ pub(crate) struct Flight {
     pub(super) dialect: Option<Dialect>,
     input_tokens_max: u64,
     fee: Option<String>,
+    is_renamed: bool,
     /// How long the upstream may be silent.
     silence: Duration,
     sent_at: Instant,
@@ -117,6 +118,10 @@ impl Flight {
             dialect: prepared.dialect(),
             input_tokens_max: prepared.input_tokens_max(),
             fee: prepared.fee.clone(),
+            is_renamed: prepared
+                .upstream
+                .own_name(prepared.model.as_deref())
+                .is_some(),
             silence,
             sent_at: Instant::now(),
         }
@@ -139,7 +144,8 @@ impl Flight {
         let read = read.at_endpoint(host.unwrap_or_default(), &self.path);
         let read = read
             .with_answers(self.answers)
-            .with_extra(self.fee.as_deref());
+            .with_extra(self.fee.as_deref())
+            .renamed(self.is_renamed);
         let coding = parts.headers.get_all(TRANSFER_ENCODING).iter().next_back();
         let is_chunked =
             coding.is_some_and(|it| it.as_bytes().to_ascii_lowercase().ends_with(b"chunked"));

@@ -16,7 +16,7 @@ const KEYS: &str = "
       { dimension = 'requests', per = '1m', start_cap = 100_000_000, min_cap = 100_000_000 },
       { dimension = 'tokens', per = '1m', start_cap = 100_000_000_000, min_cap = 100_000_000_000 },
       { name = 'theirs', dimension = 'input_tokens', per = '1h', start_cap = 1_000_000_000_000, min_cap = 1_000_000_000_000 },
-      { name = 'ours', each = 'tenant', dimension = 'tokens', cap = 1_000_000_000_000, per = '1h' },
+      { name = 'ours', each = 'tenant', dimension = 'tokens', cap = 1_000_000_000_000, per = '1d' },
     ]";
 
 /// The status, the body, and whether that was read to its end.
