@@ -26,16 +26,17 @@ type usageRow struct {
 	UsesStatedCost                                       bool  `json:"use_stated_cost"`
 	PicoUSD                                              int64 `json:"pico_usd"`
 
-	own string // the name of its tenant, and of the model that has its prices
+	own string // the name of its tenant, and of the deployment that has its prices
 }
 
 func usageRows(t *testing.T) (rows []usageRow) {
 	text, err := os.ReadFile("../conformance/usage.jsonl")
 	succeeds(t, err)
 	for line := range bytes.Lines(text) {
-		row := usageRow{own: fmt.Sprint("row", len(rows))}
+		var row usageRow
 		succeeds(t, json.Unmarshal(line, &row))
 		row.Body += string(row.Bytes)
+		row.own = fmt.Sprintf("row%d-%s", len(rows), row.Model)
 		rows = append(rows, row)
 	}
 	return rows

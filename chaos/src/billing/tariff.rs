@@ -198,7 +198,11 @@ pub(super) fn policy(setting: &Setting, factor: u64, raise: u64) -> v1::Policy {
         budget.estimate = v1::Estimate::Reserve.into();
         policy.price_details = details();
         policy.price_aliases = [("support-bot".into(), "chat-large".into())].into();
-        let named = [("chat-large", CHAT), ("sonnet-*", SONNET), ("nova", NOVA)];
+        let named = [
+            ("chat-large", CHAT),
+            ("sonnet-4-5*", SONNET),
+            ("nova", NOVA),
+        ];
         [&named[..], &[("flash", FLASH_BEFORE), ("*", GUESS)]].concat()
     };
     let values = entries.into_iter().map(|(name, tariff)| {
@@ -270,7 +274,7 @@ fn details() -> BTreeMap<String, v1::PriceDetails> {
     };
     [
         ("chat-large".into(), entry(of_chat, vec![flex])),
-        ("sonnet-*".into(), entry(of_sonnet, vec![long])),
+        ("sonnet-4-5*".into(), entry(of_sonnet, vec![long])),
         ("flash".into(), entry(of_flash, dated.into())),
         ("*".into(), guess),
     ]

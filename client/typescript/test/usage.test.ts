@@ -20,8 +20,8 @@ type Row = Record<"name" | "provider" | "path" | "model" | "content_type" | "pri
 };
 
 const lines = readFileSync(join(ROOT, "client/conformance/usage.jsonl"), "utf8").trim().split("\n");
-/** Each row gets a model of its own for its prices, and a tenant of the same name. */
-const ROWS = lines.map((line, index) => ({ ...(JSON.parse(line) as Row), own: `row${index}` }));
+/** Each row gets a deployment of its model for its prices, and a tenant of the same name. */
+const ROWS = lines.map((line) => JSON.parse(line) as Row).map((row, at) => ({ ...row, own: `row${at}-${row.model}` }));
 
 const bytesOf = (row: Row) =>
   Buffer.from(row.body ?? row.body_base64 ?? "", row.body === undefined ? "base64" : "utf8");

@@ -305,9 +305,17 @@ pub(super) fn rules_of(
         );
         if let Some((details, matched)) = rules.details.as_mut().zip(matched) {
             details.estimated |= matched.is_doubtful;
-            rules.model = prices::checked_model(policy, basis.labels, &matched.entry)
-                .unwrap_or_default()
-                .to_owned();
+            // The answer to an alias names the model that the alias stands for.
+            let entry = &matched.entry;
+            let asked = prices::checked_model(policy, basis.labels, entry);
+            let model = asked.map(|it| {
+                if entry.matched == entry.name {
+                    it
+                } else {
+                    entry.name.as_str().trim_end_matches('*')
+                }
+            });
+            rules.model = model.unwrap_or_default().to_owned();
         }
         Some(rules)
     })
