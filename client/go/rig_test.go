@@ -64,7 +64,7 @@ func startCluster() (stop func(), err error) {
 		stop()
 		return nil, fmt.Errorf("weir dev did not start:\n%s", output)
 	}
-	mockURL = regexp.MustCompile(`OPENAI_BASE_URL=(http://[0-9.:]+)`).FindStringSubmatch(output.String())[1]
+	mockURL = regexp.MustCompile(`A mock provider at (http://[0-9.:]+)`).FindStringSubmatch(output.String())[1]
 	return stop, nil
 }
 

@@ -8,7 +8,7 @@ use weir_proto::v1::{self, LimitKind, ScopedKind};
 
 /// The label on which prices depend.
 pub(super) const MODEL: &str = "model";
-/// Its values. The first two share a limit.
+/// Its values. The first two share a limit, and the last has no price of its own.
 pub(super) const MODELS: [&str; 3] = ["deep", "deep-mini", "quick"];
 /// The label with an account for each value.
 pub(super) const USER: &str = "user";
@@ -37,7 +37,7 @@ pub(crate) const PREPAID_PRICE: u64 = 700_003;
 impl Targets {
     /// A version of the metered target's policy. A cap and a price change while calls run.
     pub(super) fn metered_policy(&self, version: u64) -> v1::Policy {
-        let [deep, mini, quick] = MODELS;
+        let [deep, mini, _] = MODELS;
         let scoped_limits = vec![
             v1::ScopedLimit {
                 per_us: Some(2 * SECOND_US),
@@ -71,7 +71,7 @@ impl Targets {
         let by_model = [
             (deep, 2_500_007 - 100_000 * (version % 3)),
             (mini, 1_250_001),
-            (quick, 700_003),
+            (LabelValue::OTHERS, 700_003),
         ];
         v1::Policy {
             scoped_limits,

@@ -66,7 +66,22 @@ impl ProviderAccountState {
         self.pause.filter(|it| now < it.until)
     }
 
-    /// Like [`ProviderAccountState::earliest`], for the call of a `tenant` that may pass a pause.
+    /// Like [`ProviderAccountState::earliest`], with the room that a large call has to leave.
+    pub(crate) fn earliest_for_all(
+        &self,
+        now: Time,
+        policy: &Policy,
+        charge: &Charge,
+        ahead: &Sums,
+    ) -> (Time, Option<Obstacle>) {
+        let (paced, obstacle) = self.earliest(now, policy, charge, ahead);
+        match self.leaves_room_at(now, policy, charge, ahead) {
+            Some((time, limit)) if time > paced => (time, Some(limit)),
+            Some(_) | None => (paced, obstacle),
+        }
+    }
+
+    /// The same for the call of a `tenant` that may pass a pause.
     pub(crate) fn earliest_for(
         &self,
         now: Time,
@@ -74,12 +89,8 @@ impl ProviderAccountState {
         (tenant, charge): (u128, &Charge),
         ahead: &Sums,
     ) -> (Time, Option<Obstacle>) {
-        let (paced, obstacle) = self.earliest(now, policy, charge, ahead);
+        let (paced, obstacle) = self.earliest_for_all(now, policy, charge, ahead);
         let pause = self.pause_at(now).filter(|_| paced > now);
-        let (paced, obstacle) = match self.leaves_room_at(now, policy, charge, ahead) {
-            Some((time, limit)) if time > paced => (time, Some(limit)),
-            Some(_) | None => (paced, obstacle),
-        };
         let Some(pause) = pause.filter(|it| it.lets_pass(tenant, self.time_for(&charge.units)))
         else {
             return (paced, obstacle);

@@ -62,7 +62,12 @@ impl<'a> Charge<'a> {
     ) -> Option<Price> {
         let by_value = policy.prices.values().next()?;
         let own = self.priced_value().and_then(|value| by_value.get(value));
-        let mut price = Price::default();
+        // The entry for all other models is a guess, unless it is the only one.
+        let is_guess = own.is_none() && by_value.len() > 1 && self.rules.tells_estimates_apart();
+        let mut price = Price {
+            pico_usd: 0,
+            is_estimate: is_guess,
+        };
         for (dimension, each) in own.or(by_value.get(LabelValue::OTHERS))? {
             let units =
                 (used(dimension).or(self.cost_max.get(dimension))).or(self.cost.get(dimension));
