@@ -74,10 +74,39 @@ impl Provider {
     fn is_replaced_by(&self, new: &Provider) -> bool {
         let is_unset =
             matches!(&self.key, Some(Key::Variable(name)) if std::env::var_os(name).is_none());
-        let loses_key =
-            self.key.is_some() && self.key == new.key && host_of(&self.url) != host_of(&new.url);
-        self.api == new.api || is_unset || loses_key
+        self.api == new.api || is_unset || self.loses_key_to(new)
     }
+
+    /// True if the variable or file of its key now serves an `other` host, whose key it must not be sent.
+    fn loses_key_to(&self, other: &Provider) -> bool {
+        self.key.is_some() && self.key == other.key && host_of(&self.url) != host_of(&other.url)
+    }
+}
+
+/// Puts the `named` providers among `all`, and returns true if one of them is new.
+///
+/// A provider's place decides its route. So one that is named again keeps its place, and a new one takes the place of
+/// the one of its API that it replaces.
+fn merge(all: &mut Vec<Provider>, named: Vec<Provider>) -> bool {
+    let is_same = |one: &Provider, other: &Provider| (one.api, &one.url) == (other.api, &other.url);
+    let (known, new): (Vec<_>, Vec<_>) = named
+        .into_iter()
+        .partition(|it| all.iter().any(|old| is_same(old, it)));
+    let rekeyed = Vec::from_iter(known.iter().filter(|it| !all.contains(it)));
+    let mut unplaced = new.clone();
+    all.retain_mut(|old| {
+        if let Some(named) = known.iter().find(|it| is_same(old, it)) {
+            old.key.clone_from(&named.key);
+        } else if let Some(at) = unplaced.iter().position(|it| it.api == old.api) {
+            *old = unplaced.remove(at);
+        } else {
+            return !new.iter().any(|it| old.is_replaced_by(it))
+                && !rekeyed.iter().any(|it| old.loses_key_to(it));
+        }
+        true
+    });
+    all.extend(unplaced);
+    !new.is_empty()
 }
 
 /// The providers after a start with these `wishes`. Each change to the `earlier` ones gets a note.
@@ -106,26 +135,13 @@ pub(super) fn plan(
             ));
         }
     }
-    // One that is named again keeps its place, and so its route.
-    let is_same = |one: &Provider, other: &Provider| (one.api, &one.url) == (other.api, &other.url);
-    let (known, new): (Vec<_>, Vec<_>) = named
-        .into_iter()
-        .partition(|it| earlier.iter().any(|old| is_same(old, it)));
-    all.retain_mut(|old| match known.iter().find(|it| is_same(old, it)) {
-        Some(named) => {
-            old.key.clone_from(&named.key);
-            true
-        }
-        None => !new.iter().any(|it| old.is_replaced_by(it)),
-    });
-    if !new.is_empty() {
+    if merge(&mut all, named) {
         notes.extend(
             wishes
                 .iter()
                 .filter_map(|it| it.upstream.as_ref()?.note.clone()),
         );
     }
-    all.extend(new);
     let gone = earlier
         .iter()
         .filter(|old| !all.iter().any(|it| it.url == old.url));
@@ -196,4 +212,40 @@ url = {url}
         )
     });
     each.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(host: &str, key: &str) -> Provider {
+        Provider {
+            api: Api::named("openai").unwrap(),
+            url: format!("https://{host}.example/v1"),
+            key: Some(Key::File(key.to_owned())),
+        }
+    }
+
+    #[test]
+    fn a_changed_url_leaves_each_route_with_its_upstream() {
+        let mut all = vec![at("a", "one"), at("b", "two")];
+        let named = vec![at("c", "one"), at("b", "two")];
+        assert!(merge(&mut all, named.clone()));
+        assert!(all == named);
+    }
+
+    #[test]
+    fn a_key_that_moves_to_another_host_is_not_sent_to_the_old_one() {
+        let mut all = vec![at("a", "one"), at("b", "two")];
+        assert!(!merge(&mut all, vec![at("b", "one")]));
+        assert!(all == [at("b", "one")]);
+    }
+
+    #[test]
+    fn hosts_that_already_share_a_key_both_stay() {
+        let before = vec![at("a", "one"), at("b", "one")];
+        let mut all = before.clone();
+        merge(&mut all, vec![at("b", "one")]);
+        assert!(all == before);
+    }
 }
