@@ -51,7 +51,7 @@ def test_the_service_streams_for_each_tenant_and_notices_a_disconnect(
         with httpx.stream("GET", url, headers={"x-tenant": "globex"}, timeout=30) as response:
             assert next(response.iter_text()) == "word"
         # A stopped answer counts for its prompt and its own text.
-        assert 0 < llm.charged("globex") < TOKENS
+        assert llm.charged("globex") == 16
 
         with socket.create_connection(("127.0.0.1", port)) as browser:
             browser.sendall(b"GET /chat?prompt=Hello HTTP/1.1\r\nhost: service\r\nx-tenant: acme\r\n\r\n")
