@@ -565,7 +565,7 @@ impl Rules {
         self.includes(Rules::V6)
     }
 
-    /// Other tenants' small calls pass the pause that a large call causes in a provider account. Before, they waited for all of it.
+    /// Small calls pass the pause that a large call causes in the limits of a target with a provider. Before, they waited for all of it.
     pub(crate) const fn confines_pauses(self) -> bool {
         self.includes(Rules::V6)
     }

@@ -8,7 +8,7 @@ use crate::encoding::codec::canonical;
 use crate::estimate::{Charge, Counted, Counting, Forecast, Uses};
 use crate::ledger::Bill;
 use crate::limits::{HEARTBEATS_PER_TTL, WALL_SKEW};
-use crate::meters::{Spacing, Start};
+use crate::meters::{Passing, Spacing, Start};
 use crate::providers::{self, Party, Sent};
 use crate::queue::order::Sums;
 use crate::types::time::Time;
@@ -111,6 +111,8 @@ pub(crate) struct Granted<'a> {
     /// The call's lowest possible cost in each dimension, if its caller gave a range (`cost` to `cost_max`); else
     /// `None`.
     pub(crate) least: Option<&'a Units>,
+    /// What the shared limits do for small calls beside large ones.
+    pub(crate) passing: Passing,
 }
 
 impl Debits {
@@ -210,7 +212,13 @@ impl Accounts {
         let (units, mut mark) = (at(&charge.units, tracked.index), Default::default());
         if let Some(shared) = &mut tracked.meter {
             let busy = (self.queues.blocked_at(stop) > 0).then_some(caller.policy.horizon);
-            shared.charge(now, start, charge, busy, Spacing::of(self.rules));
+            shared.charge(
+                now,
+                start,
+                charge,
+                busy,
+                (Spacing::of(self.rules), granted.passing),
+            );
         } else {
             let latest = tracked.latest_arrival(caller.policy, start.at, granted.window);
             mark = (self.table).charge(now, (tracked, holder), (start.at, latest), units)?;

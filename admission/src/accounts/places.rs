@@ -5,11 +5,12 @@ use super::{Accounts, Caller, Debits, QueueId, Stop};
 use crate::encoding::codec::canonical;
 use crate::estimate::{Bounds, Charge, Holding, Uncertain};
 use crate::limits::PROVIDER_CREDIT_NS;
+use crate::meters::Passing;
 use crate::queue::ticket::{Place, Presence, Ticket};
 use crate::queue::{Ending, Member, QueueKey, Tag};
 use crate::types::time::Time;
 use crate::types::units::{Share, Units, at};
-use crate::{Labels, Routing, ScopedKind};
+use crate::{Labels, Policy, Routing, ScopedKind};
 
 /// How far a tenant that waits for slots (a limit on running calls) can fall behind in the fair order and still catch
 /// up, as a multiple of the mean time until a slot becomes free. A call's share is corrected by its whole duration when
@@ -234,19 +235,26 @@ impl Accounts {
             } else {
                 self.slot_credit_ns(now, caller, stop)
             };
-            let handicap = self.handicap(now, waiter, stop);
+            let by_end = self.orders_by_end(caller.policy, stop).then_some(share);
             let order = self.queues.open(stop, caller.policy);
             if credit_ns > 0 {
                 order.widen_credit(credit_ns);
                 order.forfeit(member, self.rules);
             }
-            let tag = order.next_tag(member, handicap, self.rules);
+            let tag = order.next_place(member, by_end, self.rules).tag;
             order.take_place(member, Place { tag, serial }, share, caller.policy);
             places.push(AccountPlace { stop, tag, share });
         }
         let left = old.iter().filter(|place| !stops.contains(&place.stop));
         self.give_up(now, member.queue, left);
         places
+    }
+
+    /// True if the queue of `stop` is [ordered by the ends of calls](crate::queue::FairQueue::next_place), as that of a pacer is
+    /// whose pauses small calls may pass.
+    pub(super) fn orders_by_end(&self, policy: &Policy, stop: Stop) -> bool {
+        Passing::of(self.rules, policy, false) != Passing::Never
+            && (stop.is_providers() || self.limits_at(policy, stop).any(|it| it.1.meter.is_some()))
     }
 
     /// True if this is the queue of a provider account, and keeps each tenant's finish tag exactly its waiting shares after its
@@ -294,7 +302,9 @@ impl Accounts {
                 .order(place.stop.queue)
                 .filter(|order| order.tenant(member.queue).is_some())?;
             Some(AccountPlace {
-                tag: place.tag.min(order.next_place(member, self.rules).tag),
+                tag: place
+                    .tag
+                    .min(order.next_place(member, None, self.rules).tag),
                 ..*place
             })
         });

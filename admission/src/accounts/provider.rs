@@ -9,7 +9,7 @@ use crate::meters::Start;
 use crate::providers::{Debit, Party, ProviderAccountState, Sent};
 use crate::queue::order::Sums;
 use crate::types::time::Time;
-use crate::types::units::{Share, Units};
+use crate::types::units::Units;
 use crate::{LimitName, Micros, ProviderAccount, Response, Rules};
 
 /// The value of `Stop::scope`, which is otherwise an index into the target's scopes, that marks the account as one that
@@ -62,8 +62,7 @@ impl Accounts {
         let Some(account) = self.provider_at(stop) else {
             return Delay::default();
         };
-        let (start, obstacle) =
-            account.earliest_for(now, caller.policy, (caller.digest, charge), ahead);
+        let (start, obstacle) = account.earliest(now, caller.policy, charge, ahead);
         let time = start.since(now);
         Delay {
             time,
@@ -83,16 +82,6 @@ impl Accounts {
             .of_debit(debits.provider?)?
             .reserve(&mut bounds);
         Some(bounds.lower)
-    }
-
-    /// How far behind the front a new place begins in the queue of `stop`: see [`ProviderAccountState::handicap`].
-    pub(super) fn handicap(&self, now: Time, waiter: &Waiter<'_>, stop: Stop) -> Share {
-        let account = self
-            .provider_at(stop)
-            .filter(|_| self.rules.confines_pauses());
-        account.map_or(Share::NONE, |it| {
-            it.handicap(now, waiter.caller.digest, &waiter.charge.units)
-        })
     }
 
     /// The name of the provider's limit or pause that causes this `wait`, for the answer to the deferred call. `None`
@@ -157,10 +146,7 @@ impl Accounts {
         if charge.calls == 0 {
             account.await_answer(Party::of(caller.digest, caller.labels), start.at);
         }
-        if self.rules.confines_pauses() {
-            account.note_start(start.at, caller.digest, &charge.units);
-        }
-        Some(account.charge(now, caller.policy, (start, charge), is_wanted))
+        Some(account.charge(now, caller.policy, (start, charge), (is_wanted, self.rules)))
     }
 
     /// If `stop` refers to an existing provider account, tells it that a call has to wait for it. Weir finds a

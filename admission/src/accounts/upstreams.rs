@@ -192,7 +192,7 @@ impl Accounts {
         {
             return None;
         }
-        let (start, _) = account.earliest_for_all(now, policy, charge, &Sums::default());
+        let (start, _) = account.earliest(now, policy, charge, &Sums::default());
         (start.since(now) <= policy.horizon).then(|| account.fullness(now, &charge.units))
     }
 

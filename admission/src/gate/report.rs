@@ -7,7 +7,7 @@ use crate::calls::{AdmissionState, AskId, Reported};
 use crate::estimate::{Bounds, Uses};
 use crate::grants::Grant;
 use crate::ledger::{BookingKey, Detail, Entry, OpenBooking};
-use crate::meters::{Pace, Spacing, Start};
+use crate::meters::{Pace, Passing, Spacing, Start};
 use crate::queue::Member;
 use crate::types::owner::Owner;
 use crate::types::time::Time;
@@ -421,6 +421,7 @@ impl Target {
             busy,
             rules: self.rules,
             spacing: Spacing::of(self.rules),
+            passing: Passing::Never,
         };
         self.meters.charge_ungated(now, start, of_limit, pace);
     }

@@ -3,7 +3,7 @@
 use super::dimensions::NO_INDEX;
 use super::meter::Meter;
 use super::set::Retired;
-use super::{Dimensions, MeterSet, Pace, Spacing, Traffic};
+use super::{Dimensions, MeterSet, Pace, Passing, Spacing, Traffic};
 use crate::lean::LeanSort as _;
 use crate::limits::LIMITS_MAX;
 use crate::types::time::Time;
@@ -105,6 +105,7 @@ impl MeterSet {
                 busy: None,
                 rules,
                 spacing: Spacing::of(rules),
+                passing: Passing::Never,
             };
             meter.charge_ungated(now, now, used.saturating_sub(meter.used(now)), pace);
         }

@@ -55,7 +55,7 @@ pub use margin::provider_margin;
 
 pub(crate) use dimensions::Dimensions;
 pub(crate) use margin::Start;
-pub(crate) use meter::{Pace, Spacing};
+pub(crate) use meter::{Pace, Passing, Spacing};
 pub(crate) use portion::{Availability, Sizing, freed_in};
 pub(crate) use set::{Demand, Earliest, MeterSet};
 pub(crate) use shared::SharedMeter;

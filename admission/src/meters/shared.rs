@@ -1,6 +1,6 @@
 //! One limit that counts only some calls of a target, with the margins and the pacing that a provider's limit needs.
 
-use super::{Demand, Dimensions, MeterSet, Pace, Spacing, Start, Traffic};
+use super::{Demand, Dimensions, MeterSet, Pace, Passing, Spacing, Start, Traffic};
 use crate::encoding::codec::{Canonical, DecodeError, Reader, Writer};
 use crate::estimate::Charge;
 use crate::types::time::Time;
@@ -41,25 +41,6 @@ impl SharedMeter {
         self.meters.earliest(now, now, &demand).start
     }
 
-    /// Like [`SharedMeter::earliest`] for a sliding limit, without its pacer.
-    pub(crate) fn room_at(
-        &self,
-        now: Time,
-        policy: &Policy,
-        charge: &Charge,
-        ahead: &Units,
-    ) -> Time {
-        let demand = Demand {
-            charge,
-            ahead,
-            room: Units::default(),
-            sigmas_milli: policy.estimate_sigmas_milli,
-            unpaced: true,
-            spacing: Spacing::Refill,
-        };
-        self.meters.earliest(now, now, &demand).start
-    }
-
     /// Charges a granted start. `busy` is the horizon if other calls wait.
     #[inline]
     pub(crate) fn charge(
@@ -68,11 +49,14 @@ impl SharedMeter {
         start: Start,
         charge: &Charge,
         busy: Option<Micros>,
-        spacing: Spacing,
+        (spacing, passing): (Spacing, Passing),
     ) {
         self.meters.expire(now);
         self.traffic.record_grant(start.at, &charge.of_one());
-        let pace = pace(&self.traffic, busy, spacing);
+        let pace = Pace {
+            passing,
+            ..pace(&self.traffic, busy, spacing)
+        };
         self.meters.charge(start, charge, pace);
     }
 
@@ -145,6 +129,7 @@ fn pace(traffic: &Traffic, busy: Option<Micros>, spacing: Spacing) -> Pace<'_> {
         busy,
         rules: Rules::V4,
         spacing,
+        passing: Passing::Never,
     }
 }
 

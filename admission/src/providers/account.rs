@@ -1,9 +1,6 @@
 //! One provider account, which has the provider's limits for one model. It decides when a call fits those limits, and
 //! adapts them as time passes and when the policy changes.
 
-mod pause;
-
-use self::pause::Pause;
 use super::backoff::Backoff;
 use super::hold::Hold;
 use super::limit::{Context, Followed, Interval, Origin, SECOND, start_cap, usual_start_cap};
@@ -19,7 +16,7 @@ use crate::limits::{
     PROVIDER_USUAL_PERIOD, REPORTERS_MAX, UNITS_MAX, UNRELEASED_MEMORY_MIN,
     UNSERVED_ACCOUNT_MEMORY, WINDOW_KNOB_MAX,
 };
-use crate::meters::{Dimensions, Spacing, Start};
+use crate::meters::{Dimensions, Passing, Spacing, Start};
 use crate::queue::order::Sums;
 use crate::types::time::Time;
 use crate::types::units::{Share, Units, at};
@@ -59,12 +56,6 @@ pub(crate) struct ProviderAccountState {
     pub(super) sole_user: Option<u128>,
     /// The circuit breaker, which counts nothing unless the account is an upstream's.
     pub(super) breaker: Breaker,
-    /// The pause after the last large call, which may be over.
-    pause: Option<Pause>,
-    /// When the last call that was not large has started.
-    small_at: Option<Time>,
-    /// The start of the largest call that may still be in a window, and the length of its pause.
-    longest: Option<(Time, Micros)>,
 }
 
 canonical!(ProviderAccountState {
@@ -81,7 +72,7 @@ canonical!(ProviderAccountState {
     is_proven,
     paid_at,
     wanted_at,
-    advanced_at; V5: sole_user, breaker; V6: pause, small_at, longest
+    advanced_at; V5: sole_user, breaker
 });
 
 /// What delays a call longest in a provider account.
@@ -259,15 +250,16 @@ impl ProviderAccountState {
         now: Time,
         policy: &Policy,
         (start, charge): (Start, &Charge),
-        is_wanted: bool,
+        (is_wanted, rules): (bool, Rules),
     ) -> Debit {
+        let passing = Passing::of(rules, policy, self.sole_user.is_none());
         let binding = self.binding().map(|limit| limit.id);
         for limit in &mut self.limits {
             // Only the binding limit is told that calls wait, which makes it save little credit and keeps the pace
             // even. If all limits did so, each call would wait for the one in which it happens to be largest, and no
             // cap would be fully used.
             let busy = (is_wanted && binding == Some(limit.id)).then_some(policy.horizon);
-            (limit.meter).charge(now, start, charge, busy, Spacing::Refill);
+            (limit.meter).charge(now, start, charge, busy, (Spacing::Refill, passing));
             limit.meter.bound_debt(now);
             let (per, units) = (limit.known.per, charge.at(limit.index).cost.units);
             limit.history.replace(now, per, start.at, 0, units);
@@ -387,9 +379,6 @@ impl ProviderAccountState {
             advanced_at: now,
             sole_user: None,
             breaker: Breaker::default(),
-            pause: None,
-            small_at: None,
-            longest: None,
         };
         account.follow_policy(now, setup, rules);
         account

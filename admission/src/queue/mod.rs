@@ -273,7 +273,16 @@ impl FairQueue {
     }
 
     /// The place that a new call would get, behind its tenant's others.
-    pub(crate) fn next_place(&self, member: Member<'_>, rules: Rules) -> Place {
+    ///
+    /// With the call's share in `by_end`, the place has the tag at which its turn ends, and not that at which it begins. A large call
+    /// then waits behind the small calls of tenants that have had less. At the front, it would keep them from passing a pause.
+    #[inline]
+    pub(crate) fn next_place(
+        &self,
+        member: Member<'_>,
+        by_end: Option<Share>,
+        rules: Rules,
+    ) -> Place {
         let queue = self.tenants.get(member.queue);
         let finish = queue.map_or(Tag::NEVER, |queue| queue.finish);
         let waiting = queue.filter(|queue| queue.tickets > 0 && self.rules.credits_waiting());
@@ -282,25 +291,18 @@ impl FairQueue {
             Some(weight) => priority.waiting_tag(finish, weight, rules),
             None => priority.idle_tag(finish),
         };
+        let start = self.priority(member.rank).map_or(finish, tag);
+        let end = |share| {
+            let usual = Weight { own: 1, unit: 1 };
+            start.after(
+                share,
+                queue.map_or(usual, |it| it.weight_among(self.usual_weight)),
+            )
+        };
         Place {
-            tag: self.priority(member.rank).map_or(finish, tag),
+            tag: by_end.map_or(start, end),
             serial: self.next_serial,
         }
-    }
-
-    /// The tag of the [next place](FairQueue::next_place), but at least a `handicap` behind that of a tenant that has been idle.
-    pub(crate) fn next_tag(&self, member: Member<'_>, handicap: Share, rules: Rules) -> Tag {
-        let next = self.next_place(member, rules).tag;
-        let Some(priority) = self
-            .priority(member.rank)
-            .filter(|_| handicap != Share::NONE)
-        else {
-            return next;
-        };
-        let usual = Weight { own: 1, unit: 1 };
-        let weight =
-            (self.tenants.get(member.queue)).map_or(usual, |it| it.weight_among(self.usual_weight));
-        next.max(priority.idle_tag(Tag::NEVER).after(handicap, weight))
     }
 
     pub(crate) fn view(&self) -> Vec<PriorityUse> {

@@ -29,6 +29,11 @@ impl FairQueue {
             // Time that it has idled must not turn into the claim of a priority that waits.
             priority.tag = tag;
         }
+        let mut start = place.tag;
+        if self.rules.confines_pauses() && policy.provider.is_some() {
+            // The place may be by the call's end.
+            start = start.min(self.next_place(member, None, self.rules).tag);
+        }
         // A call that was blocked keeps its number.
         self.next_serial = self.next_serial.max(place.serial.saturating_add(1));
         let queue = self.tenants.get_or_insert_with(member.queue, || {
@@ -36,11 +41,9 @@ impl FairQueue {
             TenantQueue::new(member, policy)
         });
         if queue.tickets == 0 {
-            queue.tag = place.tag;
+            queue.tag = start;
         }
-        queue.finish = place
-            .tag
-            .after(share, queue.weight_among(self.usual_weight));
+        queue.finish = start.after(share, queue.weight_among(self.usual_weight));
     }
 
     /// Takes back what an unserved place has added to its tenant's finish tag. Its other calls keep their places.

@@ -38,7 +38,18 @@ impl Accounts {
         let may_pass = |other: &Units| self.may_pass(now, waiter, stop, other);
         let in_order = self.queues.order(stop.queue).map(|order| {
             let place = positions.and_then(|positions| positions.place_in(stop.queue));
-            let next = || order.next_tag(member, self.handicap(now, waiter, stop), self.rules);
+            let Waiter {
+                caller,
+                charge,
+                share,
+                holding,
+                ..
+            } = *waiter;
+            let by_end = || {
+                self.orders_by_end(caller.policy, stop)
+                    .then(|| self.share(caller, stop, &charge.units, share, holding))
+            };
+            let next = || order.next_place(member, by_end(), self.rules).tag;
             let tag = place.map_or_else(next, |place| place.tag);
             let ahead = order.ahead(member.rank, Place { tag, serial }, among);
             // If all that is ahead fits, so does the first call, which takes longer to find.

@@ -28,7 +28,7 @@ use crate::collections::by_tenant::Capacity;
 use crate::estimate::{Bounds, Charge, Experience};
 use crate::grants::Grant;
 use crate::limits::{TICKETS_PER_TARGET_MAX, TICKETS_PER_TENANT_MAX};
-use crate::meters::{Pace, Spacing, Start};
+use crate::meters::{Pace, Passing, Spacing, Start};
 use crate::queue::ticket::{Place, Ticket};
 use crate::queue::{Event, Member, TenantQueue};
 use crate::types::time::Time;
@@ -193,24 +193,42 @@ impl Target {
             charge = charge.times(ask.calls);
         }
         let ticket = self.calls.ticket(ask.id.key);
+        let share = self.meters.share(&charge.units);
         Claim {
-            place: self.place_of(ask.member, ticket),
-            share: self.meters.share(&charge.units),
+            place: self.place_of(ask.member, share, ticket),
+            share,
             charge,
             waited: ticket.is_some(),
         }
     }
 
     /// The place that a call has in the target's queue, or would get. A blocked one keeps only its serial number.
-    pub(super) fn place_of(&self, member: Member<'_>, ticket: Option<&Ticket>) -> Place {
+    pub(super) fn place_of(
+        &self,
+        member: Member<'_>,
+        share: Share,
+        ticket: Option<&Ticket>,
+    ) -> Place {
+        let by_end = (self.passing() != Passing::Never).then_some(share);
+        let next = || self.fair_queue.next_place(member, by_end, self.rules);
         match ticket {
             Some(ticket) if !ticket.is_blocked() => ticket.place,
             Some(ticket) => Place {
                 serial: ticket.place.serial,
-                ..self.fair_queue.next_place(member, self.rules)
+                ..next()
             },
-            None => self.fair_queue.next_place(member, self.rules),
+            None => next(),
         }
+    }
+
+    /// What the target's limits do for small calls beside large ones.
+    #[inline]
+    pub(in crate::gate) fn passing(&self) -> Passing {
+        Passing::of(
+            self.rules,
+            self.policies.settings(),
+            self.fair_queue.tenant_count() > 1,
+        )
     }
 
     /// True if a tenant's call may join `waiting` others under a bound of `most`.
@@ -302,6 +320,7 @@ impl Target {
             busy: self.busy(),
             rules: self.rules,
             spacing: Spacing::of(self.rules),
+            passing: self.passing(),
         };
         self.meters.charge(start, charge, pace);
     }

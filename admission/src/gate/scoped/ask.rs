@@ -425,6 +425,7 @@ impl Target {
                 start,
                 window: self.window_of(start),
                 least: scoped.least.as_ref(),
+                passing: self.passing(),
             },
             call.waiter(self.policies.settings()),
         );

@@ -267,7 +267,7 @@ impl Target {
         };
         let route = self.accounts.route(&tenant, &priority, labels);
         let claim = Claim {
-            place: self.place_of(member, Some(ticket)),
+            place: self.place_of(member, ticket.share, Some(ticket)),
             charge: ticket.charge(),
             share: ticket.share,
             waited: true,

@@ -4,7 +4,8 @@
 //! [`Counter`] is the record of use, with one variant for each [`Kind`]:
 //!
 //! - [`Sliding`] keeps a log of the starts within the last period (`window.rs`), which bounds what may start. A pacer
-//!   (`pacer.rs`) spreads the starts evenly, so that the cap is not spent in the first second of each period.
+//!   (`pacer.rs`) spreads the starts evenly, so that the cap is not spent in the first second of each period. Small calls
+//!   may pass its pause after a large one (`pause.rs`).
 //! - [`Bucket`] mirrors a provider's token bucket. There the pacer is the whole record: it says how full the bucket is.
 //!
 //! Both convert units to *cap time*, the part of the period that they take at an even pace. With 600 requests a minute,
@@ -17,10 +18,13 @@
 mod bucket;
 mod inherit;
 mod pacer;
+mod pause;
 mod sliding;
 mod spec;
 mod stored;
 mod window;
+
+pub(crate) use pause::Passing;
 
 use super::margin::{Margin, Start};
 use super::{Availability, freed_in};
@@ -88,6 +92,7 @@ pub(crate) struct Pace<'a> {
     pub(crate) busy: Option<Micros>,
     pub(crate) rules: Rules,
     pub(crate) spacing: Spacing,
+    pub(crate) passing: Passing,
 }
 
 /// Questions.
@@ -214,6 +219,7 @@ impl Meter {
         match &mut self.counter {
             Counter::Sliding(sliding) => {
                 let credit = Sliding::credit(&self.spec, self.dimension_index, pace);
+                sliding.note_start(&self.spec, start.at, counted.paced, pace.passing);
                 sliding.charge(&self.spec, (start, date), counted, credit);
             }
             Counter::Bucket(bucket) => {
@@ -293,6 +299,9 @@ impl Meter {
     pub(super) fn delay(&mut self, now: Time, units: u64) {
         match &mut self.counter {
             Counter::Sliding(sliding) => {
+                if let Some(pause) = sliding.pause.as_mut().filter(|_| units > 0) {
+                    pause.end();
+                }
                 sliding.pacer.correct(self.spec.cap_time(units));
                 sliding.pacer.cap_debt(self.spec.debt_max(now));
             }

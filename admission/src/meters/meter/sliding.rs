@@ -10,6 +10,7 @@
 //! the end would be simpler, but would leave unused as much of the cap as calls last of the period.
 
 use super::pacer::Pacer;
+use super::pause::{Passing, Pause};
 use super::window::Window;
 use super::{Need, Pace, Spec};
 use crate::estimate::{Cost, Counted};
@@ -29,6 +30,8 @@ pub(super) struct Sliding {
     /// A second log, with the certain part of each cost at the call's start and the rest at its end. `None` while that
     /// makes no difference.
     pub(super) by_ends: Option<Box<Window>>,
+    /// `None` unless a large call has lately started.
+    pub(super) pause: Option<Pause>,
 }
 
 /// The most that the pacer may have saved up at a start.
@@ -47,6 +50,7 @@ impl Sliding {
             pacer: Pacer::new(),
             window: Window::new(limit.per.saturating_add(margin.total(limit.enforced_by))),
             by_ends: None,
+            pause: None,
         }
     }
 
@@ -63,7 +67,8 @@ impl Sliding {
         // Fast path: a limit that does not bind, with exact costs.
         let is_plain = (need.ahead | need.passing | need.room | lent) == 0
             && (need.variance | self.window.variance()) == 0
-            && self.by_ends.is_none();
+            && self.by_ends.is_none()
+            && self.pause.is_none();
         if is_plain
             && self.pacer.spent_until() <= now.as_nanos()
             && self.window.units().saturating_add(need.cost) <= spec.limit.cap
@@ -91,9 +96,16 @@ impl Sliding {
                     .saturating_add(spec.cap_time(need.ahead.saturating_add(need.passing))),
             )
         };
+        let passes_at = self.pause.and_then(|it| it.passes_at(spec, need));
+        let paced = passes_at.map_or(paced, |at| at.min(paced));
+        let for_small_calls = self.pause.map_or(0, |it| it.room_beside(spec, now, need));
         let quarter = cap.checked_div(4).unwrap_or(0);
         // Headroom never excludes a call that fits alone.
-        let room = need.room.min(quarter).min(cap.saturating_sub(need.cost));
+        let room = need
+            .room
+            .max(for_small_calls)
+            .min(quarter)
+            .min(cap.saturating_sub(need.cost));
         let allowance = allowance(self.window.variance_at(now), need, quarter);
         let full = need
             .cost
@@ -126,7 +138,13 @@ impl Sliding {
                 let ten_calls = spec
                     .cap_time(at(pace.largest, dimension_index))
                     .saturating_mul(10);
-                nanos(per / 10).max(ten_calls).min(nanos(per))
+                // A few large calls must not fill the log before another tenant has had a chance.
+                let most = if pace.passing == Passing::Never {
+                    per
+                } else {
+                    per / 2
+                };
+                nanos(per / 10).max(ten_calls).min(nanos(most))
             }
         };
         let burst = match pace.busy {
@@ -147,6 +165,15 @@ impl Sliding {
         Credit {
             burst,
             round_trip_max: for_slow_caller.then_some(round_trip_max),
+        }
+    }
+
+    /// Keeps track of large calls. Call this before a granted start is charged.
+    #[inline(always)]
+    pub(super) fn note_start(&mut self, spec: &Spec, start: Time, units: u64, passing: Passing) {
+        if passing != Passing::Never {
+            let is_paused = self.pacer.spent_until() > start.as_nanos();
+            self.pause = Pause::after_start(self.pause, spec, (start, units), (passing, is_paused));
         }
     }
 
@@ -299,6 +326,7 @@ mod tests {
             busy: Some(30 * MS),
             rules,
             spacing: Default::default(),
+            passing: Passing::Never,
         };
         let need = Need {
             cost: 1,

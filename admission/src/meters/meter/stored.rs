@@ -5,6 +5,7 @@
 //! else there.
 
 use super::pacer::Pacer;
+use super::pause::Pause;
 use super::window::Window;
 use super::{Bucket, Counter, Meter, Sliding};
 use crate::encoding::codec::{Canonical, DecodeError, Reader, Writer, canonical};
@@ -27,20 +28,22 @@ struct Stored {
     by_ends: Option<Box<Window>>,
     /// The pace, in units per period; `None` if it equals the cap.
     pace: Option<u64>,
+    pause: Option<Pause>,
 }
 
-canonical!(Stored { limit, dimension_index, margin, pacer, window; V2: aside, last_late, unknown_until; V3: lent; V4: by_ends, pace });
+canonical!(Stored { limit, dimension_index, margin, pacer, window; V2: aside, last_late, unknown_until; V3: lent; V4: by_ends, pace; V6: pause });
 
 impl Canonical for Meter {
     fn put(&self, out: &mut Writer) {
         // A meter is small, and a copy keeps one list of fields for both directions.
-        let (pacer, window, by_ends, aside) = match self.counter.clone() {
+        let (pacer, window, by_ends, pause, aside) = match self.counter.clone() {
             Counter::Sliding(Sliding {
                 pacer,
                 window,
                 by_ends,
-            }) => (pacer, Some(window), by_ends, BTreeMap::new()),
-            Counter::Bucket(Bucket { pacer, aside }) => (pacer, None, None, aside),
+                pause,
+            }) => (pacer, Some(window), by_ends, pause, BTreeMap::new()),
+            Counter::Bucket(Bucket { pacer, aside }) => (pacer, None, None, None, aside),
         };
         let stored = Stored {
             limit: self.limit().clone(),
@@ -54,6 +57,7 @@ impl Canonical for Meter {
             lent: self.lent,
             by_ends,
             pace: Some(self.spec.pace).filter(|pace| *pace != self.limit().cap),
+            pause,
         };
         stored.put(out);
     }
@@ -71,6 +75,7 @@ impl Canonical for Meter {
             lent,
             by_ends,
             pace,
+            pause,
         } = Stored::take(from)?;
         let counter = match limit.kind {
             Kind::Sliding => window
@@ -85,9 +90,10 @@ impl Canonical for Meter {
                         pacer,
                         window,
                         by_ends,
+                        pause,
                     })
                 }),
-            Kind::Bucket => (window.is_none() && by_ends.is_none())
+            Kind::Bucket => (window.is_none() && by_ends.is_none() && pause.is_none())
                 .then_some(Counter::Bucket(Bucket { pacer, aside })),
         };
         let counter = counter.ok_or_else(|| from.expected("the use of this kind of limit"))?;

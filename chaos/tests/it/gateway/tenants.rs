@@ -67,6 +67,8 @@ struct Case {
     kills_leader_after: Option<Duration>,
     /// When the gateway dies that only the neighbour uses.
     kills_gateway_after: Option<Duration>,
+    /// True if the limit follows the provider for each model. Otherwise all models also share it.
+    is_followed: bool,
 }
 
 /// What one run has shown.
@@ -96,6 +98,7 @@ impl Case {
             ],
             kills_leader_after,
             kills_gateway_after,
+            is_followed: rng.random(),
         }
     }
 
@@ -164,16 +167,19 @@ impl Case {
     }
 
     /// Puts the policy, and takes the first payments, which all have the same id.
-    async fn set_up(options: Options, of_neighbour: u64) -> turmoil::Result {
+    async fn set_up(self, options: Options) -> turmoil::Result {
         let (client, policy) = (
             Client::new(options)?,
-            weir_policy::parse(&policy()).unwrap().remove(0).policy,
+            weir_policy::parse(&policy(self.is_followed))
+                .unwrap()
+                .remove(0)
+                .policy,
         );
         client.put_target("llm", policy, None).await?;
         for (tenant, micro_usd) in QUIET
             .map(|it| (it, QUIET_PAYS))
             .into_iter()
-            .chain([(NEIGHBOUR, of_neighbour)])
+            .chain([(NEIGHBOUR, self.payments[0])])
         {
             Case::pay(&client, tenant, "first", micro_usd).await?;
         }
@@ -254,10 +260,7 @@ impl Case {
                 host_gateway(config(), options.clone())
             });
         }
-        sim.client(
-            "operator",
-            Case::set_up(cluster.client_options(), self.payments[0]),
-        );
+        sim.client("operator", self.clone().set_up(cluster.client_options()));
         while !sim.step()? {
             weir_clock::set(sim.elapsed());
         }
@@ -303,12 +306,6 @@ impl Case {
             allowed: busy.wait_p95().mul_f64(1.1),
             breach: busy.breaches.into_iter().chain(hostile.breaches).next(),
         }
-    }
-
-    fn has_huge_prompts(&self) -> bool {
-        self.acts
-            .iter()
-            .any(|it| [Act::Huge, Act::Invalid].contains(it))
     }
 }
 
@@ -375,7 +372,8 @@ fn request(tenant: &str, model: &str, input: u64, mut wish: Value) -> Value {
     json!({"model": model, "messages": [message], "user": wish.to_string()})
 }
 
-fn policy() -> String {
+fn policy(is_followed: bool) -> String {
+    let start_cap = String::from_iter(is_followed.then(|| format!(", start_cap = {CAP}")));
     let prices = PRICES.map(|(model, input, output)| {
         format!(
             "prices.model.{model} = {{ input_tokens = '{input}', output_tokens = '{output}' }}\n"
@@ -384,7 +382,7 @@ fn policy() -> String {
     format!(
         "[[target]]\nname = 'llm'\nprovider = 'any'\n{}limit = [\n\
          {{ name = 'credit', each = 'tenant', kind = 'fixed', per = 'never', cap = '$0', overdraft = true, queue_max = 0 }},\n\
-         {{ name = 'tokens', dimension = 'tokens', per = '10s', cap = {CAP} }},\n]\n",
+         {{ name = 'tokens', dimension = 'tokens', per = '10s', cap = {CAP}{start_cap} }},\n]\n",
         prices.concat()
     )
 }
@@ -395,32 +393,17 @@ fn config() -> Config {
     Config::parse(text, Path::new("gateway.toml"), false).unwrap()
 }
 
-/// Fails with each seed that `is_chosen` and in which `find` finds something.
-fn check(is_chosen: impl Fn(&Case) -> bool, find: impl Fn(&Case, Verdict) -> Option<String>) {
-    let cases = crate::seeds("TENANT_SEEDS", 0..12)
-        .map(Case::draw)
-        .filter(is_chosen);
-    let found =
-        Vec::from_iter(cases.filter_map(|it| Some(format!("{}: {it:?}", find(&it, it.judge())?))));
-    assert!(found.is_empty(), "{}", found.join("\n"));
-}
-
 #[test]
 fn a_tenant_costs_only_itself_and_pays_what_the_provider_bills() {
-    check(
-        |_| true,
-        |case, it| {
-            it.breach
-                .clone()
-                .or(it.slowdown().filter(|_| !case.has_huge_prompts()))
-        },
-    );
-}
-
-#[test]
-#[ignore = "does not hold yet: the others wait up to four times as long"]
-fn huge_prompts_slow_the_others_no_more_than_a_busy_neighbour() {
-    check(Case::has_huge_prompts, |_, it| it.slowdown());
+    let cases = crate::seeds("TENANT_SEEDS", 0..12).map(Case::draw);
+    let found = Vec::from_iter(cases.filter_map(|case| {
+        let verdict = case.judge();
+        Some(format!(
+            "{}: {case:?}",
+            verdict.slowdown().or(verdict.breach)?
+        ))
+    }));
+    assert!(found.is_empty(), "{}", found.join("\n"));
 }
 
 #[test]
