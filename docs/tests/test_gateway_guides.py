@@ -149,6 +149,12 @@ def test_prices_follow_their_table_but_outlast_its_failure_and_keep_the_users_ow
             assert any("the last prices stay in force" in it.read_text() for it in tmp_path.glob("*/gateway.log"))
             assert typed(shell, export) == refreshed
 
+        # A policy without prices gets the last ones, and their source is not forgotten.
+        (tmp_path / "plain.toml").write_text('[[target]]\nname = "llm"\nprovider = "any"\n')
+        with gateway(reader, tmp_path, base, f"{APIS} --policy plain.toml") as (_, shell):
+            assert re.search(r'gpt-5\b.*output_tokens = "70', typed(shell, export))
+        assert (tmp_path / "weir-data/prices.source").read_text().strip() == table.url
+
 
 def test_the_guide_to_your_own_model_runs_as_written(tmp_path: Path, mock: str) -> None:
     base = free_base_port()

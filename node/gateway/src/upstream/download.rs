@@ -1,14 +1,16 @@
 //! Fetches a public file, such as a table of prices. It sends no key, and so may follow redirects.
 
-use super::{Authorities, Dialer, Pool};
+use super::{Authorities, Dialer, Pool, Proxy};
 use crate::limits::{DOWNLOAD_REDIRECTS_MAX, DOWNLOAD_WITHIN};
 use bytes::Bytes;
 use http::header::{HOST, LOCATION, USER_AGENT};
 use http::{Request, Response, Uri};
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use hyper::body::Incoming;
+use hyper_util::client::proxy::matcher::Matcher;
 
-/// The body at an `http` or `https` URL, of at most `bytes_max`. It blocks, for half a minute at most.
+/// The body at an `http` or `https` URL, of at most `bytes_max`. It blocks, for half a minute at most. `HTTPS_PROXY` and
+/// `NO_PROXY` apply.
 ///
 /// # Errors
 /// Why there is no whole body, without the URL.
@@ -88,7 +90,13 @@ async fn get(uri: &Uri, host: &str) -> Result<Response<Incoming>, String> {
         }
         Some(_) | None => return Err("a URL must begin with https:// or http://".into()),
     };
-    let dialer = Dialer::new(tls, None, DOWNLOAD_WITHIN / 3, DOWNLOAD_WITHIN);
+    // The proxy opens tunnels, which most allow only for TLS.
+    let proxy = Matcher::from_env().intercept(uri).filter(|_| tls.is_some());
+    let proxy = proxy.map(|it| Proxy {
+        uri: it.uri().clone(),
+        authorization: it.basic_auth().cloned(),
+    });
+    let dialer = Dialer::new(tls, proxy, DOWNLOAD_WITHIN / 3, DOWNLOAD_WITHIN);
     let request = Request::get(uri)
         .header(HOST, host)
         .header(USER_AGENT, "weir")

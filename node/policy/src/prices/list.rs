@@ -83,41 +83,54 @@ impl PriceList {
     #[must_use]
     pub fn overlaid(mut self, newer: &PriceList) -> PriceList {
         self.0.extend(newer.0.clone());
-        let step = |name: &String| match self.0.get(name) {
-            Some(Priced::Alias(next)) => Some(next),
-            Some(Priced::Entry(_)) | None => None,
-        };
         let is_newer = |name: &String| newer.0.contains_key(name);
         let moved = Vec::from_iter(self.0.keys().filter_map(|alias| {
-            let first = step(alias).filter(|it| is_newer(it) != is_newer(alias))?;
+            let first = self
+                .step(alias)
+                .filter(|it| is_newer(it) != is_newer(alias))?;
             // A longer chain is a circle, which the rules refuse.
-            let chain = std::iter::successors(step(first), |it| step(it)).take(CHAIN_MAX);
+            let chain = std::iter::successors(self.step(first), |it| self.step(it)).take(CHAIN_MAX);
             Some((alias.clone(), Priced::Alias(chain.last()?.clone())))
         }));
         self.0.extend(moved);
         self
     }
 
-    /// Like [`PriceList::overlaid`], but a name or pattern of the `own` list, other than `*`, also displaces the names that it matches.
+    /// Like [`PriceList::overlaid`], but a name or pattern of the `own` list also displaces the names that it matches. `*` and other
+    /// fallbacks displace nothing, and a name stays if an alias of the `own` list needs it.
     #[must_use]
     pub fn beneath(mut self, own: &PriceList) -> PriceList {
-        let patterns = own.0.keys().filter(|it| *it != LabelValue::OTHERS);
-        let patterns = Vec::from_iter(patterns.filter_map(|it| LabelValue::new(it).ok()));
-        let is_displaced =
-            |name: &String| !own.0.contains_key(name) && patterns.iter().any(|it| it.matches(name));
+        let patterns = own
+            .names()
+            .filter(|(name, it)| *name != LabelValue::OTHERS && !is_fallback(name, it));
+        let patterns = Vec::from_iter(patterns.filter_map(|it| LabelValue::new(it.0).ok()));
+        let chains = own.0.keys().flat_map(|alias| {
+            std::iter::successors(own.step(alias), |it| self.step(it)).take(CHAIN_MAX)
+        });
+        let needed = Vec::from_iter(chains.cloned());
+        let is_displaced = |name: &String| {
+            !own.0.contains_key(name)
+                && !needed.contains(name)
+                && patterns.iter().any(|it| it.matches(name))
+        };
         self.0.retain(|name, priced| {
             !is_displaced(name) && !matches!(priced, Priced::Alias(other) if is_displaced(other))
         });
         self.overlaid(own)
     }
 
+    /// The name of which this one is an alias.
+    fn step(&self, name: &str) -> Option<&String> {
+        match self.0.get(name)? {
+            Priced::Alias(next) => Some(next),
+            Priced::Entry(_) => None,
+        }
+    }
+
     /// These prices of an import with fallbacks, after a `newer` one. A model that has vanished from the table or become free keeps
     /// its price, since a table that is half broken must not give calls away.
     #[must_use]
     pub fn updated(mut self, mut newer: PriceList) -> PriceList {
-        let is_fallback = |name: &str, it: &Priced| {
-            name.ends_with('*') && matches!(it, Priced::Entry(it) if it.details.estimated)
-        };
         self.0.retain(|name, it| !is_fallback(name, it));
         newer.0.retain(|name, it| {
             let is_free = matches!(it, Priced::Entry(it) if it.is_free());
@@ -195,5 +208,40 @@ impl PriceList {
     }
 }
 
+/// True for a pattern with a guess, such as [`PriceList::add_fallbacks`] makes.
+fn is_fallback(name: &str, priced: &Priced) -> bool {
+    name.ends_with('*') && matches!(priced, Priced::Entry(it) if it.details.estimated)
+}
+
 /// The most aliases in a row that [`PriceList::overlaid`] follows. Each list adds one when the chain passes through it.
 const CHAIN_MAX: usize = 4;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn list(entries: &[&str]) -> PriceList {
+        let entries = String::from_iter(entries.iter().map(|it| format!("prices.model.{it}\n")));
+        let file = format!("[[target]]\nname = 't'\n{entries}");
+        PriceList::of(&crate::parse(&file).unwrap()[0].policy)
+    }
+
+    #[test]
+    fn own_prices_displace_only_what_they_stand_for() {
+        let (model, dated) = (
+            "gpt-4o = { input = 1 }",
+            "gpt-4o-2024-05-13 = { input = 2 }",
+        );
+        let names = |own: PriceList| {
+            Vec::from_iter(list(&[model, dated]).beneath(&own).0.into_keys()).join(" ")
+        };
+        let mut own = list(&["gpt-4o = { input = 3 }"]);
+        assert_eq!(names(own.clone()), "gpt-4o");
+        own.0
+            .insert("mine".into(), Priced::Alias("gpt-4o-2024-05-13".into()));
+        assert_eq!(names(own), "gpt-4o gpt-4o-2024-05-13 mine");
+        assert_eq!(names(list(&["'gpt-*' = { input = 3 }"])), "gpt-*");
+        let stale = list(&["'gpt-*' = { input = 3, estimated = true }"]);
+        assert_eq!(names(stale), "gpt-* gpt-4o gpt-4o-2024-05-13");
+    }
+}

@@ -35,10 +35,11 @@ const OTHER_NAMES: [(&str, &str); 6] = [
     ("fireworks", "fireworks_ai"),
 ];
 
-/// The prices of one download.
+/// The result of one download.
 pub(super) struct Fetched {
     source: String,
-    prices: PriceList,
+    /// `None` if it has failed, so that the last prices hold.
+    prices: Option<PriceList>,
 }
 
 impl Fetched {
@@ -49,16 +50,12 @@ impl Fetched {
         wishes: &Wishes,
         has_budget: bool,
     ) -> Result<Option<Fetched>, Failure> {
-        let known = dir
-            .token(PRICES_SOURCE)?
-            .filter(|_| !wishes.has_policy || wishes.prices.is_some());
-        let source = wishes
-            .prices
-            .clone()
-            .or(known.clone())
-            .or(has_budget.then(|| DEFAULT_SOURCE.to_owned()));
+        let is_wanted = has_budget || wishes.prices.is_some();
+        let known = dir.token(PRICES_SOURCE)?;
+        let source = wishes.prices.clone().or(known.clone());
+        let source = source.or(has_budget.then(|| DEFAULT_SOURCE.to_owned()));
         let Some(source) =
-            source.filter(|_| has_budget || wishes.prices.is_some() || wishes.has_upstream())
+            source.filter(|_| is_wanted || (wishes.has_upstream() && !wishes.has_policy))
         else {
             return Ok(None);
         };
@@ -68,9 +65,12 @@ impl Fetched {
         );
         match Fetched::from(&source, &providers_of(gateway)) {
             Ok(fetched) => Ok(Some(fetched)),
-            Err(why) if known == Some(source) => {
+            Err(why) if known.as_ref() == Some(&source) => {
                 eprintln!("warning: {why}; the last prices stay in force");
-                Ok(None)
+                Ok(Some(Fetched {
+                    source,
+                    prices: None,
+                }))
             }
             Err(why) => Err(Failure::usage(format!(
                 "{why}; name another URL or a file with --prices"
@@ -102,7 +102,7 @@ impl Fetched {
         );
         Ok(Fetched {
             source: source.to_owned(),
-            prices,
+            prices: Some(prices),
         })
     }
 }
@@ -131,8 +131,9 @@ fn providers_of(gateway: &Config) -> Vec<Vec<String>> {
         route.upstreams.iter().map(|upstream| {
             let profiles = Profiles::built_in();
             let profile = profiles.find(&upstream.provider).map(|it| it.name());
-            // The `deepseek` of `api.deepseek.com`.
-            let company = upstream.url.host().and_then(|it| it.rsplit('.').nth(1));
+            // The `deepseek` of `api.deepseek.com`. A host such as `gateway.ai.cloudflare.com` only passes calls on.
+            let host = upstream.url.host().filter(|it| !it.starts_with("gateway."));
+            let company = host.and_then(|it| it.rsplit('.').nth(1));
             let names = company
                 .into_iter()
                 .chain(profile)
@@ -162,7 +163,7 @@ pub(super) async fn put(
         .ok()
         .and_then(|it| weir_policy::parse(&it).ok()?.pop());
     let last = last.map(|it| PriceList::of(&it.policy)).unwrap_or_default();
-    let prices = fetched.map(|it| last.clone().updated(it.prices.clone()));
+    let prices = fetched.map(|it| last.clone().updated(it.prices.clone().unwrap_or_default()));
     for name in BTreeSet::from_iter(routes_with_models(gateway).map(|it| &it.target)) {
         let target = admin.get_target(name).await?;
         let old = target.policy.unwrap_or_default();
@@ -229,7 +230,11 @@ pub(super) async fn keep_fresh(machine: &Machine) -> Failure {
     };
     let (mut text, mut wait) = (
         file(),
-        if machine.prices.is_some() {
+        if machine
+            .prices
+            .as_ref()
+            .is_some_and(|it| it.prices.is_some())
+        {
             PRICES_EVERY
         } else {
             Duration::ZERO
