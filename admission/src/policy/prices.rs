@@ -70,7 +70,8 @@ impl PriceEntry<'_> {
         self.prices().all(|(_, price)| *price == 0)
     }
 
-    fn prices(&self) -> impl Iterator<Item = (&DimensionName, &u64)> {
+    /// Each price in pico-USD, with the name of its dimension or kind: plain, extra and conditional prices.
+    pub fn prices(&self) -> impl Iterator<Item = (&DimensionName, &u64)> {
         let others = self.details.into_iter().flat_map(PriceDetails::prices);
         self.plain.iter().chain(others)
     }
@@ -136,13 +137,16 @@ impl<'a> PriceTable<'a> {
         })
     }
 
-    /// True if the name that has matched an `entry` has other plain prices with some date.
-    pub(super) fn has_other_snapshot(self, entry: &PriceEntry<'_>) -> bool {
-        let (name, dated) = (entry.matched.as_str(), format!("{}-2", entry.matched));
-        let from = (Bound::Included(dated.as_str()), Bound::Unbounded);
+    fn has_other_snapshot(self, entry: &PriceEntry<'_>) -> bool {
+        let stem = format!("{}-", entry.matched);
+        let from = (Bound::Included(stem.as_str()), Bound::Unbounded);
         let after = self.prices.values().flat_map(|it| it.range::<str, _>(from));
-        let mut alike = after.take_while(|(it, _)| it.as_str().starts_with(&dated));
-        alike.any(|(it, plain)| undated(it.as_str()) == Some(name) && plain != entry.plain)
+        let mut endings =
+            after.map_while(|(it, plain)| Some((it.as_str().strip_prefix(&stem)?, plain)));
+        // A date may lack its year, as in `-0613`.
+        let is_date =
+            |it: &str| it.len() >= 4 && it.bytes().all(|it| it.is_ascii_digit() || it == b'-');
+        endings.any(|(ending, plain)| is_date(ending) && plain != entry.plain)
     }
 
     /// The plain prices of the entry with exactly this name.
@@ -203,7 +207,7 @@ impl Policy {
     /// for more than the value, and by its name without a date if another date has other prices. A target's only entry holds for all.
     pub fn is_price_doubtful(&self, entry: &PriceEntry<'_>, value: &str) -> bool {
         let Some(prefix) = entry.matched.pattern_prefix() else {
-            return entry.matched.as_str() != value && self.price_table().has_other_snapshot(entry);
+            return entry.matched.as_str() != value && self.has_other_snapshot(entry);
         };
         let entries = self.price_tables().flat_map(|it| it.prices.values());
         let is_only = prefix.is_empty() && entries.map(BTreeMap::len).sum::<usize>() == 1;
@@ -211,6 +215,11 @@ impl Policy {
             .or(value.strip_suffix("-latest"))
             .unwrap_or(value);
         !is_only && (name.is_empty() || name != prefix.trim_end_matches('-'))
+    }
+
+    /// True if the name that has matched an `entry` has other plain prices with some date.
+    pub fn has_other_snapshot(&self, entry: &PriceEntry<'_>) -> bool {
+        self.price_table().has_other_snapshot(entry)
     }
 
     /// True for a call that says that it generates nothing, such as an upload or a poll, unless requests have a price. It has

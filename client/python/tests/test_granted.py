@@ -238,7 +238,6 @@ def test_a_deployment_that_is_gone_is_down_and_a_callers_mistake_counts_for_noth
     assert went == ["east", "west"]
 
 
-@pytest.mark.xfail(strict=True, reason="a cancelled call is still billed at its estimate, and not for its time")
 def test_a_cancelled_call_is_billed_like_one_that_has_timed_out(weir: Cluster, client: Client) -> None:
     policy, bills = POLICY % "" + 'prices.model."*" = { input_tokens = "1", output_tokens = "10" }\n', []
     for has_timed_out in (True, False):

@@ -9,7 +9,7 @@ use crate::shards::{Course, Shards};
 use std::time::Duration;
 use weir_admission::{
     Amounts, Billing, CallOutcome, DimensionName, EstimateCause, Forecast, GrantId, LabelName,
-    Labels, Policy, PricingBasis, Release, Report, Stamp, State, TargetName,
+    Labels, Policy, PricingBasis, Release, Report, Stamp, State, TargetName, Verdict,
 };
 use weir_proto::call::{Ignored, Unparsed};
 use weir_proto::convert::billing;
@@ -255,7 +255,12 @@ impl Setting {
             use_stated_cost: terms.policy.use_stated_cost,
             day: terms.day,
         });
-        let mut ended = end.ended.copied();
+        let mut ended = end.ended.copied().or_else(|| {
+            // A caller that gives a call up, and tells nothing of it, has seen no end either.
+            let is_unseen = end.outcome == CallOutcome::Failed && end.stated.is_empty();
+            (is_unseen && terms.course.is_some())
+                .then(|| Ended::new(0, false, Verdict::Failed, None))
+        });
         if let Some(((ended, entry), course)) = ended.as_mut().zip(entry).zip(terms.course) {
             let model = terms.labels.named(LabelName::MODEL).unwrap_or(entry.name);
             shards

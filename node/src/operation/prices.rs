@@ -1,7 +1,7 @@
 //! Chooses the entry of the prices for a call that has ended, from the model that it asked for and the one that has answered.
 
-use weir_admission::{LabelName, LabelValue, Labels, Policy, PriceEntry};
-use weir_usage::{is_named_after, is_same_model};
+use weir_admission::{DimensionName, LabelName, LabelValue, Labels, Policy, PriceEntry};
+use weir_usage::{always_searches, is_named_after, is_same_model};
 
 /// The prices of one call.
 #[derive(Clone, Copy)]
@@ -23,7 +23,10 @@ pub(super) fn entry_for<'a>(
     let (upstream, asked) = (policy.upstream_of(labels), labels.named(label.as_str()));
     let find = |value: Option<&str>| {
         let entry = policy.price_entry_at(upstream, value)?;
-        let is_doubtful = policy.is_price_doubtful(&entry, value.unwrap_or_default());
+        let value = value.unwrap_or_default();
+        let lacks_fee = always_searches(value)
+            && (entry.prices()).all(|(kind, _)| kind.as_str() != DimensionName::REQUESTS);
+        let is_doubtful = lacks_fee || policy.is_price_doubtful(&entry, value);
         Some(Match { entry, is_doubtful })
     };
     let (asked, own) = (
@@ -53,10 +56,14 @@ pub(super) fn entry_for<'a>(
             entry: other.entry,
             is_doubtful: is_other && !own.is_doubtful,
         },
-        Some(_) | None => Match {
-            is_doubtful: own.is_doubtful || is_other,
-            ..own
-        },
+        other => {
+            // A snapshot without a price may cost more or less than its model, if another snapshot does.
+            let may_differ = other.is_none() && policy.has_other_snapshot(&own.entry);
+            Match {
+                is_doubtful: own.is_doubtful || is_other || may_differ,
+                ..own
+            }
+        }
     })
 }
 

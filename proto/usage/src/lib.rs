@@ -33,7 +33,7 @@ pub use ended::Ended;
 pub use kind::Kind;
 pub use limits::USAGE_BYTES_MAX;
 pub use list::List;
-pub use model::{is_named_after, is_same_model};
+pub use model::{always_searches, is_named_after, is_same_model};
 pub use read::{COUNT_HEADER_PART, Field, UsageFormat};
 pub use reply::{Ending, Reply};
 pub use tables::{Counting, FurtherTables, Tables, Weights};

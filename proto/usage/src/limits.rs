@@ -14,3 +14,5 @@ pub const BYTES_PER_TOKEN: u64 = 4;
 pub(crate) const ANNOUNCED_OUTPUT_MAX: u64 = 32;
 /// A stated cost confirms the computed one if they differ by at most one part in this many. Providers round theirs.
 pub(crate) const STATED_COST_TOLERANCE: u64 = 100;
+/// The longest prompt, in tokens, that costs the usual price at all providers. Anthropic and Google charge more from here on.
+pub(crate) const USUAL_PROMPT_MAX: u64 = 200_000;

@@ -1,4 +1,4 @@
-//! Whether the model that an answer names is the one that was asked for.
+//! What a model's name tells: whether an answer is from the model that was asked for, and whether it has a fee.
 
 /// A model's name without its folders, as in `models/` or `openai/`, and without a date or `-latest` at its end.
 fn bare(name: &str) -> String {
@@ -41,4 +41,13 @@ pub fn is_named_after(asked: &str, answered: &str) -> bool {
 /// True if an answer names no model, the one that was asked for, or a snapshot of that.
 pub fn is_same_model(asked: &str, answered: &str) -> bool {
     answered.is_empty() || asked == answered || bare(asked).contains(&bare(answered))
+}
+
+/// True for the search models of OpenAI and Perplexity, which have a fee for each request, whoever resells them.
+/// Perplexity's deep research counts its searches instead, and its models for chat have none.
+pub fn always_searches(model: &str) -> bool {
+    let name = model.rsplit('/').next().unwrap_or_default();
+    let has_any = |parts: [&str; 2]| parts.iter().any(|it| name.contains(it));
+    has_any(["-search-preview", "-search-api"])
+        || (name.starts_with("sonar") && !has_any(["-deep-research", "-chat"]))
 }

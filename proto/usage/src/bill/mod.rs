@@ -39,7 +39,7 @@ pub struct Billed {
     pub billing: Billing,
     /// The caller's names that no dimension counts and no price concerns, and `micro_usd` where it follows from prices.
     pub ignored: Vec<DimensionName>,
-    /// What the prices do not cover for sure: a key of the usage, a kind of use, `model`, `service_tier` or `stated_cost`.
+    /// What the prices do not cover for sure: a key of the usage, a kind of use, `model`, `service_tier`, `long_prompt` or `stated_cost`.
     pub unpriced: Option<String>,
 }
 
@@ -214,6 +214,7 @@ impl Call<'_> {
             used.find(lacks_price).map(Kind::name),
             usage.filter(|it| it.has_unpriced).map(|_| "unpriced"),
             rates.lacks_row().then_some("service_tier"),
+            rates.may_lack_surcharge().then_some("long_prompt"),
         ];
         doubts
             .into_iter()

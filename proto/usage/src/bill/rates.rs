@@ -3,6 +3,7 @@
 use super::Pricing;
 use super::known::Names;
 use crate::kind::ByKind;
+use crate::limits::USUAL_PROMPT_MAX;
 use crate::{Kind, Tier};
 use weir_admission::{DimensionName, UnitPrices};
 
@@ -61,16 +62,7 @@ impl<'a> Rates<'a> {
             requests: None,
             has_others: false,
         };
-        for (name, price) in tables(pricing, tier, region, prompt).flatten() {
-            match name.as_str() {
-                DimensionName::TOKENS => rates.tokens = Some(*price),
-                DimensionName::REQUESTS => rates.requests = Some(*price),
-                name => match names.kind(name) {
-                    Some(kind) => rates.kinds.set(kind, Some(*price)),
-                    None => rates.has_others |= *price > 0,
-                },
-            }
-        }
+        tables(pricing, tier, region, prompt).for_each(|it| rates.overlay(it, names));
         for kind in Kind::ALL {
             let inherited = kind.parent().and_then(|it| rates.of(it));
             rates
@@ -79,6 +71,23 @@ impl<'a> Rates<'a> {
             rates.kinds.set(kind, rates.of(kind).or(inherited));
         }
         rates
+    }
+
+    /// Replaces the prices that a `table` names. Reasoning that has cost the same as other output goes on doing so.
+    fn overlay(&mut self, table: &UnitPrices, names: &Names<'_>) {
+        if self.of(Kind::Reasoning) == self.of(Kind::Output) {
+            self.kinds.set(Kind::Reasoning, None);
+        }
+        for (name, price) in table {
+            match name.as_str() {
+                DimensionName::TOKENS => self.tokens = Some(*price),
+                DimensionName::REQUESTS => self.requests = Some(*price),
+                name => match names.kind(name) {
+                    Some(kind) => self.kinds.set(kind, Some(*price)),
+                    None => self.has_others |= *price > 0,
+                },
+            }
+        }
     }
 
     /// The price of a kind, or else of its nearest ancestor that has one.
@@ -134,6 +143,11 @@ impl<'a> Rates<'a> {
             !tier.is_standard()
         };
         (tier_matters && !has_row(tier)) || (region.is_one_region() && !has_row(region))
+    }
+
+    /// True if the prompt may have a surcharge that the entry is too plain to know of. An imported entry has details.
+    pub(super) fn may_lack_surcharge(&self) -> bool {
+        self.prompt > USUAL_PROMPT_MAX && self.pricing.details.is_none()
     }
 
     /// True if a row for long prompts holds for only some of the call's steps. All of them get its prices.

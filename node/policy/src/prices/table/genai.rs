@@ -101,7 +101,7 @@ pub(super) fn table(providers: Vec<Provider<'_>>) -> Table {
             };
             model.fault = add_all(entry.prices, entry.price_variants, &mut model).err();
             assign_kinds(&mut model);
-            if model.company == "perplexity" && model.always_searches() {
+            if model.company == "perplexity" && weir_usage::always_searches(&model.name) {
                 model.guess = Some(
                     "the fee for a request depends on its options, and the table has only one",
                 );

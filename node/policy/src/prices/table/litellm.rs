@@ -275,7 +275,7 @@ fn with_conditions<'a>(key: &'a str, outer: &Case) -> (&'a str, Case) {
 fn price<'a>(key: &'a str, value: &RawValue, model: &mut Model) -> (&'a str, Option<Rate>) {
     let renamed = RENAMED.iter().find(|(known, _)| *known == key);
     let name = match key {
-        SEARCH if model.always_searches() => "requests",
+        SEARCH if weir_usage::always_searches(&model.name) => "requests",
         _ => renamed.map_or(key, |(_, kind)| kind),
     };
     if let (SEARCH, Ok(sizes)) = (key, serde_json::from_str::<Object<'_>>(value.get())) {
@@ -285,7 +285,7 @@ fn price<'a>(key: &'a str, value: &RawValue, model: &mut Model) -> (&'a str, Opt
                 money::PICO,
             )
         };
-        if model.always_searches() && of("low") != of("high") {
+        if weir_usage::always_searches(&model.name) && of("low") != of("high") {
             model.guess =
                 Some("the fee for a request depends on its options, and the default's is imported");
         }

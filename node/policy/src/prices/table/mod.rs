@@ -56,15 +56,6 @@ pub(super) struct Model {
 }
 
 impl Model {
-    /// True for the search models of OpenAI and Perplexity, which have a fee for each request, whoever resells them.
-    /// Perplexity's deep research counts its searches instead, and its models for chat have none.
-    fn always_searches(&self) -> bool {
-        let name = self.name.rsplit('/').next().unwrap_or_default();
-        let has_any = |parts: [&str; 2]| parts.iter().any(|it| name.contains(it));
-        has_any(["-search-preview", "-search-api"])
-            || (name.starts_with("sonar") && !has_any(["-deep-research", "-chat"]))
-    }
-
     /// Takes the rates for a guess if they lack the fee of a model that always searches, or are only that of a router.
     fn check_fee(&mut self) {
         let mut outputs = self
@@ -74,7 +65,9 @@ impl Model {
         if self.name.ends_with("router") && outputs.all(|it| it.pico_usd == 0) {
             self.guess = Some("this is a router's fee, without the model that it chooses");
         }
-        if self.always_searches() && !self.kinds.values().any(|it| *it == "requests") {
+        if weir_usage::always_searches(&self.name)
+            && !self.kinds.values().any(|it| *it == "requests")
+        {
             self.guess = Some("each call has a fee for its search, which the table lacks");
         }
     }
