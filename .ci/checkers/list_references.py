@@ -1,7 +1,7 @@
 """Lists commands, flags, variables, exit codes, keys and metrics, for compare.py: `python list_references.py ROOT`.
 
-It reads the tables of the generated references, which tests keep equal to the program. Meanings and defaults are left
-to a review. The gateway's two pages add its keys, paths, headers and errors.
+It reads the tables and lists of the generated references, which tests keep equal to the program. Meanings and defaults
+are left to a review. The gateway's two pages add its keys, paths, headers and errors.
 """
 
 import re
@@ -63,6 +63,18 @@ def facts_of_row(heading: str, row: dict[str, str]) -> Iterator[str]:
             yield from (f"{metric} has the label {label}" for label in names_in(labels))
 
 
+def facts_of_commands(page: str) -> Iterator[str]:
+    """What the sections of cli.md promise. The pages of earlier releases have the same facts in tables."""
+    command = ""
+    for line in page.splitlines():
+        flags = re.match(r"- (`-.*?`)( \(required\))?: ", line) or re.match(r"It also takes .*\): (.*)()", line)
+        if heading := re.fullmatch(r"#+ `(weir .*)`", line):
+            command = heading[1]
+            yield command
+        elif command and flags:
+            yield from facts_of_row(command, {"argument": flags[1], "default": (flags[2] or "").strip(" ()")})
+
+
 def facts_of_gateway(row: dict[str, str]) -> Iterator[str]:
     """What one row of the gateway's pages promises."""
     match row:
@@ -94,6 +106,7 @@ def facts(root: Path) -> Iterator[str]:
     for page in PAGES:
         for heading, row in rows((root / "docs/reference" / page).read_text()):
             yield from facts_of_row(heading, row)
+    yield from facts_of_commands((root / "docs/reference/cli.md").read_text())
     for file in (root / "docs/reference" / page for page in GATEWAY_PAGES):
         for _, row in rows(file.read_text() if file.exists() else ""):
             yield from facts_of_gateway(row)

@@ -24,6 +24,13 @@ REFERENCES = Sample(
 | argument | default | meaning |
 |---|---|---|
 | `-n`, `--nodes <NODES>` | `3` | One \\| three. |
+
+### `weir ctl apply`
+
+- `-f`, `--file <FILE>` (required): The file.
+- `--check`: Only validates.
+
+It also takes these flags of [`weir server`](#weir-server): `--config`, `--edge`.
 """,
         "docs/reference/config.md": """
 ## `[node]`
@@ -109,7 +116,11 @@ const SECRETS: [(&str, &[&str]); 1] = [
         (ROUTES, '"/v1/admit" => admit(),', "", "/v1/admit"),
         (ROUTES, "/v1/check", "/v1/ask", "/v1/check"),
         (ROUTES, "Put ", "// Put ", 'Put "/v1/target"'),
-        (REFERENCES, "[`weir dev`]", "[`weir try`]", "weir dev"),
+        (REFERENCES, "`weir dev`", "`weir try`", "weir dev"),
+        (REFERENCES, "ctl apply", "ctl put", "weir ctl apply"),
+        (REFERENCES, "`-f`, ", "", "apply accepts -f"),
+        (REFERENCES, "`--check`", "`--check` (required)", "requires --check"),
+        (REFERENCES, ", `--edge`", "", "apply accepts --edge"),
         (REFERENCES, "`-n`, ", "", "accepts -n"),
         (REFERENCES, "`3`", "required", "requires --nodes"),
         (REFERENCES, "`[node]`", "`[server]`", "[node] has the key `id`"),

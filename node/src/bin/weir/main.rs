@@ -45,10 +45,8 @@ struct Cli {
 enum Command {
     /// Run a whole cluster, a mock LLM provider and a gateway in this process, on loopback, to try Weir out.
     Dev(dev::DevArgs),
-    /// Run a fleet of workers against a rate-limited mock API: first with retries only, then through a cluster
-    /// whose leader is killed half way, as a fleet that is woken beside one that sleeps. Meanwhile another provider halves
-    /// its limit, under typed caps and under a target that follows its responses, and calls are routed round an upstream
-    /// that dies.
+    /// Compare a fleet that only retries with a fleet that uses Weir, against a rate-limited mock API. The cluster's leader is
+    /// killed half way. The demo also shows a provider that halves its limit, and an upstream that dies.
     Demo(demo::DemoArgs),
     /// Run one node.
     Server {
@@ -60,9 +58,9 @@ enum Command {
     },
     /// Run a gateway, through which programs call a provider with only a base URL and a key. With --data, it also runs a node.
     Gateway(gateway::GatewayArgs),
-    /// Write the data directory of a new cluster from a backup. All nodes of the old one must be stopped for good.
+    /// Write the data directory of a new cluster from a backup. All nodes of the old cluster must be stopped for good.
     Restore(RestoreArgs),
-    /// Write the data directory of a new cluster from the surviving nodes of one that has lost its majority for good.
+    /// Write the data directory of a new cluster from the surviving nodes of a cluster that has lost its majority for good.
     Recover(RecoverArgs),
     /// Inspect and operate a cluster.
     Ctl(ctl::CtlArgs),

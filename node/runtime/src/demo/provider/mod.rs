@@ -36,7 +36,7 @@ const LOG: &str = "weir::demo::provider";
 /// Which tokens of a call count against the provider's limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum ProviderCounts {
-    /// Those of prompt and completion.
+    /// The tokens of the prompt and the completion.
     Use,
     /// The larger of max_tokens and the prompt's estimate, whatever the call uses.
     Reservation,

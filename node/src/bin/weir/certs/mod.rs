@@ -48,11 +48,10 @@ pub(crate) struct CertsArgs {
     #[arg(long, value_name = "NAME", value_delimiter = ',', value_parser = client_name)]
     client: Vec<String>,
     /// Host names or IP addresses, all of which go into each node's certificate. Browsers, curl, the TypeScript client and
-    /// other HTTP or gRPC clients need the one that they connect to.
-    /// Default: those of the certificate that is renewed.
+    /// other HTTP or gRPC clients need the name that they connect to. Default: the names in the certificate that is renewed.
     #[arg(long, value_delimiter = ',', value_parser = host, requires = "node")]
     host: Vec<String>,
-    /// Lifetime of the certificates in days, 1 to 3650. Default: that of the certificate that is renewed, or 365.
+    /// Lifetime of the certificates in days, 1 to 3650. Default: the lifetime of the certificate that is renewed, or 365.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=i64::from(AUTHORITY_DAYS)))]
     days: Option<u32>,
 }

@@ -63,11 +63,11 @@ pub(super) struct AdmitArgs {
     /// The attempt number from an earlier answer; random by default.
     #[arg(long)]
     pub(super) attempt: Option<u64>,
-    /// Number of this ask within its attempt. Default: 1, or for a new attempt with --region 1024, which lets the call
-    /// start on the branch's block.
+    /// Number of this ask within its attempt. Default: 1. For a new attempt with --region it is 1024, which lets the call start
+    /// on the branch's block.
     #[arg(long)]
     pub(super) ask: Option<u32>,
-    /// Ask as a worker of this region does: at its branch.
+    /// Ask this region's branch, as a worker in that region does.
     #[arg(long)]
     pub(super) region: Option<String>,
     /// Reject the call instead of deferring it for longer than this, for example 30s.

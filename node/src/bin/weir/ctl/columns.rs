@@ -1,4 +1,4 @@
-//! Explanations of table columns, for `--help` and the manual.
+//! Explanations of table columns, for `--help` and the manual pages.
 
 /// The columns of `status`.
 pub(super) const STATUS: &str = "\

@@ -136,7 +136,8 @@ enum Command {
     /// Show what a tenant has left: each of its limits with use, remainder and reset.
     #[command(after_long_help = columns::QUOTA)]
     Quota(QuotaArgs),
-    /// Set a tenant's tier, its billing day or its own and its members' caps, reset its use, or delete it. Without a flag, show its terms and balances.
+    /// Change a tenant's tier, caps or billing day, reset its use, or delete it. Without a flag, show the tenant's terms and
+    /// balances.
     Tenant(TenantArgs),
     /// List the tenants of a target, with what each has left and why it was last refused.
     #[command(after_long_help = columns::TENANTS)]

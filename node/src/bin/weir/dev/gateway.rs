@@ -23,7 +23,7 @@ pub(super) struct GatewayArgs {
     /// --port is not 7400.
     #[arg(long, value_name = "PORT", conflicts_with = "no_provider")]
     gateway_port: Option<u16>,
-    /// Do not run the gateway. Without the mock provider there is none either.
+    /// Do not run the gateway. --no-provider implies this.
     #[arg(long, conflicts_with = "gateway_port")]
     no_gateway: bool,
 }

@@ -13,11 +13,11 @@ const DELAY_MAX: Duration = Duration::from_millis(400);
 
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct RegionArgs {
-    /// Number of regions, 2 to 5: us, eu, ap, sa, af. The nodes are in us, and each other region gets an edge node.
+    /// Number of regions, 2 to 5: us, eu, ap, sa, af. The nodes are in the region us, and each other region gets an edge node.
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u8).range(2..=NAMES.len() as i64))]
     regions: Option<u8>,
-    /// Round trips from us to the other regions, at most 400ms; the last also stands for those that follow. Default:
-    /// 80ms,150ms.
+    /// Round-trip times from the region us to each other region, at most 400ms. The last time also applies to all further
+    /// regions. Default: 80ms,150ms.
     #[arg(long, value_name = "TIMES", requires = "regions", value_delimiter = ',', value_parser = parse_delay)]
     delay: Vec<Duration>,
 }

@@ -1,9 +1,23 @@
-//! `docs/reference/cli.md`, from the definition of the command line.
+//! `docs/reference/cli.md`, from the definition of the command line and the lines of `examples.txt`.
+//!
+//! The explanations of columns are left to `--help`, where the reader has the table at hand.
 
 use super::page::{self, code, sentence, table};
 use clap::builder::StyledStr;
 use clap::{Arg, Command};
 use weir_node::exit::EXIT_CODES;
+
+/// One command line on each line. `docs/tests/test_reference.py` has the program parse them.
+const EXAMPLES: &str = include_str!("examples.txt");
+
+/// A command, and the earlier command under which the page explains the flags that both have.
+const SHARED_FLAGS: [(&str, &str); 5] = [
+    ("weir restore", "weir server"),
+    ("weir recover", "weir server"),
+    ("weir ctl rollback", "weir ctl apply"),
+    ("weir ctl prices import", "weir ctl apply"),
+    ("weir ctl explain", "weir ctl admit"),
+];
 
 /// A command, with the arguments that it does not inherit.
 struct Entry<'a> {
@@ -40,12 +54,47 @@ fn prose(help: Option<&StyledStr>) -> String {
 }
 
 impl Entry<'_> {
-    fn index_row(&self) -> [String; 2] {
-        let link = format!("[`{}`](#{})", self.path, self.path.replace(' ', "-"));
-        [link, prose(self.command.get_about())]
+    /// The examples of this command, without those of the commands below it.
+    fn examples(&self, all: &[Entry<'_>]) -> String {
+        let mut text = String::new();
+        for line in EXAMPLES.lines() {
+            let words = format!("{line} ");
+            let owner = all
+                .iter()
+                .rfind(|it| words.starts_with(&format!("{} ", it.path)));
+            if owner.expect(line).path == self.path {
+                text += &format!("$ {line}\n");
+            }
+        }
+        text
     }
 
-    fn section(&self) -> String {
+    /// The list of its arguments, and a line that names those which an earlier command explains.
+    fn arguments_text(&self, all: &[Entry<'_>]) -> String {
+        let pair = SHARED_FLAGS.iter().find(|pair| pair.0 == self.path);
+        let earlier = pair.map_or("", |pair| pair.1);
+        let mut explained = Vec::<String>::new();
+        for entry in all.iter().filter(|it| it.path == earlier) {
+            explained.extend(entry.arguments.iter().copied().map(argument_item));
+        }
+        let (mut text, mut shared) = (String::new(), Vec::<String>::new());
+        for arg in self.arguments.iter().copied() {
+            let item = argument_item(arg);
+            if !arg.is_positional() && explained.contains(&item) {
+                let long = format!("--{}", arg.get_long().unwrap());
+                shared.extend(spellings(arg, long));
+            } else {
+                text += &item;
+            }
+        }
+        if !shared.is_empty() {
+            let link = format!("[`{earlier}`](#{})", earlier.replace(' ', "-"));
+            text += &format!("\nIt also takes these flags of {link}: {}.", code(shared));
+        }
+        text
+    }
+
+    fn section(&self, all: &[Entry<'_>]) -> String {
         let command = self.command;
         let level = if self.path.split(' ').count() > 2 {
             "###"
@@ -53,29 +102,29 @@ impl Entry<'_> {
             "##"
         };
         let about = prose(command.get_long_about().or(command.get_about()));
-        let usage = command.clone().render_usage().to_string();
-        let usage = usage.trim_start_matches("Usage:").lines().map(str::trim);
-        let mut blocks = vec![
-            format!("{level} `{}`", self.path),
-            about,
-            format!("```text\n{}\n```", Vec::from_iter(usage).join("\n")),
-        ];
+        let mut blocks = vec![format!("{level} `{}`", self.path), about];
         let aliases = code(command.get_visible_aliases());
         if !aliases.is_empty() {
             blocks.push(format!("This command is also called {aliases}."));
         }
+        let examples = self.examples(all);
+        if examples.is_empty() {
+            assert!(
+                command.has_subcommands(),
+                "add {} to examples.txt",
+                self.path
+            );
+        } else {
+            blocks.push(format!("```console\n{examples}```"));
+        }
         if !self.arguments.is_empty() {
-            let rows = self.arguments.iter().copied().map(argument_row);
-            blocks.push(table(["argument", "default", "meaning"], rows));
+            blocks.push(self.arguments_text(all));
         }
         if self.arguments.iter().any(|arg| arg.is_global_set()) {
             let global = self.arguments.iter().filter(|arg| arg.is_global_set());
             let flags = code(global.filter_map(|arg| Some(format!("--{}", arg.get_long()?))));
             blocks.push(format!("Every command below this one also takes {flags}."));
         }
-        let after = command.get_after_long_help().or(command.get_after_help());
-        let after = after.map(ToString::to_string).filter(|it| it != EXIT_CODES);
-        blocks.extend(after.map(|text| format!("```text\n{}\n```", text.trim_end())));
         let blocks = blocks
             .iter()
             .map(|block| format!("{}\n\n", block.trim_end()));
@@ -83,31 +132,39 @@ impl Entry<'_> {
     }
 }
 
-fn argument_row(arg: &Arg) -> [String; 3] {
+/// An argument's short flag, this name, and its aliases.
+fn spellings(arg: &Arg, name: String) -> Vec<String> {
     let short = arg.get_short().map(|letter| format!("-{letter}"));
     let aliases = arg.get_visible_aliases().unwrap_or_default();
     let aliases = aliases.iter().map(|alias| format!("--{alias}"));
-    let names = code(short.into_iter().chain([arg.to_string()]).chain(aliases));
+    Vec::from_iter(short.into_iter().chain([name]).chain(aliases))
+}
 
-    let default = if arg.is_required_set() {
-        "required".to_owned()
-    } else if arg.get_action().takes_values() && !arg.is_hide_default_value_set() {
-        code(arg.get_default_values().iter().map(|it| it.display()))
-    } else {
-        String::new()
-    };
-
-    let mut meaning = prose(arg.get_long_help().or(arg.get_help()));
-    assert!(!meaning.is_empty(), "{arg} has no help");
-    let values = arg.get_possible_values();
-    if values.iter().any(|value| value.get_help().is_some()) {
-        for value in &values {
-            meaning += &format!("<br>`{}`: {}", value.get_name(), prose(value.get_help()));
-        }
-    } else if !values.is_empty() {
-        meaning += &format!(" One of {}.", code(values.iter().map(|it| it.get_name())));
+/// An item of a Markdown list, which `.ci/checkers/list_references.py` reads too.
+fn argument_item(arg: &Arg) -> String {
+    let mut text = format!("- {}", code(spellings(arg, arg.to_string())));
+    if arg.is_required_set() && !arg.is_positional() {
+        text += " (required)";
     }
-    [names, default, meaning]
+    let meaning = prose(arg.get_long_help().or(arg.get_help()));
+    assert!(!meaning.is_empty(), "{arg} has no help");
+    text += &format!(": {meaning}");
+
+    let values = arg.get_possible_values();
+    let has_explained_values = values.iter().any(|value| value.get_help().is_some());
+    if !has_explained_values && !values.is_empty() {
+        text += &format!(" One of {}.", code(values.iter().map(|it| it.get_name())));
+    }
+    let default = code(arg.get_default_values().iter().map(|it| it.display()));
+    if !default.is_empty() && arg.get_action().takes_values() && !arg.is_hide_default_value_set() {
+        text += &format!(" Default: {default}.");
+    }
+    if has_explained_values {
+        for value in &values {
+            text += &format!("\n  - `{}`: {}", value.get_name(), prose(value.get_help()));
+        }
+    }
+    text + "\n"
 }
 
 fn variables(entries: &[Entry<'_>]) -> String {
@@ -133,15 +190,11 @@ fn exit_codes() -> String {
 fn the_page_has_every_command() {
     let weir = super::weir();
     let entries = entries("weir", &weir);
-    let index = table(
-        ["command", "what it does"],
-        entries.iter().map(Entry::index_row),
-    );
+    let commands: String = entries.iter().map(|it| it.section(&entries)).collect();
     let parts = [
-        ("index", index),
         ("exit codes", exit_codes()),
         ("variables", variables(&entries)),
-        ("commands", entries.iter().map(Entry::section).collect()),
+        ("commands", commands),
     ];
     page::check("cli.md", &parts);
 }

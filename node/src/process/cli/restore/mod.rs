@@ -53,8 +53,8 @@ pub struct RecoverArgs {
 
 #[derive(Clone, Debug, clap::Args)]
 struct CommonArgs {
-    /// Limits with a longer period than this, for example 1h, go on with the use that was recorded; what the old cluster
-    /// granted later can be granted again. By default every limit counts as used up for one period.
+    /// Trust the recorded use of limits whose period is longer than this, for example 1h. What the old cluster granted after
+    /// that record can then be granted again. By default, every limit counts as used up for one period.
     #[arg(long, value_name = "PERIOD", value_parser = weir_policy::parse_span)]
     trust_above: Option<Micros>,
     #[command(flatten, next_help_heading = "The new node, as for `weir server`")]

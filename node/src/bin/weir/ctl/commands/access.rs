@@ -83,15 +83,15 @@ pub(in crate::ctl) struct SetArgs {
     /// The targets that it may use or see; a final * stands for any rest. A new principal has all.
     #[arg(long, value_name = "NAMES", value_parser = list)]
     targets: Option<wire::NameList>,
-    /// The tenants that its requests may name; a final * stands for any rest. A new principal has all, but a new caller only
-    /// that of its own name.
+    /// The tenants that its requests may name; a final * stands for any rest. A new principal has all, but a new caller has
+    /// only the tenant with its own name.
     #[arg(long, value_name = "NAMES", value_parser = list)]
     tenants: Option<wire::NameList>,
     /// Count all its calls against this tenant, whichever they name.
     #[arg(long, value_name = "NAME", conflicts_with = "tenants")]
     bound_tenant: Option<String>,
-    /// Let what a principal with a bound tenant reports count fully for the limits that all tenants share, and lift its
-    /// bounds on the node. Use it only for workers that you run yourself.
+    /// Trust a principal that has a bound tenant. Its reports then count fully for shared limits, and it may use more than its
+    /// part of a node. Use it only for workers that you run yourself.
     #[arg(long)]
     trusted: bool,
     /// Confine a principal with a bound tenant again. That is the default for a new one.

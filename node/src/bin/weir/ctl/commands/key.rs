@@ -55,10 +55,10 @@ pub(in crate::ctl) struct CreateArgs {
     /// The models that it may call, separated by commas; a final * stands for any rest. Default: all.
     #[arg(long, value_name = "NAMES", value_parser = list)]
     models: Vec<wire::NameList>,
-    /// The priorities that its calls may name, of which the first is its default. Default: all of yours.
+    /// The priorities that its calls may name, of which the first is its default. Default: all that you may use.
     #[arg(long, value_name = "NAMES", value_parser = list)]
     priorities: Vec<wire::NameList>,
-    /// The targets that it may use; a final * stands for any rest. Default: all of yours.
+    /// The targets that it may use; a final * stands for any rest. Default: all that you may use.
     #[arg(long, value_name = "NAMES", value_parser = list)]
     targets: Vec<wire::NameList>,
     /// When it expires: a time from now such as 30d, or a date or time in UTC such as 2027-01-31T18:00. Default: never.

@@ -18,9 +18,9 @@ pub(in crate::ctl) enum MemberCommand {
         #[command(flatten)]
         wait: WaitArgs,
     },
-    /// Move a node's replicas to the others, then remove it. If it runs, it exits.
+    /// Move a node's replicas to other nodes, then remove the node. If the node is running, it exits.
     Remove(LeaveArgs),
-    /// Give a node's replicas to a new node, once that joins.
+    /// Give a node's replicas to a new node, as soon as the new node joins.
     Replace {
         #[command(flatten)]
         leave: LeaveArgs,

@@ -43,7 +43,7 @@ enum Change {
         #[command(flatten)]
         wait: WaitArgs,
     },
-    /// Have the shard of a pool led in a zone or region, or by a node.
+    /// Choose the zone, region or node that should lead a pool's shard.
     Home {
         /// The part of a target's name before the first "/".
         pool: String,

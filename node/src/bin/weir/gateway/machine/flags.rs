@@ -18,12 +18,12 @@ const NO_KEY: &str = "none";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, clap::Args)]
 pub(in crate::gateway) struct MachineArgs {
-    /// Run a node too, and keep its data, the tokens and both configuration files here. A later start needs no other flag, and
-    /// one that it has changes the files.
+    /// Run a node too, and keep its data, the tokens and both configuration files here. A later start needs no other flag. If
+    /// you give other flags, they change the files.
     #[arg(long, value_name = "DIR", help_heading = HEADING)]
     data: Option<PathBuf>,
-    /// Base URL of the provider, or of your own model server, for example https://api.openai.com/v1. May be repeated. At a later
-    /// start, it is added, or replaces those with the same API.
+    /// Base URL of the provider, or of your own model server, for example https://api.openai.com/v1. May be repeated. At a
+    /// later start, the URL replaces the upstreams that have the same API, or else is added.
     #[allow(rustdoc::bare_urls, reason = "this is the text of --help")]
     #[arg(long, value_name = "URL", help_heading = HEADING)]
     upstream: Vec<String>,
@@ -34,7 +34,7 @@ pub(in crate::gateway) struct MachineArgs {
     /// File that has the provider's key, in place of --key-env. It is read again every second.
     #[arg(long, value_name = "FILE", conflicts_with = "key_env", help_heading = HEADING)]
     key_file: Vec<PathBuf>,
-    /// The API that each upstream speaks. Default: that of a well-known host, and otherwise openai.
+    /// The API that each upstream speaks. Default: the API of a well-known host, and otherwise openai.
     #[arg(long, value_enum, help_heading = HEADING)]
     api: Vec<Api>,
     /// Give each tenant this budget, such as '$20/month'. It needs --prices, which has a default.
@@ -47,7 +47,7 @@ pub(in crate::gateway) struct MachineArgs {
     /// the provider's limits.
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
     pub(super) policy: Option<PathBuf>,
-    /// The target that calls are counted against. Default: the only one of --policy, and otherwise llm.
+    /// The target that calls are counted against. Default: the only target in --policy, and otherwise llm.
     #[arg(long, value_name = "NAME", help_heading = HEADING)]
     target: Option<String>,
     /// Where the gateway listens; its metrics take the next port on loopback. Default: 127.0.0.1:7600.

@@ -37,19 +37,21 @@ pub(in crate::ctl) struct TenantArgs {
     target: String,
     /// The tenant. It need not have called yet.
     tenant: String,
-    /// Put it into this tier of the policy.
+    /// Put the tenant into this tier of the policy.
     #[arg(long, value_parser = NonEmptyStringValueParser::new())]
     tier: Option<String>,
-    /// Return it to the tier that the policy gives it, if any.
+    /// Return the tenant to the tier that the policy gives it, if any.
     #[arg(long, conflicts_with = "tier")]
     no_tier: bool,
-    /// Give it its own cap in a limit with `each`: rpm=600, or for money budget=49.99usd or 'budget=$49.99'. May be repeated.
+    /// Give the tenant its own cap in a limit with `each`: rpm=600, or for money budget=49.99usd or 'budget=$49.99'. May be
+    /// repeated.
     #[arg(long, value_name = "LIMIT=CAP", value_parser = ForLimit::parse)]
     cap: Vec<ForLimit>,
     /// Remove its own cap in this limit. May be repeated.
     #[arg(long, value_name = "LIMIT")]
     remove_cap: Vec<String>,
-    /// Let --cap, --remove-cap and --reset concern only this member, in limits whose `each` is a label, and show its accounts.
+    /// Apply --cap, --remove-cap and --reset to one member of the tenant, such as a user, and show that member's accounts. This
+    /// concerns limits whose `each` is a label.
     #[arg(
         long = "for",
         value_name = "MEMBER",

@@ -16,7 +16,7 @@ pub(in crate::ctl) struct TenantsArgs {
     /// Only tenants whose names begin like this.
     #[arg(long, value_name = "TEXT")]
     prefix: Option<String>,
-    /// Only tenants of which the target's leader remembers a rejected call.
+    /// Only tenants with a rejected call that the target's leader still remembers.
     #[arg(long)]
     refused: bool,
 }
@@ -25,7 +25,7 @@ pub(in crate::ctl) struct TenantsArgs {
 pub(in crate::ctl) struct ResetArgs {
     /// The target.
     target: String,
-    /// A limit that we enforce, other than slots and credit. What was added to its caps stays, and so does the ledger.
+    /// A limit that Weir alone enforces, other than slots and credit. What was added to its caps stays, and so does the ledger.
     limit: String,
     /// Do not ask for confirmation.
     #[arg(short, long)]

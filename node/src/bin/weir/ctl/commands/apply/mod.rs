@@ -42,7 +42,7 @@ pub(in crate::ctl) struct ApplyArgs {
     /// nothing.
     #[arg(long, conflicts_with_all = ["check", "expect_version", "yes"])]
     what_if: bool,
-    /// Apply the file even if it leaves a limit of credit without a successor. All balances in that limit are then lost.
+    /// Apply the file even if it drops a limit of credit. All balances in that limit are then lost.
     #[arg(long, conflicts_with_all = ["check", "what_if"])]
     drop_credit: bool,
     #[command(flatten)]
@@ -55,7 +55,7 @@ pub(in crate::ctl) struct RollbackArgs {
     target: String,
     /// The version to restore, as a new version.
     version: u64,
-    /// Restore it even if that leaves a limit of credit without a successor. All balances in that limit are then lost.
+    /// Restore the version even if that drops a limit of credit. All balances in that limit are then lost.
     #[arg(long)]
     drop_credit: bool,
     #[command(flatten)]
@@ -66,7 +66,7 @@ pub(in crate::ctl) struct RollbackArgs {
 pub(in crate::ctl) struct ExportArgs {
     /// The target.
     target: String,
-    /// One of its versions. Default: the one in force.
+    /// The version to print. Default: the version in force.
     version: Option<u64>,
 }
 

@@ -39,7 +39,8 @@ pub(in crate::ctl) struct ImportArgs {
     /// data.json of pydantic/genai-prices, or model_prices_and_context_window.json of LiteLLM, as a file or a URL;
     /// `-` reads standard input.
     file: PathBuf,
-    /// Only the models of these providers, separated by commas. An earlier one keeps a name that several have.
+    /// Only the models of these providers, separated by commas. If several providers have a model of the same name, the first
+    /// provider wins.
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     provider: Vec<String>,
     /// Only these models, separated by commas; `*` stands for any text. A name with a date gets the prices of its model.
@@ -53,10 +54,10 @@ pub(in crate::ctl) struct ImportArgs {
     /// decides.
     #[arg(long, conflicts_with = "target")]
     for_provider: bool,
-    /// The label that has the model's name in calls. Default: that of the target's prices, else model.
+    /// The label that has the model's name in calls. Default: the label that the target's prices use, or else model.
     #[arg(long, value_name = "NAME", value_parser = parse_label)]
     label: Option<String>,
-    /// Give the other names that the table lists for a model entries of their own, instead of aliases.
+    /// Write a full entry, instead of an alias, for each further name of a model.
     #[arg(long)]
     aliases: bool,
     /// Name each model PROVIDER/MODEL.
@@ -65,8 +66,7 @@ pub(in crate::ctl) struct ImportArgs {
     /// Where long prompts cost more, take that price for all.
     #[arg(long)]
     highest: bool,
-    /// Import only a price for each dimension, as a cluster below feature level 5 needs. With --target, the cluster's level
-    /// decides that too.
+    /// Import only one price for each dimension. With --target, this is automatic if the cluster's feature level requires it.
     #[arg(long)]
     plain: bool,
     /// Take the prices of this date, such as 2026-11-30. Default: today in UTC.
@@ -75,7 +75,7 @@ pub(in crate::ctl) struct ImportArgs {
     /// Put the prices into this target's policy, after showing the changes.
     #[arg(long)]
     target: Option<String>,
-    /// Make them the own prices of this upstream of the target.
+    /// Put the prices into this upstream of the target.
     #[arg(long, value_name = "NAME")]
     upstream: Option<String>,
     /// Remove the target's prices, or the upstream's, of models that are not imported.
