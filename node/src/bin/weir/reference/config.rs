@@ -18,7 +18,6 @@ struct Key {
     name: &'static str,
     /// The default value in TOML.
     default: &'static str,
-    /// The key's comment; empty if it shares that of a key before it.
     comment: String,
 }
 
@@ -59,7 +58,7 @@ impl Section {
     }
 
     fn markdown(&self, server: &Command) -> String {
-        let mut text = format!("## `{}`\n\n", self.header);
+        let mut text = String::new();
         if self.is_list() {
             let variable = variable(self.name(), "[]");
             text += &format!(
@@ -67,35 +66,24 @@ impl Section {
                 self.comment
             );
         }
-        let mut described = None;
         let rows = self.keys.iter().map(|key| {
-            let meaning = if key.comment.is_empty() {
-                described.map_or_else(String::new, |name| format!("See `{name}`."))
-            } else {
-                described = Some(key.name);
-                key.comment.clone()
-            };
             let path = format!("{}.{}", self.name(), key.name);
+            assert!(!key.comment.is_empty(), "{path} has no comment");
+            let mut meaning = key.comment.clone();
+            if RELOADABLE_KEYS.contains(&path.as_str()) {
+                meaning += " SIGHUP applies a change.";
+            }
             let variable = (!self.is_list()).then(|| variable(&path, key.default));
-            let is_reloadable = RELOADABLE_KEYS.contains(&path.as_str());
             [
                 code([key.name]),
                 type_of(key.default).to_owned(),
                 code([key.default]),
-                code(variable.into_iter().chain(flag(server, &path))),
-                if is_reloadable { "reload" } else { "restart" }.to_owned(),
                 meaning,
+                code(variable.into_iter().chain(flag(server, &path))),
             ]
         });
-        let headings = [
-            "key",
-            "type",
-            "default",
-            "variable, flag",
-            "change",
-            "meaning",
-        ];
-        text + &table(headings, rows) + "\n"
+        let headings = ["key", "type", "default", "meaning", "variable, flag"];
+        text + &table(headings, rows)
     }
 }
 
@@ -159,6 +147,7 @@ fn the_default_file_has_every_key_that_a_node_accepts() {
 fn the_page_has_every_key() {
     let weir = super::weir();
     let server = weir.find_subcommand("server").unwrap();
-    let keys = sections().iter().map(|it| it.markdown(server)).collect();
-    page::check("config.md", &[("keys", keys)]);
+    let sections = sections();
+    let parts = Vec::from_iter(sections.iter().map(|it| (it.name(), it.markdown(server))));
+    page::check("config.md", &parts);
 }
