@@ -88,6 +88,17 @@ def _check_fields(value: object, schema: dict[str, Any]) -> None:
             _check_fields(field, schema["properties"][name])
 
 
+def check_query(query: str) -> None:
+    """Compares the metrics and labels of a query in PromQL with metrics.md."""
+    rows = re.findall(r"^\| `(weir_\w+)` \| \w+ \|(.*?)\|", (ROOT / "docs/reference/metrics.md").read_text(), re.M)
+    labels = {metric: re.findall(r"\w+", cell) for metric, cell in rows}
+    metrics = set(re.findall(r"weir_\w+", query))
+    _check_names(metrics, set(labels), set())
+    grouped = re.findall(r"\w+", " ".join(re.findall(r"\bby \((.*?)\)", query)))
+    matched = re.findall(r'(\w+)[=!~]+"', query)
+    _check_names({*grouped, *matched}, {label for it in metrics for label in labels[it]}, set())
+
+
 def _check_names(given: set[str], known: set[str], required: set[str]) -> None:
     if unknown := given - known:
         raise Mistake(f"unknown: {sorted(unknown)}")

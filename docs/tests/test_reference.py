@@ -1,12 +1,13 @@
 """Every example in docs/reference is parsed, by the real program where that can read it."""
 
 import json
+import re
 import tomllib
 from pathlib import Path
 
 import pytest
 
-from examples import Mistake, Weir, check_curl, commands
+from examples import Mistake, Weir, check_curl, check_query, commands
 from pages import ROOT, Located, Page
 
 PAGES = {it.name: Page(it.read_text()) for it in sorted((ROOT / "docs/reference").glob("*.md"))}
@@ -48,6 +49,8 @@ def check(weir: Weir, page: str, language: str, block: Located) -> None:
             json.loads(block.text)
         case "python":
             compile(block.text, page, "exec")
+        case "promql":
+            check_query(block.text)
         case "console":
             for words in commands(block):
                 if words[0] == "weir":
@@ -65,6 +68,13 @@ def test_an_example_is_right(tmp_path: Path, page: str, language: str, block: Lo
     check(Weir(tmp_path), page, language, block)
 
 
+def test_the_index_of_commands_links_to_each() -> None:
+    page = PAGES["cli.md"]
+    sections = re.findall(r"^#+ `(weir(?: ctl)? [\w-]+)`$", (ROOT / "docs/reference/cli.md").read_text(), re.MULTILINE)
+    assert "weir ctl apply" in sections
+    assert {f"#{it.replace(' ', '-')}" for it in sections} <= {it.text for it in page.links()}
+
+
 @pytest.mark.parametrize(
     ("language", "text", "right", "wrong"),
     [
@@ -80,14 +90,17 @@ def test_an_example_is_right(tmp_path: Path, page: str, language: str, block: Lo
         ("toml", GATEWAY, "prefix", "prefixes"),
         ("toml", "[threads]\ncount = 4\n", "count", "cuont"),
         ("toml", "[threads]\ncount = 4\n", "4", "400"),
+        ("promql", "sum by (target) (weir_queue_depth)", "depth", "length"),
+        ("promql", "sum by (target) (weir_queue_depth)", "target", "tenant"),
+        ("promql", 'weir_provider_held{cause="unpaid"}', "cause", "reason"),
         ("json", '{"a": 1}', "1", "..."),
         ("python", "print(1)", ")", ""),
     ],
 )
 def test_a_mistake_is_noticed(tmp_path: Path, language: str, text: str, right: str, wrong: str) -> None:
-    check(Weir(tmp_path), "a.md", language, Located(1, text))
+    check(Weir(tmp_path), "mock.md", language, Located(1, text))
     with pytest.raises((Mistake, ValueError, SyntaxError)):
-        check(Weir(tmp_path), "a.md", language, Located(1, text.replace(right, wrong)))
+        check(Weir(tmp_path), "mock.md", language, Located(1, text.replace(right, wrong)))
 
 
 @pytest.mark.parametrize("language", ["sh", "rust", ""])

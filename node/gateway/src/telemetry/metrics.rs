@@ -171,7 +171,7 @@ impl Metrics {
 
     fn register_calls(&mut self) {
         let registry = &mut self.registry;
-        let help = "Requests that have ended. The reason is empty unless the gateway has refused one, or its answer was cut short";
+        let help = "Requests that have ended. The reason is empty unless the gateway refused the request, or its answer was cut short";
         registry.register("requests", help, self.requests.clone());
         let help = "How long calls have waited for their admission, over all their tries";
         registry.register("wait_seconds", help, self.waits.clone());

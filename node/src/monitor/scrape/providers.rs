@@ -60,7 +60,7 @@ const ACCOUNT_GAUGES: [Metric<OfAccount>; 5] = [
     ),
     (
         "provider_outvoted_seconds",
-        "For how long one reporter has been saying what the others do not confirm",
+        "How long one worker has been reporting what the other workers do not confirm",
         |it| Duration::from_micros(it.outvoted_for).as_secs_f64(),
     ),
 ];
@@ -78,7 +78,7 @@ const LIMIT_GAUGES: [Metric<OfLimit>; 8] = [
     ),
     (
         "provider_outside_units",
-        "What others are inferred to use of the limit",
+        "Units of the limit that programs outside this target are inferred to use",
         |_, it| Some(it.outside),
     ),
     (

@@ -51,7 +51,7 @@ impl BookingMetrics {
         );
         registry.register(
             "unpriced_calls",
-            "Calls that have used something without a sure price, by target and what that is",
+            "Calls that used something without a known price, by target and by what lacks the price",
             self.unpriced.clone(),
         );
     }

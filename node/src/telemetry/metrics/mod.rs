@@ -102,7 +102,7 @@ impl Metrics {
         for (role, count) in [("shards", plan.shards), ("clients", plan.clients)] {
             threads.get_or_create(&[("role", role)]).set(count as i64);
         }
-        let help = "Threads that run shards, and further ones that serve clients";
+        let help = "Threads that run shards, and threads that serve clients";
         self.registry().register("threads", help, threads);
         self
     }
