@@ -62,7 +62,7 @@ def check_curl(words: list[str]) -> None:
     flags = dict(pairwise(words))
     text = next((flags[it] for it in CURL_BODY_FLAGS if it in flags), None)
     body = json.loads(text) if text and text.startswith("{") else None
-    if url.port != USUAL_PORT or url.path == "/v1/openapi.json":
+    if url.port != USUAL_PORT or url.path == "/openapi.json":
         return
     method = flags.get("-X", flags.get("--request", "GET" if text is None else "POST"))
     operation = OPENAPI["paths"].get(url.path, {}).get(method.lower())

@@ -38,7 +38,7 @@ def check(weir: Weir, page: str, language: str, block: Located) -> None:
     match language:
         case "toml":
             file = tomllib.loads(block.text)
-            if "target" in file:
+            if isinstance(file.get("target"), list):
                 weir.check_policy(block.text)
             elif "route" in file:
                 weir.check_gateway(file)
