@@ -15,6 +15,9 @@ const PLAIN: &str = "
 const DETAILED: &str = "
     prices.model.tiered = { input_tokens = '1', output_tokens = '10', extra = { web_searches = '1000' }, when = [
       { service_tier = 'flex', output_tokens = '5' }, { from = '2999-01-01', input_tokens = '7' }] }
+    prices.model.old = { input_tokens = '1', output_tokens = '10' }
+    prices.model.old-1106 = { input_tokens = '2', output_tokens = '10' }
+    prices.model.a-search-preview = { input_tokens = '1', output_tokens = '10' }
     prices.model.'*' = { input_tokens = '2', output_tokens = '20', estimated = true }";
 
 /// Pico-USD in a micro-USD.
@@ -58,6 +61,9 @@ fn endings() -> Vec<Ending> {
         ("tiered", served(json!({"service_tier": "flex"})), 180, None),
         ("tiered", with(served(json!({})), json!({"actual": {"web_searches": 2}})), 2_280, None),
         ("new", served(json!({})), 560, Some("default_price")),
+        ("old", served(json!({})), 280, None),
+        ("old", served(json!({"model": "old-0613"})), 280, Some("default_price")),
+        ("a-search-preview", served(json!({})), 280, Some("default_price")),
         ("deployment", served(json!({"model": "models/small"})), 280, None),
     ]
 }

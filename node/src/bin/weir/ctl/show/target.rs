@@ -12,6 +12,9 @@ use weir_node::plural::counted;
 use weir_policy::{Budget, provider_limit_settings, settings, upstream_prices};
 use weir_proto::v1 as wire;
 
+/// Limits that the summary of a target names, so that it fits the first screen of a terminal.
+const USES_SHOWN: usize = 6;
+
 /// A list that lacks a shard is not a success.
 pub(in crate::ctl) fn list_exit(list: &TargetList) -> Exit {
     if list.missing_shards.is_empty() {
@@ -31,18 +34,11 @@ pub(in crate::ctl) fn targets(list: &TargetList, form: Form) -> String {
         Form::Table => {
             let mut table = table(&["TARGET", "VERSION", "SHARD", "USED", "WAITING", "GRANTS"]);
             for target in &list.targets {
-                let limits = target.policy.iter().flat_map(|policy| &policy.limits);
-                let used = limits.zip(&target.limits).map(|(limit, seen)| {
-                    let [used, cap] = [seen.used, seen.cap].map(|it| amount(&limit.dimension, it));
-                    format!("{}: {used}/{cap}", seen.name)
-                });
-                let followed = providers::briefly(target, |used, cap| format!("{used}/{cap}"));
-                let used = Vec::from_iter(used.chain(scoped::used(target)).chain(followed));
                 table.add_row([
                     target.name.clone(),
                     target.version.to_string(),
                     target.shard.to_string(),
-                    used.join(", "),
+                    uses(target).join(", "),
                     waiting(target),
                     target.grants.to_string(),
                 ]);
@@ -54,6 +50,17 @@ pub(in crate::ctl) fn targets(list: &TargetList, form: Form) -> String {
             text
         }
     }
+}
+
+/// Each limit of a target in a few words, such as `rpm: 30/100`.
+fn uses(target: &wire::Target) -> Vec<String> {
+    let limits = target.policy.iter().flat_map(|policy| &policy.limits);
+    let used = limits.zip(&target.limits).map(|(limit, seen)| {
+        let [used, cap] = [seen.used, seen.cap].map(|it| amount(&limit.dimension, it));
+        format!("{}: {used}/{cap}", seen.name)
+    });
+    let followed = providers::briefly(target, |used, cap| format!("{used}/{cap}"));
+    used.chain(scoped::used(target)).chain(followed).collect()
 }
 
 /// Calls in the queue, and after a plus those that wait for an account.
@@ -96,6 +103,11 @@ fn text(target: &wire::Target) -> String {
         Budget::of(&policy)
             .map(|it| format!("each tenant has a budget of {it}, unless it has its own\n")),
     );
+    let uses = uses(target);
+    text.extend(uses.iter().take(USES_SHOWN).map(|it| format!("  {it}\n")));
+    if let Some(more @ 1..) = uses.len().checked_sub(USES_SHOWN) {
+        text += &format!("  and {more} more\n");
+    }
     text += &scoped::summary(target);
     text += &providers::summary(target);
     text += &late_line(target);
