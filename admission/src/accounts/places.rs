@@ -242,7 +242,12 @@ impl Accounts {
                 order.forfeit(member, self.rules);
             }
             let tag = order.next_place(member, by_end, self.rules).tag;
-            order.take_place(member, Place { tag, serial }, share, caller.policy);
+            order.take_place(
+                member,
+                Place { tag, serial },
+                share,
+                (caller.policy, self.rules),
+            );
             places.push(AccountPlace { stop, tag, share });
         }
         let left = old.iter().filter(|place| !stops.contains(&place.stop));

@@ -18,7 +18,7 @@ impl FairQueue {
         member: Member<'_>,
         place: Place,
         share: Share,
-        policy: &Policy,
+        (policy, rules): (&Policy, Rules),
     ) {
         if self.rules.credits_waiting()
             && let Some(tag) = self
@@ -30,9 +30,9 @@ impl FairQueue {
             priority.tag = tag;
         }
         let mut start = place.tag;
-        if self.rules.confines_pauses() && policy.provider.is_some() {
+        if rules.confines_pauses() && policy.provider.is_some() {
             // The place may be by the call's end.
-            start = start.min(self.next_place(member, None, self.rules).tag);
+            start = start.min(self.next_place(member, None, rules).tag);
         }
         // A call that was blocked keeps its number.
         self.next_serial = self.next_serial.max(place.serial.saturating_add(1));

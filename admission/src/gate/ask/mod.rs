@@ -256,7 +256,7 @@ impl Target {
                 ask.member,
                 claim.place,
                 claim.share,
-                self.policies.settings(),
+                (self.policies.settings(), self.rules),
             );
             self.calls.open(ask.id, ask.member.queue, ask.body);
         }

@@ -208,7 +208,7 @@ impl Target {
                 call.member,
                 call.claim.place,
                 call.claim.share,
-                self.policies.settings(),
+                (self.policies.settings(), self.rules),
             );
             share = Some(call.claim.share);
         }

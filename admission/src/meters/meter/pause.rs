@@ -16,9 +16,9 @@ use crate::{Policy, Rules};
 pub(crate) enum Passing {
     /// Nothing: they wait for each pause.
     Never,
-    /// They pass pauses.
+    /// They pass pauses, and get room in the period after the first large call.
     Pauses,
-    /// Large calls also leave them room. That costs some of the cap, so it is only for limits that several tenants use.
+    /// Large calls always leave them room. That costs some of the cap, so it is only for limits that several tenants use.
     PausesWithRoom,
 }
 
@@ -43,7 +43,7 @@ pub(super) struct Pause {
     /// The start and the units of the largest call that may still be in the log.
     largest: (Time, u64),
     /// The last start of a small call for which large ones leave room.
-    small_at: Option<Time>,
+    small_at: Time,
 }
 
 canonical!(Pause {
@@ -65,7 +65,7 @@ impl Pause {
         let mut pause = last.filter(|it| is_paused || is_recent(it.largest.0.after(spec.period)));
         if let Some(pause) = &mut pause {
             if passing == Passing::PausesWithRoom && units <= pause.largest.1 / PASSING_CALL_PART {
-                pause.small_at = Some(start);
+                pause.small_at = start;
             }
             pause.passes_at.take_if(|_| !is_paused);
             if let Some(at) = pause.passes_at.filter(|_| pause.lets_pass(spec, units)) {
@@ -82,7 +82,8 @@ impl Pause {
             units,
             passes_at: Some(start),
             largest: largest.unwrap_or((start, units)),
-            small_at: pause.and_then(|it| it.small_at),
+            // Nobody has looked for small calls before the first large one, so they are assumed for a period.
+            small_at: pause.map_or(start, |it| it.small_at),
         })
     }
 
@@ -96,7 +97,7 @@ impl Pause {
     pub(super) fn room_beside(&self, spec: &Spec, now: Time, need: Need) -> u64 {
         let Need { cost, variance, .. } = need;
         let is_recent = |at: Time| now.since(at) < spec.period;
-        if !self.small_at.is_some_and(is_recent) || !is_large(spec, cost) {
+        if !is_recent(self.small_at) || !is_large(spec, cost) {
             return 0;
         }
         let (at, largest) = self.largest;

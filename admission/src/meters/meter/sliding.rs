@@ -138,13 +138,7 @@ impl Sliding {
                 let ten_calls = spec
                     .cap_time(at(pace.largest, dimension_index))
                     .saturating_mul(10);
-                // A few large calls must not fill the log before another tenant has had a chance.
-                let most = if pace.passing == Passing::Never {
-                    per
-                } else {
-                    per / 2
-                };
-                nanos(per / 10).max(ten_calls).min(nanos(most))
+                nanos(per / 10).max(ten_calls).min(nanos(per))
             }
         };
         let burst = match pace.busy {

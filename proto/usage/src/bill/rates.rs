@@ -147,7 +147,9 @@ impl<'a> Rates<'a> {
 
     /// True if the prompt may have a surcharge that the entry is too plain to know of. An imported entry has details.
     pub(super) fn may_lack_surcharge(&self) -> bool {
-        self.prompt > USUAL_PROMPT_MAX && self.pricing.details.is_none()
+        let details = self.pricing.details;
+        self.prompt > USUAL_PROMPT_MAX
+            && details.is_none_or(|it| it.when.is_empty() && it.extra.is_empty())
     }
 
     /// True if a row for long prompts holds for only some of the call's steps. All of them get its prices.
