@@ -235,7 +235,9 @@ impl Accounts {
             } else {
                 self.slot_credit_ns(now, caller, stop)
             };
-            let by_end = self.orders_by_end(caller.policy, stop).then_some(share);
+            let by_end = self
+                .orders_by_end(caller.policy, stop)
+                .then_some((share, caller.policy));
             let order = self.queues.open(stop, caller.policy);
             if credit_ns > 0 {
                 order.widen_credit(credit_ns);
@@ -341,6 +343,7 @@ impl Accounts {
                 );
             }
             let keeps_in_step = is_for_slots || self.keeps_tags_in_step(place.stop);
+            let is_by_end = self.orders_by_end(caller.policy, place.stop);
             if let Some(order) = self.queues.order_mut(place.stop.queue) {
                 if keeps_in_step {
                     order.resize_place(member.queue, taken_for, place.share);
@@ -355,6 +358,9 @@ impl Accounts {
                     place.share,
                     self.rules,
                 );
+                if is_by_end {
+                    order.age_waiting(member.rank, place.share);
+                }
                 order.end_grant(now, member.queue, Share::NONE, Ending::Over);
             }
         }

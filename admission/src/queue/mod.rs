@@ -64,7 +64,7 @@ use crate::limits::{UNDERSERVED_MEMORY, UNDERSERVED_NS};
 use crate::queue::ticket::Place;
 use crate::types::time::Time;
 use crate::types::units::{Share, Units};
-use crate::{PriorityName, PriorityUse, Rules, TenantCalls, TenantName};
+use crate::{Policy, PriorityName, PriorityUse, Rules, TenantCalls, TenantName};
 use priority::PriorityQueue;
 use returns::Returns;
 use std::collections::BTreeMap;
@@ -274,13 +274,13 @@ impl FairQueue {
 
     /// The place that a new call would get, behind its tenant's others.
     ///
-    /// With the call's share in `by_end`, the place has the tag at which its turn ends, and not that at which it begins. A large call
+    /// With the call's share and its policy in `by_end`, the place has the tag at which its turn ends, and not that at which it begins. A large call
     /// then waits behind the small calls of tenants that have had less. At the front, it would keep them from passing a pause.
     #[inline]
     pub(crate) fn next_place(
         &self,
         member: Member<'_>,
-        by_end: Option<Share>,
+        by_end: Option<(Share, &Policy)>,
         rules: Rules,
     ) -> Place {
         let queue = self.tenants.get(member.queue);
@@ -292,11 +292,14 @@ impl FairQueue {
             None => priority.idle_tag(finish),
         };
         let start = self.priority(member.rank).map_or(finish, tag);
-        let end = |share| {
-            let usual = Weight { own: 1, unit: 1 };
+        let end = |(share, policy)| {
+            let own = tenant::weight_of(member.tenant, policy);
             start.after(
                 share,
-                queue.map_or(usual, |it| it.weight_among(self.usual_weight)),
+                Weight {
+                    own,
+                    unit: self.usual_weight,
+                },
             )
         };
         Place {

@@ -2,7 +2,9 @@
 
 use super::returns::Returns;
 use super::ticket::{Place, Presence, Ticket};
-use super::{Ending, Event, FairQueue, HAVE_A_QUEUE, Member, QueueKey, Rank, Tag, TenantQueue};
+use super::{
+    Ending, Event, FairQueue, HAVE_A_QUEUE, Member, QueueKey, Rank, Tag, TenantQueue, Weight,
+};
 use crate::estimate::{Holding, Uncertain, Usage, Weights};
 use crate::invariant::Certain;
 use crate::types::time::Time;
@@ -120,6 +122,21 @@ impl FairQueue {
             }
         }
         self.serve_priority(member.rank, tag, share);
+    }
+
+    /// Lets the waiting calls of a queue that is [ordered by their ends](FairQueue::next_place) gain half of a `share` that was
+    /// just served. Tenants that call only once do not move the virtual time, and would go before a large call for ever.
+    pub(crate) fn age_waiting(&mut self, rank: Rank, share: Share) {
+        let Some(priority) = self.priorities.get_mut(rank.0) else {
+            return;
+        };
+        let tag = priority.idle_tag(Tag::NEVER);
+        let before_newcomers = priority.tickets.before(Place { tag, serial: 0 }.into());
+        if !priority.tickets.is_empty() && before_newcomers.count == 0 {
+            priority.virtual_time = priority
+                .virtual_time
+                .after(share, Weight { own: 2, unit: 1 });
+        }
     }
 
     /// Advances the tags for a call that started without a place.

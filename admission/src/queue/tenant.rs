@@ -158,7 +158,7 @@ impl TenantQueue {
     }
 }
 
-fn weight_of(tenant: &TenantName, policy: &Policy) -> u32 {
+pub(super) fn weight_of(tenant: &TenantName, policy: &Policy) -> u32 {
     let named = policy.tenant_weights.get(tenant).copied();
     named.unwrap_or(policy.default_tenant_weight)
 }

@@ -6,6 +6,7 @@ mod changes;
 mod dead;
 mod isolation;
 mod memory;
+mod pauses;
 mod tenants;
 
 use crate::make::{amounts, limit, policy, principal, priority, put, target, tenant};

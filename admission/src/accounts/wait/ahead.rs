@@ -46,8 +46,12 @@ impl Accounts {
                 ..
             } = *waiter;
             let by_end = || {
-                self.orders_by_end(caller.policy, stop)
-                    .then(|| self.share(caller, stop, &charge.units, share, holding))
+                self.orders_by_end(caller.policy, stop).then(|| {
+                    (
+                        self.share(caller, stop, &charge.units, share, holding),
+                        caller.policy,
+                    )
+                })
             };
             let next = || order.next_place(member, by_end(), self.rules).tag;
             let tag = place.map_or_else(next, |place| place.tag);

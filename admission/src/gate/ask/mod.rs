@@ -209,7 +209,7 @@ impl Target {
         share: Share,
         ticket: Option<&Ticket>,
     ) -> Place {
-        let by_end = (self.passing() != Passing::Never).then_some(share);
+        let by_end = (self.passing() != Passing::Never).then(|| (share, self.policies.settings()));
         let next = || self.fair_queue.next_place(member, by_end, self.rules);
         match ticket {
             Some(ticket) if !ticket.is_blocked() => ticket.place,
@@ -281,6 +281,9 @@ impl Target {
         self.charge(start, &claim.charge);
         self.fair_queue
             .serve(ask.member, claim.place, claim.share, self.rules);
+        if self.passing() != Passing::Never {
+            self.fair_queue.age_waiting(ask.member.rank, claim.share);
+        }
         // Prepaid calls are counted once a step says how many have started.
         let prepaid = (ask.calls > 0).then(|| self.new_prepaid());
         if prepaid.is_none() {

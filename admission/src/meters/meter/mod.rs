@@ -299,9 +299,6 @@ impl Meter {
     pub(super) fn delay(&mut self, now: Time, units: u64) {
         match &mut self.counter {
             Counter::Sliding(sliding) => {
-                if let Some(pause) = sliding.pause.as_mut().filter(|_| units > 0) {
-                    pause.end();
-                }
                 sliding.pacer.correct(self.spec.cap_time(units));
                 sliding.pacer.cap_debt(self.spec.debt_max(now));
             }

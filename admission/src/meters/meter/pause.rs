@@ -93,8 +93,8 @@ impl Pause {
         Some(self.after_passing(spec, at, need.ahead.saturating_add(need.passing)))
     }
 
-    /// The units that a call has to leave free in the log. A full log gets no room back for as long as its largest call took.
-    pub(super) fn room_beside(&self, spec: &Spec, now: Time, need: Need) -> u64 {
+    /// The units that a call has to leave free, of the `room` that the log has for it and them. A full log gets no room back for as long as its largest call took.
+    pub(super) fn room_beside(&self, spec: &Spec, now: Time, need: Need, room: u64) -> u64 {
         let Need { cost, variance, .. } = need;
         let is_recent = |at: Time| now.since(at) < spec.period;
         if !is_recent(self.small_at) || !is_large(spec, cost) {
@@ -108,13 +108,8 @@ impl Pause {
         };
         // Estimates are learned from ordinary calls, so a huge prompt may have twice the tokens of its own.
         let is_doubtful = variance > 0 && cost > spec.limit.cap / HUGE_CALL_PART;
-        let room = (largest / PASSING_CALL_PART).max(if is_doubtful { cost } else { 0 });
-        room.min(spec.limit.cap.saturating_sub(cost) / 2)
-    }
-
-    /// Lets no further call pass, because the pacer has another reason to wait.
-    pub(super) fn end(&mut self) {
-        self.passes_at = None;
+        let wanted = (largest / PASSING_CALL_PART).max(if is_doubtful { cost } else { 0 });
+        wanted.min(room.saturating_sub(cost) / 2)
     }
 
     /// True if a call would hold up other passing calls for only a small part of the pause.

@@ -98,18 +98,21 @@ impl Sliding {
         };
         let passes_at = self.pause.and_then(|it| it.passes_at(spec, need));
         let paced = passes_at.map_or(paced, |at| at.min(paced));
-        let for_small_calls = self.pause.map_or(0, |it| it.room_beside(spec, now, need));
         let quarter = cap.checked_div(4).unwrap_or(0);
+        let allowance = allowance(self.window.variance_at(now), need, quarter);
+        let certain = cap.saturating_sub(allowance);
+        let for_small_calls = self
+            .pause
+            .map_or(0, |it| it.room_beside(spec, now, need, certain));
         // Headroom never excludes a call that fits alone.
         let room = need
             .room
             .max(for_small_calls)
             .min(quarter)
             .min(cap.saturating_sub(need.cost));
-        let allowance = allowance(self.window.variance_at(now), need, quarter);
         let full = need
             .cost
-            .min(cap.saturating_sub(allowance))
+            .min(certain)
             .saturating_add(need.ahead)
             .saturating_add(room);
         // Each full cap ahead takes a period. If the last one is exactly full, it needs no further period, so
@@ -165,10 +168,13 @@ impl Sliding {
     /// Keeps track of large calls. Call this before a granted start is charged.
     #[inline(always)]
     pub(super) fn note_start(&mut self, spec: &Spec, start: Time, units: u64, passing: Passing) {
-        if passing != Passing::Never {
-            let is_paused = self.pacer.spent_until() > start.as_nanos();
-            self.pause = Pause::after_start(self.pause, spec, (start, units), (passing, is_paused));
-        }
+        self.pause = match passing {
+            Passing::Never => None,
+            Passing::Pauses | Passing::PausesWithRoom => {
+                let is_paused = self.pacer.spent_until() > start.as_nanos();
+                Pause::after_start(self.pause, spec, (start, units), (passing, is_paused))
+            }
+        };
     }
 
     /// Charges a start, which counts in the log from its `date`.

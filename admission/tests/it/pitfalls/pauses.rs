@@ -1,0 +1,42 @@
+//! Small calls pass the pause after a large one, but keep no large one waiting for ever.
+
+use super::*;
+use weir_admission::ProviderName;
+
+/// A thousand units a minute, of which a second's worth may start at once.
+fn paced(has_provider: bool) -> Policy {
+    let mut policy = one_limit(1_000, 60 * SECOND, EnforcedBy::Provider);
+    policy.limits[0].burst = Some(SECOND);
+    policy.provider = has_provider.then(|| ProviderName::new("any").unwrap());
+    policy
+}
+
+#[test]
+fn small_calls_pass_a_pause_only_while_the_target_has_a_provider() {
+    let mut world = World::new(paced(true));
+    assert!(world.ask("large", "a", 1, 600).is_start());
+    world.now += SECOND;
+    assert!(world.ask("small", "b", 1, 10).is_start());
+    world.put(paced(false));
+    world.now += 70 * SECOND;
+    let starts = (0..50).take_while(|id| world.ask("small", &id.to_string(), 1, 10).is_start());
+    assert!(starts.count() <= 3);
+}
+
+#[test]
+fn a_large_call_starts_among_tenants_that_each_call_once() {
+    let mut world = World::new(paced(true));
+    let started_after_s = (1..=600).find(|second| {
+        world.now += SECOND;
+        let newcomer = format!("t{second}");
+        if !world.ask(&newcomer, "once", 1, 10).is_start() {
+            world.cancel(&newcomer, "once");
+        }
+        // By then the newcomers keep 60 % of the cap in use.
+        *second > 60 && world.ask("large", "a", *second, 500).is_start()
+    });
+    assert!(
+        started_after_s.is_some_and(|it| it <= 300),
+        "{started_after_s:?}"
+    );
+}
