@@ -68,14 +68,15 @@ keys! {
             range: Number(1..=WEIGHT_MAX),
             default: TENANT_WEIGHT_DEFAULT,
         }
-        /// Only for callers that name no reply window of their own: a grant whose answer takes longer than this is
-        /// discarded, and the client asks again. Each of their starts counts for that much longer.
+        /// How long Weir's permission for a call may take to reach the client, unless the client sets its own time; after
+        /// that, the client asks again. Limits count each call for this much longer than their period, so a larger value
+        /// costs capacity.
         reply_window: Option<Micros> {
             since: V1,
             range: Time(0..=WINDOW_KNOB_MAX),
             default: None => "per/600 of each limit, 12ms to 250ms",
         }
-        /// How much the time from start to arrival at the provider varies across the fleet. If it is too small, the
+        /// How much the travel time of calls to the provider varies among your workers. If it is too small, the
         /// provider may see more than the cap in one period; larger values cost capacity, as with `reply_window`.
         send_spread: Option<Micros> {
             since: V1,
@@ -89,15 +90,17 @@ keys! {
             range: Time(HORIZON_MIN..=HORIZON_MAX),
             default: HORIZON_DEFAULT,
         }
-        /// Whether to reserve room for one call of a higher priority that rarely asks: `auto` if that costs at most
+        /// Whether to keep room free for one call of a rarely used higher priority, so that it need not wait: `auto` if
+        /// that costs at most
         /// 1/200 of the cap, `on` always (up to a quarter of the cap), `off` never.
         headroom: Headroom {
             since: V1,
             range: Choice(Headroom::WORDS),
             default: Headroom::Auto,
         }
-        /// What a call with a lower and an upper bound is charged until its release: `learned` charges a learned mean
-        /// plus a margin, `reserve` the upper bound. It is the default of the limits that have a cap.
+        /// What a running call counts for if its cost is a range (`cost` to `cost_max`): with `learned`, the average of
+        /// earlier calls plus a margin; with `reserve`, its `cost_max`. A limit with a `cap` can override this with its own
+        /// `estimate`.
         estimate: Estimate {
             since: V1,
             range: Choice(Estimate::WORDS),
@@ -109,13 +112,15 @@ keys! {
             range: Flag,
             default: true,
         }
-        /// Margin of learned estimates, in thousandths of a standard deviation.
+        /// The safety margin that `learned` estimates add to the average use, in thousandths of a standard deviation: 2500
+        /// adds 2.5 deviations.
         estimate_sigmas_milli: u32 {
             since: V1,
             range: Number(0..=SIGMAS_MILLI_MAX),
             default: SIGMAS_MILLI_DEFAULT,
         }
-        /// The longest that one Retry-After holds the target; with 0s it holds nothing. `weir ctl resume` ends a hold
+        /// The longest that a provider's Retry-After may hold back the target's calls; with 0s, it holds back none. `weir
+        /// ctl resume` ends a hold
         /// early.
         hold_max: Option<Micros> {
             since: V2,
@@ -130,8 +135,9 @@ keys! {
             range: Choice(Blocks::WORDS),
             default: Blocks::On,
         }
-        /// How long a region that is cut off goes on with what it used before. If it has died instead, that part of the
-        /// cap lies idle this long and one period more. Needs blocks, and only sliding limits over 10s to 10m.
+        /// How long a region that cannot reach the leader keeps admitting calls at its earlier rate. If the region is
+        /// really down, its part of the cap stays unused for this time plus one period. Needs blocks, and only sliding
+        /// limits over 10s to 10m.
         alone_for: Micros {
             since: V3,
             range: Time(0..=ALONE_FOR_MAX),
@@ -139,7 +145,7 @@ keys! {
             also: can_go_on_alone,
         }
         // No decision of the rules depends on it.
-        /// The region or zone in which the target's shard should be led.
+        /// The region or zone whose nodes should decide on the target's calls, so that workers there get the fastest answers.
         home: Option<RegionName> {
             since: V3,
             range: Name,
@@ -194,13 +200,14 @@ keys! {
             range: Name,
             default: None => "only the policy's caps count",
         }
-        /// The percentage of each limit that the provider reports which this target may use.
+        /// The percentage of the provider's reported limits that this target may use. The rest is left to other users of the key.
         share: u32 {
             since: V4,
             range: Number(1..=SHARE_MAX),
             default: SHARE_MAX,
         }
-        /// A response whose headers take longer than this counts as overload. For servers that our own load slows down.
+        /// A response whose headers take longer than this counts as overload. Weir then sends more slowly. Use it for
+        /// servers that slow down instead of answering 429.
         slow_after: Option<Micros> {
             since: V4,
             range: Time(SLOW_AFTER_MIN..=SLOW_AFTER_MAX),
@@ -257,8 +264,9 @@ keys! {
             range: Tables { min: 0, max: UPSTREAMS_MAX },
             default: Vec::new() => "none",
         }
-        /// How much longer a call with an affinity waits for the upstream that probably has its prompt cached. With 1ms it goes
-        /// there whenever there is room, and with 0s its affinity has no effect.
+        /// How much longer a call of an ongoing conversation waits for the upstream that probably has its prompt cached.
+        /// With 1ms it goes
+        /// there whenever there is room, and with 0s that upstream is not preferred.
         affinity_wait: Micros {
             since: V5,
             range: Time(0..=ROUTING_WAIT_MAX),
@@ -298,23 +306,24 @@ keys! {
             range: Choice(Kind::WORDS),
             default: Kind::Sliding,
         }
-        /// `provider`: the provider counts arrivals, so Weir holds back capacity for `reply_window` and `send_spread`.
-        /// `us`: only Weir counts, and it counts starts.
+        /// `provider`: the provider enforces this limit too, so Weir keeps a margin for calls that reach it late
+        /// (`reply_window` and `send_spread`).
+        /// `us`: the limit is your own, so it needs no margin.
         enforced_by: EnforcedBy {
             since: V1,
             range: Choice(EnforcedBy::WORDS),
             default: EnforcedBy::Provider,
         }
         /// How much may start at once after idle time, given as a part of the period: 10s of 60s is a sixth of the cap.
-        /// The rest is paced evenly. For a bucket, its depth: at least per/cap, which is one unit.
+        /// The rest is paced evenly. For a bucket it sets the size, which must hold at least one unit.
         burst: Option<Micros> {
             since: V1,
             range: TimeUpTo("per"),
             default: None => "sliding: per/10, or ten times the largest call; bucket, or over an hour: per",
             also: burst_within_period,
         }
-        /// Use assumed if the target has served calls within this limit's period, but their use is unknown: their
-        /// dimension was not counted, or only by limits of less than half that period. No effect on a new target.
+        /// Whether the limit starts used up (`full`) or unused (`empty`) when a policy change leaves its past use unknown,
+        /// as with a new dimension or a more than doubled period. No effect on a new target.
         initial_use: InitialUse {
             since: V1,
             range: Choice(InitialUse::WORDS),
@@ -327,8 +336,9 @@ keys! {
             range: Choice(ProviderCounts::WORDS),
             default: ProviderCounts::Use,
         }
-        /// What a call with a lower and an upper bound holds of this limit until its release: `learned` a learned mean,
-        /// `reserve` the upper bound. Other limits of the call in the same dimension then count the reservation too.
+        /// What a running call counts for in this limit if its cost is a range: with `learned`, the average of earlier
+        /// calls; with `reserve`, its `cost_max`. Other limits of the call in the same dimension then count the reservation
+        /// too.
         estimate: Option<Estimate> {
             since: V5,
             range: Choice(Estimate::WORDS),

@@ -39,7 +39,7 @@ keys! {
             range: Units(1..=UNITS_MAX),
             default: None => "what the provider allows",
         }
-        /// The cap to begin with, until responses say more.
+        /// The cap that Weir assumes until it learns the real one from the provider's responses.
         start_cap: Option<u64> {
             since: V4,
             range: Units(1..=UNITS_MAX),
@@ -53,7 +53,8 @@ keys! {
             default: None => "1",
             also: is_below_cap,
         }
-        /// How the provider counts, which tells what its `remaining` means: in a `sliding` window, in a token `bucket`,
+        /// How the provider counts use, so that Weir can tell when used capacity comes back: in a `sliding` window, in a
+        /// token `bucket`,
         /// or in `fixed` windows.
         window: Option<ProviderWindow> {
             since: V4,

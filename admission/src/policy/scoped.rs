@@ -116,8 +116,9 @@ keys! {
             range: Flag,
             default: true,
         }
-        /// `provider`: the provider counts arrivals, so Weir holds back capacity for `reply_window` and `send_spread`.
-        /// `us`: only Weir counts, and it counts starts.
+        /// `provider`: the provider enforces this limit too, so Weir keeps a margin for calls that reach it late
+        /// (`reply_window` and `send_spread`).
+        /// `us`: the limit is your own, so it needs no margin.
         enforced_by: EnforcedBy {
             since: V4,
             range: Choice(EnforcedBy::WORDS),
@@ -144,8 +145,9 @@ keys! {
             range: Choice(ProviderCounts::WORDS),
             default: ProviderCounts::Use,
         }
-        /// What a call with a lower and an upper bound holds of this limit until its release: `learned` a learned mean,
-        /// `reserve` the upper bound. Other limits of the call in the same dimension then count the reservation too.
+        /// What a running call counts for in this limit if its cost is a range: with `learned`, the average of earlier
+        /// calls; with `reserve`, its `cost_max`. Other limits of the call in the same dimension then count the reservation
+        /// too.
         estimate: Option<Estimate> {
             since: V5,
             range: Choice(Estimate::WORDS),

@@ -37,7 +37,8 @@ keys! {
             range: Map("a list of names"),
             default: BTreeSet::new() => "all",
         }
-        /// It gets a call only if that saves the call this much waiting. With 1ms, it gets calls as soon as the upstreams
+        /// This upstream gets a call only if the call can start here this much sooner than at the preferred upstreams. With
+        /// 1ms, it gets calls as soon as the upstreams
         /// without this key are full.
         spill_after: Micros {
             since: V5,

@@ -264,6 +264,6 @@ pub(crate) fn prices_from() -> Key {
     (row.name, row.since) = ("prices_from", Rules::V5);
     row.range = KeyRange::Map("file, providers, models, qualify, highest, fallback");
     row.default = || KeyDefault::Words("none");
-    row.doc = "A file or URL with an open table, from which `weir ctl apply` takes prices. Entries in `prices` win over the table's.";
+    row.doc = "A file or URL with the price table of LiteLLM or genai-prices, from which `weir ctl apply` takes prices. Entries in `prices` win over the table's.";
     Key::new(&row)
 }
