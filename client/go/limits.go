@@ -31,10 +31,6 @@ const (
 	shortageMax = 30 * time.Second
 	// Attempts in a ticket that may hold the call's place: the last one that was answered, the two after it, and the latest.
 	ticketAttemptsMax = 4
-	// Upstreams to which Grant.Failover leads one call. More would multiply the load of a failure that they all share.
-	sendsMax = 3
-	// The longest affinity that is sent as it is: more than any id. A longer one is hashed first, so that asks stay small.
-	affinityBytesMax = 1024
 	// A ticket has an id and those attempts, all of which JSON may escape.
 	ticketBytesMax = 2048
 )
@@ -115,6 +111,3 @@ const (
 	// Errors that RefusalOf looks through. A framework around an SDK makes fewer than ten.
 	layersMax = 64
 )
-
-// A token has to fit among the headers that a node accepts.
-const tokenBytesMax = 4096

@@ -35,11 +35,17 @@ func (g *Grant) ConnectionFailed() { g.Release(Result{ConnectionFailed: true}) }
 // It returns false unless the connection has failed, or the upstream has answered with 401 to 404, 408, 429, 5xx, or a
 // [Result.ErrorBody] about its billing, key, account, load or model. So it does after a timeout, a 504 or a 524, since the upstream
 // may still serve and bill the call. It also does if no other upstream is left, the call would avoid three, or its Deadline has passed.
-// An error in a stream counts like its status if [Grant.Transport] has seen it come before any output.
+// An error in a stream counts like its status if [Grant.Transport] has seen it come before any output. After [Grant.Wait], the
+// cluster's answer decides which errors count.
 func (g *Grant) Failover(call Call) (Call, bool) {
 	g.call.mu.Lock()
 	isRefused := g.call.isRefused
 	g.call.mu.Unlock()
+	select {
+	case <-g.call.done:
+		isRefused = *cmp.Or(g.call.receipt.FailOver, &isRefused)
+	default:
+	}
 	avoid := setOf(call.Avoid)
 	untried := slices.DeleteFunc(setOf(call.Upstreams), func(it string) bool { return slices.Contains(avoid, it) })
 	isLate := !call.Deadline.IsZero() && !time.Now().Before(call.Deadline)
@@ -51,24 +57,7 @@ func (g *Grant) Failover(call Call) (Call, bool) {
 	return call, true
 }
 
-// ownCauses are the phrases of an upstream's own errors, to which many providers give the status of a bad request. All clients
-// have to agree on them.
-var ownCauses = []string{
-	// Billing.
-	"credit balance", "usage limits", "insufficient_quota", "insufficient balance", "insufficient credit",
-	"billing_hard_limit", "billing_not_active", "billing_error", "enable billing", "budget_exceeded", "spend_limit",
-	"arrearage",
-	// The key or the account.
-	"api key", "api_key_invalid", "invalid_api_key", "has been disabled", "deactivated", "suspended",
-	"location is not supported",
-	// Overload.
-	"overloaded", "rate_limit_error", "rate_limit_exceeded", "throttlingexception", "capacity_exceeded",
-	// The model.
-	"model_not_found", "model not found", "model not exist", "model_not_available", "model_decommissioned",
-	"invalid model", "unknown model", "unknown_model", "not a valid model", "model identifier is invalid",
-}
-
-// isRefusal reports whether another upstream may serve a call that has ended like this. The response may be nil.
+// isRefusal stands in for a node that has not said whether a call fails over. The response may be nil.
 func (r Result) isRefusal(response *wire.Response) bool {
 	if response == nil {
 		return r.ConnectionFailed || r.Outcome == OutcomeThrottled
@@ -82,12 +71,11 @@ func (r Result) isRefusal(response *wire.Response) bool {
 	if status >= 200 && status < 300 && text != "" && !hasOutput {
 		status = statusOfEvent(text)
 	}
-	// 504 and 524 are the timeouts of a proxy, behind which the call may go on.
-	if status < 400 || status == 504 || status == 524 {
+	if status < 400 || slices.Contains(proxyTimeouts, status) {
 		return false
 	}
 	isNamed := slices.ContainsFunc(ownCauses, func(it string) bool { return strings.Contains(text, it) })
-	return status >= 500 || slices.Contains([]int{401, 402, 403, 404, 408, 429}, status) || isNamed
+	return status >= 500 || slices.Contains(ownStatuses, status) || isNamed
 }
 
 var codeOfEvent = regexp.MustCompile(`"code":([45]\d\d)\b`)

@@ -264,6 +264,22 @@ func TestAGrantsTransportBillsAndFailsOverByWhatItHasSeen(t *testing.T) {
 	}
 }
 
+func TestTheAnswerToAReleaseDecidesOnFailover(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, strings.Replace(priced, `provider = "any"`, twoUpstreams, 1), Options{})
+	call := r.modelCall("acme")
+	call.Upstreams = both
+	for status, want := range map[int]bool{400: false, 502: true} {
+		grant := r.admit(call)
+		grant.Release(Result{Status: status})
+		_, err := grant.Wait(t.Context())
+		// As if the node had a newer rule than this client.
+		grant.call.isRefused = !want
+		_, goesOn := grant.Failover(call)
+		same(t, []any{status, err, goesOn}, []any{status, nil, want})
+	}
+}
+
 func TestAnUpstreamIsBlamedAsInTheOtherClients(t *testing.T) {
 	t.Parallel()
 	text, err := os.ReadFile("../conformance/failover.txt")

@@ -47,6 +47,7 @@ mod background;
 mod call;
 mod client;
 mod clock;
+mod common;
 mod error;
 pub mod limits;
 mod lock;

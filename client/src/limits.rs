@@ -1,5 +1,13 @@
 //! All limits of the client, with their units and reasons, and the relations between them.
 
+pub use crate::common::{
+    ATTACHMENT_BYTES_MIN, ATTACHMENT_TOKENS, ERROR_DEPTH_MAX, ESTIMATE_TOKENS_MAX,
+    OUTPUT_TOKENS_DEFAULT, TOKEN_BYTES_MAX, USAGE_FIELDS_MAX,
+};
+pub(crate) use crate::common::{
+    CHOICES_MAX, EXTRAS_MAX, OUTPUT_DEPTH_MAX, SEARCH_QUERIES_MAX, SENDS_MAX, USAGE_DEPTH_MAX,
+    USAGE_TEXT_BYTES_MAX, USAGE_TOTALS_BYTES,
+};
 use std::time::Duration;
 use weir_admission::limits::{
     CLIENT_RETRY_MAX, EXPIRE_MIN, HEARTBEATS_PER_TTL, LIMITS_MAX, RELEASED_MEMORY,
@@ -16,9 +24,6 @@ pub const SEEDS_MAX: usize = 64;
 pub const NODES_MAX: usize = 1_024;
 /// Shards that a client accepts. Routes with more are refused, because each shard has a circuit breaker here.
 pub const SHARDS_MAX: u32 = 4_096;
-
-/// Upstreams to which [`crate::Guard::failover`] leads one call. More would multiply the load of a failure that they all share.
-pub(crate) const SENDS_MAX: usize = 3;
 
 /// Length of a call's `traceparent`. Today's version has 55 bytes; nodes refuse requests with large headers.
 pub const TRACEPARENT_BYTES_MAX: usize = 256;
@@ -259,8 +264,6 @@ pub const REFUSALS_MAX: usize = 256;
 pub const SHOWN_WINDOW_ROUND_TRIPS: u32 = 2;
 /// ... and this much for the commit on a busy machine.
 pub const SHOWN_WINDOW_MARGIN: Duration = Duration::from_millis(100);
-/// Length of a token. It has to fit among the headers that a node accepts.
-pub const TOKEN_BYTES_MAX: usize = 4_096;
 /// How often a connection is checked while calls wait on it and nothing arrives. A host that vanished closes no
 /// connection, and each call that waits on it for a wake delays its queue until it asks elsewhere.
 pub const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(5);
@@ -364,35 +367,10 @@ pub const HELD_RETRY_MIN: Duration = Duration::from_secs(2);
 /// Longest pause of a call that a spent limit holds. The call is back before its place in the queue expires.
 pub const HELD_RETRY_MAX: Duration = Duration::from_secs(5);
 
-/// Output tokens that are expected at most of a request that names no maximum. Few answers are longer.
-pub const OUTPUT_TOKENS_DEFAULT: u64 = 4_096;
-/// Input tokens that are expected at most of an image, a sound or a file. Providers scale images down to about that.
-pub const ATTACHMENT_TOKENS: u64 = 2_000;
-/// Shortest string that is taken for an attachment: longer than any id or word.
-pub const ATTACHMENT_BYTES_MIN: usize = 256;
-/// Most input or output tokens in an estimate, so that an absurd request gets the provider's answer and is not invalid here.
-pub const ESTIMATE_TOKENS_MAX: u64 = 1 << 32;
-/// Fields of a usage object that are gathered from a stream. Providers have about ten.
-pub const USAGE_FIELDS_MAX: usize = 64;
-/// Levels of a usage object that are kept, with its own. Anthropic's details of an iteration are in the fourth.
-pub(crate) const USAGE_DEPTH_MAX: usize = 4;
-/// Longest word that is kept in a usage object. Such words name a kind of tokens, a tier or a model.
-pub(crate) const USAGE_TEXT_BYTES_MAX: usize = 64;
-/// Bytes of a usage object that its details cannot take, so that the totals after a long list still fit.
-pub(crate) const USAGE_TOTALS_BYTES: usize = 1_024;
-/// Choices of a stream that are followed, which is the most that OpenAI generates. A stream with more is whole only at its end.
-pub(crate) const CHOICES_MAX: usize = 128;
-/// Different search queries of one answer that are counted. Gemini runs a few dozen at most, and a call with more is estimated.
-pub(crate) const SEARCH_QUERIES_MAX: usize = 256;
-/// Things beside a usage that may have a fee, of which an answer passes on so many, each with a name of up to so many bytes.
-/// One marks the booking, and the others only help an operator.
-pub(crate) const EXTRAS_MAX: (usize, usize) = (8, 48);
-/// Levels of an event in which output is counted. Gemini's arguments of a function begin in the seventh.
-pub(crate) const OUTPUT_DEPTH_MAX: usize = 16;
+/// Longest name of a thing beside a usage that may have a fee.
+pub(crate) const EXTRA_NAME_BYTES_MAX: usize = 48;
 /// Bytes of the headers of a frame in AWS's event stream. Bedrock's have about a hundred, so a body with more is something else.
 pub(crate) const FRAME_HEADERS_BYTES_MAX: usize = 4_096;
-/// Levels of an error that are kept. Google's quotas are in the sixth.
-pub const ERROR_DEPTH_MAX: usize = 8;
 /// Most that is kept of one text in an error. Google names the wait after some 600 bytes.
 pub const JSON_TEXT_BYTES_MAX: usize = 1_024;
 /// Most that is kept of the name of a field in an error or in usage. Real ones have half as much.

@@ -17,7 +17,8 @@
 //!
 //! [`address`] and [`region`] have what else nodes and clients must agree on: how an address is written, and which node
 //! of a region is a shard's branch. [`response`] says what a release may carry of a provider's response. [`money`] reads
-//! and writes dollars. [`limits`] bounds every message and stored value.
+//! and writes dollars. [`limits`] bounds every message and stored value. [`failover`] and [`weights`] are what a node decides for
+//! the clients of routed calls.
 //!
 //! # Compatibility
 //!
@@ -30,8 +31,10 @@
 pub mod address;
 pub mod call;
 pub mod codec;
+mod common;
 pub mod convert;
 pub mod error;
+pub mod failover;
 pub mod frame;
 pub mod limits;
 pub mod money;
@@ -42,6 +45,7 @@ pub mod response;
 pub mod spelling;
 pub mod stored;
 pub mod waits;
+pub mod weights;
 #[cfg(feature = "zones")]
 pub mod zones;
 

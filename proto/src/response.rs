@@ -58,11 +58,6 @@ const GOOGLE_KEY_FIELDS: [&str; 4] = [
     r#""message":"PleasepassavalidAPIkey"#,
 ];
 
-/// True for a status with which a proxy gives up on a call. The call may go on behind it and be billed, so it is not sent again.
-pub fn is_proxy_timeout(status: u16) -> bool {
-    matches!(status, 504 | 524)
-}
-
 /// True if an error is about the key with which the call was made, and not about the request. `kind` is the value of
 /// [`ERROR_TYPE_HEADER`], or empty.
 pub fn refuses_key(status: u32, kind: &str, error: &str) -> bool {

@@ -16,7 +16,7 @@ use std::time::Duration;
 use tokio::sync::RwLock;
 use tokio::time::timeout;
 use weir_client::provider::Verdict;
-use weir_client::{Error, EstimateCause, Extension, Outcome, Receipt};
+use weir_client::{Error, EstimateCause, Extension, Outcome, Receipt, ResponseReceipt};
 
 /// The Rust client's guard, behind `weir_client.Grant`.
 #[pyclass(frozen, module = "weir_client._native")]
@@ -48,8 +48,8 @@ struct Held {
     answer: OnceLock<Released>,
 }
 
-/// The answer to a release, with the verdict and the wait if it had a response.
-type Released = (Receipt, Option<(Verdict, Duration)>);
+/// The answer to a release, and what its response means if it had one.
+type Released = (Receipt, Option<ResponseReceipt>);
 
 impl Guard {
     pub(crate) fn new(owner: Owner, guard: weir_client::Guard) -> Guard {
@@ -128,6 +128,13 @@ impl Guard {
         self.handle.as_ref().map(ToString::to_string)
     }
 
+    /// Whether the call should fail over, once a release with a response has been answered.
+    #[getter]
+    fn fail_over(&self) -> Option<bool> {
+        let (_, read) = self.held.get().ok()?.answer.get()?;
+        read.map(|it| it.fail_over)
+    }
+
     fn is_current(&self) -> PyResult<bool> {
         let guard = self.held.get()?.guard.try_read();
         Ok(guard.is_ok_and(|it| it.as_ref().is_some_and(weir_client::Guard::is_current)))
@@ -179,7 +186,7 @@ impl Guard {
         let response = response.take(ended)?;
         self.end(py, |guard| async move {
             let read = guard.settle_response(response, actual).await?;
-            Ok((read.receipt, Some((read.verdict, read.retry_in))))
+            Ok((read.receipt, Some(read)))
         })
     }
 
@@ -194,6 +201,7 @@ impl Guard {
         Ok(Operation::new(self.held.runtime, async move {
             let _answered = held.guard.read().await;
             let read = held.answer.get().and_then(|(_, read)| *read);
+            let read = read.map(|it| (it.verdict, it.retry_in));
             let (verdict, retry_in) = read.unwrap_or((Verdict::Failed, Duration::ZERO));
             Ok((verdict.as_str(), retry_in.as_secs_f64()))
         }))

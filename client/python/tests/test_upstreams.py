@@ -134,6 +134,17 @@ def test_the_manuals_loop_fails_over_after_an_upstreams_own_errors(weir: Cluster
         follow_the_manual(client, "unknown", 500, "")
 
 
+def test_the_node_can_name_a_cause_that_the_client_does_not_know(
+    weir: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    call, client = Call(weir.routed_target(), cost=ONE, upstreams=BOTH), patient(weir)
+    monkeypatch.setattr("weir_client._upstream.OWN_CAUSES", ())
+    for message, goes_on in {"No messages": False, "Invalid model": True}.items():
+        with client.admit(call) as grant:
+            grant.report(400, body={"error": {"message": message}})
+        assert (grant.verdict().kind, grant.failover(call) is not None) == ("failed", goes_on)
+
+
 def test_only_an_error_is_searched_for_its_cause(weir: Cluster) -> None:
     call, client = Call(weir.routed_target(), cost=ONE, upstreams=BOTH), patient(weir)
     for status, goes_on in {200: False, 400: True}.items():

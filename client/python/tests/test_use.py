@@ -13,7 +13,8 @@ import pytest
 from servers import Cluster, eventually
 
 from weir_client import Call, Client, Outcome, Throttled, _use, sync
-from weir_client._limits import DIMENSIONS_MAX, UNITS_MAX, WARNINGS_MAX
+from weir_client._common import DIMENSIONS_MAX, UNITS_MAX
+from weir_client._limits import WARNINGS_MAX
 
 ESTIMATE = 800
 Warnings = Callable[[str], list[str]]

@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
 from . import _boto, _native, _process
 from ._answers import Deferral, EstimateCause, Receipt, Settlement, Stats
-from ._blame import blames_upstream
 from ._call import Call
-from ._limits import SENDS_MAX, SHORTAGE_PAUSE_S, SHORTAGE_WAIT_S
+from ._common import SENDS_MAX
+from ._limits import SHORTAGE_PAUSE_S, SHORTAGE_WAIT_S
 from ._money import price_of
 from ._outcome import (
     THROTTLED_STATUSES,
@@ -32,7 +32,7 @@ from ._quota import Remaining
 from ._reading import is_read, split
 from ._response import Verdict, response_of, status_of, tier_of
 from ._trace import AskSpan, current_span
-from ._upstream import has_other
+from ._upstream import blames_upstream, has_other
 from ._use import Use, sendable, use_of, warn
 from .errors import Unavailable, WeirError, WrongType
 
@@ -401,7 +401,10 @@ class BaseGrant:
         outcome, upstream, avoid = self.outcome, self.upstream, set(call.avoid or ())
         if outcome is None or upstream is None or not has_other(call, upstream) or len(avoid) + 1 >= SENDS_MAX:
             return None
-        if not (outcome.kind == "throttled" or outcome.connection_failed or blames_upstream(self._status, self._error)):
+        # An error that only an SDK has found in a stream is not in the response that the node has judged.
+        told = self._guard.fail_over if self._status >= 400 else None
+        is_refused = told or blames_upstream(self._status, self._error)
+        if not (outcome.kind == "throttled" or outcome.connection_failed or is_refused):
             return None
         left = call.deadline.total_seconds() if isinstance(call.deadline, timedelta) else call.deadline
         if left is not None and self._asked_at is not None:

@@ -2,16 +2,16 @@
 
 import re
 from contextlib import suppress
+from fnmatch import fnmatchcase
 from operator import attrgetter
 from urllib.parse import urlsplit
+
+from ._common import HOSTS
 
 _LIBRARIES = ("httpx", "httpx2", "requests", "aiohttp", "urllib")
 # Where their exceptions keep the URL.
 _URLS = (attrgetter("request.url"), attrgetter("request_info.url"), attrgetter("url"))
-_HOSTS = re.compile(
-    r"(.*\.)?api\.openai\.com|api\.(anthropic|groq)\.com|generativelanguage\.googleapis\.com"
-    r"|(api|codestral)\.mistral\.ai|openrouter\.ai"
-)
+_HOSTS = [pattern for pattern, profile in HOSTS if profile != "github"]
 _PATHS = re.compile(
     # The work that follows the root of a model's API. Any service may have a path `/responses`.
     r"/(v1(/audio|/images)?|chat|openai)/"
@@ -30,5 +30,5 @@ def is_about_provider(error: BaseException) -> bool:
         # httpx raises a `RuntimeError` if the exception has no request.
         with suppress(AttributeError, RuntimeError, ValueError):
             url = urlsplit(str(url_of(error)))
-            return bool(_HOSTS.fullmatch(url.hostname or "") or _PATHS.search(url.path))
+            return any(fnmatchcase(url.hostname or "", it) for it in _HOSTS) or bool(_PATHS.search(url.path))
     return False

@@ -1,4 +1,4 @@
-"""The limits of the Python layer. All others are the Rust client's."""
+"""The limits of the Python layer. All others are in `_common`, or the Rust client's."""
 
 # Milliseconds for which the main thread waits at a time. Python runs signal handlers only in between.
 MAIN_THREAD_WAIT_MS = 50
@@ -20,19 +20,9 @@ WARNINGS_MAX = 1_024
 RETRY_AFTER_MAX_S = 31 * 86_400.0
 # Seconds of any time that is given, as in the Rust binding: a year, which every clock can add.
 SECONDS_MAX = 366 * 86_400
-# Levels of a usage object that the Rust client passes on, and items of a list in it, of which no more would fit.
-USAGE_DEPTH_MAX = 4
+# Items of a list in a usage object, of which no more would fit.
 USAGE_ITEMS_MAX = 1_024
 # Keys of read usages that are remembered before the unused ones are looked for, so that a search serves many calls.
 SWEEP_KEYS_MIN = 256
 # Tasks whose failed upstreams a process remembers, at about 300 bytes each. Those that failed first are forgotten.
 FAILED_TASKS_MAX = 10_000
-# Upstreams that an ask may avoid.
-AVOIDED_MAX = 16
-# Upstreams to which `Grant.failover` leads one call. More would multiply the load of a failure that they all share.
-SENDS_MAX = 3
-
-# The protocol's limits, beyond which a whole release would be refused.
-DIMENSIONS_MAX = 8
-NAME_BYTES_MAX = 128
-UNITS_MAX = 1 << 46

@@ -10,7 +10,7 @@ from decimal import Decimal
 from fractions import Fraction
 from typing import Any, SupportsIndex
 
-from ._limits import UNITS_MAX
+from ._common import UNITS_MAX
 from .errors import Invalid, WrongType
 
 MICRO_USD = "micro_usd"

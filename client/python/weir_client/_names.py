@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from typing import SupportsIndex
 from uuid import UUID
 
-from ._limits import NAME_BYTES_MAX
+from ._common import NAME_BYTES_MAX
 from .errors import Invalid, WrongType
 
 Name = str | SupportsIndex | UUID

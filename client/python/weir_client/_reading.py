@@ -16,7 +16,8 @@ from enum import Enum
 from typing import Any
 
 from . import _native
-from ._limits import SWEEP_KEYS_MIN, USAGE_DEPTH_MAX, USAGE_ITEMS_MAX
+from ._common import USAGE_DEPTH_MAX
+from ._limits import SWEEP_KEYS_MIN, USAGE_ITEMS_MAX
 from ._use import warn
 
 

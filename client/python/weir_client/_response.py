@@ -6,7 +6,7 @@ from datetime import timedelta
 from typing import Any, Literal
 
 from . import _boto, _native
-from ._limits import NAME_BYTES_MAX
+from ._common import NAME_BYTES_MAX
 from ._names import integer_of
 from ._use import is_name, number_of, warn
 from .errors import Invalid, WrongType

@@ -14,7 +14,8 @@ from datetime import timedelta
 from typing import Any, TypeGuard
 
 from . import _native
-from ._limits import DIMENSIONS_MAX, NAME_BYTES_MAX, RETRY_AFTER_MAX_S, UNITS_MAX, WARNINGS_MAX
+from ._common import DIMENSIONS_MAX, NAME_BYTES_MAX, UNITS_MAX
+from ._limits import RETRY_AFTER_MAX_S, WARNINGS_MAX
 from ._names import integer_of, is_bool
 from ._outcome import Outcome
 

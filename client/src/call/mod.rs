@@ -19,7 +19,6 @@
 
 pub(crate) mod answer;
 pub(crate) mod attempt;
-mod blame;
 mod check;
 pub(crate) mod grant;
 pub(crate) mod guard;

@@ -1,13 +1,13 @@
 //! Routed calls: those that leave the choice of their upstream to the cluster.
 
 use super::Call;
-use super::blame::blames_upstream;
 use crate::Guard;
 use crate::limits::SENDS_MAX;
 use std::fmt;
 use tokio::time::Instant;
 use weir_admission::limits::NAME_BYTES_MAX;
 use weir_proto::call::affinity_of;
+use weir_proto::failover::is_refusal;
 
 /// What precedes the upstream in the text of a grant or a handle. Neither has it anywhere else.
 const MARK: &str = ".u";
@@ -93,8 +93,8 @@ impl Guard {
     /// is left of its deadline. `None` if that has passed, or if the call lists no other upstream that it does not avoid, has come
     /// back to an avoided one, or would now avoid three.
     ///
-    /// Use it after a failed connection, and then release the guard. For an answer, use [`Guard::failover_after`]. Never use it
-    /// after a timeout, since the upstream may still serve and bill the call.
+    /// Use it after a failed connection, and then release the guard. After an answer, use its call only if
+    /// [`ResponseReceipt::fail_over`](crate::ResponseReceipt::fail_over) says so. Never use it after a timeout, since the upstream may still serve and bill the call.
     pub fn failover(&self, call: &Call) -> Option<Call> {
         let mut next = call.leaving(self.upstream()?)?;
         next.deadline_at = self.deadline_at().or(next.deadline_at);
@@ -107,7 +107,7 @@ impl Guard {
     /// since the upstream may still serve and bill the call.
     pub fn failover_after(&self, call: &Call, status: u16, body: impl AsRef<[u8]>) -> Option<Call> {
         self.failover(call)
-            .filter(|_| blames_upstream(status, body.as_ref()))
+            .filter(|_| is_refusal(status, body.as_ref()))
     }
 }
 

@@ -327,7 +327,10 @@ impl LocalShares {
             .map(|it| (it.name.clone(), occupied(&it.name)))
             .into_tree();
         shares.accounts = followed::accounts_of(read);
-        shares.sizes = Sizes::of(read, &policy);
+        shares.sizes = Sizes {
+            upstreams: read.upstreams.clone(),
+            weights: read.weights.clone(),
+        };
         shares.policy = policy;
         shares.limits = limits;
         shares.policy_version = Some(read.version);

@@ -1,29 +1,6 @@
 //! What the host and the path of a request say: the provider, perhaps the model, and the kind of work.
 
-/// Well-known hosts and their profiles. A leading `*` stands for any text.
-///
-/// Those of Azure, Bedrock and Vertex AI are missing on purpose. Each resource or region has limits of its own, so the host is
-/// the better label, and the node knows its profile.
-const HOSTS: [(&str, &str); 9] = [
-    ("api.openai.com", "openai"),
-    ("*.api.openai.com", "openai"),
-    ("api.anthropic.com", "anthropic"),
-    ("generativelanguage.googleapis.com", "gemini"),
-    ("api.groq.com", "groq"),
-    ("api.mistral.ai", "mistral"),
-    ("codestral.mistral.ai", "mistral"),
-    ("openrouter.ai", "openrouter"),
-    ("api.github.com", "github"),
-];
-
-/// These cover the hosts of the profile `azure`.
-const AZURE_HOSTS: [&str; 5] = [
-    "*.azure.com",
-    "*.openai.azure.us",
-    "*.openai.azure.cn",
-    "*.api.cognitive.microsoft.com",
-    "models.github.ai",
-];
+use crate::common::{AZURE_HOSTS, HOSTS};
 
 /// The profile of a well-known host.
 pub(super) fn profile_of(host: &str) -> Option<&'static str> {

@@ -103,6 +103,7 @@ pub(crate) struct World {
     /// The upstream in every grant; empty as with nodes from before routing.
     pub(crate) upstream: String,
     pub(crate) price_pico_usd: Option<u64>,
+    pub(crate) fail_over: Option<bool>,
     /// The verdict on every response, with its `retry_in_us`.
     pub(crate) verdict: (Verdict, u64),
     /// Whether releases need an outcome, as with nodes from before responses.
@@ -226,6 +227,7 @@ impl Fake {
             would_hold: String::new(),
             upstream: String::new(),
             price_pico_usd: None,
+            fail_over: None,
             verdict: (Verdict::Unspecified, 0),
             needs_outcome: false,
             feature_level: 0,
@@ -612,6 +614,7 @@ impl AdmissionService for Node {
                 retry_in_us: world.verdict.1,
                 estimated: world.estimated.into(),
                 ignored: world.ignored,
+                fail_over: world.fail_over,
             }
         });
         tokio::time::sleep(takes).await;
@@ -700,12 +703,13 @@ impl TargetsService for Node {
             return Err(error.to_status());
         }
         let name = put.target.clone();
-        let target = Target {
+        let mut target = Target {
             name,
             version: version + 1,
             policy: put.policy,
             ..Target::default()
         };
+        target.weights = weir_proto::weights::of(&target);
         world.targets.insert(put.target, target);
         Ok(Response::new(PutTargetResponse {
             version: version + 1,

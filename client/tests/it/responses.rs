@@ -60,6 +60,24 @@ async fn the_node_s_verdict_is_returned_and_no_guess_overrides_it() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_node_decides_on_failover_unless_it_is_too_old() {
+    let fake = Fake::start();
+    fake.world().verdict = (v1::Verdict::Failed, 0);
+    let client = fake.client();
+    for (status, told, expected) in [
+        (400, Some(true), true),
+        (502, Some(false), false),
+        (400, None, false),
+        (502, None, true),
+    ] {
+        fake.world().fail_over = told;
+        let guard = admitted(&client).await;
+        let read = guard.settle_response(response(status, &[], "{}"), NOTHING);
+        assert_eq!(read.await.unwrap().fail_over, expected, "{status} {told:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_release_in_the_background_is_delivered_before_shutdown() {
     let fake = Fake::start();
     let client = fake.client();

@@ -1,26 +1,12 @@
 /** All bounds of the client, with their units and reasons. */
 
+export * from "./common.js";
+
 /** Addresses of one client. Three to five are usual. */
 export const SERVERS_MAX = 64;
-/** A token has to fit among the headers that a node accepts. */
-export const TOKEN_BYTES_MAX = 4096;
 /** One answer. A target with all its prices and tiers is the largest. */
 export const ANSWER_BYTES_MAX = 16 * 1024 * 1024;
 
-/** The cluster's bound for names and ids. Its bounds are checked here too, since no node does so in an outage. */
-export const NAME_BYTES_MAX = 128;
-/** The cluster's bound for the dimensions of a call. */
-export const DIMENSIONS_MAX = 8;
-/** The cluster's bound for the labels of a call. */
-export const LABELS_MAX = 8;
-/** The cluster's bound for the upstreams that a call lists, and for those that it avoids. */
-export const UPSTREAMS_MAX = 16;
-/** Upstreams to which `Grant.failover` leads one call. More would multiply the load of a failure that they all share. */
-export const SENDS_MAX = 3;
-/** The longest affinity that is sent as it is: more than any id. A longer one is hashed first, so that asks stay small. */
-export const AFFINITY_BYTES_MAX = 1024;
-/** The cluster's bound for a cost. */
-export const UNITS_MAX = 2 ** 46;
 /** The cluster's bound for a duration: 31 days. */
 export const DURATION_MAX_MS = 31 * 86_400_000;
 /** Runtimes fire a longer timer at once. */
@@ -129,8 +115,6 @@ export const TARGETS_MAX = 10_000;
 export const UNGATED_MAX = 10_000;
 /** The responses of those calls. Beyond it, calls are reported with their estimates. */
 export const UNGATED_RESPONSE_BYTES_MAX = 8 * 1024 * 1024;
-/** The node's bound for the calls in a report. */
-export const REPORT_CALLS_MAX = 256;
 /** Its bound for a report's size, less room for the envelope. */
 export const REPORT_BYTES_MAX = 240 * 1024;
 /** Longest pause before a report. The clients of a fleet all come back from an outage at once. */
@@ -154,30 +138,6 @@ export const WARNING_EVERY_MS = 60_000;
 /** Mistakes of the program that are remembered, so that each is warned of once. */
 export const MISTAKES_MAX = 1024;
 
-/** Output tokens expected at most of a request that names no maximum. Few answers are longer. */
-export const OUTPUT_TOKENS_DEFAULT = 4096;
-/** Input tokens expected at most of an image, a sound or a file. Providers scale images down to about that. */
-export const ATTACHMENT_TOKENS = 2000;
-/** Shortest string that is taken for an attachment: longer than any id or word. */
-export const ATTACHMENT_BYTES_MIN = 256;
-/** Most tokens in an estimate, so that an absurd request gets the provider's answer and is not invalid here. */
-export const ESTIMATE_TOKENS_MAX = 2 ** 32;
-/** Fields of a usage object that are gathered. Providers have about ten. */
-export const USAGE_FIELDS_MAX = 64;
-/** Levels of a usage object that are kept, itself included. Anthropic's `iterations` have counts in the fourth. */
-export const USAGE_DEPTH_MAX = 4;
-/** Longest text that is kept in a usage object: enough for the name of a kind or a model, and too little for an answer. */
-export const USAGE_TEXT_BYTES_MAX = 64;
-/** The part of a usage object's room that only its own numbers may take, so that no long list crowds out the totals. */
-export const USAGE_TOTALS_BYTES = 1024;
-/** Choices of a stream that are followed, which is the most that OpenAI generates. A stream with more is whole only at its end. */
-export const CHOICES_MAX = 128;
-/** Different search queries of one answer that are counted. Gemini runs a few dozen at most, and a call with more is estimated. */
-export const SEARCH_QUERIES_MAX = 256;
-/** Things beside a usage that may have a fee, of which an answer passes on so many. One marks the booking. */
-export const EXTRAS_MAX = 8;
-/** Levels of an event in which output is looked for. The arguments of Gemini's calls begin in the eighth. */
-export const OUTPUT_DEPTH_MAX = 16;
 /** Largest message of AWS's event stream that is read. Those of models have a few hundred bytes. */
 export const FRAME_BYTES_MAX = 1024 * 1024;
 /** Most that is read of a form that is a stream before its call asks. Providers take sound and images of 25 MB. */
@@ -186,16 +146,10 @@ export const FORM_AHEAD_BYTES_MAX = 32 * 1024 * 1024;
 export const FORM_AHEAD_MS = 2000;
 /** Of a part of a form, the headers that are read. They have its name, and perhaps that of a file. */
 export const FORM_HEAD_BYTES_MAX = 1024;
-/** Levels of an error that are kept. Google's quotas are in the sixth. */
-export const ERROR_DEPTH_MAX = 8;
 /** Most that is kept of one text in an error. Google names the wait after some 600 characters. */
 export const TEXT_CHARS_MAX = 1024;
 /** Most that is kept of a field's name. Real ones have half as much. */
 export const FIELD_CHARS_MAX = 64;
-/** The node's bounds for the parts of a response: a count of headers, and sizes in bytes. */
-export const RESPONSE_MAX = { headers: 32, headerName: 128, headerValue: 512, error: 4096, usage: 8192 } as const;
-/** The bound for a usage object before feature level 5. */
-export const OLD_USAGE_BYTES_MAX = 2048;
 /** Of an error's body, what is read before the verdict is asked for. The caller gets the rest as it comes. */
 export const ERROR_BYTES_MAX = 64 * 1024;
 /** How long the node's verdict is waited for, before the status alone decides. */

@@ -76,21 +76,24 @@ test("an outage has the candidates that the cluster would have", () => {
   assert.deepEqual(candidatesOf(named({ upstreams: ["x", "y", "z"], avoid: ["y"] }), undefined).map(namesOf), ["xz"]);
 });
 
-test("the draw follows the last known caps, and homes follow only named ones", () => {
-  const tokens = (cap: number) => ({ dimension: "tokens", cap, per_us: 1e6 });
+test("the draw follows the node's weights, and homes follow its caps or the slots", () => {
   const policy = { provider: "any", upstreams: [{ name: "a" }, { name: "b" }] };
-  const accounts = (reported: number | null) =>
-    Object.entries({ a: 300, b: 100 }).map(([provider, cap]) => ({ provider, limits: [{ ...tokens(cap), reported }] }));
+  const rows = (cap: number | null, model = "other") => [
+    { upstream: "a", model: "*", weight: 3, weight_without_tokens: 0, tokens_cap: cap },
+    { upstream: "b", model: "*", weight: 1, weight_without_tokens: 1, tokens_cap: cap },
+    { upstream: "b", model, weight: 27 },
+  ];
   const slots = Object.entries({ a: 1, b: 4 }).map(([name, count]) => ({ name, slots: count }));
-  const declared = Object.entries({ a: 1, b: 9 }).map(([name, cap]) => ({ name, provider_limits: [tokens(cap)] }));
   const cases: [Target | undefined, number, number?][] = [
     [undefined, 500],
     [{ policy }, 500],
-    [{ policy, provider_accounts: accounts(null) }, 750, 500],
-    [{ policy, provider_accounts: accounts(500), upstreams: slots }, 750, 500],
-    [{ policy, provider_accounts: accounts(null), upstreams: slots }, 200],
-    [{ policy: { ...policy, upstreams: declared } }, 100],
+    [{ policy, weights: rows(null) }, 750, 500],
+    [{ policy, weights: rows(500), upstreams: slots }, 750, 500],
+    [{ policy, weights: rows(null), upstreams: slots }, 750, 200],
+    [{ policy, weights: rows(null, "") }, 100, 500],
   ];
+  const [withoutTokens = []] = candidatesOf(named({ upstreams: ["a", "b"] }), { policy });
+  assert.equal(namesOf(drawn(withoutTokens, { policy, weights: rows(null) }, 0)), "ba");
   const call = named({ upstreams: ["a", "b"], cost: { tokens: 1 } });
   for (const [known, expected, expectedHomes = expected] of cases) {
     const [group = []] = candidatesOf(call, known);
@@ -107,10 +110,10 @@ test("a conversation has the cluster's home, also while another upstream is avoi
     const [affinity = "", listed = "", home] = line.split("|");
     const all = listed.split(" ").map((it) => {
       const [name = "", cap, slots] = it.split(":");
-      const limits = cap === "-" ? [] : [{ dimension: "tokens", cap: Number(cap), per_us: 60e6 }];
-      return { name, provider_limits: limits, slots: slots === "-" ? null : Number(slots) };
+      const row = { upstream: name, model: "*", tokens_cap: cap === "-" ? null : Number(cap) };
+      return { name, ...row, slots: slots === "-" ? null : Number(slots) };
     });
-    const [known, names] = [{ policy: { upstreams: all }, upstreams: all }, all.map((it) => it.name)];
+    const [known, names] = [{ policy: { upstreams: all }, upstreams: all, weights: all }, all.map((it) => it.name)];
     for (const avoid of [[], ...names.filter((it) => it !== home).map((it) => [it])]) {
       const call = named({ upstreams: names, avoid, affinity });
       const [group = []] = candidatesOf(call, known);

@@ -93,3 +93,19 @@ test("a task is final after a second request on its grant, or once it is too lar
     }
   }
 });
+
+test("the answer to a release decides on failover", async (t) => {
+  const [probe, call] = [new Probe(t), { target: await target([], POLICY), cost: ONE, upstreams }];
+  for (const [status, told] of [
+    [400, true],
+    [502, false],
+  ] as const) {
+    const grant = await probe.weir.admit(call);
+    probe.fault = () => Promise.resolve(Response.json({ status: "applied", verdict: "failed", fail_over: told }));
+    const released = grant.release({ status });
+    assert.equal(grant.failover(call) !== undefined, !told);
+    await released;
+    assert.equal(grant.failover(call) !== undefined, told);
+    probe.fault = undefined;
+  }
+});

@@ -3,9 +3,10 @@
 use crate::shards::Shards;
 use weir_admission::{
     Amounts, DimensionName, EnforcedBy, GrantId, LabelName, LabelValue, Policy, ProviderName,
-    Release, Report, State, TargetName,
+    Release, Report, State, TargetName, Verdict,
 };
-use weir_proto::call::Unparsed;
+use weir_proto::call::{Meaning, Unparsed};
+use weir_proto::failover;
 use weir_proto::v1::UsageRules;
 use weir_provider::{Parsed, Profile, Profiles, Raw};
 
@@ -127,6 +128,19 @@ impl Setting {
                 applied: 0,
             }
         })
+    }
+
+    /// What the response in a completed release means, and by its `unparsed` text whether the call should fail over.
+    pub(crate) fn meaning_in(
+        &self,
+        release: &Release,
+        unparsed: Option<&Unparsed>,
+    ) -> Option<Meaning> {
+        let mut meaning = super::meaning_in(release)?;
+        let is_open = meaning.verdict != Verdict::Ok && !self.upstreams.is_empty();
+        let failed = unparsed.filter(|_| is_open);
+        meaning.fail_over = failed.map(|it| failover::follows(it.response()));
+        Some(meaning)
     }
 
     /// The setting of the calls on a prepaid grant, from what the leader has sent with it. This needs no replica.

@@ -17,7 +17,7 @@ use super::claims::{Claims, Subject};
 use super::submission::{Findings, Metadata, Submission};
 use crate::access::Isolation;
 use crate::limits::SESSION_BILLING_BYTES_MAX;
-use crate::operation::{Answered, IgnoredNames, Setting, meaning_in};
+use crate::operation::{Answered, IgnoredNames, Setting};
 use crate::shards::Shards;
 use crate::shards::error::not_leader;
 use prost::Message;
@@ -92,7 +92,7 @@ impl Preparer<'_> {
         let is_read = setting.has_provider() || (is_partial && setting.knows_partial());
         if let Some(response) = &release.response {
             *metadata = Metadata::Parsed(Box::new(Findings {
-                meaning: meaning_in(release),
+                meaning: setting.meaning_in(release, unparsed),
                 throttled: response.dimension.clone(),
                 ignored,
             }));

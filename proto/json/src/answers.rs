@@ -115,6 +115,9 @@ pub struct Released {
     /// The wait that the provider asks for.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retry_in_ms: Option<Millis>,
+    /// After the response of a failure, if the target has upstreams: whether to ask for the call again, avoiding its upstream.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fail_over: Option<bool>,
     /// What the ledger has booked, in US dollars with up to twelve exact decimals.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<f64>)]

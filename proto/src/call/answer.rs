@@ -157,6 +157,8 @@ pub struct Meaning {
     pub verdict: Verdict,
     /// How long the provider asks to wait; 0 if it does not say.
     pub retry_in: Micros,
+    /// Whether a routed call should go to another upstream; `None` if it was served, or its target has no upstreams.
+    pub fail_over: Option<bool>,
 }
 
 impl Meaning {
@@ -165,6 +167,7 @@ impl Meaning {
         Meaning {
             verdict: response.verdict,
             retry_in: response.wait,
+            fail_over: None,
         }
     }
 }

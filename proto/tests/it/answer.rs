@@ -443,6 +443,7 @@ fn a_target_is_converted() {
         provider_accounts: Vec::new(),
         waits: Vec::new(),
         upstreams: Vec::new(),
+        weights: Vec::new(),
     };
     assert_eq!(convert::target::write(&view, SHARD), expected);
 }

@@ -5,14 +5,10 @@ package outage
 import (
 	"cmp"
 	"maps"
-	"math"
 	"slices"
 
 	"weir.invalid/weir/internal/wire"
 )
-
-// noSlots is the size of an upstream with a cap of 0 slots, since 0 stands for an unknown size.
-const noSlots = math.SmallestNonzeroFloat64
 
 // preferred returns those that pass the test, or all if none does.
 func preferred(all []*wire.Call, isGood func(*wire.Call) bool) []*wire.Call {
@@ -94,87 +90,38 @@ func Ordered(call *wire.Call, routing wire.Routing, group []*wire.Call, target *
 }
 
 // Drawn returns a group of candidates, beginning with the one that the point falls on. Each has a part in proportion to its
-// caps. The target may be nil.
+// weight. The target may be nil.
 func Drawn(group []*wire.Call, target *wire.Target, point float64) []*wire.Call {
 	if len(group) < 2 {
 		return group
 	}
-	sizes := sizesOf(group, cmp.Or(target, &wire.Target{}))
-	rest := point * sum(sizes)
-	for at, size := range sizes {
-		if rest -= size; rest < 0 {
+	weights, total := make([]float64, len(group)), 0.0
+	for at, call := range group {
+		row, bound := rowFor(call, cmp.Or(target, &wire.Target{})), call.Bound()
+		_, hasTokens := bound["tokens"]
+		_, hasInput := bound["input_tokens"]
+		if weights[at] = row.WithoutTokens; hasTokens || hasInput {
+			weights[at] = row.WithTokens
+		}
+		total += weights[at]
+	}
+	rest := point * total
+	for at, weight := range weights {
+		if rest -= weight; rest < 0 {
 			return slices.Concat(group[at:], group[:at])
 		}
 	}
 	return group
 }
 
-func sum(numbers []float64) (total float64) {
-	for _, it := range numbers {
-		total += it
-	}
-	return total
-}
-
-// sizesOf returns caps on tokens, or else slots, or else caps on requests. A candidate that lacks the measure gets the others'
-// mean.
-func sizesOf(group []*wire.Call, target *wire.Target) []float64 {
-	var measures [5][]float64
-	for _, it := range group {
-		// The cap of an upstream that names no limits shows only how busy it has been.
-		for at, size := range [...]float64{
-			rateOf(it, target, false, "tokens", "input_tokens"), slotsOf(it, target),
-			rateOf(it, target, true, "tokens", "input_tokens"),
-			rateOf(it, target, false, "requests"), rateOf(it, target, true, "requests"),
-		} {
-			measures[at] = append(measures[at], size)
+// rowFor returns the weights for the call's model at its upstream. An older node sends none, so all are equal.
+func rowFor(call *wire.Call, target *wire.Target) wire.Weight {
+	for _, model := range [...]string{call.Labels["model"], "*"} {
+		for _, it := range target.Weights {
+			if it.Upstream == call.Provider() && it.Model == model {
+				return it
+			}
 		}
 	}
-	at := slices.IndexFunc(measures[:], func(sizes []float64) bool { return !slices.Contains(sizes, 0) })
-	if at < 0 {
-		at = slices.IndexFunc(measures[:], func(sizes []float64) bool { return slices.Max(sizes) > noSlots })
-	}
-	if at < 0 {
-		return slices.Repeat([]float64{1}, len(group))
-	}
-	sizes := measures[at]
-	known := slices.DeleteFunc(slices.Clone(sizes), func(size float64) bool { return size == 0 })
-	for at, size := range sizes {
-		sizes[at] = cmp.Or(size, sum(known)/float64(len(known)))
-	}
-	return sizes
-}
-
-// slotsOf returns 0 if the call's upstream has no limit of slots.
-func slotsOf(call *wire.Call, target *wire.Target) float64 {
-	for _, it := range target.Upstreams {
-		if it.Name == call.Provider() && it.Slots != nil {
-			return max(float64(*it.Slots), noSlots)
-		}
-	}
-	return 0
-}
-
-// rateOf returns the least units a microsecond that the provider's limits allow the call's model in any of these dimensions,
-// or 0 if none is known.
-func rateOf(call *wire.Call, target *wire.Target, takesSearched bool, dimensions ...string) (least float64) {
-	var declared []wire.Limit
-	for _, it := range providerLimitsOf(&target.Policy, upstreamOf(call, &target.Policy)) {
-		if it.Cap = cmp.Or(it.StartCap, it.Cap); it.Cap > 0 && selects(it.Only, call, &target.Policy) {
-			declared = append(declared, it)
-		}
-	}
-	limits, bound := declared, call.Bound()
-	if account := accountOf(target, call); account != nil {
-		limits = account.Limits
-	}
-	for _, limit := range limits {
-		_, isCharged := bound[limit.Dimension]
-		isNamed := limit.Reported > 0 || slices.ContainsFunc(declared, func(it wire.Limit) bool { return it.Name == limit.Name })
-		if isCharged && slices.Contains(dimensions, limit.Dimension) && (takesSearched || isNamed) && limit.Cap > 0 && limit.PerUs > 0 {
-			rate := float64(limit.Cap) / float64(limit.PerUs)
-			least = min(cmp.Or(least, rate), rate)
-		}
-	}
-	return least
+	return wire.Weight{WithTokens: 1, WithoutTokens: 1}
 }

@@ -43,24 +43,21 @@ func TestAnOutageHasTheCandidatesThatTheClusterWouldHave(t *testing.T) {
 	}
 }
 
-func TestTheDrawFollowsTheLastKnownCaps(t *testing.T) {
+func TestTheDrawFollowsTheNodesWeights(t *testing.T) {
 	const (
-		policy   = `"policy": {"provider": "any", "upstreams": [{"name": "a"}, {"name": "b"}]}`
-		slots    = `, "upstreams": [{"name": "a", "slots": 1}, {"name": "b", "slots": 4}]`
-		tokens   = `"dimension": "tokens", "per_us": 1000000`
-		accounts = `, "provider_accounts": [{"provider": "a", "limits": [{` + tokens + `, "cap": 300, "reported": %[1]v}]},
-			{"provider": "b", "limits": [{` + tokens + `, "cap": 100, "reported": %[1]v}]}]`
-		declared = `"policy": {"upstreams": [{"name": "a", "provider_limits": [{` + tokens + `, "start_cap": 1}]},
-			{"name": "b", "provider_limits": [{` + tokens + `, "cap": 9}]}]}`
+		policy = `"policy": {"provider": "any", "upstreams": [{"name": "a"}, {"name": "b"}]}`
+		slots  = `, "upstreams": [{"name": "a", "slots": 1}, {"name": "b", "slots": 4}]`
+		rows   = `, "weights": [{"upstream": "a", "model": "*", "weight": 3, "weight_without_tokens": 7, "tokens_cap": %[1]v},
+			{"upstream": "b", "model": "*", "weight": 1, "tokens_cap": %[1]v}, {"upstream": "b", "model": %[2]q, "weight": 27}]`
 	)
 	// Of 1000 calls, those that go to a by chance, and by their affinity.
 	for text, want := range map[string][2]float64{
-		policy:                                 {500, 500},
-		policy + fmt.Sprintf(accounts, "null"): {750, 500},
-		policy + fmt.Sprintf(accounts, 500) + slots:    {750, 500},
-		policy + fmt.Sprintf(accounts, "null") + slots: {200, 200},
-		declared: {100, 500},
-		policy + strings.Replace(slots, "1", "0", 1): {0, 0},
+		policy: {500, 500},
+		policy + fmt.Sprintf(rows, "null", "other"):         {750, 500},
+		policy + fmt.Sprintf(rows, 500, "other") + slots:    {750, 500},
+		policy + fmt.Sprintf(rows, "null", "other") + slots: {750, 200},
+		policy + fmt.Sprintf(rows, "null", ""):              {100, 500},
+		policy + strings.Replace(slots, "1", "0", 1):        {500, 0},
 	} {
 		target := from[wire.Target](t, "{"+text+"}")
 		group := Candidates(callOf("t", "1", "", 1), wire.Routing{Upstreams: []string{"a", "b"}}, target)[0]
@@ -87,10 +84,10 @@ func TestAConversationHasTheClustersHomeAlsoWhileAnotherUpstreamIsAvoided(t *tes
 		for _, it := range strings.Fields(strings.ReplaceAll(fields[1], ":-", ":null")) {
 			parts := strings.Split(it, ":")
 			names = append(names, parts[0])
-			upstreams = append(upstreams, fmt.Sprintf(`{"name": %q, "slots": %s,
-				"provider_limits": [{"dimension": "tokens", "per_us": 60000000, "cap": %s}]}`, parts[0], parts[2], parts[1]))
+			upstreams = append(upstreams, fmt.Sprintf(`{"name": %[1]q, "slots": %[2]s,
+				"upstream": %[1]q, "model": "*", "tokens_cap": %[3]s}`, parts[0], parts[2], parts[1]))
 		}
-		target := from[wire.Target](t, fmt.Sprintf(`{"policy": {"upstreams": [%[1]s]}, "upstreams": [%[1]s]}`, strings.Join(upstreams, ",")))
+		target := from[wire.Target](t, fmt.Sprintf(`{"policy": {"upstreams": [%[1]s]}, "upstreams": [%[1]s], "weights": [%[1]s]}`, strings.Join(upstreams, ",")))
 		for _, other := range names {
 			call, routing := callOf("t", "1", "", 1), wire.Routing{Upstreams: names, Affinity: fields[0]}
 			if other != fields[2] {
@@ -141,13 +138,14 @@ func TestAnAliasOfTheTargetLeadsToAnUpstreamsOwnPrice(t *testing.T) {
 	}
 }
 
-func TestACapOfNoSlotsAloneIsNoMeasure(t *testing.T) {
-	const rate = `"provider_limits": [{"dimension": "requests", "per_us": 1, "cap": `
-	target := from[wire.Target](t, `{"upstreams": [{"name": "a", "slots": 0}],
-		"policy": {"upstreams": [{"name": "a"}, {"name": "b", `+rate+`1}]}, {"name": "c", `+rate+`9}]}]}}`)
-	call := &wire.Call{Cost: map[string]int64{"requests": 1}}
-	group := Candidates(call, wire.Routing{Upstreams: []string{"a", "b", "c"}}, target)[0]
-	if got := fmt.Sprint(sizesOf(group, target)); got != "[5 1 9]" {
-		t.Fatal(got)
+func TestACallWithoutTokensHasItsOwnWeights(t *testing.T) {
+	target := from[wire.Target](t, `{"policy": {"upstreams": [{"name": "a"}, {"name": "b"}]}, "weights": [
+		{"upstream": "a", "model": "*", "weight": 1}, {"upstream": "b", "model": "*", "weight_without_tokens": 1}]}`)
+	for dimension, want := range map[string]string{"tokens": "ab", "input_tokens": "ab", "requests": "ba"} {
+		call := &wire.Call{Cost: map[string]int64{dimension: 1}}
+		group := Candidates(call, wire.Routing{Upstreams: []string{"a", "b"}}, target)[0]
+		if got := namesOf(Drawn(group, target, 0.5)); got != want {
+			t.Errorf("%s: got %q", dimension, got)
+		}
 	}
 }

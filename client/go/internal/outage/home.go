@@ -3,7 +3,6 @@ package outage
 // This file finds a conversation's home as the cluster does, by weighted rendezvous hashing in integers.
 
 import (
-	"cmp"
 	"encoding/binary"
 	"hash/fnv"
 	"math"
@@ -13,11 +12,8 @@ import (
 	"weir.invalid/weir/internal/wire"
 )
 
-const (
-	// one and ln2 are 1 and the natural logarithm of 2 in fixed point.
-	one, ln2 = 1 << 31, 1_488_522_236
-	minuteUs = 60_000_000
-)
+// one and ln2 are 1 and the natural logarithm of 2 in fixed point.
+const one, ln2 = 1 << 31, 1_488_522_236
 
 func fold(state, word uint64) uint64 {
 	return (bits.RotateLeft64(state, 29) ^ word) * 0x9e3779b97f4a7c15
@@ -44,41 +40,18 @@ func distanceOf(name string, seed uint64) uint64 {
 	return ln2*halvings + 2*(z+z*z/one*z/one/3)
 }
 
-// tokensCapOf returns the tightest cap on tokens in a minute that the policy or the provider names, or 0. A start_cap is none.
-func tokensCapOf(call *wire.Call, target *wire.Target) (least uint64) {
-	note := func(limit wire.Limit, units uint64) {
-		if (limit.Dimension != "tokens" && limit.Dimension != "input_tokens") || units == 0 || limit.PerUs <= 0 {
-			return
-		}
-		perMinute := uint64(math.MaxUint64)
-		if high, low := bits.Mul64(units, minuteUs); high < uint64(limit.PerUs) {
-			perMinute, _ = bits.Div64(high, low, uint64(limit.PerUs))
-		}
-		least = max(1, min(cmp.Or(least, perMinute), perMinute))
-	}
-	for _, it := range providerLimitsOf(&target.Policy, upstreamOf(call, &target.Policy)) {
-		if selects(it.Only, call, &target.Policy) {
-			note(it, uint64(it.Cap))
-		}
-	}
-	if account := accountOf(target, call); account != nil {
-		for _, it := range account.Limits {
-			note(it, uint64(it.Reported))
-		}
-	}
-	return least
-}
-
 // homeSizesOf returns the size of each upstream by its name: named caps on tokens, or slots if more have those. One without a
 // size gets the others' mean.
 func homeSizesOf(peers []*wire.Call, target *wire.Target) map[string]uint64 {
 	sizes, slots := map[string]uint64{}, map[string]uint64{}
 	for _, it := range peers {
-		if size := tokensCapOf(it, target); size > 0 {
+		if size := rowFor(it, target).TokensCap; size > 0 {
 			sizes[it.Provider()] = size
 		}
-		if count := slotsOf(it, target); count > 0 {
-			slots[it.Provider()] = uint64(count)
+		for _, use := range target.Upstreams {
+			if use.Name == it.Provider() && use.Slots != nil {
+				slots[use.Name] = uint64(*use.Slots)
+			}
 		}
 	}
 	if len(slots) > len(sizes) {

@@ -7,43 +7,27 @@ import (
 	"strings"
 )
 
-// The hosts of Azure, Bedrock and Vertex AI are missing on purpose. Each resource or region has limits of its own, so the
-// host is the better label, and the node knows its profile.
-var profiles = map[string]string{
-	"api.openai.com":                    "openai",
-	"api.anthropic.com":                 "anthropic",
-	"generativelanguage.googleapis.com": "gemini",
-	"api.groq.com":                      "groq",
-	"api.mistral.ai":                    "mistral",
-	"codestral.mistral.ai":              "mistral",
-	"openrouter.ai":                     "openrouter",
-	"api.github.com":                    "github",
+// fits reports whether a host matches one of the patterns in common.go.
+func fits(host, pattern string) bool {
+	end, isOpen := strings.CutPrefix(pattern, "*")
+	host = strings.ToLower(host)
+	return host == pattern || isOpen && strings.HasSuffix(host, end)
 }
 
 // providerOf returns the profile of a well-known host, and any other host as it is.
 func providerOf(host string) string {
-	lower := strings.ToLower(host)
-	if strings.HasSuffix(lower, ".api.openai.com") {
-		return "openai"
-	}
-	if profile, ok := profiles[lower]; ok {
-		return profile
+	for _, it := range hosts {
+		if fits(host, it[0]) {
+			return it[1]
+		}
 	}
 	return host
-}
-
-// azureSuffixes end the hosts of the profile "azure".
-var azureSuffixes = []string{
-	".openai.azure.com", ".openai.azure.us", ".openai.azure.cn", ".cognitiveservices.azure.com",
-	".api.cognitive.microsoft.com", ".ai.azure.com",
 }
 
 // countsReservations reports whether the provider's limits count what a call may use. Without a maximum in the request,
 // they reserve no output.
 func countsReservations(provider string) bool {
-	host := strings.ToLower(provider)
-	return provider == "azure" || host == "models.github.ai" ||
-		slices.ContainsFunc(azureSuffixes, func(it string) bool { return strings.HasSuffix(host, it) })
+	return provider == "azure" || slices.ContainsFunc(azureHosts, func(it string) bool { return fits(provider, it) })
 }
 
 // work is what a request asks a model to do.

@@ -32,7 +32,7 @@ func usageExcerpt() *excerpt {
 
 func errorExcerpt(keepsQuotes bool) *excerpt {
 	// The rest is for the object that is put around it.
-	return &excerpt{keepsQuotes: keepsQuotes, open: []container{{fields: object{}}}, room: errorBytesMax - 16}
+	return &excerpt{keepsQuotes: keepsQuotes, open: []container{{fields: object{}}}, room: errorTextBytesMax - 16}
 }
 
 // isAtTop reports whether the next closing token ends it.

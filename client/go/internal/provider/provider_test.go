@@ -279,7 +279,7 @@ func FuzzScanner(f *testing.F) {
 	f.Fuzz(func(t *testing.T, body []byte, status uint16, chunkBytes uint8, hasEnded bool) {
 		found := scan(int(status), nil, body, len(body)+1, hasEnded)
 		same(t, "in chunks", scan(int(status), nil, body, int(chunkBytes)+1, hasEnded), found)
-		if len(found.Usage) > usageBytesMax || len(found.Error) > errorBytesMax || !utf8.ValidString(found.Error) {
+		if len(found.Usage) > usageBytesMax || len(found.Error) > errorTextBytesMax || !utf8.ValidString(found.Error) {
 			t.Fatalf("beyond a bound: %+v", found)
 		}
 		if usage, isObject := parsed(found.Usage).(object); found.Usage != "" && (!isObject || !hasNoSentence(usage)) {

@@ -141,7 +141,7 @@ func (s *stream) finish(parts *wire.Response, hasEnded bool) {
 	addSearches(f.usage, f.searchCounts)
 	addOutside(f.usage, len(f.queries), f.hasMaps, f.tools, f.extras)
 	fieldCount := len(f.usage)
-	parts.Error, parts.Usage = truncated(parts.Error, errorBytesMax), shrunk(f.usage, usageBytesMax)
+	parts.Error, parts.Usage = truncated(parts.Error, errorTextBytesMax), shrunk(f.usage, usageBytesMax)
 	parts.Model, parts.ServiceTier = f.model, cmp.Or(f.serviceTier, parts.ServiceTier)
 	goesOn := f.isBatch || (f.isDetached && (!s.hasEvents || parts.Partial))
 	parts.Background = parts.Background || (goesOn && !s.isError && f.failure == nil)

@@ -11,17 +11,11 @@ import (
 	"time"
 )
 
-// The bounds that a node sets on a request.
+// The bounds that a node sets on a request, beside those in common.go.
 const (
-	NameBytesMax   = 128
-	DimensionsMax  = 8
-	LabelsMax      = 8
-	UpstreamsMax   = 16
-	UnitsMax       = 1 << 46
 	DurationMax    = 31 * 24 * time.Hour
 	SendWithinMax  = 10 * time.Second
 	SequenceMax    = 100_000
-	ReportCallsMax = 256
 	ReportBytesMax = 256*1024 - 1024
 )
 
@@ -189,6 +183,7 @@ type Done struct {
 	Status    string      `json:"status"`
 	Verdict   string      `json:"verdict"`
 	RetryIn   Millis      `json:"retry_in_ms"`
+	FailOver  *bool       `json:"fail_over"`
 	PriceUSD  json.Number `json:"price_usd"`
 	Estimated string      `json:"estimated"`
 	Ignored   []string    `json:"ignored"`

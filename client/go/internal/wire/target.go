@@ -35,6 +35,16 @@ type Target struct {
 		Name  string `json:"name"`
 		Slots *int64 `json:"slots"`
 	} `json:"upstreams"`
+	Weights []Weight `json:"weights"`
+}
+
+// Weight is an upstream's part of the calls to a model in an outage. The model "*" stands for all others.
+type Weight struct {
+	Upstream      string  `json:"upstream"`
+	Model         string  `json:"model"`
+	WithTokens    float64 `json:"weight"`
+	WithoutTokens float64 `json:"weight_without_tokens"`
+	TokensCap     uint64  `json:"tokens_cap"`
 }
 
 // Policy has a target's limits and prices.
@@ -83,7 +93,6 @@ type Limit struct {
 	Dimension string           `json:"dimension"`
 	Cap       int64            `json:"cap"`
 	StartCap  int64            `json:"start_cap"`
-	Reported  int64            `json:"reported"`
 	Pace      int64            `json:"pace"`
 	PerUs     int64            `json:"per_us"`
 	Kind      Enum             `json:"kind"`

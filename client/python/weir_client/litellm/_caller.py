@@ -6,7 +6,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field
 from typing import Any, ClassVar
 
-from .._limits import NAME_BYTES_MAX
+from .._common import NAME_BYTES_MAX
 from ._deployment import Address, Deployment, Settings, deployment_of
 from ._limits import DIGEST_CHARS
 from ._refusal import Refusal

@@ -100,8 +100,7 @@ impl Client {
             // A new client has learned the feature level only now.
             self.owner.shared.warn_if_before_billing();
         }
-        let read = ResponseReceipt::read(receipt, answer.as_ref());
-        Ok(read.unwrap_or(ResponseReceipt { receipt, ..unread }))
+        Ok(unread.read(receipt, answer.as_ref()))
     }
 
     /// Like [`Guard::connection_failed`], for a call that has left its guard. It takes a [`Handle`] or a [`Grant`].

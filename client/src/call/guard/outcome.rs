@@ -130,6 +130,8 @@ pub struct ResponseReceipt {
     /// The verdict then follows from the status, and the wait from
     /// `Retry-After`. Nothing holds the next call back, so pause before a retry.
     pub is_local: bool,
+    /// True if a routed call should go on with what [`Guard::failover`](crate::Guard::failover) has returned.
+    pub fail_over: bool,
 }
 
 impl ResponseReceipt {
@@ -144,21 +146,27 @@ impl ResponseReceipt {
             verdict,
             retry_in,
             is_local: true,
+            fail_over: weir_proto::failover::follows(response),
         }
     }
 
-    /// The receipt with the verdict in a node's answer; `None` unless a node has read the response.
+    /// This receipt with what the node says in its answer, if it has read the response.
     pub(super) fn read(
+        self,
         receipt: Receipt,
         answer: Option<&v1::ReleaseResponse>,
-    ) -> Option<ResponseReceipt> {
-        let answer = answer?;
-        Some(ResponseReceipt {
+    ) -> ResponseReceipt {
+        let Some((answer, verdict)) = answer.and_then(|it| Some((it, Verdict::of(it.verdict())?)))
+        else {
+            return ResponseReceipt { receipt, ..self };
+        };
+        ResponseReceipt {
             receipt,
-            verdict: Verdict::of(answer.verdict())?,
+            verdict,
             retry_in: Duration::from_micros(answer.retry_in_us.min(CALLER_DURATION_MAX)),
             is_local: false,
-        })
+            fail_over: answer.fail_over.unwrap_or(self.fail_over),
+        }
     }
 }
 

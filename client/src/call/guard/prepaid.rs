@@ -166,7 +166,7 @@ impl Guard {
         unread: ResponseReceipt,
     ) -> ResponseReceipt {
         let answer = self.send_step(step).await;
-        let read = ResponseReceipt::read(unread.receipt, answer.as_ref()).unwrap_or(unread);
+        let read = unread.read(unread.receipt, answer.as_ref());
         let is_refusal =
             |it: &ResponseReceipt| matches!(it.verdict, Verdict::Throttled | Verdict::Exhausted);
         let has_to_wait = is_refusal(&read) || read.retry_in > Duration::ZERO;

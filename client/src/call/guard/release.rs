@@ -231,7 +231,6 @@ impl Guard {
     ) -> Result<ResponseReceipt, Error> {
         let (response, outcome, checked) = sendable(response, &self.0.owner.shared);
         let unread = ResponseReceipt::unread(&response, &outcome);
-        let with = |receipt| ResponseReceipt { receipt, ..unread };
         if let Right::Prepaid(call) = &mut self.0.right {
             let used = Used::new(call.key(), collected(actual));
             let (step, receipt) = prepaid::end(call, outcome, used, Some(Box::new(response)));
@@ -246,11 +245,10 @@ impl Guard {
         let recorded = self.end_with(outcome, collected(actual), Some(response))?;
         checked?;
         if let Some(receipt) = recorded {
-            return Ok(with(receipt));
+            return Ok(unread.read(receipt, None));
         }
         let (receipt, answer) = self.release().await?;
-        let read = ResponseReceipt::read(receipt, answer.as_ref());
-        Ok(read.unwrap_or_else(|| with(receipt)))
+        Ok(unread.read(receipt, answer.as_ref()))
     }
 
     /// Like [`Guard::settle_response`], but leaves the release to the background task. Works on any thread, also outside a

@@ -8,6 +8,7 @@ use super::{Bucket, Counts};
 use std::sync::Arc;
 use weir_admission::limits::{START_REQUESTS_PER_SECOND, START_UNITS_PER_SECOND};
 use weir_proto::v1::{AdmitRequest, Policy, ProviderAccount, ProviderLimit, Target, Upstream};
+use weir_proto::weights::is_replaced;
 
 const SECOND_US: u64 = 1_000_000;
 
@@ -51,14 +52,6 @@ pub(super) fn buckets_of(read: &Target, policy: &Policy) -> Vec<Bucket> {
         }));
     }
     buckets
-}
-
-/// True if an upstream's `own` limits have one for all models in place of this one of the target. As in the cluster, the upstream then
-/// says where to start, and the lower cap holds.
-pub(super) fn is_replaced(limit: &ProviderLimit, own: &[ProviderLimit]) -> bool {
-    own.iter().any(|it| {
-        it.only.is_empty() && it.dimension == limit.dimension && it.per_us == limit.per_us
-    })
 }
 
 /// The buckets of a new account, at an upstream or elsewhere.

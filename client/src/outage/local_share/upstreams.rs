@@ -1,19 +1,17 @@
 //! The upstream of a routed call in an outage, which the client draws in the modes `open` and `local`.
 //!
-//! The draw is among the upstreams with the least `spill_after`, each with a chance in proportion to its last known caps. A call with
+//! The draw is among the upstreams with the least `spill_after`, by the weights that a node has last sent, or else evenly. A call with
 //! an affinity goes to the home that the cluster would give it. The TypeScript and Go clients have to draw alike.
 
-use super::scoped::{label, matches, prices_of, selects, upstream_of};
-use super::{Counts, LocalShares, Shares, followed};
+use super::scoped::{label, matches, prices_of, selects};
+use super::{LocalShares, Shares};
 use std::collections::BTreeSet;
 use weir_admission::lean::IntoTree as _;
-use weir_admission::{DimensionName, HomeCandidate, LabelName, TargetName, home_among};
+use weir_admission::{DimensionName, HomeCandidate, LabelName, LabelValue, TargetName, home_among};
 use weir_proto::spelling::composed;
-use weir_proto::v1::{
-    AdmitRequest, FollowedLimit, Policy, ProviderLimit, Target, Upstream, UpstreamUse,
-};
+use weir_proto::v1::{AdmitRequest, Policy, Upstream, UpstreamUse, UpstreamWeight};
 
-/// Some providers limit only input and output apart, and input is then the larger part.
+/// The dimensions that tell which of its two weights an upstream has for a call.
 const TOKENS: &[&str] = &[DimensionName::TOKENS, DimensionName::INPUT_TOKENS];
 /// Every cluster that routes also matches names by patterns.
 const HAS_PATTERNS: bool = true;
@@ -27,24 +25,11 @@ pub(crate) struct Candidate {
     pub(crate) rank: (bool, u64),
 }
 
-/// What a target has said of the sizes of its upstreams. It is empty if there are none.
+/// What a target has said of the sizes of its upstreams.
 #[derive(Debug, Default)]
 pub(super) struct Sizes {
-    upstreams: Vec<UpstreamUse>,
-    /// The limits of each provider account, in the target's order.
-    followed: Vec<Vec<FollowedLimit>>,
-}
-
-impl Sizes {
-    pub(super) fn of(read: &Target, policy: &Policy) -> Sizes {
-        if policy.upstreams.is_empty() {
-            return Sizes::default();
-        }
-        Sizes {
-            upstreams: read.upstreams.clone(),
-            followed: Vec::from_iter(read.provider_accounts.iter().map(|it| it.limits.clone())),
-        }
-    }
+    pub(super) upstreams: Vec<UpstreamUse>,
+    pub(super) weights: Vec<UpstreamWeight>,
 }
 
 /// A routed call as one that names this upstream as its `provider`.
@@ -106,9 +91,9 @@ impl LocalShares {
         let (homes, point) = (Vec::from_iter(homes), random());
         for (equals, home) in all.chunk_by_mut(is_equal).zip(homes) {
             let first = home.unwrap_or_else(|| {
-                let weights =
-                    shares.map_or_else(|| vec![1.0; equals.len()], |it| it.weights(equals));
-                drawn(&weights, point)
+                let weight = |it: &Candidate| shares?.sizes.weight_of(&it.call);
+                let weights = equals.iter().map(|it| weight(it).unwrap_or(1.0));
+                drawn(&Vec::from_iter(weights), point)
             });
             equals.rotate_left(first);
         }
@@ -136,102 +121,38 @@ fn home_in(
     );
     let peers = Vec::from_iter(calls.iter().zip(&names).map(|(call, name)| HomeCandidate {
         name,
-        tokens_cap: shares.and_then(|it| it.named_tokens_cap(call)),
-        slots: shares.and_then(|it| it.slots_for(call)),
+        tokens_cap: shares.and_then(|it| it.sizes.row_for(call)?.tokens_cap),
+        slots: shares.and_then(|it| it.sizes.slots_for(call)),
     }));
     home_among(affinity, &peers, |at| at < equals.len())
 }
 
-impl Shares {
-    /// Caps on tokens, or else slots, or else caps on requests. A candidate that lacks the measure gets the mean of the others.
-    fn weights(&self, candidates: &[Candidate]) -> Vec<f64> {
-        let each = |measure: &dyn Fn(&AdmitRequest) -> Option<f64>| -> Vec<Option<f64>> {
-            candidates.iter().map(|it| measure(&it.call)).collect()
+impl Sizes {
+    /// The row for the call's model at its upstream. An older node sends none.
+    fn row_for(&self, call: &AdmitRequest) -> Option<&UpstreamWeight> {
+        let upstream = label(call, LabelName::PROVIDER);
+        let row = |model: &str| {
+            let mut rows = self.weights.iter();
+            rows.find(|it| it.upstream == upstream && composed(&it.model) == composed(model))
         };
-        // A cap that only the search has found shows how busy an upstream has been, so slots come before it. Named caps on
-        // requests come before found ones too: only an upstream that has been used has a found cap, which may be very low.
-        let measures = [
-            each(&|call| self.rate_for(call, TOKENS, false)),
-            each(&|call| self.slots_for(call).map(|it| it as f64)),
-            each(&|call| self.rate_for(call, TOKENS, true)),
-            each(&|call| self.rate_for(call, &[DimensionName::REQUESTS], false)),
-            each(&|call| self.rate_for(call, &[DimensionName::REQUESTS], true)),
-        ];
-        let whole = measures.iter().find(|it| it.iter().all(Option::is_some));
-        let partial = || {
-            measures
-                .iter()
-                .find(|it| it.iter().any(|size| *size > Some(0.0)))
-        };
-        let Some(sizes) = whole.or_else(partial) else {
-            return vec![1.0; candidates.len()];
-        };
-        let known = || sizes.iter().flatten();
-        let mean = known().sum::<f64>() / known().count() as f64;
-        Vec::from_iter(sizes.iter().map(|it| it.unwrap_or(mean)))
+        row(label(call, LabelName::MODEL)).or_else(|| row(LabelValue::OTHERS))
+    }
+
+    fn weight_of(&self, call: &AdmitRequest) -> Option<f64> {
+        let row = self.row_for(call)?;
+        let has = |name: &&str| call.cost.contains_key(*name) || call.cost_max.contains_key(*name);
+        let has_tokens = TOKENS.iter().any(has);
+        Some(f64::from(if has_tokens {
+            row.weight
+        } else {
+            row.weight_without_tokens
+        }))
     }
 
     fn slots_for(&self, call: &AdmitRequest) -> Option<u64> {
         let name = label(call, LabelName::PROVIDER);
-        let upstream = self.sizes.upstreams.iter().find(|it| it.name == name)?;
-        upstream.slots
+        self.upstreams.iter().find(|it| it.name == name)?.slots
     }
-
-    /// The limits of the call's provider account, if that exists.
-    fn followed_for(&self, call: &AdmitRequest) -> Option<&Vec<FollowedLimit>> {
-        let account = followed::account_of(&self.accounts, call, &self.policy);
-        let position = (self.accounts.iter()).position(|it| account == Counts::Account(it.clone()));
-        self.sizes.followed.get(position?)
-    }
-
-    /// See [`HomeCandidate::tokens_cap`].
-    fn named_tokens_cap(&self, call: &AdmitRequest) -> Option<u64> {
-        let declared = declared_for(call, &self.policy).into_iter();
-        let declared = declared.map(|(it, _)| (it.dimension.as_str(), it.cap, it.per_us));
-        let followed = self.followed_for(call).into_iter().flatten();
-        let reported = followed.map(|it| (it.dimension.as_str(), it.reported, it.per_us));
-        HomeCandidate::tokens_cap_of(declared.chain(reported))
-    }
-
-    /// The least units a microsecond that the provider's limits allow the call's model, in those of the dimensions that it has.
-    /// Caps that neither the policy nor the provider names count only with `takes_searched`.
-    fn rate_for(
-        &self,
-        call: &AdmitRequest,
-        dimensions: &[&str],
-        takes_searched: bool,
-    ) -> Option<f64> {
-        let rate = |dimension: &str, cap: u64, per_us: u64| {
-            let has = call.cost.contains_key(dimension) || call.cost_max.contains_key(dimension);
-            let counts = has && dimensions.contains(&dimension) && cap > 0 && per_us > 0;
-            counts.then(|| cap as f64 / per_us as f64)
-        };
-        let declared = declared_for(call, &self.policy);
-        let Some(limits) = self.followed_for(call) else {
-            let rates =
-                (declared.iter()).filter_map(|(it, cap)| rate(&it.dimension, *cap, it.per_us));
-            return rates.reduce(f64::min);
-        };
-        let is_named = |limit: &FollowedLimit| {
-            limit.reported > Some(0) || declared.iter().any(|(it, _)| it.name == limit.name)
-        };
-        let counted = limits.iter().filter(|it| takes_searched || is_named(it));
-        let rates = counted.filter_map(|it| rate(&it.dimension, it.cap, it.per_us));
-        rates.reduce(f64::min)
-    }
-}
-
-/// The provider's limits that the policy names for a call, each with the cap at which a new account starts, if it has one.
-fn declared_for<'a>(call: &AdmitRequest, policy: &'a Policy) -> Vec<(&'a ProviderLimit, u64)> {
-    let own = upstream_of(call, policy).map_or(&[][..], |it| it.provider_limits.as_slice());
-    let of_upstream = own.iter().map(|it| (it, it.start_cap.or(it.cap)));
-    let of_target = policy.provider_limits.iter().map(|it| {
-        let start_cap = it.start_cap.filter(|_| !followed::is_replaced(it, own));
-        (it, start_cap.or(it.cap))
-    });
-    let all = of_upstream.chain(of_target);
-    let selected = all.filter(|(it, _)| selects(&it.only, call, policy, HAS_PATTERNS));
-    Vec::from_iter(selected.filter_map(|(it, cap)| Some((it, cap.filter(|cap| *cap > 0)?))))
 }
 
 /// The position of the weight whose part of all 64-bit numbers has the `point`.
@@ -263,7 +184,7 @@ fn is_for(upstream: &Upstream, call: &AdmitRequest, policy: &Policy) -> bool {
 mod tests {
     use super::*;
     use tokio::time::Instant;
-    use weir_proto::v1::ProviderAccount;
+    use weir_proto::v1::{FollowedLimit, ProviderAccount, Target};
 
     /// The upstream `a` has three times the tokens of `b`, and a ninth of its requests.
     fn target(reported: Option<u64>, slots: [Option<u64>; 2]) -> Target {
@@ -298,6 +219,7 @@ mod tests {
             });
         }
         read.policy = Some(policy);
+        read.weights = weir_proto::weights::of(&read);
         read
     }
 

@@ -3,7 +3,7 @@
 pub(super) mod choices;
 pub(super) mod searches;
 
-use crate::limits::{EXTRAS_MAX, SEARCH_QUERIES_MAX, USAGE_FIELDS_MAX};
+use crate::limits::{EXTRA_NAME_BYTES_MAX, EXTRAS_MAX, SEARCH_QUERIES_MAX, USAGE_FIELDS_MAX};
 use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 use weir_proto::limits::RESPONSE_USAGE_BYTES_MAX;
@@ -111,9 +111,8 @@ pub(super) struct Extras(BTreeSet<String>);
 
 impl Extras {
     pub(super) fn add(&mut self, name: &[u8]) {
-        let (count_max, bytes_max) = EXTRAS_MAX;
-        if self.0.len() < count_max {
-            let is_plain = name.len() <= bytes_max
+        if self.0.len() < EXTRAS_MAX {
+            let is_plain = name.len() <= EXTRA_NAME_BYTES_MAX
                 && name
                     .iter()
                     .all(|it| it.is_ascii_alphanumeric() || b"_-".contains(it));

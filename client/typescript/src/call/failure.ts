@@ -1,6 +1,7 @@
 /** What an error that leaves the scope of a grant says about its call. */
 
 import { WeirError } from "../errors.js";
+import { OWN_CAUSES, OWN_STATUSES, PROXY_TIMEOUTS } from "../limits.js";
 import { servesModels } from "../provider/endpoint.js";
 import { errorInStream, LEFT, MISSING, type ProviderResponse, responseOfError } from "../provider/response.js";
 import { causesOf } from "../transport/reply.js";
@@ -26,48 +27,6 @@ const CAUSES_MAX = 8;
 const UNANSWERED =
   /^(ECONN\w+|ConnectionRefused|ENOTFOUND|EAI_AGAIN|ETIMEDOUT|EHOSTUNREACH|UND_ERR_(\w+_TIMEOUT|SOCKET))$/;
 
-/** Many providers give these causes the status of a bad request, or send them in a stream. All clients have to agree. */
-const PHRASES = [
-  // Billing.
-  "credit balance",
-  "usage limits",
-  "insufficient_quota",
-  "insufficient balance",
-  "insufficient credit",
-  "billing_hard_limit",
-  "billing_not_active",
-  "billing_error",
-  "enable billing",
-  "budget_exceeded",
-  "spend_limit",
-  "arrearage",
-  // The key or the account.
-  "api key",
-  "api_key_invalid",
-  "invalid_api_key",
-  "has been disabled",
-  "deactivated",
-  "suspended",
-  "location is not supported",
-  // Overload.
-  "overloaded",
-  "rate_limit_error",
-  "rate_limit_exceeded",
-  "throttlingexception",
-  "capacity_exceeded",
-  // The model.
-  "model_not_found",
-  "model not found",
-  "model not exist",
-  "model_not_available",
-  "model_decommissioned",
-  "invalid model",
-  "unknown model",
-  "unknown_model",
-  "not a valid model",
-  "model identifier is invalid",
-];
-
 /** The types that Anthropic and OpenAI give an error in a stream which would otherwise have the status 500. */
 const SERVER_ERROR = /"(api|server)_error"/;
 
@@ -75,13 +34,13 @@ const SERVER_ERROR = /"(api|server)_error"/;
 const CODE = /"code":([45]\d\d)\b/;
 
 /** The status of a missing answer, and those with which a proxy gives up on a call that may go on behind it. */
-const TIMEOUTS = [0, 504, 524];
+const TIMEOUTS = [0, ...PROXY_TIMEOUTS];
 
-const namesOwnCause = (error = ""): boolean => PHRASES.some((it) => error.toLowerCase().includes(it));
+const namesOwnCause = (error = ""): boolean => OWN_CAUSES.some((it) => error.toLowerCase().includes(it));
 
 /** True for the errors after which another upstream may do better. The status 0 stands for a missing answer. */
 const isUpstreams = (status: number, error: string | undefined): boolean =>
-  [0, 401, 402, 403, 404, 408, 429].includes(status) || status >= 500 || (status >= 400 && namesOwnCause(error));
+  [0, ...OWN_STATUSES].includes(status) || status >= 500 || (status >= 400 && namesOwnCause(error));
 
 /** True if, beyond that, the upstream has certainly given the call up. */
 const isRefusal = (status: number, error: string | undefined): boolean =>

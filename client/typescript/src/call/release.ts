@@ -65,6 +65,8 @@ export interface Released {
   readonly verdict?: Verdict | undefined;
   /** The wait that the provider asks for in that response. */
   readonly retryInMs?: number | undefined;
+  /** @internal The node's word on whether a routed call fails over. */
+  readonly failOver?: boolean | undefined;
   /** Why the release is pending or was dropped, or what the cluster found wrong in it. */
   readonly error?: WeirError | undefined;
 }
@@ -195,6 +197,7 @@ export async function release(parts: Parts, { grant, target, lateMs }: Held, end
     estimated: textOf(answer.estimated) || undefined,
     ignored: ignored.length > 0 ? ignored : undefined,
     ...(verdict === undefined ? obvious : { verdict, retryInMs: numberOf(answer.retry_in_ms) }),
+    ...(typeof answer.fail_over === "boolean" && { failOver: answer.fail_over }),
     error,
   };
 }

@@ -18,6 +18,8 @@ export class Running {
   released: Promise<Released> | undefined;
   /** How the call has ended, once it is released. */
   ending: Ending | undefined;
+  /** Whether the call fails over, once a node has said so. */
+  failOver: boolean | undefined;
   readonly #parts: Parts;
   /** From when the call last had the chance to be sent; `undefined` if that was too late. */
   #departure: Departure | undefined;
@@ -95,7 +97,9 @@ export class Running {
     if ("grant" in terms) {
       if (ending.outcome === "not_sent") this.#departure?.cancel();
       const held = { grant: terms.grant, target: this.attempt.call.target, lateMs: this.#departure?.lateMs() };
-      return (this.released = this.#parts.outbox.track(release(this.#parts, held, ending)));
+      this.released = this.#parts.outbox.track(release(this.#parts, held, ending));
+      void this.released.then((it) => (this.failOver = it.failOver));
+      return this.released;
     }
     terms.end(ending);
     if (ending.outcome === "not_sent") this.attempt.giveUp();

@@ -2,9 +2,8 @@
 
 import { upperBounds, type Named } from "../call/index.js";
 import { pinned, PROVIDER } from "../call/routing.js";
-import { homeIn, TOKENS } from "./home.js";
-import { accountOf, isPriced, isSame, labelOf, matches, providerLimitsOf, selects, upstreamOf } from "./target.js";
-import type { Target, Upstream } from "./target.js";
+import { homeIn } from "./home.js";
+import { isPriced, isSame, labelOf, matches, rowFor, selects, type Target, type Upstream } from "./target.js";
 
 /** Those that pass the test, or all if none does. */
 function preferred<T>(all: readonly T[], isGood: (it: T) => boolean): readonly T[] {
@@ -45,44 +44,19 @@ export function ordered(call: Named, group: readonly Named[], target: Target | u
   return drawn(group, target, Math.random());
 }
 
-/** A group of candidates, beginning with the one that the point falls on. Each has a part in proportion to its caps. */
+/** A group of candidates, beginning with the one that the point falls on. Each has a part in proportion to its weight. */
 export function drawn(group: readonly Named[], target: Target | undefined, point: number): readonly Named[] {
   if (group.length < 2) return group;
-  const sizes = target ? sizesOf(group, target) : group.map(() => 1);
+  const sizes = group.map((it) => weightOf(it, target));
   let rest = point * sizes.reduce((sum, it) => sum + it, 0);
   const found = sizes.findIndex((it) => (rest -= it) < 0);
   const first = Math.max(found, 0);
   return [...group.slice(first), ...group.slice(0, first)];
 }
 
-/** Caps on tokens, or else slots, or else caps on requests. A candidate that lacks the measure gets the others' mean. */
-function sizesOf(group: readonly Named[], target: Target): number[] {
-  const slots = group.map((call) => target.upstreams?.find((it) => isSame(it.name, labelOf(call, PROVIDER)))?.slots);
-  // The cap of an upstream that names no limits shows only how busy it has been.
-  const measures = [
-    group.map((it) => rateOf(it, target, TOKENS, false)),
-    slots.map((it) => it ?? undefined),
-    group.map((it) => rateOf(it, target, TOKENS, true)),
-    group.map((it) => rateOf(it, target, ["requests"], false)),
-    group.map((it) => rateOf(it, target, ["requests"], true)),
-  ];
-  const sizes = measures.find((it) => !it.includes(undefined)) ?? measures.find((it) => it.some(Boolean));
-  const known = sizes?.filter((it) => it !== undefined) ?? [];
-  const mean = known.length > 0 ? known.reduce((sum, it) => sum + it, 0) / known.length : 1;
-  return group.map((_, at) => sizes?.[at] ?? mean);
-}
-
-/** The least units a microsecond that the provider's limits allow the call's model, in any of these dimensions. */
-function rateOf(call: Named, target: Target, dimensions: string[], takesSearched: boolean): number | undefined {
-  const counted = dimensions.filter((it) => it in upperBounds(call));
-  const declared = providerLimitsOf(target.policy, upstreamOf(call, target.policy))
-    .filter((it) => selects(it.only, call, target.policy))
-    .map((it) => ({ ...it, cap: it.start_cap ?? it.cap }));
-  const followed = accountOf(call, target)?.limits?.filter(
-    ({ reported, name }) => takesSearched || Boolean(reported) || declared.some((it) => it.name === name && it.cap),
-  );
-  const rates = (followed ?? declared).flatMap(({ dimension, cap, per_us }) =>
-    counted.includes(dimension) && cap && per_us ? [cap / per_us] : [],
-  );
-  return rates.length > 0 ? Math.min(...rates) : undefined;
+/** An older node sends no weights, so all are equal. */
+function weightOf(call: Named, target: Target | undefined): number {
+  const row = target && rowFor(call, target);
+  const hasTokens = ["tokens", "input_tokens"].some((it) => it in upperBounds(call));
+  return row ? ((hasTokens ? row.weight : row.weight_without_tokens) ?? 0) : 1;
 }

@@ -2,13 +2,10 @@
 
 import type { Named } from "../call/index.js";
 import { hashOf, PROVIDER } from "../call/routing.js";
-import { accountOf, isSame, labelOf, providerLimitsOf, selects, upstreamOf, type Target } from "./target.js";
+import { isSame, labelOf, rowFor, type Target } from "./target.js";
 
-/** The dimensions that give an upstream's size in tokens. */
-export const TOKENS = ["tokens", "input_tokens"];
 /** 1 and the natural logarithm of 2 in fixed point. */
 const [ONE, LN_2] = [1n << 31n, 1_488_522_236n];
-const MINUTE_US = 60_000_000n;
 
 function fold(state: bigint, word: bigint): bigint {
   return BigInt.asUintN(64, (((state << 29n) | (state >> 35n)) ^ word) * 0x9e3779b97f4a7c15n);
@@ -34,24 +31,13 @@ function distanceOf(name: string, seed: bigint): bigint {
   return LN_2 * halvings + 2n * (z + (((z * z) / ONE) * z) / ONE / 3n);
 }
 
-/** The tightest cap on tokens in a minute that the policy or the provider names. A `start_cap` is none. */
-function tokensCapOf(call: Named, target: Target): bigint | undefined {
-  const { policy } = target;
-  const declared = providerLimitsOf(policy, upstreamOf(call, policy)).filter((it) => selects(it.only, call, policy));
-  const reported = (accountOf(call, target)?.limits ?? []).map((it) => ({ ...it, cap: it.reported }));
-  const caps = [...declared, ...reported].flatMap(({ dimension, cap, per_us }) =>
-    TOKENS.includes(dimension) && cap && per_us ? [(BigInt(cap) * MINUTE_US) / BigInt(per_us) || 1n] : [],
-  );
-  return caps.length > 0 ? caps.reduce((least, it) => (it < least ? it : least)) : undefined;
-}
-
 /** Named caps on tokens, or slots if more upstreams have those. One without a size gets the others' mean. */
 function sizesOf(peers: readonly Named[], target: Target): bigint[] {
-  const caps = peers.map((it) => tokensCapOf(it, target));
-  const slots = peers.map((call) => {
-    const count = target.upstreams?.find((it) => isSame(it.name, labelOf(call, PROVIDER)))?.slots;
-    return typeof count === "number" ? BigInt(count) : undefined;
-  });
+  const whole = (size: unknown): bigint | undefined => (typeof size === "number" ? BigInt(size) : undefined);
+  const caps = peers.map((it) => whole(rowFor(it, target)?.tokens_cap));
+  const slots = peers.map((call) =>
+    whole(target.upstreams?.find((it) => isSame(it.name, labelOf(call, PROVIDER)))?.slots),
+  );
   const knownOf = (all: (bigint | undefined)[]): bigint[] => all.filter((it) => it !== undefined);
   const sizes = knownOf(slots).length > knownOf(caps).length ? slots : caps;
   const known = knownOf(sizes);

@@ -61,7 +61,7 @@ export interface Policy extends Described {
 export interface ProviderAccount {
   readonly provider?: string;
   readonly models?: readonly string[];
-  readonly limits?: readonly (Limit & { readonly pace?: number; readonly reported?: number | null })[];
+  readonly limits?: readonly (Limit & { readonly pace?: number })[];
 }
 
 export interface Target {
@@ -69,6 +69,16 @@ export interface Target {
   readonly limits?: readonly { readonly name?: string; readonly guard_us?: number }[];
   readonly provider_accounts?: readonly ProviderAccount[];
   readonly upstreams?: readonly { readonly name: string; readonly slots?: number | null }[];
+  readonly weights?: readonly Weight[];
+}
+
+/** An upstream's part of the calls to a model in an outage. The model `*` stands for all others. */
+interface Weight {
+  readonly upstream: string;
+  readonly model?: string;
+  readonly weight?: number;
+  readonly weight_without_tokens?: number;
+  readonly tokens_cap?: number | null;
 }
 
 /** True if two names differ at most in whether their accents are composed. */
@@ -113,6 +123,12 @@ export function selects(only: Only | undefined, call: Checked, policy: Policy): 
 /** The upstream that the call's label names. */
 export const upstreamOf = (call: Checked, policy: Policy): Upstream | undefined =>
   policy.upstreams?.find((it) => isSame(it.name, labelOf(call, PROVIDER)));
+
+/** The weights for the call's model at its upstream. */
+export function rowFor(call: Checked, { weights = [] }: Target): Weight | undefined {
+  const rows = weights.filter((it) => isSame(it.upstream, labelOf(call, PROVIDER)));
+  return rows.find((it) => isSame(it.model ?? "", labelOf(call, "model"))) ?? rows.find((it) => it.model === "*");
+}
 
 /** The provider account that counts the call, if it was known when the target was read. */
 export function accountOf(call: Checked, { policy, provider_accounts }: Target): ProviderAccount | undefined {

@@ -1,31 +1,17 @@
 /** What the host and the path of a request say: the provider, perhaps the model, and the kind of work. */
 
-import { NAME_BYTES_MAX } from "../limits.js";
+import { AZURE_HOSTS, HOSTS, NAME_BYTES_MAX } from "../limits.js";
 import { byteLength } from "../util/index.js";
 
-// Azure, Bedrock and Vertex AI are missing on purpose: each resource has limits of its own, so the host is the better label.
-const HOSTS = new Map([
-  ["api.openai.com", "openai"],
-  ["api.anthropic.com", "anthropic"],
-  ["generativelanguage.googleapis.com", "gemini"],
-  ["api.groq.com", "groq"],
-  ["api.mistral.ai", "mistral"],
-  ["codestral.mistral.ai", "mistral"],
-  ["openrouter.ai", "openrouter"],
-  ["api.github.com", "github"],
-]);
-
-export function profileOf(host: string): string | undefined {
-  return host.toLowerCase().endsWith(".api.openai.com") ? "openai" : HOSTS.get(host.toLowerCase());
+function fits(host: string, pattern: string): boolean {
+  return pattern.startsWith("*") ? host.toLowerCase().endsWith(pattern.slice(1)) : host.toLowerCase() === pattern;
 }
 
-/** The hosts of the profile `azure`. */
-const AZURE =
-  /\.(openai\.azure\.(com|us|cn)|(cognitiveservices|ai)\.azure\.com|api\.cognitive\.microsoft\.com)$|^models\.github\.ai$/i;
+export const profileOf = (host: string): string | undefined => HOSTS.find(([pattern]) => fits(host, pattern))?.[1];
 
 /** True if the provider's limits count what a call may use. Without a maximum in the request, they reserve no output. */
 export function countsReservations(provider: string): boolean {
-  return provider === "azure" || AZURE.test(provider);
+  return provider === "azure" || AZURE_HOSTS.some((it) => fits(provider, it));
 }
 
 /** Whether a model is to write an answer, only to read, or only to count tokens, which other limits govern. */

@@ -2,9 +2,10 @@
 
 import {
   ERROR_DEPTH_MAX,
+  ERROR_TEXT_BYTES_MAX,
   FIELD_CHARS_MAX,
-  RESPONSE_MAX,
   TEXT_CHARS_MAX,
+  USAGE_BYTES_MAX,
   USAGE_DEPTH_MAX,
   USAGE_TEXT_BYTES_MAX,
   USAGE_TOTALS_BYTES,
@@ -37,7 +38,7 @@ export class Excerpt {
     [this.isUsage, this.#keepsQuotes] = [subject !== "error", keepsQuotes];
     this.#usageDepthMax = USAGE_DEPTH_MAX - Number(subject === "tools");
     // An error gets another object around it.
-    this.#room = this.isUsage ? RESPONSE_MAX.usage - 2 : RESPONSE_MAX.error - 16;
+    this.#room = this.isUsage ? USAGE_BYTES_MAX - 2 : ERROR_TEXT_BYTES_MAX - 16;
   }
 
   /** True if the next `close` ends it. */

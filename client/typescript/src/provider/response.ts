@@ -1,6 +1,12 @@
 /** A provider's response, reduced to what concerns limits. */
 
-import { NAME_BYTES_MAX, OLD_USAGE_BYTES_MAX, RESPONSE_MAX } from "../limits.js";
+import {
+  HEADERS_MAX,
+  HEADER_NAME_BYTES_MAX,
+  HEADER_VALUE_BYTES_MAX,
+  NAME_BYTES_MAX,
+  OLD_USAGE_BYTES_MAX,
+} from "../limits.js";
 import { byteLength, isObject, numberOf, objectOf, parsed, utf8, type Json } from "../util/index.js";
 import { countsTokens, isAboutLimits, tierIn, withoutKeys } from "./redact.js";
 import { Scanner, type Found } from "./scanner.js";
@@ -37,12 +43,12 @@ export function headersOf(all: Iterable<[string, unknown]>): Record<string, stri
   for (const [given, value] of all) {
     const name = given.toLowerCase();
     if (typeof value !== "string" || (name !== "date" && !isAboutLimits(name) && !countsTokens(name))) continue;
-    if (name.length <= RESPONSE_MAX.headerName && byteLength(value) <= RESPONSE_MAX.headerValue) {
+    if (name.length <= HEADER_NAME_BYTES_MAX && byteLength(value) <= HEADER_VALUE_BYTES_MAX) {
       kept.push([name, withoutKeys(value.trim())]);
     }
   }
   // The last by name go, so that `date` and `retry-after` outlast those that begin with `x-`.
-  return Object.fromEntries(kept.sort(([a], [b]) => (a < b ? -1 : 1)).slice(0, RESPONSE_MAX.headers));
+  return Object.fromEntries(kept.sort(([a], [b]) => (a < b ? -1 : 1)).slice(0, HEADERS_MAX));
 }
 
 /** The service tier that a header names, as Bedrock's `invoke` does. */

@@ -3,7 +3,7 @@
  * first byte decides which, because servers and proxies often name the wrong content type.
  */
 
-import { RESPONSE_MAX, TEXT_CHARS_MAX } from "../limits.js";
+import { ERROR_TEXT_BYTES_MAX, TEXT_CHARS_MAX } from "../limits.js";
 import { cut } from "../util/index.js";
 import { Finder } from "./finder.js";
 import { Frames } from "./frames.js";
@@ -95,7 +95,7 @@ export class Scanner {
     const text = error ? JSON.stringify(error) : plain;
     return {
       usage: usageText(usage),
-      error: text ? cut(text, RESPONSE_MAX.error) : undefined,
+      error: text ? cut(text, ERROR_TEXT_BYTES_MAX) : undefined,
       partial: !isComplete || this.#finder.isUsageCut || !fits || lacksChoices,
       model,
       service_tier: serviceTier,

@@ -1,6 +1,6 @@
 /** Gathers the usage objects of a body into one, and makes that fit a node's bound. It interprets nothing. */
 
-import { EXTRAS_MAX, RESPONSE_MAX, USAGE_FIELDS_MAX } from "../limits.js";
+import { EXTRAS_MAX, USAGE_BYTES_MAX, USAGE_FIELDS_MAX } from "../limits.js";
 import { byteLength, isObject, objectOf, type Json } from "../util/index.js";
 
 /** Only the last event of Bedrock's `invoke-with-response-stream` has this field. */
@@ -23,7 +23,7 @@ export function usageIn(field: string, fields: Json): Json {
 export function merge(known: Json, later: Json): void {
   mergeFields(known, later, countsAnything(later.input_tokens));
   // Each object has a bounded number of fields, but a stream could fill four levels of them.
-  shrink(known, RESPONSE_MAX.usage);
+  shrink(known, USAGE_BYTES_MAX);
 }
 
 function mergeFields(known: Json, later: Json, tellsAll: boolean): void {
@@ -65,7 +65,7 @@ export function addOutside(usage: Json, { queries, hasMaps, tools, extras }: Out
   const names = [...extras].filter((it) => it !== "image_generation_call" || !countsAnything(tools?.image_gen));
   if (names.length > 0) usage.extras ??= Object.fromEntries(names.map((it) => [it, 1]));
   const count = Object.keys(usage).length;
-  shrink(usage, RESPONSE_MAX.usage);
+  shrink(usage, USAGE_BYTES_MAX);
   return Object.keys(usage).length === count;
 }
 

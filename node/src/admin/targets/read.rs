@@ -29,7 +29,9 @@ impl Admin {
         let shard = self.shards.shard_of(&target);
         let read = |state: &State, now| view(state, &target, shard, now, &caller);
         let found = self.read_shard(&target, read).await?;
-        found.ok_or_else(|| self.unknown(&caller, &target))
+        let mut found = found.ok_or_else(|| self.unknown(&caller, &target))?;
+        found.weights = weir_proto::weights::of(&found);
+        Ok(found)
     }
 
     /// Fills a page with the targets that the caller may see, of the shards that this node leads. The result names those

@@ -327,6 +327,7 @@ fn released_of(receipt: Receipt, feature_level: u32) -> answers::Released {
             Verdict::TooLarge => answers::Verdict::TooLarge,
         }),
         retry_in_ms: receipt.meaning.and_then(|it| unless_zero(it.retry_in)),
+        fail_over: receipt.meaning.and_then(|it| it.fail_over),
         price_usd: receipt.price.and_then(dollars),
         estimated: receipt.estimated.map(|it| it.as_str()),
         ignored: Vec::new(),

@@ -67,6 +67,31 @@ async fn a_call_gets_an_upstream_with_its_profile_its_prices_and_its_breaker() {
     eventually("the upstream in the overview and the metrics", down).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_says_whether_to_fail_over_and_how_to_draw_in_an_outage() {
+    let cluster = start_with_policy(3, UPSTREAMS).await;
+    let node = Caller::of(&cluster, NodeId(leader_now(&cluster).await.0 % 3 + 1));
+    let weights = target(&cluster).await.weights.into_iter();
+    let weights = Vec::from_iter(weights.map(|it| it.weight));
+    assert_eq!(weights, [333_333, 333_333, 1_000_000, 333_333]);
+    for (status, error, expected) in [
+        (200, "", None),
+        (400, r#"{"message":"No messages"}"#, Some(false)),
+        (400, r#"{"message":"Invalid model"}"#, Some(true)),
+        (502, "", Some(true)),
+        (504, "", Some(false)),
+    ] {
+        let admitted = admit(&node, json!({})).await;
+        let response = json!({"response": {"status": status, "error": error}});
+        let released = node.release(&admitted, response).await;
+        assert_eq!(
+            released["fail_over"].as_bool(),
+            expected,
+            "{status} {error}"
+        );
+    }
+}
+
 async fn each_upstream_has_its_own_terms(node: &Caller) {
     let cases = [
         (json!({"avoid": ["west"]}), "east", 0.000_01),

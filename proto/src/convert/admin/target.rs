@@ -195,6 +195,7 @@ pub fn write(view: &TargetView, ShardId(shard): ShardId) -> v1::Target {
             .collect(),
         waits: view.waits.iter().map(write_wait).collect(),
         upstreams: view.upstreams.iter().map(upstreams::write_use).collect(),
+        weights: Vec::new(),
     }
 }
 

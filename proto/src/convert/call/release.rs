@@ -263,6 +263,7 @@ pub fn write(receipt: Receipt) -> v1::ReleaseResponse {
         retry_in_us: receipt.meaning.map_or(0, |it| it.retry_in),
         estimated: write_cause(receipt.estimated).into(),
         ignored: receipt.ignored.0,
+        fail_over: receipt.meaning.and_then(|it| it.fail_over),
     }
 }
 
@@ -307,11 +308,14 @@ pub(super) fn read_receipt(response: &v1::ReleaseResponse) -> Option<Receipt> {
         v1::Verdict::Exhausted => Some(Verdict::Exhausted),
         v1::Verdict::TooLarge => Some(Verdict::TooLarge),
     };
-    let retry_in = response.retry_in_us;
     Some(Receipt {
         outcome,
         price: response.price_pico_usd,
-        meaning: verdict.map(|verdict| Meaning { verdict, retry_in }),
+        meaning: verdict.map(|verdict| Meaning {
+            verdict,
+            retry_in: response.retry_in_us,
+            fail_over: response.fail_over,
+        }),
         estimated: read_cause(response.estimated()),
         ignored: Ignored(response.ignored),
     })

@@ -5,7 +5,7 @@ use crate::limits::STALE_WITHIN;
 use http::StatusCode;
 use std::time::Duration;
 use weir_client::provider::Verdict;
-use weir_proto::response::is_proxy_timeout;
+use weir_proto::failover::is_proxy_timeout;
 
 /// How a try has ended without any output.
 #[derive(Clone, Copy, Debug)]

@@ -93,6 +93,7 @@ fn a_target() -> wire::Target {
             age_us: 500_000,
         }],
         upstreams: Vec::new(),
+        weights: Vec::new(),
     }
 }
 
