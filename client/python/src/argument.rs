@@ -55,6 +55,11 @@ impl<'py> Argument<'py> {
             .map_err(|_| self.invalid("valid Unicode"))
     }
 
+    /// What a text stands for, if it is the `expected` one.
+    pub(crate) fn parsed<T: std::str::FromStr>(&self, expected: &str) -> PyResult<T> {
+        self.text()?.parse().map_err(|_| self.invalid(expected))
+    }
+
     /// A tenant or an id. `Call` has turned integers and UUIDs into text.
     pub(crate) fn name(&self) -> PyResult<String> {
         if !self.value.is_instance_of::<PyString>() {

@@ -101,6 +101,18 @@ fn names(target: Bound<'_, PyAny>, tenant: Bound<'_, PyAny>) -> PyResult<(String
 #[pyclass(frozen, module = "weir_client._native")]
 pub(crate) struct Client(ProcessLocal<Owner>);
 
+impl Client {
+    /// The operation that makes a request with the Rust client.
+    fn run<T, F>(&self, request: impl FnOnce(weir_client::Client) -> F) -> PyResult<Operation>
+    where
+        T: for<'py> IntoPyObject<'py> + 'static,
+        F: Future<Output = Result<T, Error>> + Send + 'static,
+    {
+        let client = self.0.get()?.client.clone();
+        Ok(Operation::new(self.0.runtime, request(client)))
+    }
+}
+
 #[pymethods]
 impl Client {
     #[new]
@@ -188,10 +200,9 @@ impl Client {
 
     fn cancel(&self, call: Bound<'_, PyAny>, ticket: Bound<'_, PyAny>) -> PyResult<Operation> {
         let ((call, _), ticket) = (request::call(call, None)?, request::ticket(ticket)?);
-        let client = self.0.get()?.client.clone();
-        Ok(Operation::new(self.0.runtime, async move {
-            client.cancel(&call, ticket).await.map(answer::cancellation)
-        }))
+        self.run(
+            |client| async move { client.cancel(&call, ticket).await.map(answer::cancellation) },
+        )
     }
 
     fn release(
@@ -205,15 +216,14 @@ impl Client {
         let handle = request::handle(grant)?;
         let has_connection_failed = request::has_connection_failed(&outcome)?;
         let (outcome, actual) = (request::outcome(outcome)?, request::actual(actual)?);
-        let client = self.0.get()?.client.clone();
-        Ok(Operation::new(self.0.runtime, async move {
+        self.run(|client| async move {
             if has_connection_failed {
                 let settled = client.connection_failed(&target, handle).await;
                 return settled.map(answer::settlement);
             }
             let settled = client.settle_handle(&target, handle, outcome, actual).await;
             settled.map(|it| answer::settlement(it.settlement))
-        }))
+        })
     }
 
     fn release_response(
@@ -226,11 +236,11 @@ impl Client {
     ) -> PyResult<Operation> {
         let target = Argument::new("target", target).text()?;
         let (handle, actual) = (request::handle(grant)?, request::actual(actual)?);
-        let (client, response) = (self.0.get()?.client.clone(), response.take(ended)?);
-        Ok(Operation::new(self.0.runtime, async move {
+        let response = response.take(ended)?;
+        self.run(|client| async move {
             let settled = client.settle_response(&target, handle, response, actual);
             Ok(answer::settlement(settled.await?.receipt.settlement))
-        }))
+        })
     }
 
     fn resume(&self, target: Bound<'_, PyAny>, grant: Bound<'_, PyAny>) -> PyResult<Guard> {
@@ -241,22 +251,18 @@ impl Client {
     }
 
     fn quota(&self, query: &Bound<'_, PyAny>) -> PyResult<Operation> {
-        let (query, client) = (tenant::query(query)?, self.0.get()?.client.clone());
-        Ok(Operation::new(self.0.runtime, async move {
-            client.quota(query).await.map(tenant::Quota)
-        }))
+        let query = tenant::query(query)?;
+        self.run(|client| async move { client.quota(query).await.map(tenant::Quota) })
     }
 
     fn update_tenant(&self, update: &Bound<'_, PyAny>) -> PyResult<Operation> {
-        let (update, client) = (tenant::Update::of(update)?, self.0.get()?.client.clone());
-        Ok(Operation::new(self.0.runtime, update.send(client)))
+        let update = tenant::Update::of(update)?;
+        self.run(|client| update.send(client))
     }
 
     fn adjust(&self, given: &Bound<'_, PyAny>) -> PyResult<Operation> {
-        let (given, client) = (adjustment::read(given)?, self.0.get()?.client.clone());
-        Ok(Operation::new(self.0.runtime, async move {
-            client.adjust(given).await.map(adjustment::Adjusted)
-        }))
+        let given = adjustment::read(given)?;
+        self.run(|client| async move { client.adjust(given).await.map(adjustment::Adjusted) })
     }
 
     fn adjustments(
@@ -264,26 +270,24 @@ impl Client {
         target: Bound<'_, PyAny>,
         tenant: Bound<'_, PyAny>,
     ) -> PyResult<Operation> {
-        let ((target, tenant), client) = (names(target, tenant)?, self.0.get()?.client.clone());
-        Ok(Operation::new(self.0.runtime, async move {
+        let (target, tenant) = names(target, tenant)?;
+        self.run(|client| async move {
             let all = client.adjustments(&target, &tenant).await;
             all.map(adjustment::Adjustments)
-        }))
+        })
     }
 
     fn tenants(&self, query: &Bound<'_, PyAny>) -> PyResult<Operation> {
-        let (query, client) = (list::query(query)?, self.0.get()?.client.clone());
-        Ok(Operation::new(self.0.runtime, async move {
-            client.tenants(query).await.map(list::TenantPage)
-        }))
+        let query = list::query(query)?;
+        self.run(|client| async move { client.tenants(query).await.map(list::TenantPage) })
     }
 
     fn members(&self, target: Bound<'_, PyAny>, tenant: Bound<'_, PyAny>) -> PyResult<Operation> {
-        let ((target, tenant), client) = (names(target, tenant)?, self.0.get()?.client.clone());
-        Ok(Operation::new(self.0.runtime, async move {
+        let (target, tenant) = names(target, tenant)?;
+        self.run(|client| async move {
             let members = client.tenant_members(&target, &tenant).await;
             members.map(list::Members)
-        }))
+        })
     }
 
     fn delete_tenant(
@@ -292,11 +296,9 @@ impl Client {
         tenant: Bound<'_, PyAny>,
         drop_credit: Bound<'_, PyAny>,
     ) -> PyResult<Operation> {
-        let ((target, tenant), client) = (names(target, tenant)?, self.0.get()?.client.clone());
+        let (target, tenant) = names(target, tenant)?;
         let drop_credit = Argument::new("drop_credit", drop_credit).flag()?;
-        Ok(Operation::new(self.0.runtime, async move {
-            client.delete_tenant(&target, &tenant, drop_credit).await
-        }))
+        self.run(|client| async move { client.delete_tenant(&target, &tenant, drop_credit).await })
     }
 
     fn reset_limit(
@@ -306,48 +308,38 @@ impl Client {
     ) -> PyResult<Operation> {
         let target = Argument::new("target", target).text()?;
         let limit = Argument::new("limit", limit).text()?;
-        let client = self.0.get()?.client.clone();
-        Ok(Operation::new(self.0.runtime, async move {
-            client.reset_limit(&target, &limit).await
-        }))
+        self.run(|client| async move { client.reset_limit(&target, &limit).await })
     }
 
     fn create_key(&self, given: &Bound<'_, PyAny>) -> PyResult<Operation> {
-        let (given, client) = (key::read(given)?, self.0.get()?.client.clone());
-        Ok(Operation::new(self.0.runtime, async move {
-            client.create_key(&given).await.map(key::Key)
-        }))
+        let given = key::read(given)?;
+        self.run(|client| async move { client.create_key(&given).await.map(key::Key) })
     }
 
     fn keys(&self) -> PyResult<Operation> {
-        let client = self.0.get()?.client.clone();
-        Ok(Operation::new(self.0.runtime, async move {
-            client.keys().await.map(key::Keys)
-        }))
+        self.run(|client| async move { client.keys().await.map(key::Keys) })
     }
 
     fn revoke_key(&self, text: Bound<'_, PyAny>, is_name: bool) -> PyResult<Operation> {
         let text = Argument::new(if is_name { "name" } else { "id" }, text).text()?;
-        let client = self.0.get()?.client.clone();
-        Ok(Operation::new(self.0.runtime, async move {
+        self.run(|client| async move {
             let revoked = if is_name {
                 client.revoke_keys_of(&text).await
             } else {
                 client.revoke_key(&text).await
             };
             revoked.map(key::Keys)
-        }))
+        })
     }
 
     fn priorities(&self, target: Bound<'_, PyAny>) -> PyResult<Operation> {
         let target = Argument::new("target", target).text()?;
-        let client = self.0.get()?.client.clone();
-        Ok(Operation::new(self.0.runtime, async move {
+        self.run(|client| async move {
             let policy = client.get_target(&target).await?.policy.unwrap_or_default();
             Ok(Vec::from_iter(
                 policy.priorities.into_iter().map(|it| it.name),
             ))
-        }))
+        })
     }
 
     /// Logs a warning if no limit or price of the target counts a dimension in any of these spellings. Does not wait.

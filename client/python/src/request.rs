@@ -123,27 +123,15 @@ pub(crate) fn ticket(given: Bound<'_, PyAny>) -> PyResult<Ticket> {
     if let Ok(ticket) = given.cast::<answer::Ticket>() {
         return Ok(ticket.get().0);
     }
-    let given = Argument::new("ticket", given);
-    given
-        .text()?
-        .parse()
-        .map_err(|_| given.invalid("that of a deferral"))
+    Argument::new("ticket", given).parsed("that of a deferral")
 }
 
 pub(crate) fn grant(given: Bound<'_, PyAny>) -> PyResult<Grant> {
-    let given = Argument::new("grant", given);
-    given
-        .text()?
-        .parse()
-        .map_err(|_| given.invalid("a name from Grant.detach"))
+    Argument::new("grant", given).parsed("a name from Grant.detach")
 }
 
 pub(crate) fn handle(given: Bound<'_, PyAny>) -> PyResult<Handle> {
-    let given = Argument::new("grant", given);
-    given
-        .text()?
-        .parse()
-        .map_err(|_| given.invalid("a name from Grant.name or Grant.detach"))
+    Argument::new("grant", given).parsed("a name from Grant.name or Grant.detach")
 }
 
 pub(crate) fn outcome(given: Bound<'_, PyAny>) -> PyResult<Outcome> {

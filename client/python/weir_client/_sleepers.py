@@ -1,6 +1,5 @@
 """Gives up the places of sleeping calls for engines that run no code when a sleeping task is cancelled."""
 
-import asyncio
 import logging
 import os
 import threading
@@ -9,9 +8,9 @@ from collections.abc import Callable, Hashable, Iterable
 from dataclasses import dataclass
 from typing import Generic, TypeVar
 
-from . import sync
-from ._asyncio import Client
+from ._base import BaseClient
 from ._place import Place
+from ._slot import as_sync
 
 K = TypeVar("K", bound=Hashable)
 
@@ -25,7 +24,7 @@ _log = logging.getLogger("weir_client")
 
 @dataclass(frozen=True, slots=True)
 class _Sleeper:
-    client: Client | sync.Client
+    client: BaseClient
     place: Place
     until: float
 
@@ -49,7 +48,7 @@ class Sleepers(Generic[K]):
         self._sleepers: dict[K, _Sleeper] = {}
         self._is_watching = False
 
-    def add(self, key: K, client: Client | sync.Client, place: Place) -> None:
+    def add(self, key: K, client: BaseClient, place: Place) -> None:
         """Watches a task from now on. It does not wait."""
         with self._lock:
             self._sleepers.pop(key, None)
@@ -85,7 +84,4 @@ class Sleepers(Generic[K]):
         with self._lock:
             if self._sleepers.get(key) is sleeper:
                 del self._sleepers[key]
-        if isinstance(sleeper.client, Client):
-            asyncio.run(sleeper.place.give_up_async(sleeper.client))
-        else:
-            sleeper.place.give_up(sleeper.client)
+        sleeper.place.give_up(as_sync(sleeper.client))
