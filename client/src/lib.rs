@@ -91,6 +91,9 @@ pub use outage::spent;
 pub use routing::slowness::Slowness;
 pub use stats::{OverloadStats, PrepaidStats, Stats};
 pub use transport::credentials::Channel;
+/// Shared with the node, like [`spent`]. No part of the stable interface.
+#[doc(hidden)]
+pub use transport::retry_budget::Budget;
 pub use weir_admission::EstimateCause;
 /// The generated wire types, for administrative requests.
 pub use weir_proto::v1 as wire;

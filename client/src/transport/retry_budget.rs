@@ -11,28 +11,41 @@
 
 use crate::limits::{RETRY_RESERVE, RETRY_SAVED_MAX, TRIES_PER_RETRY};
 
-/// The retries that one client may still make at one shard.
+/// The retries that one client, or a node for its callers, may still make at one shard.
 #[derive(Debug)]
-pub(crate) struct Budget {
+pub struct Budget {
     /// The balance, in fractions of a retry: a try earns one, and a retry costs [`TRIES_PER_RETRY`].
     parts: u32,
+    parts_max: u32,
 }
 
 impl Budget {
-    /// Starts with the reserve.
+    /// A client's budget.
     pub(crate) fn new() -> Budget {
+        Budget::starting_with(RETRY_RESERVE, RETRY_SAVED_MAX)
+    }
+
+    /// Starts with `reserve` retries, and saves up at most `saved_max`.
+    pub fn starting_with(reserve: u32, saved_max: u32) -> Budget {
         Budget {
-            parts: RETRY_RESERVE * TRIES_PER_RETRY,
+            parts: reserve * TRIES_PER_RETRY,
+            parts_max: saved_max * TRIES_PER_RETRY,
         }
     }
 
     /// Counts a try.
-    pub(crate) fn earn(&mut self) {
-        self.parts = (self.parts + 1).min(RETRY_SAVED_MAX * TRIES_PER_RETRY);
+    pub fn earn(&mut self) {
+        self.parts = (self.parts + 1).min(self.parts_max);
+    }
+
+    /// Adds whole retries.
+    pub fn credit(&mut self, retries: u32) {
+        let parts = retries.saturating_mul(TRIES_PER_RETRY);
+        self.parts = self.parts.saturating_add(parts).min(self.parts_max);
     }
 
     /// Pays for a retry. False if the budget is used up.
-    pub(crate) fn spend(&mut self) -> bool {
+    pub fn spend(&mut self) -> bool {
         let left = self.parts.checked_sub(TRIES_PER_RETRY);
         self.parts = left.unwrap_or(self.parts);
         left.is_some()

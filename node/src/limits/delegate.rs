@@ -38,7 +38,7 @@ pub const OUTAGE_VIEW_FOR: Duration = Duration::from_secs(1);
 /// Retries for one shard that may be under way or have failed: enough for a hiccup, and a small part of a queue.
 pub const RETRIES_MAX: u32 = 50;
 /// Decisions that earn one more retry, so that failures add at most a tenth to a shard's work.
-pub const DECISIONS_PER_RETRY: u32 = 10;
+pub const DECISIONS_PER_RETRY: u32 = weir_client::limits::TRIES_PER_RETRY;
 /// Time that earns one more retry, so that a shard which decides nothing is still asked.
 pub const RETRY_EARNED_EVERY: Duration = Duration::from_millis(100);
 /// How long a request to a live shard waits for its retry, unless it is a long poll. Retries that succeed make room sooner.

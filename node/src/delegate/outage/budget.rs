@@ -3,17 +3,14 @@
 //! A retry draws on the budget, and pays that back if it succeeds. So the budget bounds only the retries that are under way or
 //! have failed, and a shard that has recovered serves any number of them.
 
-use crate::limits::{DECISIONS_PER_RETRY, RETRIES_MAX, RETRY_EARNED_EVERY};
+use crate::limits::{RETRIES_MAX, RETRY_EARNED_EVERY};
 use tokio::time::Instant;
+use weir_client::Budget;
 
-/// A full budget, in decisions.
-const FULL: u32 = RETRIES_MAX * DECISIONS_PER_RETRY;
-
-/// One shard's retry budget.
+/// One shard's retry budget: a client's, which also earns retries with time.
 #[derive(Debug)]
 pub(super) struct RetryBudget {
-    /// What is left, in decisions.
-    left: u32,
+    left: Budget,
     /// The time up to which retries have been earned.
     earned_until: Instant,
 }
@@ -21,7 +18,7 @@ pub(super) struct RetryBudget {
 impl Default for RetryBudget {
     fn default() -> RetryBudget {
         RetryBudget {
-            left: FULL,
+            left: Budget::starting_with(RETRIES_MAX, RETRIES_MAX),
             earned_until: Instant::now(),
         }
     }
@@ -33,30 +30,25 @@ impl RetryBudget {
         let due = self.earned_until.elapsed().as_micros() / RETRY_EARNED_EVERY.as_micros();
         let due = u32::try_from(due).unwrap_or(u32::MAX);
         self.earned_until += RETRY_EARNED_EVERY * due;
-        self.add(due.saturating_mul(DECISIONS_PER_RETRY));
-        let left = self.left.checked_sub(DECISIONS_PER_RETRY);
-        self.left = left.unwrap_or(self.left);
-        left.is_some()
+        self.left.credit(due);
+        self.left.spend()
     }
 
     /// Gives back a retry that has succeeded.
     pub(super) fn pay_back(&mut self) {
-        self.add(DECISIONS_PER_RETRY);
+        self.left.credit(1);
     }
 
     /// Notes a decision.
     pub(super) fn earn(&mut self) {
-        self.add(1);
-    }
-
-    fn add(&mut self, decisions: u32) {
-        self.left = self.left.saturating_add(decisions).min(FULL);
+        self.left.earn();
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::limits::DECISIONS_PER_RETRY;
     use tokio::time::advance;
 
     fn drain(budget: &mut RetryBudget) -> u32 {
