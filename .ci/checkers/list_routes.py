@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 SPELLINGS = [
-    # A row in the table of the operators' routes.
-    r'^\s*((?:Get|Post|Put|Delete) +"/[^"]+")',
+    # A route in the table of the operators' methods, or in the node's own table of release 1.1.
+    r'^\s*(?:http )?((?:Get|Post|Put|Delete) +"/[^"]+")',
     # An arm of the match that dispatches a worker's request.
     r'^\s*("/v\d+/[^"]+") =>',
     # A route with a module of its own.
@@ -21,7 +21,7 @@ SPELLINGS = [
 
 def facts(root: Path) -> Iterator[str]:
     """Each route's path, after its method if the source names that beside it."""
-    for file in root.glob("node/**/src/**/http/**/*.rs"):
+    for file in [*root.glob("node/**/src/**/http/**/*.rs"), *root.glob("proto/src/operators.rs")]:
         for spelling in SPELLINGS:
             for route in re.findall(spelling, file.read_text(), re.MULTILINE):
                 yield "the source has the route " + " ".join(route.split())

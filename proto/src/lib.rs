@@ -17,7 +17,7 @@
 //!
 //! [`address`] and [`region`] have what else nodes and clients must agree on: how an address is written, and which node
 //! of a region is a shard's branch. [`response`] says what a release may carry of a provider's response. [`money`] reads
-//! and writes dollars. [`limits`] bounds every message and stored value.
+//! and writes dollars. [`limits`] bounds every message and stored value. `operators` has the table of the operators' methods.
 //!
 //! # Compatibility
 //!
@@ -37,6 +37,7 @@ pub mod limits;
 pub mod money;
 mod name;
 mod name_cache;
+mod operators;
 pub mod region;
 pub mod response;
 pub mod spelling;

@@ -9,6 +9,7 @@ ROUTES = Sample(
         "node/src/frontend/http/mod.rs": '"/v1/admit" => admit(),\nlet paths = ["/v1/admit"];',
         "node/src/frontend/http/check.rs": 'pub(super) const PATH: &str = "/v1/check";',
         "node/src/frontend/http/operators/routes.rs": 'Get "/v1/target" Read;\nPut "/v1/target" Write;',
+        "proto/src/operators.rs": 'http Post "/v1/drain" AtNode;',
     },
 )
 REFERENCES = Sample(
@@ -116,6 +117,7 @@ const SECRETS: [(&str, &[&str]); 1] = [
         (ROUTES, '"/v1/admit" => admit(),', "", "/v1/admit"),
         (ROUTES, "/v1/check", "/v1/ask", "/v1/check"),
         (ROUTES, "Put ", "// Put ", 'Put "/v1/target"'),
+        (ROUTES, "/v1/drain", "/v1/empty", 'Post "/v1/drain"'),
         (REFERENCES, "`weir dev`", "`weir try`", "weir dev"),
         (REFERENCES, "ctl apply", "ctl put", "weir ctl apply"),
         (REFERENCES, "`-f`, ", "", "apply accepts -f"),

@@ -1,17 +1,8 @@
 //! Requests about principals and the audit trail.
 
-use crate::transport::operator::operator_rpc;
-use crate::transport::rpc::too_old;
 use crate::wire::change_access_request::Change;
 use crate::{Client, Error, wire};
 use weir_admission::Rules;
-
-operator_rpc! {
-    AccessService.WhoAmI(WhoAmIRequest) -> WhoAmIResponse, commits false, on error too_old;
-    AccessService.GetAccess(GetAccessRequest) -> GetAccessResponse, commits false, on error too_old;
-    AccessService.ChangeAccess(ChangeAccessRequest) -> ChangeAccessResponse, commits false, on error too_old;
-    AuditService.ReadAudit(ReadAuditRequest) -> ReadAuditResponse, commits false, on error too_old;
-}
 
 impl Client {
     /// The principal that this client's credential belongs to.

@@ -1,19 +1,10 @@
 //! Top-ups, charges and refunds, each of which takes effect once for its id.
 
-use super::endless_pages;
-use crate::limits::LIST_PAGES_MAX;
 use crate::lock::lock;
 use crate::outage::spent::Subject;
-use crate::transport::operator::operator_rpc;
-use crate::transport::rpc::too_old;
 use crate::{Client, Error, Quota, wire};
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
-
-operator_rpc! {
-    TenantsService.AdjustTenant(AdjustTenantRequest) -> AdjustTenantResponse, commits true, on error too_old;
-    TenantsService.ListAdjustments(ListAdjustmentsRequest) -> ListAdjustmentsResponse, commits false, on error too_old;
-}
 
 impl Client {
     /// Tops a tenant up, and charges or refunds it. All of it happens or nothing, and once for its id. So after an error that
@@ -82,21 +73,18 @@ impl Client {
         target: &str,
         tenant: &str,
     ) -> Result<Vec<PastAdjustment>, Error> {
-        let mut request = wire::ListAdjustmentsRequest {
+        let request = |page_token| wire::ListAdjustmentsRequest {
             target: target.to_owned(),
             tenant: tenant.to_owned(),
+            page_token,
             ..wire::ListAdjustmentsRequest::default()
         };
         let mut all = Vec::new();
-        for _ in 0..LIST_PAGES_MAX {
-            let page = self.list_adjustments(request.clone()).await?;
+        let read = self.ask_for_pages(target, "adjustments", request, |page| {
             all.extend(page.adjustments.into_iter().map(past_adjustment));
-            if page.next_page_token.is_empty() {
-                return Ok(all);
-            }
-            request.page_token = page.next_page_token;
-        }
-        Err(endless_pages("adjustments"))
+            page.next_page_token
+        });
+        read.await.map(|()| all)
     }
 
     /// Reads one page of [`Client::adjustments`], with the messages of the schema.

@@ -3,17 +3,9 @@
 use crate::limits::SECOND_OPINION_WITHIN;
 use crate::routing::leaders::Address;
 use crate::shared::Destination;
-use crate::transport::operator::operator_rpc;
 use crate::{Client, Error, wire};
 use tokio::task::JoinSet;
 use weir_admission::ShardId;
-
-operator_rpc! {
-    ClusterService.Routes(RoutesRequest) -> RoutesResponse, commits false;
-    LivenessService.Liveness(LivenessRequest) -> LivenessResponse, commits false, on error crate::transport::rpc::too_old;
-    ClusterService.Status(StatusRequest) -> StatusResponse, commits false;
-    ClusterService.Transfer(TransferRequest) -> TransferResponse, commits false;
-}
 
 /// How much of the cluster a status shows: whether no other can be better, whether it has a leader, and how many nodes answered.
 /// Edge nodes that are cut off together can outnumber the voters, but lead nothing.

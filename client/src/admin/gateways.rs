@@ -1,16 +1,6 @@
 //! What gateways tell of themselves.
 
-use crate::limits::ADMIN_TIMEOUT;
-use crate::routing::leaders::Address;
-use crate::transport::operator::operator_rpc;
 use crate::{Client, Error, wire};
-use std::sync::Arc;
-use tokio::task::JoinSet;
-
-operator_rpc! {
-    GatewaysService.ReportGateway(ReportGatewayRequest) -> ReportGatewayResponse, commits false;
-    GatewaysService.ListGateways(ListGatewaysRequest) -> ListGatewaysResponse, commits false;
-}
 
 impl Client {
     /// Sends a gateway's report to every node once. A node that misses it gets the next one.
@@ -18,17 +8,8 @@ impl Client {
     /// # Errors
     /// [`Error::Unavailable`] if no node says who the others are.
     pub async fn report_gateway(&self, gateway: wire::Gateway) -> Result<(), Error> {
-        let request = Arc::new(wire::ReportGatewayRequest {
-            gateway: Some(gateway),
-        });
-        let mut sends = JoinSet::new();
-        for node in self.routes().await?.nodes {
-            let (shared, request) = (self.owner.shared.clone(), request.clone());
-            let address = Address::from(node.address.as_str());
-            sends.spawn(async move {
-                drop(shared.send(None, &address, &*request, ADMIN_TIMEOUT).await)
-            });
-        }
+        let (nodes, gateway) = (self.routes().await?.nodes, Some(gateway));
+        let sends = self.ask_each(&nodes, &wire::ReportGatewayRequest { gateway });
         sends.join_all().await;
         Ok(())
     }

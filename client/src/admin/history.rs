@@ -1,22 +1,13 @@
 //! The usage history of a cluster, merged from what each node counted.
 
-use crate::limits::{ADMIN_TIMEOUT, HISTORY_NODES_AT_ONCE};
-use crate::routing::leaders::Address;
-use crate::shared::Shared;
+use crate::limits::HISTORY_NODES_AT_ONCE;
 use crate::transport::failure::Failure;
-use crate::transport::operator::operator_rpc;
 use crate::{Client, Error, wire};
-use std::sync::Arc;
-use tokio::task::JoinSet;
 use weir_admission::lean::LeanSort as _;
 use weir_proto::convert::history::Sum;
 
 /// The released name of this module in log filters.
 const LOG: &str = "weir_client::history";
-
-operator_rpc! {
-    HistoryService.ReadHistory(ReadHistoryRequest) -> ReadHistoryResponse, commits false;
-}
 
 /// The merged history, and which nodes are missing.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -43,35 +34,15 @@ impl Client {
         let routes = self.routes().await?;
         let mut answers = Vec::with_capacity(routes.nodes.len());
         for nodes in routes.nodes.chunks(HISTORY_NODES_AT_ONCE) {
-            answers.extend(ask_all(&self.owner.shared, nodes, request).await);
+            answers.extend(self.ask_each(nodes, request).join_all().await);
         }
+        answers.lean_sort_by_key(|(node, _)| *node);
         merged(answers)
     }
 }
 
 /// A node and its answer.
 type Answered = (u64, Result<wire::ReadHistoryResponse, Failure>);
-
-/// Asks several nodes at the same time, so that those that hang cost one timeout together. The answers are in the
-/// order of the nodes.
-async fn ask_all(
-    shared: &Arc<Shared>,
-    nodes: &[wire::NodeAddress],
-    request: &wire::ReadHistoryRequest,
-) -> Vec<Answered> {
-    let mut asks = JoinSet::new();
-    for (place, node) in nodes.iter().enumerate() {
-        let address: Address = Arc::from(node.address.as_str());
-        let (shared, request, id) = (shared.clone(), request.clone(), node.node_id);
-        asks.spawn(async move {
-            let answer = shared.send(None, &address, &request, ADMIN_TIMEOUT).await;
-            (place, (id, answer))
-        });
-    }
-    let mut answers = asks.join_all().await;
-    answers.lean_sort_by_key(|(place, _)| *place);
-    answers.into_iter().map(|(_, answered)| answered).collect()
-}
 
 fn merged(answers: Vec<Answered>) -> Result<History, Error> {
     let mut history = History::default();

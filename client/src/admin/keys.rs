@@ -1,19 +1,10 @@
 //! The virtual keys with which callers use a gateway.
 
-use crate::transport::operator::operator_rpc;
-use crate::transport::rpc::too_old;
 use crate::{Client, Error, wire};
 use ring::digest::{SHA256, digest};
 use ring::rand::{SecureRandom, SystemRandom};
 use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
-
-operator_rpc! {
-    KeysService.LookUpKey(LookUpKeyRequest) -> LookUpKeyResponse, commits false, on error too_old;
-    KeysService.CreateKey(CreateKeyRequest) -> CreateKeyResponse, commits false, on error too_old;
-    KeysService.ListKeys(ListKeysRequest) -> ListKeysResponse, commits false, on error too_old;
-    KeysService.RevokeKey(RevokeKeyRequest) -> RevokeKeyResponse, commits false, on error too_old;
-}
 
 impl Client {
     /// Tells a gateway whose key has this SHA-256. The answer has the key's expiry, which is left to the gateway to judge.

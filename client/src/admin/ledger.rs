@@ -4,23 +4,17 @@
 //! number once. So a take can be repeated, and of two programs that have read the same rows only one can take them. The
 //! other one's take looks to the rules like a repetition; it knows better, because it has not sent that take before.
 
+use super::target_name;
 use super::tenants::if_set;
-use super::{endless_pages, target_name};
-use crate::limits::{ANSWER_BYTES_MAX, LEDGER_READS_MAX, LIST_PAGES_MAX};
+use crate::limits::LEDGER_READS_MAX;
 use crate::shared::Destination;
 use crate::transport::failure::Failure;
-use crate::transport::operator::operator_rpc;
-use crate::transport::rpc::{Rpc, too_old};
+use crate::transport::rpc::Rpc;
 use crate::{Channel, Client, Error, wire};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use tonic::{Request, Response, Status};
 use weir_admission::limits::LEDGER_PAGE_MAX;
-use weir_proto::v1::accounts_service_client::AccountsServiceClient;
-
-operator_rpc! {
-    AccountsService.ReadLedger(ReadLedgerRequest) -> ReadLedgerResponse, commits false, on error too_old;
-}
 
 impl Client {
     /// Reads what each tenant has spent at a target since its rows were last taken. Changes nothing. A principal that is
@@ -44,23 +38,23 @@ impl Client {
 
     /// Reads all pages of a target's ledger. Returns `None` if a take came between two pages.
     async fn read_pages(&self, target: &str) -> Result<Option<Ledger>, Error> {
-        let mut request = wire::ReadLedgerRequest {
+        let request = |page_token| wire::ReadLedgerRequest {
             target: target.to_owned(),
+            page_token,
             ..wire::ReadLedgerRequest::default()
         };
         let (mut rows, mut takes) = (Vec::new(), None);
-        for _ in 0..LIST_PAGES_MAX {
-            let page = self.ask_leader(target, request.clone()).await?;
+        let read = self.ask_for_pages(target, "ledger", request, |page| {
             if *takes.get_or_insert(page.takes) != page.takes {
-                return Ok(None);
+                takes = None;
+                return String::new();
             }
             rows.extend(page.rows);
-            if page.next_page_token.is_empty() {
-                return Ledger::from_wire(target, rows, page.takes).map(Some);
-            }
-            request.page_token = page.next_page_token;
-        }
-        Err(endless_pages("ledger"))
+            page.next_page_token
+        });
+        read.await?;
+        let ledger = takes.map(|takes| Ledger::from_wire(target, rows, takes));
+        ledger.transpose()
     }
 
     /// Subtracts the rows of `ledger` from the target's, in their order and 1000 at a time. What was booked since they
@@ -292,11 +286,7 @@ impl Rpc for Take {
         let open_tries = request.get_ref().open_tries.clone();
         // Before it is sent: a try that times out is dropped.
         open_tries.fetch_add(1, Ordering::Relaxed);
-        let answer = AccountsServiceClient::new(channel)
-            .max_decoding_message_size(ANSWER_BYTES_MAX)
-            .take_ledger(request.map(|take| take.request))
-            .await
-            .map_err(too_old);
+        let answer = Rpc::send(request.map(|take| take.request), channel).await;
         if let Err(status) = &answer
             && !Failure::of(status).may_have_happened
         {

@@ -1,18 +1,7 @@
 //! Requests about members and placement.
 
-use crate::transport::operator::{OperatorRpc, operator_rpc};
-use crate::transport::rpc::too_old;
+use crate::transport::operator::OperatorRpc;
 use crate::{Client, Error, wire};
-
-operator_rpc! {
-    MembersService.ListMembers(ListMembersRequest) -> ListMembersResponse, commits false, on error too_old;
-    MembersService.AddMember(AddMemberRequest) -> AddMemberResponse, commits false, on error too_old;
-    MembersService.RemoveMember(RemoveMemberRequest) -> RemoveMemberResponse, commits false, on error too_old;
-    MembersService.ReplaceMember(ReplaceMemberRequest) -> ReplaceMemberResponse, commits false, on error too_old;
-    MembersService.SetPlacement(SetPlacementRequest) -> SetPlacementResponse, commits false, on error too_old;
-    MembersService.SetHome(SetHomeRequest) -> SetHomeResponse, commits false, on error too_old;
-    MembersService.Upgrade(UpgradeRequest) -> UpgradeResponse, commits false, on error too_old;
-}
 
 /// A change returns once it is decided, with the cluster as it is then; [`Client::members`] shows how replicas move
 /// afterwards. Each may be repeated. One that is unsafe or impossible now is [`Error::Conflict`], and one that the

@@ -1,7 +1,7 @@
 //! The requests of operators. Their answers are the messages of the schema ([`crate::wire`]), except for those about
 //! tenants, ledgers and keys, which applications use too.
 //!
-//! There is one file for each subject. It declares its RPCs with `operator_rpc!`, and adds the methods that send them to [`Client`].
+//! There is one file for each subject. It adds the methods that send its requests to [`Client`].
 //! A request about a target or a shard goes to that shard's leader, and most others to any node. The list of targets and the
 //! usage history are put together from the answers of several nodes, and say which are missing.
 //!
@@ -26,14 +26,15 @@ pub(crate) mod tenants;
 
 pub use self::targets::TargetList;
 
-use crate::limits::{ADMIN_FIRST_TIMEOUTS, ADMIN_TIMEOUT, RETRY_MAX};
+use crate::limits::{ADMIN_FIRST_TIMEOUTS, ADMIN_TIMEOUT, LIST_PAGES_MAX, RETRY_MAX};
 use crate::options::Timeout;
 use crate::shared::Destination;
 use crate::transport::failure::Failure;
 use crate::transport::operator::{Committing, EncodedRequest, Opaque, OperatorRpc};
 use crate::transport::rpc::Rpc;
-use crate::{Client, Error};
+use crate::{Client, Error, wire};
 use std::pin::Pin;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 use weir_admission::TargetName;
 
@@ -52,6 +53,44 @@ impl Client {
         request: R,
     ) -> Result<R::Answer, Error> {
         self.ask(&Destination::Any, request).await
+    }
+
+    /// Asks a target's leader for the pages of a `list`, each with the `request` for its token. `read` takes a page, and
+    /// returns the next token, which is empty at the end.
+    async fn ask_for_pages<R: OperatorRpc>(
+        &self,
+        target: &str,
+        list: &str,
+        request: impl Fn(String) -> R,
+        mut read: impl FnMut(R::Answer) -> String,
+    ) -> Result<(), Error> {
+        let mut token = String::new();
+        for _ in 0..LIST_PAGES_MAX {
+            token = read(self.ask_leader(target, request(token)).await?);
+            if token.is_empty() {
+                return Ok(());
+            }
+        }
+        let message = format!("the pages of the {list} do not end");
+        Err(Error::Internal { message })
+    }
+
+    /// Sends a request once to each node, to all at the same time, so that those that hang cost one timeout together. Each
+    /// answer comes after the id of its node.
+    fn ask_each<R: Rpc>(
+        &self,
+        nodes: &[wire::NodeAddress],
+        request: &R,
+    ) -> JoinSet<(u64, Result<R::Answer, Failure>)> {
+        let ask = |node: &wire::NodeAddress| {
+            let (shared, request) = (self.owner.shared.clone(), request.clone());
+            let (id, address) = (node.node_id, node.address.as_str().into());
+            async move {
+                let answer = shared.send(None, &address, &request, ADMIN_TIMEOUT).await;
+                (id, answer)
+            }
+        };
+        nodes.iter().map(ask).collect()
     }
 
     async fn ask<R: OperatorRpc>(
@@ -133,12 +172,6 @@ impl Client {
             failure
         })
     }
-}
-
-/// The error for a list that has more pages than any table can fill.
-fn endless_pages(list: &str) -> Error {
-    let message = format!("the pages of the {list} do not end");
-    Error::Internal { message }
 }
 
 fn target_name(target: &str) -> Result<TargetName, Error> {

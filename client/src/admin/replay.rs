@@ -5,14 +5,8 @@ use crate::limits::{ADMIN_TIMEOUT, RETRY_MAX};
 use crate::options::Timeout;
 use crate::shared::Destination;
 use crate::transport::failure::Failure;
-use crate::transport::operator::operator_rpc;
-use crate::transport::rpc::too_old;
 use crate::{Client, Error, wire};
 use tokio::time::Instant;
-
-operator_rpc! {
-    ReplayService.Replay(ReplayRequest) -> ReplayResponse, commits false, on error too_old;
-}
 
 impl Client {
     /// Replays the calls of a target's last minutes under its policy and under another. Changes nothing.

@@ -5,12 +5,10 @@ use crate::limits::{ADMIN_FIRST_TIMEOUTS, ADMIN_TIMEOUT, LIST_PAGES_MAX};
 use crate::routing::leaders::Address;
 use crate::shared::Destination;
 use crate::transport::failure::Failure;
-use crate::transport::operator::{OperatorRpc as _, operator_rpc};
-use crate::transport::rpc::too_old;
+use crate::transport::operator::OperatorRpc as _;
 use crate::{Client, Error, wire};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use tokio::task::JoinSet;
 use tokio::time::Instant;
 use weir_admission::lean::IntoTree as _;
 use weir_admission::{AdminOperation, Operation, Policy, Rules, ShardId};
@@ -20,18 +18,6 @@ use weir_proto::limits::PAGE_TARGETS_MAX;
 
 /// The released name of this module in log filters.
 const LOG: &str = "weir_client::admin";
-
-operator_rpc! {
-    TargetsService.PutTarget(PutTargetRequest) -> PutTargetResponse, commits true;
-    PoliciesService.PutTargets(PutTargetsRequest) -> PutTargetsResponse, commits true, on error too_old;
-    PoliciesService.PreviewTarget(PreviewTargetRequest) -> PreviewTargetResponse, commits false, on error too_old;
-    TargetsService.GetTarget(GetTargetRequest) -> GetTargetResponse, commits false;
-    TargetsService.ListTargets(ListTargetsRequest) -> ListTargetsResponse, commits false;
-    TargetsService.DeleteTarget(DeleteTargetRequest) -> DeleteTargetResponse, commits true;
-    TargetsService.ResumeTarget(ResumeTargetRequest) -> ResumeTargetResponse, commits true;
-    TargetsService.ListVersions(ListVersionsRequest) -> ListVersionsResponse, commits false;
-    TargetsService.Explain(ExplainRequest) -> ExplainResponse, commits true;
-}
 
 /// The targets of a cluster, and which shards are missing.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -300,18 +286,13 @@ impl Client {
         }
         let mut older = Vec::new();
         // Each node is asked itself: an older one would not pass on what the others know.
-        let mut answers = JoinSet::new();
-        for node in self.routes().await?.nodes {
-            let shared = self.owner.shared.clone();
-            // All at once, so that one that hangs holds up none that can tell.
-            answers.spawn(async move {
-                let (address, request) = (node.address.into(), wire::StatusRequest { local: true });
-                let answer = shared.send(None, &address, &request, ADMIN_TIMEOUT).await;
-                Some((node.node_id, answer.ok()?.nodes.pop()?))
-            });
-        }
+        let nodes = self.routes().await?.nodes;
+        let mut answers = self.ask_each(&nodes, &wire::StatusRequest { local: true });
         while let Some(answer) = answers.join_next().await {
-            let Ok(Some((node, status))) = answer else {
+            let Ok((node, Ok(mut answer))) = answer else {
+                continue;
+            };
+            let Some(status) = answer.nodes.pop() else {
                 continue;
             };
             if status.groups.iter().any(|it| it.rules >= needed.number()) {

@@ -1,19 +1,10 @@
 //! Lists the tenants of a target, and the members of a tenant.
 
-use super::endless_pages;
 use super::tenants::{if_set, limit_left};
-use crate::limits::LIST_PAGES_MAX;
-use crate::transport::operator::operator_rpc;
-use crate::transport::rpc::too_old;
 use crate::{Client, Error, LimitLeft, Terms, wire};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use weir_admission::lean::LeanSort as _;
-
-operator_rpc! {
-    TenantsService.ListTenants(ListTenantsRequest) -> ListTenantsResponse, commits false, on error too_old;
-    TenantsService.ListTenantMembers(ListTenantMembersRequest) -> ListTenantMembersResponse, commits false, on error too_old;
-}
 
 impl Client {
     /// Reads one page of the tenants that have terms or accounts, in order of their names.
@@ -57,31 +48,29 @@ impl Client {
     /// # Errors
     /// [`Error::TargetUnknown`]; [`Error::Invalid`] for a wrong name, and before feature level 5.
     pub async fn tenant_members(&self, target: &str, tenant: &str) -> Result<Members, Error> {
-        let mut request = wire::ListTenantMembersRequest {
+        let request = |page_token| wire::ListTenantMembersRequest {
             target: target.to_owned(),
             tenant: tenant.to_owned(),
+            page_token,
             ..wire::ListTenantMembersRequest::default()
         };
         let mut members = Members::default();
-        for _ in 0..LIST_PAGES_MAX {
-            let page = self.list_members(request.clone()).await?;
+        let read = self.ask_for_pages(target, "members", request, |page| {
             (members.accounts).extend(page.accounts.into_iter().map(limit_left));
             for it in page.value_caps {
                 let of_limit = members.caps.entry(it.limit).or_default();
                 of_limit.insert(it.value, it.cap.unwrap_or(0));
             }
-            if page.next_page_token.is_empty() {
-                for warning in &page.warnings {
-                    tracing::warn!(%target, "{warning}");
-                }
-                (members.accounts).lean_sort_by(|one, next| {
-                    (&one.name, &one.value).cmp(&(&next.name, &next.value))
-                });
-                return Ok(members);
+            let is_last = page.next_page_token.is_empty();
+            for warning in page.warnings.iter().filter(|_| is_last) {
+                tracing::warn!(%target, "{warning}");
             }
-            request.page_token = page.next_page_token;
-        }
-        Err(endless_pages("members"))
+            page.next_page_token
+        });
+        read.await?;
+        (members.accounts)
+            .lean_sort_by(|one, next| (&one.name, &one.value).cmp(&(&next.name, &next.value)));
+        Ok(members)
     }
 
     /// Reads one page of [`Client::tenant_members`], with the messages of the schema.

@@ -1,18 +1,9 @@
 //! What one tenant has left at a target, and the terms that are set for it outside the policy.
 
-use crate::transport::operator::operator_rpc;
-use crate::transport::rpc::too_old;
 use crate::{Client, Error, wire};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use weir_admission::Rules;
-
-operator_rpc! {
-    AccountsService.GetQuota(GetQuotaRequest) -> GetQuotaResponse, commits false, on error too_old;
-    AccountsService.UpdateTenant(UpdateTenantRequest) -> UpdateTenantResponse, commits true, on error too_old;
-    TenantsService.DeleteTenant(DeleteTenantRequest) -> DeleteTenantResponse, commits true, on error too_old;
-    TenantsService.ResetLimit(ResetLimitRequest) -> ResetLimitResponse, commits true, on error too_old;
-}
 
 impl Client {
     /// Tells a tenant each of its limits, with what is used, what remains and when it resets. Charges nothing. A worker

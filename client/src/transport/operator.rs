@@ -3,9 +3,9 @@
 //! There are dozens of them. Only their encoding and decoding is generic, so that tonic's call and the retries are compiled once
 //! for all, and not for each in every crate that sends it.
 
-use super::rpc::Rpc;
-use crate::Channel;
+use super::rpc::{Rpc, too_old};
 use crate::limits::ANSWER_BYTES_MAX;
+use crate::{Channel, wire};
 use bytes::Bytes;
 use prost::Message;
 use tonic::codegen::BoxFuture;
@@ -98,21 +98,28 @@ fn call(request: Request<EncodedRequest>, channel: Channel) -> BoxFuture<Respons
     })
 }
 
-/// Implements [`OperatorRpc`] for requests of the schema, each with its service and its method.
-macro_rules! operator_rpc {
-    ($($service:ident . $method:ident ( $request:ident ) -> $answer:ident, commits $commits:literal
-        $(, on error $explain:expr)?;)*) => {$(
-        impl $crate::transport::operator::OperatorRpc for $crate::wire::$request {
-            type Answer = $crate::wire::$answer;
-            const METHOD: $crate::transport::operator::Method = $crate::transport::operator::Method {
+/// Implements [`OperatorRpc`] for the requests that have a `client` in the table of methods.
+macro_rules! requests {
+    ($(service $service:ident in $module:ident::$server:ident, takes $takes:ident, gives $gives:ident {$(
+        rpc $method:ident($request:ident) -> $answer:ident by $function:ident, needs $need:ident, size $size:ident $(, client $client:tt)?;
+        $(http $verb:ident $path:literal $way:ident $bytes:ident $required:tt;)*
+    )+})+ $(stream $stream_service:ident $stream:ident, needs $stream_need:ident;)*) => {
+        $($($(requests!($service.$method($request) -> $answer $client);)?)+)+
+    };
+    ($service:ident.$method:ident($request:ident) -> $answer:ident [commits $commits:literal $(, on error $explain:ident)?]) => {
+        impl OperatorRpc for wire::$request {
+            type Answer = wire::$answer;
+            const METHOD: Method = Method {
                 path: concat!("/weir.v1.", stringify!($service), "/", stringify!($method)),
                 commits: $commits,
-                explain: operator_rpc!(@optional $($explain)?),
+                explain: requests!(@optional $($explain)?),
             };
         }
-    )*};
+    };
     (@optional) => { None };
-    (@optional $explain:expr) => { Some($explain) };
+    (@optional $explain:ident) => { Some($explain) };
 }
 
-pub(crate) use operator_rpc;
+weir_proto::operator_methods!(requests);
+// The workers' probe is sent in the same way.
+requests!(LivenessService.Liveness(LivenessRequest) -> LivenessResponse [commits false, on error too_old]);

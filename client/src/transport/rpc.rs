@@ -1,6 +1,6 @@
 //! What the client has to know of a request in order to send it. The workers' requests are declared here.
 //!
-//! Those of operators are declared with `operator_rpc!` in `admin`, each beside the method that sends it.
+//! Those of operators come from the table in `proto/src/operators.rs`.
 
 use crate::Channel;
 use crate::call::CheckedCall;

@@ -1,14 +1,18 @@
-//! The operators' methods, and who may call each. Every frontend is judged by this one table.
+//! The operators' methods, and who may call each, from the table in `proto/src/operators.rs`. Every frontend is judged by it.
 
-use super::need::{
-    ANY_ROLE, ANY_ROLE_OR_CALLER, CLIENT, CLUSTER_ADMIN, Need, OBSERVER, POLICY_ADMIN, TENANT_ADMIN,
-};
+use super::need::{self, Need};
 use super::rights::Role;
 use super::{Access, Caller};
 use weir_proto::error::{Reason, WireError};
 
 macro_rules! methods {
-    ($($service:ident / $method:ident: $need:expr;)+) => {
+    ($(service $service:ident in $module:ident::$server:ident, takes $takes:ident, gives $gives:ident {$(
+        rpc $method:ident $request:tt -> $response:ident by $function:ident, needs $need:ident, size $size:ident $(, client $client:tt)?;
+        $(http $verb:ident $path:literal $way:ident $answer:ident $required:tt;)*
+    )+})+ $(stream $stream_service:ident $stream:ident, needs $stream_need:ident;)*) => {
+        methods! { $($($service / $method: $need;)+)+ $($stream_service / $stream: $stream_need;)* }
+    };
+    ($($service:ident / $method:ident: $need:ident;)+) => {
         /// Something that an operator can ask of a node, under its name in the schema.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub(crate) enum Method {
@@ -30,69 +34,14 @@ macro_rules! methods {
             /// Who may call the method while access control is on.
             pub(super) fn need(self) -> Need {
                 match self {
-                    $(Method::$method => $need,)+
+                    $(Method::$method => need::$need,)+
                 }
             }
         }
     };
 }
 
-methods! {
-    ClusterService/Routes: Need::AnyRoleOrPlain;
-    ClusterService/Status: Need::ObserverOrNode;
-    ClusterService/Transfer: CLUSTER_ADMIN;
-    ClusterService/Drain: Need::AdminOrSelf;
-    ClusterService/Undrain: Need::AdminOrSelf;
-    // Clients derive their local shares from the policy.
-    TargetsService/GetTarget: ANY_ROLE;
-    TargetsService/Explain: ANY_ROLE;
-    TargetsService/ListTargets: OBSERVER;
-    TargetsService/ListVersions: OBSERVER;
-    TargetsService/PutTarget: POLICY_ADMIN;
-    TargetsService/DeleteTarget: POLICY_ADMIN;
-    TargetsService/ResumeTarget: POLICY_ADMIN;
-    PoliciesService/PutTargets: POLICY_ADMIN;
-    PoliciesService/PreviewTarget: OBSERVER;
-    ReplayService/Replay: POLICY_ADMIN;
-    // Applications show their users what is left.
-    AccountsService/GetQuota: ANY_ROLE;
-    AccountsService/UpdateTenant: TENANT_ADMIN;
-    AccountsService/ReadLedger: OBSERVER;
-    AccountsService/TakeLedger: TENANT_ADMIN;
-    TenantsService/AdjustTenant: TENANT_ADMIN;
-    TenantsService/ListAdjustments: OBSERVER;
-    TenantsService/ListTenants: OBSERVER;
-    TenantsService/ListTenantMembers: ANY_ROLE;
-    TenantsService/DeleteTenant: TENANT_ADMIN;
-    TenantsService/ResetLimit: TENANT_ADMIN;
-    OverviewService/ReadOverview: OBSERVER;
-    OverviewService/ReadTenant: ANY_ROLE;
-    OverviewService/ReadBudgets: OBSERVER;
-    OverviewService/GetBriefTarget: ANY_ROLE;
-    OverviewService/ListBriefVersions: OBSERVER;
-    HistoryService/ReadHistory: OBSERVER;
-    SharesService/ReadTenantSums: OBSERVER;
-    SpendService/ReadSpend: OBSERVER;
-    SpendService/ExportSpend: OBSERVER;
-    MembersService/ListMembers: OBSERVER;
-    MembersService/AddMember: CLUSTER_ADMIN;
-    MembersService/RemoveMember: CLUSTER_ADMIN;
-    MembersService/ReplaceMember: CLUSTER_ADMIN;
-    MembersService/SetPlacement: CLUSTER_ADMIN;
-    MembersService/SetHome: CLUSTER_ADMIN;
-    MembersService/Upgrade: CLUSTER_ADMIN;
-    AccessService/WhoAmI: ANY_ROLE_OR_CALLER;
-    AccessService/GetAccess: CLUSTER_ADMIN;
-    AccessService/ChangeAccess: CLUSTER_ADMIN;
-    KeysService/LookUpKey: CLIENT;
-    KeysService/CreateKey: TENANT_ADMIN;
-    KeysService/ListKeys: TENANT_ADMIN;
-    KeysService/RevokeKey: TENANT_ADMIN;
-    GatewaysService/ReportGateway: CLIENT;
-    GatewaysService/ListGateways: OBSERVER;
-    AuditService/ReadAudit: CLUSTER_ADMIN;
-    BackupService/Backup: CLUSTER_ADMIN;
-}
+weir_proto::operator_methods!(methods);
 
 impl Method {
     /// The method with this `Service/Method`.

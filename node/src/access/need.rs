@@ -28,6 +28,9 @@ pub(super) const ANY_ROLE_OR_CALLER: Need =
 pub(super) const TENANT_ADMIN: Need = Need::Roles(&[Role::TenantAdmin]);
 pub(super) const POLICY_ADMIN: Need = Need::Roles(&[Role::PolicyAdmin]);
 pub(super) const CLUSTER_ADMIN: Need = Need::Roles(&[Role::ClusterAdmin]);
+pub(super) const ANY_ROLE_OR_PLAIN: Need = Need::AnyRoleOrPlain;
+pub(super) const OBSERVER_OR_NODE: Need = Need::ObserverOrNode;
+pub(super) const ADMIN_OR_SELF: Need = Need::AdminOrSelf;
 
 impl Need {
     /// The roles of which a principal needs one.

@@ -5,7 +5,7 @@ use weir_admission::TenantName;
 use weir_admission::lean::IntoTree as _;
 use weir_proto::spelling::composed;
 
-/// A set of methods; `methods.rs` says which.
+/// A set of methods; `proto/src/operators.rs` and `grpc/methods.rs` say which.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Role {
     /// Its tokens are keys for a gateway. A principal that has it has no other role.

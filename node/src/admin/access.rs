@@ -1,7 +1,7 @@
 //! Principals and their credentials.
 
-use super::Admin;
-use crate::access::{Caller, Method};
+use super::{Admin, Authorized};
+use crate::error::malformed;
 use crate::limits::{ACCESS_SPREAD_POLL, ACCESS_SPREAD_WITHIN};
 use tokio::time::{Instant, sleep};
 use weir_proto::error::WireError;
@@ -10,8 +10,11 @@ use weir_proto::v1::change_access_request::Change;
 
 impl Admin {
     /// The principal to which the caller's credential belongs, by this node's copy of the policy.
-    pub(crate) fn who_am_i(&self, caller: &Caller) -> Result<wire::WhoAmIResponse, WireError> {
-        let caller = self.authorize(caller, Method::WhoAmI)?;
+    pub(crate) async fn who_am_i(
+        &self,
+        Authorized { caller, .. }: Authorized,
+        _: wire::WhoAmIRequest,
+    ) -> Result<wire::WhoAmIResponse, WireError> {
         Ok(self.shards.access().describe(&caller))
     }
 
@@ -21,9 +24,9 @@ impl Admin {
     /// The cluster has no catalog, or that has no quorum.
     pub(crate) async fn get_access(
         &self,
-        caller: &Caller,
+        _: Authorized,
+        _: wire::GetAccessRequest,
     ) -> Result<wire::GetAccessResponse, WireError> {
-        self.authorize(caller, Method::GetAccess)?;
         self.shards.access().describe_all().await
     }
 
@@ -33,10 +36,11 @@ impl Admin {
     /// The change is invalid or would lock the caller out; the cluster has no catalog, or that has no quorum.
     pub(crate) async fn change_access(
         &self,
-        caller: &Caller,
-        change: &Change,
+        Authorized { caller, .. }: Authorized,
+        request: wire::ChangeAccessRequest,
     ) -> Result<wire::ChangeAccessResponse, WireError> {
-        let caller = self.authorize(caller, Method::ChangeAccess)?;
+        let unknown = || malformed("change", "must be of a kind that this node knows".into());
+        let change = &request.change.ok_or_else(unknown)?;
         let (version, changed) = self.shards.access().change(&caller, change).await?;
         let nodes_behind = self.spread(version).await;
         let mut warnings = if let Change::SetPrincipal(set) = change {

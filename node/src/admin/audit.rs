@@ -3,8 +3,7 @@
 //! Those cannot be atomic with a record in the catalog's group, so each gets two: the intent before anything happens, then
 //! the outcome. If the node dies in between, the intent stands alone. Changes of the catalog bring their own record.
 
-use super::Admin;
-use crate::access::{Caller, Method};
+use super::{Admin, Authorized};
 use crate::error::{catalog_error, internal};
 use crate::limits::{AUDIT_INTENT_WITHIN, AUDIT_OUTCOME_WAIT, AUDIT_PAGE_RECORDS_MAX};
 use std::num::{NonZeroU32, NonZeroU64};
@@ -26,13 +25,12 @@ impl Admin {
     /// The cluster has no catalog, or that has no quorum.
     pub(crate) async fn read_audit(
         &self,
-        caller: &Caller,
-        before: Option<NonZeroU64>,
-        page_size: Option<NonZeroU32>,
-    ) -> Result<Vec<wire::AuditRecord>, WireError> {
-        self.authorize(caller, Method::ReadAudit)?;
-        let before = before.map_or(u64::MAX, NonZeroU64::get);
-        let wanted = page_size.map_or(usize::MAX, |size| size.get() as usize);
+        _: Authorized,
+        request: wire::ReadAuditRequest,
+    ) -> Result<wire::ReadAuditResponse, WireError> {
+        let before = NonZeroU64::new(request.before).map_or(u64::MAX, NonZeroU64::get);
+        let wanted =
+            NonZeroU32::new(request.page_size).map_or(usize::MAX, |size| size.get() as usize);
         let most = wanted.min(AUDIT_PAGE_RECORDS_MAX);
         let page = self.groups().catalog().trail(before, most).await;
         let page = page.map_err(catalog_error)?.into_iter();
@@ -45,7 +43,8 @@ impl Admin {
             before: record.audit.before,
             after: record.audit.after,
         });
-        Ok(records.collect())
+        let records = records.collect();
+        Ok(wire::ReadAuditResponse { records })
     }
 }
 

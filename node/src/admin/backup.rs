@@ -3,8 +3,7 @@
 //! A backup file is its head, with the catalog and the audit trail, followed by each shard. The caller fetches the parts one
 //! by one, each shard from its leader.
 
-use super::{Admin, audit};
-use crate::access::{Caller, Method};
+use super::{Admin, Authorized, audit};
 use crate::error::{catalog_error, malformed};
 use crate::limits::{BACKUP_CHUNK_BYTES, BACKUP_CHUNK_WITHIN};
 use crate::shards::error::wire_error;
@@ -43,8 +42,10 @@ impl Admin {
     ///
     /// # Errors
     /// It cannot be recorded.
-    pub(crate) async fn backup_head(&self, caller: &Caller) -> Result<Chunks, WireError> {
-        let caller = self.authorize(caller, Method::Backup)?;
+    pub(crate) async fn backup_head(
+        &self,
+        Authorized { caller, .. }: Authorized,
+    ) -> Result<Chunks, WireError> {
         let permit = self.backup_permit()?;
         let groups = self.groups().clone();
         let record = Audit {
@@ -65,10 +66,9 @@ impl Admin {
     /// There is no such shard, or this node does not lead it with a quorum.
     pub(crate) async fn backup_shard(
         &self,
-        caller: &Caller,
+        _: Authorized,
         shard: ShardId,
     ) -> Result<Chunks, WireError> {
-        self.authorize(caller, Method::Backup)?;
         let permit = self.backup_permit()?;
         let groups = self.groups().clone();
         let Some(group) = groups.group(shard).cloned() else {

@@ -1,7 +1,6 @@
 //! The last report of each gateway, in this node's memory.
 
-use super::Admin;
-use crate::access::{Caller, Method};
+use super::{Admin, Authorized};
 use crate::error::malformed;
 use crate::limits::{GATEWAY_MEMORY, GATEWAY_REPORT_BYTES_MAX, GATEWAYS_MAX};
 use prost::Message as _;
@@ -31,12 +30,12 @@ impl Admin {
     ///
     /// # Errors
     /// The caller is confined; the report is too large.
-    pub(crate) fn report_gateway(
+    pub(crate) async fn report_gateway(
         &self,
-        caller: &Caller,
-        mut gateway: wire::Gateway,
-    ) -> Result<(), WireError> {
-        let caller = self.authorize(caller, Method::ReportGateway)?;
+        Authorized { caller, .. }: Authorized,
+        request: wire::ReportGatewayRequest,
+    ) -> Result<wire::ReportGatewayResponse, WireError> {
+        let mut gateway = request.gateway.unwrap_or_default();
         if caller.is_confined() {
             return Err(WireError::new(
                 Reason::Forbidden,
@@ -65,16 +64,15 @@ impl Admin {
         if let Some(name) = oldest.map(|(name, _)| name.clone()) {
             all.remove(&name);
         }
-        Ok(())
+        Ok(wire::ReportGatewayResponse {})
     }
 
     /// The gateways, as far as they concern the caller's targets and tenants.
-    pub(crate) fn list_gateways(
+    pub(crate) async fn list_gateways(
         &self,
-        caller: &Caller,
-        request: &wire::ListGatewaysRequest,
+        Authorized { caller, .. }: Authorized,
+        request: wire::ListGatewaysRequest,
     ) -> Result<wire::ListGatewaysResponse, WireError> {
-        let caller = self.authorize(caller, Method::ListGateways)?;
         let wanted = composed(&request.tenant);
         let sees =
             |target: &str| caller.sees_all_targets() || (!target.is_empty() && caller.sees(target));

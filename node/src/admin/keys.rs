@@ -1,25 +1,23 @@
 //! The virtual keys with which callers use a gateway.
 
-use super::Admin;
-use crate::access::{Caller, Method};
-use tokio::time::Instant;
+use super::{Admin, Authorized};
 use weir_proto::error::WireError;
 use weir_proto::v1 as wire;
 
 impl Admin {
-    /// Tells a gateway that waits until `deadline` whose key has a hash.
+    /// Tells a gateway whose key has a hash.
     ///
     /// # Errors
     /// The caller is confined; this node does not know the key, and cannot confirm its copy of the policy.
     pub(crate) async fn look_up_key(
         &self,
-        caller: &Caller,
-        sha256: &[u8],
-        deadline: Option<Instant>,
+        Authorized {
+            caller, deadline, ..
+        }: Authorized,
+        request: wire::LookUpKeyRequest,
     ) -> Result<wire::LookUpKeyResponse, WireError> {
-        let caller = self.authorize(caller, Method::LookUpKey)?;
         let access = self.shards.access();
-        access.look_up_key(&caller, sha256, deadline).await
+        access.look_up_key(&caller, &request.sha256, deadline).await
     }
 
     /// Makes a key, and waits briefly for the other nodes to learn of it.
@@ -28,17 +26,16 @@ impl Admin {
     /// The request is invalid or reaches further than the caller; there is no room; the catalog has no quorum.
     pub(crate) async fn create_key(
         &self,
-        caller: &Caller,
-        request: &wire::CreateKeyRequest,
+        Authorized { caller, .. }: Authorized,
+        request: wire::CreateKeyRequest,
     ) -> Result<wire::CreateKeyResponse, WireError> {
-        let caller = self.authorize(caller, Method::CreateKey)?;
         if request.budget.is_some() {
             return Err(crate::error::malformed(
                 "budget",
                 "is only for HTTP; over gRPC, set the tenant's cap with UpdateTenant".into(),
             ));
         }
-        let (version, mut answer) = self.shards.access().create_key(&caller, request).await?;
+        let (version, mut answer) = self.shards.access().create_key(&caller, &request).await?;
         answer.nodes_behind = self.spread(version).await;
         Ok(answer)
     }
@@ -49,11 +46,10 @@ impl Admin {
     /// The cluster has no catalog, or that has no quorum.
     pub(crate) async fn list_keys(
         &self,
-        caller: &Caller,
-        request: &wire::ListKeysRequest,
+        Authorized { caller, .. }: Authorized,
+        request: wire::ListKeysRequest,
     ) -> Result<wire::ListKeysResponse, WireError> {
-        let caller = self.authorize(caller, Method::ListKeys)?;
-        self.shards.access().list_keys(&caller, request).await
+        self.shards.access().list_keys(&caller, &request).await
     }
 
     /// Revokes keys, and waits briefly for the other nodes to learn of it.
@@ -62,11 +58,10 @@ impl Admin {
     /// The caller manages no such key; the catalog has no quorum.
     pub(crate) async fn revoke_key(
         &self,
-        caller: &Caller,
-        request: &wire::RevokeKeyRequest,
+        Authorized { caller, .. }: Authorized,
+        request: wire::RevokeKeyRequest,
     ) -> Result<wire::RevokeKeyResponse, WireError> {
-        let caller = self.authorize(caller, Method::RevokeKey)?;
-        let (version, keys) = self.shards.access().revoke_keys(&caller, request).await?;
+        let (version, keys) = self.shards.access().revoke_keys(&caller, &request).await?;
         let nodes_behind = self.spread(version).await;
         Ok(wire::RevokeKeyResponse { keys, nodes_behind })
     }

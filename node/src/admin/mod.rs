@@ -1,14 +1,14 @@
 //! What operators can do with a cluster, apart from any protocol.
 //!
-//! `Admin` has one method for each thing that an operator can ask of a node. A method takes the `Caller` and plain
-//! arguments, and returns its result or a [`WireError`]. It does all that the request needs, so a frontend only finds
-//! out who calls, translates the arguments and translates the result. `frontend::admin` does that for gRPC.
+//! `Admin` has one method for each thing that an operator can ask of a node. A method takes an `Authorized` caller and its
+//! request in the schema, and returns the response or a [`WireError`]. It does all that the request needs, so a frontend only
+//! finds out who calls and decodes the request. `frontend::admin` does that for gRPC.
 //!
 //! # The steps of a method
 //!
-//! 1. It **authorizes** the caller for its `Method`, by this node's copy of the access policy. The gRPC frontend has
-//!    checked the same before it read the message, but no method relies on that: a frontend that forgets a check cannot
-//!    grant anything.
+//! 1. Its caller is **authorized** for its `Method`, by this node's copy of the access policy. The gRPC frontend has
+//!    checked the same before it read the message, but nothing relies on that: a frontend that forgets the check has no
+//!    `Authorized` to pass, and does not compile.
 //! 2. If it names a target or a tenant, it **confines** the caller to its own. This comes before any lookup, so that a
 //!    refusal does not tell what exists.
 //! 3. It **normalizes** names to the Unicode form in which they are stored, and then **validates** its arguments.
@@ -54,11 +54,12 @@
 //!
 //! # Adding an operation
 //!
-//! Give it a row in the table of methods in `access`, write its method here, and translate it in each frontend. One that
+//! Give it a row in the table of methods in `proto/src/operators.rs`, and write its method here. One that
 //! changes a target is also an `AdminOperation` of the rules; `targets/change.rs` shows what it has to say of itself.
 
 mod access;
 mod audit;
+mod authorized;
 mod backup;
 pub mod cluster;
 pub(crate) mod coordinator;
@@ -74,6 +75,7 @@ pub mod targets;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use self::authorized::Authorized;
 pub(crate) use self::backup::BackupError;
 
 use self::cluster::peers::PeerStatus;
@@ -94,8 +96,6 @@ use weir_tls::Tls;
 
 /// The operators' API of one node. All frontends of a node must share one, since its locks and bounds are the node's.
 /// Cheap to clone.
-///
-/// Besides its own errors, each method refuses a caller that may not call it with `UNAUTHENTICATED` or `FORBIDDEN`.
 #[derive(Clone)]
 pub(crate) struct Admin {
     shards: Shards,
@@ -157,7 +157,7 @@ impl Admin {
         self.tenant_trail.close().await;
     }
 
-    /// The first step of every method. Returns the caller with the rights that it has now.
+    /// Checks that a caller may call a method. Returns it with the rights that it has now.
     fn authorize(&self, caller: &Caller, method: Method) -> Result<Caller, WireError> {
         self.shards.access().authorize(caller, method)
     }

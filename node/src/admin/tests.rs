@@ -1,20 +1,20 @@
 //! Calls the methods as a frontend does, without gRPC.
 
-use super::Admin;
-use crate::access::{Caller, Credential, TokenHash};
+use super::{Admin, Authorized};
+use crate::access::{Caller, Credential, Method, TokenHash};
 use crate::dev::{Cluster, ClusterOptions};
+use crate::frontend::admin::{call, schema};
 use crate::region::branch::Branches;
 use crate::telemetry::metrics::{Metrics, SpanMetrics};
 use futures::TryStreamExt;
+use prost::Message;
 use std::time::Duration;
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
-use weir_admission::Rules;
 use weir_admission::ShardId;
 use weir_config::HistoryConfig;
 use weir_history::History;
 use weir_net::tls::Presented;
-use weir_proto::convert::page::Page;
 use weir_proto::error::{Reason, WireError};
 use weir_proto::v1::change_access_request::Change;
 use weir_proto::v1::{self as wire, Role};
@@ -86,15 +86,41 @@ impl Node {
         self.change(Change::AddToken(token)).await;
     }
 
+    /// Calls a method with the token of a principal.
+    async fn ask<A: Message + Default>(
+        &self,
+        token: &str,
+        method: Method,
+        request: impl Message,
+    ) -> Result<A, WireError> {
+        let (request, patience) = (request.encode_to_vec().into(), Duration::from_secs(40));
+        let answer = call(&self.admin, &caller(token), method, request, patience).await?;
+        Ok(A::decode(answer).unwrap())
+    }
+
+    /// Like [`Node::ask`], without the answer.
+    async fn tell(
+        &self,
+        token: &str,
+        method: Method,
+        request: impl Message,
+    ) -> Result<(), WireError> {
+        self.ask(token, method, request).await
+    }
+
     async fn change(&self, change: Change) {
-        let root = caller("root");
-        self.admin.change_access(&root, &change).await.unwrap();
+        let request = wire::ChangeAccessRequest {
+            change: Some(change),
+        };
+        self.tell("root", Method::ChangeAccess, request)
+            .await
+            .unwrap();
     }
 
     /// `who`, `what`, `before` and `after` of the records about targets, oldest first.
     async fn trail(&self) -> Vec<[String; 4]> {
-        let root = caller("root");
-        let records = self.admin.read_audit(&root, None, None).await.unwrap();
+        let wire::ReadAuditResponse { records } =
+            self.ask("root", Method::ReadAudit, ()).await.unwrap();
         let own = records.into_iter().filter(|it| it.what.contains("target"));
         let own = own.map(|it| [it.who, it.what, it.before, it.after]);
         own.rev().collect()
@@ -119,6 +145,12 @@ fn put(target: &str, cap: u64) -> wire::PutTargetRequest {
     }
 }
 
+fn named(target: &str) -> wire::GetTargetRequest {
+    wire::GetTargetRequest {
+        target: target.into(),
+    }
+}
+
 fn refusal<T>(result: Result<T, WireError>) -> Option<(Reason, String)> {
     result.err().map(|error| (error.reason, error.message))
 }
@@ -126,26 +158,33 @@ fn refusal<T>(result: Result<T, WireError>) -> Option<(Reason, String)> {
 #[tokio::test]
 async fn changes_of_a_target_are_made_and_recorded() {
     let node = Node::start().await;
-    let (admin, ci, target) = (&node.admin, &caller("ci"), "openai/a");
+    let (ci, target) = ("ci", "openai/a");
     for (cap, version, changed) in [(5, 1, true), (5, 1, false), (7, 2, true)] {
-        let answer = admin
-            .put_target(ci, put(target, cap), Rules::NEWEST, None)
-            .await
-            .unwrap();
+        let answer = node.ask(ci, Method::PutTarget, put(target, cap)).await;
+        let answer: wire::PutTargetResponse = answer.unwrap();
         assert_eq!((answer.version, answer.changed), (version, changed));
     }
-    assert_eq!(admin.get_target(ci, target).await.unwrap().limits[0].cap, 7);
-    assert_eq!(admin.list_versions(ci, target).await.unwrap().len(), 2);
-    assert_eq!(admin.resume_target(ci, target, None).await, Ok(0));
-    let conflict = admin
-        .delete_target(ci, deletion(target, Some(1)), None)
-        .await;
-    assert_eq!(conflict.unwrap_err().reason, Reason::VersionConflict);
-    admin
-        .delete_target(ci, deletion(target, None), None)
+    let got: wire::GetTargetResponse = node
+        .ask(ci, Method::GetTarget, named(target))
         .await
         .unwrap();
-    let gone = admin.get_target(ci, target).await;
+    assert_eq!(got.target.unwrap().limits[0].cap, 7);
+    let list = wire::ListVersionsRequest {
+        target: target.into(),
+    };
+    let wire::ListVersionsResponse { versions } =
+        node.ask(ci, Method::ListVersions, list).await.unwrap();
+    assert_eq!(versions.len(), 2);
+    let resume = wire::ResumeTargetRequest {
+        target: target.into(),
+    };
+    let resumed = node.ask(ci, Method::ResumeTarget, resume).await;
+    assert_eq!(resumed, Ok(wire::ResumeTargetResponse { held_for_us: 0 }));
+    let delete = |version| node.tell(ci, Method::DeleteTarget, deletion(target, version));
+    let conflict = delete(Some(1)).await;
+    assert_eq!(conflict.unwrap_err().reason, Reason::VersionConflict);
+    delete(None).await.unwrap();
+    let gone = node.tell(ci, Method::GetTarget, named(target)).await;
     assert_eq!(gone.unwrap_err().reason, Reason::TargetUnknown);
 
     let trail = node.trail().await;
@@ -171,111 +210,110 @@ async fn changes_of_a_target_are_made_and_recorded() {
 #[tokio::test]
 async fn every_method_refuses_a_lesser_role() {
     let node = Node::start().await;
-    let (admin, target, shard) = (&node.admin, "openai/a", ShardId(0));
-    let check = |name: &str, role: &str, refusals: &[Option<(Reason, String)>]| {
-        let message = format!("principal {name:?} lacks the role {role}");
-        let expected = vec![Some((Reason::Forbidden, message)); refusals.len()];
-        assert_eq!(refusals, expected);
-    };
-    let it = &caller("worker");
-    let page = Page::read(&wire::ListTargetsRequest::default(), "").unwrap();
-    let refusals = [
-        refusal(admin.status(it).await),
-        refusal(admin.local_status(it).await),
-        refusal(admin.list_targets(it, page).await),
-        refusal(admin.list_versions(it, target).await),
-        refusal(admin.read_history(it, Default::default()).await),
-        refusal(admin.read_tenant_sums(it, Default::default()).await),
-        refusal(admin.read_spend(it, Default::default()).await),
-        refusal(admin.export_spend(it, Default::default()).await),
-        refusal(admin.list_members(it).await),
-    ];
-    check("worker", "observer", &refusals);
-    let it = &caller("watcher");
-    let refusals = [
-        refusal(
-            admin
-                .put_target(it, put(target, 1), Rules::NEWEST, None)
-                .await,
+    let needs = [
+        (
+            "worker",
+            "observer",
+            "Status ListTargets ListVersions PreviewTarget ReadLedger ListAdjustments ListTenants ReadOverview \
+             ReadBudgets ListBriefVersions ReadHistory ReadTenantSums ReadSpend ExportSpend ListMembers ListGateways",
         ),
-        refusal(admin.delete_target(it, deletion(target, None), None).await),
-        refusal(admin.resume_target(it, target, None).await),
+        (
+            "watcher",
+            "tenant-admin",
+            "UpdateTenant TakeLedger AdjustTenant DeleteTenant ResetLimit CreateKey ListKeys RevokeKey",
+        ),
+        (
+            "watcher",
+            "policy-admin",
+            "PutTarget PutTargets DeleteTarget ResumeTarget Replay",
+        ),
+        (
+            "ci",
+            "cluster-admin",
+            "Transfer Drain Undrain AddMember RemoveMember ReplaceMember SetPlacement SetHome Upgrade GetAccess \
+             ChangeAccess ReadAudit Backup",
+        ),
+        ("root", "client", "LookUpKey ReportGateway"),
     ];
-    check("watcher", "policy-admin", &refusals);
-    let it = &caller("ci");
-    let refusals = [
-        refusal(admin.transfer(it, shard, NODE).await),
-        refusal(admin.drain(it, NODE).await),
-        refusal(admin.undrain(it, NODE).await),
-        refusal(admin.add_member(it, NODE).await),
-        refusal(admin.remove_member(it, NODE, true).await),
-        refusal(admin.replace_member(it, NODE, NODE, true).await),
-        refusal(admin.set_placement(it, Default::default()).await),
-        refusal(admin.set_home(it, "openai", None).await),
-        refusal(admin.upgrade(it, &[]).await),
-        refusal(admin.get_access(it).await),
-        refusal(admin.change_access(it, &Change::Enabled(false)).await),
-        refusal(admin.read_audit(it, None, None).await),
-        refusal(admin.backup_head(it).await),
-        refusal(admin.backup_shard(it, shard).await),
-    ];
-    check("ci", "cluster-admin", &refusals);
+    for (name, role, methods) in needs {
+        let message = format!("principal {name:?} lacks the role {role}");
+        for wanted in methods.split(' ') {
+            let mut services = schema().services();
+            let method = services.find_map(|it| Method::named(&format!("{}/{wanted}", it.name())));
+            let method = method.unwrap();
+            let refused = if method == Method::Backup {
+                refusal(Authorized::check(&node.admin, &caller(name), method))
+            } else {
+                refusal(node.tell(name, method, ()).await)
+            };
+            assert_eq!(
+                refused,
+                Some((Reason::Forbidden, message.clone())),
+                "{wanted}"
+            );
+        }
+    }
     assert_eq!(node.trail().await, [[""; 4]; 0]);
 }
 
 #[tokio::test]
 async fn a_caller_is_confined_to_its_targets_and_to_the_life_of_its_token() {
     let node = Node::start().await;
-    let (admin, ci) = (&node.admin, &caller("ci"));
     let message = r#"principal "ci" may not use target "other""#;
     let forbidden = Some((Reason::Forbidden, message.to_owned()));
-    let put_other = admin
-        .put_target(ci, put("other", 1), Rules::NEWEST, None)
-        .await;
+    let put_other = node.tell("ci", Method::PutTarget, put("other", 1)).await;
     assert_eq!(refusal(put_other), forbidden);
-    assert_eq!(refusal(admin.get_target(ci, "other").await), forbidden);
+    let get_other = node.tell("ci", Method::GetTarget, named("other")).await;
+    assert_eq!(refusal(get_other), forbidden);
 
-    assert_eq!(admin.who_am_i(ci).unwrap().principal.unwrap().name, "ci");
+    let who: wire::WhoAmIResponse = node.ask("ci", Method::WhoAmI, ()).await.unwrap();
+    assert_eq!(who.principal.unwrap().name, "ci");
     let revoke = Change::RevokeToken(TokenHash::of("ci").id());
     node.change(revoke).await;
     let errors = [
-        admin.who_am_i(ci).unwrap_err(),
-        admin.get_target(ci, "openai/a").await.unwrap_err(),
-        (admin.explain(ci, Default::default(), None).await).unwrap_err(),
+        node.tell("ci", Method::WhoAmI, ()).await,
+        node.tell("ci", Method::GetTarget, named("openai/a")).await,
+        node.tell("ci", Method::Explain, ()).await,
     ];
-    assert_eq!(errors.map(|it| it.reason), [Reason::Unauthenticated; 3]);
+    assert_eq!(
+        errors.map(|it| it.unwrap_err().reason),
+        [Reason::Unauthenticated; 3]
+    );
     // Without TLS, anyone may read the routes.
-    assert_eq!(admin.routes(ci).unwrap().shards, 1);
+    let routes: wire::RoutesResponse = node.ask("ci", Method::Routes, ()).await.unwrap();
+    assert_eq!(routes.shards, 1);
 }
 
 #[tokio::test]
 async fn the_parts_of_a_backup_make_a_whole_file() {
     let node = Node::start().await;
-    let (admin, root) = (&node.admin, &caller("root"));
-    let head = admin.backup_head(root).await.unwrap();
+    let admin = &node.admin;
+    let root = || Authorized::check(admin, &caller("root"), Method::Backup).unwrap();
+    let head = admin.backup_head(root()).await.unwrap();
     let mut chunks: Vec<_> = head.try_collect().await.unwrap();
-    let shard = admin.backup_shard(root, ShardId(0)).await.unwrap();
+    let shard = admin.backup_shard(root(), ShardId(0)).await.unwrap();
     chunks.extend(shard.try_collect::<Vec<_>>().await.unwrap());
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, chunks.concat()).unwrap();
     weir_raft::backup::BackupFile::open(&weir_raft::disk::RealDisk, file.path()).unwrap();
 
-    let beyond = refusal(admin.backup_shard(root, ShardId(1)).await);
+    let beyond = refusal(admin.backup_shard(root(), ShardId(1)).await);
     let message = "shard must be below 1, is 1".to_owned();
     assert_eq!(beyond, Some((Reason::Malformed, message)));
 }
 
 #[tokio::test]
 async fn each_put_of_a_batch_has_its_own_result_and_records() {
-    let (node, ci) = (Node::start().await, &caller("ci"));
+    let node = Node::start().await;
     let stale = wire::PutTargetRequest {
         expected_version: Some(4),
         ..put("openai/b", 1)
     };
     let puts = vec![put("openai/a", 1), stale, put("other", 1)];
-    let results = node.admin.put_targets(ci, puts, Rules::NEWEST, None).await;
-    let results = results.unwrap().into_iter();
-    let reasons = Vec::from_iter(results.map(|it| it.err().map(|error| error.reason)));
+    let batch = node.ask("ci", Method::PutTargets, wire::PutTargetsRequest { puts });
+    let wire::PutTargetsResponse { results } = batch.await.unwrap();
+    let reason = |error| WireError::from_session(error).unwrap().reason;
+    let reasons = Vec::from_iter(results.into_iter().map(|it| it.error.map(reason)));
     let expected = [None, Some(Reason::VersionConflict), Some(Reason::Forbidden)];
     assert_eq!(reasons, expected);
     let mut records = Vec::from_iter(node.trail().await.into_iter().map(|[_, what, ..]| what));
@@ -288,19 +326,25 @@ async fn each_put_of_a_batch_has_its_own_result_and_records() {
     ];
     assert_eq!(records, expected);
 
-    let too_many = vec![put("openai/a", 2); weir_proto::limits::PUTS_MAX + 1];
-    let refused = node.admin.put_targets(ci, too_many, Rules::NEWEST, None);
+    let puts = vec![put("openai/a", 2); weir_proto::limits::PUTS_MAX + 1];
+    let refused = node.tell("ci", Method::PutTargets, wire::PutTargetsRequest { puts });
     assert_eq!(refused.await.unwrap_err().reason, Reason::Malformed);
 }
 
 #[tokio::test]
 async fn a_removed_node_does_not_call_the_members_silent() {
-    let (mut node, anyone) = (Node::start_open().await, &caller("anyone"));
+    let (mut node, anyone) = (Node::start_open().await, "anyone");
     node.cluster.add(|_| {}).await.unwrap();
     node.cluster.settled(Duration::from_secs(40)).await.unwrap();
-    node.admin.remove_member(anyone, NODE, false).await.unwrap();
+    let removal = wire::RemoveMemberRequest {
+        node_id: NODE.0,
+        force: false,
+    };
+    node.tell(anyone, Method::RemoveMember, removal)
+        .await
+        .unwrap();
     let removed = tokio::time::timeout(Duration::from_secs(40), node.admin.groups().removed());
     removed.await.unwrap();
-    let listed = node.admin.list_members(anyone).await;
+    let listed = node.tell(anyone, Method::ListMembers, ()).await;
     assert_eq!(listed.unwrap_err().reason, Reason::Stopping);
 }

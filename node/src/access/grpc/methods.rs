@@ -26,7 +26,7 @@ const STANDARD: &[&str] = &[
 ];
 
 /// The operators' method at this path of HTTP/2, if it is one.
-pub(in crate::access) fn method_at(path: &str) -> Option<Method> {
+pub(crate) fn method_at(path: &str) -> Option<Method> {
     Method::named(path.strip_prefix("/weir.v1.")?)
 }
 

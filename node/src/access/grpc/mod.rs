@@ -8,4 +8,4 @@ pub(super) mod methods;
 
 pub(crate) use self::convert::credential_of;
 pub(crate) use self::layer::Checked;
-pub(crate) use self::methods::ENVOY_PATH;
+pub(crate) use self::methods::{ENVOY_PATH, method_at};

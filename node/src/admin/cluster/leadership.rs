@@ -1,8 +1,7 @@
 //! Moves leadership away from this node: that of one shard, or of all for maintenance.
 
-use crate::access::{Caller, Method};
-use crate::admin::Admin;
 use crate::admin::audit::{as_intended, audited, record};
+use crate::admin::{Admin, Authorized};
 use crate::error::malformed;
 use crate::limits::{DRAIN_LEADS_WITHIN, DRAIN_LOANS_WITHIN};
 use crate::shards::Shards;
@@ -10,6 +9,7 @@ use crate::shards::error::not_leader;
 use tokio::time::timeout;
 use weir_admission::{Principal, ShardId};
 use weir_proto::error::{Reason, WireError};
+use weir_proto::v1 as wire;
 use weir_raft::catalog::Audit;
 use weir_raft::{NodeId, Role, TransferError};
 use weir_text::plural::named;
@@ -24,11 +24,10 @@ impl Admin {
     /// `NOT_LEADER` unless this node leads the shard; the other may not lead it, or does not take over in time.
     pub(crate) async fn transfer(
         &self,
-        caller: &Caller,
-        shard: ShardId,
-        to: NodeId,
-    ) -> Result<(), WireError> {
-        let caller = self.authorize(caller, Method::Transfer)?;
+        Authorized { caller, .. }: Authorized,
+        request: wire::TransferRequest,
+    ) -> Result<wire::TransferResponse, WireError> {
+        let (shard, to) = (ShardId(request.shard), NodeId(request.to));
         let identity = self.shards.identity();
         let Some(group) = self.groups().group(shard).cloned() else {
             let rule = format!("must be below {}, the number of shards", identity.shards);
@@ -51,17 +50,20 @@ impl Admin {
         };
         audited(self.groups(), intent, transfer, as_intended).await?;
         tracing::info!(target: LOG, shard = shard.0, to = to.0, "leadership transferred");
-        Ok(())
+        Ok(wire::TransferResponse {})
     }
 
     /// Moves all leaderships off this node and keeps them off, then waits briefly for its loans to be given back.
     ///
     /// # Errors
-    /// `node` is not this one. `NO_QUORUM` if no other node takes over a shard; the drain is then taken back.
-    pub(crate) async fn drain(&self, caller: &Caller, node: NodeId) -> Result<(), WireError> {
-        let caller = self.authorize(caller, Method::Drain)?;
+    /// `node_id` is not this node. `NO_QUORUM` if no other node takes over a shard; the drain is then taken back.
+    pub(crate) async fn drain(
+        &self,
+        Authorized { caller, .. }: Authorized,
+        request: wire::DrainRequest,
+    ) -> Result<wire::DrainResponse, WireError> {
         let principal = caller.name();
-        self.check_self(node)?;
+        self.check_self(NodeId(request.node_id))?;
         let groups = self.groups().clone();
         let drain = async move {
             groups.drain(DRAIN_LEADS_WITHIN).await.map_err(|kept| {
@@ -76,22 +78,25 @@ impl Admin {
         audited(self.groups(), intent, drain, as_intended).await?;
         drop(timeout(DRAIN_LOANS_WITHIN, self.branches.tasks_ended()).await);
         tracing::info!(target: LOG, %principal, "this node is drained and leads no shard");
-        Ok(())
+        Ok(wire::DrainResponse {})
     }
 
     /// Allows this node to lead again.
     ///
     /// # Errors
-    /// `node` is not this one.
-    pub(crate) async fn undrain(&self, caller: &Caller, node: NodeId) -> Result<(), WireError> {
-        let caller = self.authorize(caller, Method::Undrain)?;
+    /// `node_id` is not this node.
+    pub(crate) async fn undrain(
+        &self,
+        Authorized { caller, .. }: Authorized,
+        request: wire::UndrainRequest,
+    ) -> Result<wire::UndrainResponse, WireError> {
         let principal = caller.name();
-        self.check_self(node)?;
+        self.check_self(NodeId(request.node_id))?;
         // Whether or not it is recorded: the trail itself may be waiting for this node to lead.
         record(self.groups(), self.drain_audit(principal, false)).await;
         self.groups().undrain();
         tracing::info!(target: LOG, %principal, "this node may lead again");
-        Ok(())
+        Ok(wire::UndrainResponse {})
     }
 
     /// The record of a change after which this node is `drained`, or not.

@@ -1,8 +1,8 @@
 //! Routes, liveness and the status of nodes. None of them needs a quorum.
 
 use super::reachability;
-use crate::access::{Caller, Method};
-use crate::admin::Admin;
+use crate::access::Caller;
+use crate::admin::{Admin, Authorized};
 use crate::build_info::{COMMIT, VERSION};
 use crate::notices::Notices;
 use crate::request::quorum_age;
@@ -14,8 +14,11 @@ use weir_tls::Tls;
 
 impl Admin {
     /// The address of each member and the leader of each shard, as far as this node knows.
-    pub(crate) fn routes(&self, caller: &Caller) -> Result<wire::RoutesResponse, WireError> {
-        self.authorize(caller, Method::Routes)?;
+    pub(crate) async fn routes(
+        &self,
+        _: Authorized,
+        _: wire::RoutesRequest,
+    ) -> Result<wire::RoutesResponse, WireError> {
         let (groups, identity) = (self.groups(), self.shards.identity());
         let members = self.shards.members().into_iter();
         let nodes = members.map(|(id, member)| wire::NodeAddress {
@@ -53,24 +56,21 @@ impl Admin {
         Ok(wire::LivenessResponse { quorum_age_us })
     }
 
-    /// The status of every member. One that does not answer in time is listed as unreachable.
-    pub(crate) async fn status(&self, caller: &Caller) -> Result<wire::StatusResponse, WireError> {
-        self.authorize(caller, Method::Status)?;
+    /// The status of every member, or with `local` of this node alone. A member that does not answer in time is listed as unreachable.
+    pub(crate) async fn status(
+        &self,
+        _: Authorized,
+        request: wire::StatusRequest,
+    ) -> Result<wire::StatusResponse, WireError> {
+        if request.local {
+            return Ok(self.status_with(vec![self.own_status().await]));
+        }
         let members = self.shards.members();
         self.peer_status.retain(&members).await;
         let mut nodes = join_all(members.keys().map(|node| self.status_of(*node))).await;
         let blocked_to = self.groups().reachability().borrow().blocked_to.clone();
         reachability::combine(&mut nodes, self.shards.identity().node, &blocked_to);
         Ok(self.status_with(nodes))
-    }
-
-    /// The status of this node alone.
-    pub(crate) async fn local_status(
-        &self,
-        caller: &Caller,
-    ) -> Result<wire::StatusResponse, WireError> {
-        self.authorize(caller, Method::Status)?;
-        Ok(self.status_with(vec![self.own_status().await]))
     }
 
     fn status_with(&self, nodes: Vec<wire::NodeStatus>) -> wire::StatusResponse {

@@ -3,6 +3,7 @@
 use super::Coordinator;
 use super::relay::decode;
 use crate::access::{Caller, Method};
+use crate::admin::Authorized;
 use crate::admin::planner::{
     self, AfterFailure, Applied, Batched, Cluster, Listing, Pace, Planned, Warning, warnings,
 };
@@ -118,7 +119,11 @@ impl Cluster for AsCaller<'_> {
     }
 
     async fn nodes(&self) -> Vec<wire::NodeStatus> {
-        let status = self.coordinator.admin.status(self.caller).await;
+        let admin = &self.coordinator.admin;
+        let Ok(authorized) = Authorized::check(admin, self.caller, Method::Status) else {
+            return Vec::new();
+        };
+        let status = admin.status(authorized, Default::default()).await;
         status.unwrap_or_default().nodes
     }
 
@@ -248,8 +253,11 @@ impl Coordinator {
         targets: &[FileTarget],
     ) -> Vec<Option<String>> {
         let mut members = None;
-        if targets.iter().any(|it| it.policy.home.is_some()) {
-            members = self.admin.list_members(caller).await.ok();
+        if targets.iter().any(|it| it.policy.home.is_some())
+            && let Ok(authorized) = Authorized::check(&self.admin, caller, Method::ListMembers)
+        {
+            let listed = self.admin.list_members(authorized, Default::default());
+            members = listed.await.unwrap_or_default().membership;
         }
         Vec::from_iter(targets.iter().map(|target| {
             warnings::of_home(

@@ -11,8 +11,8 @@ pub(crate) use self::shares::shares;
 pub(crate) use self::sheet::Sheet;
 pub(crate) use self::spend::split_request;
 
-use super::Admin;
 use super::targets::summary::signed_usd;
+use super::{Admin, Authorized};
 use crate::access::{Caller, Method};
 use crate::limits::RETRY_HINT_MAX;
 use crate::operation::normalize::normalize;
@@ -33,10 +33,9 @@ impl Admin {
     /// The query is invalid or has too many points; `OVERLOADED` if too many wait; the node is stopping.
     pub(crate) async fn read_history(
         &self,
-        caller: &Caller,
+        Authorized { caller, .. }: Authorized,
         mut query: wire::ReadHistoryRequest,
     ) -> Result<wire::ReadHistoryResponse, WireError> {
-        let caller = self.authorize(caller, Method::ReadHistory)?;
         caller.confine(&mut query)?;
         // The history is served without a quorum too; names are then taken as they are.
         drop(normalize(&self.shards, &mut query));
@@ -65,10 +64,10 @@ impl Admin {
     /// As [`Admin::read_history`].
     pub(crate) async fn read_tenant_sums(
         &self,
-        caller: &Caller,
+        Authorized { caller, .. }: Authorized,
         mut query: wire::ReadTenantSumsRequest,
     ) -> Result<wire::ReadTenantSumsResponse, WireError> {
-        let read = self.check_tenant_sums(caller, &mut query)?;
+        let read = self.check_tenant_sums(&caller, &mut query)?;
         let shard = self.shards.shard_of(&read.target);
         let replica = self.shards.replica(shard);
         let terms = replica.and_then(|it| it.peek(|state| shares::terms(state, &read.target)));

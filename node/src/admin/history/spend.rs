@@ -2,7 +2,7 @@
 
 use super::{Sheet, read_error};
 use crate::access::{Caller, Method};
-use crate::admin::Admin;
+use crate::admin::{Admin, Authorized};
 use crate::error::{internal, malformed};
 use crate::limits::{SPEND_DAYS_MAX, SPEND_PAGE_DEFAULT, SPEND_PAGE_MAX};
 use crate::operation::normalize::normalize;
@@ -21,10 +21,10 @@ impl Admin {
     /// The query is invalid or has too many rows; `OVERLOADED` if too many wait; the node is stopping.
     pub(crate) async fn export_spend(
         &self,
-        caller: &Caller,
+        Authorized { caller, .. }: Authorized,
         mut query: wire::ExportSpendRequest,
     ) -> Result<wire::ExportSpendResponse, WireError> {
-        let read = self.check_spend(caller, &mut query)?;
+        let read = self.check_spend(&caller, &mut query)?;
         // The totals of a ledger would tell a confined caller what the others have spent.
         let is_confined = read.confined.is_some();
         let mut answer = self.recorded_spend(read).await?;
@@ -37,10 +37,10 @@ impl Admin {
     /// Like [`Admin::export_spend`], with the ledgers for every caller. It is for a coordinator, which does not pass them on.
     pub(crate) async fn export_spend_with_ledgers(
         &self,
-        caller: &Caller,
+        Authorized { caller, .. }: Authorized,
         mut query: wire::ExportSpendRequest,
     ) -> Result<wire::ExportSpendResponse, WireError> {
-        let read = self.check_spend(caller, &mut query)?;
+        let read = self.check_spend(&caller, &mut query)?;
         self.recorded_spend(read).await
     }
 
@@ -59,10 +59,9 @@ impl Admin {
     /// One page of what [`Admin::export_spend`] returns.
     pub(crate) async fn read_spend(
         &self,
-        caller: &Caller,
+        Authorized { caller, .. }: Authorized,
         query: wire::ReadSpendRequest,
     ) -> Result<wire::ReadSpendResponse, WireError> {
-        let caller = self.authorize(caller, Method::ReadSpend)?;
         let (mut all, offset, size) = split_request(query)?;
         let read = self.check_spend(&caller, &mut all)?;
         let part = self.recorded_spend(read.clone()).await?;

@@ -13,8 +13,8 @@ pub(crate) use self::view::view;
 
 use self::change::{Change, refused};
 use self::view::answering;
-use super::Admin;
-use crate::access::{Caller, Method};
+use super::{Admin, Authorized};
+use crate::access::Caller;
 use crate::error::{catalog_error, malformed};
 use crate::limits::FRESH_MEMBERS_WAIT;
 use crate::operation::normalize::verbatim_targets;
@@ -40,9 +40,9 @@ impl Admin {
     /// `STOPPING` once this node has been removed, since it would take the peers that refuse it for silent.
     pub(crate) async fn list_members(
         &self,
-        caller: &Caller,
-    ) -> Result<wire::Membership, WireError> {
-        let caller = self.authorize(caller, Method::ListMembers)?;
+        Authorized { caller, .. }: Authorized,
+        _: wire::ListMembersRequest,
+    ) -> Result<wire::ListMembersResponse, WireError> {
         // Brings this node's copy up to date. An old one will do: an outage is when operators need the list most.
         drop(timeout(FRESH_MEMBERS_WAIT, self.groups().catalog().read()).await);
         // The view comes first: a peer's dismissal is noted before that peer is missed.
@@ -57,86 +57,83 @@ impl Admin {
             let message = "this node is no longer a member of the cluster; ask another";
             return Err(WireError::new(Reason::Stopping, message));
         }
-        Ok(view)
+        let membership = Some(view);
+        Ok(wire::ListMembersResponse { membership })
     }
 
     /// Invites a node to join, or takes back a removal that is not complete.
     pub(crate) async fn add_member(
         &self,
-        caller: &Caller,
-        node: NodeId,
-    ) -> Result<wire::Membership, WireError> {
-        let caller = self.authorize(caller, Method::AddMember)?;
-        let change = Change::Add(valid("node_id", node)?);
-        self.change_members(&caller, change).await
+        Authorized { caller, .. }: Authorized,
+        request: wire::AddMemberRequest,
+    ) -> Result<wire::AddMemberResponse, WireError> {
+        let change = Change::Add(valid("node_id", NodeId(request.node_id))?);
+        let membership = Some(self.change_members(&caller, change).await?);
+        Ok(wire::AddMemberResponse { membership })
     }
 
     /// Moves the replicas of a member to the others, and then removes it. With `force` it does so even if a group that has
     /// to move lacks a quorum of answering nodes, before or after.
     pub(crate) async fn remove_member(
         &self,
-        caller: &Caller,
-        node: NodeId,
-        force: bool,
-    ) -> Result<wire::Membership, WireError> {
-        let caller = self.authorize(caller, Method::RemoveMember)?;
-        let node = valid("node_id", node)?;
+        Authorized { caller, .. }: Authorized,
+        request: wire::RemoveMemberRequest,
+    ) -> Result<wire::RemoveMemberResponse, WireError> {
+        let (node, force) = (valid("node_id", NodeId(request.node_id))?, request.force);
         let change = Change::Remove { node, force };
-        self.change_members(&caller, change).await
+        let membership = Some(self.change_members(&caller, change).await?);
+        Ok(wire::RemoveMemberResponse { membership })
     }
 
     /// Gives the replicas of a member to `successor` once that has joined. `force` is as in [`Admin::remove_member`].
     pub(crate) async fn replace_member(
         &self,
-        caller: &Caller,
-        node: NodeId,
-        successor: NodeId,
-        force: bool,
-    ) -> Result<wire::Membership, WireError> {
-        let caller = self.authorize(caller, Method::ReplaceMember)?;
+        Authorized { caller, .. }: Authorized,
+        request: wire::ReplaceMemberRequest,
+    ) -> Result<wire::ReplaceMemberResponse, WireError> {
         let change = Change::Replace {
-            node: valid("node_id", node)?,
-            successor: valid("successor", successor)?,
-            force,
+            node: valid("node_id", NodeId(request.node_id))?,
+            successor: valid("successor", NodeId(request.successor))?,
+            force: request.force,
         };
-        self.change_members(&caller, change).await
+        let membership = Some(self.change_members(&caller, change).await?);
+        Ok(wire::ReplaceMemberResponse { membership })
     }
 
     /// Changes the settings that are given, and keeps the others.
     pub(crate) async fn set_placement(
         &self,
-        caller: &Caller,
-        settings: wire::PlacementSettings,
-    ) -> Result<wire::Membership, WireError> {
-        let caller = self.authorize(caller, Method::SetPlacement)?;
-        let change = Change::Settings(settings);
-        self.change_members(&caller, change).await
+        Authorized { caller, .. }: Authorized,
+        request: wire::SetPlacementRequest,
+    ) -> Result<wire::SetPlacementResponse, WireError> {
+        let change = Change::Settings(request.settings.unwrap_or_default());
+        let membership = Some(self.change_members(&caller, change).await?);
+        Ok(wire::SetPlacementResponse { membership })
     }
 
-    /// Has the shard of a pool led in a zone or region, or by a node; `None` takes that back.
+    /// Has the shard of a pool led in a zone or region, or by a node; an empty `place` takes that back.
     pub(crate) async fn set_home(
         &self,
-        caller: &Caller,
-        pool: &str,
-        place: Option<&str>,
-    ) -> Result<wire::Membership, WireError> {
-        let caller = self.authorize(caller, Method::SetHome)?;
-        let pool = self.resolve_pool(pool)?;
+        Authorized { caller, .. }: Authorized,
+        request: wire::SetHomeRequest,
+    ) -> Result<wire::SetHomeResponse, WireError> {
+        let pool = self.resolve_pool(&request.pool)?;
         let change = Change::Home {
             shard: self.shards.shard_of(&pool),
             pool: pool.to_string(),
-            place: place.unwrap_or_default().to_owned(),
+            place: request.place,
         };
-        self.change_members(&caller, change).await
+        let membership = Some(self.change_members(&caller, change).await?);
+        Ok(wire::SetHomeResponse { membership })
     }
 
     /// Raises the feature level, which cannot be undone. All members but the `lost` ones must answer and allow it.
     pub(crate) async fn upgrade(
         &self,
-        caller: &Caller,
-        lost: &[NodeId],
-    ) -> Result<wire::Membership, WireError> {
-        let caller = self.authorize(caller, Method::Upgrade)?;
+        Authorized { caller, .. }: Authorized,
+        request: wire::UpgradeRequest,
+    ) -> Result<wire::UpgradeResponse, WireError> {
+        let lost = Vec::from_iter(request.lost.into_iter().map(NodeId));
         let (principal, groups) = (caller.name(), self.groups());
         let raise = Raise {
             who: principal.to_string(),
@@ -149,14 +146,15 @@ impl Admin {
         let outcome = groups.raise_level(raise).await.map_err(raise_error)?;
         if outcome.was_raised {
             tracing::info!(target: LOG, %principal, feature_level = outcome.level.0, "feature level raised");
-        } else if let Some(lost) = still_members(groups, lost) {
+        } else if let Some(lost) = still_members(groups, &lost) {
             return Err(refused(format!(
                 "the cluster has feature level {} already, so no upgrade removes node {lost}; run \
                  `weir ctl member remove {lost}` or `weir ctl member replace {lost}`",
                 outcome.level
             )));
         }
-        Ok(view(groups))
+        let membership = Some(view(groups));
+        Ok(wire::UpgradeResponse { membership })
     }
 
     /// Makes a change together with its audit record, and returns the cluster after it.

@@ -1,9 +1,9 @@
 //! Reads targets and policy versions with *brief* policies, which omit the tables of tenants and most prices. Those
 //! tables can take megabytes.
 
-use crate::access::{Caller, Method};
-use crate::admin::Admin;
+use crate::access::Caller;
 use crate::admin::targets::write_view;
+use crate::admin::{Admin, Authorized};
 use crate::limits::BRIEF_PRICED_VALUES_MAX;
 use std::collections::{BTreeMap, BTreeSet};
 use weir_admission::lean::IntoTree as _;
@@ -23,11 +23,10 @@ impl Admin {
     /// and most prices), and says how many entries were omitted.
     pub(crate) async fn get_brief_target(
         &self,
-        caller: &Caller,
-        target: &str,
+        Authorized { caller, .. }: Authorized,
+        request: wire::GetTargetRequest,
     ) -> Result<wire::ReadTargetResponse, WireError> {
-        let caller = self.authorize(caller, Method::GetBriefTarget)?;
-        let target = self.resolve_target(&caller, target)?;
+        let target = self.resolve_target(&caller, &request.target)?;
         let shard = self.shards.shard_of(&target);
         let read = |state: &State, now| {
             let view = state.borrowed_view(&target, now)?;
@@ -44,11 +43,10 @@ impl Admin {
     /// tenants, and most prices), and says for each how many entries were omitted.
     pub(crate) async fn list_brief_versions(
         &self,
-        caller: &Caller,
-        target: &str,
+        Authorized { caller, .. }: Authorized,
+        request: wire::ListVersionsRequest,
     ) -> Result<wire::ReadVersionsResponse, WireError> {
-        let caller = self.authorize(caller, Method::ListBriefVersions)?;
-        let target = self.resolve_target(&caller, target)?;
+        let target = self.resolve_target(&caller, &request.target)?;
         let found = self.read_shard(&target, |state, now| state.versions(&target, now));
         let mut found = found.await?.ok_or_else(|| self.unknown(&caller, &target))?;
         let mut answer = wire::ReadVersionsResponse::default();

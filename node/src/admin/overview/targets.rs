@@ -7,8 +7,7 @@ use super::pass::{Pass, work_of_view};
 use super::select::{Search, Window};
 use super::subject::{Listed, Subject};
 use super::trend::{Counters, Trend};
-use crate::access::{Caller, Method};
-use crate::admin::Admin;
+use crate::admin::{Admin, Authorized};
 use crate::error::malformed;
 use crate::limits::{
     OVERVIEW_PAUSE_FACTOR, QUEUE_TRIED_MAX, SUMMARY_PAGE, WORK_PER_QUEUE, WORK_PER_TENANT,
@@ -26,10 +25,9 @@ impl Admin {
     /// A field of the request is out of range.
     pub(crate) async fn read_overview(
         &self,
-        caller: &Caller,
+        Authorized { caller, .. }: Authorized,
         request: wire::ReadOverviewRequest,
     ) -> Result<wire::ReadOverviewResponse, WireError> {
-        let caller = self.authorize(caller, Method::ReadOverview)?;
         let (query, kept) = (Query::read(&request)?, &self.summaries);
         let leads = kept
             .leaderships

@@ -10,8 +10,8 @@ use super::condition::{held_for_among, write_calendar};
 use super::pass::{Pass, work_of_quota, work_of_view};
 use super::select::{Search, Window};
 use super::subject::{Listed, Subject};
-use crate::access::{Caller, Method};
-use crate::admin::Admin;
+use crate::access::Caller;
+use crate::admin::{Admin, Authorized};
 use crate::error::malformed;
 use crate::limits::{ACCOUNTS_PAUSE_FACTOR, LIVE_TENANTS_MAX, TENANT_PAGE, WORK_PER_TENANT};
 use crate::operation::normalize::tenant_under;
@@ -33,10 +33,9 @@ impl Admin {
     /// A field of the request is out of range; `OVERLOADED` if too many different tenants were read lately.
     pub(crate) async fn read_tenant(
         &self,
-        caller: &Caller,
+        Authorized { caller, .. }: Authorized,
         request: wire::ReadTenantRequest,
     ) -> Result<wire::ReadTenantResponse, WireError> {
-        let caller = self.authorize(caller, Method::ReadTenant)?;
         let (query, kept) = (Query::read(&caller, &request)?, &self.summaries);
         let (tenant, is_sample) = (Tenant(query.tenant.clone()), query.window.stride > 0);
         let leads = kept

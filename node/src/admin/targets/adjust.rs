@@ -2,8 +2,8 @@
 
 use super::amounts::{Amount, check_amounts, is_same_name};
 use super::tenant_trail::TenantChange;
-use crate::access::{Caller, Method};
-use crate::admin::Admin;
+use crate::access::Caller;
+use crate::admin::{Admin, Authorized};
 use crate::error::malformed;
 use crate::operation::choices::list_for_update;
 use crate::operation::normalize::normalize_adjustment;
@@ -31,11 +31,11 @@ impl Admin {
     /// `RULES_TOO_OLD`; `NOT_LEADER` or `NO_QUORUM` unless this node leads the shard.
     pub(crate) async fn adjust_tenant(
         &self,
-        caller: &Caller,
+        Authorized {
+            caller, deadline, ..
+        }: Authorized,
         mut request: wire::AdjustTenantRequest,
-        deadline: Option<Instant>,
     ) -> Result<wire::AdjustTenantResponse, WireError> {
-        let caller = self.authorize(caller, Method::AdjustTenant)?;
         // Otherwise a bound principal's payment for another tenant would go to its own.
         caller.confine_to_tenant(&request.tenant)?;
         self.resolve_names(&caller, &mut request)?;

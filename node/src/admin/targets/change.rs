@@ -1,11 +1,9 @@
 //! The changes that operators make to a target. Each is a method, and a [`TargetChange`] below it.
 
 use super::submit::{Intent, TargetChange};
-use crate::access::{Caller, Method};
-use crate::admin::Admin;
+use crate::admin::{Admin, Authorized};
 use crate::error::malformed;
 use futures::future::join_all;
-use tokio::time::Instant;
 use weir_admission::{
     AdminOperation, AdminOutcome, DeletePolicy, Micros, Outcome, PutPolicy, Rules, TargetName,
     TargetView,
@@ -26,7 +24,7 @@ const LOG: &str = "weir_node::service::targets";
 /// target's shard, with `NO_QUORUM` if the shard or the audit trail has none, and with `RULES_TOO_OLD` if it needs rules
 /// that not all nodes know.
 impl Admin {
-    /// Creates or replaces a policy, for a client that `knows` the keys of these rules.
+    /// Creates or replaces a policy.
     ///
     /// # Errors
     /// `MALFORMED` with all that is wrong with the policy, if this node lacks its profile, or if the one in force has
@@ -34,12 +32,13 @@ impl Admin {
     /// `drop_credit`; the shard is full.
     pub(crate) async fn put_target(
         &self,
-        caller: &Caller,
+        authorized: Authorized,
         mut put: wire::PutTargetRequest,
-        knows: Rules,
-        deadline: Option<Instant>,
     ) -> Result<wire::PutTargetResponse, WireError> {
-        let caller = self.authorize(caller, Method::PutTarget)?;
+        let knows = authorized.known_rules();
+        let Authorized {
+            caller, deadline, ..
+        } = authorized;
         let principal = caller.name();
         self.resolve_names(&caller, &mut put)?;
         let put = read_put(&put, self.context(principal))?;
@@ -60,22 +59,21 @@ impl Admin {
     /// `MALFORMED` for more than [`PUTS_MAX`]. If every put needs another node, the error of the first, which names that.
     pub(crate) async fn put_targets(
         &self,
-        caller: &Caller,
-        puts: Vec<wire::PutTargetRequest>,
-        knows: Rules,
-        deadline: Option<Instant>,
-    ) -> Result<Vec<Result<wire::PutTargetResponse, WireError>>, WireError> {
-        self.authorize(caller, Method::PutTargets)?;
+        authorized: Authorized,
+        wire::PutTargetsRequest { puts }: wire::PutTargetsRequest,
+    ) -> Result<wire::PutTargetsResponse, WireError> {
         if puts.len() > PUTS_MAX {
             let rule = format!("must be at most {PUTS_MAX}, are {}", puts.len());
             return Err(malformed("puts", rule));
         }
-        let put = |it| self.put_target(caller, it, knows, deadline);
+        let put = |it| self.put_target(authorized.clone(), it);
         let results = join_all(puts.into_iter().map(put)).await;
         let is_misdirected = |result: &Result<_, WireError>| matches!(result, Err(error) if error.reason.retry() == Retry::AtLeader);
         match results.first() {
             Some(Err(first)) if results.iter().all(is_misdirected) => Err(first.clone()),
-            Some(_) | None => Ok(results),
+            Some(_) | None => Ok(wire::PutTargetsResponse {
+                results: results.into_iter().map(result_of_put).collect(),
+            }),
         }
     }
 
@@ -85,11 +83,11 @@ impl Admin {
     /// The target is unknown; another version is in force; credit would be lost without `drop_credit`.
     pub(crate) async fn delete_target(
         &self,
-        caller: &Caller,
+        Authorized {
+            caller, deadline, ..
+        }: Authorized,
         request: wire::DeleteTargetRequest,
-        deadline: Option<Instant>,
-    ) -> Result<(), WireError> {
-        let caller = self.authorize(caller, Method::DeleteTarget)?;
+    ) -> Result<wire::DeleteTargetResponse, WireError> {
         let principal = caller.name();
         let target = self.resolve_target(&caller, &request.target)?;
         let delete = DeletePolicy {
@@ -99,7 +97,7 @@ impl Admin {
         };
         self.change_target(principal, delete, deadline).await?;
         tracing::info!(target: LOG, %target, %principal, "target removed");
-        Ok(())
+        Ok(wire::DeleteTargetResponse {})
     }
 
     /// Ends a target's hold after a Retry-After. Returns what was left of it, which is zero if there was none.
@@ -108,18 +106,37 @@ impl Admin {
     /// The target is unknown.
     pub(crate) async fn resume_target(
         &self,
-        caller: &Caller,
-        target: &str,
-        deadline: Option<Instant>,
-    ) -> Result<Micros, WireError> {
-        let caller = self.authorize(caller, Method::ResumeTarget)?;
-        let (principal, target) = (caller.name(), self.resolve_target(&caller, target)?);
+        Authorized {
+            caller, deadline, ..
+        }: Authorized,
+        request: wire::ResumeTargetRequest,
+    ) -> Result<wire::ResumeTargetResponse, WireError> {
+        let (principal, target) = (
+            caller.name(),
+            self.resolve_target(&caller, &request.target)?,
+        );
         let resume = Resume(target.clone());
         let left_us = self.change_target(principal, resume, deadline).await?;
         if left_us > 0 {
             tracing::info!(target: LOG, %target, left_us, %principal, "hold ended");
         }
-        Ok(left_us)
+        Ok(wire::ResumeTargetResponse {
+            held_for_us: left_us,
+        })
+    }
+}
+
+fn result_of_put(result: Result<wire::PutTargetResponse, WireError>) -> wire::PutTargetResult {
+    match result {
+        Ok(response) => wire::PutTargetResult {
+            response: Some(response),
+            ..wire::PutTargetResult::default()
+        },
+        Err(error) => wire::PutTargetResult {
+            response: None,
+            version: error.version,
+            error: Some(error.to_session()),
+        },
     }
 }
 

@@ -4,9 +4,9 @@ use super::change::dropping;
 use super::submit::{Intent, TargetChange};
 use super::tenant_trail::TenantChange;
 use super::unnamed::Omission;
-use crate::access::{Caller, Method};
-use crate::admin::Admin;
+use crate::access::Caller;
 use crate::admin::audit::as_intended;
+use crate::admin::{Admin, Authorized};
 use crate::operation::choices::list_for_update;
 use crate::operation::normalize::normalize_reset;
 use tokio::time::Instant;
@@ -27,11 +27,11 @@ impl Admin {
     /// `MALFORMED` if credit or a debt would be lost without `drop_credit`; `OUTCOME_UNKNOWN` if only a part was removed.
     pub(crate) async fn delete_tenant(
         &self,
-        caller: &Caller,
+        Authorized {
+            caller, deadline, ..
+        }: Authorized,
         mut request: wire::DeleteTenantRequest,
-        deadline: Option<Instant>,
     ) -> Result<wire::DeleteTenantResponse, WireError> {
-        let caller = self.authorize(caller, Method::DeleteTenant)?;
         // Otherwise a bound principal that names another tenant would delete its own.
         caller.confine_to_tenant(&request.tenant)?;
         self.resolve_names(&caller, &mut request)?;
@@ -96,11 +96,11 @@ impl Admin {
     /// counts slots or credit.
     pub(crate) async fn reset_limit(
         &self,
-        caller: &Caller,
+        Authorized {
+            caller, deadline, ..
+        }: Authorized,
         mut request: wire::ResetLimitRequest,
-        deadline: Option<Instant>,
     ) -> Result<wire::ResetLimitResponse, WireError> {
-        let caller = self.authorize(caller, Method::ResetLimit)?;
         self.resolve_names(&caller, &mut request)?;
         let principal = caller.name();
         if !caller.sees_all_tenants() {

@@ -1,10 +1,8 @@
 //! Reads a target's ledger page by page, and takes out the rows that were billed.
 
 use super::submit::{Intent, TargetChange};
-use crate::access::{Caller, Method};
-use crate::admin::Admin;
+use crate::admin::{Admin, Authorized};
 use crate::operation::normalize::tenant_under;
-use tokio::time::Instant;
 use weir_admission::{
     AdminOperation, LedgerPage, LedgerRow, Outcome, State, TakeLedger, TargetName, TargetView,
 };
@@ -20,10 +18,9 @@ impl Admin {
     /// One page, without the rows of tenants that are not the caller's. So it may be empty although more follow.
     pub(crate) async fn read_ledger(
         &self,
-        caller: &Caller,
+        Authorized { caller, .. }: Authorized,
         mut request: wire::ReadLedgerRequest,
     ) -> Result<wire::ReadLedgerResponse, WireError> {
-        let caller = self.authorize(caller, Method::ReadLedger)?;
         caller.confine_filters(&request.target, &mut request.tenant)?;
         self.resolve_names(&caller, &mut request)?;
         let query = read_ledger(&request)?;
@@ -48,11 +45,11 @@ impl Admin {
     /// `RULES_TOO_OLD`.
     pub(crate) async fn take_ledger(
         &self,
-        caller: &Caller,
+        Authorized {
+            caller, deadline, ..
+        }: Authorized,
         mut request: wire::TakeLedgerRequest,
-        deadline: Option<Instant>,
     ) -> Result<wire::TakeLedgerResponse, WireError> {
-        let caller = self.authorize(caller, Method::TakeLedger)?;
         self.resolve_names(&caller, &mut request)?;
         for row in request.rows.iter().filter(|_| !caller.sees_all_tenants()) {
             caller.confine_to_tenant(&row.tenant)?;

@@ -1,13 +1,12 @@
 //! What operators, and workers that derive their local shares, read of targets.
 
-use crate::access::{Caller, Method};
-use crate::admin::Admin;
+use crate::access::Caller;
+use crate::admin::{Admin, Authorized};
 use crate::operation::choices::{list_in_policy, list_targets};
 use crate::operation::normalize::normalize_ask;
 use crate::operation::priority;
 use crate::shards::batch::SubmitError;
 use crate::shards::error::wire_error;
-use tokio::time::Instant;
 use weir_admission::{Operation, Rules, ShardId, Stamp, State, TargetName, TargetView};
 use weir_proto::convert;
 use weir_proto::convert::page::Page;
@@ -21,25 +20,26 @@ impl Admin {
     /// The policy and the current use of a target.
     pub(crate) async fn get_target(
         &self,
-        caller: &Caller,
-        target: &str,
-    ) -> Result<wire::Target, WireError> {
-        let caller = self.authorize(caller, Method::GetTarget)?;
-        let target = self.resolve_target(&caller, target)?;
+        Authorized { caller, .. }: Authorized,
+        request: wire::GetTargetRequest,
+    ) -> Result<wire::GetTargetResponse, WireError> {
+        let target = self.resolve_target(&caller, &request.target)?;
         let shard = self.shards.shard_of(&target);
         let read = |state: &State, now| view(state, &target, shard, now, &caller);
         let found = self.read_shard(&target, read).await?;
-        found.ok_or_else(|| self.unknown(&caller, &target))
+        let target = Some(found.ok_or_else(|| self.unknown(&caller, &target))?);
+        Ok(wire::GetTargetResponse { target })
     }
 
     /// Fills a page with the targets that the caller may see, of the shards that this node leads. The result names those
     /// shards, so that the caller can ask other nodes for the rest.
     pub(crate) async fn list_targets(
         &self,
-        caller: &Caller,
-        mut page: Page,
+        authorized: Authorized,
+        request: wire::ListTargetsRequest,
     ) -> Result<wire::ListTargetsResponse, WireError> {
-        let caller = self.authorize(caller, Method::ListTargets)?;
+        let mut page = Page::read(&request, authorized.agent())?;
+        let caller = authorized.caller;
         for group in self.groups().all() {
             let shard = group.shard();
             if !page.wants(shard) || group.positions().role != Role::Leader {
@@ -63,18 +63,17 @@ impl Admin {
     /// The policy in force and the earlier ones that are still stored, newest first.
     pub(crate) async fn list_versions(
         &self,
-        caller: &Caller,
-        target: &str,
-    ) -> Result<Vec<wire::PolicyVersion>, WireError> {
-        let caller = self.authorize(caller, Method::ListVersions)?;
-        let target = self.resolve_target(&caller, target)?;
+        Authorized { caller, .. }: Authorized,
+        request: wire::ListVersionsRequest,
+    ) -> Result<wire::ListVersionsResponse, WireError> {
+        let target = self.resolve_target(&caller, &request.target)?;
         let found = self.read_shard(&target, |state, now| state.versions(&target, now));
         let found = found.await?.ok_or_else(|| self.unknown(&caller, &target))?;
         let mut versions = convert::target::write_versions(&found).versions;
         for version in &mut versions {
             caller.redact(&mut version.policy);
         }
-        Ok(versions)
+        Ok(wire::ListVersionsResponse { versions })
     }
 
     /// What putting a policy would do to the quotas of a target.
@@ -84,10 +83,9 @@ impl Admin {
     /// that may see only some tenants.
     pub(crate) async fn preview_target(
         &self,
-        caller: &Caller,
+        Authorized { caller, .. }: Authorized,
         wire::PreviewTargetRequest { target, policy }: wire::PreviewTargetRequest,
     ) -> Result<wire::PreviewTargetResponse, WireError> {
-        let caller = self.authorize(caller, Method::PreviewTarget)?;
         let mut put = wire::PutTargetRequest {
             target,
             policy,
@@ -130,11 +128,11 @@ impl Admin {
     /// Those of an ask for the same call.
     pub(crate) async fn explain(
         &self,
-        caller: &Caller,
+        Authorized {
+            caller, deadline, ..
+        }: Authorized,
         mut call: wire::ExplainRequest,
-        deadline: Option<Instant>,
     ) -> Result<wire::ExplainResponse, WireError> {
-        let caller = self.authorize(caller, Method::Explain)?;
         caller.confine_priority(&mut call.priority)?;
         self.resolve_names(&caller, &mut call)?;
         let (shards, viewer) = (&self.shards, caller.viewer()?);

@@ -1,7 +1,6 @@
 //! Tells what another policy would have done with a target's recent calls. `weir_replay` does the work, on another thread.
 
-use crate::access::{Caller, Method};
-use crate::admin::Admin;
+use crate::admin::{Admin, Authorized};
 use crate::error::internal;
 use crate::limits::{REPLAY_WITHIN, RETRY_HINT_MAX};
 use std::collections::BTreeMap;
@@ -39,11 +38,11 @@ impl Admin {
     /// other replays run; `NOT_LEADER` or `NO_QUORUM` unless this node leads the target's shard.
     pub(crate) async fn replay(
         &self,
-        caller: &Caller,
+        Authorized {
+            caller, deadline, ..
+        }: Authorized,
         wire::ReplayRequest { target, policy }: wire::ReplayRequest,
-        deadline: Option<Instant>,
     ) -> Result<wire::ReplayResponse, WireError> {
-        let caller = self.authorize(caller, Method::Replay)?;
         let mut put = wire::PutTargetRequest {
             target,
             policy,

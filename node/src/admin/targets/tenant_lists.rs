@@ -4,8 +4,8 @@
 //! from this node's replica in bounded steps.
 
 use super::unnamed::Omission;
-use crate::access::{Caller, Method};
-use crate::admin::Admin;
+use crate::access::Caller;
+use crate::admin::{Admin, Authorized};
 use crate::limits::{TENANT_NAMES_PER_STEP, TENANTS_PER_STEP};
 use prost::Message;
 use tokio::task::yield_now;
@@ -27,10 +27,9 @@ impl Admin {
     /// One page of the tenants that the caller may see. Its token names no other tenant either.
     pub(crate) async fn list_tenants(
         &self,
-        caller: &Caller,
+        Authorized { caller, .. }: Authorized,
         mut request: wire::ListTenantsRequest,
     ) -> Result<wire::ListTenantsResponse, WireError> {
-        let caller = self.authorize(caller, Method::ListTenants)?;
         self.resolve_names(&caller, &mut request)?;
         request.prefix = composed(&request.prefix).into_owned();
         let query = read_tenants(&request)?;
@@ -89,10 +88,9 @@ impl Admin {
     /// One page of a tenant's adjustments, newest first.
     pub(crate) async fn list_adjustments(
         &self,
-        caller: &Caller,
+        Authorized { caller, .. }: Authorized,
         mut request: wire::ListAdjustmentsRequest,
     ) -> Result<wire::ListAdjustmentsResponse, WireError> {
-        let caller = self.authorize(caller, Method::ListAdjustments)?;
         self.resolve_names(&caller, &mut request)?;
         let query = read_adjustments(&request)?;
         let (target, mut most) = (&query.target, query.most);
@@ -115,10 +113,9 @@ impl Admin {
     /// One page of what a tenant's members have left.
     pub(crate) async fn list_tenant_members(
         &self,
-        caller: &Caller,
+        Authorized { caller, .. }: Authorized,
         mut request: wire::ListTenantMembersRequest,
     ) -> Result<wire::ListTenantMembersResponse, WireError> {
-        let caller = self.authorize(caller, Method::ListTenantMembers)?;
         self.resolve_names(&caller, &mut request)?;
         let query = read_members(&request)?;
         let (target, tenant) = (&query.target, &query.tenant);

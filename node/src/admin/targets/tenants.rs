@@ -5,9 +5,8 @@ use super::clear::partly_done;
 use super::summary::stays_closed;
 use super::tenant_trail::TenantChange;
 use super::unnamed::Omission;
-use crate::access::{Caller, Method};
-use crate::admin::Admin;
 use crate::admin::audit::as_intended;
+use crate::admin::{Admin, Authorized};
 use crate::error::malformed;
 use crate::operation::choices::list_for_update;
 use crate::operation::normalize::{normalize_labels, normalize_update};
@@ -30,10 +29,9 @@ impl Admin {
     /// The target has no such priority.
     pub(crate) async fn get_quota(
         &self,
-        caller: &Caller,
+        Authorized { caller, .. }: Authorized,
         mut request: wire::GetQuotaRequest,
     ) -> Result<wire::GetQuotaResponse, WireError> {
-        let caller = self.authorize(caller, Method::GetQuota)?;
         self.resolve_names(&caller, &mut request)?;
         let mut query = read_quota(&request)?;
         normalize_labels(&self.shards, &query.target, &mut query.labels)?;
@@ -58,11 +56,11 @@ impl Admin {
     /// `RULES_TOO_OLD`; `OUTCOME_UNKNOWN` if the change has reached only some of the tenant's members.
     pub(crate) async fn update_tenant(
         &self,
-        caller: &Caller,
+        Authorized {
+            caller, deadline, ..
+        }: Authorized,
         mut request: wire::UpdateTenantRequest,
-        deadline: Option<Instant>,
     ) -> Result<wire::UpdateTenantResponse, WireError> {
-        let caller = self.authorize(caller, Method::UpdateTenant)?;
         // Otherwise a bound principal that names another tenant would change its own.
         caller.confine_to_tenant(&request.tenant)?;
         self.resolve_names(&caller, &mut request)?;

@@ -1,7 +1,7 @@
 //! `BackupService`: the parts of a backup.
 
 use super::AdminService;
-use crate::access::Caller;
+use crate::access::Method;
 use crate::admin::BackupError;
 use futures::stream::{BoxStream, StreamExt, TryStreamExt};
 use tonic::{Request, Response, Status};
@@ -17,10 +17,10 @@ impl BackupService for AdminService {
         &self,
         request: Request<wire::BackupRequest>,
     ) -> Result<Response<Self::BackupStream>, Status> {
-        let (caller, asked) = (Caller::of(&request)?, request.into_inner());
-        let chunks = match asked.shard {
-            None => self.0.backup_head(&caller).await?,
-            Some(shard) => self.0.backup_shard(&caller, ShardId(shard)).await?,
+        let authorized = self.authorize(&request, Method::Backup)?;
+        let chunks = match request.into_inner().shard {
+            None => self.0.backup_head(authorized).await?,
+            Some(shard) => self.0.backup_shard(authorized, ShardId(shard)).await?,
         };
         let messages = chunks.map_ok(|chunk| wire::BackupResponse { chunk });
         Ok(Response::new(messages.map_err(status_of).boxed()))

@@ -8,7 +8,8 @@
 //! Server streaming would not replace this. Released clients call these methods as unary and read one message, so the unary
 //! methods and their bound would have to stay beside the streams; and a stream that nobody reads holds memory too.
 
-use crate::access::{Caller, Share, Shares};
+use crate::access::grpc::method_at;
+use crate::access::{Caller, Method, Share, Shares};
 use crate::error::internal;
 use crate::limits::{
     ANSWER_BYTES_MAX, LARGE_RESPONSE_BYTES_MAX, PAGE_ANSWER_BYTES, PIECE_READ_TIMEOUT,
@@ -38,32 +39,34 @@ use weir_proto::error::{Reason, WireError};
 /// The released name of this module in log filters.
 const LOG: &str = "weir_node::service::large_responses";
 
+/// How large the response of a method may be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Size {
+    /// It is not counted.
+    Small,
+    /// It is seldom large, so only [`PAGE_ANSWER_BYTES`] are reserved in advance.
+    Page,
+    /// [`ANSWER_BYTES_MAX`] are reserved.
+    Large,
+    /// Like `Large`. For the HTTP API it is encoded on another thread, because that could hold up the workers' requests.
+    Long,
+}
+
 /// A unary service whose large responses are counted against a budget until the client has read them.
 #[derive(Clone)]
 pub(super) struct LargeResponses<S> {
     inner: S,
-    /// Names of the methods with large responses.
-    large: &'static [&'static str],
-    /// Names of the methods whose responses are seldom large.
-    seldom_large: &'static [&'static str],
+    size_of: fn(Method) -> Size,
     budget: ResponseBudget,
 }
 
 impl<S> LargeResponses<S> {
-    /// Wraps `inner`; its methods `large` have large responses.
-    pub(super) fn new(inner: S, large: &'static [&'static str]) -> LargeResponses<S> {
+    pub(super) fn new(inner: S, size_of: fn(Method) -> Size) -> LargeResponses<S> {
         LargeResponses {
             inner,
-            large,
-            seldom_large: &[],
+            size_of,
             budget: ResponseBudget::new(),
         }
-    }
-
-    /// Counts the responses of these methods too, and reserves only [`PAGE_ANSWER_BYTES`] for each in advance.
-    pub(super) fn seldom_large(mut self, methods: &'static [&'static str]) -> LargeResponses<S> {
-        self.seldom_large = methods;
-        self
     }
 }
 
@@ -86,13 +89,10 @@ where
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let method = request.uri().path().rsplit('/').next().unwrap_or_default();
-        let expected = if self.large.contains(&method) {
-            ANSWER_BYTES_MAX
-        } else if self.seldom_large.contains(&method) {
-            PAGE_ANSWER_BYTES
-        } else {
-            return Box::pin(self.inner.call(request));
+        let expected = match method_at(request.uri().path()).map(self.size_of) {
+            Some(Size::Large | Size::Long) => ANSWER_BYTES_MAX,
+            Some(Size::Page) => PAGE_ANSWER_BYTES,
+            Some(Size::Small) | None => return Box::pin(self.inner.call(request)),
         };
         let connection = request.extensions().get::<ConnectionHandle>().cloned();
         let caller = request.extensions().get::<Caller>();
@@ -356,12 +356,17 @@ mod tests {
                 Ok::<_, Infallible>(http::Response::new(of(PAGE_ANSWER_BYTES + 1)))
             }
         });
-        let mut service = LargeResponses::new(inner, &[]).seldom_large(&["Get"]);
+        let mut service = LargeResponses::new(inner, |_| Size::Page);
         let request = |uri| http::Request::post(uri).body(Body::empty()).unwrap();
-        let _unread = service.call(request("/s/Get?large")).await.unwrap();
+        let _unread = service
+            .call(request("/weir.v1.TargetsService/GetTarget?large"))
+            .await
+            .unwrap();
         let left = LARGE_RESPONSE_BYTES_MAX - PAGE_ANSWER_BYTES - 1;
         assert_eq!(service.budget.bytes.available_permits(), left);
-        let mut calls = Vec::from_iter((0..20).map(|_| service.call(request("/s/Get"))));
+        let mut calls = Vec::from_iter(
+            (0..20).map(|_| service.call(request("/weir.v1.TargetsService/GetTarget"))),
+        );
         assert!(calls.iter_mut().all(|it| it.now_or_never().is_none()));
         assert_eq!(entered.available_permits(), 21);
     }

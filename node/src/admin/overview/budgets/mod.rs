@@ -15,8 +15,8 @@ use self::book::{Book, BudgetAccount, Counts};
 use super::aside;
 use super::cache::coverage;
 use super::select::Window;
-use crate::access::{Caller, Method};
-use crate::admin::Admin;
+use crate::access::Caller;
+use crate::admin::{Admin, Authorized};
 use crate::error::malformed;
 use crate::limits::SUMMARY_PAGE;
 use std::cmp::Ordering;
@@ -80,10 +80,9 @@ impl Admin {
     /// target has no policy.
     pub(crate) async fn read_budgets(
         &self,
-        caller: &Caller,
+        Authorized { caller, .. }: Authorized,
         request: wire::ReadBudgetsRequest,
     ) -> Result<wire::ReadBudgetsResponse, WireError> {
-        let caller = self.authorize(caller, Method::ReadBudgets)?;
         let (query, kept) = (self.budgets_query(&caller, &request)?, &self.summaries);
         let leads = kept
             .leaderships

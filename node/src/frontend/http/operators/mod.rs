@@ -1,6 +1,6 @@
 //! The routes for operators. `docs/reference/http-operators.md` is their contract.
 //!
-//! Each row of `routes` names a method of the gRPC API. A request is authenticated for that method, and then its query or its JSON
+//! Each of the `routes` names a method of the gRPC API. A request is authenticated for that method, and then its query or its JSON
 //! is read as the method's message. The [`Coordinator`] takes that to the nodes that can serve it, where the gRPC service does so.
 //! Roles, confinement, checks and the audit trail are therefore the same for both protocols. The answer is written as JSON.
 //!
@@ -61,12 +61,12 @@ pub(super) fn find(request: &Request) -> Result<&'static Route, Failure> {
     let path = request.uri().path();
     let at_path = || ROUTES.iter().filter(|it| it.path == path);
     let found = at_path().find(|it| it.verb.as_str() == request.method());
-    found.ok_or_else(
-        || match Vec::from_iter(at_path().map(|it| it.verb.as_str())) {
-            allowed if allowed.is_empty() => Failure::path_unknown(path, paths()),
-            allowed => Failure::method_unknown(request.method(), &allowed.join(", ")),
-        },
-    )
+    let is_allowed = |verb: &Verb| at_path().any(|it| it.verb == *verb);
+    let allowed = Verb::ALL.into_iter().filter(is_allowed).map(Verb::as_str);
+    found.ok_or_else(|| match Vec::from_iter(allowed) {
+        allowed if allowed.is_empty() => Failure::path_unknown(path, paths()),
+        allowed => Failure::method_unknown(request.method(), &allowed.join(", ")),
+    })
 }
 
 impl Api {

@@ -1,4 +1,4 @@
-//! The table of routes. Serving, `/openapi.json` and the manual's test all read it.
+//! The routes, from the table in `proto/src/operators.rs`. Serving, `/openapi.json` and the manual's test all read them.
 
 use crate::access::Method;
 use crate::error::internal;
@@ -20,6 +20,9 @@ pub(in crate::frontend::http) enum Verb {
 }
 
 impl Verb {
+    /// In the order in which a refusal lists them.
+    pub(super) const ALL: [Verb; 4] = [Verb::Get, Verb::Post, Verb::Put, Verb::Delete];
+
     pub(in crate::frontend::http) fn as_str(self) -> &'static str {
         match self {
             Verb::Get => "GET",
@@ -84,68 +87,23 @@ const PAGE: Option<usize> = Some(PAGE_ANSWER_BYTES);
 const LARGE: Option<usize> = Some(ANSWER_BYTES_MAX);
 
 macro_rules! routes {
-    ($($verb:ident $path:literal $method:ident $way:ident $answer:ident [$($required:ident)*];)+) => {
+    ($(service $service:ident in $module:ident::$server:ident, takes $takes:ident, gives $gives:ident {$(
+        rpc $method:ident $request:tt -> $response:ident by $function:ident, needs $need:ident, size $size:ident $(, client $client:tt)?;
+        $(http $verb:ident $path:literal $way:ident $answer:ident [$($required:ident)*];)*
+    )+})+ $(stream $stream_service:ident $stream:ident, needs $stream_need:ident;)*) => {
         /// All routes.
-        pub(in crate::frontend::http) const ROUTES: &[Route] = &[$(Route {
+        pub(in crate::frontend::http) const ROUTES: &[Route] = &[$($($(Route {
             verb: Verb::$verb,
             path: $path,
             method: Method::$method,
             way: Way::$way,
             required: &[$(stringify!($required)),*],
             answer_bytes: $answer,
-        },)+];
+        },)*)+)+];
     };
 }
 
-routes! {
-    Get    "/v1/overview"        ReadOverview  Overview PAGE [];
-    Get    "/v1/tenant"          ReadTenant    Tenant  PAGE  [];
-    Get    "/v1/budgets"         ReadBudgets   Budgets PAGE  [];
-    Get    "/v1/targets"         ListTargets   Targets PAGE  [];
-    Get    "/v1/target"          GetTarget     Brief   PAGE  [target];
-    Put    "/v1/target"          PutTarget     Here    SMALL [target policy];
-    Delete "/v1/target"          DeleteTarget  Here    SMALL [target];
-    Post   "/v1/target/resume"   ResumeTarget  Here    SMALL [target];
-    Post   "/v1/target/reset"    ResetLimit    Here    SMALL [target limit];
-    Get    "/v1/target/versions" ListVersions  Brief   LARGE [target];
-    Get    "/v1/policy"          ListVersions  Export  LARGE [target];
-    Post   "/v1/policy"          PutTarget     Apply   LARGE [];
-    Post   "/v1/policy/what-if"  Replay        WhatIf  PAGE  [];
-    Get    "/v1/explain"         Explain       Here    SMALL [target];
-    Get    "/v1/quota"           GetQuota      Here    SMALL [target];
-    Post   "/v1/tenant"          UpdateTenant  Here    SMALL [target tenant];
-    Delete "/v1/tenant"          DeleteTenant  Here    SMALL [target tenant];
-    Post   "/v1/tenant/adjust"   AdjustTenant  Here    SMALL [target tenant id];
-    Get    "/v1/tenant/adjustments" ListAdjustments Here PAGE [target tenant];
-    Get    "/v1/tenant/members"  ListTenantMembers Here PAGE [target tenant];
-    Get    "/v1/tenants"         ListTenants   Here    PAGE  [target];
-    Get    "/v1/ledger"          ReadLedger    Here    PAGE  [target];
-    Post   "/v1/ledger/take"     TakeLedger    Here    SMALL [target number];
-    Get    "/v1/history"         ReadHistory   History PAGE  [target from_unix_s to_unix_s step_s];
-    Get    "/v1/shares"          ReadTenantSums Shares PAGE  [target from_unix_s to_unix_s];
-    Get    "/v1/spend"           ReadSpend     Spend   PAGE  [];
-    Get    "/v1/spend.csv"       ExportSpend   SpendFile PAGE [];
-    Get    "/v1/status"          Status        Here    SMALL [];
-    Get    "/v1/routes"          Routes        Here    SMALL [];
-    Post   "/v1/transfer"        Transfer      Here    SMALL [shard to];
-    Post   "/v1/drain"           Drain         AtNode  SMALL [node_id];
-    Post   "/v1/undrain"         Undrain       AtNode  SMALL [node_id];
-    Get    "/v1/members"         ListMembers   Here    SMALL [];
-    Post   "/v1/members"         AddMember     Here    SMALL [node_id];
-    Delete "/v1/members"         RemoveMember  Here    SMALL [node_id];
-    Post   "/v1/members/replace" ReplaceMember Here    SMALL [node_id successor];
-    Post   "/v1/placement"       SetPlacement  Here    SMALL [settings];
-    Post   "/v1/placement/home"  SetHome       Here    SMALL [pool place];
-    Post   "/v1/upgrade"         Upgrade       Here    SMALL [];
-    Get    "/v1/whoami"          WhoAmI        Here    SMALL [];
-    Get    "/v1/access"          GetAccess     Here    PAGE  [];
-    Post   "/v1/access"          ChangeAccess  Here    SMALL [];
-    Get    "/v1/keys"            ListKeys      Here    PAGE  [];
-    Post   "/v1/keys"            CreateKey     Key     SMALL [name];
-    Delete "/v1/keys"            RevokeKey     Here    SMALL [];
-    Get    "/v1/gateways"        ListGateways  Here    LARGE [];
-    Get    "/v1/audit"           ReadAudit     Here    PAGE  [];
-}
+weir_proto::operator_methods!(routes);
 
 impl Route {
     /// True if its fields are JSON in the body. Otherwise they are in the query.
