@@ -18,7 +18,7 @@
 //! [`address`] and [`region`] have what else nodes and clients must agree on: how an address is written, and which node
 //! of a region is a shard's branch. [`response`] says what a release may carry of a provider's response. [`money`] reads
 //! and writes dollars. [`limits`] bounds every message and stored value. [`failover`] and [`weights`] are what a node decides for
-//! the clients of routed calls.
+//! the clients of routed calls. `operators` has the table of the operators' methods.
 //!
 //! # Compatibility
 //!
@@ -40,6 +40,7 @@ pub mod limits;
 pub mod money;
 mod name;
 mod name_cache;
+mod operators;
 pub mod region;
 pub mod response;
 pub mod spelling;
