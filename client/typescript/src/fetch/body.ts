@@ -71,7 +71,9 @@ export class Body {
   async readError(): Promise<Pick<Released, "verdict" | "retryInMs"> & { isWhole: boolean }> {
     let isWhole = false;
     for (let room = ERROR_BYTES_MAX; room >= 0 && this.#reader && !isWhole;) {
-      const chunk = await this.#read();
+      // The status of a body that breaks off still counts. The caller meets the break when it reads that far.
+      const chunk = await this.#read().catch(() => null);
+      if (chunk === null) break;
       if (chunk) this.#ahead.push(chunk);
       [room, isWhole] = [room - (chunk?.length ?? 0), !chunk];
     }
