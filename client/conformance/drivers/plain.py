@@ -17,10 +17,11 @@ Json = dict[str, Any]
 POLL_MS = 2_000
 
 options: Json = {}
+background: list[asyncio.Task[None]] = []
 
 
 class Refused(Exception):
-    """Its argument is the protocol's name of an error."""
+    """Its argument has the fields of the protocol's error."""
 
 
 async def exchange(address: str, path: str, body: Json | None = None) -> Json:
@@ -36,18 +37,39 @@ async def exchange(address: str, path: str, body: Json | None = None) -> Json:
         writer.close()
 
 
+async def is_released(node: str, release: Json) -> bool:
+    status = (await exchange(node, "/v1/release", release))["status"]
+    return isinstance(status, str) or status < 500
+
+
+async def repeat_release(node: str, release: Json) -> None:
+    while not await is_released(node, release):
+        await asyncio.sleep(0.1)
+
+
 async def admit(command: Json) -> Json:
     node, url = options["servers"][0], urlsplit(command["url"])
     request = {"id": uuid.uuid4().hex, "wait_ms": POLL_MS} | command["call"]
+    request.pop("with_remaining", None)
     while "grant" not in (answer := await exchange(node, "/v1/admit", request)):
         if answer["status"] >= 500 and answer["reason"] != "OVERLOADED" and options.get("mode") == "closed":
-            raise Refused("unavailable")
+            raise Refused({"error": "unavailable"})
         if answer["status"] < 500 and answer["reason"] != "DEFERRED":
-            raise Refused(answer["reason"].lower())
+            error = "invalid" if answer["status"] == 400 else answer["reason"].lower()
+            raise Refused({"error": error, "spent": answer.get("spent"), "refuse_with": answer.get("refuse_with")})
         await asyncio.sleep(answer.get("retry_in_ms", 100) / 1000)
-    await exchange(url.netloc, url.path)
-    await exchange(node, "/v1/release", {"grant": answer["grant"], "actual": command.get("actual")})
-    return {"result": "sent", "ungated": answer.get("ungated", False)}
+    end, upstream = command.get("end", "settle"), answer.get("upstream")
+    told = {"result": "sent", "ungated": answer.get("ungated", False), "upstream": upstream}
+    if end in ("not_sent", "connection_failed"):
+        told["result"] = "not_sent"
+        release = {"outcome": "not_sent", "connection_failed": end == "connection_failed"}
+    else:
+        await exchange(url.netloc, url.path + (f"/{upstream}" if upstream else ""))
+        told["remaining"] = {it["limit"]: it["remaining"] for it in answer.get("remaining", [])}
+        release = {"outcome": "failed"} if end == "throw" else {"actual": command.get("actual")}
+    if not await is_released(node, release := {"grant": answer["grant"]} | release):
+        background.append(asyncio.create_task(repeat_release(node, release)))
+    return told
 
 
 async def fleet(command: Json) -> Json:
@@ -75,8 +97,8 @@ async def carry_out(command: Json) -> None:
         else:
             answer = await {"admit": admit, "fleet": fleet}[command["op"]](command)
     except Exception as error:
-        answer = {"result": "error", "error": str(error) if isinstance(error, Refused) else "other"}
-        answer["detail"] = repr(error)
+        answer = {"result": "error", "error": "other", "detail": repr(error)}
+        answer |= error.args[0] if isinstance(error, Refused) else {}
     print(json.dumps({"seq": command["seq"], "result": "ok"} | answer), flush=True)
 
 

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any
 from urllib.parse import urlsplit
 
-from weir_client import Call, Client, Deferral, Grant
+from weir_client import Call, Client, Deferral, Grant, http
 from weir_client.errors import Rejected, WeirError
 
 Json = dict[str, Any]
@@ -25,6 +25,8 @@ ERRORS = {"deadline_passed": "deadline", "tenant_queue_full": "queue_full"} | {
         *("invalid", "denied", "unavailable", "overloaded"),
     )
 }
+# The mock has no TLS, and each client would take long to load the system's authorities.
+HTTPX: Json = {"library": "httpx", "verify": False, "trust_env": False, "timeout": 120}
 
 
 class OwnError(Exception):
@@ -82,8 +84,18 @@ async def run(grant: Grant, command: Json, connected: Connected = None) -> None:
 
 def ran(grant: Grant, command: Json) -> Json:
     result = "not_sent" if command.get("end") in ("not_sent", "connection_failed") else "sent"
-    remaining = {it.limit: it.remaining for it in grant.remaining}
+    remaining = {it.limit: it.remaining for it in grant.remaining if result == "sent"}
     return {"result": result, "ungated": grant.ungated, "upstream": grant.upstream, "remaining": remaining}
+
+
+async def post(sender: Any, url: str, command: Json) -> Json:
+    """Reads the response to its end. The answer has no `body` if that breaks off."""
+    headers = {"content-type": "application/json"}
+    async with sender, sender.stream("POST", url, content=command["body"], headers=headers) as response:
+        answer = {"result": "answered", "status": response.status_code, "reason": response.headers.get("x-weir-reason")}
+        with suppress(Exception):
+            answer["body"] = (await response.aread()).decode()
+        return answer
 
 
 class Driver:
@@ -105,6 +117,30 @@ class Driver:
             async with self.client.admit(call_of(command)) as grant:
                 await run(grant, command)
         return ran(grant, command)
+
+    async def op_fetch(self, command: Json) -> Json:
+        call = command["call"]
+        terms = {name: call[name] for name in ("tenant", "priority", "labels")} | {
+            "max_wait": call["deadline_ms"] / 1000
+        }
+        gated = http.async_client(self.client, call["target"], provider=command["provider"], **terms, **HTTPX)
+        return await post(gated, command["url"], command)
+
+    async def op_route(self, command: Json) -> Json:
+        call = call_of(command)
+        while True:
+            grant = None
+            try:
+                async with self.client.admit(call) as grant:
+                    url = command["urls"][grant.upstream]
+                    answer = await post(http.async_granted_client(**HTTPX), url, command)
+            except Exception:
+                if grant is None or (following := grant.failover(call)) is None:
+                    raise
+            else:
+                if (following := grant.failover(call)) is None:
+                    return answer
+            call = following
 
     async def op_try(self, command: Json) -> Json:
         answer = await self.client.try_admit(call_of(command), command.get("ticket"))

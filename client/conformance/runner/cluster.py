@@ -62,6 +62,7 @@ class Cluster:
         self._directory = directory
         self._admin = {node: free_port() for node in self.nodes}
         self._peers = {node: free_port() for node in self.nodes}
+        self._unproxied: dict[int, int] = {}
         self._seed: int | None = None
         self._environment = dict(ENVIRONMENT)
         if tls:
@@ -77,6 +78,7 @@ class Cluster:
             if proxied:
                 advertised, listen[proxied] = listen[proxied], free_port()
                 self.proxies.append(Proxy(advertised, listen[proxied], decisions))
+            self._unproxied[node] = listen["client"]
             # Keys at their defaults are left out, since the first release refuses those that it lacks.
             self._config(node).write_text(
                 f"[node]\nid = {node}\ndata_dir = {quoted(self.data_dir(node))}\n"
@@ -248,11 +250,21 @@ class Cluster:
         lines = [line for page in pages for line in page.splitlines() if line.startswith(metric)]
         return sum(int(line.split()[-1]) for line in lines if label in line)
 
-    async def _get(self, node: int, path: str) -> str:
-        """The whole response of a node's admin port, or nothing if it does not answer."""
+    async def read(self, path: str) -> Json:
+        """An answer of the HTTP API without TLS. It is read past the proxies, and repeated until it has no error."""
+        until, node = time.monotonic() + PATIENCE_S, min(self.running)
+        while " 200 " not in (response := await self._get(node, path, self._unproxied[node]))[:16]:
+            if time.monotonic() > until:
+                raise Failure(f"GET {path} failed: {response}")
+            await asyncio.sleep(POLL_S)
+        answer: Json = json.loads(response.partition("\r\n\r\n")[2])
+        return answer
+
+    async def _get(self, node: int, path: str, port: int = 0) -> str:
+        """The whole response of a node's `port`, by default its admin port, or nothing if it does not answer."""
         try:
             async with asyncio.timeout(PATIENCE_S):
-                reader, writer = await asyncio.open_connection("127.0.0.1", self._admin[node])
+                reader, writer = await asyncio.open_connection("127.0.0.1", port or self._admin[node])
                 try:
                     writer.write(f"GET {path} HTTP/1.0\r\nhost: 127.0.0.1\r\n\r\n".encode())
                     return (await reader.read()).decode()

@@ -38,7 +38,8 @@ class Decisions:
         self._state, self._tenant = state, tenant.encode()
 
     def take(self, operation: Operation) -> None:
-        ask = Ask(time.monotonic(), self._state if self._tenant in operation.content else "sound")
+        is_struck = self._tenant in operation.content and operation.kind != "report"
+        ask = Ask(time.monotonic(), self._state if is_struck else "sound")
         if operation.kind == "ask":
             self.asks.append(ask)
 

@@ -1,8 +1,8 @@
 """Finds the operations in the bytes that a proxy carries, so that a fault can strike them and spare all else.
 
-It knows the HTTP API over HTTP/1.1, and over HTTP/2 a session, gRPC's `Admit` and the stream on which a node forwards
-to a leader. Messages of gRPC are told apart by their fields, which saves decoding compressed headers. It ignores
-HTTP/2's flow control, since a scenario holds back much less than a window.
+It knows the HTTP API over HTTP/1.1, and over HTTP/2 a session, gRPC's `Admit` and `Report`, and the stream on which a
+node forwards to a leader. Messages of gRPC are told apart by their fields, which saves decoding compressed headers.
+It ignores HTTP/2's flow control, since a scenario holds back much less than a window.
 """
 
 import base64
@@ -33,7 +33,7 @@ class Refusal(NamedTuple):
 class Operation:
     """A request that needs the log. Unless one of its two functions is called, it never gets an answer."""
 
-    kind: Literal["ask", "dry_run", "other"]
+    kind: Literal["ask", "dry_run", "report", "other"]
     content: bytes
     pass_on: Callable[[], object]
     refuse: Callable[[Refusal], object]
@@ -108,10 +108,10 @@ class Http2:
         return whole
 
     def _message(self, stream: int, message: bytes) -> None:
-        fields = dict(_fields(message))
+        fields = dict(fields_of(message))
         nested = {number: it for number, it in fields.items() if isinstance(it, bytes)}
         if fields.keys() == nested.keys() == {2}:
-            for _, operation in _fields(nested[2]):
+            for _, operation in fields_of(nested[2]):
                 assert isinstance(operation, bytes)
                 self._session_operation(stream, operation)
         elif 3 in nested and isinstance(sequence := fields.get(2), int):
@@ -128,11 +128,16 @@ class Http2:
             self._unary.add(stream)
             kind = _kind_of_ask(message)
             self._take(Operation(kind, message, lambda: self._send(stream, message), lambda it: self._end(stream, it)))
+        elif fields.keys() == nested.keys() == {1} and _is_ungated_call(nested[1]):
+            self._unary.add(stream)
+            self._take(
+                Operation("report", message, lambda: self._send(stream, message), lambda it: self._end(stream, it))
+            )
         else:
             self._send(stream, message)
 
     def _session_operation(self, stream: int, operation: bytes) -> None:
-        fields = dict(_fields(operation))
+        fields = dict(fields_of(operation))
         ask, sequence = fields.get(3), _field(1, fields.get(1, 0))
         self._take(
             Operation(
@@ -173,7 +178,16 @@ class Http2:
 
 
 def _kind_of_ask(ask: bytes) -> Literal["ask", "dry_run"]:
-    return "dry_run" if dict(_fields(ask)).get(11) else "ask"
+    return "dry_run" if dict(fields_of(ask)).get(11) else "ask"
+
+
+def _is_ungated_call(content: bytes) -> bool:
+    """Other messages have a name, a hello or a policy as their only field. A call has an id and an attempt."""
+    try:
+        fields = dict(fields_of(content))
+    except IndexError:
+        return False
+    return all(isinstance(fields.get(it), bytes) for it in (1, 2, 4)) and isinstance(fields.get(5), int)
 
 
 def _session_error(refusal: Refusal) -> bytes:
@@ -214,7 +228,7 @@ def _field(number: int, value: int | bytes) -> bytes:
     return _varint(number << 3 | 2) + _varint(len(value)) + value
 
 
-def _fields(message: bytes) -> Iterator[tuple[int, int | bytes]]:
+def fields_of(message: bytes) -> Iterator[tuple[int, int | bytes]]:
     """The fields of a message of Protocol Buffers, by their numbers."""
     at = 0
 

@@ -67,12 +67,18 @@ class Play:
     """With a `delegate`, the driver asks one such node of three, and the proxies stand between the nodes."""
 
     def __init__(
-        self, scenario: steps.Scenario, program: Program, directory: Path, delegate: steps.Delegate | None
+        self,
+        scenario: steps.Scenario,
+        program: Program,
+        directory: Path,
+        delegate: steps.Delegate | None,
+        decisions: Decisions | None = None,
+        provider: Provider | None = None,
     ) -> None:
         self._scenario, self._program, self._directory, self._delegate = scenario, program, directory, delegate
         self._options = OPTIONS | scenario.options
-        self._decisions = Decisions()
-        kinds = {type(it) for it in scenario.steps}
+        self._decisions = decisions or Decisions()
+        kinds = {type(it) for it in scenario.steps} | ({steps.Decisions} if decisions else set())
         self._cluster = Cluster(
             directory,
             3 if delegate else scenario.nodes,
@@ -81,7 +87,7 @@ class Play:
             replicas=1 if delegate == "no_replica" else 0,
             settings=NO_HISTORY + (PATIENT_RAFT + _http_settings(self._options) if delegate else ""),
         )
-        self._provider = Provider()
+        self._provider = provider or Provider()
         self._judge = Judge(self._cluster, self._provider, self._decisions)
         self._options = {"servers": self._cluster.servers} | self._options
         self._asked_node: int | None = None

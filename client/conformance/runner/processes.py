@@ -19,7 +19,7 @@ from . import Failure
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("WEIR_", "OTEL_"))}
 
 # On Linux, children die with the runner even if it is killed and can clean nothing up.
-_TETHER = ["setpriv", "--pdeathsig", "KILL", "--"] if shutil.which("setpriv") else []
+TETHER = ["setpriv", "--pdeathsig", "KILL", "--"] if shutil.which("setpriv") else []
 
 # Below the ports that the system gives to outgoing connections, so that a restarted node finds its own still free.
 _ports = iter(random.SystemRandom().sample(range(22_000, 32_000), 10_000))
@@ -39,7 +39,7 @@ async def spawn(command: Sequence[str], log: Path, *, piped: bool = False) -> Pr
     with log.open("ab") as output:
         try:
             return await asyncio.create_subprocess_exec(
-                *_TETHER,
+                *TETHER,
                 *command,
                 stdin=asyncio.subprocess.PIPE if piped else asyncio.subprocess.DEVNULL,
                 stdout=asyncio.subprocess.PIPE if piped else output,

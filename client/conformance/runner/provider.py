@@ -7,7 +7,10 @@ import time
 from bisect import bisect_left
 from collections.abc import Sequence
 from contextlib import suppress
-from typing import NamedTuple
+from typing import Literal, NamedTuple
+
+# Between a part of a body and the break, so that the caller has read that part. Some libraries drop what is unread.
+BREAK_AFTER_S = 0.2
 
 
 class Arrival(NamedTuple):
@@ -24,6 +27,9 @@ class Response(NamedTuple):
     """Further lines for the head."""
     body: str = "{}"
     content_type: str = "application/json"
+    status: int = 200
+    end: Literal["whole", "broken", "hang_up"] = "whole"
+    """The connection is closed before the last byte of a `broken` body, and instead of a response with `hang_up`."""
 
 
 def fullest_window(times: Sequence[float], seconds: float) -> int:
@@ -80,10 +86,18 @@ class Provider:
                 length = re.search(r"^content-length: *(\d+)", head, re.IGNORECASE | re.MULTILINE)
                 sent = await reader.readexactly(int(length[1])) if length else b""
                 path = head.split(" ")[1].removeprefix("/")
-                headers, body, content_type = await self.handle(path, sent, writer.get_extra_info("socket"))
-                headers += f"content-type: {content_type}\r\ncontent-length: {len(body.encode())}\r\n"
-                writer.write(f"HTTP/1.1 200 OK\r\n{headers}\r\n{body}".encode())
+                headers, body, content_type, status, end = await self.handle(
+                    path, sent, writer.get_extra_info("socket")
+                )
+                if end == "hang_up":
+                    break
+                promised = len(body.encode()) + (end == "broken")
+                headers += f"content-type: {content_type}\r\ncontent-length: {promised}\r\n"
+                writer.write(f"HTTP/1.1 {status} Mock\r\n{headers}\r\n{body}".encode())
                 await writer.drain()
+                if end == "broken":
+                    await asyncio.sleep(BREAK_AFTER_S)
+                    break
                 if "connection: close" in head.lower():
                     break
         writer.close()

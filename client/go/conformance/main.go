@@ -10,6 +10,7 @@ import (
 	"log"
 	"net/http"
 	"os"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,23 +19,26 @@ import (
 )
 
 type command struct {
-	Seq            int64       `json:"seq"`
-	Op             string      `json:"op"`
-	Servers        []string    `json:"servers"`
-	Token          string      `json:"token"`
-	CA             string      `json:"ca"`
-	Cert           string      `json:"cert"`
-	Key            string      `json:"key"`
-	Mode           weir.Mode   `json:"mode"`
-	UngatedAfterMs int64       `json:"ungated_after_ms"`
-	LocalShare     float64     `json:"local_share"`
-	URL            string      `json:"url"`
-	End            string      `json:"end"`
-	Actual         weir.Units  `json:"actual"`
-	Ticket         weir.Ticket `json:"ticket"`
-	Of             int64       `json:"of"`
-	Workers        int         `json:"workers"`
-	ForMs          int64       `json:"for_ms"`
+	Seq            int64             `json:"seq"`
+	Op             string            `json:"op"`
+	Servers        []string          `json:"servers"`
+	Token          string            `json:"token"`
+	CA             string            `json:"ca"`
+	Cert           string            `json:"cert"`
+	Key            string            `json:"key"`
+	Mode           weir.Mode         `json:"mode"`
+	UngatedAfterMs int64             `json:"ungated_after_ms"`
+	LocalShare     float64           `json:"local_share"`
+	URL            string            `json:"url"`
+	URLs           map[string]string `json:"urls"`
+	Body           string            `json:"body"`
+	Provider       string            `json:"provider"`
+	End            string            `json:"end"`
+	Actual         weir.Units        `json:"actual"`
+	Ticket         weir.Ticket       `json:"ticket"`
+	Of             int64             `json:"of"`
+	Workers        int               `json:"workers"`
+	ForMs          int64             `json:"for_ms"`
 	Call           struct {
 		Target     string            `json:"target"`
 		Tenant     string            `json:"tenant"`
@@ -113,6 +117,13 @@ func (d *driver) carryOut(ctx context.Context, c *command) (result answer, err e
 		result["features"] = []string{"tls"}
 	case "admit":
 		err = d.client.Do(ctx, c.call(), d.sender(c, result))
+	case "fetch":
+		terms := weir.Terms{Tenant: c.Call.Tenant, Priority: c.Call.Priority, Labels: c.Call.Labels}
+		terms.MaxWait = time.Duration(c.Call.DeadlineMs) * time.Millisecond
+		gate := &weir.Transport{Client: d.client, Target: c.Call.Target, Base: d.provider.Transport, Provider: c.Provider, Terms: terms}
+		return post(ctx, gate, c.URL, c.Body)
+	case "route":
+		return d.route(ctx, c)
 	case "try":
 		grant, deferral, err := d.client.TryAdmit(ctx, c.call(), c.Ticket)
 		if err != nil {
@@ -193,6 +204,41 @@ func (d *driver) sender(c *command, result answer) func(*weir.Grant) error {
 		grant.Settle(c.Actual)
 		return nil
 	}
+}
+
+// post reads the response to its end. The answer has no body if that breaks off.
+func post(ctx context.Context, transport http.RoundTripper, url, body string) (answer, error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, strings.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	request.Header.Set("Content-Type", "application/json")
+	response, err := (&http.Client{Transport: transport}).Do(request)
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	result := answer{"result": "answered", "status": response.StatusCode, "reason": response.Header.Get("X-Weir-Reason")}
+	if content, err := io.ReadAll(response.Body); err == nil {
+		result["body"] = string(content)
+	}
+	return result, nil
+}
+
+func (d *driver) route(ctx context.Context, c *command) (result answer, err error) {
+	for call, goesOn := c.call(), true; goesOn; {
+		var granted *weir.Grant
+		err = d.client.Do(ctx, call, func(grant *weir.Grant) (err error) {
+			granted = grant
+			result, err = post(ctx, grant.Transport(d.provider.Transport), c.URLs[grant.Upstream()], c.Body)
+			return err
+		})
+		if granted == nil {
+			break
+		}
+		call, goesOn = granted.Failover(call)
+	}
+	return result, err
 }
 
 func (d *driver) fleet(ctx context.Context, c *command) (sent, failed int64) {

@@ -24,6 +24,9 @@ interface Command {
   local_share?: number;
   call: Omit<Call, "costMax" | "deadlineMs"> & { cost_max?: Units; deadline_ms?: number };
   url: string;
+  urls: Record<string, string>;
+  body: string;
+  provider?: string;
   end?: "settle" | "throw" | "not_sent" | "connection_failed";
   actual?: Units;
   ticket?: string;
@@ -110,6 +113,30 @@ async function send(grant: Grant, { url, end, actual }: Command, connected?: () 
   return answer;
 }
 
+/** Reads the response to its end. The answer has no `body` if that breaks off. */
+async function post(send: typeof fetch, url: string, { body }: Command, signal: AbortSignal): Promise<Answer> {
+  const response = await send(url, { method: "POST", headers: { "content-type": "application/json" }, body, signal });
+  const [status, reason] = [response.status, response.headers.get("x-weir-reason")];
+  return { result: "answered", status, reason, body: await response.text().catch(() => undefined) };
+}
+
+function gated({ call, provider }: Command): typeof fetch {
+  const { target, tenant, priority, labels } = call;
+  return weir.fetch({ target, tenant, priority, labels, provider, deadlineMs: call.deadline_ms });
+}
+
+async function route(command: Command, signal: AbortSignal): Promise<Answer> {
+  for (let call = callOf(command); ;) {
+    const grant = await weir.admit(call);
+    const answer = await post(weir.fetchFor(grant), command.urls[grant.upstream ?? ""] ?? "", command, signal).catch(
+      failure,
+    );
+    const next = grant.failover(call);
+    if (!next) return answer;
+    call = next;
+  }
+}
+
 async function fleet(command: Command): Promise<Answer> {
   const [signal, counts] = [AbortSignal.timeout(command.for_ms), { sent: 0, errors: 0 }];
   const loop = async (): Promise<void> => {
@@ -133,6 +160,8 @@ async function carryOut(command: Command, signal: AbortSignal): Promise<Answer> 
   const { op, ticket } = command;
   if (op === "open") return open(command);
   if (op === "admit") return weir.run(callOf(command), (grant) => send(grant, command), { signal });
+  if (op === "fetch") return post(gated(command), command.url, command, signal);
+  if (op === "route") return route(command, signal);
   if (op === "fleet") return fleet(command);
   if (op === "try") {
     const answer = await weir.tryAdmit(callOf(command), { ticket });

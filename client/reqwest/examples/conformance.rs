@@ -9,9 +9,11 @@ use tokio::net::TcpStream;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
+use weir_client::provider::Response;
 use weir_client::{
     Answer, Call, Client, Error, Guard, Mode, Options, Outcome, RejectReason, Ticket,
 };
+use weir_reqwest::{CallOptions, WeirMiddleware, weir_error};
 
 /// How long a worker of a fleet pauses after an error.
 const ERROR_PAUSE: Duration = Duration::from_millis(100);
@@ -28,7 +30,13 @@ impl Failure {
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Failure {
-        let name = match &error {
+        Failure::from(&error)
+    }
+}
+
+impl From<&Error> for Failure {
+    fn from(error: &Error) -> Failure {
+        let name = match error {
             Error::Invalid { .. } => "invalid",
             Error::TargetUnknown { .. } => "target_unknown",
             Error::Denied { .. } => "denied",
@@ -44,8 +52,8 @@ impl From<Error> for Failure {
             },
             Error::Conflict { .. } | Error::Full { .. } | Error::Internal { .. } => "other",
         };
-        let mut failure = Failure::new(name, &error);
-        if let (Error::Rejected(rejection), Some(fields)) = (&error, failure.0.as_object_mut()) {
+        let mut failure = Failure::new(name, error);
+        if let (Error::Rejected(rejection), Some(fields)) = (error, failure.0.as_object_mut()) {
             fields.insert("spent".into(), json!(rejection.is_spent()));
             fields.insert("refuse_with".into(), json!(rejection.refuse_with()));
         }
@@ -170,6 +178,106 @@ async fn try_once(client: &Client, command: &Value) -> Result<Value, Failure> {
     }
 }
 
+/// Reads a response to its end, and passes each chunk to `feed`. The answer has no `body` if that breaks off.
+async fn answered(mut response: reqwest::Response, mut feed: impl FnMut(&[u8])) -> Value {
+    let mut body = Vec::new();
+    let is_whole = loop {
+        match response.chunk().await {
+            Ok(Some(chunk)) => {
+                feed(&chunk);
+                body.extend(chunk);
+            }
+            end => break end.is_ok(),
+        }
+    };
+    let reason = response.headers().get("x-weir-reason");
+    json!({
+        "result": "answered",
+        "status": response.status().as_u16(),
+        "reason": reason.and_then(|it| it.to_str().ok()),
+        "body": is_whole.then(|| String::from_utf8_lossy(&body)),
+    })
+}
+
+fn post(url: &Value, command: &Value) -> Result<(reqwest::Client, reqwest::Request), Failure> {
+    let http = reqwest::Client::builder()
+        .no_proxy()
+        .build()
+        .map_err(other)?;
+    let request = http
+        .post(text(url))
+        .header("content-type", "application/json");
+    let request = request.body(text(&command["body"]).to_owned()).build();
+    Ok((http, request.map_err(other)?))
+}
+
+async fn fetch(client: Client, command: &Value) -> Result<Value, Failure> {
+    let call = &command["call"];
+    let options = |it: CallOptions| {
+        it.tenant(text(&call["tenant"]))
+            .priority(text(&call["priority"]))
+            .label("call", text(&call["labels"]["call"]))
+            .provider(text(&command["provider"]))
+            .wait_max(millis(&call["deadline_ms"]).unwrap_or_default())
+    };
+    let gate = WeirMiddleware::new(client, text(&call["target"])).defaults(options);
+    let (http, request) = post(&command["url"], command)?;
+    let http = reqwest_middleware::ClientBuilder::new(http)
+        .with(gate)
+        .build();
+    match http.execute(request).await {
+        Ok(response) => Ok(answered(response, |_| {}).await),
+        Err(error) => Err(weir_error(&error).map_or_else(|| other(&error), Failure::from)),
+    }
+}
+
+/// Sends one try of a routed call. Returns its answer, and the call to ask for next.
+async fn send_routed(
+    guard: Guard,
+    call: &Call,
+    command: &Value,
+) -> Result<(Value, Option<Call>), Failure> {
+    let (http, request) = post(
+        &command["urls"][guard.upstream().unwrap_or_default()],
+        command,
+    )?;
+    let (path, sent_at) = (request.url().path().to_owned(), Instant::now());
+    let response = match http.execute(request).await {
+        Ok(response) => response,
+        Err(error) if error.is_connect() => {
+            let next = guard.failover(call);
+            let _settled = guard.connection_failed().await;
+            return Ok((other(error).0, next));
+        }
+        Err(error) => {
+            guard.settle_response_later(Response::missing());
+            return Err(other(error));
+        }
+    };
+    let status = response.status().as_u16();
+    let mut read =
+        Response::new("POST", status, response.headers(), sent_at.elapsed()).at_path(&path);
+    let answer = answered(response, |chunk| read.feed(chunk)).await;
+    if answer["body"].is_null() {
+        read = read.failed();
+    } else {
+        read.end();
+    }
+    let next = guard.failover_after(call, status, text(&answer["body"]));
+    let _settled = guard.settle_response(read, units(&Value::Null)).await;
+    Ok((answer, next))
+}
+
+async fn route(client: &Client, command: &Value) -> Result<Value, Failure> {
+    let mut call = call_of(command);
+    loop {
+        match send_routed(client.admit_wait(&call).await?, &call, command).await? {
+            (_, Some(next)) => call = next,
+            (answer, None) => return Ok(answer),
+        }
+    }
+}
+
 /// One loop of a fleet. Returns how many calls it sent, and how many errors it met.
 async fn work(client: Client, command: Value, until: Instant) -> (u64, u64) {
     let (mut sent, mut errors) = (0, 0);
@@ -209,6 +317,11 @@ async fn carry_out(client: Client, command: &Value, abort: &Notify) -> Result<Va
             guard = client.admit_wait(&call) => run(guard?, command).await,
             () = abort.notified() => Err(Failure::new("aborted", "")),
         },
+        "fetch" => tokio::select! {
+            answer = fetch(client, command) => answer,
+            () = abort.notified() => Err(Failure::new("aborted", "")),
+        },
+        "route" => route(&client, command).await,
         "try" => try_once(&client, command).await,
         "cancel" => {
             let ticket = ticket_of(command)?.ok_or_else(|| other("no ticket"))?;

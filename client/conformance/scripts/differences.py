@@ -1,0 +1,47 @@
+"""Compares the facts of several implementations, and describes a difference."""
+
+import json
+from typing import NamedTuple
+
+from .rules import is_exempt
+from .script import Facts, Script
+
+VALUE_CHARACTERS_SHOWN = 200
+
+
+class Difference(NamedTuple):
+    path: str
+    values: dict[str, object]
+    """By implementation. None is a missing fact."""
+
+    def sides(self) -> dict[str, list[str]]:
+        """The implementations by their values."""
+        sides: dict[str, list[str]] = {}
+        for name, value in self.values.items():
+            sides.setdefault(json.dumps(value, sort_keys=True), []).append(name)
+        return sides
+
+
+def differences(script: Script, facts: dict[str, Facts]) -> list[Difference]:
+    """In the order of the calls, and with the books last, so that a cause comes before its effects."""
+    paths = dict.fromkeys(path for it in facts.values() for path in it)
+    found = []
+    for path in sorted(paths, key=lambda it: (it.startswith("books"), it.partition("/")[0])):
+        values = {name: it.get(path) for name, it in facts.items() if not is_exempt(name, script, it, path)}
+        if len((difference := Difference(path, values)).sides()) > 1:
+            found.append(difference)
+    return found
+
+
+def described(script: Script, difference: Difference) -> str:
+    lines = [difference.path]
+    lines += [f"  {', '.join(names)}: {it[:VALUE_CHARACTERS_SHOWN]}" for it, names in difference.sides().items()]
+    lines += [f"policy: {script.policy.replace('@', script.suffix).strip()}"]
+    lines += [f"no connection to: {it or 'the provider'}" for it in script.dead]
+    for number, call in enumerate(script.calls, 1):
+        command = {name: it[:VALUE_CHARACTERS_SHOWN] if name == "body" else it for name, it in call.command.items()}
+        lines += [f"call {number}{', in the outage' * call.in_outage}: {script.way} {json.dumps(command)}"]
+        lines += [f"  an ask meets {it}" for it in call.ask_faults]
+        lines += [f"  a release meets {it}" for it in call.release_faults]
+        lines += [f"  the provider replies {it or 'nothing'}" for it in call.replies if script.way != "admit"]
+    return "\n".join(lines)

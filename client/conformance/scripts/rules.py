@@ -1,0 +1,183 @@
+"""The differences that are by design. Each rule exempts some facts of some implementations, and says why."""
+
+import re
+from collections.abc import Callable
+from typing import NamedTuple
+
+from runner.provider import Response
+
+from .script import Call, Facts, Round, Script
+
+DELEGATE, GATEWAY = "delegate", "gateway"
+ON_RUST = ("rust", "python", GATEWAY)
+
+
+def plays(name: str, played: Round, script: Script) -> bool:
+    """Whether an implementation can play a script at all."""
+    if name == DELEGATE:
+        # A node never sends a call, and has no local share.
+        return script.way == "admit" and played.mode != "local"
+    if name == GATEWAY:
+        # A gateway sends each call itself, and goes on waiting for a silent provider when its caller has left.
+        return script.way != "admit" and all(all(it.replies) for it in script.calls)
+    return True
+
+
+class Case(NamedTuple):
+    script: Script
+    calls: dict[int, Call]
+    """By their numbers: the call that a fact is about, or all calls for a fact of the books."""
+    facts: Facts
+    """All facts of the implementation that is to be exempted."""
+
+    def has_reply(self, test: Callable[[Response | None], bool]) -> bool:
+        return any(test(reply) for call in self.calls.values() for reply in call.replies)
+
+
+class Rule(NamedTuple):
+    name: str
+    reason: str
+    implementations: tuple[str, ...] | None
+    """None stands for all."""
+    paths: str
+    """A pattern for the start of a fact's path, without its `call N/`."""
+    when: Callable[[Case], bool] = lambda _: True
+
+
+def _may_lack_usage(case: Case) -> bool:
+    return any(
+        not call.in_outage and (call.replies[1:] or "event: error" in str(call.replies)) for call in case.calls.values()
+    )
+
+
+def _is_retried_by_gateway(case: Case) -> bool:
+    """A transport and a gateway both repeat a throttled call at the same provider, and nothing else in common."""
+    failures = [reply for call in case.calls.values() for reply in call.replies[:-1]]
+    is_alike = case.script.way == "fetch" and all(it and it.status == 429 and it.headers for it in failures)
+    return bool(case.script.dead or (failures and not is_alike) or case.has_reply(lambda it: "event: error" in str(it)))
+
+
+def _is_half_an_error_event(reply: Response | None) -> bool:
+    return bool(reply and reply.body.startswith("event: error") and not reply.body.endswith("\n\n"))
+
+
+def _is_invalid_in_outage(case: Case) -> bool:
+    return any(it.in_outage and case.facts.get(f"call {n}/told/error") == "invalid" for n, it in case.calls.items())
+
+
+RULES = (
+    Rule(
+        "billed_by_time",
+        "A gated call that breaks off is billed for what its model generates in that time, which no two runs share.",
+        None,
+        r"books/(used/tokens|ledger/.*/estimated_pico_usd)",
+        _may_lack_usage,
+    ),
+    Rule(
+        "unsent_calls_in_an_outage",
+        "Such a report only refunds a grant whose answer was lost. Rust's core knows whether it has asked at all.",
+        ON_RUST,
+        "unsent report",
+    ),
+    Rule(
+        "outcome_beside_a_missing_response",
+        "Rust's core also calls it `failed`, which is what a node concludes from a response without a status.",
+        ON_RUST,
+        r"(release|report) \d/outcome",
+        lambda it: it.has_reply(lambda reply: not reply or reply.end == "hang_up"),
+    ),
+    Rule(
+        "refusals_are_errors_in_rust",
+        "Rust's middleware makes a response only for a 402, since no SDK stands between it and its caller.",
+        ("rust",),
+        "told/refusal_status",
+    ),
+    Rule(
+        "refusals_are_responses",
+        "A response tells by its status and its reason what a client's error tells in fields.",
+        None,
+        "told/(spent|refuse_with)",
+        lambda it: it.script.way == "fetch",
+    ),
+    Rule(
+        "gateway_refuses_by_a_response",
+        "It does so for a routed call too, where a client's loop gets an error.",
+        (GATEWAY,),
+        "told/(refusal_status|spent|refuse_with)",
+        lambda it: it.script.way == "route",
+    ),
+    Rule(
+        "delegate_is_no_client",
+        "A node hands its callers' operations to the leader in the stored format, so only their effects are compared.",
+        (DELEGATE,),
+        "ask|release|report|unsent report",
+    ),
+    Rule(
+        "delegate_has_the_policy",
+        "A node's replica tells it even in an outage that a call has no price or no upstream. A client cannot be sure.",
+        (DELEGATE,),
+        "told|request|books",
+        _is_invalid_in_outage,
+    ),
+    Rule(
+        "delegate_ends_a_long_poll",
+        "In the closed mode, 503 may end a long poll before the outage has begun, and before a spent limit counts.",
+        (DELEGATE,),
+        "told/(error|spent|refuse_with)",
+        lambda it: any(it.facts.get(f"call {number}/told/error") == "unavailable" for number in it.calls),
+    ),
+    Rule(
+        "gateway_has_the_policy",
+        "A gateway lists only the upstreams that serve a call's model. A client leaves that to the cluster.",
+        (GATEWAY,),
+        r"ask \d/upstreams",
+        lambda it: "models" in it.script.policy,
+    ),
+    Rule(
+        "gateway_retries_more",
+        "A gateway holds answers back, and repeats what a client hands to its caller. Only its first try counts.",
+        (GATEWAY,),
+        "told|books|release|report|(ask|request) [2-9]",
+        _is_retried_by_gateway,
+    ),
+    Rule(
+        "gateway_estimates_routed_calls",
+        "A gateway estimates every call from its body, while the caller of a client's loop names the cost.",
+        (GATEWAY,),
+        r"(ask|report) \d/cost|books/(used/tokens|ledger/.*/estimated_pico_usd)",
+        lambda it: it.script.way == "route",
+    ),
+)
+
+# These are not by design. Each goes when its implementation is mended.
+KNOWN_FAULTS = (
+    Rule(
+        "python_loses_the_status_of_a_broken_error",
+        "Its transport reads an error ahead, and raises the break in place of the response.",
+        ("python",),
+        "told/(result|error|status)",
+        lambda it: it.has_reply(lambda reply: bool(reply and reply.status >= 400 and reply.end == "broken")),
+    ),
+    Rule(
+        "failover_after_half_an_error_event",
+        "If a stream ends within its first event, and that is an error, only TypeScript and Go try another upstream.",
+        ("rust", "python"),
+        "",
+        lambda it: it.script.way == "route" and it.has_reply(_is_half_an_error_event),
+    ),
+    Rule(
+        "python_does_not_say_that_its_caller_left",
+        "It releases a cancelled request as failed, without the response by which a node bills the time that it ran.",
+        ("python",),
+        r"(release|report) \d/response/(status|error|partial)",
+        lambda it: it.has_reply(lambda reply: not reply),
+    ),
+)
+
+
+def is_exempt(name: str, script: Script, facts: Facts, path: str) -> bool:
+    calls = dict(enumerate(script.calls, 1))
+    if found := re.match(r"call (\d+)/(.*)", path):
+        calls, path = {int(found[1]): calls[int(found[1])]}, found[2]
+    rules = (it for it in RULES + KNOWN_FAULTS if name in (it.implementations or [name]) and re.match(it.paths, path))
+    return any(it.when(Case(script, calls, facts)) for it in rules)
