@@ -14,7 +14,7 @@ from runner import Failure
 from runner.cluster import WEIR
 from runner.driver import Program
 from runner.processes import exit_with
-from scripts.differences import described, differences
+from scripts.differences import Difference, described, differences
 from scripts.draw import draw
 from scripts.rules import DELEGATE, GATEWAY, plays
 from scripts.script import Facts, Round, Script
@@ -46,8 +46,10 @@ async def facts_of(played: Round, program: Program, jobs: asyncio.Semaphore) -> 
     return facts
 
 
-async def differing(played: Round, programs: list[Program], jobs: asyncio.Semaphore) -> list[tuple[Script, str]]:
-    """The scripts on which the programs disagree, each with its first difference."""
+async def differing(
+    played: Round, programs: list[Program], jobs: asyncio.Semaphore
+) -> list[tuple[Script, list[Difference]]]:
+    """The scripts on which the programs disagree, each with its differences."""
     # Each stage has to end its processes, also if another has failed.
     results = await asyncio.gather(*[facts_of(played, it, jobs) for it in programs], return_exceptions=True)
     facts = {}
@@ -58,8 +60,8 @@ async def differing(played: Round, programs: list[Program], jobs: asyncio.Semaph
     found = []
     for script in played.scripts:
         of_script = {name: it[script.target] for name, it in facts.items() if script.target in it}
-        found += [(script, described(script, it)) for it in differences(script, of_script)[:1]]
-    return found
+        found.append((script, differences(script, of_script)))
+    return [it for it in found if it[1]]
 
 
 async def agrees(played: Round, programs: list[Program], jobs: asyncio.Semaphore) -> bool:
@@ -67,17 +69,20 @@ async def agrees(played: Round, programs: list[Program], jobs: asyncio.Semaphore
     found = await differing(played, programs, jobs)
     forms = [form for n, (it, _) in enumerate(found) for form in (it.shortened() if n < SHORTENED_MAX else [it])]
     again = await differing(replace(played, scripts=forms), programs, jobs)
-    for script, first in found:
+    has_passed = True
+    for script, (first, *_) in found:
         where = f"seed {played.seed}, script {script.number} ({played.mode} mode, nodes {played.outage})"
-        if same := [(len(str(form.calls)), text) for form, text in again if form.number == script.number]:
-            print(f"FAILED {where}\n{textwrap.indent(min(same)[1], '    ')}")
+        same = [(form, it) for form, all_ in again if form.number == script.number for it in all_ if it.is_like(first)]
+        if same:
+            has_passed, smallest = False, min(same, key=lambda it: len(str(it[0].calls)))
+            print(f"FAILED {where}\n{textwrap.indent(described(*smallest), '    ')}")
         else:
-            print(f"once   {where}: {' '.join(first.partition('policy:')[0].split())}")
-    if not again:
+            print(f"once   {where}: {' '.join(str(first).split())}")
+    if has_passed:
         calls = sum(len(it.calls) for it in played.scripts)
         print(f"ok     seed {played.seed}: {len(played.scripts)} scripts with {calls} calls")
     sys.stdout.flush()
-    return not again
+    return has_passed
 
 
 async def main() -> bool:
@@ -88,7 +93,7 @@ async def main() -> bool:
     parser.add_argument("--seed", type=int, default=0, help="that of the first round")
     parser.add_argument("--rounds", type=int, default=4, help="each has the next seed")
     parser.add_argument("--script", type=int, help="play only the script with this number")
-    parser.add_argument("--jobs", type=int, default=12, help="clusters at a time")
+    parser.add_argument("--jobs", type=int, default=24, help="clusters at a time")
     arguments = parser.parse_args()
     if min(arguments.jobs, arguments.rounds) < 1 or not arguments.driver:
         parser.error("give --driver NAME=COMMAND, and at least 1 for --jobs and --rounds")

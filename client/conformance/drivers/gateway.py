@@ -1,7 +1,7 @@
 """A caller that knows only a gateway, which it starts itself. It knows `fetch`, `route` and `abort`.
 
-Its argument is the `weir` program, and `runner` has to be on its path. `open` also has a `directory` for the gateway's
-file, and `routes`, each with a `target`, an `api`, and the `urls` of its upstreams.
+Its argument is the `weir` program, and `runner` has to be on its path. `open` also has the gateway's `directory`,
+`port` and `admin_port`, and `routes`, each with a `target`, an `api`, and the `urls` of its upstreams.
 """
 
 import asyncio
@@ -13,17 +13,18 @@ from typing import Any
 import httpx
 
 from runner.envoy import status_of
-from runner.processes import TETHER, free_port
+from runner.processes import TETHER
 
 Json = dict[str, Any]
 
-PORT, ADMIN_PORT = free_port(), free_port()
+options: Json = {}
 caller = httpx.AsyncClient(verify=False, trust_env=False, timeout=120)
 tasks: dict[int, asyncio.Task[None]] = {}
 
 
 def config(command: Json) -> str:
-    text = f'listen = "127.0.0.1:{PORT}"\nadmin_listen = "127.0.0.1:{ADMIN_PORT}"\nthreads = 1\nseal_file = ""\n'
+    text = f'listen = "127.0.0.1:{command["port"]}"\nadmin_listen = "127.0.0.1:{command["admin_port"]}"\n'
+    text += 'threads = 1\nseal_file = ""\n'
     text += f'[cluster]\nservers = {command["servers"]}\nmode = "{command["mode"]}"\n'
     text += f'ungated_after = "{command["ungated_after_ms"]}ms"\n'
     text += f'local_share = "{command["local_share"]:.0%}"\n' if command["mode"] == "local" else ""
@@ -37,11 +38,12 @@ def config(command: Json) -> str:
 
 
 async def start(command: Json) -> Json:
+    options.update(command)
     file = Path(command["directory"]) / "gateway.toml"
     file.write_text(config(command))
     # It stays in the driver's process group, which the runner ends as a whole.
     gateway = await asyncio.create_subprocess_exec(*TETHER, sys.argv[1], "gateway", "--config", file, stdout=sys.stderr)
-    while await status_of(ADMIN_PORT, "/readyz") != 200:
+    while await status_of(command["admin_port"], "/readyz") != 200:
         if gateway.returncode is not None:
             raise OSError("the gateway has ended")
         await asyncio.sleep(0.1)
@@ -53,7 +55,7 @@ async def post(command: Json) -> Json:
     headers = {"x-weir-tenant": call["tenant"], "x-weir-priority": call["priority"]}
     headers |= {"x-weir-wait-ms": str(call["deadline_ms"]), "content-type": "application/json"}
     headers |= {"x-weir-label-call": call["labels"]["call"]}
-    url = f"http://127.0.0.1:{PORT}/{call['target']}{command['path']}"
+    url = f"http://127.0.0.1:{options['port']}/{call['target']}{command['path']}"
     async with caller.stream("POST", url, content=command["body"], headers=headers) as response:
         answer = {"result": "answered", "status": response.status_code, "reason": response.headers.get("x-weir-reason")}
         try:

@@ -21,6 +21,14 @@ class Difference(NamedTuple):
             sides.setdefault(json.dumps(value, sort_keys=True), []).append(name)
         return sides
 
+    def is_like(self, other: "Difference") -> bool:
+        """True if it is about the same fact, in whichever call."""
+        return self.path.partition("/")[2] == other.path.partition("/")[2]
+
+    def __str__(self) -> str:
+        sides = (f"  {', '.join(names)}: {it[:VALUE_CHARACTERS_SHOWN]}" for it, names in self.sides().items())
+        return "\n".join([self.path, *sides])
+
 
 def differences(script: Script, facts: dict[str, Facts]) -> list[Difference]:
     """In the order of the calls, and with the books last, so that a cause comes before its effects."""
@@ -34,8 +42,7 @@ def differences(script: Script, facts: dict[str, Facts]) -> list[Difference]:
 
 
 def described(script: Script, difference: Difference) -> str:
-    lines = [difference.path]
-    lines += [f"  {', '.join(names)}: {it[:VALUE_CHARACTERS_SHOWN]}" for it, names in difference.sides().items()]
+    lines = [str(difference)]
     lines += [f"policy: {script.policy.replace('@', script.suffix).strip()}"]
     lines += [f"no connection to: {it or 'the provider'}" for it in script.dead]
     for number, call in enumerate(script.calls, 1):

@@ -14,11 +14,12 @@ from .script import Call, Fault, Round, Script, Way
 SCRIPTS_IN_ROUND = 30
 MODES: list[Literal["open", "local", "closed"]] = ["open", "local", "open", "closed"]
 UPSTREAMS = ("east", "west", "north")
+RESTRICTIONS = ("", "", "", ', models = ["chat", "see*"]', ', only = { priority = "interactive" }')
 TENANTS = ("acme", "acme", "globex")
 # Far above any wait that a fault causes, and far below that for a spent limit.
 DEADLINE_MS = 30_000
-# In the local mode, a call may wait for all of this.
-DEADLINE_IN_OUTAGE_MS = 10_000
+# A call that gets no room in a local share waits for all of its deadline.
+LOCAL_DEADLINE_MS = 6_000
 PROFILES = {
     "/v1/chat/completions": "openai",
     "/v1/responses": "openai",
@@ -48,17 +49,15 @@ ERRORS = [line.split(" ", 2)[1:] for line in (HERE / "failover.txt").read_text()
 
 def draw(seed: int) -> Round:
     """Any four seeds in a row have each mode, and the open mode with both kinds of outage."""
-    chance = Random(seed)
-    scripts = [_script(chance, number) for number in range(SCRIPTS_IN_ROUND)]
-    return Round(
-        seed=seed, mode=MODES[seed % 4], outage="killed" if seed % 8 in (0, 1, 3, 6) else "cut_off", scripts=scripts
-    )
+    chance, mode = Random(seed), MODES[seed % 4]
+    scripts = [_script(chance, number, is_local=mode == "local") for number in range(SCRIPTS_IN_ROUND)]
+    return Round(seed=seed, mode=mode, outage="killed" if seed % 8 in (0, 1, 3, 6) else "cut_off", scripts=scripts)
 
 
-def _script(chance: Random, number: int) -> Script:
+def _script(chance: Random, number: int, *, is_local: bool) -> Script:
     way: Way = get_args(Way)[number % 3]
     path = chance.choice(list(PROFILES))
-    is_routed = way == "route" or (way == "admit" and chance.random() < 0.6)
+    is_routed = way == "route" or (way == "admit" and chance.random() < 0.75)
     upstreams = UPSTREAMS[: chance.randint(2, 3)] if is_routed else ()
     dead = tuple(it for it in upstreams or [""] if way != "admit" and chance.random() < 0.12)
     has_outage = not dead and chance.random() < 0.6
@@ -83,9 +82,13 @@ def _script(chance: Random, number: int) -> Script:
         first |= {"upstreams": list(upstreams)} if upstreams else {}
         first["labels"]["model"] = "chat"
     calls = [replace(it, ask_faults=_faults(chance), release_faults=_faults(chance)) for it in calls]
-    for _ in range(chance.randint(2, 4) if has_outage else 0):
+    if has_outage and way == "admit" and upstreams and chance.random() < 0.3:
+        # The client meets this target only in the outage.
+        calls = []
+    # A choice among upstreams takes many calls to show, and they cost nothing in an outage.
+    for _ in range(chance.randint(2, 8 if way == "admit" else 4) if has_outage else 0):
         call = _call(chance, script, fails=chance.random() < 0.6)
-        call.command["call"]["deadline_ms"] = DEADLINE_IN_OUTAGE_MS
+        call.command["call"]["deadline_ms"] = LOCAL_DEADLINE_MS if is_local else DEADLINE_MS
         calls.append(replace(call, in_outage=True))
     return replace(script, calls=tuple(calls))
 
@@ -104,22 +107,25 @@ def _policy(chance: Random, way: Way, upstreams: tuple[str, ...], profile: str, 
     text = 'provider = "any"\nreply_window = "10s"\n' + (PRICES if chance.random() < 0.8 else "")
     # A loop that fails over has its upstreams in a strict order, which a gateway can follow too.
     is_ordered = way == "route" or chance.random() < 0.3
+    # With some caps missing, clients have to agree on what else to weigh the upstreams by.
+    is_sparse = way == "admit" and chance.random() < 0.5
     tables = []
     for rank, name in enumerate(upstreams):
-        keys = f'name = "{name}@", profile = "{profile}"' + (
-            f', spill_after = "{rank * 10}m"' if is_ordered and rank else ""
-        )
-        keys += (
-            chance.choice(["", "", "", ', models = ["chat", "see*"]', ', only = { priority = "interactive" }'])
-            if rank and is_tight
-            else ""
-        )
+        keys = f'name = "{name}@", profile = "{profile}"'
+        keys += f', spill_after = "{rank * 10}m"' if is_ordered and rank else ""
+        keys += chance.choice(RESTRICTIONS) if rank and is_tight else ""
         caps = {"requests": chance.choice([1, 3, 9]) * 10**6, "tokens": chance.choice([1, 3, 9]) * 10**8}
         own = [
             f'{{ name = "its_{it}", dimension = "{it}", per = "1m", cap = {cap}, start_cap = {cap} }}'
             for it, cap in caps.items()
+            if not is_sparse or chance.random() < 0.4
         ]
         tables.append(f"  {{ {keys}, limit = [{', '.join(own)}] }},\n")
+        if is_sparse and chance.random() < 0.5:
+            slots = f'dimension = "requests", kind = "slots", cap = {chance.choice([0, 0, 8] if rank else [4, 16])}'
+            limits.append(
+                f'name = "{name}", {slots}, ttl = "5m", enforced_by = "us", only = {{ provider = "{name}@" }}'
+            )
     text += f"upstream = [\n{''.join(tables)}]\n" if tables else ""
     return text + "".join("[[target.limit]]\n" + it.replace(", ", "\n") + "\n" for it in limits)
 

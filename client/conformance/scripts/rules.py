@@ -14,6 +14,9 @@ ON_RUST = ("rust", "python", GATEWAY)
 
 def plays(name: str, played: Round, script: Script) -> bool:
     """Whether an implementation can play a script at all."""
+    if name == DELEGATE and script.calls[0].in_outage:
+        # A node is never new to a target.
+        return False
     if name == DELEGATE:
         # A node never sends a call, and has no local share.
         return script.way == "admit" and played.mode != "local"
@@ -118,6 +121,13 @@ RULES = (
         (DELEGATE,),
         "told|request|books",
         _is_invalid_in_outage,
+    ),
+    Rule(
+        "delegate_sees_spent_upstreams",
+        "A node's replica shows that our own limit for an upstream has no room. A client knows only what it was told.",
+        (DELEGATE,),
+        "told|request|books",
+        lambda it: "only = { provider" in it.script.policy and any(call.in_outage for call in it.calls.values()),
     ),
     Rule(
         "delegate_ends_a_long_poll",

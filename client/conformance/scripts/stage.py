@@ -20,7 +20,7 @@ from .rules import DELEGATE, GATEWAY
 from .script import Call, Facts, Round, Script
 from .wire import Wire
 
-UNGATED_AFTER_MS = 1500
+UNGATED_AFTER_MS = 3000
 # Clients read a policy and its caps in the background, after a target's first calls.
 READS_POLICY_S = 2.5
 # The books are final when nothing has changed for this long. Nobody tells when a node or a gateway has reported all.
@@ -68,7 +68,10 @@ class Stage(Play):
         scenario = steps.Scenario(name="scripts", steps=[], options=options)
         delegate: steps.Delegate | None = "follower" if program.name == DELEGATE else None
         super().__init__(scenario, program, directory, delegate, self._wire, self._mock)
-        self._nowhere = f"http://127.0.0.1:{free_port()}/"
+        # It refuses connections, and no other program can take its port.
+        self._deaf = socket.socket()
+        self._deaf.bind(("127.0.0.1", 0))
+        self._nowhere = f"http://127.0.0.1:{self._deaf.getsockname()[1]}/"
         self._ungated: list[tuple[str, int, int]] = []
         """The target and the number of each call in the outage, and how often the provider has received it."""
         self._turns = asyncio.Semaphore(CALLS_AT_A_TIME)
@@ -80,8 +83,7 @@ class Stage(Play):
         await self.set_up()
         policies = [f'name = "{it.target}"\n{it.policy.replace("@", it.suffix)}{METERS}' for it in scripts]
         await self._cluster.apply("".join(f"[[target]]\n{it}" for it in policies))
-        routes = [self._route(it) for it in scripts] if self._name == GATEWAY else ""
-        await self.take(steps.Open(options={"routes": routes, "directory": str(self._directory) if routes else ""}))
+        await self.take(steps.Open(options=self._for_gateway() if self._name == GATEWAY else {}))
         await asyncio.gather(*[self._play(it, in_outage=False) for it in scripts])
         if later := [it for it in scripts if it.calls[-1].in_outage]:
             await asyncio.sleep(READS_POLICY_S)
@@ -94,6 +96,14 @@ class Stage(Play):
                 self._note_each(script, f"call {number}/report", [it for it in reports if it not in unsent])
                 self._note_each(script, f"call {number}/unsent report", unsent)
         return self._facts
+
+    async def close(self) -> None:
+        await super().close()
+        self._deaf.close()
+
+    def _for_gateway(self) -> Json:
+        routes = [self._route(it) for it in self._round.scripts]
+        return {"routes": routes, "directory": str(self._directory), "port": free_port(), "admin_port": free_port()}
 
     async def _outage(self, scripts: list[Script]) -> None:
         is_killed = self._round.outage == "killed"
