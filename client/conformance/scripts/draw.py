@@ -62,7 +62,7 @@ def _script(chance: Random, number: int, *, is_local: bool) -> Script:
     dead = tuple(it for it in upstreams or [""] if way != "admit" and chance.random() < 0.12)
     has_outage = not dead and chance.random() < 0.6
     # A call's next try may overtake the release of its last, so it must not need the same limit or upstream.
-    policy = _policy(chance, way, upstreams, PROFILES[path], is_tight=has_outage or way == "admit")
+    policy = _policy(chance, way, upstreams, PROFILES[path], is_tight=has_outage or way == "admit", is_local=is_local)
     script = Script(
         number=number,
         way=way,
@@ -93,7 +93,9 @@ def _script(chance: Random, number: int, *, is_local: bool) -> Script:
     return replace(script, calls=tuple(calls))
 
 
-def _policy(chance: Random, way: Way, upstreams: tuple[str, ...], profile: str, *, is_tight: bool) -> str:
+def _policy(
+    chance: Random, way: Way, upstreams: tuple[str, ...], profile: str, *, is_tight: bool, is_local: bool
+) -> str:
     # A gateway has its own estimate of the tokens of a routed call.
     limits = (
         [chance.choice([it for it in OWN_LIMITS if way != "route" or "tokens" not in it])]
@@ -106,7 +108,8 @@ def _policy(chance: Random, way: Way, upstreams: tuple[str, ...], profile: str, 
     # No grant is to be late, however busy the machine is.
     text = 'provider = "any"\nreply_window = "10s"\n' + (PRICES if chance.random() < 0.8 else "")
     # A loop that fails over has its upstreams in a strict order, which a gateway can follow too.
-    is_ordered = way == "route" or chance.random() < 0.3
+    # So has the local mode, where a call leaves its home for an equal upstream whose share has accrued sooner.
+    is_ordered = way == "route" or chance.random() < 0.3 or is_local
     # With some caps missing, clients have to agree on what else to weigh the upstreams by.
     is_sparse = way == "admit" and chance.random() < 0.5
     tables = []

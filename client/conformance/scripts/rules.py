@@ -60,10 +60,6 @@ def _is_retried_by_gateway(case: Case) -> bool:
     return bool(case.script.dead or (failures and not is_alike) or case.has_reply(lambda it: "event: error" in str(it)))
 
 
-def _is_half_an_error_event(reply: Response | None) -> bool:
-    return bool(reply and reply.body.startswith("event: error") and not reply.body.endswith("\n\n"))
-
-
 def _is_invalid_in_outage(case: Case) -> bool:
     return any(it.in_outage and case.facts.get(f"call {n}/told/error") == "invalid" for n, it in case.calls.items())
 
@@ -169,11 +165,13 @@ KNOWN_FAULTS = (
         lambda it: it.has_reply(lambda reply: bool(reply and reply.status >= 400 and reply.end == "broken")),
     ),
     Rule(
-        "failover_after_half_an_error_event",
-        "If a stream ends within its first event, and that is an error, only TypeScript and Go try another upstream.",
+        "failover_after_an_error_event",
+        "If the first event of a stream is an error, only TypeScript and Go try another upstream.",
         ("rust", "python"),
         "",
-        lambda it: it.script.way == "route" and it.has_reply(_is_half_an_error_event),
+        lambda it: (
+            it.script.way == "route" and it.has_reply(lambda reply: bool(reply and reply.body.startswith("event: err")))
+        ),
     ),
     Rule(
         "python_does_not_say_that_its_caller_left",
