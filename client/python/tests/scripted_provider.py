@@ -8,6 +8,8 @@ from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
+from servers import serving
+
 # Both SDKs can read it.
 ANSWER = {
     "id": "answer",
@@ -41,6 +43,10 @@ class Reply:
     before: Callable[[], object] = lambda: None
 
 
+Replier = Callable[[str, bytes], Reply]
+"""Makes a reply from the path and the body of a request."""
+
+
 def error(status: int, code: str, message: str = "no", **headers: str) -> Reply:
     body = json.dumps({"error": {"type": code, "code": code, "message": message}}).encode()
     return Reply(status, [body], {name.replace("_", "-"): value for name, value in headers.items()})
@@ -57,11 +63,12 @@ def event(data: object) -> bytes:
 class Provider(ThreadingHTTPServer):
     request_queue_size = 128
 
-    def __init__(self) -> None:
+    def __init__(self, otherwise: Replier) -> None:
         super().__init__(("127.0.0.1", 0), _Handler)
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.script: list[Reply] = []
-        """The next replies. After them, `ANSWER`."""
+        """The next replies. After them, those of `otherwise`."""
+        self.otherwise = otherwise
         self.requests: list[tuple[str, bytes]] = []
         """Their paths and bodies."""
         self.ended = threading.Event()
@@ -80,8 +87,9 @@ class _Handler(BaseHTTPRequestHandler):
     server: Provider
 
     def do_POST(self) -> None:
-        self.server.requests.append((self.path, self.rfile.read(int(self.headers.get("content-length", 0)))))
-        reply = self.server.script.pop(0) if self.server.script else Reply()
+        request = self.path, self.rfile.read(int(self.headers.get("content-length", 0)))
+        self.server.requests.append(request)
+        reply = self.server.script.pop(0) if self.server.script else self.server.otherwise(*request)
         self.close_connection = True
         with suppress(Broken, OSError):
             reply.before()
@@ -95,16 +103,16 @@ class _Handler(BaseHTTPRequestHandler):
             self.wfile.write(b"0\r\n\r\n")
             self.close_connection = False
 
+    do_GET = do_POST
+
     def log_message(self, format: str, *args: object) -> None:
         pass
 
 
 @contextmanager
-def provider_server() -> Iterator[Provider]:
-    with Provider() as server:
-        threading.Thread(target=server.serve_forever, args=[0.01], daemon=True).start()
+def provider_server(otherwise: Replier = lambda _path, _body: Reply()) -> Iterator[Provider]:
+    with serving(server := Provider(otherwise)):
         try:
             yield server
         finally:
             server.ended.set()
-            server.shutdown()

@@ -11,10 +11,12 @@ import shutil
 import signal
 import socket
 import subprocess
+import threading
 import time
 import uuid
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from http.server import HTTPServer
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -105,6 +107,17 @@ def launched(
 def running(command: Sequence[object], log: Path, **env: str) -> AbstractContextManager[subprocess.Popen[bytes]]:
     """Runs a program with these further variables, and kills it with all its children at the end."""
     return launched(command, log, os.environ | env)
+
+
+@contextmanager
+def serving(server: HTTPServer) -> Iterator[int]:
+    """Runs a server of the test's own in a thread, and yields its port."""
+    with server:
+        threading.Thread(target=server.serve_forever, args=[0.01], daemon=True).start()
+        try:
+            yield server.server_port
+        finally:
+            server.shutdown()
 
 
 class Nodes:

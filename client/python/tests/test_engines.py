@@ -7,11 +7,9 @@ import runpy
 import shutil
 import sqlite3
 import sys
-import threading
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing
 from datetime import timedelta
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -23,7 +21,7 @@ from dbos import DBOS
 from llm import Llm
 from pasted import PROVIDER, blocks, dev_cluster
 from rabbitmq import rabbitmq
-from scripted_provider import TOKENS, Provider, throttle
+from scripted_provider import TOKENS, Provider, Reply, provider_server, throttle
 from servers import PACKAGE, Cluster, cluster, eventually, free_port, listens, running, valkey
 
 from weir_client import Call, Client, Deferral, Invalid, Outcome, Throttled, WrongType, celery, dbos, sync
@@ -121,27 +119,12 @@ class Refusal(Exception):
     status_code = 429
 
 
-class Refusing(BaseHTTPRequestHandler):
-    """A provider that answers 429, in a form that both SDKs read. It finds the prompt `large` too large."""
-
-    def do_POST(self) -> None:
-        prompt = json.loads(self.rfile.read(int(self.headers["content-length"])))["messages"][0]["content"]
-        message = f"{TOO_LARGE} (TPM): Limit 30000, Requested 90000." if prompt == "large" else "slow down"
-        body = json.dumps({"type": "error", "error": {"type": "rate_limit_error", "message": message}}).encode()
-        self.send_response(429)
-        for name, value in {"content-type": "application/json", "retry-after-ms": "100"}.items():
-            self.send_header(name, value)
-        self.send_header("content-length", str(len(body)))
-        self.end_headers()
-        self.wfile.write(body)
-
-
-@contextmanager
-def refusing_provider() -> Iterator[str]:
-    with ThreadingHTTPServer(("127.0.0.1", 0), Refusing) as server:
-        threading.Thread(target=server.serve_forever, args=[0.05], daemon=True).start()
-        yield f"http://127.0.0.1:{server.server_port}"
-        server.shutdown()
+def refusal(_path: str, request: bytes) -> Reply:
+    """A 429 in a form that both SDKs read. It finds the prompt `large` too large."""
+    is_large = json.loads(request)["messages"][0]["content"] == "large"
+    message = f"{TOO_LARGE} (TPM): Limit 30000, Requested 90000." if is_large else "slow down"
+    body = json.dumps({"type": "error", "error": {"type": "rate_limit_error", "message": message}}).encode()
+    return Reply(429, [body], {"retry-after-ms": "100"})
 
 
 @pytest.fixture
@@ -149,7 +132,7 @@ def app(weir: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Itera
     monkeypatch.setenv("WEIR_SERVER", ",".join(weir.seeds))
     monkeypatch.setenv("no_proxy", "127.0.0.1")
     with ExitStack() as stack:
-        monkeypatch.setenv("PROVIDER", stack.enter_context(refusing_provider()))
+        monkeypatch.setenv("PROVIDER", stack.enter_context(provider_server(refusal)).url)
         yield App(weir, tmp_path, stack)
 
 

@@ -2,7 +2,6 @@
 
 import base64
 import secrets
-import threading
 import time
 from collections import defaultdict
 from collections.abc import Iterator
@@ -13,7 +12,7 @@ from typing import Any
 
 import httpx
 import pytest
-from servers import Cluster, eventually, free_port, listens
+from servers import Cluster, eventually, free_port, listens, serving
 from standardwebhooks import Webhook
 
 DOWN_FOR_S = 600
@@ -66,12 +65,8 @@ class Receiver:
             def log_message(self, format: str, *args: Any) -> None:
                 pass
 
-        with ThreadingHTTPServer(("127.0.0.1", self.port), Handler) as server:
-            threading.Thread(target=server.serve_forever, daemon=True).start()
-            try:
-                yield
-            finally:
-                server.shutdown()
+        with serving(ThreadingHTTPServer(("127.0.0.1", self.port), Handler)):
+            yield
 
 
 class Customers:

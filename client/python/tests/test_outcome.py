@@ -4,13 +4,11 @@ import asyncio
 import errno
 import json
 import ssl
-import threading
 import time
 import urllib.request
 from collections.abc import Callable, Iterator
 from email.message import Message
 from email.utils import formatdate
-from http.server import BaseHTTPRequestHandler, HTTPServer
 from typing import Any
 from urllib.error import HTTPError, URLError
 
@@ -19,6 +17,7 @@ import httpx
 import openai
 import pytest
 import requests
+from scripted_provider import Broken, Reply, provider_server
 from servers import free_port
 
 from weir_client import Outcome, outcome_of
@@ -30,21 +29,19 @@ def error_status_of(error: BaseException) -> int | None:
     return None if answer is None else answer[0]
 
 
-class Provider(BaseHTTPRequestHandler):
-    def do_GET(self) -> None:
-        status = self.path.split("/")[1]
-        if status != "hang-up":
-            self.send_response(int(status))
-            self.send_header("Retry-After", "7")
-            self.end_headers()
+def hang_up() -> None:
+    raise Broken
+
+
+def reply_by_path(path: str, _body: bytes) -> Reply:
+    status = path.split("/")[1]
+    return Reply(before=hang_up) if status == "hang-up" else Reply(int(status), [], {"Retry-After": "7"})
 
 
 @pytest.fixture(scope="module")
 def provider() -> Iterator[str]:
-    with HTTPServer(("127.0.0.1", 0), Provider) as server:
-        threading.Thread(target=server.serve_forever).start()
-        yield f"http://127.0.0.1:{server.server_port}"
-        server.shutdown()
+    with provider_server(reply_by_path) as server:
+        yield server.url
 
 
 async def with_aiohttp(url: str) -> None:

@@ -5,16 +5,13 @@ import os
 import select
 import socket
 import subprocess
-from collections.abc import Iterator
-from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, HTTPServer
-from threading import Thread
 
 import pytest
 
 from caller import PATIENCE_S
 from rig import Certificates
-from servers import WEIR
+from servers import WEIR, serving
 
 TABLE = {"gpt-5": {"litellm_provider": "openai", "mode": "chat", "input_cost_per_token": 2e-6}}
 
@@ -26,15 +23,6 @@ class Table(BaseHTTPRequestHandler):
         self.send_header("content-length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)
-
-
-@contextmanager
-def running(server: HTTPServer) -> Iterator[int]:
-    """Yields its port."""
-    with server:
-        Thread(target=server.serve_forever, daemon=True).start()
-        yield server.server_port
-        server.shutdown()
 
 
 @pytest.mark.parametrize("no_proxy", ["", "127.0.0.1"])
@@ -52,7 +40,7 @@ def test_a_table_comes_through_the_proxy_of_the_environment(certificates: Certif
                 while data := (end := select.select(list(other), [], [])[0][0]).recv(4096):
                     other[end].sendall(data)
 
-    with running(tables) as port, running(HTTPServer(("127.0.0.1", 0), Proxy)) as proxy:
+    with serving(tables) as port, serving(HTTPServer(("127.0.0.1", 0), Proxy)) as proxy:
         env = {"HTTPS_PROXY": f"http://127.0.0.1:{proxy}", "NO_PROXY": no_proxy, "PATH": os.environ["PATH"]}
         env["SSL_CERT_FILE"] = str(certificates.ca)
         command = [WEIR, "ctl", "prices", "import", f"https://127.0.0.1:{port}/prices.json"]
