@@ -12,8 +12,7 @@ import {
   ONE,
   Probe,
   SLOT,
-  start,
-  stop,
+  Running,
   target,
   tooSmall,
   until,
@@ -23,9 +22,16 @@ import {
 } from "./support/index.ts";
 
 const connection = { host: "127.0.0.1", port: await freePort() };
-const valkey = start("valkey-server", ["--bind", connection.host, "--port", String(connection.port), "--save", ""]);
-after(() => stop(valkey.child));
-await until(() => valkey.output().includes("Ready to accept"), "Valkey");
+const valkey = new Running("valkey-server", [
+  "--bind",
+  connection.host,
+  "--port",
+  String(connection.port),
+  "--save",
+  "",
+]);
+after(() => valkey.kill());
+await until(() => valkey.output.includes("Ready to accept"), "Valkey");
 
 function serve(t: TestContext, processor: Processor<Job, unknown>): { queue: Queue; ended: Job[] } {
   const [queue, ended] = [new Queue(crypto.randomUUID(), { connection }), new Array<Job>()];

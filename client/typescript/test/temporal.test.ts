@@ -15,8 +15,7 @@ import {
   limit,
   ONE,
   SLOT,
-  start,
-  stop,
+  Running,
   target,
   tooSmall,
   until,
@@ -36,7 +35,7 @@ const settings = [
   "matching.numTaskqueueWritePartitions=1",
 ].map((it) => `--dynamic-config-value=${it}`);
 const listening = ["--headless", "--ip", "127.0.0.1", "--port", String(port)];
-const server = start("temporal", ["server", "start-dev", ...listening, ...settings]);
+const server = new Running("temporal", ["server", "start-dev", ...listening, ...settings]);
 const logger = new DefaultLogger("ERROR");
 Runtime.install({ logger });
 
@@ -53,7 +52,7 @@ const workflowBundle = await bundleWorkflowCode({
   plugins,
   logger,
 });
-await until(() => server.output().includes(`:${port}`), "Temporal");
+await until(() => server.output.includes(`:${port}`), "Temporal");
 
 function activity(work: Work): Promise<string> {
   if (work.url)
@@ -78,7 +77,7 @@ after(async () => {
   worker.shutdown();
   await running;
   await Promise.all([connection.close(), client.connection.close(), weir.close()]);
-  await stop(server.child);
+  await server.kill();
 });
 
 const begin = (args: Parameters<typeof call>, priority = {}): Promise<WorkflowHandle<typeof call>> =>

@@ -1,58 +1,19 @@
 /** Processes, targets and a network that can fail, for the tests. */
 
-import { execFile, spawn, type ChildProcess } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { createServer, type RequestListener } from "node:http";
+import { writeFileSync } from "node:fs";
+import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
-import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import type { TestContext } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
-import { promisify } from "node:util";
 import { Weir, type Options } from "weir-client";
+import { directory, run, serve, WEIR_BIN } from "./process.ts";
+
+export * from "./process.ts";
 
 export const PACKAGE = resolve(import.meta.dirname, "../..");
-export const ROOT = resolve(PACKAGE, "../..");
-export const WEIR_BIN = process.env.WEIR_BIN ?? join(ROOT, "target/debug/weir");
 export const ONE = { requests: 1 };
-
-export const run = promisify(execFile);
-
-export function start(command: string, args: string[]): { child: ChildProcess; output: () => string } {
-  const child = spawn(command, args, { stdio: ["ignore", "pipe", "pipe"] });
-  let output = "";
-  for (const stream of [child.stdout, child.stderr]) stream.on("data", (it) => (output += String(it)));
-  process.once("exit", () => child.kill());
-  return { child, output: () => output };
-}
-
-export async function stop(child: ChildProcess): Promise<void> {
-  if (child.exitCode === null && child.kill()) await once(child, "exit");
-}
-
-export async function until(isSo: () => boolean | Promise<boolean>, what: string): Promise<void> {
-  const began = performance.now();
-  while (!(await isSo())) {
-    if (performance.now() - began > 60_000) throw new Error(`waited a minute for ${what}`);
-    await sleep(25);
-  }
-}
-
-export function directory(): string {
-  const path = mkdtempSync(join(tmpdir(), "weir-ts-"));
-  process.once("exit", () => rmSync(path, { recursive: true, force: true }));
-  return path;
-}
-
-/** Returns its URL. */
-export async function serve(t: TestContext, listener: RequestListener): Promise<string> {
-  const server = createServer(listener).listen(0, "127.0.0.1");
-  await once(server, "listening");
-  t.after(() => server.close().closeAllConnections());
-  return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
-}
 
 export async function freePort(): Promise<number> {
   const server = createServer().listen(0, "127.0.0.1");
