@@ -107,10 +107,10 @@ pub use operation::{
     WorkerOperation, WorkerOutcome,
 };
 pub use policy::{
-    Blocks, CalendarUnit, EnforcedBy, Estimate, Headroom, InitialUse, Key, KeyDefault, KeyRange,
-    KeySink, KeySource, Kind, Limit, Policy, PriceDetails, PriceEntry, PriceRow, Prices, Priority,
-    ProviderCounts, ProviderLimit, ProviderWindow, ScopedKind, ScopedLimit, UnitPrices, Upstream,
-    Violation, WhenFull,
+    Blocks, CalendarUnit, EnforcedBy, Estimate, Headroom, InitialUse, KeyDefault, KeyRange,
+    KeySink, KeySource, Kind, Limit, Policy, PolicyKey, PriceDetails, PriceEntry, PriceRow, Prices,
+    Priority, ProviderCounts, ProviderLimit, ProviderWindow, ScopedKind, ScopedLimit, UnitPrices,
+    Upstream, Violation, WhenFull,
 };
 pub use rules::Rules;
 pub use state::{Checkpoint, CheckpointStep, State};

@@ -3,7 +3,7 @@
 use super::billed::{End, Ranges, TWO_DAYS};
 use super::estimate::without_zeros;
 use super::meter::ns;
-use super::{Call, CallName, Charge, Grant, Has, Record, Target, Ticket, Units, of};
+use super::{CallName, Charge, Grant, Has, ModelCall, Record, Target, Ticket, Units, of};
 use weir_admission::{
     Amounts, AskName, CallOutcome, CancelOutcome, Extend, ExtendOutcome, GrantId, Outcome,
     Principal, Refusal, Release, ReleaseOutcome, Report, ReportOutcome, WorkerOutcome,
@@ -18,9 +18,9 @@ pub(super) fn may_act(caller: &Principal, owner: &Principal) -> bool {
     caller == owner || caller.as_str() == "anonymous" || owner.as_str() == "anonymous"
 }
 
-impl Call {
-    pub(super) fn new(owner: &Principal, attempt: u64, ask: u32) -> Call {
-        Call {
+impl ModelCall {
+    pub(super) fn new(owner: &Principal, attempt: u64, ask: u32) -> ModelCall {
+        ModelCall {
             owner: owner.clone(),
             stands_for: None,
             queue: None,
@@ -242,7 +242,7 @@ impl Target {
     pub(super) fn cancel(&mut self, cancel: &AskName) -> Answer {
         let name = (cancel.tenant.clone(), cancel.admission_id.clone());
         let Some(call) = self.calls.get_mut(&name) else {
-            let call = Call::new(&cancel.principal, cancel.attempt, cancel.ask);
+            let call = ModelCall::new(&cancel.principal, cancel.attempt, cancel.ask);
             self.calls.insert(name.clone(), call);
             self.deactivate(&name);
             return Ok(Outcome::Worker(WorkerOutcome::Cancel(
@@ -432,7 +432,8 @@ impl Target {
         }
         self.drop_ticket(&name);
         let call = self.calls.entry(name.clone());
-        let call = call.or_insert_with(|| Call::new(&report.principal, report.attempt, u32::MAX));
+        let call =
+            call.or_insert_with(|| ModelCall::new(&report.principal, report.attempt, u32::MAX));
         call.ask = u32::MAX;
         if call.stands_for.is_none() {
             call.queue = Some(queue);

@@ -71,7 +71,7 @@ struct Target {
     former: Vec<(Meter, u64)>,
     classes: Vec<Class>,
     queues: BTreeMap<QueueName, Queue>,
-    calls: BTreeMap<CallName, Call>,
+    calls: BTreeMap<CallName, ModelCall>,
     grants: BTreeMap<GrantId, Record>,
     /// When to forget inactive calls, expire grants, and forget ended grants.
     to_forget: Vec<(u64, CallName)>,
@@ -144,7 +144,7 @@ struct Queue {
 }
 
 /// One logical call.
-struct Call {
+struct ModelCall {
     owner: Principal,
     /// Priority, costs and labels; `None` before the first ask.
     stands_for: Option<(PriorityName, Amounts, Amounts, u64)>,

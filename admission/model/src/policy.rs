@@ -1,7 +1,7 @@
 //! Applies a new policy to a target with existing use.
 
 use super::meter::Meter;
-use super::{Call, CallName, Class, Has, Record, Target, Ticket, Units, of};
+use super::{CallName, Class, Has, ModelCall, Record, Target, Ticket, Units, of};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use weir_admission::{DimensionName, InitialUse, Limit, Policy, ProviderCounts};
@@ -249,7 +249,7 @@ impl Target {
     /// Drops tickets without a priority. Tickets that can no longer fit lapse.
     fn requeue(&mut self) {
         for name in self.waiting() {
-            let class = |call: &Call| self.class(&call.queue.as_ref()?.1);
+            let class = |call: &ModelCall| self.class(&call.queue.as_ref()?.1);
             if class(&self.calls[&name]).is_none() {
                 self.drop_ticket(&name);
                 continue;

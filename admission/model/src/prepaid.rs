@@ -4,7 +4,7 @@ use super::admit::Ask;
 use super::estimate::without_zeros;
 use super::meter::Counted;
 use super::totals::{Counts, Totals, part, units};
-use super::{Call, Charge, Grant, Record, SECOND, Target, Units, of, rule};
+use super::{Charge, Grant, ModelCall, Record, SECOND, Target, Units, of, rule};
 use std::collections::BTreeMap;
 use weir_admission::{
     Admit, AdmitOutcome, Amounts, CallOutcome, DimensionName, GrantId, PrepaidUse, Refusal,
@@ -138,11 +138,11 @@ impl Target {
             .calls
             .values()
             .filter(|it| it.queue.as_ref() == Some(&ask.queue));
-        let has_others = of_tenant.filter_map(Call::ticket).count() > 1;
+        let has_others = of_tenant.filter_map(ModelCall::ticket).count() > 1;
         if let Some(ticket) = self
             .calls
             .get(&ask.call)
-            .and_then(Call::ticket)
+            .and_then(ModelCall::ticket)
             .filter(|_| has_others)
         {
             for (dimension, units) in &one.units {

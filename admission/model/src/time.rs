@@ -1,6 +1,6 @@
 //! Expiry of callers, grants and memory.
 
-use super::{Call, CallName, Grant, Has, QueueName, Record, Target, Ticket};
+use super::{CallName, Grant, Has, ModelCall, QueueName, Record, Target, Ticket};
 use weir_admission::GrantId;
 
 /// How long ended calls and grants are remembered: longer than clients retry.
@@ -167,7 +167,7 @@ impl Target {
 
     /// Forgets a call, unless it became active or its memory was extended.
     fn forget(&mut self, noted: u64, name: &CallName) {
-        let spent = |call: &Call| match call.has {
+        let spent = |call: &ModelCall| match call.has {
             Has::Nothing | Has::Report => call.forget_at == noted,
             Has::Ticket(_) | Has::Grant(_) => false,
         };
@@ -202,7 +202,7 @@ impl Target {
     }
 
     pub(super) fn waits(&self, name: &QueueName) -> bool {
-        let waits = |call: &Call| call.ticket().is_some() && call.queue.as_ref() == Some(name);
+        let waits = |call: &ModelCall| call.ticket().is_some() && call.queue.as_ref() == Some(name);
         self.calls.values().any(waits)
     }
 

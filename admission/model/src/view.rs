@@ -1,6 +1,6 @@
 //! Views for operators.
 
-use super::{Call, Record, Target};
+use super::{ModelCall, Record, Target};
 use weir_admission::{LimitUse, PriorityUse, TargetName, TargetView};
 
 impl Target {
@@ -40,7 +40,7 @@ impl Target {
             waiting: self
                 .calls
                 .values()
-                .filter_map(Call::ticket)
+                .filter_map(ModelCall::ticket)
                 .filter(|ticket| ticket.lapsed.is_none())
                 .count() as u64,
             held_for: self.held_until.saturating_sub(self.now),

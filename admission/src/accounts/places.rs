@@ -6,7 +6,7 @@ use crate::encoding::codec::canonical;
 use crate::estimate::{Bounds, Charge, Holding, Uncertain};
 use crate::limits::PROVIDER_CREDIT_NS;
 use crate::meters::Passing;
-use crate::queue::ticket::{Place, Presence, Ticket};
+use crate::queue::ticket::{Presence, QueuePlace, Ticket};
 use crate::queue::{Ending, Member, QueueKey, Tag};
 use crate::types::time::Time;
 use crate::types::units::{Share, Units, at};
@@ -154,7 +154,7 @@ impl AccountPlace {
     /// Copies the waiting call's ticket `of` for use in this account queue. The copy has this place's tag and share,
     /// the given `presence`, and no account positions.
     pub(super) fn ticket(&self, of: &Ticket, presence: Presence) -> Ticket {
-        let place = Place {
+        let place = QueuePlace {
             tag: self.tag,
             serial: of.place.serial,
         };
@@ -242,7 +242,7 @@ impl Accounts {
                 order.forfeit(member, self.rules);
             }
             let tag = order.next_place(member, by_end, self.rules).tag;
-            order.take_place(member, Place { tag, serial }, share, caller.policy);
+            order.take_place(member, QueuePlace { tag, serial }, share, caller.policy);
             places.push(AccountPlace { stop, tag, share });
         }
         let left = old.iter().filter(|place| !stops.contains(&place.stop));
@@ -343,7 +343,7 @@ impl Accounts {
                 }
                 order.serve(
                     member,
-                    Place {
+                    QueuePlace {
                         tag: place.tag,
                         serial,
                     },

@@ -14,11 +14,11 @@ pub(super) struct Reports {
     /// Number of operations decided alone, over all outages.
     decided: u64,
     /// Oldest first.
-    calls: BTreeMap<GrantId, Call>,
+    calls: BTreeMap<GrantId, AloneCall>,
 }
 
 #[derive(Debug)]
-struct Call {
+struct AloneCall {
     tenant: TenantName,
     principal: Principal,
     priority: PriorityName,
@@ -57,7 +57,7 @@ impl Reports {
     pub(super) fn add(&mut self, now: Time, admit: &Admit, admitted: &Admitted) {
         let Some(grant) = admitted.grant else { return };
         let sent_by = now.after(admitted.start_in).after(admitted.reply_window);
-        self.calls.entry(grant).or_insert_with(|| Call {
+        self.calls.entry(grant).or_insert_with(|| AloneCall {
             tenant: admit.tenant.clone(),
             principal: admit.principal.clone(),
             priority: admit.priority.clone(),
@@ -103,7 +103,7 @@ impl Reports {
     ) -> Vec<(GrantId, Report)> {
         let BranchId { node, start } = self.branch;
         let oldest = self.calls.iter_mut().take(REPORTS_AT_ONCE_MAX);
-        let report = |(grant, call): (&GrantId, &mut Call)| {
+        let report = |(grant, call): (&GrantId, &mut AloneCall)| {
             call.due = now.after(RENEWAL_WINDOW);
             // A call counts even if its priority was removed meanwhile.
             let known = policy.priorities.iter().find(|it| it.name == call.priority);

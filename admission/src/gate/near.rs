@@ -6,7 +6,7 @@ use crate::estimate::Charge;
 use crate::lean::IntoTree as _;
 use crate::limits::{DIMENSIONS_MAX, NEAR_PASSES_MAX, NEAR_SKIPS_MAX, SWEEP_PER_OPERATION_MAX};
 use crate::queue::order::Sums;
-use crate::queue::ticket::{Place, Presence, Ticket};
+use crate::queue::ticket::{Presence, QueuePlace, Ticket};
 use crate::types::time::Time;
 use crate::types::units::Units;
 use std::collections::BTreeSet;
@@ -62,7 +62,7 @@ impl Target {
         let mut skips = Skips::default();
         let anyone_sleeping = self.fair_queue.is_anyone_sleeping();
         let gone = self.gone(now);
-        let is_here = |(_, place, _): &(_, Place, _)| !gone.contains(&place.serial);
+        let is_here = |(_, place, _): &(_, QueuePlace, _)| !gone.contains(&place.serial);
         for (rank, place, own) in self.fair_queue.in_order().filter(is_here) {
             if near.len() >= most || skips.passed > NEAR_PASSES_MAX {
                 break;

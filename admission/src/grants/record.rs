@@ -9,7 +9,7 @@ use crate::estimate::Charge;
 use crate::ledger::Bill;
 use crate::meters::Start;
 use crate::queue::QueueKey;
-use crate::queue::ticket::Place;
+use crate::queue::ticket::QueuePlace;
 use crate::types::time::Time;
 use crate::types::units::Share;
 
@@ -26,7 +26,7 @@ pub(crate) struct Grant {
     /// Dominant share of the charge.
     pub(crate) share: Share,
     /// The place that the call had, and gets back if the start is undone.
-    pub(crate) place: Place,
+    pub(crate) place: QueuePlace,
     /// When the grant expires unless it is released or extended.
     pub(crate) expires: Time,
     /// The grant's charges to accounts, and its bill; `None` under a policy without either.
@@ -186,7 +186,7 @@ impl Canonical for Grant {
                 uncertain,
                 calls,
             },
-            Place { tag, serial },
+            QueuePlace { tag, serial },
         );
         Ok(Grant {
             admission,

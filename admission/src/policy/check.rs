@@ -1,6 +1,6 @@
 //! Checks a policy against the ranges of its keys.
 
-use super::table::{Key, KeyRange, Table};
+use super::table::{KeyRange, PolicyKey, Table};
 use crate::{
     DimensionName, LabelName, LabelValue, LimitName, Policy, PriorityName, ProviderName,
     RegionName, TenantName, TierName, ZoneName,
@@ -50,7 +50,7 @@ impl Report<'_> {
     }
 
     /// Reports that a key breaks these rules.
-    pub(super) fn refuse_each(&mut self, key: &Key, rules: impl IntoIterator<Item = String>) {
+    pub(super) fn refuse_each(&mut self, key: &PolicyKey, rules: impl IntoIterator<Item = String>) {
         for rule in rules {
             self.refuse(key.field, rule);
         }
@@ -65,13 +65,13 @@ pub(super) trait Checked {
     }
 
     /// Checks the value against the range of its key.
-    fn check<'a>(&'a self, key: &Key, report: &mut Report<'a>) {
+    fn check<'a>(&'a self, key: &PolicyKey, report: &mut Report<'a>) {
         let broken = self.number().and_then(|it| out_of_range(it, &key.range));
         report.refuse_each(key, broken);
     }
 
     /// Checks the entries of a list or a map.
-    fn check_entries<'a>(&'a self, _: &Key, _: &mut Report<'a>) {}
+    fn check_entries<'a>(&'a self, _: &PolicyKey, _: &mut Report<'a>) {}
 }
 
 /// The rule that a number breaks, if any.
@@ -110,7 +110,7 @@ numbers!(bool, u32, u64);
 macro_rules! names {
     ($($type:ty),+) => {$(
         impl Checked for $type {
-            fn check<'a>(&'a self, key: &Key, report: &mut Report<'a>) {
+            fn check<'a>(&'a self, key: &PolicyKey, report: &mut Report<'a>) {
                 check_unique(self.as_str(), key, report);
             }
         }
@@ -128,7 +128,7 @@ names!(
     ZoneName
 );
 
-fn check_unique<'a>(name: &'a str, key: &Key, report: &mut Report<'a>) {
+fn check_unique<'a>(name: &'a str, key: &PolicyKey, report: &mut Report<'a>) {
     if let KeyRange::UniqueName { in_files } = key.range
         && !report.names.insert(name)
     {
@@ -144,13 +144,13 @@ impl<T: Checked> Checked for Option<T> {
         self.as_ref()?.number()
     }
 
-    fn check<'a>(&'a self, key: &Key, report: &mut Report<'a>) {
+    fn check<'a>(&'a self, key: &PolicyKey, report: &mut Report<'a>) {
         if let Some(value) = self {
             value.check(key, report);
         }
     }
 
-    fn check_entries<'a>(&'a self, key: &Key, report: &mut Report<'a>) {
+    fn check_entries<'a>(&'a self, key: &PolicyKey, report: &mut Report<'a>) {
         if let Some(value) = self {
             value.check_entries(key, report);
         }
@@ -158,7 +158,7 @@ impl<T: Checked> Checked for Option<T> {
 }
 
 impl<T: Table> Checked for Vec<T> {
-    fn check<'a>(&'a self, key: &Key, report: &mut Report<'a>) {
+    fn check<'a>(&'a self, key: &PolicyKey, report: &mut Report<'a>) {
         let count = self.len();
         if let KeyRange::Tables { min, max } = key.range
             && !(min..=max).contains(&count)
@@ -168,7 +168,7 @@ impl<T: Table> Checked for Vec<T> {
         }
     }
 
-    fn check_entries<'a>(&'a self, key: &Key, report: &mut Report<'a>) {
+    fn check_entries<'a>(&'a self, key: &PolicyKey, report: &mut Report<'a>) {
         let outer_names = std::mem::take(&mut report.names);
         for (i, table) in self.iter().enumerate() {
             report.path.push((key.field, i));
@@ -180,14 +180,14 @@ impl<T: Table> Checked for Vec<T> {
 }
 
 impl Checked for BTreeMap<TenantName, u32> {
-    fn check<'a>(&'a self, key: &Key, report: &mut Report<'a>) {
+    fn check<'a>(&'a self, key: &PolicyKey, report: &mut Report<'a>) {
         let max = key.range.entries_max();
         if self.len() > max {
             report.refuse(key.field, format!("must name at most {max} tenants"));
         }
     }
 
-    fn check_entries<'a>(&'a self, key: &Key, report: &mut Report<'a>) {
+    fn check_entries<'a>(&'a self, key: &PolicyKey, report: &mut Report<'a>) {
         for (tenant, weight) in self {
             if let Some(rule) = out_of_range(u64::from(*weight), &key.range) {
                 report.refuse(format_args!("{}[{tenant:?}]", key.field), rule);

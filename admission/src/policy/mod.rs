@@ -69,5 +69,5 @@ pub use prices::{PriceDetails, PriceEntry, PriceRow, UnitPrices};
 pub use provider::{ProviderLimit, ProviderWindow};
 pub use scoped::{CalendarUnit, ScopedKind, ScopedLimit};
 pub use stored::{KeySink, KeySource};
-pub use table::{Key, KeyDefault, KeyRange};
+pub use table::{KeyDefault, KeyRange, PolicyKey};
 pub use upstream::Upstream;

@@ -3,7 +3,7 @@
 //! The rules reserve and estimate by the *plain* prices. The details are for the leader, which prices a call before the log.
 
 use super::stored::{KeySink, KeySource, Stored};
-use super::table::{Key, Table};
+use super::table::{PolicyKey, Table};
 use crate::limits::{
     DIMENSIONS_MAX, PRICE_EXTRAS_MAX, PRICE_MAX, PRICE_ROWS_MAX, PRICED_VALUES_MAX,
     PRICED_VALUES_V4_MAX, UNITS_MAX,
@@ -334,7 +334,7 @@ impl Stored for PriceDetails {
         }
     }
 
-    fn read<S: KeySource>(from: &mut S, key: &Key, format: Rules) -> Result<Self, S::Error> {
+    fn read<S: KeySource>(from: &mut S, key: &PolicyKey, format: Rules) -> Result<Self, S::Error> {
         let estimated = Stored::read(from, key, format)?;
         let extra = Stored::read(from, key, format)?;
         let mut when = Vec::new();

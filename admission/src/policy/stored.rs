@@ -6,7 +6,7 @@
 //! The two encodings place later keys differently. A state has all keys of its format in one run. A batch has the keys
 //! of version 1, and at the end of the operation those that each later version added.
 
-use super::table::{Key, Table};
+use super::table::{PolicyKey, Table};
 use crate::encoding::codec::{Canonical, DecodeError, Reader, Writer};
 use crate::{
     DimensionName, LabelName, LabelValue, Limit, LimitName, NameError, Policy, Priority,
@@ -37,25 +37,25 @@ pub trait KeySource {
     type Error;
 
     /// A number.
-    fn u32(&mut self, key: &Key) -> Result<u32, Self::Error>;
+    fn u32(&mut self, key: &PolicyKey) -> Result<u32, Self::Error>;
     /// A number of units or microseconds.
-    fn u64(&mut self, key: &Key) -> Result<u64, Self::Error>;
+    fn u64(&mut self, key: &PolicyKey) -> Result<u64, Self::Error>;
     /// A flag, or whether an optional value follows.
-    fn bool(&mut self, key: &Key) -> Result<bool, Self::Error>;
+    fn bool(&mut self, key: &PolicyKey) -> Result<bool, Self::Error>;
     /// A choice, which `find` looks up by its number.
-    fn choice<T>(&mut self, key: &Key, find: fn(u8) -> Option<T>) -> Result<T, Self::Error>;
+    fn choice<T>(&mut self, key: &PolicyKey, find: fn(u8) -> Option<T>) -> Result<T, Self::Error>;
     /// The number of entries that follow.
-    fn entries(&mut self, key: &Key) -> Result<usize, Self::Error>;
+    fn entries(&mut self, key: &PolicyKey) -> Result<usize, Self::Error>;
     /// A name, which `new` checks.
     fn name<N>(
         &mut self,
-        key: &Key,
+        key: &PolicyKey,
         new: fn(&str) -> Result<N, NameError>,
     ) -> Result<N, Self::Error>;
     /// The error for names that are not in ascending order.
-    fn out_of_order(&self, key: &Key) -> Self::Error;
+    fn out_of_order(&self, key: &PolicyKey) -> Self::Error;
     /// Adds to an error that it arose in the entry `index` of a list.
-    fn within(error: Self::Error, _list: &Key, _index: usize) -> Self::Error {
+    fn within(error: Self::Error, _list: &PolicyKey, _index: usize) -> Self::Error {
         error
     }
 }
@@ -114,7 +114,7 @@ impl Policy {
 
 /// How an optional key is stored, given the version `since` which it exists. The version needed and the bytes are side
 /// by side, since they must agree.
-impl Key {
+impl PolicyKey {
     pub(super) fn oldest_format<T: Stored + PartialEq>(&self, value: &T, default: &T) -> Rules {
         if value == default {
             Rules::V1
@@ -172,9 +172,14 @@ pub(super) trait Stored: Sized {
         Rules::V1
     }
     fn write(&self, out: &mut impl KeySink, format: Rules);
-    fn read<S: KeySource>(from: &mut S, key: &Key, format: Rules) -> Result<Self, S::Error>;
+    fn read<S: KeySource>(from: &mut S, key: &PolicyKey, format: Rules) -> Result<Self, S::Error>;
     fn write_added(&self, _: &mut impl KeySink, _: Rules) {}
-    fn read_added<S: KeySource>(&mut self, _: &mut S, _: &Key, _: Rules) -> Result<(), S::Error> {
+    fn read_added<S: KeySource>(
+        &mut self,
+        _: &mut S,
+        _: &PolicyKey,
+        _: Rules,
+    ) -> Result<(), S::Error> {
         Ok(())
     }
 }
@@ -185,7 +190,7 @@ macro_rules! numbers {
             fn write(&self, out: &mut impl KeySink, _: Rules) {
                 out.$type(*self);
             }
-            fn read<S: KeySource>(from: &mut S, key: &Key, _: Rules) -> Result<Self, S::Error> {
+            fn read<S: KeySource>(from: &mut S, key: &PolicyKey, _: Rules) -> Result<Self, S::Error> {
                 from.$type(key)
             }
         }
@@ -200,7 +205,7 @@ macro_rules! names {
             fn write(&self, out: &mut impl KeySink, _: Rules) {
                 out.name(self.as_str());
             }
-            fn read<S: KeySource>(from: &mut S, key: &Key, _: Rules) -> Result<Self, S::Error> {
+            fn read<S: KeySource>(from: &mut S, key: &PolicyKey, _: Rules) -> Result<Self, S::Error> {
                 from.name(key, Self::new)
             }
         }
@@ -232,7 +237,7 @@ impl<T: Stored> Stored for Option<T> {
         }
     }
 
-    fn read<S: KeySource>(from: &mut S, key: &Key, format: Rules) -> Result<Self, S::Error> {
+    fn read<S: KeySource>(from: &mut S, key: &PolicyKey, format: Rules) -> Result<Self, S::Error> {
         let is_some = from.bool(key)?;
         is_some.then(|| T::read(from, key, format)).transpose()
     }
@@ -246,7 +251,7 @@ impl<T: Stored> Stored for Option<T> {
     fn read_added<S: KeySource>(
         &mut self,
         from: &mut S,
-        key: &Key,
+        key: &PolicyKey,
         version: Rules,
     ) -> Result<(), S::Error> {
         let value = self.as_mut();
@@ -265,7 +270,7 @@ impl<T: Table> Stored for Vec<T> {
         self.iter().for_each(|table| table.write(out, format));
     }
 
-    fn read<S: KeySource>(from: &mut S, key: &Key, format: Rules) -> Result<Self, S::Error> {
+    fn read<S: KeySource>(from: &mut S, key: &PolicyKey, format: Rules) -> Result<Self, S::Error> {
         (0..from.entries(key)?)
             .map(|i| T::read(from, format).map_err(|error| S::within(error, key, i)))
             .collect()
@@ -279,7 +284,7 @@ impl<T: Table> Stored for Vec<T> {
     fn read_added<S: KeySource>(
         &mut self,
         from: &mut S,
-        key: &Key,
+        key: &PolicyKey,
         version: Rules,
     ) -> Result<(), S::Error> {
         for (i, table) in self.iter_mut().enumerate() {
@@ -299,7 +304,7 @@ impl<K: Stored + Ord, V: Stored> Stored for BTreeMap<K, V> {
         }
     }
 
-    fn read<S: KeySource>(from: &mut S, key: &Key, format: Rules) -> Result<Self, S::Error> {
+    fn read<S: KeySource>(from: &mut S, key: &PolicyKey, format: Rules) -> Result<Self, S::Error> {
         let mut map = BTreeMap::new();
         for _ in 0..from.entries(key)? {
             let name = K::read(from, key, format)?;
@@ -319,7 +324,7 @@ impl<K: Stored + Ord> Stored for BTreeSet<K> {
         self.iter().for_each(|name| name.write(out, format));
     }
 
-    fn read<S: KeySource>(from: &mut S, key: &Key, format: Rules) -> Result<Self, S::Error> {
+    fn read<S: KeySource>(from: &mut S, key: &PolicyKey, format: Rules) -> Result<Self, S::Error> {
         let mut set = BTreeSet::new();
         for _ in 0..from.entries(key)? {
             let name = K::read(from, key, format)?;
@@ -381,25 +386,25 @@ impl KeySink for Writer {
 impl KeySource for Reader<'_> {
     type Error = DecodeError;
 
-    fn u32(&mut self, _: &Key) -> Result<u32, DecodeError> {
+    fn u32(&mut self, _: &PolicyKey) -> Result<u32, DecodeError> {
         Canonical::take(self)
     }
-    fn u64(&mut self, _: &Key) -> Result<u64, DecodeError> {
+    fn u64(&mut self, _: &PolicyKey) -> Result<u64, DecodeError> {
         Canonical::take(self)
     }
-    fn bool(&mut self, _: &Key) -> Result<bool, DecodeError> {
+    fn bool(&mut self, _: &PolicyKey) -> Result<bool, DecodeError> {
         Canonical::take(self)
     }
-    fn choice<T>(&mut self, key: &Key, find: fn(u8) -> Option<T>) -> Result<T, DecodeError> {
+    fn choice<T>(&mut self, key: &PolicyKey, find: fn(u8) -> Option<T>) -> Result<T, DecodeError> {
         let error = self.expected(key.name);
         find(Canonical::take(self)?).ok_or(error)
     }
-    fn entries(&mut self, _: &Key) -> Result<usize, DecodeError> {
+    fn entries(&mut self, _: &PolicyKey) -> Result<usize, DecodeError> {
         self.count()
     }
     fn name<N>(
         &mut self,
-        _: &Key,
+        _: &PolicyKey,
         new: fn(&str) -> Result<N, NameError>,
     ) -> Result<N, DecodeError> {
         let error = self.expected("a name");
@@ -407,7 +412,7 @@ impl KeySource for Reader<'_> {
         let text = std::str::from_utf8(self.bytes(count, "a name")?);
         text.ok().and_then(|text| new(text).ok()).ok_or(error)
     }
-    fn out_of_order(&self, _: &Key) -> DecodeError {
+    fn out_of_order(&self, _: &PolicyKey) -> DecodeError {
         self.expected("ascending order")
     }
 }

@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 /// A key of a [`Policy`](crate::Policy), a [`Limit`](crate::Limit), a [`ScopedLimit`](crate::ScopedLimit) or a [`Priority`](crate::Priority).
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct Key {
+pub struct PolicyKey {
     /// The name of the key's field: `per`.
     pub name: &'static str,
     /// The key's name on the wire and in violations, where times have their unit: `per_us`.
@@ -161,7 +161,7 @@ macro_rules! keys {
             use $crate::Rules;
             use $crate::policy::check::{Checked, Report};
             use $crate::policy::stored::{KeySink, KeySource, Stored};
-            use $crate::policy::table::{Key, KeyDefault, Table, key};
+            use $crate::policy::table::{PolicyKey, KeyDefault, Table, key};
 
             #[allow(non_upper_case_globals, reason = "a key is named as its field")]
             impl $table {
@@ -172,7 +172,7 @@ macro_rules! keys {
                 }, $($doc)+);)*
 
                 /// All keys, in the order in which they are stored.
-                pub const KEYS: &'static [Key] = &[$(Self::$required,)* $(Self::$key,)*];
+                pub const KEYS: &'static [PolicyKey] = &[$(Self::$required,)* $(Self::$key,)*];
 
                 /// Takes the required keys, unchecked. All others have their defaults.
                 pub fn new($($required: $required_type),*) -> Self {
@@ -232,7 +232,7 @@ pub(super) use keys;
 macro_rules! key {
     ($name:ident, $since:ident, $range:expr, $default:expr, $($doc:literal)+) => {
         #[doc = concat!("The key `", stringify!($name), "`.")]
-        pub const $name: Key = Key {
+        pub const $name: PolicyKey = PolicyKey {
             name: stringify!($name),
             field: if $range.is_time() { concat!(stringify!($name), "_us") } else { stringify!($name) },
             since: Rules::$since,
@@ -263,7 +263,7 @@ macro_rules! choices {
             use $crate::Rules;
             use $crate::policy::check::Checked;
             use $crate::policy::stored::{KeySink, KeySource, Stored};
-            use $crate::policy::table::Key;
+            use $crate::policy::table::PolicyKey;
 
             impl $choice {
                 /// The word of each choice in policy files, with its number.
@@ -300,7 +300,7 @@ macro_rules! choices {
                     out.choice(*self as u8);
                 }
 
-                fn read<S: KeySource>(from: &mut S, key: &Key, _: Rules) -> Result<Self, S::Error> {
+                fn read<S: KeySource>(from: &mut S, key: &PolicyKey, _: Rules) -> Result<Self, S::Error> {
                     from.choice(key, Self::from_number)
                 }
             }

@@ -6,7 +6,7 @@ use super::{Among, FairQueue, PriorityQueue, Rank, Tag};
 use crate::PriorityAhead;
 use crate::limits::{OVERSLEPT_MUCH, PASSED_MAX, PRIORITY_CREDIT_NS, STARVATION_TURNS_MAX};
 use crate::queue::order::Sums;
-use crate::queue::ticket::Place;
+use crate::queue::ticket::QueuePlace;
 use crate::types::units::{Share, Units};
 use std::iter::Peekable;
 
@@ -24,7 +24,7 @@ struct Cursor<'a, I: Iterator> {
 impl FairQueue {
     /// Sums over the tickets that are served before a place.
     #[inline]
-    pub(crate) fn ahead(&self, rank: Rank, place: Place, among: Among) -> Sums {
+    pub(crate) fn ahead(&self, rank: Rank, place: QueuePlace, among: Among) -> Sums {
         let mut ahead = Sums::default();
         if self.is_anyone_waiting() {
             self.visit_ahead(rank, place, among, |_, sums| ahead.add(sums));
@@ -33,7 +33,7 @@ impl FairQueue {
     }
 
     /// For each priority, how many of its tickets wait, and how many of them are served before a place.
-    pub(crate) fn explain(&self, rank: Rank, place: Place) -> Vec<PriorityAhead> {
+    pub(crate) fn explain(&self, rank: Rank, place: QueuePlace) -> Vec<PriorityAhead> {
         let explain = |(index, priority): (usize, &PriorityQueue)| {
             let [ahead, active] = [Among::All, Among::Active].map(|among| {
                 let mut ahead = Sums::default();
@@ -60,7 +60,7 @@ impl FairQueue {
     fn visit_ahead(
         &self,
         rank: Rank,
-        place: Place,
+        place: QueuePlace,
         among: Among,
         mut visit: impl FnMut(Rank, &Sums),
     ) {
@@ -169,7 +169,7 @@ impl FairQueue {
     }
 
     /// The tickets whose callers are active, in queue order, each with its own sums.
-    pub(crate) fn in_order(&self) -> impl Iterator<Item = (Rank, Place, Sums)> {
+    pub(crate) fn in_order(&self) -> impl Iterator<Item = (Rank, QueuePlace, Sums)> {
         self.merged(0, Among::Active)
     }
 
@@ -199,7 +199,7 @@ impl FairQueue {
     }
 
     /// The tickets of the priorities from this rank down, as they would be served one by one.
-    fn merged(&self, from: usize, among: Among) -> impl Iterator<Item = (Rank, Place, Sums)> {
+    fn merged(&self, from: usize, among: Among) -> impl Iterator<Item = (Rank, QueuePlace, Sums)> {
         let priorities = self.priorities.iter().enumerate().skip(from);
         let cursors = priorities.map(|(index, priority)| Cursor {
             rank: Rank(index),
@@ -214,7 +214,7 @@ impl FairQueue {
             let next = self.next_turn(&mut cursors)?;
             let (key, own) = next.tickets.next()?;
             next.passed = next.passed.saturating_add(own.share);
-            let place = Place {
+            let place = QueuePlace {
                 tag: Tag::from_key(key.tag),
                 serial: key.serial,
             };

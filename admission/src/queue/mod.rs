@@ -61,7 +61,7 @@ use crate::encoding::codec::{Canonical, DecodeError, Reader, Writer, stored_fiel
 use crate::estimate::{Experience, Usage};
 use crate::invariant::Certain;
 use crate::limits::{UNDERSERVED_MEMORY, UNDERSERVED_NS};
-use crate::queue::ticket::Place;
+use crate::queue::ticket::QueuePlace;
 use crate::types::time::Time;
 use crate::types::units::{Share, Units};
 use crate::{PriorityName, PriorityUse, Rules, TenantCalls, TenantName};
@@ -282,7 +282,7 @@ impl FairQueue {
         member: Member<'_>,
         by_end: Option<Share>,
         rules: Rules,
-    ) -> Place {
+    ) -> QueuePlace {
         let queue = self.tenants.get(member.queue);
         let finish = queue.map_or(Tag::NEVER, |queue| queue.finish);
         let waiting = queue.filter(|queue| queue.tickets > 0 && self.rules.credits_waiting());
@@ -299,7 +299,7 @@ impl FairQueue {
                 queue.map_or(usual, |it| it.weight_among(self.usual_weight)),
             )
         };
-        Place {
+        QueuePlace {
             tag: by_end.map_or(start, end),
             serial: self.next_serial,
         }

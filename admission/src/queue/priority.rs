@@ -4,8 +4,8 @@ use super::strict::Strict;
 use super::{Tag, Weight};
 use crate::encoding::codec::{canonical, canonical_newtype, transient};
 use crate::limits::{TENANT_CREDIT_NS, WAITING_CREDIT_NS};
-use crate::queue::order::{Key, TicketTree};
-use crate::queue::ticket::{Place, Presence, Ticket};
+use crate::queue::order::{OrderKey, TicketTree};
+use crate::queue::ticket::{Presence, QueuePlace, Ticket};
 use crate::types::time::Time;
 use crate::types::units::{Share, Units};
 use crate::{PriorityName, PriorityUse, Rules};
@@ -105,9 +105,9 @@ canonical!(Counts {
 transient!(TicketTree);
 transient!(Active);
 
-impl From<Place> for Key {
-    fn from(place: Place) -> Key {
-        Key {
+impl From<QueuePlace> for OrderKey {
+    fn from(place: QueuePlace) -> OrderKey {
+        OrderKey {
             tag: place.tag.as_key(),
             serial: place.serial,
         }

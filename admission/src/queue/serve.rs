@@ -1,7 +1,7 @@
 //! The way of a call through the queue: it takes a place, may wait there, is served or gives up, and ends.
 
 use super::returns::Returns;
-use super::ticket::{Place, Presence, Ticket};
+use super::ticket::{Presence, QueuePlace, Ticket};
 use super::{Ending, Event, FairQueue, HAVE_A_QUEUE, Member, QueueKey, Rank, Tag, TenantQueue};
 use crate::estimate::{Holding, Uncertain, Usage, Weights};
 use crate::invariant::Certain;
@@ -16,7 +16,7 @@ impl FairQueue {
     pub(crate) fn take_place(
         &mut self,
         member: Member<'_>,
-        place: Place,
+        place: QueuePlace,
         share: Share,
         policy: &Policy,
     ) {
@@ -106,7 +106,13 @@ impl FairQueue {
 
     /// Advances the tags for a call that is granted.
     #[inline(always)]
-    pub(crate) fn serve(&mut self, member: Member<'_>, place: Place, share: Share, rules: Rules) {
+    pub(crate) fn serve(
+        &mut self,
+        member: Member<'_>,
+        place: QueuePlace,
+        share: Share,
+        rules: Rules,
+    ) {
         let mut tag = place.tag;
         if let Some(queue) = self.tenants.get_mut(member.queue).certain(HAVE_A_QUEUE) {
             queue.grants = queue.grants.saturating_add(1);

@@ -9,7 +9,7 @@ use crate::types::units::{Share, Units};
 
 /// A position among the calls of a priority.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct QueuePlace {
     /// Start tag.
     pub(crate) tag: Tag,
     /// Unique in the target; breaks ties.
@@ -19,7 +19,7 @@ pub(crate) struct Place {
 /// A place in the queue, and when its caller is expected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Ticket {
-    pub(crate) place: Place,
+    pub(crate) place: QueuePlace,
     /// The cost that the call has in the queue.
     pub(crate) units: Units,
     /// Dominant share of this cost.
@@ -69,7 +69,7 @@ pub(crate) enum Presence {
     Awaited,
 }
 
-canonical!(Place { serial, tag });
+canonical!(QueuePlace { serial, tag });
 canonical!(Ticket {
     place,
     units,

@@ -16,14 +16,14 @@ pub type GrantName = (u32, u64, u32);
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct History {
     /// Each logical call once, in the order of their first asks.
-    pub calls: Vec<Call>,
+    pub calls: Vec<RecordedCall>,
     /// Times of all answers from the cluster, in order. A simulation records whole replies instead.
     pub answers_us: Vec<u64>,
 }
 
 /// One logical call.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Call {
+pub struct RecordedCall {
     /// Its admission id, unique within the run.
     pub admission: String,
     /// What it calls.
@@ -84,10 +84,10 @@ pub enum End {
     },
 }
 
-impl Call {
+impl RecordedCall {
     /// A call that has just begun to ask.
-    pub fn new(admission: &str, target: &str, tenant: &str, asked_us: u64) -> Call {
-        Call {
+    pub fn new(admission: &str, target: &str, tenant: &str, asked_us: u64) -> RecordedCall {
+        RecordedCall {
             admission: admission.to_owned(),
             target: target.to_owned(),
             tenant: tenant.to_owned(),
@@ -102,7 +102,7 @@ impl Call {
 
 impl History {
     /// Every arrival with its call, in the order of the calls.
-    pub fn arrivals(&self) -> impl Iterator<Item = (&Call, &Arrival)> {
+    pub fn arrivals(&self) -> impl Iterator<Item = (&RecordedCall, &Arrival)> {
         let calls = self.calls.iter();
         calls.flat_map(|call| call.arrivals.iter().map(move |arrival| (call, arrival)))
     }

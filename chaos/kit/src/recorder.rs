@@ -1,6 +1,6 @@
 //! Plays the provider of a run and records its history.
 
-use crate::history::{Arrival, Basis, Call, Costs, End, History};
+use crate::history::{Arrival, Basis, Costs, End, History, RecordedCall};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::time::Instant;
 
@@ -41,7 +41,7 @@ impl Recorder {
         let mut history = self.history();
         history
             .calls
-            .push(Call::new(admission, target, tenant, asked_us));
+            .push(RecordedCall::new(admission, target, tenant, asked_us));
         Entry(history.calls.len() - 1)
     }
 

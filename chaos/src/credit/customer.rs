@@ -1,7 +1,7 @@
 //! One customer: its calls, what the service does to its accounts, and its statements. All of it goes over HTTP.
 
 use super::policy::{MODEL, UPSTREAM_LISTS, USER, token_price};
-use super::record::{Call, Event, Line, Statement, Step};
+use super::record::{CreditCall, Event, Line, Statement, Step};
 use super::shop::Shop;
 use super::{BUDGETS, CREDIT, LAST_STEP, MEMBER, MEMBERS, TARGET};
 use crate::mix::Mix;
@@ -103,7 +103,7 @@ impl Customer {
             self.shop.change(path, body).await;
         }
         if let Event::Charge(amount)
-        | Event::Call(Call {
+        | Event::Call(CreditCall {
             billed: Some(amount),
             ..
         }) = event
@@ -166,7 +166,7 @@ impl Customer {
 
     /// Asks until there is a decision. The provider serves a call that is admitted, and its release is repeated until
     /// a node acknowledges it.
-    async fn call(&mut self, member: &'static str) -> Call {
+    async fn call(&mut self, member: &'static str) -> CreditCall {
         let (began_us, tokens_max) = (now_us(), self.shop.draw(TOKENS_MAX));
         let id = self.new_id();
         let mut name = json!({"target": TARGET, "tenant": self.tenant, "id": id, "attempt": "1"});
@@ -195,7 +195,7 @@ impl Customer {
                 None => self.shop.pause_ms(RETRY_MS).await,
             }
         };
-        let mut call = Call {
+        let mut call = CreditCall {
             reserved: tokens_max * token_price(listed.first().copied()),
             billed: None,
             is_spent: answer["spent"] == true,

@@ -39,7 +39,7 @@ pub struct Step {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
     /// A call.
-    Call(Call),
+    Call(CreditCall),
     /// A top-up of the limit with this name, or a chargeback if it is negative.
     Add(&'static str, i64),
     /// A charge without a call.
@@ -54,7 +54,7 @@ pub enum Event {
 
 /// One call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Call {
+pub struct CreditCall {
     /// The price of its upper bound.
     pub reserved: u64,
     /// What the provider has billed; `None` if the call was rejected.
@@ -105,7 +105,7 @@ impl Sales {
     pub fn counts(&self) -> BTreeMap<String, u64> {
         let steps = self.customers.values().flat_map(|it| &it.steps);
         let of_steps = steps.map(|step| match step.event {
-            Event::Call(Call { billed: None, .. }) => "credit-call-rejected",
+            Event::Call(CreditCall { billed: None, .. }) => "credit-call-rejected",
             Event::Call(_) => "credit-call-served",
             Event::Add(_, 0..) => "top-up",
             Event::Add(..) => "chargeback",

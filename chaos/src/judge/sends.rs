@@ -7,7 +7,7 @@ use crate::workload::record::micros;
 use crate::workload::targets::{LOCAL_SHARE_PPM, UNGATED_AFTER};
 use weir_admission::limits::RELEASED_MEMORY;
 use weir_client::Mode;
-use weir_kit::history::{Arrival, Basis, Call, End};
+use weir_kit::history::{Arrival, Basis, End, RecordedCall};
 use weir_kit::stats::worst_window;
 
 pub(super) fn check(run: &Run<'_>, registers: &Registers<'_>, found: &mut Findings) {
@@ -89,7 +89,7 @@ fn may_wait_for_a_late_reset(run: &Run<'_>, admission: &str) -> bool {
 /// What the log has of a call.
 pub(super) fn admission_of<'a>(
     registers: &'a Registers<'_>,
-    call: &'a Call,
+    call: &'a RecordedCall,
 ) -> Option<&'a Admission> {
     registers
         .get(call.target.as_str())?
@@ -100,7 +100,7 @@ pub(super) fn admission_of<'a>(
 /// The grant under which a call was sent. The library does not name it, but uses the last that it got.
 pub(super) fn grant_of<'a>(
     register: &'a Register<'_>,
-    call: &Call,
+    call: &RecordedCall,
     sent: &Arrival,
 ) -> Option<(Position, &'a Charge<'a>)> {
     let grant = match sent.basis {
@@ -125,7 +125,7 @@ pub(super) fn grant_of<'a>(
 fn objection(
     run: &Run<'_>,
     registers: &Registers<'_>,
-    call: &Call,
+    call: &RecordedCall,
     sent: &Arrival,
 ) -> Option<(Check, String)> {
     if sent.basis == Basis::Ungated {
@@ -166,7 +166,7 @@ fn objection(
 
 /// A time after which the client of this call still got an answer: when its last granted call began. A client that may
 /// send ungated has one worker, and is the only one in its mode.
-fn answered_after_us(run: &Run<'_>, call: &Call) -> u64 {
+fn answered_after_us(run: &Run<'_>, call: &RecordedCall) -> u64 {
     let granted = run
         .record
         .history

@@ -1,7 +1,7 @@
 //! One caller over HTTP. It tries another upstream after a failed connection, and never repeats a call that was sent.
 
 use super::operator::PRIORITIES;
-use super::upstreams::{Call, Reply, TOKENS_MIN, Upstreams};
+use super::upstreams::{Reply, TOKENS_MIN, UpstreamCall, Upstreams};
 use super::{CALL, LAST_CALL, MODEL, Router, TARGET, UPSTREAMS};
 use crate::sim::RETRY_MS;
 use crate::workload::http::{ADMIT, RELEASE};
@@ -35,9 +35,9 @@ pub(super) async fn run(router: &Router, upstreams: &Upstreams, number: usize) {
 }
 
 /// A call that is about to ask for the first time.
-pub(super) fn new_call(router: &Router, id: String) -> Call {
+pub(super) fn new_call(router: &Router, id: String) -> UpstreamCall {
     let revision = router.record().acknowledged.saturating_sub(1);
-    Call {
+    UpstreamCall {
         id,
         tokens_max: router.draw(TOKENS_MAX),
         revision,
@@ -55,7 +55,7 @@ fn draw_list(router: &Router) -> Vec<&'static str> {
     }
 }
 
-fn first_ask(router: &Router, caller: usize, call: &Call, listed: &[&str]) -> Value {
+fn first_ask(router: &Router, caller: usize, call: &UpstreamCall, listed: &[&str]) -> Value {
     let (priority, _) = PRIORITIES[caller % PRIORITIES.len()];
     let mut ask = json!({
         "target": TARGET,
@@ -80,7 +80,7 @@ fn first_ask(router: &Router, caller: usize, call: &Call, listed: &[&str]) -> Va
 }
 
 /// Makes a call, and repeats each release until a node acknowledges it. True if the call has reached an upstream.
-async fn make(router: &Router, upstreams: &Upstreams, caller: usize, call: &Call) -> bool {
+async fn make(router: &Router, upstreams: &Upstreams, caller: usize, call: &UpstreamCall) -> bool {
     let (listed, until_us) = (draw_list(router), now_us() + ASKS_FOR_MS * 1_000);
     let (mut ask, mut avoid) = (first_ask(router, caller, call, &listed), Vec::new());
     for attempt in 1..=ATTEMPTS_MAX {

@@ -2,7 +2,7 @@
 
 use super::caller::{ASKS_FOR_MS, new_call};
 use super::operator::PRIORITIES;
-use super::upstreams::{Call, Reply, TOKENS_MIN, Upstreams};
+use super::upstreams::{Reply, TOKENS_MIN, UpstreamCall, Upstreams};
 use super::{CALL, LAST_CALL, MODEL, Router, TARGET, UPSTREAMS};
 use crate::workload::record::{micros, now_us};
 use std::time::Duration;
@@ -25,7 +25,12 @@ pub(super) async fn run(router: &Router, upstreams: &Upstreams, client: Client) 
 }
 
 /// True if the call has reached an upstream. The library repeats a release that fails, and the judge finds any that it loses.
-async fn make(router: &Router, upstreams: &Upstreams, client: &Client, call: &Call) -> bool {
+async fn make(
+    router: &Router,
+    upstreams: &Upstreams,
+    client: &Client,
+    call: &UpstreamCall,
+) -> bool {
     let [_, (priority, _)] = PRIORITIES;
     let first = weir_client::Call::new(TARGET, "tenant-library", priority)
         .id(call.id.as_str())

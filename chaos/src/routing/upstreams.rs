@@ -38,7 +38,7 @@ struct Trouble {
 }
 
 /// A call on its way to an upstream.
-pub(super) struct Call {
+pub(super) struct UpstreamCall {
     pub(super) id: String,
     pub(super) tokens_max: u64,
     /// The index of the revision that was last acknowledged before its first ask.
@@ -75,7 +75,7 @@ impl Upstreams {
         &self,
         router: &Router,
         upstream: &'static str,
-        call: &Call,
+        call: &UpstreamCall,
         is_ungated: bool,
     ) -> Reply {
         let at_us = now_us();

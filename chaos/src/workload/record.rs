@@ -6,7 +6,7 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::time::Duration;
 use weir_client::provider::Verdict;
-use weir_kit::history::{Call, History};
+use weir_kit::history::{History, RecordedCall};
 use weir_proto::error::Reason;
 use weir_proto::v1::{self, admit_response::Decision};
 
@@ -294,7 +294,7 @@ impl Record {
                 lines.push((received.at_us, reply));
             }
         }
-        for Call {
+        for RecordedCall {
             admission,
             target,
             tenant,

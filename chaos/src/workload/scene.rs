@@ -18,7 +18,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
 use weir_client::Mode;
-use weir_kit::history::{Arrival, Basis, Call, Costs, End};
+use weir_kit::history::{Arrival, Basis, Costs, End, RecordedCall};
 use weir_proto::v1;
 
 pub(super) struct Scene {
@@ -223,12 +223,12 @@ impl Scene {
         mode: Option<Mode>,
     ) -> CallId {
         let calls = &mut self.record.borrow_mut().history.calls;
-        calls.push(Call {
+        calls.push(RecordedCall {
             mode,
             end: End::Waiting {
                 for_us: micros(until(self.setting.end)),
             },
-            ..Call::new(admission, target, tenant.name, now_us())
+            ..RecordedCall::new(admission, target, tenant.name, now_us())
         });
         CallId(calls.len() - 1)
     }
@@ -276,7 +276,7 @@ impl Scene {
         self.amend(id, |call| call.end = end);
     }
 
-    pub(super) fn amend(&self, id: CallId, change: impl FnOnce(&mut Call)) {
+    pub(super) fn amend(&self, id: CallId, change: impl FnOnce(&mut RecordedCall)) {
         if let Some(call) = self.record.borrow_mut().history.calls.get_mut(id.0) {
             change(call);
         }

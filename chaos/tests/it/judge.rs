@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use weir_chaos::judge::{Cap, Promises, Violation, audit, judge};
-use weir_kit::history::{Arrival, Basis, Call, End, GrantName, History};
+use weir_kit::history::{Arrival, Basis, End, GrantName, History, RecordedCall};
 
 const PER_US: u64 = 1_000_000;
 
@@ -34,12 +34,12 @@ fn arrival(attempt: u64, at_us: u64, grant: GrantName) -> Arrival {
     }
 }
 
-fn served(name: &str, arrivals: Vec<Arrival>) -> Call {
+fn served(name: &str, arrivals: Vec<Arrival>) -> RecordedCall {
     let asked_us = arrivals.first().map_or(0, |one| one.at_us);
-    Call {
+    RecordedCall {
         arrivals,
         end: End::Served,
-        ..Call::new(name, "provider/chat", "acme", asked_us)
+        ..RecordedCall::new(name, "provider/chat", "acme", asked_us)
     }
 }
 

@@ -4,7 +4,7 @@
 mod tests;
 
 use crate::keys::{Origins, Target};
-use crate::place::Place;
+use crate::place::FilePlace;
 use crate::prices::{Note, Tables};
 use crate::read::{Item, Reader};
 use crate::upstream::import_prices;
@@ -26,7 +26,7 @@ pub struct FileTarget {
     pub policy: wire::Policy,
     /// What the import for `prices_from` has left out or simplified.
     pub notes: Vec<Note>,
-    place: Place,
+    place: FilePlace,
     origins: Origins,
     slips: Vec<String>,
 }
@@ -114,7 +114,7 @@ fn read(text: &str, mut tables: Option<&mut Tables<'_>>) -> Result<Vec<FileTarge
     let mut first_lines = BTreeMap::new();
     let mut targets = Vec::new();
     for (item, target) in items(list).zip(reader.tables::<Target>("target", list)?) {
-        let (name, place) = (target.name, Place::of(&reader, item));
+        let (name, place) = (target.name, FilePlace::of(&reader, item));
         if let Some(first) = first_lines.insert(composed(&name).into_owned(), place.line) {
             let message = format!("target {name:?} is defined twice, first in line {first}");
             return Err(reader.error(item, message));

@@ -3,7 +3,7 @@
 use crate::read::{Entries, Item, Reader};
 use crate::write_span;
 use weir_admission::limits::{DIMENSIONS_MAX, LIMITS_MAX, NAME_BYTES_MAX, SCOPED_LIMITS_MAX};
-use weir_admission::{Key as Row, KeyDefault, KeyRange, Micros};
+use weir_admission::{KeyDefault, KeyRange, Micros, PolicyKey as Row};
 use weir_proto::convert::policy::{WireTable, wire_choices};
 
 /// The [`Description::kind`] of durations.
@@ -32,7 +32,7 @@ pub(crate) trait Table: WireTable + Default + 'static {
     const HEADER: &'static str;
 
     /// The table's keys, in the order of the reference.
-    fn keys() -> &'static [Key];
+    fn keys() -> &'static [FileKey];
 
     /// Reads a key whose form in files is not that of its field. Returns false for all others.
     fn read_own(
@@ -76,7 +76,7 @@ pub(crate) trait Table: WireTable + Default + 'static {
 }
 
 /// A key of a file. `name`, `kind`, `range`, `default` and `what` are those of its [`Description`].
-pub(crate) struct Key {
+pub(crate) struct FileKey {
     pub(crate) row: Row,
     pub(crate) name: &'static str,
     pub(crate) kind: &'static str,
@@ -87,8 +87,8 @@ pub(crate) struct Key {
     pub(crate) choices: Vec<(&'static str, i32)>,
 }
 
-impl Key {
-    pub(crate) fn new(row: &Row) -> Key {
+impl FileKey {
+    pub(crate) fn new(row: &Row) -> FileKey {
         let choices = wire_choices(row);
         let (kind, range) = kind_and_range(&row.range, &choices);
         // Each table of a list has its own header, so the list is named in the singular.
@@ -105,7 +105,7 @@ impl Key {
             "provider_limits" => ("limit", range),
             name => (name, range),
         };
-        Key {
+        FileKey {
             row: row.clone(),
             name,
             kind,

@@ -4,7 +4,7 @@
 mod tests;
 
 use crate::entries::{PRICES_EXAMPLE, PROVIDER_PRICES_EXAMPLE};
-use crate::key::{Description, Key, Table};
+use crate::key::{Description, FileKey, Table};
 use crate::limit::followed::Followed;
 use crate::limit::short::ShortForms;
 use crate::limit::{FileLimit, limits_of};
@@ -123,8 +123,8 @@ impl WireTable for Target {
 impl Table for Target {
     const HEADER: &'static str = "[[target]]";
 
-    fn keys() -> &'static [Key] {
-        static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
+    fn keys() -> &'static [FileKey] {
+        static KEYS: LazyLock<Vec<FileKey>> = LazyLock::new(|| {
             // A required name like that of a priority, but no part of the policy.
             let mut name = Priority::name;
             name.range = KeyRange::Name;
@@ -134,7 +134,7 @@ impl Table for Target {
             let rows = Policy::KEYS
                 .iter()
                 .filter(|row| !["scoped_limits", "provider_limits"].contains(&row.name));
-            let mut keys = Vec::from_iter([&name].into_iter().chain(rows).map(Key::new));
+            let mut keys = Vec::from_iter([&name].into_iter().chain(rows).map(FileKey::new));
             for key in &mut keys {
                 match key.name {
                     "limit" => key.default = Some("none, which needs a provider".into()),
@@ -259,11 +259,11 @@ impl Table for Target {
     }
 }
 
-pub(crate) fn prices_from() -> Key {
+pub(crate) fn prices_from() -> FileKey {
     let mut row = Policy::prices;
     (row.name, row.since) = ("prices_from", Rules::V5);
     row.range = KeyRange::Map("file, providers, models, qualify, highest, fallback");
     row.default = || KeyDefault::Words("none");
     row.doc = "A file or URL with an open table, from which `weir ctl apply` takes prices. Entries in `prices` win over the table's.";
-    Key::new(&row)
+    FileKey::new(&row)
 }

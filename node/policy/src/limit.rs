@@ -6,7 +6,7 @@ pub(crate) mod period;
 pub(crate) mod short;
 
 use self::followed::Followed;
-use crate::key::{Key, Table};
+use crate::key::{FileKey, Table};
 use crate::read::{Entries, Item, Reader, typed};
 use std::sync::LazyLock;
 use weir_admission::limits::{CAP_EXCEPTIONS_MAX, UNITS_MAX};
@@ -17,7 +17,7 @@ use weir_proto::v1 as wire;
 
 /// The prefix of a tier's name in `caps`.
 pub(crate) const TIER: &str = "tier:";
-/// The [kind](Key::kind) of `starts`, which is a word or a number.
+/// The [kind](FileKey::kind) of `starts`, which is a word or a number.
 pub(crate) const DAY: &str = "day";
 
 /// The keys that are one amount in the limit's dimension, and so are dollars in a budget.
@@ -215,8 +215,8 @@ impl WireTable for FileLimit {
 impl Table for FileLimit {
     const HEADER: &'static str = "[[target.limit]]";
 
-    fn keys() -> &'static [Key] {
-        static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
+    fn keys() -> &'static [FileKey] {
+        static KEYS: LazyLock<Vec<FileKey>> = LazyLock::new(|| {
             // A file gives these as part of `per`, `caps`, `inherits` and `starts`.
             let parts = [
                 "calendar",
@@ -308,8 +308,8 @@ impl Table for FileLimit {
 }
 
 /// A row of any sort of limit, described for all.
-fn in_files(row: &weir_admission::Key) -> Key {
-    let mut key = Key::new(row);
+fn in_files(row: &weir_admission::PolicyKey) -> FileKey {
+    let mut key = FileKey::new(row);
     let mut describe = |more: &str| key.what = format!("{} {more}", key.what);
     match row.name {
         "dimension" => {
@@ -349,8 +349,8 @@ fn in_files(row: &weir_admission::Key) -> Key {
         "inherits" => key.range = "a limit's name, or false".into(),
         "burst" => describe("Fixed windows, slots and sliding limits with `each` have none."),
         "initial_use" => describe("Fixed windows, slots and limits with `each` ignore it."),
-        "kind" => key = Key::new(&ScopedLimit::kind),
-        "enforced_by" => key = Key::new(&ScopedLimit::enforced_by),
+        "kind" => key = FileKey::new(&ScopedLimit::kind),
+        "enforced_by" => key = FileKey::new(&ScopedLimit::enforced_by),
         "only" => key.kind = "table of label = values",
         "caps" => {
             key.kind = "table of name = cap";
@@ -363,15 +363,15 @@ fn in_files(row: &weir_admission::Key) -> Key {
     key
 }
 
-fn cap_usd() -> Key {
+fn cap_usd() -> FileKey {
     let mut row = Limit::cap;
     (row.name, row.since) = ("cap_usd", Rules::V4);
     row.default = || KeyDefault::Words("none");
     row.doc =
         "A budget in US dollars, instead of `cap`: `cap_usd = 49.99`. The target needs `prices`.";
-    Key {
+    FileKey {
         kind: "dollars",
         range: format!("up to {}", money::micro_usd(UNITS_MAX)),
-        ..Key::new(&row)
+        ..FileKey::new(&row)
     }
 }

@@ -5,15 +5,15 @@ use weir_admission::lean::LeanSort as _;
 
 /// A value with its line and its parts.
 #[derive(Clone, Debug)]
-pub(crate) struct Place {
+pub(crate) struct FilePlace {
     /// The value's line in the file, from 1.
     pub(crate) line: usize,
     /// The value's parts, in the order of the file. Each has its key or, in a list, its text or else its index.
-    parts: Vec<(String, Place)>,
+    parts: Vec<(String, FilePlace)>,
 }
 
-impl Place {
-    pub(crate) fn of(reader: &Reader<'_>, item: &Item<'_>) -> Place {
+impl FilePlace {
+    pub(crate) fn of(reader: &Reader<'_>, item: &Item<'_>) -> FilePlace {
         let value = item.get_ref();
         let entries = value.as_table().into_iter().flatten();
         let entries = entries.map(|(key, item)| (key.get_ref().to_string(), item));
@@ -25,23 +25,23 @@ impl Place {
         let mut parts = Vec::from_iter(entries.chain(list));
         parts.lean_sort_by_key(|(_, item)| item.span().start);
         let parts = parts.into_iter();
-        Place {
+        FilePlace {
             line: reader.line(item),
-            parts: Vec::from_iter(parts.map(|(key, item)| (key, Place::of(reader, item)))),
+            parts: Vec::from_iter(parts.map(|(key, item)| (key, FilePlace::of(reader, item)))),
         }
     }
 
-    pub(crate) fn get(&self, key: &str) -> Option<&Place> {
+    pub(crate) fn get(&self, key: &str) -> Option<&FilePlace> {
         let found = self.parts.iter().find(|(known, _)| known == key);
         found.map(|(_, place)| place)
     }
 
-    pub(crate) fn nth(&self, index: usize) -> Option<&Place> {
+    pub(crate) fn nth(&self, index: usize) -> Option<&FilePlace> {
         self.parts.get(index).map(|(_, place)| place)
     }
 
     /// The last part, at any depth, whose key passes a test.
-    pub(crate) fn last_named(&self, is_meant: &impl Fn(&str) -> bool) -> Option<&Place> {
+    pub(crate) fn last_named(&self, is_meant: &impl Fn(&str) -> bool) -> Option<&FilePlace> {
         self.parts.iter().rev().find_map(|(key, part)| {
             let inner = part.last_named(is_meant);
             inner.or_else(|| is_meant(key).then_some(part))

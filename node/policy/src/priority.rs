@@ -1,6 +1,6 @@
 //! A priority as a file has it. A message lists the strict ones apart.
 
-use crate::key::{Key, Table};
+use crate::key::{FileKey, Table};
 use crate::read::{Entries, Reader};
 use std::sync::LazyLock;
 use weir_admission::Priority;
@@ -50,9 +50,9 @@ impl WireTable for FilePriority {
 impl Table for FilePriority {
     const HEADER: &'static str = "[[target.priority]]";
 
-    fn keys() -> &'static [Key] {
-        static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
-            let mut keys = Vec::from_iter(Priority::KEYS.iter().map(Key::new));
+    fn keys() -> &'static [FileKey] {
+        static KEYS: LazyLock<Vec<FileKey>> = LazyLock::new(|| {
+            let mut keys = Vec::from_iter(Priority::KEYS.iter().map(FileKey::new));
             for key in keys.iter_mut().filter(|key| key.name == "weight") {
                 key.what += " A strict priority has none.";
             }

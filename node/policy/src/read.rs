@@ -1,6 +1,6 @@
 //! Reads TOML tables by their list of keys. Mistakes are explained in the words of the reference.
 
-use crate::key::{Key, TIME, Table};
+use crate::key::{FileKey, TIME, Table};
 use crate::parse_span;
 use serde::de::{DeserializeOwned, IntoDeserializer as _};
 use std::fmt::Display;
@@ -123,7 +123,7 @@ impl Reader<'_> {
         Ok(table)
     }
 
-    fn value(&self, key: &Key, item: &Item<'_>, field: Field<'_>) -> Result<(), String> {
+    fn value(&self, key: &FileKey, item: &Item<'_>, field: Field<'_>) -> Result<(), String> {
         let (name, range) = (key.name, &key.range);
         let wrong = |expected: &str| self.wrong_type(name, expected, item);
         let no_text = || wrong(&format!("text in quotes ({range})"));
@@ -184,7 +184,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    fn weight(&self, key: &Key, tenant: &str, item: &Item<'_>) -> Result<u32, String> {
+    fn weight(&self, key: &FileKey, tenant: &str, item: &Item<'_>) -> Result<u32, String> {
         self.undotted(key.name, (tenant, item), 0)?;
         typed(item).ok_or_else(|| {
             let expected = format!("a {} ({}) without quotes", key.kind, key.range);

@@ -1,6 +1,6 @@
 //! The values of a policy by key, for showing them.
 
-use crate::key::{Key, TIME, Table};
+use crate::key::{FileKey, TIME, Table};
 use crate::keys::Target;
 use crate::limit::period::{CALENDAR, first_day};
 use crate::limit::{AMOUNTS, FileLimit, TIER};
@@ -146,13 +146,13 @@ pub(crate) fn exceptions(limit: &wire::ScopedLimit) -> impl Iterator<Item = (Str
     tiers.chain(limit.caps.iter().map(|(name, cap)| (name.clone(), *cap)))
 }
 
-fn settings_of(keys: &[Key], mut table: impl WireTable) -> Vec<Setting> {
+fn settings_of(keys: &[FileKey], mut table: impl WireTable) -> Vec<Setting> {
     let keys = keys.iter().filter(|key| key.name != "name");
     keys.filter_map(|key| setting(key, table.field(key.row.name)?))
         .collect()
 }
 
-fn setting(key: &Key, field: Field<'_>) -> Option<Setting> {
+fn setting(key: &FileKey, field: Field<'_>) -> Option<Setting> {
     let shown = |it: u64| {
         if key.kind == TIME {
             write_span(it)

@@ -5,7 +5,7 @@
 
 mod limit;
 
-use crate::key::{Key, Table};
+use crate::key::{FileKey, Table};
 use crate::keys::{Target, prices_from};
 use crate::prices::source::Source;
 use crate::prices::{Note, Tables};
@@ -70,9 +70,9 @@ impl WireTable for FileUpstream {
 impl Table for FileUpstream {
     const HEADER: &'static str = "[[target.upstream]]";
 
-    fn keys() -> &'static [Key] {
-        static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
-            let mut keys = Vec::from_iter(Upstream::KEYS.iter().map(Key::new));
+    fn keys() -> &'static [FileKey] {
+        static KEYS: LazyLock<Vec<FileKey>> = LazyLock::new(|| {
+            let mut keys = Vec::from_iter(Upstream::KEYS.iter().map(FileKey::new));
             for key in &mut keys {
                 match key.name {
                     "models" => key.kind = "list",

@@ -3,7 +3,7 @@
 use crate::key::{TIME, Table as _};
 use crate::keys::{Origins, Target};
 use crate::limit::{FileLimit, TIER};
-use crate::place::Place;
+use crate::place::FilePlace;
 use crate::upstream::FileUpstream;
 use crate::write_span;
 use weir_admission::Violation;
@@ -20,7 +20,11 @@ pub struct Mistake {
 }
 
 /// Translates a violation of the target that stands at `target`.
-pub(crate) fn in_file_terms(violation: &Violation, target: &Place, origins: &Origins) -> Mistake {
+pub(crate) fn in_file_terms(
+    violation: &Violation,
+    target: &FilePlace,
+    origins: &Origins,
+) -> Mistake {
     let field = violation.field.strip_prefix("policy.");
     let field = field.unwrap_or(&violation.field);
     let description = &violation.description;
@@ -35,7 +39,7 @@ pub(crate) fn in_file_terms(violation: &Violation, target: &Place, origins: &Ori
 
 /// Translates a violation of a `field` of the target or the upstream that stands at `owner`. An upstream has no `origins`,
 /// since its limits are one list in a policy too.
-fn within(owner: &Place, origins: Option<&Origins>, field: &str, description: &str) -> Mistake {
+fn within(owner: &FilePlace, origins: Option<&Origins>, field: &str, description: &str) -> Mistake {
     let (table, rest) = table_of(field, origins).unzip();
     let rest = rest.unwrap_or(field);
     let (field, entries) = rest.split_at(rest.find(['[', '.']).unwrap_or(rest.len()));

@@ -1,6 +1,6 @@
 //! Writes a policy as a file. Keys that have their defaults are left out, as people leave them out.
 
-use crate::key::{Key, TIME, Table};
+use crate::key::{FileKey, TIME, Table};
 use crate::keys::Target;
 use crate::limit::period::minutes_like_months;
 use crate::limit::short::ShortForms;
@@ -123,7 +123,7 @@ fn provider_limit_keys(limit: &wire::ProviderLimit) -> String {
 }
 
 /// A line for each setting that is set and does not have its default.
-fn scalars(keys: &[Key], settings: Vec<Setting>) -> String {
+fn scalars(keys: &[FileKey], settings: Vec<Setting>) -> String {
     let line = |setting: Setting| {
         let key = keys.iter().find(|key| key.name == setting.key)?;
         let is_text = key.kind == "text";

@@ -1,7 +1,7 @@
 //! Fills in what a recording cannot know of a call, from a similar one: one of the same caller, or else with the same priority
 //! and labels, or else any.
 
-use crate::demand::{Call, Fate, Leaving};
+use crate::demand::{Fate, Leaving, ReplayedCall};
 use crate::record::event::{Caller, Ending, Wish};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -59,7 +59,7 @@ impl<'a, T: Copy> Lenders<'a, T> {
 }
 
 /// Gives each call that never started, or still runs at the `end`, the duration and the use of one that was served.
-pub(crate) fn endings(calls: &mut [Call], fates: &[Fate], callers: &[Caller], end: Micros) {
+pub(crate) fn endings(calls: &mut [ReplayedCall], fates: &[Fate], callers: &[Caller], end: Micros) {
     let mut lenders = Lenders::new(callers);
     for (position, call) in calls.iter().enumerate() {
         let outcome = call.ending.as_ref().map(|it| it.outcome);
@@ -84,7 +84,12 @@ pub(crate) fn endings(calls: &mut [Call], fates: &[Fate], callers: &[Caller], en
 
 /// Gives each call that was not cancelled, and has no deadline, the patience of one that waited longer. If that was not
 /// cancelled either, it has borrowed before. This draws from the Kaplan-Meier estimate of how long callers wait.
-pub(crate) fn patience(calls: &mut [Call], fates: &[Fate], callers: &[Caller], end: Micros) {
+pub(crate) fn patience(
+    calls: &mut [ReplayedCall],
+    fates: &[Fate],
+    callers: &[Caller],
+    end: Micros,
+) {
     let known = calls
         .iter_mut()
         .zip(fates)

@@ -26,7 +26,7 @@ pub struct Demand {
     pub(crate) callers: Vec<Caller>,
     /// Positions in `callers`, the busiest first.
     pub(crate) busiest: Vec<usize>,
-    pub(crate) calls: Vec<Call>,
+    pub(crate) calls: Vec<ReplayedCall>,
     /// What became of each call.
     pub(crate) observed: Vec<Fate>,
     pub(crate) ungated: Vec<Ungated>,
@@ -53,7 +53,7 @@ impl Demand {
 
 /// A call, or those of a prepaid grant, which are all taken to be like their mean.
 #[derive(Debug)]
-pub(crate) struct Call {
+pub(crate) struct ReplayedCall {
     /// The number of prepaid calls: those that started, as far as that is known. `None` for a single one.
     pub(crate) prepaid: Option<u32>,
     /// The use of all prepaid calls together, since their mean is rounded.
@@ -77,7 +77,7 @@ pub(crate) struct Call {
     pub(crate) is_early: bool,
 }
 
-impl Call {
+impl ReplayedCall {
     /// The number of calls that this record stands for.
     pub(crate) fn count(&self) -> u32 {
         self.prepaid.unwrap_or(1)
@@ -188,7 +188,7 @@ impl Fate {
     pub(crate) fn units(
         &self,
         at: Micros,
-        (call, caller): (&Call, &Caller),
+        (call, caller): (&ReplayedCall, &Caller),
         policy: &Policy,
     ) -> Amounts {
         let Some((_, Decision::Admitted { charged, .. })) = &self.decided else {

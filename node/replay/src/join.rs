@@ -1,7 +1,7 @@
 //! Joins the events of a recording into calls.
 
 use crate::borrow;
-use crate::demand::{Call, Decision, Demand, Fate, Leaving, Ungated, scaled};
+use crate::demand::{Decision, Demand, Fate, Leaving, ReplayedCall, Ungated, scaled};
 use crate::limits::{LEAD_IN_MAX, LEAD_IN_PART, ORIGIN};
 use crate::record::event::{Answer, Ask, CallKey, Caller, Deferral, Ending, Event};
 use crate::record::{Cut, Recording};
@@ -29,7 +29,7 @@ struct Join {
     start: Option<Micros>,
     positions: BTreeMap<(TenantName, PriorityName, LabelList), usize>,
     callers: Vec<Caller>,
-    calls: Vec<Call>,
+    calls: Vec<ReplayedCall>,
     fates: Vec<Fate>,
     presences: Vec<Presence>,
     ungated: Vec<Ungated>,
@@ -247,7 +247,7 @@ impl Join {
         let caller = self.position_of(ask.caller.clone());
         // An ask names only the most that it wants, which may be far more than any grant has.
         let usual = self.last_prepaid.get(&caller).copied().unwrap_or(1);
-        self.calls.push(Call {
+        self.calls.push(ReplayedCall {
             prepaid: (ask.calls > 1 && usual > 0).then(|| ask.calls.min(usual)),
             total: None,
             arrival: if is_early { start.min(at) } else { seen },

@@ -1,6 +1,6 @@
 //! A state with one target and its own time.
 
-use crate::demand::{Call, Ungated, scaled};
+use crate::demand::{ReplayedCall, Ungated, scaled};
 use crate::record::event::{Caller, Ending, Wish};
 use crate::{Present, ReplayError};
 use weir_admission::lean::IntoTree as _;
@@ -228,7 +228,7 @@ impl<'a> World<'a> {
     pub(crate) fn release_prepaid(
         &mut self,
         (grant, calls): (GrantId, u32),
-        call: &Call,
+        call: &ReplayedCall,
         ending: &Ending,
         response: Option<Response>,
     ) {

@@ -7,7 +7,7 @@ use super::Notices;
 use super::message;
 use super::metrics::Attempt;
 use super::receiver::Receiver;
-use super::schedule::{Key, Schedule, Turn};
+use super::schedule::{Schedule, ScheduleKey, Turn};
 use crate::limits::{
     NOTICE_ANSWER_WITHIN, NOTICE_FAILURE_PAUSE, NOTICE_MARK_RETRY_AFTER, NOTICE_REQUESTS_MAX,
     NOTICE_RESCAN_EVERY, NOTICE_RETRIES_MAX, NOTICE_SCAN_ACCOUNTS, NOTICE_SCAN_PAUSE_MIN,
@@ -31,7 +31,7 @@ pub(super) struct Courier<'a> {
     /// Notified when the schedule may have something new for the senders.
     scheduled: Notify,
     /// The notices that the receiver has accepted, and that the log does not know of yet.
-    unrecorded: Mutex<BTreeSet<Key>>,
+    unrecorded: Mutex<BTreeSet<ScheduleKey>>,
     /// Notified when `unrecorded` grows.
     accepted: Notify,
 }
@@ -164,7 +164,7 @@ impl<'a> Courier<'a> {
     }
 
     /// Sends a notice with its present figures; `None` if it has ceased to be due.
-    async fn send(&self, receiver: &Receiver, (target, key): &Key) -> Option<Attempt> {
+    async fn send(&self, receiver: &Receiver, (target, key): &ScheduleKey) -> Option<Attempt> {
         let (now, clock) = (self.group.now(), (self.shards.groups().host().wall)());
         let (notice, wall) = self.group.peek(|state| {
             let page = state.notices(target, (key.account, 1), now)?;
@@ -235,7 +235,7 @@ impl<'a> Courier<'a> {
         Some(Delivered { target, notices })
     }
 
-    fn put_off(&self, key: Key) {
+    fn put_off(&self, key: ScheduleKey) {
         let jitter = self.shards.groups().host().random.draw::<f64>();
         lock(&self.schedule).put_off(key, Instant::now(), jitter);
         self.scheduled.notify_waiters();

@@ -13,16 +13,16 @@ use tokio::time::Instant;
 use weir_admission::{NoticeKey, TargetName, TenantName};
 
 /// Names a notice in its shard.
-pub(super) type Key = (TargetName, NoticeKey);
+pub(super) type ScheduleKey = (TargetName, NoticeKey);
 
 /// The notices of one shard that are known to be due.
 pub(super) struct Schedule {
     capacity: usize,
-    tracked: BTreeMap<Key, Tracked>,
+    tracked: BTreeMap<ScheduleKey, Tracked>,
     /// Those that were never tried: by how many of the same tenant their scan had found before, and then by their numbers.
-    fresh: BTreeMap<(usize, u64), Key>,
+    fresh: BTreeMap<(usize, u64), ScheduleKey>,
     /// Those that wait for a retry: by its time, and then by their numbers.
-    waiting: BTreeMap<(Instant, u64), Key>,
+    waiting: BTreeMap<(Instant, u64), ScheduleKey>,
     next_number: u64,
     /// If the last scan has found more than there was room for, the first account that it left out.
     resume_at: Option<(TargetName, u128)>,
@@ -47,7 +47,7 @@ struct Scan {
 /// A notice that is to be tried now. It is not given out again unless it is [put off](Schedule::put_off).
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Turn {
-    pub(super) key: Key,
+    pub(super) key: ScheduleKey,
     pub(super) is_retry: bool,
 }
 
@@ -66,7 +66,7 @@ impl Schedule {
     }
 
     /// Notes that the present scan has found a notice. A scan goes by target, and then by account.
-    pub(super) fn found(&mut self, key: Key, tenant: Option<&TenantName>) {
+    pub(super) fn found(&mut self, key: ScheduleKey, tenant: Option<&TenantName>) {
         if let Some(tracked) = self.tracked.get_mut(&key) {
             tracked.found_in = self.scan.number;
             return;
@@ -130,7 +130,7 @@ impl Schedule {
     }
 
     /// Has a notice tried again after its backoff, unless a scan finds it gone by then. `jitter` is a random number from 0 to 1.
-    pub(super) fn put_off(&mut self, key: Key, now: Instant, jitter: f64) {
+    pub(super) fn put_off(&mut self, key: ScheduleKey, now: Instant, jitter: f64) {
         if let Some(tracked) = self.tracked.get_mut(&key) {
             let at = now + backoff(tracked.failures, jitter);
             tracked.failures = tracked.failures.saturating_add(1);
@@ -150,7 +150,7 @@ fn backoff(earlier: u32, jitter: f64) -> Duration {
 mod tests {
     use super::*;
 
-    fn key(account: u128) -> Key {
+    fn key(account: u128) -> ScheduleKey {
         let target = TargetName::new("llm").unwrap();
         (target, NoticeKey { account, id: 0 })
     }

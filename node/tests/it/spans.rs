@@ -36,7 +36,7 @@ struct Recorder(Arc<Mutex<Vec<Seen>>>);
 
 /// Index of a span in the list, since tracing reuses ids.
 #[derive(Clone, Copy)]
-struct Place(usize);
+struct SpanIndex(usize);
 
 struct Fields<'a>(&'a mut BTreeMap<&'static str, String>);
 
@@ -52,7 +52,7 @@ impl Visit for Fields<'_> {
 
 fn place<S: Subscriber + for<'a> LookupSpan<'a>>(context: &Context<'_, S>, id: &Id) -> usize {
     let span = context.span(id).unwrap();
-    let Place(place) = *span.extensions().get().unwrap();
+    let SpanIndex(place) = *span.extensions().get().unwrap();
     place
 }
 
@@ -70,7 +70,7 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Recorder {
         };
         attributes.record(&mut Fields(&mut seen.fields));
         let mut spans = self.0.lock().unwrap();
-        span.extensions_mut().insert(Place(spans.len()));
+        span.extensions_mut().insert(SpanIndex(spans.len()));
         spans.push(seen);
     }
 

@@ -9,7 +9,9 @@ use super::values::{Stored, text};
 use super::writer::{Output, Writer};
 use crate::limits::STORED_BATCH_BYTES_MAX;
 use weir_admission::limits::NAME_BYTES_MAX;
-use weir_admission::{Key, KeyRange, KeySink, KeySource, NameError, Policy, PutPolicy, Rules};
+use weir_admission::{
+    KeyRange, KeySink, KeySource, NameError, Policy, PolicyKey, PutPolicy, Rules,
+};
 
 impl Stored for PutPolicy {
     fn write(&self, w: &mut Writer<impl Output>) {
@@ -94,25 +96,25 @@ impl<O: Output> KeySink for Writer<O> {
 impl KeySource for Reader<'_> {
     type Error = Fault;
 
-    fn u32(&mut self, key: &Key) -> Result<u32, Fault> {
+    fn u32(&mut self, key: &PolicyKey) -> Result<u32, Fault> {
         Reader::u32(self, key.field)
     }
 
-    fn u64(&mut self, key: &Key) -> Result<u64, Fault> {
+    fn u64(&mut self, key: &PolicyKey) -> Result<u64, Fault> {
         Reader::u64(self, key.field)
     }
 
-    fn bool(&mut self, key: &Key) -> Result<bool, Fault> {
+    fn bool(&mut self, key: &PolicyKey) -> Result<bool, Fault> {
         Reader::bool(self, key.field)
     }
 
-    fn choice<T>(&mut self, key: &Key, find: fn(u8) -> Option<T>) -> Result<T, Fault> {
+    fn choice<T>(&mut self, key: &PolicyKey, find: fn(u8) -> Option<T>) -> Result<T, Fault> {
         let number = u8::try_from(Reader::u32(self, key.field)?).ok();
         let unknown = || Fault::malformed(key.field, "is unknown");
         number.and_then(find).ok_or_else(unknown)
     }
 
-    fn entries(&mut self, key: &Key) -> Result<usize, Fault> {
+    fn entries(&mut self, key: &PolicyKey) -> Result<usize, Fault> {
         // The sizes of maps are checked with the policy. Until then, each entry has to take a byte.
         let is_map = matches!(key.range, KeyRange::Map(_));
         let most = if is_map {
@@ -123,12 +125,16 @@ impl KeySource for Reader<'_> {
         self.length(key.field, most)
     }
 
-    fn name<N>(&mut self, key: &Key, new: fn(&str) -> Result<N, NameError>) -> Result<N, Fault> {
+    fn name<N>(
+        &mut self,
+        key: &PolicyKey,
+        new: fn(&str) -> Result<N, NameError>,
+    ) -> Result<N, Fault> {
         let text = text(self.bytes(key.field)?, key.field)?;
         new(text).map_err(|rule| Fault::invalid(key.field, rule))
     }
 
-    fn out_of_order(&self, key: &Key) -> Fault {
+    fn out_of_order(&self, key: &PolicyKey) -> Fault {
         let is_map = matches!(key.range, KeyRange::Map(_));
         let names = if is_map { "names" } else { "tenants" };
         Fault::invalid(
@@ -137,7 +143,7 @@ impl KeySource for Reader<'_> {
         )
     }
 
-    fn within(fault: Fault, list: &Key, index: usize) -> Fault {
+    fn within(fault: Fault, list: &PolicyKey, index: usize) -> Fault {
         fault.within(&format!("{}[{index}]", list.field))
     }
 }

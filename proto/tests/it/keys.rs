@@ -14,9 +14,9 @@ use weir_admission::limits::{
     NAME_BYTES_MAX, POLICY_ENTRIES_BYTES_MAX, PRICE_MAX, TENANT_WEIGHTS_MAX,
 };
 use weir_admission::{
-    AdminOperation, DimensionName, Estimate, Key, KeyDefault, KeyRange, KeySource, LabelValue,
-    NameError, Operation, Outcome, Policy, PriceDetails, PriceRow, Principal, PutPolicy, Refusal,
-    Rules, Stamp, State, SystemOperation, TargetName, UnitPrices, WorkerOperation,
+    AdminOperation, DimensionName, Estimate, KeyDefault, KeyRange, KeySource, LabelValue,
+    NameError, Operation, Outcome, Policy, PolicyKey, PriceDetails, PriceRow, Principal, PutPolicy,
+    Refusal, Rules, Stamp, State, SystemOperation, TargetName, UnitPrices, WorkerOperation,
 };
 use weir_proto::convert;
 use weir_proto::limits::{FRAME_BYTES_MAX, STORED_BATCH_BYTES_MAX};
@@ -47,7 +47,7 @@ impl Draws {
         }
     }
 
-    fn number(&mut self, key: &Key) -> u64 {
+    fn number(&mut self, key: &PolicyKey) -> u64 {
         if let KeyDefault::Number(default) = (key.default)()
             && self.draw().is_multiple_of(2)
         {
@@ -74,34 +74,38 @@ impl Draws {
 impl KeySource for Draws {
     type Error = String;
 
-    fn u32(&mut self, key: &Key) -> Result<u32, String> {
+    fn u32(&mut self, key: &PolicyKey) -> Result<u32, String> {
         Ok(self.number(key).try_into().unwrap())
     }
 
-    fn u64(&mut self, key: &Key) -> Result<u64, String> {
+    fn u64(&mut self, key: &PolicyKey) -> Result<u64, String> {
         Ok(self.number(key))
     }
 
-    fn bool(&mut self, _: &Key) -> Result<bool, String> {
+    fn bool(&mut self, _: &PolicyKey) -> Result<bool, String> {
         Ok(self.draw().is_multiple_of(2))
     }
 
-    fn choice<T>(&mut self, key: &Key, find: fn(u8) -> Option<T>) -> Result<T, String> {
+    fn choice<T>(&mut self, key: &PolicyKey, find: fn(u8) -> Option<T>) -> Result<T, String> {
         let number = self.number(key).try_into().unwrap();
         find(number).ok_or_else(|| format!("{} has no choice {number}", key.name))
     }
 
-    fn entries(&mut self, key: &Key) -> Result<usize, String> {
+    fn entries(&mut self, key: &PolicyKey) -> Result<usize, String> {
         Ok((self.number(key) % 3).try_into().unwrap())
     }
 
-    fn name<N>(&mut self, _: &Key, new: fn(&str) -> Result<N, NameError>) -> Result<N, String> {
+    fn name<N>(
+        &mut self,
+        _: &PolicyKey,
+        new: fn(&str) -> Result<N, NameError>,
+    ) -> Result<N, String> {
         // Ascending, and so unique.
         self.names += 1;
         new(&format!("{:03}", self.names)).map_err(|error| error.to_string())
     }
 
-    fn out_of_order(&self, key: &Key) -> String {
+    fn out_of_order(&self, key: &PolicyKey) -> String {
         format!("{} is out of order", key.name)
     }
 }
@@ -291,32 +295,32 @@ struct Widest {
 impl KeySource for Widest {
     type Error = ();
 
-    fn u32(&mut self, _: &Key) -> Result<u32, ()> {
+    fn u32(&mut self, _: &PolicyKey) -> Result<u32, ()> {
         Ok(u32::MAX)
     }
 
-    fn u64(&mut self, _: &Key) -> Result<u64, ()> {
+    fn u64(&mut self, _: &PolicyKey) -> Result<u64, ()> {
         Ok(u64::MAX)
     }
 
-    fn bool(&mut self, _: &Key) -> Result<bool, ()> {
+    fn bool(&mut self, _: &PolicyKey) -> Result<bool, ()> {
         Ok(true)
     }
 
-    fn choice<T>(&mut self, _: &Key, find: fn(u8) -> Option<T>) -> Result<T, ()> {
+    fn choice<T>(&mut self, _: &PolicyKey, find: fn(u8) -> Option<T>) -> Result<T, ()> {
         find(0).ok_or(())
     }
 
-    fn entries(&mut self, key: &Key) -> Result<usize, ()> {
+    fn entries(&mut self, key: &PolicyKey) -> Result<usize, ()> {
         Ok(key.range.entries_max())
     }
 
-    fn name<N>(&mut self, _: &Key, new: fn(&str) -> Result<N, NameError>) -> Result<N, ()> {
+    fn name<N>(&mut self, _: &PolicyKey, new: fn(&str) -> Result<N, NameError>) -> Result<N, ()> {
         self.names += 1;
         new(&format!("{:0NAME_BYTES_MAX$}", self.names)).map_err(|_| ())
     }
 
-    fn out_of_order(&self, _: &Key) {}
+    fn out_of_order(&self, _: &PolicyKey) {}
 }
 
 #[test]

@@ -6,7 +6,7 @@ use crate::fixtures_v5::batches_v5;
 use crate::fixtures_v6::batches_v6;
 use std::path::PathBuf;
 use weir_admission::{
-    Key, KeyRange, Limit, Policy, Priority, ProviderLimit, ScopedLimit, Upstream,
+    KeyRange, Limit, Policy, PolicyKey, Priority, ProviderLimit, ScopedLimit, Upstream,
 };
 use weir_proto::stored::{BATCH_FORMAT, decode_batch, encode_batch};
 
@@ -108,7 +108,7 @@ fn the_newest_format_has_a_fixture_for_every_kind_of_operation() {
 #[test]
 fn the_newest_format_has_a_fixture_for_every_key_and_choice_of_a_policy() {
     let text = newest();
-    let tables: [&[Key]; 6] = [
+    let tables: [&[PolicyKey]; 6] = [
         Policy::KEYS,
         Limit::KEYS,
         Priority::KEYS,

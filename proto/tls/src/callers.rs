@@ -13,14 +13,14 @@ enum Concern {
     NameOutsideConstraints,
 }
 
-type Key = (Concern, Arc<str>);
+type ConcernKey = (Concern, Arc<str>);
 
 /// Open connections by concern and client, so there are at most two entries for each. Clones share them.
 #[derive(Clone, Default)]
-pub(crate) struct Callers(Arc<Mutex<BTreeMap<Key, usize>>>);
+pub(crate) struct Callers(Arc<Mutex<BTreeMap<ConcernKey, usize>>>);
 
 /// Counts a connection while it exists.
-pub(crate) struct Noted(Callers, Key);
+pub(crate) struct Noted(Callers, ConcernKey);
 
 impl Callers {
     /// Notes what concerns a connection. A fleet with one name is logged once.
@@ -63,7 +63,7 @@ impl Callers {
         open.keys().filter(|it| it.0 == Concern::Overdue).count()
     }
 
-    fn open(&self) -> MutexGuard<'_, BTreeMap<Key, usize>> {
+    fn open(&self) -> MutexGuard<'_, BTreeMap<ConcernKey, usize>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -8,14 +8,14 @@ use std::fmt;
 #[derive(Debug)]
 pub struct Leaf<'a> {
     /// Where the leaf stands in the document.
-    pub place: Place<'a>,
+    pub place: LeafPlace<'a>,
     /// The leaf's string or number.
     pub value: Value<'a>,
 }
 
 /// Where a leaf stands.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Place<'a> {
+pub struct LeafPlace<'a> {
     /// The key of the object that has the leaf; empty at the top.
     pub parent: &'a str,
     /// The leaf's own key.
@@ -67,7 +67,7 @@ pub fn leaves(text: &str) -> (Vec<Leaf<'_>>, bool) {
         leaves: Vec::with_capacity(16),
         objects: 0,
     };
-    let walk = Walk(&mut found, Place::default());
+    let walk = Walk(&mut found, LeafPlace::default());
     let result = walk.deserialize(&mut serde_json::Deserializer::from_str(text));
     (found.leaves, result.is_ok())
 }
@@ -77,7 +77,7 @@ struct Found<'a> {
     objects: u32,
 }
 
-struct Walk<'f, 'a>(&'f mut Found<'a>, Place<'a>);
+struct Walk<'f, 'a>(&'f mut Found<'a>, LeafPlace<'a>);
 
 impl<'a> Walk<'_, 'a> {
     fn add<E>(self, value: Value<'a>) -> Result<(), E> {
@@ -141,8 +141,8 @@ impl<'a> Visitor<'a> for Walk<'_, 'a> {
         let Walk(found, outer) = self;
         found.objects += 1;
         let object = found.objects;
-        while let Some(key) = entries.next_key_seed(Key)? {
-            let place = Place {
+        while let Some(key) = entries.next_key_seed(ObjectKey)? {
+            let place = LeafPlace {
                 parent: outer.key,
                 key,
                 depth: outer.depth.saturating_add(1),
@@ -155,9 +155,9 @@ impl<'a> Visitor<'a> for Walk<'_, 'a> {
 }
 
 /// Reads a key without copying it. No profile asks for one that needs escapes.
-pub(crate) struct Key;
+pub(crate) struct ObjectKey;
 
-impl<'a> DeserializeSeed<'a> for Key {
+impl<'a> DeserializeSeed<'a> for ObjectKey {
     type Value = &'a str;
 
     fn deserialize<D: Deserializer<'a>>(self, from: D) -> Result<&'a str, D::Error> {
@@ -165,7 +165,7 @@ impl<'a> DeserializeSeed<'a> for Key {
     }
 }
 
-impl<'a> Visitor<'a> for Key {
+impl<'a> Visitor<'a> for ObjectKey {
     type Value = &'a str;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

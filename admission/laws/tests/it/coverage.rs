@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::sync::LazyLock;
 use weir_admission::{
-    AdminOperation as Admin, AdminOutcome, AdmitOutcome, Key, KeyRange, Limit, Operation, Outcome,
-    Policy, Priority, ProviderLimit, Rules, ScopedLimit, SystemOperation as System, TenantOutcome,
-    Upstream, WorkerOperation as Worker, WorkerOutcome,
+    AdminOperation as Admin, AdminOutcome, AdmitOutcome, KeyRange, Limit, Operation, Outcome,
+    Policy, PolicyKey, Priority, ProviderLimit, Rules, ScopedLimit, SystemOperation as System,
+    TenantOutcome, Upstream, WorkerOperation as Worker, WorkerOutcome,
 };
 
 /// The logs of seeds that every law is checked on, and of one with an upgrade.
@@ -26,7 +26,7 @@ fn answered() -> impl Iterator<Item = (&'static Operation, &'static Outcome)> {
 
 /// The keys that have fewer than two values among some `tables`, or that lack one of their choices.
 fn keys_not_drawn<'a, T: Debug + 'a>(
-    keys: &[Key],
+    keys: &[PolicyKey],
     tables: impl Iterator<Item = &'a T>,
 ) -> Vec<String> {
     let mut values = BTreeMap::<String, BTreeSet<String>>::new();
@@ -40,7 +40,7 @@ fn keys_not_drawn<'a, T: Debug + 'a>(
                 .insert(value.to_owned());
         }
     }
-    let is_drawn = |key: &&Key| {
+    let is_drawn = |key: &&PolicyKey| {
         let values = values.get(key.name).into_iter().flatten();
         match key.range {
             KeyRange::Choice(words) => values.filter(|it| *it != "None,").count() == words.len(),

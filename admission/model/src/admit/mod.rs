@@ -7,7 +7,9 @@ mod returns;
 
 use super::estimate::Bounds;
 use super::order::{Ahead, Outlook};
-use super::{Call, CallName, Charge, Grant, Has, Queue, QueueName, Record, Target, Ticket, of};
+use super::{
+    CallName, Charge, Grant, Has, ModelCall, Queue, QueueName, Record, Target, Ticket, of,
+};
 use crate::ends::may_act;
 use weir_admission::{
     Admit, AdmitOutcome, Admitted, Amounts, EnforcedBy, Estimate, GrantId, Outcome, Policy,
@@ -97,7 +99,11 @@ impl Target {
         if let Some(refusal) = self.never_fits(ask) {
             return refusal;
         }
-        let ticket = self.calls.get(&ask.call).and_then(Call::ticket).cloned();
+        let ticket = self
+            .calls
+            .get(&ask.call)
+            .and_then(ModelCall::ticket)
+            .cloned();
         let ticket = ticket.unwrap_or_else(|| self.ticket_at_end(ask));
         let charge = self.charge_of(ask);
         let outlook = self.outlook(ask.class, &ticket, &charge);
@@ -187,7 +193,7 @@ impl Target {
         }
         let (owner, attempt) = (&ask.admit.principal, ask.admit.attempt);
         let call = self.calls.entry(ask.call.clone());
-        let call = call.or_insert_with(|| Call::new(owner, attempt, ask.admit.ask));
+        let call = call.or_insert_with(|| ModelCall::new(owner, attempt, ask.admit.ask));
         call.queue = Some(ask.queue.clone());
         call.stands_for = Some(body(ask.admit));
         ticket
@@ -199,7 +205,11 @@ impl Target {
             self.drop_ticket(&ask.call);
             return refusal;
         }
-        let waiting = self.calls.get(&ask.call).and_then(Call::ticket).cloned();
+        let waiting = self
+            .calls
+            .get(&ask.call)
+            .and_then(ModelCall::ticket)
+            .cloned();
         let (fresh, class_tag) = (waiting.is_none(), self.classes[ask.class].tag);
         let ticket = waiting.unwrap_or_else(|| self.new_ticket(ask));
 

@@ -17,7 +17,7 @@ use crate::collections::paged_queue::PagedQueue;
 use crate::encoding::codec::{canonical, stored_fields, transient};
 use crate::invariant::{Checked, ensure};
 use crate::limits::WAKE_GRACE;
-use crate::queue::order::Key;
+use crate::queue::order::OrderKey;
 use crate::queue::ticket::{Presence, Ticket};
 use crate::queue::{FairQueue, QueueKey, Rank};
 use crate::types::time::Time;
@@ -82,9 +82,9 @@ struct Members {
     count: u64,
     /// The keys of the queue's calls, ordered by whether they fit into the account, by priority and by place. It omits
     /// calls that have no standing.
-    by_place: BTreeMap<(Standing, Rank, Key), AdmissionKey>,
+    by_place: BTreeMap<(Standing, Rank, OrderKey), AdmissionKey>,
     /// Those of the blocked ones that could move to another upstream.
-    movable: BTreeMap<(Rank, Key), AdmissionKey>,
+    movable: BTreeMap<(Rank, OrderKey), AdmissionKey>,
 }
 
 /// All queues of one account. An account has several if its calls have to pass different accounts after it.
@@ -305,7 +305,7 @@ impl Queues {
         let members = self.by_id.get(id).map(|queue| &queue.members.by_place);
         self.placed_ends(id, Standing::Blocked)
             .filter_map(move |((rank, first), _)| {
-                let [from, to] = [first, Key::LAST].map(|it| (Standing::Blocked, rank, it));
+                let [from, to] = [first, OrderKey::LAST].map(|it| (Standing::Blocked, rank, it));
                 Some(members?.range(from..=to).map(|(_, key)| *key))
             })
     }
@@ -317,7 +317,8 @@ impl Queues {
         let before = move |standing, other| {
             self.placed_ends(id, standing)
                 .filter_map(move |((rank, place), [first, _])| {
-                    let mut ahead = members?.range((other, rank, Key::FIRST)..(other, rank, place));
+                    let mut ahead =
+                        members?.range((other, rank, OrderKey::FIRST)..(other, rank, place));
                     ahead.next().is_none().then_some(first)
                 })
         };
@@ -330,13 +331,15 @@ impl Queues {
         &self,
         id: QueueId,
         standing: Standing,
-    ) -> impl Iterator<Item = ((Rank, Key), [AdmissionKey; 2])> {
+    ) -> impl Iterator<Item = ((Rank, OrderKey), [AdmissionKey; 2])> {
         let members = self.by_id.get(id).map(|queue| &queue.members.by_place);
-        let mut from = std::ops::Bound::Included((standing, Rank::FIRST, Key::FIRST));
+        let mut from = std::ops::Bound::Included((standing, Rank::FIRST, OrderKey::FIRST));
         std::iter::from_fn(move || {
             let mut rest = members?.range((from, std::ops::Bound::Unbounded));
             let (&(_, rank, at), first) = rest.next().filter(|((of, ..), _)| *of == standing)?;
-            let (place, last) = members?.range(..=(standing, rank, Key::LAST)).next_back()?;
+            let (place, last) = members?
+                .range(..=(standing, rank, OrderKey::LAST))
+                .next_back()?;
             from = std::ops::Bound::Excluded(*place);
             Some(((rank, at), [*first, *last]))
         })

@@ -5,7 +5,7 @@ use crate::calls::AdmissionKey;
 use crate::encoding::codec::canonical;
 use crate::limits::MOVABLE_QUEUES_CHECKED_MAX;
 use crate::queue::Rank;
-use crate::queue::order::Key;
+use crate::queue::order::OrderKey;
 use crate::queue::ticket::Presence;
 use crate::types::time::Time;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -14,7 +14,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Walk {
     /// The priority and the place after which it goes on; `None` to begin at the front.
-    pub(crate) after: Option<(Rank, Key)>,
+    pub(crate) after: Option<(Rank, OrderKey)>,
     /// The time before which it does not go on.
     pub(crate) at: Time,
     /// True if the queue's upstream was held or down, so that the walk is over all its calls.
@@ -26,7 +26,7 @@ canonical!(Walk {
     at,
     is_stalled
 });
-canonical!(Key { tag, serial });
+canonical!(OrderKey { tag, serial });
 
 impl Queues {
     /// True if a call that could move is blocked in this queue, and its caller is active.
@@ -44,8 +44,8 @@ impl Queues {
     pub(crate) fn next_movable(
         &self,
         id: QueueId,
-        after: Option<(Rank, Key)>,
-    ) -> Option<((Rank, Key), AdmissionKey)> {
+        after: Option<(Rank, OrderKey)>,
+    ) -> Option<((Rank, OrderKey), AdmissionKey)> {
         let movable = &self.by_id.get(id)?.members.movable;
         let mut rest = movable.range((after.map_or(Unbounded, Excluded), Unbounded));
         rest.next().map(|(place, key)| (*place, *key))
@@ -100,7 +100,10 @@ impl Queues {
         let Some(queue) = self.by_id.get_mut(id) else {
             return;
         };
-        let (movable, place) = (&mut queue.members.movable, (listed.rank, Key::from(own)));
+        let (movable, place) = (
+            &mut queue.members.movable,
+            (listed.rank, OrderKey::from(own)),
+        );
         if listed.within(id, presence).0 == Some(Standing::Blocked) {
             movable.insert(place, listed.key);
         } else {

@@ -4,8 +4,8 @@ use super::{AccountQueue, Listed, QueueId, Queues};
 use crate::accounts::Stop;
 use crate::limits::WAKE_GRACE;
 use crate::queue::FairQueue;
-use crate::queue::order::Key;
-use crate::queue::ticket::{Place, Presence};
+use crate::queue::order::OrderKey;
+use crate::queue::ticket::{Presence, QueuePlace};
 use crate::types::time::Time;
 use crate::{Policy, Rules};
 
@@ -118,7 +118,7 @@ impl Queues {
             };
             let ((stood, was), (stands, is)) = (listed.within(id, from), listed.within(id, to));
             queue.order.update(tenant, &place.ticket(ticket, is), was);
-            let order_key = Key::from(Place {
+            let order_key = OrderKey::from(QueuePlace {
                 tag: place.tag,
                 serial,
             });

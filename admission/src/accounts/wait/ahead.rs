@@ -5,7 +5,7 @@ use crate::accounts::{AccountPositions, Accounts, Caller, Stop, Waiter};
 use crate::limits::RETRY_IN_MAX;
 use crate::queue::Among;
 use crate::queue::order::Sums;
-use crate::queue::ticket::Place;
+use crate::queue::ticket::QueuePlace;
 use crate::types::time::Time;
 use crate::types::units::{Units, at};
 use crate::{Micros, Policy, ScopedKind};
@@ -51,7 +51,7 @@ impl Accounts {
             };
             let next = || order.next_place(member, by_end(), self.rules).tag;
             let tag = place.map_or_else(next, |place| place.tag);
-            let ahead = order.ahead(member.rank, Place { tag, serial }, among);
+            let ahead = order.ahead(member.rank, QueuePlace { tag, serial }, among);
             // If all that is ahead fits, so does the first call, which takes longer to find.
             match self.too_large_until(now, waiter.caller, stop, &ahead.units) {
                 Some(_) => order.without_first(ahead, among, may_pass),

@@ -6,7 +6,7 @@ use crate::gate::Target;
 use crate::grants::Grant;
 use crate::limits::{CONFIRM_PART, RETRY_IN_MIN, WAKE_GRACE, WAKE_MARGIN};
 use crate::meters::Start;
-use crate::queue::ticket::Place;
+use crate::queue::ticket::QueuePlace;
 use crate::types::time::Time;
 use crate::{Admitted, Deferred, EnforcedBy, Extent, GrantId, Micros};
 
@@ -91,7 +91,7 @@ impl Target {
         &self,
         wait: &Wait,
         retry_in: Micros,
-        place: Option<Place>,
+        place: Option<QueuePlace>,
     ) -> Deferred {
         let binding = self.meters.binding(wait.earliest);
         Deferred {

@@ -9,7 +9,7 @@ use crate::limits::{
 };
 use crate::meters::{Demand, Earliest, Spacing, Start};
 use crate::queue::order::Sums;
-use crate::queue::ticket::{Place, Ticket};
+use crate::queue::ticket::{QueuePlace, Ticket};
 use crate::queue::{Among, Rank};
 use crate::types::time::Time;
 use crate::types::units::{Units, is_zero};
@@ -131,7 +131,7 @@ impl Target {
         &self,
         now: Time,
         rank: Rank,
-        place: Place,
+        place: QueuePlace,
         charge: &Charge,
     ) -> Wait {
         let all = self.fair_queue.ahead(rank, place, Among::All);

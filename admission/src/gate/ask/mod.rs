@@ -29,7 +29,7 @@ use crate::estimate::{Bounds, Charge, Experience};
 use crate::grants::Grant;
 use crate::limits::{TICKETS_PER_TARGET_MAX, TICKETS_PER_TENANT_MAX};
 use crate::meters::{Pace, Passing, Spacing, Start};
-use crate::queue::ticket::{Place, Ticket};
+use crate::queue::ticket::{QueuePlace, Ticket};
 use crate::queue::{Event, Member, TenantQueue};
 use crate::types::time::Time;
 use crate::types::units::Share;
@@ -66,7 +66,7 @@ pub(crate) struct Ask<'a> {
 
 /// A call's charge and its place in the queue.
 pub(super) struct Claim {
-    pub(super) place: Place,
+    pub(super) place: QueuePlace,
     pub(super) charge: Charge,
     /// Dominant share of the charge.
     pub(super) share: Share,
@@ -208,12 +208,12 @@ impl Target {
         member: Member<'_>,
         share: Share,
         ticket: Option<&Ticket>,
-    ) -> Place {
+    ) -> QueuePlace {
         let by_end = (self.passing() != Passing::Never).then_some(share);
         let next = || self.fair_queue.next_place(member, by_end, self.rules);
         match ticket {
             Some(ticket) if !ticket.is_blocked() => ticket.place,
-            Some(ticket) => Place {
+            Some(ticket) => QueuePlace {
                 serial: ticket.place.serial,
                 ..next()
             },

@@ -1,7 +1,7 @@
 //! How an ask is answered under a policy with accounts.
 
 use super::places::Progress;
-use super::{Call, Scoped};
+use super::{Scoped, ScopedCall};
 use crate::accounts::{Basis, Granted};
 use crate::calls::AdmissionKey;
 use crate::gate::Target;
@@ -113,7 +113,7 @@ impl Target {
         &self,
         now: Time,
         ask: &Ask<'_>,
-        call: &Call<'_>,
+        call: &ScopedCall<'_>,
         progress: &Progress,
         back: Return,
     ) -> Appointment {
@@ -212,7 +212,7 @@ impl Target {
         })
     }
 
-    fn plan(&self, now: Time, ask: &Ask<'_>, call: &Call<'_>, progress: &Progress) -> Plan {
+    fn plan(&self, now: Time, ask: &Ask<'_>, call: &ScopedCall<'_>, progress: &Progress) -> Plan {
         if let Some(rejected) = self.impossible(now, ask, call) {
             return Plan::Reject(rejected);
         }
@@ -286,7 +286,7 @@ impl Target {
     fn naming_unpaid(
         &self,
         now: Time,
-        (ask, call): (&Ask<'_>, &Call<'_>),
+        (ask, call): (&Ask<'_>, &ScopedCall<'_>),
         mut rejected: Rejected,
     ) -> Rejected {
         let policy = self.policies.settings();
@@ -320,7 +320,12 @@ impl Target {
     }
 
     /// The rejection of a call that no wait would help.
-    pub(super) fn impossible(&self, now: Time, ask: &Ask<'_>, call: &Call<'_>) -> Option<Rejected> {
+    pub(super) fn impossible(
+        &self,
+        now: Time,
+        ask: &Ask<'_>,
+        call: &ScopedCall<'_>,
+    ) -> Option<Rejected> {
         let positions = self
             .calls
             .ticket(call.key)

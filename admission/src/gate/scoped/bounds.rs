@@ -1,6 +1,6 @@
 //! Whether one more call may wait, and whose place it takes in a full queue.
 
-use super::Call;
+use super::ScopedCall;
 use super::places::Progress;
 use crate::calls::AdmissionKey;
 use crate::gate::Target;
@@ -20,7 +20,7 @@ impl Target {
     pub(super) fn place_for(
         &self,
         now: Time,
-        (ask, call): (&Ask<'_>, &Call<'_>),
+        (ask, call): (&Ask<'_>, &ScopedCall<'_>),
         progress: &Progress,
         answer: &Deferred,
     ) -> Result<Option<AdmissionKey>, Rejected> {

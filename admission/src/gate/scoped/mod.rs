@@ -61,7 +61,7 @@ pub(crate) struct Scoped {
 }
 
 /// A call on its route.
-struct Call<'a> {
+struct ScopedCall<'a> {
     key: AdmissionKey,
     member: Member<'a>,
     route: &'a AccountRoute,
@@ -70,7 +70,7 @@ struct Call<'a> {
     holding: Holding,
 }
 
-impl<'a> Call<'a> {
+impl<'a> ScopedCall<'a> {
     fn waiter(&self, policy: &'a Policy) -> Waiter<'a> {
         Waiter {
             caller: self.route.caller(policy, self.member.tenant),
@@ -107,12 +107,12 @@ impl Target {
         member: Member<'a>,
         route: &'a AccountRoute,
         claim: &'a Claim,
-    ) -> Call<'a> {
+    ) -> ScopedCall<'a> {
         let holding = self
             .fair_queue
             .tenant(member.queue)
             .map(TenantQueue::holding);
-        Call {
+        ScopedCall {
             key,
             member,
             route,

@@ -1,6 +1,6 @@
 //! Moves tickets along their routes.
 
-use super::{Call, listed};
+use super::{ScopedCall, listed};
 use crate::accounts::{
     AccountPlace, AccountPositions, AccountWait, Caller, Head, QueueId, QueueMax, Routed, Standing,
     Stop, Waiter,
@@ -42,7 +42,7 @@ enum Move {
 
 impl Target {
     /// Finds the wait at each stop, at the place that the call has there or would get.
-    pub(super) fn progress(&self, now: Time, call: &Call<'_>) -> Progress {
+    pub(super) fn progress(&self, now: Time, call: &ScopedCall<'_>) -> Progress {
         let waiter = call.waiter(self.policies.settings());
         let ticket = self.calls.ticket(call.key);
         let mut progress = Progress {
@@ -123,7 +123,7 @@ impl Target {
     pub(super) fn keep_places(
         &mut self,
         now: Time,
-        call: &Call<'_>,
+        call: &ScopedCall<'_>,
         blocked_at: Option<usize>,
         appointment: Appointment,
     ) {
@@ -186,7 +186,7 @@ impl Target {
     pub(super) fn leave_places(
         &mut self,
         now: Time,
-        call: &Call<'_>,
+        call: &ScopedCall<'_>,
         in_queue: bool,
     ) -> Vec<AccountPlace> {
         let old = call
@@ -248,7 +248,7 @@ impl Target {
         &mut self,
         key: AdmissionKey,
         labels: &Labels,
-        step: impl FnOnce(&mut Target, &Call<'_>, Appointment),
+        step: impl FnOnce(&mut Target, &ScopedCall<'_>, Appointment),
     ) -> Option<()> {
         let (queue, ticket) = self
             .calls

@@ -1,6 +1,6 @@
 //! When a caller that an account blocks is told to ask again.
 
-use super::Call;
+use super::ScopedCall;
 use crate::Micros;
 use crate::accounts::{AccountWait, Stop};
 use crate::gate::Target;
@@ -58,7 +58,7 @@ impl Target {
     pub(super) fn backoff_max(
         &self,
         now: Time,
-        call: &Call<'_>,
+        call: &ScopedCall<'_>,
         wait: &AccountWait,
         later: Micros,
     ) -> Micros {
@@ -84,7 +84,12 @@ impl Target {
     }
 
     /// For how long before a sleeper is due the account that blocks it keeps room for it.
-    pub(super) fn awaited_for(&self, now: Time, call: &Call<'_>, wait: &AccountWait) -> Micros {
+    pub(super) fn awaited_for(
+        &self,
+        now: Time,
+        call: &ScopedCall<'_>,
+        wait: &AccountWait,
+    ) -> Micros {
         let positions = (self.calls.ticket(call.key)).and_then(|it| it.positions.as_deref());
         let waiter = call.waiter(self.policies.settings());
         (self.accounts).awaited_for(now, &waiter, wait.stop, positions)
@@ -94,7 +99,7 @@ impl Target {
     pub(super) fn shorten_if_awaited(
         &self,
         now: Time,
-        call: &Call<'_>,
+        call: &ScopedCall<'_>,
         wait: &AccountWait,
         sleep: Micros,
     ) -> Micros {

@@ -1,7 +1,7 @@
 //! Inserts and removes tickets, and keeps the tree's sums and its shape right.
 
 use super::node::{NIL, NODE_ENTRIES_MAX, Node};
-use super::{HEIGHT_MAX, Key, SPARSE_NODES_MIN, SPARSE_TICKETS_PER_NODE, Sums, TicketTree};
+use super::{HEIGHT_MAX, OrderKey, SPARSE_NODES_MIN, SPARSE_TICKETS_PER_NODE, Sums, TicketTree};
 
 /// One step of a descent: the child taken in an inner node.
 #[derive(Clone, Copy)]
@@ -18,7 +18,7 @@ struct Path {
 
 /// The right half of a split node, to be added to its parent.
 struct Split {
-    key: Key,
+    key: OrderKey,
     child: u32,
     total: Sums,
 }
@@ -26,7 +26,7 @@ struct Split {
 impl TicketTree {
     /// Inserts a ticket. Missing `units` are 0, those beyond the tree's dimensions are ignored, and a
     /// negative share counts as 0. False, without a change, if the key exists.
-    pub(crate) fn insert(&mut self, key: Key, units: &[u64], share_ns: i64) -> bool {
+    pub(crate) fn insert(&mut self, key: OrderKey, units: &[u64], share_ns: i64) -> bool {
         if self.height >= HEIGHT_MAX {
             self.rebuild();
         }
@@ -53,7 +53,7 @@ impl TicketTree {
     }
 
     /// Removes a ticket. False if the key does not exist.
-    pub(crate) fn remove(&mut self, key: Key) -> bool {
+    pub(crate) fn remove(&mut self, key: OrderKey) -> bool {
         if let Some((first, own)) = self.front
             && first == key
             && self.remove_front(&own)
@@ -126,14 +126,14 @@ impl TicketTree {
     }
 
     /// The first ticket and its sums.
-    fn find_front(&self) -> Option<(Key, Sums)> {
+    fn find_front(&self) -> Option<(OrderKey, Sums)> {
         let leaf = self.node(self.first_leaf())?;
         Some((*leaf.keys().first()?, leaf.prefix(1, self.dimensions)))
     }
 
     /// The path to the leaf for `key`.
     #[inline]
-    fn path_to(&self, key: Key) -> Path {
+    fn path_to(&self, key: OrderKey) -> Path {
         let unused = Step {
             node: NIL,
             index: 0,
@@ -157,7 +157,7 @@ impl TicketTree {
     }
 
     /// Index of a key in a leaf, or `Err` with its insertion index.
-    fn search(&self, leaf: u32, key: Key) -> Result<usize, usize> {
+    fn search(&self, leaf: u32, key: OrderKey) -> Result<usize, usize> {
         self.node(leaf).map_or(Err(0), |leaf| {
             let index = leaf.below(|other| *other < key);
             match leaf.keys().get(index) {
@@ -180,7 +180,7 @@ impl TicketTree {
     }
 
     /// Inserts a ticket into a leaf, which may split.
-    fn put(&mut self, at: u32, index: usize, key: Key, own: &Sums) -> Option<Split> {
+    fn put(&mut self, at: u32, index: usize, key: OrderKey, own: &Sums) -> Option<Split> {
         let dimensions = self.dimensions;
         let node = self.nodes.get_mut(at as usize)?;
         let upto = node.prefix(index, dimensions);
@@ -212,7 +212,7 @@ impl TicketTree {
     fn propagate_insertion(
         &mut self,
         step: Step,
-        key: Key,
+        key: OrderKey,
         own: &Sums,
         split: Option<Split>,
     ) -> Option<Split> {

@@ -1,7 +1,7 @@
 //! Iterates over the tickets of a tree.
 
 use super::node::Node;
-use super::{Key, Sums, TicketTree};
+use super::{OrderKey, Sums, TicketTree};
 
 /// Yields the tickets in order, each with its own sums.
 #[derive(Debug, Default)]
@@ -24,9 +24,9 @@ impl<'a> From<&'a TicketTree> for Iter<'a> {
 }
 
 impl Iterator for Iter<'_> {
-    type Item = (Key, Sums);
+    type Item = (OrderKey, Sums);
 
-    fn next(&mut self) -> Option<(Key, Sums)> {
+    fn next(&mut self) -> Option<(OrderKey, Sums)> {
         let tree = self.tree?;
         loop {
             if let Some((leaf, read)) = &mut self.leaf

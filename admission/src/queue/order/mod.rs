@@ -33,19 +33,19 @@ const SPARSE_TICKETS_PER_NODE: usize = 4;
 
 /// Position of a ticket: sorted by tag, then by serial.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Key {
+pub(crate) struct OrderKey {
     /// Start tag in 1/1024 ns of cap time.
     pub(crate) tag: i128,
     /// Serial number of the ticket; breaks ties.
     pub(crate) serial: u64,
 }
 
-impl Key {
-    pub(crate) const FIRST: Key = Key {
+impl OrderKey {
+    pub(crate) const FIRST: OrderKey = OrderKey {
         tag: i128::MIN,
         serial: 0,
     };
-    pub(crate) const LAST: Key = Key {
+    pub(crate) const LAST: OrderKey = OrderKey {
         tag: i128::MAX,
         serial: u64::MAX,
     };
@@ -94,7 +94,7 @@ pub(crate) struct TicketTree {
     free: Vec<u32>,
     total: Sums,
     /// The first ticket and its sums. Most asks come from the front, which then needs no descent.
-    front: Option<(Key, Sums)>,
+    front: Option<(OrderKey, Sums)>,
 }
 
 impl Default for TicketTree {
@@ -133,7 +133,7 @@ impl TicketTree {
     }
 
     /// Sums over the tickets before `key`, which need not be in the tree.
-    pub(crate) fn before(&self, key: Key) -> Sums {
+    pub(crate) fn before(&self, key: OrderKey) -> Sums {
         let mut sums = Sums::default();
         if self.front.is_none_or(|(first, _)| key <= first) {
             return sums;

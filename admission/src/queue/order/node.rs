@@ -1,6 +1,6 @@
 //! Nodes of the tree: sorted entries with prefix sums.
 
-use super::{Key, Sums};
+use super::{OrderKey, Sums};
 use std::hint::black_box;
 use std::ops::Range;
 
@@ -19,7 +19,7 @@ pub(super) struct Node {
     removed: usize,
     /// Keys of the tickets. For a child, a lower bound of its keys and a strict upper bound of the previous
     /// child's; the first child also takes smaller keys.
-    keys: Vec<Key>,
+    keys: Vec<OrderKey>,
     /// Sum of the shares up to and including each entry, plus `base`.
     shares: Vec<i128>,
     /// The number of tickets and their units, summed up like `shares`: one row per entry.
@@ -36,7 +36,7 @@ impl Node {
         self.keys().len()
     }
 
-    pub(super) fn keys(&self) -> &[Key] {
+    pub(super) fn keys(&self) -> &[OrderKey] {
         self.keys.get(self.removed..).unwrap_or_default()
     }
 
@@ -121,7 +121,7 @@ impl Node {
 
     /// Number of keys for which `is_below` holds. Scans instead of a binary search, see the type; the first
     /// two keys answer most queries.
-    pub(super) fn below(&self, is_below: impl Fn(&Key) -> bool) -> usize {
+    pub(super) fn below(&self, is_below: impl Fn(&OrderKey) -> bool) -> usize {
         if let [first, second, ..] = self.keys()
             && !is_below(second)
         {
@@ -131,7 +131,7 @@ impl Node {
     }
 
     /// Index of the child that `key` belongs to.
-    pub(super) fn child_for(&self, key: Key) -> usize {
+    pub(super) fn child_for(&self, key: OrderKey) -> usize {
         self.below(|bound| *bound <= key).saturating_sub(1)
     }
 
@@ -199,7 +199,7 @@ impl Node {
     pub(super) fn insert(
         &mut self,
         index: usize,
-        key: Key,
+        key: OrderKey,
         child: Option<u32>,
         upto: &Sums,
         dimensions: usize,
@@ -254,7 +254,7 @@ impl Node {
     }
 
     /// Lowers the bound of a child to include `key`.
-    pub(super) fn lower_key(&mut self, index: usize, key: Key) {
+    pub(super) fn lower_key(&mut self, index: usize, key: OrderKey) {
         if let Some(bound) = self.keys.get_mut(index.wrapping_add(self.removed)) {
             *bound = key.min(*bound);
         }

@@ -8,10 +8,10 @@ const DIMENSIONS: usize = 2;
 
 /// The reference implementation: a sorted list, summed from the front.
 #[derive(Default)]
-struct Twin(Vec<(Key, [u64; DIMENSIONS], i64)>);
+struct Twin(Vec<(OrderKey, [u64; DIMENSIONS], i64)>);
 
 impl Twin {
-    fn insert(&mut self, key: Key, units: [u64; DIMENSIONS], share: i64) -> bool {
+    fn insert(&mut self, key: OrderKey, units: [u64; DIMENSIONS], share: i64) -> bool {
         let absent = self.0.iter().all(|ticket| ticket.0 != key);
         if absent {
             self.0.push((key, units, share));
@@ -20,13 +20,13 @@ impl Twin {
         absent
     }
 
-    fn remove(&mut self, key: Key) -> bool {
+    fn remove(&mut self, key: OrderKey) -> bool {
         let len = self.0.len();
         self.0.retain(|ticket| ticket.0 != key);
         self.0.len() < len
     }
 
-    fn sum_while(&self, mut go_on: impl FnMut(Key, i128) -> bool) -> Sums {
+    fn sum_while(&self, mut go_on: impl FnMut(OrderKey, i128) -> bool) -> Sums {
         let mut sums = Sums::default();
         for (key, units, share) in &self.0 {
             if !go_on(*key, sums.share) {
@@ -45,23 +45,23 @@ impl Twin {
 #[derive(Clone, Debug)]
 enum Step {
     Insert {
-        key: Key,
+        key: OrderKey,
         units: [u64; DIMENSIONS],
         share: i64,
     },
-    Remove(Key),
+    Remove(OrderKey),
     /// Removes the ticket at this index, modulo the length.
     RemoveAt(usize),
 }
 
-fn keys(tree: &TicketTree) -> Vec<Key> {
+fn keys(tree: &TicketTree) -> Vec<OrderKey> {
     tree.iter().map(|(key, _)| key).collect()
 }
 
 /// Few distinct tags and serials, so that keys collide and tags tie.
-fn key() -> impl Strategy<Value = Key> {
+fn key() -> impl Strategy<Value = OrderKey> {
     let tag = prop_oneof![-20..20i128, Just(i128::MAX), Just(i128::MIN), any::<i128>()];
-    (tag, 0..40u64).prop_map(|(tag, serial)| Key { tag, serial })
+    (tag, 0..40u64).prop_map(|(tag, serial)| OrderKey { tag, serial })
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -86,7 +86,7 @@ fn check_queries(tree: &TicketTree, twin: &Twin) {
     let mut limits = vec![i128::MIN, -1, 0, 1, i128::MAX];
     for (key, _, share) in &twin.0 {
         for serial in [key.serial, key.serial + 1] {
-            let key = Key { serial, ..*key };
+            let key = OrderKey { serial, ..*key };
             assert_eq!(tree.before(key), twin.sum_while(|other, _| other < key));
         }
         let start = tree.before(*key).share;
@@ -149,32 +149,32 @@ proptest! {
     ) {
         let mut tree = TicketTree::new(dimensions);
         for (tag, serial, units, share) in &tickets {
-            tree.insert(Key { tag: *tag, serial: *serial }, units, *share);
+            tree.insert(OrderKey { tag: *tag, serial: *serial }, units, *share);
             tree.starting_before(limit, true);
         }
         for (tag, serial, ..) in &tickets {
-            tree.remove(Key { tag: *tag, serial: *serial });
-            tree.before(Key { tag: limit, serial: *serial });
+            tree.remove(OrderKey { tag: *tag, serial: *serial });
+            tree.before(OrderKey { tag: limit, serial: *serial });
         }
         assert!(tree.is_empty());
         assert_eq!(tree.total(), Sums::default());
     }
 }
 
-fn sequential(serial: u64) -> Key {
-    Key {
+fn sequential(serial: u64) -> OrderKey {
+    OrderKey {
         tag: i128::from(serial),
         serial,
     }
 }
 
 /// Random tags with ascending serials: how tickets arrive.
-fn scattered(serial: u64) -> Key {
+fn scattered(serial: u64) -> OrderKey {
     let tag = i128::from(serial.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 20);
-    Key { tag, serial }
+    OrderKey { tag, serial }
 }
 
-fn filled(count: u64, key: fn(u64) -> Key) -> TicketTree {
+fn filled(count: u64, key: fn(u64) -> OrderKey) -> TicketTree {
     let mut tree = TicketTree::new(DIMENSIONS);
     for serial in 0..count {
         assert!(tree.insert(key(serial), &[1, 2], 3));
@@ -197,7 +197,7 @@ fn check_shape(tree: &TicketTree) {
         assert!(node.keys().is_sorted_by(|a, b| a < b));
         for (index, key) in node.keys().iter().enumerate() {
             let next = node.keys().get(index + 1).copied().or(bound);
-            let inside = |key: Key| {
+            let inside = |key: OrderKey| {
                 least.is_none_or(|least| least <= key) && bound.is_none_or(|bound| key < bound)
             };
             assert!(inside(*key), "{key:?} between {least:?} and {bound:?}");
@@ -269,7 +269,7 @@ fn nearly_empty_nodes_do_not_add_levels() {
             next += 1;
             assert!(tree.insert(scattered(next), &[1, 2], 3));
         }
-        let keys: Vec<Key> = keys(&tree);
+        let keys: Vec<OrderKey> = keys(&tree);
         for (index, key) in keys.iter().enumerate() {
             if index % 20 != 0 {
                 assert!(tree.remove(*key));

@@ -15,7 +15,7 @@ const PER: u64 = 1_000_000;
 const OUTPUT_MAX: u64 = 600;
 
 #[derive(Clone, Copy, Debug)]
-struct Call {
+struct LateCall {
     /// The time since the call before.
     gap: u64,
     input: u64,
@@ -25,11 +25,11 @@ struct Call {
     change: Option<u64>,
 }
 
-fn call() -> impl Strategy<Value = Call> {
+fn call() -> impl Strategy<Value = LateCall> {
     let output = (0..=OUTPUT_MAX, 0..4u32).prop_map(|(most, shift)| most >> shift);
     let change = prop::option::weighted(0.03, 0..100_000u64);
     (0..PER / 10, 1..200u64, output, 1..2 * PER, change).prop_map(
-        |(gap, input, output, lasts, change)| Call {
+        |(gap, input, output, lasts, change)| LateCall {
             gap,
             input,
             output,
@@ -74,7 +74,7 @@ fn ask(id: u64, input: u64) -> Operation {
     })
 }
 
-fn release(grant: GrantId, call: Call) -> Operation {
+fn release(grant: GrantId, call: LateCall) -> Operation {
     Operation::from(Release {
         target: make::target("api/x"),
         principal: make::principal(),
@@ -89,7 +89,7 @@ fn release(grant: GrantId, call: Call) -> Operation {
 }
 
 /// The most that the provider had counted with the input of an admitted call, of the calls that had ended by its ask.
-fn fullest(rules: Rules, calls: &[Call]) -> u64 {
+fn fullest(rules: Rules, calls: &[LateCall]) -> u64 {
     let (mut state, mut index) = (State::with_rules(rules), 0);
     let mut apply = |state: &mut State, now, operation| {
         index += 1;
@@ -125,7 +125,7 @@ fn fullest(rules: Rules, calls: &[Call]) -> u64 {
 
 #[test]
 fn earlier_rules_forget_the_output_of_long_calls() {
-    let call = Call {
+    let call = LateCall {
         gap: PER / 20,
         input: 50,
         output: OUTPUT_MAX,

@@ -12,9 +12,9 @@ use weir_admission::{
 
 /// A call: its cost in parts of the smallest cap, its priority and tenant, and how late its caller returns
 /// each time, in quarters of the lapse time.
-type Call = ([u64; 2], usize, usize, u64);
+type DrawnCall = ([u64; 2], usize, usize, u64);
 
-fn ask(state: &State, place: usize, call: &Call, ask: u32) -> Operation {
+fn ask(state: &State, place: usize, call: &DrawnCall, ask: u32) -> Operation {
     let view = state.view(&target(0), state.now()).unwrap();
     let priorities = &view.policy.priorities;
     Operation::from(Admit {
@@ -50,7 +50,7 @@ fn patience(state: &State, calls: usize) -> u64 {
     one * (calls as u64 + 1)
 }
 
-fn judge(policy: Policy, calls: &[Call]) -> Result<(), TestCaseError> {
+fn judge(policy: Policy, calls: &[DrawnCall]) -> Result<(), TestCaseError> {
     let mut state = State::default();
     let put = Operation::from(PutPolicy {
         target: target(0),

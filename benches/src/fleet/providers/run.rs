@@ -22,7 +22,7 @@ const LATENCY_TAIL: f64 = 5.0;
 
 /// A call, and its next ask.
 #[derive(Clone, Copy)]
-struct Call {
+struct ProviderCall {
     id: u64,
     ask: u32,
     model: usize,
@@ -32,8 +32,8 @@ struct Call {
 
 enum Event {
     /// Counts only if the call has not made this ask yet.
-    Ask(Call),
-    Arrive(Call, Admitted),
+    Ask(ProviderCall),
+    Arrive(ProviderCall, Admitted),
     /// A call that bypasses Weir arrives for this model.
     Outside(usize),
     Release(Box<Release>),
@@ -66,7 +66,7 @@ struct Run<'a> {
     providers: Vec<Provider<'a>>,
     /// The next ask of each call that waits, by its id.
     next_asks: BTreeMap<u64, u32>,
-    by_ticket: BTreeMap<u64, Call>,
+    by_ticket: BTreeMap<u64, ProviderCall>,
     record: Record,
 }
 
@@ -152,7 +152,7 @@ impl Run<'_> {
     }
 
     fn begin(&mut self, model: usize, priority: usize) {
-        let call = Call {
+        let call = ProviderCall {
             id: self.events.serial(),
             ask: 1,
             model,
@@ -163,7 +163,7 @@ impl Run<'_> {
         self.events.schedule(self.now + MS, Event::Ask(call));
     }
 
-    fn ask(&mut self, call: Call) {
+    fn ask(&mut self, call: ProviderCall) {
         if self.next_asks.get(&call.id) != Some(&call.ask) {
             return;
         }
@@ -201,7 +201,7 @@ impl Run<'_> {
         self.next_asks.remove(&call.id);
         match outcome {
             AdmitOutcome::Deferred(deferred) => {
-                let call = Call {
+                let call = ProviderCall {
                     ask: call.ask + 1,
                     ..call
                 };
@@ -235,7 +235,7 @@ impl Run<'_> {
         }
     }
 
-    fn arrive(&mut self, call: Call, admitted: &Admitted) {
+    fn arrive(&mut self, call: ProviderCall, admitted: &Admitted) {
         let (load, provider) = (self.load, &mut self.providers[call.model]);
         let (mut response, queued) = provider.call(self.now, call.tokens, &mut self.random);
         let is_served = response.verdict == Verdict::Ok;
@@ -322,7 +322,7 @@ impl Run<'_> {
 }
 
 impl Record {
-    fn count(&mut self, call: Call, is_served: bool) {
+    fn count(&mut self, call: ProviderCall, is_served: bool) {
         self.calls += 1;
         if !is_served {
             self.failed += 1;

@@ -39,7 +39,7 @@ enum Asking {
     Done,
 }
 
-pub(super) struct Call {
+pub(super) struct RegionalCall {
     pub(super) life: Life,
     pub(super) group: usize,
     pub(super) tokens: u64,
@@ -113,7 +113,7 @@ impl World<'_> {
         };
         let round_trip = 2 * net::one_way(group.region, self.leader.region) + self.load.commit;
         let id = self.calls.len();
-        self.calls.push(Call {
+        self.calls.push(RegionalCall {
             life: self.life(group.region),
             group: number,
             tokens: self

@@ -1,6 +1,6 @@
 //! What a run shows, judged by what reached the provider.
 
-use super::calls::{Call, Sent};
+use super::calls::{RegionalCall, Sent};
 use super::{Fault, Load, PRIORITIES, TENANTS};
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -32,9 +32,9 @@ pub struct Figures {
     pub pause_after: Option<Micros>,
 }
 
-type Started<'a> = (&'a Call, Sent);
+type Started<'a> = (&'a RegionalCall, Sent);
 
-pub(super) fn judge(load: &Load, calls: &[Call], crossings: u64) -> Figures {
+pub(super) fn judge(load: &Load, calls: &[RegionalCall], crossings: u64) -> Figures {
     let mut all: Vec<Started<'_>> = calls.iter().filter_map(|it| Some((it, it.sent?))).collect();
     all.sort_by_key(|(_, sent)| sent.arrives);
     let judged = || {
@@ -62,7 +62,7 @@ pub(super) fn judge(load: &Load, calls: &[Call], crossings: u64) -> Figures {
     }
 }
 
-fn units(call: &Call, cap: usize) -> u64 {
+fn units(call: &RegionalCall, cap: usize) -> u64 {
     [1, call.tokens][cap]
 }
 
@@ -72,7 +72,7 @@ fn dominant(load: &Load, units: impl Fn(usize) -> u64) -> f64 {
     requests.max(tokens)
 }
 
-fn fairness<'a>(load: &Load, calls: impl Iterator<Item = &'a Call>) -> f64 {
+fn fairness<'a>(load: &Load, calls: impl Iterator<Item = &'a RegionalCall>) -> f64 {
     let busy = load.groups.iter().filter(|group| group.pause == 0);
     let mut served: BTreeMap<_, f64> = busy.map(|it| ((it.priority, it.tenant), 0.0)).collect();
     for call in calls {
@@ -120,7 +120,7 @@ fn during_fault(load: &Load, all: &[Started<'_>]) -> f64 {
     let Some((fault, during)) = load.faults.first() else {
         return f64::NAN;
     };
-    let is_hit = |call: &Call| region_of(*fault).is_none_or(|it| call.life.region == it);
+    let is_hit = |call: &RegionalCall| region_of(*fault).is_none_or(|it| call.life.region == it);
     let starts = |time: &Range<Micros>| {
         all.iter()
             .filter(|(call, sent)| is_hit(call) && time.contains(&sent.at))

@@ -1,6 +1,6 @@
 //! Events in virtual time: messages, timers and faults.
 
-use super::calls::{Call, Step};
+use super::calls::{RegionalCall, Step};
 use super::leader::{AskId, Leader};
 use super::{Fault, Figures, Load, REGIONS, figures, messages, net};
 use crate::fleet::events::Events;
@@ -71,7 +71,7 @@ pub(super) struct World<'a> {
     pub(super) random: Random,
     pub(super) leader: Leader,
     pub(super) regions: [Region; REGIONS],
-    pub(super) calls: Vec<Call>,
+    pub(super) calls: Vec<RegionalCall>,
     events: Events<Event>,
     /// Messages between different regions.
     crossings: u64,

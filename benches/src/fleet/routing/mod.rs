@@ -105,7 +105,7 @@ impl Load {
 
 /// One call, and what has become of it.
 #[derive(Clone, Copy, Debug)]
-struct Call {
+struct RoutedCall {
     /// The position of its tenant.
     tenant: usize,
     arrives: Micros,

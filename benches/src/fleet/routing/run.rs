@@ -1,6 +1,6 @@
 //! The events of a run.
 
-use super::{CALL_TOKENS, Call, Caps, Demand, Load, MINUTE, Start, TURN_TOKENS, TURNS};
+use super::{CALL_TOKENS, Caps, Demand, Load, MINUTE, RoutedCall, Start, TURN_TOKENS, TURNS};
 use crate::fleet::events::Events;
 use crate::fleet::names::{labels, principal, priority, target, tenant, valid};
 use crate::fleet::random::Random;
@@ -45,14 +45,14 @@ struct Run<'a> {
     events: Events<Event>,
     /// The names of the upstreams.
     names: Vec<LabelValue>,
-    calls: Vec<Call>,
+    calls: Vec<RoutedCall>,
     /// The positions of the calls that can be woken.
     by_ticket: BTreeMap<u64, usize>,
     /// By upstream and conversation, when its last turn there has started, and with how many tokens.
     caches: BTreeMap<(usize, u64), (Micros, u64)>,
 }
 
-pub(super) fn run(load: &Load, seed: u64) -> Vec<Call> {
+pub(super) fn run(load: &Load, seed: u64) -> Vec<RoutedCall> {
     let names = (0..load.upstreams.len()).map(|it| valid(LabelValue::new(&format!("u{it}"))));
     let mut run = Run {
         load,
@@ -175,7 +175,7 @@ impl Run<'_> {
     }
 
     /// Adds the turn after this call, or the first of another conversation.
-    fn add_turn(&mut self, last: Call) {
+    fn add_turn(&mut self, last: RoutedCall) {
         let (first, growth) = TURN_TOKENS;
         let (conversation, tokens) = if last.tokens < first + (TURNS - 1) * growth {
             (last.conversation, last.tokens + growth)
@@ -199,7 +199,7 @@ impl Run<'_> {
         let pinned = load.tenants[tenant].pinned.or_else(drawn);
         self.events
             .schedule(arrives, Event::Ask(self.calls.len(), 1));
-        self.calls.push(Call {
+        self.calls.push(RoutedCall {
             tenant,
             arrives,
             tokens: tokens(output),

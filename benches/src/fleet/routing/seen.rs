@@ -1,6 +1,6 @@
 //! The figures of a run, from the calls that have reached the upstreams. Parts are in percent.
 
-use super::{Call, Load, MINUTE, Start};
+use super::{Load, MINUTE, RoutedCall, Start};
 use crate::fleet::SECOND;
 use weir_kit::stats::{percentile, worst_window};
 
@@ -8,7 +8,7 @@ use weir_kit::stats::{percentile, worst_window};
 #[derive(Clone, Debug)]
 pub struct Seen {
     pub(super) load: Load,
-    pub(super) calls: Vec<Call>,
+    pub(super) calls: Vec<RoutedCall>,
 }
 
 fn percent(part: u64, all: u64) -> f64 {
@@ -17,13 +17,13 @@ fn percent(part: u64, all: u64) -> f64 {
 
 impl Seen {
     /// The calls that have come in the judged time.
-    fn asked(&self) -> impl Iterator<Item = &Call> {
+    fn asked(&self) -> impl Iterator<Item = &RoutedCall> {
         let calls = self.calls.iter();
         calls.filter(|it| self.load.judged.contains(&it.arrives))
     }
 
     /// Those that have started in it.
-    fn started(&self) -> impl Iterator<Item = (&Call, Start)> {
+    fn started(&self) -> impl Iterator<Item = (&RoutedCall, Start)> {
         let all = self.calls.iter().filter_map(|it| Some((it, it.start?)));
         all.filter(|(_, start)| self.load.judged.contains(&start.at))
     }

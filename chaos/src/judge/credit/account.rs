@@ -1,6 +1,6 @@
 //! What one account must hold after each step of its customer. Money is in micro-USD.
 
-use crate::credit::record::{Call, Event, Step};
+use crate::credit::record::{CreditCall, Event, Step};
 use crate::credit::{BUDGETS, Budget, MEMBERS};
 use std::fmt;
 
@@ -96,7 +96,7 @@ impl<'a> Account<'a> {
     }
 
     /// The calls that it counts, each with the index of its step and the balance before that.
-    pub(super) fn calls(&self) -> Vec<(usize, Call, Balance)> {
+    pub(super) fn calls(&self) -> Vec<(usize, CreditCall, Balance)> {
         let mut calls = Vec::new();
         for (index, (step, before)) in self.steps.iter().zip(&self.balances).enumerate() {
             if let (Event::Call(call), true) = (step.event, self.counts(step)) {

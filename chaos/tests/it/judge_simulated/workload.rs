@@ -8,7 +8,7 @@ use weir_chaos::judge::logs::{Entry, Log, Shards};
 use weir_chaos::judge::{Finding, simulated};
 use weir_chaos::workload::{Record, Setting, Workload};
 use weir_client::Mode;
-use weir_kit::history::{Arrival, Call};
+use weir_kit::history::{Arrival, RecordedCall};
 
 pub(super) const HEALED_US: u64 = 40_000_000;
 
@@ -105,7 +105,7 @@ impl Run {
         self.all_entries().flat_map(|it| &mut it.operations)
     }
 
-    pub(super) fn calls(&mut self, mode: Option<Mode>) -> impl Iterator<Item = &mut Call> {
+    pub(super) fn calls(&mut self, mode: Option<Mode>) -> impl Iterator<Item = &mut RecordedCall> {
         self.record
             .history
             .calls

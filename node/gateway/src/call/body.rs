@@ -1,6 +1,6 @@
 //! Reads a request's body within its bounds, or gets rid of it.
 
-use super::room::Place;
+use super::room::RoomPlace;
 use crate::config::Bounds;
 use crate::limits::{DISCARD_BYTES_MAX, DISCARD_WITHIN};
 use crate::refusal::{Cause, Refusal};
@@ -46,7 +46,7 @@ impl RequestBody {
     pub(super) async fn read(
         &mut self,
         bounds: &Bounds,
-        place: &mut Place,
+        place: &mut RoomPlace,
     ) -> Result<Bytes, Refusal> {
         let within = bounds.body_timeout;
         let read = timeout(within, self.collect(bounds, place)).await;
@@ -58,7 +58,7 @@ impl RequestBody {
         Ok(body)
     }
 
-    async fn collect(&mut self, bounds: &Bounds, place: &mut Place) -> Result<Bytes, Refusal> {
+    async fn collect(&mut self, bounds: &Bounds, place: &mut RoomPlace) -> Result<Bytes, Refusal> {
         let (claimed, mut body) = (self.claimed(bounds)?, Vec::new());
         while let Some(incoming) = &mut self.incoming
             && let Some(frame) = incoming.frame().await

@@ -2,7 +2,7 @@
 
 use super::failover::{Ask, Outcome, Tries};
 use super::queue::{Admission, with_pin};
-use super::room::Place;
+use super::room::RoomPlace;
 use super::send::{Tried, Try, Untried};
 use super::{Answer, Exchange};
 use crate::config::Api;
@@ -38,7 +38,7 @@ impl<'a> Exchange<'a> {
     pub(super) async fn wait_and_send(
         &mut self,
         mut admission: Admission<'_>,
-        mut place: Place,
+        mut place: RoomPlace,
     ) -> Answer {
         let (mut tries, mut best) = (admission.tries(), None::<Best>);
         let mut symptoms: Vec<(Arc<Upstream>, Symptom)> = Vec::new();
@@ -130,7 +130,7 @@ impl<'a> Exchange<'a> {
         admission: &mut Admission<'_>,
         tries: &mut Tries,
         mut guard: Guard,
-        place: &mut Place,
+        place: &mut RoomPlace,
     ) -> Result<(Arc<Upstream>, Tried), Refusal> {
         let mut was_late = false;
         loop {

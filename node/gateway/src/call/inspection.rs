@@ -2,9 +2,9 @@
 //!
 //! Each piece of work owns the call's place, so that the body counts for as long as it exists, even if the caller leaves.
 
-use super::room::Place;
+use super::room::RoomPlace;
 use super::{Exchange, Outline, off_thread};
-use crate::keys::Key;
+use crate::keys::CallerKey;
 use crate::limits::INSPECT_INLINE_BYTES_MAX;
 use crate::refusal::{Cause, Refusal};
 use crate::request::{self, Endpoint, Prepared, Routing};
@@ -14,7 +14,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 /// A call's key, its tenant, and its priority, which is empty for the target's first.
-type Caller = (Arc<Key>, Arc<str>, String);
+type Caller = (Arc<CallerKey>, Arc<str>, String);
 /// A request whose body has been read.
 type Received = (Endpoint, Parts, Bytes);
 
@@ -24,8 +24,8 @@ impl Exchange<'_> {
         &self,
         caller: Caller,
         received: Received,
-        place: Place,
-    ) -> Result<(Prepared, Arc<Outline>, Place), Refusal> {
+        place: RoomPlace,
+    ) -> Result<(Prepared, Arc<Outline>, RoomPlace), Refusal> {
         let (shared, target) = (&self.worker.shared, &*self.route.target);
         let outline = shared.outlines.of(target, &shared.client).await;
         outline.compare_once(self.route, &self.config.routes);
@@ -56,8 +56,8 @@ impl Exchange<'_> {
     async fn decode(
         &self,
         (endpoint, parts, body): Received,
-        mut place: Place,
-    ) -> Result<(Received, Place), Refusal> {
+        mut place: RoomPlace,
+    ) -> Result<(Received, RoomPlace), Refusal> {
         if !request::is_encoded(&parts.headers) {
             return Ok(((endpoint, parts, body), place));
         }
@@ -78,8 +78,8 @@ impl Exchange<'_> {
         (key, tenant, priority): Caller,
         outline: Arc<Outline>,
         (endpoint, parts, body): Received,
-        mut place: Place,
-    ) -> Result<(Result<Prepared, Refusal>, Place), Refusal> {
+        mut place: RoomPlace,
+    ) -> Result<(Result<Prepared, Refusal>, RoomPlace), Refusal> {
         let (route, bytes) = (self.route.clone(), body.len());
         let inspect = move || {
             let routing = Routing {

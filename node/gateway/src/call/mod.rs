@@ -25,7 +25,7 @@ use self::body::RequestBody;
 use self::queue::Admission;
 use self::room::Held;
 use crate::config::{Config, Route};
-use crate::keys::{Digest, Key};
+use crate::keys::{CallerKey, Digest};
 use crate::limits::{BUSY_RETRY_AFTER, MODEL_LIST_BYTES_MAX, REFUSAL_LOOKUP_WITHIN};
 use crate::refusal::{Cause, Refusal, header_text};
 use crate::relay::{Content, Reply};
@@ -142,7 +142,7 @@ async fn judge(
     (open, record): (&mut OpenRequest, &mut Record),
     digest: Digest,
     headers: &HeaderMap,
-) -> Result<Arc<Key>, Refusal> {
+) -> Result<Arc<CallerKey>, Refusal> {
     let (keys, is_suspect) = (&worker.shared.keys, open.has_shown_unknown_key());
     let key = keys.find(digest, is_suspect).await.inspect_err(|refusal| {
         if refusal.cause == Cause::KeyUnknown {
@@ -265,7 +265,7 @@ impl<'a> Exchange<'a> {
 async fn with_own_models(
     worker: &Worker,
     route: &Arc<Route>,
-    (key, is_first_page): (Arc<Key>, bool),
+    (key, is_first_page): (Arc<CallerKey>, bool),
     answer: Answer,
 ) -> Answer {
     let served = answer.ok().filter(|it| it.status().is_success());

@@ -1,7 +1,7 @@
 //! Tells the holder of a key what its tenant has left: on request, and in the refusal for a spent budget.
 
 use crate::config::Config;
-use crate::keys::Key;
+use crate::keys::CallerKey;
 use crate::limits::{
     BUSY_RETRY_AFTER, QUOTA_EVERY, QUOTA_MEMORY, QUOTAS_MAX, REFUSAL_LOOKUP_WITHIN,
 };
@@ -33,7 +33,7 @@ type ByKeyTargetAndTenant = BTreeMap<[String; 3], (Instant, Arc<OnceCell<Read>>)
 #[derive(Default)]
 pub(crate) struct Quotas(Mutex<ByKeyTargetAndTenant>);
 
-async fn read(shared: &Shared, asker: &Key, (target, tenant): (&str, &str)) -> Read {
+async fn read(shared: &Shared, asker: &CallerKey, (target, tenant): (&str, &str)) -> Read {
     let (begins_at, cell) = {
         let (mut all, key) = (
             lock(&shared.quotas.0),
@@ -74,7 +74,7 @@ async fn read(shared: &Shared, asker: &Key, (target, tenant): (&str, &str)) -> R
 pub(super) async fn answer(
     shared: &Shared,
     config: &Config,
-    key: &Key,
+    key: &CallerKey,
     wishes: &Wishes,
 ) -> Result<Response<Bytes>, Refusal> {
     let targets = BTreeSet::from_iter(config.routes.iter().map(|it| it.target.as_str()));
@@ -118,7 +118,7 @@ fn as_json(target: &str, limit: &LimitLeft) -> Value {
 /// Puts amounts into the refusal for a tenant's own spent limit, if the cluster tells them soon.
 pub(super) async fn explain(
     shared: &Shared,
-    key: &Key,
+    key: &CallerKey,
     account: (&str, &str),
     refusal: &mut Refusal,
 ) {

@@ -95,12 +95,12 @@ impl Room {
         tenant: Arc<str>,
         claimed_bytes: usize,
         most: Held,
-    ) -> Result<Place, Refusal> {
+    ) -> Result<RoomPlace, Refusal> {
         let [claimed, held] = [claimed_bytes, 0].map(|bytes| Held { waiting: 1, bytes });
         let mut table = lock(&self.0);
         table.check(&tenant, claimed, most)?;
         table.change(&tenant, Held::default(), held);
-        Ok(Place {
+        Ok(RoomPlace {
             room: self.clone(),
             tenant,
             held,
@@ -110,14 +110,14 @@ impl Room {
 }
 
 /// What one call holds, until it is dropped.
-pub(super) struct Place {
+pub(super) struct RoomPlace {
     room: Arc<Room>,
     tenant: Arc<str>,
     held: Held,
     most: Held,
 }
 
-impl Place {
+impl RoomPlace {
     pub(super) fn take_bytes(&mut self, bytes: usize) -> Result<(), Refusal> {
         let (mut table, before) = (lock(&self.room.0), self.held);
         table.check(&self.tenant, Held { waiting: 0, bytes }, self.most)?;
@@ -146,7 +146,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for RoomPlace {
     fn drop(&mut self) {
         self.set(Held::default());
     }
@@ -184,7 +184,7 @@ mod tests {
         fn the_room_counts_exactly_what_its_places_hold(
             steps in prop::collection::vec((0..5u8, 0..6usize, 0..120usize), 0..60)
         ) {
-            let (room, mut places) = (Arc::<Room>::default(), Vec::<Place>::new());
+            let (room, mut places) = (Arc::<Room>::default(), Vec::<RoomPlace>::new());
             for (kind, which, bytes) in steps {
                 match (kind, places.get_mut(which)) {
                     (0, Some(place)) => drop(place.take_bytes(bytes)),

@@ -2,7 +2,7 @@
 
 use super::credentials;
 use super::quote::quoted;
-use super::reader::{ConfigError, Place, Table, Value};
+use super::reader::{ConfigError, ConfigPlace, Table, Value};
 use crate::upstream::{Credential, Secret};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -46,7 +46,7 @@ pub struct Cluster {
 
 /// A place in the file that is no part of a setting: moving a line changes nothing.
 #[derive(Clone, Debug, Eq)]
-struct Written(Place);
+struct Written(ConfigPlace);
 
 impl PartialEq for Written {
     fn eq(&self, _: &Written) -> bool {

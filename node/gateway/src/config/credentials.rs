@@ -1,7 +1,7 @@
 //! The keys of the file that say where a secret is: in another file, in the environment, or in a command's output.
 
 use super::quote::{missing_variable, quoted};
-use super::reader::{ConfigError, Place, Table, Value};
+use super::reader::{ConfigError, ConfigPlace, Table, Value};
 use super::url::Url;
 use crate::upstream::{AwsKeys, Credential, Format, KeyCommand, Keys, Secret, read_text};
 use data_encoding::BASE64;
@@ -18,7 +18,7 @@ const AWS_VARIABLES: [&str; 3] = [
 /// A key, and where it came from.
 pub(super) struct Given {
     pub(super) key: Secret,
-    pub(super) place: Place,
+    pub(super) place: ConfigPlace,
     /// `None` for a variable.
     file: Option<PathBuf>,
 }

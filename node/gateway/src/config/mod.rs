@@ -34,7 +34,7 @@ pub(crate) use self::routing::PolicyUpstreams;
 pub use self::settings::{Bounds, ServerTls};
 pub use crate::upstream::Upstream;
 
-use self::reader::{Place, Source, Table};
+use self::reader::{ConfigPlace, Source, Table};
 use crate::limits::{
     CONFIG_FILE_BYTES_MAX, DRAIN_AFTER_DEFAULT, DRAIN_MAX_DEFAULT, SETTING_TIME_MAX,
     WAIT_MAX_DEFAULT,
@@ -95,9 +95,10 @@ impl Config {
     /// # Errors
     /// A file cannot be read, or has a mistake.
     pub fn load(path: &Path, insecure: bool) -> Result<Config, ConfigError> {
-        let bytes = file_arg::read(path, CONFIG_FILE_BYTES_MAX)
-            .map_err(|error| Place::of_file(path).error(format!("cannot be read: {error}")))?;
-        let text = decode(&bytes).map_err(|it| Place::of_file(path).error(it))?;
+        let bytes = file_arg::read(path, CONFIG_FILE_BYTES_MAX).map_err(|error| {
+            ConfigPlace::of_file(path).error(format!("cannot be read: {error}"))
+        })?;
+        let text = decode(&bytes).map_err(|it| ConfigPlace::of_file(path).error(it))?;
         Config::parse(text, path, insecure)
     }
 

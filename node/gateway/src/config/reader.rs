@@ -26,22 +26,22 @@ const SIZE_UNITS: [(&str, usize); 7] = [
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{place}: {message}")]
 pub struct ConfigError {
-    place: Place,
+    place: ConfigPlace,
     message: String,
 }
 
 /// Where something is written, or would have to be.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct ConfigPlace {
     file: PathBuf,
     line: Option<usize>,
     /// As `table.key`; empty for the file as a whole.
     key: String,
 }
 
-impl Place {
-    pub(super) fn of_file(file: &Path) -> Place {
-        Place {
+impl ConfigPlace {
+    pub(super) fn of_file(file: &Path) -> ConfigPlace {
+        ConfigPlace {
             file: file.to_owned(),
             line: None,
             key: String::new(),
@@ -55,9 +55,9 @@ impl Place {
         }
     }
 
-    fn child(&self, key: &str, line: Option<usize>) -> Place {
+    fn child(&self, key: &str, line: Option<usize>) -> ConfigPlace {
         let dot = if self.key.is_empty() { "" } else { "." };
-        Place {
+        ConfigPlace {
             file: self.file.clone(),
             line,
             key: format!("{}{dot}{}", self.key, quote::key(key)),
@@ -65,7 +65,7 @@ impl Place {
     }
 }
 
-impl Display for Place {
+impl Display for ConfigPlace {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.file.display())?;
         if let Some(line) = self.line {
@@ -128,7 +128,7 @@ impl<'a> Source<'a> {
 
     /// The parser's own messages quote the line, so only their last sentence is used.
     pub(super) fn parse(&self) -> Result<DeTable<'a>, ConfigError> {
-        let mut place = Place::of_file(self.file);
+        let mut place = ConfigPlace::of_file(self.file);
         decode(self.text.as_bytes()).map_err(|it| place.error(it))?;
         let error = match toml_text::parse(self.text) {
             Ok(document) => return Ok(document),
@@ -147,7 +147,7 @@ impl<'a> Source<'a> {
 
     /// The top level of the parsed file.
     pub(super) fn top(&'a self, document: &'a DeTable<'a>) -> Result<Table<'a>, ConfigError> {
-        Table::new(self, Place::of_file(self.file), document)
+        Table::new(self, ConfigPlace::of_file(self.file), document)
     }
 
     /// Where relative paths begin.
@@ -161,7 +161,7 @@ impl<'a> Source<'a> {
         found.map(|it| it.1.as_os_str()).filter(|it| !it.is_empty())
     }
 
-    pub(super) fn warn(&self, place: &Place, message: impl Display) {
+    pub(super) fn warn(&self, place: &ConfigPlace, message: impl Display) {
         let (warning, mut all) = (format!("{place}: {message}"), self.warnings.borrow_mut());
         if !all.contains(&warning) {
             all.push(warning);
@@ -177,7 +177,7 @@ impl<'a> Source<'a> {
     }
 
     /// The entries of a table at `place`, in the order of the file.
-    fn entries(&'a self, place: &Place, table: &'a DeTable<'a>) -> Vec<(&'a str, Value<'a>)> {
+    fn entries(&'a self, place: &ConfigPlace, table: &'a DeTable<'a>) -> Vec<(&'a str, Value<'a>)> {
         let mut entries = Vec::from_iter(table.iter());
         entries.lean_sort_by_key(|(key, _)| key.span().start);
         let entries = entries.into_iter().map(|(key, value)| {
@@ -196,14 +196,14 @@ impl<'a> Source<'a> {
 /// A table whose keys are all known.
 pub(super) struct Table<'a> {
     pub(super) source: &'a Source<'a>,
-    place: Place,
+    place: ConfigPlace,
     entries: Vec<(&'a str, Value<'a>)>,
 }
 
 impl<'a> Table<'a> {
     fn new(
         source: &'a Source<'a>,
-        place: Place,
+        place: ConfigPlace,
         table: &'a DeTable<'a>,
     ) -> Result<Table<'a>, ConfigError> {
         let (entries, known) = (source.entries(&place, table), keys::of(&place.key));
@@ -249,7 +249,7 @@ impl<'a> Table<'a> {
     }
 
     /// The place of a key, or that of this table if the key is left out.
-    pub(super) fn place_of(&self, key: &str) -> Place {
+    pub(super) fn place_of(&self, key: &str) -> ConfigPlace {
         let given = self.get(key).map(|it| it.place.clone());
         given.unwrap_or_else(|| self.place.child(key, self.place.line))
     }
@@ -266,7 +266,7 @@ impl<'a> Table<'a> {
 #[derive(Clone)]
 pub(super) struct Value<'a> {
     pub(super) source: &'a Source<'a>,
-    pub(super) place: Place,
+    pub(super) place: ConfigPlace,
     value: &'a DeValue<'a>,
 }
 
@@ -448,7 +448,7 @@ impl<'a> Value<'a> {
         };
         let items = items.iter().map(|item| Value {
             source: self.source,
-            place: Place {
+            place: ConfigPlace {
                 line: Some(self.source.line_at(item.span().start)),
                 ..self.place.clone()
             },

@@ -12,7 +12,7 @@ const ANONYMOUS: &str = "anonymous";
 
 /// A valid key, without its secret.
 #[derive(Debug)]
-pub(crate) struct Key {
+pub(crate) struct CallerKey {
     /// Empty for a caller that is let in because access control is off.
     pub(crate) id: String,
     /// The tenant of calls that name none.
@@ -38,13 +38,13 @@ pub(crate) struct Identity {
     pub(crate) key_name: Option<Arc<str>>,
 }
 
-impl Key {
-    pub(super) fn new(principal: Principal, token: Token) -> Key {
+impl CallerKey {
+    pub(super) fn new(principal: Principal, token: Token) -> CallerKey {
         let (tenant, tenants) = match principal.bound_tenant.is_empty() {
             true => (principal.name, principal.tenants),
             false => (principal.bound_tenant, Vec::new()),
         };
-        Key {
+        CallerKey {
             id: token.id,
             tenant: tenant.into(),
             tenants,
@@ -55,14 +55,14 @@ impl Key {
         }
     }
 
-    pub(super) fn anonymous() -> Key {
+    pub(super) fn anonymous() -> CallerKey {
         let principal = Principal {
             name: ANONYMOUS.to_owned(),
             targets: vec!["*".to_owned()],
             tenants: vec!["*".to_owned()],
             ..Principal::default()
         };
-        Key::new(principal, Token::default())
+        CallerKey::new(principal, Token::default())
     }
 
     pub(crate) fn is_anonymous(&self) -> bool {

@@ -10,7 +10,7 @@ mod key;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use self::key::{Identity, Key};
+pub(crate) use self::key::{CallerKey, Identity};
 
 use crate::limits::{
     BUSY_RETRY_AFTER, KEY_FRESH_FOR, KEY_KEPT_FOR, KEY_REFRESH_AFTER, KEY_REFUSED_FOR,
@@ -51,7 +51,7 @@ type LookUp = dyn Fn(Digest) -> BoxFuture<'static, Result<LookUpKeyResponse, Err
 /// The cluster's word on a key.
 #[derive(Clone)]
 enum Verdict {
-    Valid(Arc<Key>),
+    Valid(Arc<CallerKey>),
     Unknown,
     /// It is a token of another role.
     NotACaller,
@@ -182,7 +182,7 @@ impl Keys {
         self: &Arc<Keys>,
         digest: Digest,
         is_suspect: bool,
-    ) -> Result<Arc<Key>, Refusal> {
+    ) -> Result<Arc<CallerKey>, Refusal> {
         let verdict = match self.step(digest, None) {
             Step::Done(verdict) => Some(verdict),
             // Boxed, because most calls do not get here.
@@ -344,8 +344,8 @@ impl Keys {
         }
         match answer.principal.zip(answer.token) {
             _ if !answer.enabled && self.is_exposed => Verdict::Unprotected,
-            Some((principal, token)) => Verdict::Valid(Arc::new(Key::new(principal, token))),
-            None if !answer.enabled => Verdict::Valid(Arc::new(Key::anonymous())),
+            Some((principal, token)) => Verdict::Valid(Arc::new(CallerKey::new(principal, token))),
+            None if !answer.enabled => Verdict::Valid(Arc::new(CallerKey::anonymous())),
             None if answer.not_a_caller => Verdict::NotACaller,
             None => Verdict::Unknown,
         }

@@ -222,7 +222,7 @@ fn a_key_decides_tenant_priority_and_target() {
     for (row, (principal, target, tenant, priority, expected)) in rows.into_iter().enumerate() {
         let mut wishes = wishes_of(&http::HeaderMap::new()).ok().unwrap();
         (wishes.tenant, wishes.priority) = (tenant.map(Into::into), priority.map(Into::into));
-        let identity = Key::new(principal.clone(), token())
+        let identity = CallerKey::new(principal.clone(), token())
             .identity(target, &wishes)
             .ok();
         let identity = identity.as_ref().map(|it| (&*it.tenant, &*it.priority));
@@ -244,9 +244,9 @@ fn only_a_key_with_several_tenants_is_named_in_its_calls() {
     };
     let wishes = wishes_of(&http::HeaderMap::new()).ok().unwrap();
     let keys = [
-        Key::new(service, token()),
-        Key::new(bound, token()),
-        Key::anonymous(),
+        CallerKey::new(service, token()),
+        CallerKey::new(bound, token()),
+        CallerKey::anonymous(),
     ];
     let named = keys.map(|it| it.identity("llm", &wishes).ok().unwrap().key_name);
     assert_eq!(named, [Some("shop".into()), None, None]);
@@ -255,7 +255,7 @@ fn only_a_key_with_several_tenants_is_named_in_its_calls() {
 #[test]
 fn a_key_expires_at_its_second() {
     for (expires_unix_s, is_valid) in [(0, true), (101, true), (100, false)] {
-        let key = Key::new(
+        let key = CallerKey::new(
             Principal::default(),
             Token {
                 expires_unix_s,

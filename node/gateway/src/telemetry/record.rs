@@ -3,7 +3,7 @@
 use super::metrics::{Breaker, Ended};
 use super::shown;
 use crate::config::{Route, Upstream};
-use crate::keys::Key;
+use crate::keys::CallerKey;
 use crate::shared::Worker;
 use http::{HeaderMap, HeaderValue, StatusCode};
 use std::sync::{Arc, OnceLock};
@@ -33,7 +33,7 @@ pub(crate) struct Record {
     pub(crate) traceparent: Option<String>,
     pub(crate) began: Instant,
     pub(crate) route: Option<Arc<Route>>,
-    pub(crate) key: Option<Arc<Key>>,
+    pub(crate) key: Option<Arc<CallerKey>>,
     pub(crate) tenant: Option<Arc<str>>,
     pub(crate) model: Option<String>,
     pub(crate) upstream: Option<Arc<Upstream>>,

@@ -14,7 +14,7 @@ use weir_proto::limits::HISTORY_POINTS_MAX;
 use weir_proto::v1 as wire;
 
 /// Start, tenant and priority of a point; names are empty unless points are split by them.
-type Place = (u64, String, String);
+type PointKey = (u64, String, String);
 
 /// The points of some steps, and the seconds of those that this node knows.
 #[derive(Clone, Debug, Default)]
@@ -26,7 +26,7 @@ pub(crate) struct Folded {
 struct Fold<'a> {
     read: &'a ReadHistory,
     range: Range<u64>,
-    points: BTreeMap<Place, Counts>,
+    points: BTreeMap<PointKey, Counts>,
     known: Spans,
     /// For a read about tenants, the calls of each minute that are in the series, but not yet found among the tenants.
     unexplained: BTreeMap<u64, u64>,
@@ -168,7 +168,7 @@ fn asks(counts: &Counts) -> u64 {
     all.into_iter().fold(0, u64::saturating_add)
 }
 
-fn point(((start, tenant, priority), counts): (Place, Counts)) -> wire::HistoryPoint {
+fn point(((start, tenant, priority), counts): (PointKey, Counts)) -> wire::HistoryPoint {
     let name = |dimension: &Option<DimensionName>| {
         dimension
             .as_ref()

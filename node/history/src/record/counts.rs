@@ -8,14 +8,14 @@ use weir_proto::v1::Starts;
 
 /// The target, priority and tenant to which counts belong. `None` stands for all entries beyond the bounds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Key {
+pub(crate) struct CountsKey {
     pub(crate) target: Option<TargetName>,
     pub(crate) priority: Option<PriorityName>,
     pub(crate) tenant: Option<TenantName>,
 }
 
 /// Hashes only the texts, which takes half as long as the derived hash. It is computed for every decision.
-impl Hash for Key {
+impl Hash for CountsKey {
     fn hash<H: Hasher>(&self, state: &mut H) {
         state.write(
             self.target
@@ -38,10 +38,14 @@ impl Hash for Key {
     }
 }
 
-impl Key {
+impl CountsKey {
     /// The key of one tenant and priority.
-    pub(crate) fn of(target: &TargetName, tenant: &TenantName, priority: &PriorityName) -> Key {
-        Key {
+    pub(crate) fn of(
+        target: &TargetName,
+        tenant: &TenantName,
+        priority: &PriorityName,
+    ) -> CountsKey {
+        CountsKey {
             target: Some(target.clone()),
             priority: Some(priority.clone()),
             tenant: Some(tenant.clone()),

@@ -1,6 +1,6 @@
 //! The counts of each minute, kept in memory until they are written.
 
-use super::counts::{Counts, Key};
+use super::counts::{Counts, CountsKey};
 use crate::limits::{
     HISTORY_KEYS_MAX, HISTORY_MINUTES_MAX, HISTORY_RESTS_MAX, HISTORY_UNWRITTEN_MAX,
 };
@@ -23,7 +23,7 @@ pub(crate) struct Minutes {
 #[derive(Debug, Default)]
 pub(crate) struct Minute {
     /// The counts of each key after the start of their fine step, so that counting takes one lookup.
-    rows: HashMap<Key, Vec<(u64, Counts)>, RandomState>,
+    rows: HashMap<CountsKey, Vec<(u64, Counts)>, RandomState>,
     /// The fine step that is being counted, by its start in Unix time.
     step_s: u64,
     /// Number of counts in `rows`.
@@ -40,13 +40,13 @@ pub(crate) struct Minute {
 
 impl Minute {
     /// The counts for a key: its own row, the rest of its target and priority, or the rest of all targets.
-    pub(crate) fn row(&mut self, mut key: Key) -> &mut Counts {
+    pub(crate) fn row(&mut self, mut key: CountsKey) -> &mut Counts {
         if self.rows.len() - self.rests >= HISTORY_KEYS_MAX && !self.rows.contains_key(&key) {
             self.overflowed += 1;
             key.tenant = None;
             // The last place is reserved for the rest of all targets.
             if self.rests + 1 >= HISTORY_RESTS_MAX && !self.rows.contains_key(&key) {
-                (key, self.is_full) = (Key::default(), true);
+                (key, self.is_full) = (CountsKey::default(), true);
             }
         }
         let is_rest = key.tenant.is_none();
@@ -74,7 +74,7 @@ impl Minute {
 #[derive(Debug, Default)]
 pub(crate) struct Taken {
     /// Each key with its counts after the start of their fine step.
-    pub(crate) rows: Vec<(Key, Vec<(u64, Counts)>)>,
+    pub(crate) rows: Vec<(CountsKey, Vec<(u64, Counts)>)>,
     /// The seconds of one minute in which a shard was led.
     pub(crate) led: Vec<(ShardId, Spans)>,
 }
@@ -145,7 +145,7 @@ impl Minutes {
                 }
             }
             for ((priority, step_s), sum) in sums {
-                let key = Key {
+                let key = CountsKey {
                     target: Some(target.clone()),
                     priority: priority.clone(),
                     tenant: None,
@@ -164,15 +164,15 @@ mod tests {
     use super::*;
     use weir_admission::{PriorityName, TenantName};
 
-    fn key(target: usize, tenant: usize) -> Key {
-        Key::of(
+    fn key(target: usize, tenant: usize) -> CountsKey {
+        CountsKey::of(
             &TargetName::new(&format!("t/{target}")).unwrap(),
             &TenantName::new(&format!("{tenant}")).unwrap(),
             &PriorityName::new("p").unwrap(),
         )
     }
 
-    fn sum(taken: &Taken, of: impl Fn(&Key) -> bool) -> u64 {
+    fn sum(taken: &Taken, of: impl Fn(&CountsKey) -> bool) -> u64 {
         let rows = taken.rows.iter().filter(|(key, _)| of(key));
         rows.flat_map(|(_, it)| it).map(|it| it.1.admitted).sum()
     }
@@ -192,13 +192,13 @@ mod tests {
         assert_eq!(minute.rows.len(), HISTORY_KEYS_MAX + HISTORY_RESTS_MAX);
         let taken = minutes.take(420);
         assert_eq!(sum(&taken, |it| *it == key(0, 3)), 2);
-        let rest = Key {
+        let rest = CountsKey {
             tenant: None,
             ..key(0, 0)
         };
         assert_eq!(sum(&taken, |it| *it == rest), 5);
         // Targets 1 to HISTORY_RESTS_MAX - 2 have their own rest, as have target 0 and all others together.
-        assert_eq!(sum(&taken, |it| *it == Key::default()), 5);
+        assert_eq!(sum(&taken, |it| *it == CountsKey::default()), 5);
         let expected = HISTORY_KEYS_MAX + 5 + 1 + HISTORY_RESTS_MAX + 3;
         assert_eq!(sum(&taken, |_| true), expected as u64);
         assert_eq!(minutes.take_mishaps().0, 5 + HISTORY_RESTS_MAX as u64 + 3);

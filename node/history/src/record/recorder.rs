@@ -1,7 +1,7 @@
 //! Counts the decisions of a shard when they return from the log.
 
 use super::Recorded;
-use super::counts::{Counts, Key};
+use super::counts::{Counts, CountsKey};
 use super::minutes::Minute;
 use super::waits::Waiting;
 use crate::limits::SHARES_BACKLOG_FROM_US;
@@ -130,7 +130,7 @@ impl Recorder {
     /// Counts `calls` like that of `ask`, which have started through this node as a branch.
     pub fn started(&self, ask: &Admit, source: Source, calls: u32) {
         let Some(history) = &self.0 else { return };
-        let key = Key::of(&ask.target, &ask.tenant, &ask.priority);
+        let key = CountsKey::of(&ask.target, &ask.tenant, &ask.priority);
         let mut recorded = history.recorded();
         let starts = &mut recorded.minutes.at(history.now_s()).row(key).starts;
         match source {
@@ -219,7 +219,7 @@ impl Entry<'_> {
     fn report(&mut self, it: &Report, settlement: Option<&Settlement>, terms: &Terms) {
         let call = (&it.target, &it.tenant, &it.principal, &*it.admission_id);
         self.waiting.end(call, self.stamp);
-        let row = (self.minute).row(Key::of(&it.target, &it.tenant, &it.priority));
+        let row = (self.minute).row(CountsKey::of(&it.target, &it.tenant, &it.priority));
         row.ungated += 1;
         let mut unbooked = 0;
         if let Some(settlement) = settlement {
@@ -237,7 +237,7 @@ impl Entry<'_> {
     }
 
     fn decision(&mut self, ask: &Admit, own: GrantId, decided: &AdmitOutcome, terms: &Terms) {
-        let key = Key::of(&ask.target, &ask.tenant, &ask.priority);
+        let key = CountsKey::of(&ask.target, &ask.tenant, &ask.priority);
         let call = (&ask.target, &ask.tenant, &ask.principal, &*ask.admission_id);
         match decided {
             AdmitOutcome::Admitted(admitted) if admitted.grant == Some(own) => {
@@ -278,7 +278,7 @@ impl Entry<'_> {
         let Some(target) = operation.target() else {
             return;
         };
-        let key = || Key::of(target, &settlement.tenant, &settlement.priority);
+        let key = || CountsKey::of(target, &settlement.tenant, &settlement.priority);
         if !settlement.change.is_empty() {
             let row = self.minute.row(key());
             for (dimension, change) in &settlement.change {

@@ -58,7 +58,7 @@ impl Histogram {
 }
 
 /// What names a call: its target, tenant, caller and admission id. Its attempts share one place in the queue.
-pub(super) type Call<'a> = (&'a TargetName, &'a TenantName, &'a Principal, &'a [u8]);
+pub(super) type CallName<'a> = (&'a TargetName, &'a TenantName, &'a Principal, &'a [u8]);
 
 /// The calls of one shard that were deferred and have not started. All times are the shard's cluster time.
 #[derive(Debug, Default)]
@@ -77,7 +77,7 @@ struct Wait {
 
 impl Waiting {
     /// Notes a deferral that keeps the call's place for so long, and tells how long it has waited.
-    pub(super) fn defer(&mut self, call: Call<'_>, now: Micros, place_until: Micros) -> Micros {
+    pub(super) fn defer(&mut self, call: CallName<'_>, now: Micros, place_until: Micros) -> Micros {
         let key = self.calls.hasher().hash_one(call);
         let until = (now.saturating_add(place_until)).saturating_add(HISTORY_WAIT_GRACE_US);
         let has_room = self.calls.len() < HISTORY_WAITING_MAX;
@@ -94,7 +94,7 @@ impl Waiting {
     }
 
     /// Forgets a call, and tells how long it has waited.
-    pub(super) fn end(&mut self, call: Call<'_>, now: Micros) -> Micros {
+    pub(super) fn end(&mut self, call: CallName<'_>, now: Micros) -> Micros {
         if self.calls.is_empty() {
             return 0;
         }

@@ -1,6 +1,6 @@
 //! Encoding of one row: the counts of one key in one minute.
 
-use crate::record::counts::{Counts, Key, Units};
+use crate::record::counts::{Counts, CountsKey, Units};
 use serde::{Deserialize, Serialize};
 use weir_admission::{DimensionName, NameError, PriorityName, TargetName, TenantName};
 use weir_proto::stored::{Kind, StoredError, decode_versioned, encode_versioned, format_of};
@@ -53,7 +53,7 @@ pub(crate) enum RowError {
 }
 
 /// Encodes a row's key. Rows are ordered by minute, target, priority and tenant; an empty name stands for all others.
-pub(crate) fn encode_key(minute: u32, key: &Key) -> Vec<u8> {
+pub(crate) fn encode_key(minute: u32, key: &CountsKey) -> Vec<u8> {
     let mut bytes = prefix(minute, key.target.as_ref());
     put(&mut bytes, key.priority.as_ref().map(PriorityName::as_str));
     put(&mut bytes, key.tenant.as_ref().map(TenantName::as_str));
@@ -119,10 +119,10 @@ pub(crate) fn minute_of(key: &[u8]) -> Result<u32, RowError> {
 }
 
 /// Decodes the result of [`encode_key`].
-pub(crate) fn decode_key(bytes: &[u8]) -> Result<(u32, Key), RowError> {
+pub(crate) fn decode_key(bytes: &[u8]) -> Result<(u32, CountsKey), RowError> {
     let minute = minute_of(bytes)?;
     let mut names = Names::after(4, bytes);
-    let key = Key {
+    let key = CountsKey {
         target: names.take()?.map(TargetName::new).transpose()?,
         priority: names.take()?.map(PriorityName::new).transpose()?,
         tenant: names.take()?.map(TenantName::new).transpose()?,
@@ -199,9 +199,9 @@ mod tests {
 
     const NAME: &str = "[a-z0-9/é]{1,40}";
 
-    fn key() -> impl Strategy<Value = Key> {
+    fn key() -> impl Strategy<Value = CountsKey> {
         let name = || proptest::option::of(NAME);
-        (name(), name(), name()).prop_map(|(target, priority, tenant)| Key {
+        (name(), name(), name()).prop_map(|(target, priority, tenant)| CountsKey {
             target: target.map(|name| TargetName::new(&name).unwrap()),
             priority: priority.map(|name| PriorityName::new(&name).unwrap()),
             tenant: tenant.map(|name| TenantName::new(&name).unwrap()),
@@ -258,7 +258,7 @@ mod tests {
 
     #[test]
     fn the_bytes_of_all_formats_are_frozen() {
-        let key = Key::of(
+        let key = CountsKey::of(
             &TargetName::new("a/x").unwrap(),
             &TenantName::new("t").unwrap(),
             &PriorityName::new("p1").unwrap(),

@@ -10,7 +10,7 @@
 
 use super::row::{self, Names, RowError};
 use super::table::{Row, Table};
-use crate::record::counts::{Counts, Key};
+use crate::record::counts::{Counts, CountsKey};
 use crate::spans::Spans;
 use weir_admission::{PriorityName, ShardId, TargetName};
 use weir_proto::stored::{Kind, decode_versioned, encode_versioned};
@@ -31,7 +31,7 @@ fn block(table: Table, at_s: u64) -> u32 {
 }
 
 /// The key of the row that begins at a Unix time; `None` for the rest of all targets.
-pub(super) fn key(table: Table, at_s: u64, key: &Key) -> Option<Vec<u8>> {
+pub(super) fn key(table: Table, at_s: u64, key: &CountsKey) -> Option<Vec<u8>> {
     let block = block(table, at_s);
     let offset = u16::try_from(at_s - u64::from(block) * 60).ok()?;
     let mut bytes = row::prefix(block, Some(key.target.as_ref()?));
@@ -128,7 +128,7 @@ mod tests {
 
     #[test]
     fn the_bytes_of_all_tables_are_frozen() {
-        let key = Key::of(
+        let key = CountsKey::of(
             &TargetName::new("a/x").unwrap(),
             &TenantName::new("t").unwrap(),
             &PriorityName::new("p").unwrap(),

@@ -101,11 +101,11 @@ fn act() -> impl Strategy<Value = Act> {
 }
 
 /// Minute and caller.
-type Place = (u64, usize);
+type SumKey = (u64, usize);
 
 /// State of a call: its number, last ask and size.
 #[derive(Clone, Copy)]
-struct Call {
+struct CallState {
     number: u64,
     ask: u32,
     tokens: u64,
@@ -117,10 +117,10 @@ struct World {
     index: u64,
     now: u64,
     minute: u64,
-    calls: [Call; 6],
+    calls: [CallState; 6],
     /// All grants so far.
     grants: Vec<Granted>,
-    expected: BTreeMap<Place, Sum>,
+    expected: BTreeMap<SumKey, Sum>,
 }
 
 #[derive(Clone, Copy)]
@@ -150,7 +150,7 @@ impl World {
             index: 0,
             now: 0,
             minute: START,
-            calls: [Call {
+            calls: [CallState {
                 number: 0,
                 ask: 0,
                 tokens: 0,
@@ -393,7 +393,7 @@ fn id(call: usize, number: u64) -> Box<[u8]> {
 }
 
 /// The contents of the history by minute and caller.
-async fn recorded(fixture: &Fixture) -> BTreeMap<Place, Sum> {
+async fn recorded(fixture: &Fixture) -> BTreeMap<SumKey, Sum> {
     let mut recorded = BTreeMap::new();
     for who in 0..4 {
         let read = ReadHistory {

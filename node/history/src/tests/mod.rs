@@ -8,7 +8,7 @@ mod spend;
 mod store;
 
 use super::hand_over::Part;
-use super::record::counts::{Counts, Key};
+use super::record::counts::{Counts, CountsKey};
 use super::store::table::Table;
 use super::*;
 use std::path::Path;
@@ -104,11 +104,11 @@ impl Fixture {
 
     /// Counts admitted asks of a tenant in the current minute.
     fn count(&self, tenant: &str, admitted: u64) {
-        let key = Key::of(&target(), &TenantName::new(tenant).unwrap(), &priority(0));
+        let key = CountsKey::of(&target(), &TenantName::new(tenant).unwrap(), &priority(0));
         self.count_for(key, admitted);
     }
 
-    fn count_for(&self, key: Key, admitted: u64) {
+    fn count_for(&self, key: CountsKey, admitted: u64) {
         let (now_s, mut recorded) = (self.shared().now_s(), self.shared().recorded());
         let row = recorded.minutes.at(now_s).row(key);
         row.admitted += admitted;

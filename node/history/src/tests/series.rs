@@ -98,7 +98,7 @@ async fn a_node_claims_neither_a_freeze_nor_what_it_has_trimmed() {
 async fn a_branch_does_not_claim_the_time_of_its_leader() {
     let dir = tempfile::tempdir().unwrap();
     let fixture = Fixture::start(&dir.path().join("history"), HistoryConfig::default(), START);
-    let key = Key::of(&target(), &TenantName::new("ann").unwrap(), &priority(0));
+    let key = CountsKey::of(&target(), &TenantName::new("ann").unwrap(), &priority(0));
     (fixture.shared().recorded().minutes.at(START_S).row(key))
         .starts
         .block += 1;
@@ -154,7 +154,7 @@ async fn a_tenant_without_a_row_is_unknown_and_its_target_is_still_right() {
     let ann = TenantName::new("ann").unwrap();
     for number in 0..HISTORY_KEYS_MAX + 2_000 {
         let target = TargetName::new(&format!("t/{number}")).unwrap();
-        fixture.count_for(Key::of(&target, &ann, &priority(0)), 1);
+        fixture.count_for(CountsKey::of(&target, &ann, &priority(0)), 1);
     }
     fixture.lead(0..120);
     let whole = (vec![(0, 60), (60, 60)], vec![(0, 120)]);

@@ -128,7 +128,10 @@ pub(super) fn rows(minute: u64, count: usize) -> Vec<Row> {
         };
         Row {
             table: Table::Tenants,
-            key: row::encode_key(minute as u32, &Key::of(&target(), &tenant, &priority(0))),
+            key: row::encode_key(
+                minute as u32,
+                &CountsKey::of(&target(), &tenant, &priority(0)),
+            ),
             value: row::encode_counts(&counts).unwrap(),
         }
     };

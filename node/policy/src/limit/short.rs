@@ -1,7 +1,7 @@
 //! The keys `budget` and `credit` of a target, each of which stands for one whole limit.
 
 use super::period::{CALENDAR, unit_meant};
-use crate::key::Key;
+use crate::key::FileKey;
 use std::fmt;
 use weir_admission::limits::UNITS_MAX;
 use weir_admission::{DimensionName, KeyDefault, LabelName, Priority, Rules};
@@ -205,14 +205,14 @@ impl ShortForms {
     }
 
     /// Their rows in the reference.
-    pub(crate) fn keys() -> [Key; 2] {
+    pub(crate) fn keys() -> [FileKey; 2] {
         let key = |name, since, range: &str, doc| {
             let mut row = Priority::name;
             (row.name, row.since, row.doc) = (name, since, doc);
             row.default = || KeyDefault::Words("none");
-            Key {
+            FileKey {
                 range: range.into(),
-                ..Key::new(&row)
+                ..FileKey::new(&row)
             }
         };
         [

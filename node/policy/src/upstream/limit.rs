@@ -1,6 +1,6 @@
 //! A `[[target.upstream.limit]]`. Unlike a limit of the target, it follows the provider whichever keys it has.
 
-use crate::key::{Key, Table};
+use crate::key::{FileKey, Table};
 use crate::limit::FileLimit;
 use crate::limit::period::CALENDAR;
 use crate::read::{Entries, Item, Reader};
@@ -24,9 +24,9 @@ const NO_BUDGET: &str = at_target!("an upstream's limit cannot be a budget; ");
 impl Table for wire::ProviderLimit {
     const HEADER: &'static str = "[[target.upstream.limit]]";
 
-    fn keys() -> &'static [Key] {
-        static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
-            let mut keys = Vec::from_iter(ProviderLimit::KEYS.iter().map(Key::new));
+    fn keys() -> &'static [FileKey] {
+        static KEYS: LazyLock<Vec<FileKey>> = LazyLock::new(|| {
+            let mut keys = Vec::from_iter(ProviderLimit::KEYS.iter().map(FileKey::new));
             for key in &mut keys {
                 match key.name {
                     "name" => key.range = key.range.replace("the target", "the upstream"),

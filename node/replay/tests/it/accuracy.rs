@@ -1,7 +1,7 @@
 //! How near a replay comes. Each fleet runs for 100 s, and gets a new leader after 40 s, so that its recording begins in the
 //! middle of its traffic. The table in `docs/reference/replay.md` must have the rows that they print.
 
-use crate::fleet::{Call, Fleet};
+use crate::fleet::{Fleet, FleetCall};
 use crate::names::*;
 use weir_admission::*;
 use weir_replay::Summary;
@@ -12,12 +12,12 @@ const END: Micros = 100 * SECOND;
 
 /// Calls at random times, of five tenants of which the first are the busiest. A third has the high priority, and a quarter
 /// returns by timer.
-fn arrivals(per_second: u64, mut shape: impl FnMut(&mut Call, &mut Random)) -> Vec<Call> {
+fn arrivals(per_second: u64, mut shape: impl FnMut(&mut FleetCall, &mut Random)) -> Vec<FleetCall> {
     let mut random = Random(1);
     let call = |id| {
         let tenant = format!("tenant-{}", random.below(5).min(random.below(5)));
         let priority = if random.below(3) == 0 { "high" } else { "low" };
-        let mut call = Call::new(random.below(END), ask(id, &tenant, priority, "small"));
+        let mut call = FleetCall::new(random.below(END), ask(id, &tenant, priority, "small"));
         call.ask.wake = random.below(4) > 0;
         call.lasts = 200 * MS + random.below(2 * SECOND);
         shape(&mut call, &mut random);
@@ -27,7 +27,12 @@ fn arrivals(per_second: u64, mut shape: impl FnMut(&mut Call, &mut Random)) -> V
 }
 
 /// Compares the replay of the policy in force with what happened, and that of the `new` one with a real change to it.
-fn check(name: &str, (old, new): (&Policy, &Policy), calls: &[Call], prepare: impl Fn(&mut Fleet)) {
+fn check(
+    name: &str,
+    (old, new): (&Policy, &Policy),
+    calls: &[FleetCall],
+    prepare: impl Fn(&mut Fleet),
+) {
     let start = || {
         let mut fleet = Fleet::new(old, calls);
         prepare(&mut fleet);

@@ -1,13 +1,13 @@
 //! What a recording keeps, and what it drops.
 
-use crate::fleet::{Call, Fleet, SHARD};
+use crate::fleet::{Fleet, FleetCall, SHARD};
 use crate::names::*;
 use weir_admission::*;
 use weir_replay::limits::{EVENTS_MAX, REPEATS_PART, SPAN_MAX};
 use weir_replay::{Entry, Recorder};
 
-fn one_a_second(count: u64) -> Vec<Call> {
-    Vec::from_iter((0..count).map(|id| Call::new(id * SECOND, ask(id, "a", "high", "small"))))
+fn one_a_second(count: u64) -> Vec<FleetCall> {
+    Vec::from_iter((0..count).map(|id| FleetCall::new(id * SECOND, ask(id, "a", "high", "small"))))
 }
 
 /// Records copies of an operation with its outcome, without the rules.

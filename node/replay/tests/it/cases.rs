@@ -1,6 +1,6 @@
 //! What single calls and changes come to.
 
-use crate::fleet::{Call, Fleet};
+use crate::fleet::{Fleet, FleetCall};
 use crate::names::*;
 use std::cell::Cell;
 use weir_admission::*;
@@ -8,11 +8,11 @@ use weir_replay::limits::{CLOCK_ASKS_FROM, FIRST_ASK_IN_STRIDES};
 use weir_replay::{Comparison, ReplayError, compare};
 
 /// One call in each `step`, of two tenants in turn.
-pub(crate) fn steady(count: u64, step: Micros) -> Vec<Call> {
+pub(crate) fn steady(count: u64, step: Micros) -> Vec<FleetCall> {
     let call = |id| {
         let (tenant, priority, model) =
             [("a", "high", "small"), ("b", "low", "large")][id as usize % 2];
-        Call::new(SECOND + id * step, ask(id, tenant, priority, model))
+        FleetCall::new(SECOND + id * step, ask(id, tenant, priority, model))
     };
     (0..count).map(call).collect()
 }

@@ -9,7 +9,7 @@ use weir_replay::{Comparison, Demand, Entry, Present, Recorder, compare};
 pub(crate) const SHARD: ShardId = ShardId(0);
 
 #[derive(Clone)]
-pub(crate) struct Call {
+pub(crate) struct FleetCall {
     pub(crate) at: Micros,
     pub(crate) ask: Admit,
     pub(crate) tokens: u64,
@@ -20,9 +20,9 @@ pub(crate) struct Call {
     pub(crate) dies: bool,
 }
 
-impl Call {
-    pub(crate) fn new(at: Micros, ask: Admit) -> Call {
-        Call {
+impl FleetCall {
+    pub(crate) fn new(at: Micros, ask: Admit) -> FleetCall {
+        FleetCall {
             at,
             ask,
             tokens: 100,
@@ -53,7 +53,7 @@ pub(crate) struct Fleet {
     now: Micros,
     serial: u64,
     random: Random,
-    calls: Vec<Call>,
+    calls: Vec<FleetCall>,
     /// The asks of each call so far; `None` once it waits no longer.
     asks: Vec<Option<u32>>,
     tickets: BTreeMap<u64, usize>,
@@ -62,7 +62,7 @@ pub(crate) struct Fleet {
 }
 
 impl Fleet {
-    pub(crate) fn new(policy: &Policy, calls: &[Call]) -> Fleet {
+    pub(crate) fn new(policy: &Policy, calls: &[FleetCall]) -> Fleet {
         let mut fleet = Fleet {
             state: State::default(),
             recorder: Recorder::new(64 << 20),
@@ -248,7 +248,7 @@ impl Fleet {
         }
     }
 
-    fn send(&mut self, call: &Call, admitted: &Admitted) {
+    fn send(&mut self, call: &FleetCall, admitted: &Admitted) {
         let (start, grant) = (self.now + admitted.start_in, admitted.grant.unwrap());
         let (principal, sent_late) = (call.ask.principal.clone(), Some(self.round_trip()));
         let beats = call.lasts.checked_div(admitted.extend_every).unwrap_or(0);

@@ -1,6 +1,6 @@
 //! What another upstream would give. The truth is a second fleet that really has it.
 
-use crate::fleet::{Call, Fleet};
+use crate::fleet::{Fleet, FleetCall};
 use crate::names::*;
 use weir_admission::*;
 use weir_replay::Comparison;
@@ -33,7 +33,7 @@ fn fleet(policy: &Policy, listed: &[&str], avoid: &[&str]) -> Fleet {
                 affinity: id,
             })
         });
-        Call::new(id * 100 * MS, ask)
+        FleetCall::new(id * 100 * MS, ask)
     }));
     let mut fleet = Fleet::new(policy, &calls);
     fleet.reported = Some(20);

@@ -5,7 +5,7 @@
 //! a cluster, so the demo takes no longer for it.
 
 use super::cluster::Cluster;
-use super::fleet::Call;
+use super::fleet::DemoCall;
 use super::fleet::chat::{Chat, Reply};
 use super::limits::DRAIN_MAX;
 use super::plan::Plan;
@@ -122,7 +122,7 @@ impl Caller<'_> {
         let workload = &self.plan.workload;
         let (class, (prompt_tokens, _)) = (workload.classes.first()?, workload.prompt_tokens);
         let [tenant, _] = class.tenants;
-        let request = Call {
+        let request = DemoCall {
             tenant,
             priority: class.name,
             id: String::new(),

@@ -4,7 +4,7 @@ use super::cluster::Cluster;
 use super::fleet::chat::{Chat, Reply};
 use super::fleet::gated::Gate;
 use super::fleet::workload::Workload;
-use super::fleet::{Activity, Call, Fleet, Step};
+use super::fleet::{Activity, DemoCall, Fleet, Step};
 use super::limits::DRAIN_MAX;
 use super::plan::Plan;
 use super::provider::window::WindowKind;
@@ -154,7 +154,7 @@ impl Activity for Pacer {
     async fn run(
         &self,
         _worker: usize,
-        call: &mut Call<Option<Instant>>,
+        call: &mut DemoCall<Option<Instant>>,
         _stop: &CancellationToken,
     ) -> Step {
         let now = Instant::now();

@@ -1,6 +1,6 @@
 //! A served call: its text, and the time that it takes, whole or as a stream.
 
-use super::call::Call;
+use super::call::MockCall;
 use super::provider::Buckets;
 use axum::Json;
 use axum::body::Body;
@@ -24,7 +24,7 @@ const BEFORE_FIRST_TOKEN: Duration = Duration::from_millis(5);
 pub(super) struct Answer {
     /// Counts served calls from 1.
     pub(super) number: u64,
-    pub(super) call: Call,
+    pub(super) call: MockCall,
     pub(super) output_tokens: u64,
     /// True if the answer was cut short, and would have been longer.
     pub(super) is_cut: bool,

@@ -1,7 +1,7 @@
 //! Anthropic's API: messages, with its headers and errors.
 
 use super::answer::{Answer, named_event};
-use super::call::{Api, Body, Call, Dimension, Refusal, Request, invalid};
+use super::call::{Api, Body, Dimension, MockCall, Refusal, Request, invalid};
 use super::provider::{Buckets, Provider, Refused};
 use crate::mock_api::{put, whole_seconds};
 use axum::Json;
@@ -64,7 +64,7 @@ pub(super) async fn count_tokens(body: Body) -> Result<Json<Value>, Refused> {
     Ok(Json(json!({ "input_tokens": call.input_tokens })))
 }
 
-fn read(request: &Request, max_tokens: Option<u64>) -> Result<Call, Refusal> {
+fn read(request: &Request, max_tokens: Option<u64>) -> Result<MockCall, Refusal> {
     request.call(Api::Anthropic, "messages", &["system", "tools"], max_tokens)
 }
 

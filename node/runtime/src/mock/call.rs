@@ -44,7 +44,7 @@ impl Dimension {
 
 /// A valid request for a model's work.
 #[derive(Debug)]
-pub(super) struct Call {
+pub(super) struct MockCall {
     pub(super) api: Api,
     pub(super) model: String,
     pub(super) input_tokens: u64,
@@ -141,7 +141,7 @@ impl Request {
         prompt: &str,
         others: &[&str],
         max_tokens: Option<u64>,
-    ) -> Result<Call, Refusal> {
+    ) -> Result<MockCall, Refusal> {
         let model = self.get("model").and_then(Value::as_str);
         let model = model.filter(|name| (1..=MODEL_BYTES_MAX).contains(&name.len()));
         let rule = || format!("must be a name of 1 to {MODEL_BYTES_MAX} bytes; any will do");
@@ -151,7 +151,7 @@ impl Request {
         let first = self.get(prompt).filter(is_filled);
         let first = first.ok_or_else(|| invalid(prompt, "is required, and must not be empty"))?;
         let others = others.iter().filter_map(|path| self.get(path));
-        Ok(Call {
+        Ok(MockCall {
             api,
             model: model.to_owned(),
             input_tokens: others.chain([first]).map(tokens).sum::<u64>().max(1),

@@ -1,6 +1,6 @@
 //! The mock provider of `weir dev`: enough of OpenAI's and Anthropic's APIs for their SDKs, on loopback and without a key.
 //!
-//! This file routes requests. An endpoint of `openai` or `anthropic` reads the body as a `call::Call`, `provider`
+//! This file routes requests. An endpoint of `openai` or `anthropic` reads the body as a `call::MockCall`, `provider`
 //! counts it against the `bucket`s of its model, and the endpoint gives the `answer` or the refusal the shape of its
 //! API. `/mock` shows and changes the `settings`, so that users can watch Weir follow.
 //!

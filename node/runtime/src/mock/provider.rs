@@ -2,7 +2,7 @@
 
 use super::answer::Answer;
 use super::bucket::Bucket;
-use super::call::{Api, Body, Call, Dimension, Excess, Refusal, Request, invalid};
+use super::call::{Api, Body, Dimension, Excess, MockCall, Refusal, Request, invalid};
 use super::limits::MODELS_MAX;
 use super::settings::{Condition, Settings};
 use rand::rngs::StdRng;
@@ -70,7 +70,7 @@ impl Provider {
         &self,
         api: Api,
         body: Body,
-        read: impl FnOnce(&Request) -> Result<(Call, T), Refusal>,
+        read: impl FnOnce(&Request) -> Result<(MockCall, T), Refusal>,
     ) -> Result<(Answer, T), Refused> {
         let call = Request::read(body).and_then(|request| read(&request));
         let state = &mut *self.lock();
@@ -110,7 +110,7 @@ impl Provider {
 }
 
 impl State {
-    fn decide(&mut self, call: Call, now: Instant) -> Result<Answer, Refused> {
+    fn decide(&mut self, call: MockCall, now: Instant) -> Result<Answer, Refused> {
         let (api, settings) = (call.api, self.settings);
         match settings.state {
             Condition::Ok => {}
@@ -144,7 +144,7 @@ impl State {
     }
 
     /// The buckets of a call's model, as of `now`.
-    fn buckets(&mut self, call: &Call, now: Instant) -> Result<&mut Buckets, Refusal> {
+    fn buckets(&mut self, call: &MockCall, now: Instant) -> Result<&mut Buckets, Refusal> {
         // Full buckets are as good as new ones.
         self.models.retain(|_, buckets| {
             buckets.iter_mut().for_each(|(_, it)| it.refill(now));
@@ -177,7 +177,7 @@ fn full(api: Api, settings: &Settings, now: Instant) -> Buckets {
     }
 }
 
-fn units(dimension: Dimension, call: &Call, output_tokens: u64) -> u64 {
+fn units(dimension: Dimension, call: &MockCall, output_tokens: u64) -> u64 {
     match dimension {
         Dimension::Requests => 1,
         Dimension::Tokens => call.input_tokens.saturating_add(output_tokens),
@@ -187,7 +187,7 @@ fn units(dimension: Dimension, call: &Call, output_tokens: u64) -> u64 {
 }
 
 /// Why a call does not fit: a limit that it may exceed by itself, or else the one with the longest wait.
-fn refusal(call: &Call, output_tokens: u64, buckets: &Buckets) -> Option<Refusal> {
+fn refusal(call: &MockCall, output_tokens: u64, buckets: &Buckets) -> Option<Refusal> {
     let needs = |output_tokens| {
         buckets.iter().map(move |(dimension, bucket)| {
             let excess = Excess {

@@ -51,10 +51,10 @@ pub(in crate::admin) struct TenantTrail {
     writers: TaskTracker,
 }
 
-type Key = (Principal, TargetName);
+type TrailKey = (Principal, TargetName);
 
 struct Open {
-    batches: BTreeMap<Key, Batch>,
+    batches: BTreeMap<TrailKey, Batch>,
     /// When the updates that were recorded singly will have been made up for.
     singles_until: Instant,
     is_stopping: bool,
@@ -149,7 +149,7 @@ impl TenantTrail {
     ///
     /// # Errors
     /// The node is stopping.
-    fn join(&self, key: Key, line: String, is_adjustment: bool) -> Result<Entry, WireError> {
+    fn join(&self, key: TrailKey, line: String, is_adjustment: bool) -> Result<Entry, WireError> {
         let mut open = lock(&self.open);
         if open.is_stopping {
             return Err(WireError::new(Reason::Stopping, "the node is stopping"));
@@ -175,7 +175,7 @@ impl TenantTrail {
         Ok(entry)
     }
 
-    fn start(&self, key: Key) -> Batch {
+    fn start(&self, key: TrailKey) -> Batch {
         // Each line takes more bytes than that word, so this is never full.
         let (lines, outcomes) = mpsc::channel(AUDIT_VALUE_BYTES / UNKNOWN.len());
         let (tell, begun) = watch::channel(None);
@@ -247,7 +247,7 @@ struct Writer {
     groups: Groups,
     /// Weak, so that the batches of a node that has failed are closed.
     open: Weak<Mutex<Open>>,
-    key: Key,
+    key: TrailKey,
     /// Tells this writer's batch from a later one with the same key.
     begun: watch::Receiver<Option<Result<(), WireError>>>,
 }

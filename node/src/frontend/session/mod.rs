@@ -14,7 +14,7 @@ mod read_throttle;
 mod run;
 
 use self::outbox::Outgoing;
-use self::places::{Place, Places};
+use self::places::{Places, SessionPlace};
 use self::read_throttle::ReadThrottle;
 use self::run::Session;
 use crate::access::{Access, Caller, Shares};
@@ -85,7 +85,7 @@ impl Sessions {
     fn permits(
         &self,
         connection: Option<&ConnectionHandle>,
-    ) -> Result<(Option<OwnedSemaphorePermit>, Place), &'static str> {
+    ) -> Result<(Option<OwnedSemaphorePermit>, SessionPlace), &'static str> {
         let on_connection = connection.map(|connection| {
             let permit = connection.session();
             permit

@@ -29,7 +29,7 @@ struct Numbers {
 }
 
 /// A session's place, until it is dropped.
-pub(super) struct Place {
+pub(super) struct SessionPlace {
     places: Arc<Places>,
     number: usize,
     /// How long after the first client that has to wait this one is due; `None` if it moves at once.
@@ -43,14 +43,14 @@ impl Places {
     }
 
     /// The first free place; `None` if the node has [`SESSIONS_MAX`] sessions.
-    pub(super) fn take(self: &Arc<Self>) -> Option<Place> {
+    pub(super) fn take(self: &Arc<Self>) -> Option<SessionPlace> {
         let mut numbers = self.numbers();
         let number = numbers.free.pop_first().unwrap_or(numbers.made);
         if number == SESSIONS_MAX {
             return None;
         }
         numbers.made = numbers.made.max(number + 1);
-        Some(Place {
+        Some(SessionPlace {
             places: self.clone(),
             number,
             later: self.later(number),
@@ -71,7 +71,7 @@ impl Places {
     }
 }
 
-impl Place {
+impl SessionPlace {
     /// How long the session's client waits before it connects to another node. A crowd that would need longer than its
     /// clients wait goes round the same time again, and so still arrives evenly.
     pub(super) fn move_after(&self, can_wait_long: bool) -> Duration {
@@ -97,7 +97,7 @@ fn micros(micros: u128) -> Duration {
     Duration::from_micros(u64::try_from(micros).unwrap_or(u64::MAX))
 }
 
-impl Drop for Place {
+impl Drop for SessionPlace {
     fn drop(&mut self) {
         self.places.numbers().free.insert(self.number);
     }
@@ -107,7 +107,7 @@ impl Drop for Place {
 mod tests {
     use super::*;
 
-    fn fill(places: &Arc<Places>) -> Vec<Place> {
+    fn fill(places: &Arc<Places>) -> Vec<SessionPlace> {
         std::iter::from_fn(|| places.take()).collect()
     }
 
@@ -153,7 +153,7 @@ mod tests {
     #[test]
     fn a_late_place_is_outdated_once_the_crowd_has_gone() {
         let mut all = fill(&Arc::default());
-        assert!(!all.iter().any(Place::is_outdated));
+        assert!(!all.iter().any(SessionPlace::is_outdated));
         all.retain(|it| it.number % 600 == 599);
         let kept = all.iter().filter(|it| !it.is_outdated());
         assert_eq!(Vec::from_iter(kept.map(|it| it.number)), [599]);

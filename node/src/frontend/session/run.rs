@@ -1,7 +1,7 @@
 //! The task that runs one session.
 
 use super::outbox::Outbox;
-use super::places::Place;
+use super::places::SessionPlace;
 use super::read_throttle::Pause;
 use super::{Context, codec};
 use crate::access::Caller;
@@ -102,7 +102,7 @@ impl Session {
     }
 
     /// Runs the session and tells the client why it ended.
-    pub(super) async fn run(mut self, mut incoming: Streaming<Message>, place: &Place) {
+    pub(super) async fn run(mut self, mut incoming: Streaming<Message>, place: &SessionPlace) {
         let end = match self.handshake(&mut incoming, place).await {
             Ok(()) => self.serve(incoming, place).await,
             Err(end) => end,
@@ -129,7 +129,7 @@ impl Session {
     async fn handshake(
         &mut self,
         incoming: &mut Streaming<Message>,
-        place: &Place,
+        place: &SessionPlace,
     ) -> Result<(), End> {
         let closing = self.context.closing.clone();
         let first = tokio::select! {
@@ -173,7 +173,7 @@ impl Session {
         Ok(())
     }
 
-    async fn serve(&mut self, mut incoming: Streaming<Message>, place: &Place) -> End {
+    async fn serve(&mut self, mut incoming: Streaming<Message>, place: &SessionPlace) -> End {
         // A token of its own, since each poll locks it.
         let (outbox, closing) = (self.outbox.clone(), self.context.closing.child_token());
         let mut gone = pin!(outbox.gone());

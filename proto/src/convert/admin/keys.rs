@@ -9,7 +9,7 @@ use crate::v1;
 use std::collections::{BTreeMap, BTreeSet};
 use weir_admission::lean::IntoTree as _;
 use weir_admission::{
-    DimensionName, Key, KeyDefault, KeyRange, LabelName, LabelValue, LimitName, PriorityName,
+    DimensionName, KeyDefault, KeyRange, LabelName, LabelValue, LimitName, PolicyKey, PriorityName,
     ProviderName, RegionName, TenantName, ZoneName,
 };
 
@@ -99,12 +99,12 @@ field_from!(
 
 /// The message of a policy, a limit or a priority.
 pub trait WireTable {
-    /// The field of the key with this [name](Key::name); `None` if the message has no such key.
+    /// The field of the key with this [name](PolicyKey::name); `None` if the message has no such key.
     fn field(&mut self, name: &str) -> Option<Field<'_>>;
 }
 
 /// The words of a choice or a flag in policy files, each with its number on the wire. Empty for other keys.
-pub fn wire_choices(key: &Key) -> Vec<(&'static str, i32)> {
+pub fn wire_choices(key: &PolicyKey) -> Vec<(&'static str, i32)> {
     if let KeyRange::Choice(words) = key.range {
         let on_wire = |&(word, number)| (word, wire_number(number));
         words.iter().map(on_wire).collect()
@@ -139,7 +139,7 @@ macro_rules! message {
         impl Message<v1::$table> for $table {
             fn read_keys_of(&mut self, wire: &v1::$table, path: &str, fields: &mut Fields<'_>) {
                 let $table { $($key,)+ $($($lone_key: _,)+)? } = self;
-                $(Wire::read($key, &wire.$field, &mut Place { key: &$table::$key, path, fields });)+
+                $(Wire::read($key, &wire.$field, &mut KeyPlace { key: &$table::$key, path, fields });)+
             }
 
             fn to_message(&self) -> v1::$table {
@@ -160,14 +160,14 @@ macro_rules! message {
 pub(super) use message;
 
 /// The key that is being read, and where its violations go.
-pub(super) struct Place<'a, 'names> {
-    pub(super) key: &'a Key,
+pub(super) struct KeyPlace<'a, 'names> {
+    pub(super) key: &'a PolicyKey,
     /// The path of the key's table, such as `limits[1].`.
     pub(super) path: &'a str,
     pub(super) fields: &'a mut Fields<'names>,
 }
 
-impl Place<'_, '_> {
+impl KeyPlace<'_, '_> {
     pub(super) fn field(&self) -> String {
         format!("{}{}", self.path, self.key.field)
     }
@@ -217,40 +217,40 @@ impl Place<'_, '_> {
 pub(super) trait Wire<W> {
     /// Takes the field's value, unless it is unset or cannot be one of this type. The latter is reported. Ranges are
     /// checked later, with the policy as a whole.
-    fn read(&mut self, wire: &W, at: &mut Place<'_, '_>);
-    fn write(&self, key: &Key) -> W;
+    fn read(&mut self, wire: &W, at: &mut KeyPlace<'_, '_>);
+    fn write(&self, key: &PolicyKey) -> W;
 }
 
 macro_rules! numbers {
     ($($type:ty),+) => {$(
         impl Wire<$type> for $type {
-            fn read(&mut self, wire: &$type, _: &mut Place<'_, '_>) {
+            fn read(&mut self, wire: &$type, _: &mut KeyPlace<'_, '_>) {
                 if *wire != 0 {
                     *self = *wire;
                 }
             }
 
-            fn write(&self, _: &Key) -> $type {
+            fn write(&self, _: &PolicyKey) -> $type {
                 *self
             }
         }
 
         impl Wire<Option<$type>> for $type {
-            fn read(&mut self, wire: &Option<$type>, _: &mut Place<'_, '_>) {
+            fn read(&mut self, wire: &Option<$type>, _: &mut KeyPlace<'_, '_>) {
                 *self = wire.unwrap_or(*self);
             }
 
-            fn write(&self, key: &Key) -> Option<$type> {
+            fn write(&self, key: &PolicyKey) -> Option<$type> {
                 Some(*self).filter(|number| !stays_unset(key, u64::from(*number)))
             }
         }
 
         impl Wire<Option<$type>> for Option<$type> {
-            fn read(&mut self, wire: &Option<$type>, _: &mut Place<'_, '_>) {
+            fn read(&mut self, wire: &Option<$type>, _: &mut KeyPlace<'_, '_>) {
                 *self = *wire;
             }
 
-            fn write(&self, _: &Key) -> Option<$type> {
+            fn write(&self, _: &PolicyKey) -> Option<$type> {
                 *self
             }
         }
@@ -260,30 +260,30 @@ macro_rules! numbers {
 numbers!(u32, u64);
 
 /// True for the default of a later key. Older nodes leave it unset, and the same policy should look the same from all.
-fn stays_unset(key: &Key, number: u64) -> bool {
+fn stays_unset(key: &PolicyKey, number: u64) -> bool {
     !key.since.is_first() && (key.default)() == KeyDefault::Number(number)
 }
 
 macro_rules! names {
     ($($type:ty),+) => {$(
         impl Wire<String> for $type {
-            fn read(&mut self, wire: &String, at: &mut Place<'_, '_>) {
+            fn read(&mut self, wire: &String, at: &mut KeyPlace<'_, '_>) {
                 if let Some(name) = at.name(wire) {
                     *self = name;
                 }
             }
 
-            fn write(&self, _: &Key) -> String {
+            fn write(&self, _: &PolicyKey) -> String {
                 self.to_string()
             }
         }
 
         impl Wire<Option<String>> for Option<$type> {
-            fn read(&mut self, wire: &Option<String>, at: &mut Place<'_, '_>) {
+            fn read(&mut self, wire: &Option<String>, at: &mut KeyPlace<'_, '_>) {
                 *self = wire.as_ref().and_then(|text| at.name(text));
             }
 
-            fn write(&self, _: &Key) -> Option<String> {
+            fn write(&self, _: &PolicyKey) -> Option<String> {
                 self.as_ref().map(ToString::to_string)
             }
         }
@@ -302,20 +302,20 @@ names!(
 );
 
 impl Wire<Vec<u32>> for BTreeSet<u32> {
-    fn read(&mut self, wire: &Vec<u32>, at: &mut Place<'_, '_>) {
+    fn read(&mut self, wire: &Vec<u32>, at: &mut KeyPlace<'_, '_>) {
         *self = wire.iter().copied().collect();
         if self.len() < wire.len() {
             at.refuse("must have each number once");
         }
     }
 
-    fn write(&self, _: &Key) -> Vec<u32> {
+    fn write(&self, _: &PolicyKey) -> Vec<u32> {
         self.iter().copied().collect()
     }
 }
 
 impl Wire<Vec<String>> for BTreeSet<LabelValue> {
-    fn read(&mut self, wire: &Vec<String>, at: &mut Place<'_, '_>) {
+    fn read(&mut self, wire: &Vec<String>, at: &mut KeyPlace<'_, '_>) {
         for (i, text) in wire.iter().enumerate() {
             let rule = match LabelValue::new(text).map(|name| self.insert(name)) {
                 Ok(true) => continue,
@@ -327,33 +327,33 @@ impl Wire<Vec<String>> for BTreeSet<LabelValue> {
         }
     }
 
-    fn write(&self, _: &Key) -> Vec<String> {
+    fn write(&self, _: &PolicyKey) -> Vec<String> {
         self.iter().map(ToString::to_string).collect()
     }
 }
 
 impl Wire<bool> for bool {
-    fn read(&mut self, wire: &bool, _: &mut Place<'_, '_>) {
+    fn read(&mut self, wire: &bool, _: &mut KeyPlace<'_, '_>) {
         *self = *wire;
     }
 
-    fn write(&self, _: &Key) -> bool {
+    fn write(&self, _: &PolicyKey) -> bool {
         *self
     }
 }
 
 impl Wire<Option<bool>> for bool {
-    fn read(&mut self, wire: &Option<bool>, _: &mut Place<'_, '_>) {
+    fn read(&mut self, wire: &Option<bool>, _: &mut KeyPlace<'_, '_>) {
         *self = wire.unwrap_or(*self);
     }
 
-    fn write(&self, _: &Key) -> Option<bool> {
+    fn write(&self, _: &PolicyKey) -> Option<bool> {
         Some(*self)
     }
 }
 
 impl Wire<i32> for bool {
-    fn read(&mut self, wire: &i32, at: &mut Place<'_, '_>) {
+    fn read(&mut self, wire: &i32, at: &mut KeyPlace<'_, '_>) {
         match *wire {
             0 => {}
             YES => *self = true,
@@ -365,13 +365,13 @@ impl Wire<i32> for bool {
         }
     }
 
-    fn write(&self, _: &Key) -> i32 {
+    fn write(&self, _: &PolicyKey) -> i32 {
         if *self { YES } else { NO }
     }
 }
 
 /// False for the two choices that a message has to set: the kind of a limit of the first version, and who enforces it.
-pub(super) fn may_be_unset(key: &Key) -> bool {
+pub(super) fn may_be_unset(key: &PolicyKey) -> bool {
     !key.since.is_first() || !["kind", "enforced_by"].contains(&key.name)
 }
 
@@ -379,7 +379,7 @@ pub(super) fn may_be_unset(key: &Key) -> bool {
 macro_rules! choices {
     ($($choice:ident: $wire:ident;)+) => {$(
         impl Wire<i32> for $choice {
-            fn read(&mut self, wire: &i32, at: &mut Place<'_, '_>) {
+            fn read(&mut self, wire: &i32, at: &mut KeyPlace<'_, '_>) {
                 let may_be_unset = super::keys::may_be_unset(at.key);
                 let stored = u8::try_from(wire.saturating_sub(1)).ok();
                 match stored.and_then($choice::from_number) {
@@ -393,7 +393,7 @@ macro_rules! choices {
                 }
             }
 
-            fn write(&self, _: &Key) -> i32 {
+            fn write(&self, _: &PolicyKey) -> i32 {
                 super::keys::wire_number(self.number())
             }
         }
@@ -402,7 +402,7 @@ macro_rules! choices {
 pub(super) use choices;
 
 impl Wire<BTreeMap<String, u32>> for BTreeMap<TenantName, u32> {
-    fn read(&mut self, wire: &BTreeMap<String, u32>, at: &mut Place<'_, '_>) {
+    fn read(&mut self, wire: &BTreeMap<String, u32>, at: &mut KeyPlace<'_, '_>) {
         let (count, max) = (wire.len(), at.key.range.entries_max());
         if count > max {
             return at.refuse(&format!("must name at most {max} tenants, names {count}"));
@@ -420,7 +420,7 @@ impl Wire<BTreeMap<String, u32>> for BTreeMap<TenantName, u32> {
         }
     }
 
-    fn write(&self, _: &Key) -> BTreeMap<String, u32> {
+    fn write(&self, _: &PolicyKey) -> BTreeMap<String, u32> {
         let named = |(tenant, weight): (&TenantName, &u32)| (tenant.to_string(), *weight);
         self.iter().map(named).into_tree()
     }

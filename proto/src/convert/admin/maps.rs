@@ -3,14 +3,16 @@
 //! Only their names are checked here. Their sizes are checked with the policy as a whole, and the size of a request
 //! bounds the work until then.
 
-use super::keys::{Place, Wire};
+use super::keys::{KeyPlace, Wire};
 use crate::convert::Violations;
 use crate::convert::fields::{Fields, entry};
 use crate::name::Name;
 use crate::v1;
 use std::collections::{BTreeMap, BTreeSet};
 use weir_admission::lean::IntoTree as _;
-use weir_admission::{Key, LabelName, LabelValue, PriceDetails, PriceRow, TierName, UnitPrices};
+use weir_admission::{
+    LabelName, LabelValue, PolicyKey, PriceDetails, PriceRow, TierName, UnitPrices,
+};
 
 /// A value in a map, and its type `W` on the wire.
 trait Entry<W> {
@@ -105,14 +107,14 @@ impl Entry<String> for Option<LabelValue> {
 }
 
 impl Wire<BTreeMap<String, String>> for BTreeMap<LabelValue, LabelValue> {
-    fn read(&mut self, wire: &BTreeMap<String, String>, at: &mut Place<'_, '_>) {
+    fn read(&mut self, wire: &BTreeMap<String, String>, at: &mut KeyPlace<'_, '_>) {
         let field = at.field();
         let all: BTreeMap<_, Option<_>> = Entry::read(wire, &|| field.clone(), at.fields);
         let valid = |(alias, name): (LabelValue, Option<LabelValue>)| Some((alias, name?));
         *self = all.into_iter().filter_map(valid).into_tree();
     }
 
-    fn write(&self, _: &Key) -> BTreeMap<String, String> {
+    fn write(&self, _: &PolicyKey) -> BTreeMap<String, String> {
         let named =
             |(alias, name): (&LabelValue, &LabelValue)| (alias.to_string(), name.to_string());
         self.iter().map(named).into_tree()
@@ -189,12 +191,12 @@ pub fn write_unit_prices(prices: &UnitPrices) -> BTreeMap<String, u64> {
 macro_rules! keys_by {
     ($($name:ty),+) => {$(
         impl<W, V: Entry<W>> Wire<BTreeMap<String, W>> for BTreeMap<$name, V> {
-            fn read(&mut self, wire: &BTreeMap<String, W>, at: &mut Place<'_, '_>) {
+            fn read(&mut self, wire: &BTreeMap<String, W>, at: &mut KeyPlace<'_, '_>) {
                 let field = at.field();
                 *self = Entry::read(wire, &|| field.clone(), at.fields);
             }
 
-            fn write(&self, _: &Key) -> BTreeMap<String, W> {
+            fn write(&self, _: &PolicyKey) -> BTreeMap<String, W> {
                 Entry::write(self)
             }
         }

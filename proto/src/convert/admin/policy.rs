@@ -3,14 +3,14 @@
 //! The lists below pair each key of the rules with its field on the wire. Everything else follows from the key's row in
 //! `weir-admission` and from the two types: its default, its checks, and its place in a policy file.
 
-use super::keys::{Message, Place, Wire, choices, message};
+use super::keys::{KeyPlace, Message, Wire, choices, message};
 use crate::convert::Violations;
 use crate::convert::fields::Fields;
 use crate::v1;
 use weir_admission::{
-    Blocks, CalendarUnit, EnforcedBy, Estimate, Headroom, InitialUse, Key, Kind, Limit, Policy,
-    Priority, ProviderCounts, ProviderLimit, ProviderWindow, ScopedKind, ScopedLimit, Upstream,
-    WhenFull,
+    Blocks, CalendarUnit, EnforcedBy, Estimate, Headroom, InitialUse, Kind, Limit, Policy,
+    PolicyKey, Priority, ProviderCounts, ProviderLimit, ProviderWindow, ScopedKind, ScopedLimit,
+    Upstream, WhenFull,
 };
 
 pub use super::keys::{Field, WireTable, wire_choices};
@@ -158,13 +158,13 @@ choices! {
 macro_rules! optional_choices {
     ($($choice:ident::$any:ident),+) => {$(
         impl Wire<i32> for Option<$choice> {
-            fn read(&mut self, wire: &i32, at: &mut Place<'_, '_>) {
+            fn read(&mut self, wire: &i32, at: &mut KeyPlace<'_, '_>) {
                 if *wire != 0 {
                     self.insert($choice::$any).read(wire, at);
                 }
             }
 
-            fn write(&self, key: &Key) -> i32 {
+            fn write(&self, key: &PolicyKey) -> i32 {
                 self.map_or(0, |choice| choice.write(key))
             }
         }
@@ -232,7 +232,7 @@ pub fn write(policy: &Policy) -> v1::Policy {
 }
 
 impl Wire<Vec<v1::Limit>> for Vec<Limit> {
-    fn read(&mut self, wire: &Vec<v1::Limit>, at: &mut Place<'_, '_>) {
+    fn read(&mut self, wire: &Vec<v1::Limit>, at: &mut KeyPlace<'_, '_>) {
         *self = at.tables(wire, |path, wire| {
             let name = Fields::stand_in(&format!("{path}name"))?;
             let dimension = Fields::stand_in(&format!("{path}dimension"))?;
@@ -245,13 +245,13 @@ impl Wire<Vec<v1::Limit>> for Vec<Limit> {
         });
     }
 
-    fn write(&self, _: &Key) -> Vec<v1::Limit> {
+    fn write(&self, _: &PolicyKey) -> Vec<v1::Limit> {
         self.iter().map(Limit::to_message).collect()
     }
 }
 
 impl Wire<Vec<v1::ScopedLimit>> for Vec<ScopedLimit> {
-    fn read(&mut self, wire: &Vec<v1::ScopedLimit>, at: &mut Place<'_, '_>) {
+    fn read(&mut self, wire: &Vec<v1::ScopedLimit>, at: &mut KeyPlace<'_, '_>) {
         *self = at.tables(wire, |path, wire| {
             let name = Fields::stand_in(&format!("{path}name"))?;
             let dimension = Fields::stand_in(&format!("{path}dimension"))?;
@@ -271,13 +271,13 @@ impl Wire<Vec<v1::ScopedLimit>> for Vec<ScopedLimit> {
         });
     }
 
-    fn write(&self, _: &Key) -> Vec<v1::ScopedLimit> {
+    fn write(&self, _: &PolicyKey) -> Vec<v1::ScopedLimit> {
         self.iter().map(ScopedLimit::to_message).collect()
     }
 }
 
 impl Wire<Vec<v1::ProviderLimit>> for Vec<ProviderLimit> {
-    fn read(&mut self, wire: &Vec<v1::ProviderLimit>, at: &mut Place<'_, '_>) {
+    fn read(&mut self, wire: &Vec<v1::ProviderLimit>, at: &mut KeyPlace<'_, '_>) {
         *self = at.tables(wire, |path, _| {
             let name = Fields::stand_in(&format!("{path}name"))?;
             let dimension = Fields::stand_in(&format!("{path}dimension"))?;
@@ -285,31 +285,31 @@ impl Wire<Vec<v1::ProviderLimit>> for Vec<ProviderLimit> {
         });
     }
 
-    fn write(&self, _: &Key) -> Vec<v1::ProviderLimit> {
+    fn write(&self, _: &PolicyKey) -> Vec<v1::ProviderLimit> {
         self.iter().map(ProviderLimit::to_message).collect()
     }
 }
 
 impl Wire<Vec<v1::Upstream>> for Vec<Upstream> {
-    fn read(&mut self, wire: &Vec<v1::Upstream>, at: &mut Place<'_, '_>) {
+    fn read(&mut self, wire: &Vec<v1::Upstream>, at: &mut KeyPlace<'_, '_>) {
         *self = at.tables(wire, |path, _| {
             Some(Upstream::new(Fields::stand_in(&format!("{path}name"))?))
         });
     }
 
-    fn write(&self, _: &Key) -> Vec<v1::Upstream> {
+    fn write(&self, _: &PolicyKey) -> Vec<v1::Upstream> {
         self.iter().map(Upstream::to_message).collect()
     }
 }
 
 impl Wire<Vec<v1::Priority>> for Vec<Priority> {
-    fn read(&mut self, wire: &Vec<v1::Priority>, at: &mut Place<'_, '_>) {
+    fn read(&mut self, wire: &Vec<v1::Priority>, at: &mut KeyPlace<'_, '_>) {
         *self = at.tables(wire, |path, _| {
             Some(Priority::new(Fields::stand_in(&format!("{path}name"))?, 0))
         });
     }
 
-    fn write(&self, _: &Key) -> Vec<v1::Priority> {
+    fn write(&self, _: &PolicyKey) -> Vec<v1::Priority> {
         self.iter().map(Priority::to_message).collect()
     }
 }

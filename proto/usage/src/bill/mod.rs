@@ -73,7 +73,7 @@ pub fn bill(
     let prompts = steps.unwrap_or((input, input));
     let rates = pricing.map(|it| Rates::new(it, tier, region, prompts, &names));
     let unpriced = rates.as_ref().and_then(|rates| {
-        let call = Call {
+        let call = PricedCall {
             ended,
             names: &names,
             known: &known,
@@ -129,7 +129,7 @@ fn unpriced(ended: &Ended, known: &Known) -> Billing {
 }
 
 /// A call that has prices.
-struct Call<'a> {
+struct PricedCall<'a> {
     ended: Option<&'a Ended>,
     names: &'a Names<'a>,
     known: &'a Known,
@@ -137,7 +137,7 @@ struct Call<'a> {
     rates: &'a Rates<'a>,
 }
 
-impl Call<'_> {
+impl PricedCall<'_> {
     /// Enters the price, and returns what is [unpriced](Billed::unpriced).
     fn price(&self, billing: &mut Billing) -> Option<String> {
         let Pricing {

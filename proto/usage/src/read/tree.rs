@@ -1,6 +1,6 @@
 //! A whole JSON text as a tree whose nodes stand in one list, so that reading it allocates once.
 
-use crate::json::Key;
+use crate::json::ObjectKey;
 use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 use std::fmt;
 
@@ -211,7 +211,7 @@ impl<'a> Visitor<'a> for Walk<'_, 'a> {
     fn visit_map<A: MapAccess<'a>>(self, mut entries: A) -> Result<(), A::Error> {
         self.nest(Value::Object, |nodes| {
             let mut keys = 0;
-            while let Some(key) = entries.next_key_seed(Key)? {
+            while let Some(key) = entries.next_key_seed(ObjectKey)? {
                 keys |= bit(key);
                 entries.next_value_seed(Walk(nodes, key))?;
             }

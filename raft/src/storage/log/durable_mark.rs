@@ -24,7 +24,7 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// A file and an offset in it.
-pub(super) type Place = (PathBuf, u64);
+pub(super) type MarkPlace = (PathBuf, u64);
 
 /// The mark of an open log, shared by the writer and the engine's files. It rises with each sync and refuses a truncation
 /// below it. Nothing is known to be durable after a failed write or sync, so it also records the log's first failure.
@@ -37,9 +37,9 @@ pub(super) struct DurableMark {
     pub(super) extent: Extent,
     failure: watch::Sender<Option<Failure>>,
     damage: Mutex<Option<Damage>>,
-    last_read: Mutex<Option<Place>>,
+    last_read: Mutex<Option<MarkPlace>>,
     /// The last read among the files to which is appended.
-    last_append_read: Mutex<Option<Place>>,
+    last_append_read: Mutex<Option<MarkPlace>>,
 }
 
 /// Durable bytes that are missing or unreadable.
@@ -154,14 +154,14 @@ impl DurableMark {
     }
 
     /// Where the engine last read.
-    pub(super) fn last_read(&self) -> Option<Place> {
+    pub(super) fn last_read(&self) -> Option<MarkPlace> {
         lock(&self.last_read).clone()
     }
 
     /// Where the engine's replay failed. It replays the rewritten files last, even after an error in the others.
-    pub(super) fn replay_failed_at(&self) -> Option<Place> {
+    pub(super) fn replay_failed_at(&self) -> Option<MarkPlace> {
         let place = lock(&self.last_append_read).clone();
-        let short_of_the_newest = |(path, _): &Place| self.unsynced_from(path).is_none();
+        let short_of_the_newest = |(path, _): &MarkPlace| self.unsynced_from(path).is_none();
         place
             .filter(short_of_the_newest)
             .or_else(|| self.last_read())

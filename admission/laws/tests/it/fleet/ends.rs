@@ -2,7 +2,7 @@
 
 use super::Fleet;
 use super::leader::leaders_price;
-use crate::scenario::{Call, Ending};
+use crate::scenario::{DrawnCall, Ending};
 use crate::units::{
     MINUTE, MS, OUTPUT, SECOND, UPSTREAMS, Units, amounts, index_of, units_or, value,
 };
@@ -16,7 +16,7 @@ const FEE: u64 = 9_000_000;
 
 /// A call on its way to the provider.
 struct Sent {
-    call: Call,
+    call: DrawnCall,
     ask: Admit,
     /// The call's labels, with the upstream that it goes to.
     labels: Labels,

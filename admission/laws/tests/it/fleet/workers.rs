@@ -1,7 +1,7 @@
 //! How a worker asks for a call, and waits.
 
 use super::{Fleet, PATIENCE, Slot, Task};
-use crate::scenario::{Call, Ending, Route};
+use crate::scenario::{DrawnCall, Ending, Route};
 use crate::units::{
     INPUT, MS, OUTPUT, REQUESTS, UPSTREAMS, amounts, dimension, labels, name, target, value,
 };
@@ -20,7 +20,7 @@ const SETBACK: Micros = 800 * MS;
 pub(super) struct Progress {
     calls_begun: usize,
     /// Its present call, with the last ask for it.
-    current: Option<(Call, Admit)>,
+    current: Option<(DrawnCall, Admit)>,
     /// `None` unless it waits, and the leader can wake it.
     pub(super) wakeable: Option<Wakeable>,
     /// How often the leader has woken it for its present call.
@@ -34,7 +34,7 @@ pub(super) struct Wakeable {
 }
 
 impl Fleet<'_> {
-    pub(super) fn current(&self, worker: usize) -> (Call, Admit) {
+    pub(super) fn current(&self, worker: usize) -> (DrawnCall, Admit) {
         self.workers[worker].current.clone().expect("it has a call")
     }
 
@@ -53,7 +53,7 @@ impl Fleet<'_> {
             Some((first, mut ask)) => {
                 (ask.attempt, ask.ask) = (ask.attempt + 1, 0);
                 let ending = call.ending;
-                (Call { ending, ..first }, ask)
+                (DrawnCall { ending, ..first }, ask)
             }
             None => (call.clone(), self.first_ask(worker, &call)),
         };
@@ -67,7 +67,7 @@ impl Fleet<'_> {
     }
 
     /// The ask for a call, before it has a number.
-    fn first_ask(&self, worker: usize, call: &Call) -> Admit {
+    fn first_ask(&self, worker: usize, call: &DrawnCall) -> Admit {
         let plan = &self.scenario.workers[worker];
         let (output, output_max) = call.output;
         let least = output_max.map_or(output, |_| 0);

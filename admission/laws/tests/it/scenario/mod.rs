@@ -8,7 +8,7 @@ mod policies;
 mod workers;
 
 pub(crate) use policies::{Edit, draw_cap};
-pub(crate) use workers::{Call, Ending, Route, Worker};
+pub(crate) use workers::{DrawnCall, Ending, Route, Worker};
 
 use crate::random::Random;
 use crate::units::{MS, SECOND};

@@ -17,13 +17,13 @@ pub(crate) struct Worker {
     /// The reply window that it names, or 0.
     pub(crate) reply_window: Micros,
     pub(crate) is_confined: bool,
-    pub(crate) calls: Vec<Call>,
+    pub(crate) calls: Vec<DrawnCall>,
     /// How often it goes through its calls, if the scenario lasts that long.
     pub(crate) rounds: usize,
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Call {
+pub(crate) struct DrawnCall {
     /// The time between the end of the worker's last call and this one's first ask.
     pub(crate) pause: Micros,
     pub(crate) model: Option<&'static str>,
@@ -158,7 +158,7 @@ pub(super) fn draw(random: &mut Random, policy: &Policy) -> Vec<Worker> {
     (0..count).map(worker).collect()
 }
 
-fn call(random: &mut Random, policy: &Policy, is_small: bool, habits: &Habits) -> Call {
+fn call(random: &mut Random, policy: &Policy, is_small: bool, habits: &Habits) -> DrawnCall {
     let mishaps = habits.mishaps;
     let part = if is_small { 4 } else { 1 };
     let most = random.within(1..=LARGE_CALL[OUTPUT] / part);
@@ -178,7 +178,7 @@ fn call(random: &mut Random, policy: &Policy, is_small: bool, habits: &Habits) -
     } else {
         &[0, 500, 9_000]
     };
-    Call {
+    DrawnCall {
         pause: random.pick(pauses) * MS + random.within(1..=20 * MS),
         model: random.maybe(90, &MODELS),
         user: random.maybe(80, &USERS),

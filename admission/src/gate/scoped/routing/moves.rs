@@ -4,11 +4,11 @@ use super::choice::Choice;
 use super::request::{Anchor, Request};
 use crate::accounts::{QueueId, Routed, Walk};
 use crate::calls::{AdmissionKey, AskId};
-use crate::gate::scoped::Call;
+use crate::gate::scoped::ScopedCall;
 use crate::gate::waiting::Appointment;
 use crate::gate::{Ask, Scoped, Target};
 use crate::limits::{MOVE_CHECK_EVERY, WALK_EVERY, WALK_STEPS_MAX};
-use crate::queue::order::Key;
+use crate::queue::order::OrderKey;
 use crate::types::time::Time;
 use crate::{LabelName, Labels};
 
@@ -71,7 +71,14 @@ impl Target {
             if self.move_if_better(now, key) {
                 return true;
             }
-            walk.after = Some((rank, if walk.is_stalled { place } else { Key::LAST }));
+            walk.after = Some((
+                rank,
+                if walk.is_stalled {
+                    place
+                } else {
+                    OrderKey::LAST
+                },
+            ));
         }
         // The rest is left to later entries of the log, so that a long queue in which nobody gains delays no other.
         walk.at = now.after(1);
@@ -95,7 +102,7 @@ impl Target {
     }
 
     /// The choice for a waiting call; `None` if no upstream matches it.
-    fn choose_again(&self, now: Time, call: &Call<'_>, routed: &Routed) -> Option<Choice> {
+    fn choose_again(&self, now: Time, call: &ScopedCall<'_>, routed: &Routed) -> Option<Choice> {
         let (member, labels) = (call.member, &call.route.labels);
         let stem = Scoped {
             route: (self.accounts).stem(member.tenant, member.priority, labels),
@@ -144,7 +151,7 @@ impl Target {
 
     /// Gives a waiting call its places at the upstream of a choice. If that is another than it `was` at, its caller is woken,
     /// whose timer was set for the old wait.
-    fn follow_choice(&mut self, now: Time, old: &Call<'_>, was: &Routed, choice: Choice) {
+    fn follow_choice(&mut self, now: Time, old: &ScopedCall<'_>, was: &Routed, choice: Choice) {
         let mut chosen = choice.chosen;
         let has_moved = chosen.upstream() != old.route.labels.named(LabelName::PROVIDER);
         if let Some(routed) = &mut chosen.scoped.route.routed {

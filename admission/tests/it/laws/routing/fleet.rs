@@ -45,7 +45,7 @@ pub(super) enum Event {
     Trouble(LabelValue, Option<Trouble>),
 }
 
-pub(super) struct Call {
+pub(super) struct RoutedCall {
     pub(super) ask: Admit,
     pub(super) tokens: u64,
     pub(super) arrives: Micros,
@@ -74,7 +74,7 @@ pub(super) struct Fleet {
     pub(super) dies_percent: u64,
     /// Until this time, each call that is sent is followed by one like it, so that backlogs keep their lengths.
     pub(super) repeats_until: Micros,
-    pub(super) calls: Vec<Call>,
+    pub(super) calls: Vec<RoutedCall>,
     pub(super) arrivals: Vec<Arrival>,
     replica: Option<State>,
     index: u64,
@@ -106,7 +106,7 @@ impl Fleet {
     pub(super) fn add_call(&mut self, arrives: Micros, tokens: u64, mut ask: Admit) {
         ask.admission_id = self.calls.len().to_le_bytes().into();
         self.schedule(arrives, Event::Ask(self.calls.len(), (1, 1)));
-        self.calls.push(Call {
+        self.calls.push(RoutedCall {
             patience: ask.deadline,
             ask,
             tokens,

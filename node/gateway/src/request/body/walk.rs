@@ -51,7 +51,7 @@ pub(super) fn read<'a>(
     let mut parser = serde_json::Deserializer::from_str(text);
     let next = Next {
         walk: &mut walk,
-        place: Place {
+        place: BodyPlace {
             shape: Shape::Top,
             key: "",
             zone: Zone::Guarded,
@@ -77,7 +77,7 @@ struct Walk<'a> {
 
 /// What a value is, by the keys that lead to it. The items of a list have the list's place.
 #[derive(Clone, Copy)]
-struct Place<'a> {
+struct BodyPlace<'a> {
     shape: Shape,
     /// The last of the keys, without its quotes. It is empty at the top.
     key: &'a str,
@@ -191,7 +191,7 @@ impl<'a> Walk<'a> {
     /// The entry of the API's description for a key in its quotes, and that key as it may be a parent.
     fn entry(
         &self,
-        outer: Place<'a>,
+        outer: BodyPlace<'a>,
         raw: &'a str,
     ) -> Result<(&'a str, Option<&'a description::Field>), Refusal> {
         let key = raw.get(1..raw.len() - 1).unwrap_or_default();
@@ -220,7 +220,7 @@ impl<'a> Walk<'a> {
     }
 
     /// Takes a string that has just been passed.
-    fn note_string(&mut self, place: Place<'a>, value: &mut Value<'a>) -> Result<(), Refusal> {
+    fn note_string(&mut self, place: BodyPlace<'a>, value: &mut Value<'a>) -> Result<(), Refusal> {
         let (facts, is_text) = (&mut self.reader.facts, place.shape.is_text());
         facts.text_bytes += if is_text { value.raw.len() as u64 } else { 0 };
         facts.opening.note_string(value.raw, value.start, is_text);
@@ -258,7 +258,7 @@ impl<'a> Walk<'a> {
 /// The value that comes next.
 struct Next<'w, 'a> {
     walk: &'w mut Walk<'a>,
-    place: Place<'a>,
+    place: BodyPlace<'a>,
 }
 
 impl<'a> DeserializeSeed<'a> for Next<'_, 'a> {
@@ -377,7 +377,7 @@ impl<'a> Visitor<'a> for Next<'_, 'a> {
             }
             let entry =
                 entry.filter(|it| it.class != FieldClass::OwnObject || walk.peek() == Some(b'{'));
-            let inner = Place::within(place, (key, entry), field, is_own_model);
+            let inner = BodyPlace::within(place, (key, entry), field, is_own_model);
             let value = entries.next_value_seed(Next { walk, place: inner })?;
             if value.raw.starts_with('"') && value.raw.len() > 2 {
                 let facts = &mut walk.reader.facts;
@@ -409,14 +409,14 @@ impl<'a> Visitor<'a> for Next<'_, 'a> {
     }
 }
 
-impl<'a> Place<'a> {
+impl<'a> BodyPlace<'a> {
     /// The place of the value of a `key` in an object.
     fn within(
-        outer: Place<'a>,
+        outer: BodyPlace<'a>,
         (key, entry): (&'a str, Option<&'a description::Field>),
         field: Option<Field>,
         is_own_model: bool,
-    ) -> Place<'a> {
+    ) -> BodyPlace<'a> {
         let class = entry.map(|it| &it.class);
         let is_by_item = |it: &&description::Field| {
             matches!(
@@ -424,7 +424,7 @@ impl<'a> Place<'a> {
                 FieldClass::Model | FieldClass::State(_, Reference::Id | Reference::Address)
             )
         };
-        Place {
+        BodyPlace {
             shape: field.map_or(outer.shape.of_others(), |(_, rule)| rule.shape()),
             // The empty key stands for the top.
             key: if key.is_empty() { " " } else { key },

@@ -1,6 +1,6 @@
 //! The HTTP call that all workers make, with or without admission.
 
-use super::Call;
+use super::DemoCall;
 use crate::demo::limits::HTTP_TIMEOUT;
 use crate::mock_client::MockClient;
 use serde::Deserialize;
@@ -54,12 +54,12 @@ impl Chat {
     }
 
     /// Sends one call.
-    pub(crate) async fn send<M>(&self, call: &Call<M>) -> Reply {
+    pub(crate) async fn send<M>(&self, call: &DemoCall<M>) -> Reply {
         self.exchange(call).await.0
     }
 
     /// Sends one call, and also returns what the cluster needs of the response.
-    pub(crate) async fn exchange<M>(&self, call: &Call<M>) -> (Reply, Response) {
+    pub(crate) async fn exchange<M>(&self, call: &DemoCall<M>) -> (Reply, Response) {
         let answer = match self.http.complete(&body(call)).await {
             Ok(answer) => answer,
             Err(error) => {
@@ -89,7 +89,7 @@ impl Chat {
     }
 }
 
-fn body<M>(call: &Call<M>) -> serde_json::Value {
+fn body<M>(call: &DemoCall<M>) -> serde_json::Value {
     // The provider counts four bytes as one token.
     let bytes = usize::try_from(call.prompt_tokens.saturating_mul(4)).unwrap_or(usize::MAX);
     json!({

@@ -2,7 +2,7 @@
 //! near.
 
 use super::chat::{Chat, Reply};
-use super::{Activity, Call, Step};
+use super::{Activity, DemoCall, Step};
 use crate::demo::gap::GapWatch;
 use crate::demo::limits::RETRY_AFTER_FAILURE;
 use crate::demo::provider::ProviderCounts;
@@ -72,7 +72,7 @@ pub(crate) struct Gated {
 
 /// State of a waiting call: its identity in the cluster and its place in the queue.
 #[derive(Default)]
-pub(crate) struct Place {
+pub(crate) struct QueuePlace {
     call: Option<weir_client::Call>,
     ticket: Option<Ticket>,
 }
@@ -114,7 +114,7 @@ impl Gated {
     }
 
     /// Sends the call covered by the guard and settles it.
-    async fn send(&self, guard: Guard, call: &Call<Place>) -> Step {
+    async fn send(&self, guard: Guard, call: &DemoCall<QueuePlace>) -> Step {
         let (reply, response) = self.chat.exchange(call).await;
         let (step, outcome, tokens) = match reply {
             Reply::Served { total_tokens } => (Step::Done, Outcome::Ok, Some(total_tokens)),
@@ -154,9 +154,14 @@ impl Gated {
 }
 
 impl Activity for Gated {
-    type Memory = Place;
+    type Memory = QueuePlace;
 
-    async fn run(&self, worker: usize, call: &mut Call<Place>, _stop: &CancellationToken) -> Step {
+    async fn run(
+        &self,
+        worker: usize,
+        call: &mut DemoCall<QueuePlace>,
+        _stop: &CancellationToken,
+    ) -> Step {
         let Some(client) = self.clients.get(worker % self.clients.len().max(1)) else {
             return Step::Again(RETRY_AFTER_FAILURE);
         };
@@ -179,7 +184,7 @@ impl Gated {
         &self,
         answer: Result<Answer, Error>,
         turn: Option<Turn>,
-        call: &mut Call<Place>,
+        call: &mut DemoCall<QueuePlace>,
     ) -> Step {
         match answer {
             Ok(Answer::Admitted(guard)) => {
@@ -216,7 +221,7 @@ impl Gated {
 
     /// The call as described to the cluster: one request, and tokens between its prompt alone and what the provider
     /// counts for a full completion.
-    fn weir_call(&self, call: &mut Call<Place>) -> weir_client::Call {
+    fn weir_call(&self, call: &mut DemoCall<QueuePlace>) -> weir_client::Call {
         let (prompt, max_tokens) = (call.prompt_tokens, call.max_tokens);
         call.memory.call.take().unwrap_or_else(|| {
             weir_client::Call::new(self.gate.target, call.tenant, call.priority)

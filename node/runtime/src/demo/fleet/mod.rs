@@ -36,7 +36,7 @@ pub(crate) trait Activity: Send + Sync + 'static {
     fn run(
         &self,
         worker: usize,
-        call: &mut Call<Self::Memory>,
+        call: &mut DemoCall<Self::Memory>,
         stop: &CancellationToken,
     ) -> impl Future<Output = Step> + Send;
 }
@@ -53,7 +53,7 @@ pub(crate) enum Step {
 
 /// One call of a workflow.
 #[derive(Debug)]
-pub(crate) struct Call<M> {
+pub(crate) struct DemoCall<M> {
     /// The call's tenant.
     pub(crate) tenant: &'static str,
     /// The call's priority.
@@ -74,7 +74,7 @@ struct Workflow<M> {
     class: usize,
     calls: u64,
     rng: StdRng,
-    call: Call<M>,
+    call: DemoCall<M>,
 }
 
 struct Shared<A: Activity> {
@@ -228,7 +228,7 @@ fn workflows<M: Default>(workload: &Workload) -> Vec<Box<Workflow<M>>> {
             for _workflow in 0..of.workflows {
                 let index = all.len();
                 let seed = workload.seed.wrapping_add(index as u64);
-                let call = Call {
+                let call = DemoCall {
                     tenant,
                     priority: of.name,
                     id: String::new(),

@@ -6,7 +6,7 @@
 //! the first cap is used.
 
 use super::chat::{Chat, Reply};
-use super::{Activity, Call, Step};
+use super::{Activity, DemoCall, Step};
 use rand::Rng;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -42,7 +42,7 @@ impl Ungated {
 impl Activity for Ungated {
     type Memory = ();
 
-    async fn run(&self, _worker: usize, call: &mut Call<()>, stop: &CancellationToken) -> Step {
+    async fn run(&self, _worker: usize, call: &mut DemoCall<()>, stop: &CancellationToken) -> Step {
         let mut wait = BACKOFF_FIRST;
         loop {
             self.sends.fetch_add(1, Ordering::Relaxed);

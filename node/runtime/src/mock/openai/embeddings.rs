@@ -1,6 +1,6 @@
 //! `POST /v1/embeddings`.
 
-use crate::mock::call::{Api, Body, Call, Refusal, Request, invalid};
+use crate::mock::call::{Api, Body, MockCall, Refusal, Request, invalid};
 use crate::mock::limits::{INPUTS_MAX, NUMBERS_MAX, VECTOR_LENGTH_MAX};
 use crate::mock::provider::{Provider, Refused};
 use axum::extract::State;
@@ -39,7 +39,7 @@ pub(in crate::mock) async fn create(
     Ok(answer.whole(super::headers(&answer), body).await)
 }
 
-fn read(request: &Request) -> Result<(Call, Wanted), Refusal> {
+fn read(request: &Request) -> Result<(MockCall, Wanted), Refusal> {
     let call = request.call(Api::OpenAi, "input", &[], Some(0))?;
     let inputs = match request.get("input") {
         // A list of numbers is one input, as tokens.

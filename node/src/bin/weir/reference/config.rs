@@ -11,10 +11,10 @@ struct Section {
     /// The table's header with its brackets.
     header: &'static str,
     comment: String,
-    keys: Vec<Key>,
+    keys: Vec<ConfigKey>,
 }
 
-struct Key {
+struct ConfigKey {
     name: &'static str,
     /// The default value in TOML.
     default: &'static str,
@@ -37,7 +37,7 @@ fn sections() -> Vec<Section> {
                 keys: Vec::new(),
             });
         } else if let Some((name, default)) = line.split_once(" = ") {
-            sections.last_mut().unwrap().keys.push(Key {
+            sections.last_mut().unwrap().keys.push(ConfigKey {
                 name,
                 default,
                 comment,

@@ -1,7 +1,7 @@
 //! Who answers a worker's ask: the block, the branch alone, or the leader.
 
 use super::BranchTask;
-use super::calls::{Call, Cover, Owed, Stage};
+use super::calls::{BranchCall, Cover, Owed, Stage};
 use crate::wakes::ask_name;
 use std::cmp::Ordering;
 use tokio::sync::OwnedSemaphorePermit;
@@ -99,7 +99,7 @@ impl BranchTask {
     ) -> AdmitOutcome {
         let id = self.calls.next_id();
         admitted.grant = Some(id);
-        let call = Call {
+        let call = BranchCall {
             ask: ask.clone(),
             admitted: admitted.clone(),
             started: now,
@@ -127,7 +127,7 @@ fn is_same_call(a: &Admit, b: &Admit) -> bool {
 }
 
 /// The last answer again, with what is left of its times.
-fn repeat(call: &Call, now: Stamp) -> AdmitOutcome {
+fn repeat(call: &BranchCall, now: Stamp) -> AdmitOutcome {
     let Admitted {
         start_in,
         reply_window,

@@ -12,7 +12,7 @@ use weir_admission::limits::RELEASED_MEMORY;
 use weir_admission::{Admit, Admitted, GrantId, Release, Stamp, TenantName};
 use weir_raft::NodeId;
 
-pub(super) struct Call {
+pub(super) struct BranchCall {
     /// The worker's ask.
     pub(super) ask: Admit,
     /// The answer to the ask, and when it was given.
@@ -62,7 +62,7 @@ pub(super) struct Owed {
 pub(super) struct Calls {
     node: NodeId,
     serial: u64,
-    calls: BTreeMap<GrantId, Box<Call>>,
+    calls: BTreeMap<GrantId, Box<BranchCall>>,
     /// The call of each admission, until another attempt asks.
     newest: BTreeMap<(TenantName, Box<[u8]>), GrantId>,
     /// The calls on the block, by debt and by attempt.
@@ -106,7 +106,7 @@ impl Calls {
         grant::numbered(self.node, self.serial)
     }
 
-    pub(super) fn add(&mut self, id: GrantId, call: Call) {
+    pub(super) fn add(&mut self, id: GrantId, call: BranchCall) {
         self.newest.insert(key(&call.ask), id);
         if let Cover::Block(owed) = &call.cover {
             self.debts.insert(owed.debt, id);
@@ -115,7 +115,7 @@ impl Calls {
         self.calls.insert(id, Box::new(call));
     }
 
-    pub(super) fn get(&mut self, id: GrantId) -> Option<&mut Call> {
+    pub(super) fn get(&mut self, id: GrantId) -> Option<&mut BranchCall> {
         self.calls.get_mut(&id).map(Box::as_mut)
     }
 
@@ -130,7 +130,7 @@ impl Calls {
         &mut self,
         tenant: &TenantName,
         id: &[u8],
-    ) -> Option<(GrantId, &mut Call)> {
+    ) -> Option<(GrantId, &mut BranchCall)> {
         let id = *self.newest.get(&(tenant.clone(), id.into()))?;
         Some((id, self.get(id)?))
     }

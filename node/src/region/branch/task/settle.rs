@@ -1,7 +1,7 @@
 //! Releases, cancels and extensions of the calls that a branch admitted itself. Their workers are answered at once, and
 //! the leader learns of them afterwards. Each method returns `None` for a request that the leader has to answer.
 
-use super::calls::{Call, Cover, Stage};
+use super::calls::{BranchCall, Cover, Stage};
 use super::{BranchTask, micros};
 use crate::operation::{Checked, Remarks, Setting, release_of};
 use crate::region::branch::grant;
@@ -17,7 +17,7 @@ use weir_admission::{
 
 const NOT_OWNER: Option<Outcome> = Some(Outcome::Refused(Refusal::NotOwner));
 
-impl Call {
+impl BranchCall {
     /// True if `caller` may act on this call. As on the leader, calls outlast a switch of access control, without which
     /// all callers are anonymous.
     pub(super) fn belongs_to(&self, caller: &Principal) -> bool {

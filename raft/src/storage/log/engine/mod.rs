@@ -24,7 +24,7 @@ mod file_system;
 
 use self::file_system::Files;
 use super::OpenError;
-use super::durable_mark::{DurableMark, Place, lock};
+use super::durable_mark::{DurableMark, MarkPlace, lock};
 use super::record;
 use crate::storage::disk::{Disk, wait_for_lock};
 use protobuf::well_known_types::BytesValue;
@@ -198,7 +198,7 @@ impl Engine {
 pub(super) fn locate_error(
     dir: &Path,
     mark: &DurableMark,
-    place: Option<Place>,
+    place: Option<MarkPlace>,
     why: String,
 ) -> OpenError {
     if let Some(damage) = mark.damage() {

@@ -4,7 +4,7 @@
 //! could be lost, so flags rewrite it. Any other has the user's edits, and is never touched: a flag that contradicts it is refused.
 
 use super::dir::{Dir, GATEWAY_FILE, GATEWAY_TOKEN, NODE_DATA, NODE_FILE};
-use super::flags::{Key, Wishes};
+use super::flags::{KeyOrigin, Wishes};
 use super::providers::{self, Provider};
 use crate::ctl::PolicyFile;
 use crate::gateway::Failure;
@@ -335,8 +335,8 @@ fn plan_upstream(gateway: &mut Draft, wishes: &Wishes) -> Result<(), Failure> {
             gateway.set("--api", API, api.name())?;
         }
         match &wish.key {
-            Some(Key::Variable(name)) => gateway.set("--key-env", KEY_ENV, name)?,
-            Some(Key::File(path)) => gateway.set("--key-file", KEY_FILE, path)?,
+            Some(KeyOrigin::Variable(name)) => gateway.set("--key-env", KEY_ENV, name)?,
+            Some(KeyOrigin::File(path)) => gateway.set("--key-file", KEY_FILE, path)?,
             None => {}
         }
     }

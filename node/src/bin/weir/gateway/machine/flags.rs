@@ -83,7 +83,7 @@ fn parse_listen(text: &str) -> Result<SocketAddr, String> {
 
 /// Where the provider's key is.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) enum Key {
+pub(super) enum KeyOrigin {
     Variable(String),
     File(String),
 }
@@ -91,7 +91,7 @@ pub(super) enum Key {
 /// What the flags say of one upstream.
 pub(super) struct Wish {
     pub(super) upstream: Option<Upstream>,
-    pub(super) key: Option<Key>,
+    pub(super) key: Option<KeyOrigin>,
     /// False if the flags leave the key as it is, and true also for `none`.
     pub(super) sets_key: bool,
     pub(super) api: Option<Api>,
@@ -165,12 +165,12 @@ fn providers(args: &MachineArgs) -> Result<Vec<Wish>, Failure> {
             .key_env
             .get(at)
             .filter(|it| *it != NO_KEY)
-            .map(|it| key_variable(it).map(Key::Variable));
+            .map(|it| key_variable(it).map(KeyOrigin::Variable));
         let file = args
             .key_file
             .get(at)
             .filter(|it| *it != Path::new(NO_KEY))
-            .map(|it| key_file(it).map(Key::File));
+            .map(|it| key_file(it).map(KeyOrigin::File));
         let (key, api) = (variable.or(file).transpose()?, args.api.get(at).copied());
         let upstream = args.upstream.get(at).map(|url| Upstream::read(url, api));
         Ok(Wish {

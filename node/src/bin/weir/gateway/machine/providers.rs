@@ -1,7 +1,7 @@
 //! The routes of the gateway's file, each with its one upstream, and what flags do to them.
 
 use super::files::literal;
-use super::flags::{Key, Wish};
+use super::flags::{KeyOrigin, Wish};
 use super::upstream::{Api, Upstream, host_of, is_exposed};
 use crate::gateway::Failure;
 use toml::Value;
@@ -11,7 +11,7 @@ use toml::Value;
 pub(super) struct Provider {
     api: Api,
     url: String,
-    pub(super) key: Option<Key>,
+    pub(super) key: Option<KeyOrigin>,
 }
 
 impl Provider {
@@ -33,8 +33,8 @@ impl Provider {
                         api: Api::named(&text(route, "api")?)?,
                         url: text(upstream, "url")?,
                         key: text(upstream, "key_env")
-                            .map(Key::Variable)
-                            .or(text(upstream, "key_file").map(Key::File)),
+                            .map(KeyOrigin::Variable)
+                            .or(text(upstream, "key_file").map(KeyOrigin::File)),
                     })
                 }),
         )
@@ -72,8 +72,7 @@ impl Provider {
 
     /// True if it gives way to a `new` one: that has its API or the place of its key, or its own key is gone.
     fn is_replaced_by(&self, new: &Provider) -> bool {
-        let is_unset =
-            matches!(&self.key, Some(Key::Variable(name)) if std::env::var_os(name).is_none());
+        let is_unset = matches!(&self.key, Some(KeyOrigin::Variable(name)) if std::env::var_os(name).is_none());
         self.api == new.api || is_unset || self.loses_key_to(new)
     }
 
@@ -189,8 +188,8 @@ pub(super) fn tables(providers: &[Provider], target: &str, insecure: &str) -> St
             number(&|it| host_of(&it.url).as_ref() == Some(&host))
         ));
         let key = match key {
-            Some(Key::Variable(name)) => format!("key_env = {}\n", literal(name)),
-            Some(Key::File(path)) => format!("key_file = {}\n", literal(path)),
+            Some(KeyOrigin::Variable(name)) => format!("key_env = {}\n", literal(name)),
+            Some(KeyOrigin::File(path)) => format!("key_file = {}\n", literal(path)),
             None => String::new(),
         };
         let (api, url, insecure) = (
@@ -222,7 +221,7 @@ mod tests {
         Provider {
             api: Api::named("openai").unwrap(),
             url: format!("https://{host}.example/v1"),
-            key: Some(Key::File(key.to_owned())),
+            key: Some(KeyOrigin::File(key.to_owned())),
         }
     }
 
