@@ -1,7 +1,8 @@
-"""Finds the imports between the top-level modules of a Rust library, from its source.
+"""Finds the imports between the modules of a Rust library, from its source.
 
-An import is any path that leaves its module through `crate`, `$crate` or `super`, and any call of another module's
-macro. Code behind `#[cfg(test)]` is left out. What this reader cannot follow raises a `ValueError`.
+An import is any path that leaves its module through `crate`, `$crate` or `super`, any `use` of a submodule, and any
+call of another module's macro. Code behind `#[cfg(test)]` is left out. What this reader cannot follow raises a
+`ValueError`.
 """
 
 import re
@@ -109,6 +110,8 @@ class Library:
     """What has been read of a library."""
 
     modules: list[str] = field(default_factory=list)
+    # The modules at any depth.
+    declared: set[Names] = field(default_factory=set)
     # The top-level module behind each name that the root exports again, and behind each macro.
     owners: dict[str, str] = field(default_factory=dict)
     mentions: list[Mention] = field(default_factory=list)
@@ -133,8 +136,11 @@ class Library:
                 after = item_end(words, at)
             elif words[at : at + 3] in (["#", "[", "path"], ["extern", "crate", "self"], ["include", "!", "("]):
                 raise ValueError(f"{file}:{found[at][1]}: cannot follow this to a module")
+            elif words[at : at + 3] == ["pub", "(", "in"]:
+                after = words.index(")", at)
             elif word == "mod":
                 child = (*module, words[after])
+                self.declared.add(child)
                 if not module:
                     self.modules.append(child[0])
                 if words[at + 2] == "{":
@@ -153,7 +159,7 @@ class Library:
             for path, name in paths:
                 if not module:
                     self.owners[name] = from_root(module, path)[0]
-                elif path[0] in ("crate", "super"):
+                elif path[0] in ("crate", "super") or (*module, path[0]) in self.declared:
                     self.mentions.append(Mention(module, from_root(module, path), file, found[at][1]))
             at = after
 
@@ -173,3 +179,21 @@ class Library:
         """Describes each import of a module that stands earlier in `layers` than its importer. Every cycle has one."""
         upward = [it for it in self.imports() if layers.index(it.imported) < layers.index(it.importer)]
         return [f"{it.file}:{it.line}: {it.importer} imports {it.imported}, which is above it" for it in upward]
+
+    def imports_within(self, top: str) -> set[tuple[str, str]]:
+        """Each importer and imported module inside a top-level one. A name that is exported again is its exporter's."""
+        found = set()
+        for it in self.mentions:
+            if it.module[0] == top and it.path[:1] == (top,):
+                prefixes = (it.path[:length] for length in range(len(it.path), 0, -1))
+                imported = next(prefix for prefix in prefixes if prefix in self.declared)
+                found.add(("::".join(it.module), "::".join(imported)))
+        return {(importer, imported) for importer, imported in found if importer != imported}
+
+
+def in_cycles(imports: set[tuple[str, str]]) -> list[str]:
+    """The modules that import themselves through others."""
+    reached = set(imports)
+    while more := {(start, end) for start, via in reached for importer, end in imports if importer == via} - reached:
+        reached |= more
+    return sorted(start for start, end in reached if start == end)

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from imports import Library
+from imports import Library, in_cycles
 
 FILES = {
     "lib.rs": "mod high; mod low; mod other; pub use high::{inner as renamed, Thing}; pub use std::fmt;",
@@ -86,3 +86,20 @@ def test_what_imports_nothing_from_above_passes(tmp_path: Path, line: str) -> No
 def test_what_could_hide_an_import_is_refused(tmp_path: Path, line: str) -> None:
     with pytest.raises(ValueError, match=r"mod\.rs:2: cannot"):
         upward_imports(tmp_path, "low/mod.rs", line)
+
+
+@pytest.mark.parametrize(
+    ("outer", "inner", "cycle"),
+    [
+        ("use deep::Part;", "use super::Whole;", ["low", "low::deep"]),
+        ("pub use self::deep::Part;", "fn f(_: crate::low::Whole) {}", ["low", "low::deep"]),
+        ("", "use super::Whole;", []),
+        ("use deep::Part;", "pub(in crate::low) struct Part;", []),
+        ("use deep::Part;", "use crate::low::deep::Part;", []),
+    ],
+)
+def test_a_cycle_inside_a_module_is_found(tmp_path: Path, outer: str, inner: str, cycle: list[str]) -> None:
+    (tmp_path / "low").mkdir()
+    for name, text in {"lib.rs": "mod low;", "low/mod.rs": f"mod deep; {outer}", "low/deep.rs": inner}.items():
+        (tmp_path / name).write_text(text)
+    assert in_cycles(Library.read(tmp_path).imports_within("low")) == cycle

@@ -6,7 +6,7 @@ import tomllib
 from collections import Counter
 from pathlib import Path
 
-from imports import Library
+from imports import Library, in_cycles
 from pages import ROOT
 
 FILES_PER_FOLDER_MAX = 15
@@ -53,6 +53,14 @@ def test_the_modules_of_a_node_import_only_from_the_layers_below() -> None:
     assert ("request", "shards") in {(it.importer, it.imported) for it in library.imports()}
     upward = library.upward_imports(layers)
     assert not upward, "\n".join(upward)
+
+
+def test_the_imports_of_the_accounts_point_one_way() -> None:
+    imports = Library.read(ROOT / "admission/src").imports_within("accounts")
+    assert ("accounts", "accounts::table") in imports
+    assert in_cycles(imports) == []
+    parts = ("accounts::records", "accounts::table", "accounts::queues")
+    assert sorted(it for it in imports if it[0].startswith(parts) and not it[1].startswith(parts)) == []
 
 
 def test_only_the_predicates_of_the_rules_compare_with_a_version() -> None:

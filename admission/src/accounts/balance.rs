@@ -1,9 +1,7 @@
 //! Reads what one account has used and has left of one limit.
 
-use super::counter::{Counter, Gauge, Need, product};
-use super::limit::{Cycle, Tracked};
+use super::records::{AccountTerms, Counter, Cycle, Gauge, Need, Tracked, product};
 use super::table::Account;
-use super::tenants::AccountTerms;
 use crate::ScopedKind;
 use crate::limits::UNITS_MAX;
 use crate::types::time::Time;

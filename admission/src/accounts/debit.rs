@@ -1,157 +1,19 @@
 //! Charges a granted call to its accounts, and corrects the charges when the call ends.
 
-use super::limit::Tracked;
-use super::scope::{AccountKey, shared_account};
-use super::slots::Lease;
-use super::{AccountPlace, AccountRoute, Accounts, Caller, Stop, Waiter};
-use crate::encoding::codec::canonical;
-use crate::estimate::{Charge, Counted, Counting, Forecast, Uses};
-use crate::ledger::Bill;
-use crate::limits::{HEARTBEATS_PER_TTL, WALL_SKEW};
-use crate::meters::{Passing, Spacing, Start};
-use crate::providers::{self, Party, Sent};
+use super::records::{Debit, Lease, Tracked, shared_account};
+use super::{AccountPlace, AccountRoute, Accounts, Caller, Debits, Granted, Stop, Waiter};
+use crate::estimate::{Charge, Counted, Counting, Uses};
+use crate::limits::WALL_SKEW;
+use crate::meters::{Spacing, Start};
+use crate::providers::{Party, Sent};
 use crate::queue::order::Sums;
 use crate::types::time::Time;
 use crate::types::units::{Units, at};
-use crate::{
-    Admitted, GrantId, LabelName, LabelValue, Labels, LimitName, Micros, Policy, ProviderCounts,
-    ScopedKind,
-};
+use crate::{Micros, Policy, ProviderCounts, ScopedKind};
 
 /// The variation in a call's travel time to the provider that is assumed if the policy sets no `send_spread`; it is
 /// that setting's largest default. It decides whether a call may arrive after a fixed window's reset.
 const SPREAD_DEFAULT: Micros = 100_000;
-
-/// The record of what one granted call was charged in its accounts. The grant keeps it, so that the charges can be
-/// corrected and the call's slots freed when the call ends.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Debits {
-    pub(crate) labels: Labels,
-    /// The hash of the tenant's name under the target's secret key.
-    pub(crate) digest: u128,
-    /// What the granted call was charged in each scoped limit that counted it, one entry for each limit.
-    pub(super) list: Vec<Debit>,
-    /// The places that the granted call had in the queues of its accounts. When the call ends, its tenant's turn in
-    /// each of those queues is corrected by what it really used.
-    pub(crate) places: Vec<AccountPlace>,
-    /// When the grant loses its slots in limits on running calls unless a heartbeat comes; `None` if it never took any.
-    pub(super) lease: Option<Lease>,
-    /// When the grant ends unless a heartbeat comes; `None` unless it has a price, and its caller has promised heartbeats.
-    pub(super) watch: Option<Lease>,
-    pub(crate) bill: Option<Bill>,
-    /// The first limit with `enforce = false` that would have made the call wait, if any.
-    would_hold: Option<LimitName>,
-    /// The call's charge in the account that follows the provider's limits. `None` if it has none, or once a response
-    /// or a refund has settled it.
-    pub(super) provider: Option<providers::Debit>,
-    /// `None` for a grant of rules that bill a call for its charge. It ends as it would have under those.
-    pub(crate) basis: Option<Basis>,
-    /// True if the rules have chosen the label `provider`, so that the caller has to be told.
-    is_routed: bool,
-}
-
-/// What a call is billed by, beside its prices.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Basis {
-    /// The version of the policy that has admitted the call.
-    pub(crate) policy_version: u64,
-    /// The attempt, by which a report finds the call's booking.
-    pub(crate) attempt: u64,
-    /// What one call is expected to use.
-    pub(crate) forecast: Forecast,
-}
-
-canonical!(Basis {
-    policy_version,
-    attempt,
-    forecast
-});
-
-/// What one granted call was charged in one account of one scoped limit. It is kept so that the charge can be
-/// corrected.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Debit {
-    /// The id of the limit that was charged.
-    pub(super) limit: u64,
-    pub(super) account: AccountKey,
-    pub(super) units: u64,
-    /// The part of `units` above the call's lowest possible cost, which its release may refund. It is kept only for a
-    /// fixed window, and is 0 once the grant has ended.
-    pub(super) refundable: u64,
-    /// Lets a correction find this charge again: the creation time of the account's counter, which changes when an
-    /// operator resets it, and the mark that [`Counter::charge`](super::counter::Counter::charge) returned.
-    pub(super) mark: (Time, u64),
-}
-
-canonical!(Debits {
-    labels,
-    digest,
-    list,
-    places,
-    lease,
-    bill,
-    would_hold,
-    provider; V5: basis, is_routed; V6: watch
-});
-canonical!(Debit {
-    limit,
-    account,
-    units,
-    refundable,
-    mark
-});
-
-/// The details of a new grant, the permission to send one call, that are needed to charge it to its accounts.
-#[derive(Clone, Copy)]
-pub(crate) struct Granted<'a> {
-    pub(crate) id: GrantId,
-    pub(crate) start: Start,
-    /// The grant's reply window: how long after its start the call may still be sent.
-    pub(crate) window: Micros,
-    /// The call's lowest possible cost in each dimension, if its caller gave a range (`cost` to `cost_max`); else
-    /// `None`.
-    pub(crate) least: Option<&'a Units>,
-    /// What the shared limits do for small calls beside large ones.
-    pub(crate) passing: Passing,
-}
-
-impl Debits {
-    /// The record of a call that was sent without a grant, before its charges.
-    pub(crate) fn of_ungated(route: &AccountRoute, bill: Option<Bill>, basis: Basis) -> Debits {
-        Debits {
-            labels: route.labels.clone(),
-            digest: route.digest,
-            bill,
-            basis: Some(basis),
-            ..Debits::default()
-        }
-    }
-
-    /// The part that a correction needs once the call is over; `None` if there is nothing to correct.
-    pub(crate) fn for_correction(self) -> Option<Debits> {
-        (self.bill.is_some() || !self.list.is_empty()).then_some(Debits {
-            places: Vec::new(),
-            lease: None,
-            watch: None,
-            would_hold: None,
-            provider: None,
-            ..self
-        })
-    }
-
-    /// The upstream that the rules have chosen for the call; `None` if it is not routed.
-    pub(crate) fn upstream(&self) -> Option<&LabelValue> {
-        (self.is_routed).then(|| self.labels.named(LabelName::PROVIDER))?
-    }
-
-    /// Fills in three fields of the answer to an admitted call: how often it must send a heartbeat to keep its slots (0
-    /// if it has none), the first unenforced limit that would have made it wait, and its upstream.
-    pub(crate) fn tell(&self, admitted: &mut Admitted) {
-        admitted.extend_every = self.lease.map_or(0, |lease| lease.ttl / HEARTBEATS_PER_TTL);
-        admitted.would_hold.clone_from(&self.would_hold);
-        admitted.upstream = self.upstream().cloned();
-    }
-}
 
 impl Accounts {
     /// Charges a granted call to every account on its `route`, and counts it as served in the account queues in which

@@ -28,19 +28,26 @@
 //!
 //! # Parts
 //!
-//! | file | what it has |
+//! Imports point one way. The types and tables below know nothing of [`Accounts`], which owns them:
+//!
+//! | folder | what it has |
 //! |---|---|
-//! | `scope.rs` | which accounts count a call |
+//! | `records/` | limits, counters, routes, charges, leases and tenants' terms |
+//! | `table/` | the use of each account |
+//! | `queues/` | who waits, and in which order |
+//!
+//! The other files have the steps of [`Accounts`] that join them:
+//!
+//! | file | what it decides |
+//! |---|---|
+//! | `scope.rs`, `upstreams.rs` | which accounts count a call, also one that may go to several upstreams |
 //! | `tenants/` | which cap an account has, and what operators set, add and reset for single tenants |
-//! | `limit.rs`, `window.rs` | what a limit keeps for all its accounts, such as the end of a fixed window |
-//! | `table/`, `counter.rs`, `balance.rs` | the use of each account, and what it has left |
-//! | `notices.rs` | which thresholds an account has passed |
+//! | `balance.rs`, `notices.rs` | what an account has left, and which thresholds it has passed |
 //! | `wait.rs`, `wait/` | when a call fits, who goes before it, and what its limits say about its cost |
-//! | `queues/`, `places.rs` | who waits, and in which order |
-//! | `debit.rs`, `slots.rs` | what a grant has charged, and when its slots lapse |
+//! | `places.rs` | which places a call takes in the queues |
+//! | `debit.rs`, `slots.rs` | what a grant is charged, and when its slots lapse |
 //! | `prepaid.rs` | how many calls one grant may have, and what its steps correct |
 //! | `provider.rs` | the stop for the limits that [follow the provider](crate::providers) |
-//! | `upstreams.rs` | the routes of a call that may go to several upstreams |
 //! | `change/`, `view.rs` | new policies, and what operators see |
 //!
 //! # Invariants
@@ -52,45 +59,37 @@
 
 mod balance;
 mod change;
-mod counter;
 mod debit;
-mod limit;
 mod notices;
 mod places;
 mod prepaid;
 mod provider;
 mod queues;
+mod records;
 mod scope;
 mod slots;
 mod table;
 mod tenants;
 mod upstreams;
 mod view;
-mod wait;
-mod window;
+pub(crate) mod wait;
 
-use crate::encoding::codec::{Field, canonical};
+use crate::encoding::codec::Field;
 use crate::estimate::BilledDimensions;
 use crate::invariant::{Checked, ensure};
 use crate::meters::Dimensions;
 use crate::providers::Providers;
 use crate::types::time::Time;
 use crate::{Policy, Rules};
-use limit::Tracked;
-use notices::Review;
 use queues::Queues;
-use scope::Scope;
-use slots::AllLeases;
-use std::collections::BTreeSet;
+use records::{AllLeases, Scope, Setup, TermsTable};
 use table::Table;
-use tenants::TermsTable;
 
-pub(crate) use change::ReplyWindows;
-pub(crate) use debit::{Basis, Debits, Granted};
-pub(crate) use places::{AccountPlace, AccountPositions, Routed, Waiter};
-pub(crate) use queues::{Head, Listed, QueueId, Standing, Walk};
-pub(crate) use scope::{AccountRoute, Caller, Stop};
-pub(crate) use wait::{AccountWait, QueueMax};
+pub(crate) use queues::{Head, Listed, Standing, Walk};
+pub(crate) use records::{
+    AccountPlace, AccountPositions, AccountRoute, Basis, Caller, Debits, Granted, QueueId,
+    ReplyWindows, Routed, Stop, Waiter,
+};
 
 /// A target's scoped limits, which count calls by tenant or label, in fixed windows or in slots. It has the accounts in
 /// which they count, the accounts that follow the provider's limits, and the calls that wait for any of these.
@@ -109,52 +108,6 @@ pub(crate) struct Accounts {
     /// The version of the rules and the policy's dimensions of money and tokens. Not stored.
     rules: Rules,
     billed: BilledDimensions,
-}
-
-/// A target's scoped limits and their scopes, which say which calls count together. The use of single accounts is not
-/// here, but in [`Table`].
-#[derive(Debug, Default)]
-struct Setup {
-    /// The secret key with which tenant names and label values are hashed. It is copied from the shard at the target's
-    /// first policy under rules that have accounts, or by an upgrade. It is `None` until then, and never changes afterwards.
-    secret: Option<u128>,
-    /// The scopes (`each` and `only`) of the current policy's limits, narrowest first, as a call waits for them. After
-    /// them come the scopes that only removed limits still have.
-    scopes: Vec<Scope>,
-    /// The state of each scoped limit, at the same index as the limit has in `policy.scoped_limits`.
-    limits: Vec<Tracked>,
-    /// Limits that a policy change has removed, each with the time by which its use has expired. Calls are not charged
-    /// to them. They are kept so that a later policy that brings one back continues with its use.
-    retired: Vec<(Time, Tracked)>,
-    /// The last id that was given to a scope or a limit. The next one gets this plus one.
-    next_id: u64,
-    /// The days other than the first that any tenant has had as its billing day.
-    billing_days: BTreeSet<u8>,
-    /// `None` once all accounts have been compared with the thresholds of the policy in force.
-    review: Option<Review>,
-}
-
-canonical!(Setup {
-    secret,
-    scopes,
-    limits,
-    retired,
-    next_id; V5: billing_days, review
-});
-
-impl Setup {
-    fn scope(&self, limit: &Tracked) -> Option<&Scope> {
-        self.scopes.iter().find(|scope| scope.id == limit.scope)
-    }
-
-    /// Finds the limit with this id among the limits in force and the retired ones.
-    fn limit(&self, id: u64) -> Option<&Tracked> {
-        let retired = self.retired.iter().map(|(_, limit)| limit);
-        self.limits
-            .iter()
-            .chain(retired)
-            .find(|limit| limit.id == id)
-    }
 }
 
 impl Accounts {

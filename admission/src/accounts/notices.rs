@@ -5,45 +5,16 @@
 //! near a threshold would give a notice for every call.
 
 use super::balance::Balance;
-use super::limit::Tracked;
-use super::scope::{AccountKey, shared_account};
+use super::records::{AccountKey, AccountTerms, Mark, Review, Stage, Tracked, shared_account};
 use super::table::{Account, Kept};
-use super::tenants::AccountTerms;
 use super::{AccountRoute, Accounts, Caller};
 use crate::collections::hash::sip128;
-use crate::encoding::codec::{
-    Canonical, DecodeError, Reader, Writer, canonical, canonical_tags, encoded,
-};
+use crate::encoding::codec::{Canonical, encoded};
 use crate::limits::SWEEP_PER_OPERATION_MAX;
 use crate::planted::Bug;
 use crate::types::time::Time;
 use crate::types::units::Units;
-use crate::{Notice, NoticeKey, Page, Policy, Rules, ScopedLimit, TenantName, Threshold};
-
-/// What became of the notices of one threshold in an account's present window.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Mark {
-    threshold: Threshold,
-    /// How often the mark was armed again. It is a part of the notice's id.
-    serial: u32,
-    stage: Stage,
-    /// The account's balance when it passed the threshold.
-    balance: i64,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stage {
-    Armed,
-    Due,
-    Delivered,
-}
-
-/// How far the accounts have been compared with the thresholds of a new policy.
-#[derive(Debug, Default)]
-pub(super) struct Review {
-    /// The last account that was; `None` before the first.
-    last: Option<(TenantName, AccountKey)>,
-}
+use crate::{Notice, NoticeKey, Page, Policy, Rules, ScopedLimit, Threshold};
 
 /// Who has changed an account.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -52,40 +23,7 @@ pub(super) enum ChangedBy {
     Operator,
 }
 
-canonical!(Mark {
-    threshold,
-    serial,
-    stage,
-    balance
-});
-canonical!(Review { last });
-canonical_tags!(Stage, "the stage of a notice" { Armed = 0, Due = 1, Delivered = 2 });
-
-impl Canonical for Threshold {
-    fn put(&self, out: &mut Writer) {
-        match *self {
-            Threshold::Percent(percent) => (0u8, percent).put(out),
-            Threshold::Below(units) => (1u8, units).put(out),
-            Threshold::Spent => 2u8.put(out),
-        }
-    }
-
-    fn take(from: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let error = from.expected("a threshold");
-        match u8::take(from)? {
-            0 => Canonical::take(from).map(Threshold::Percent),
-            1 => Canonical::take(from).map(Threshold::Below),
-            2 => Ok(Threshold::Spent),
-            3.. => Err(error),
-        }
-    }
-}
-
 impl Mark {
-    pub(super) fn is_due(&self) -> bool {
-        self.stage == Stage::Due
-    }
-
     /// True if the account is past the threshold. It counts as spent until it has more left than when it refused a call.
     fn is_passed(&self, balance: &Balance<'_>) -> bool {
         let (used, cap) = (balance.certain(), balance.gauge.raised_cap());

@@ -1,9 +1,8 @@
 //! Bounds the size of a prepaid grant by its accounts, and corrects their charges when the caller reports its use.
 
 use super::{AccountRoute, Accounts, Caller, Debits};
-use crate::estimate::{Charge, Revision};
+use crate::estimate::Revision;
 use crate::meters::{Availability, Sizing, Start, freed_in};
-use crate::providers::{Party, Sent};
 use crate::types::time::Time;
 use crate::types::units::{Units, at};
 use crate::{Micros, Policy, ScopedKind};
@@ -117,26 +116,5 @@ impl Accounts {
             debit.units = new.paced;
             self.queues.account_changed(now, debit.account);
         }
-    }
-}
-
-impl Debits {
-    /// Describes one call of a prepaid grant to the provider account, which takes that call's response as a sample of
-    /// `stands_for` calls. The grant stays charged. `None` if it has no charge in a provider account.
-    pub(crate) fn sample<'a>(
-        &self,
-        start: Start,
-        charge: &'a Charge,
-        stands_for: u32,
-    ) -> Option<Sent<'a>> {
-        Some(Sent {
-            debit: self.provider?,
-            start,
-            charge,
-            late: None,
-            stands_for,
-            is_confined: false,
-            party: Party::of(self.digest, &self.labels),
-        })
     }
 }

@@ -1,8 +1,8 @@
 //! Connects the [provider accounts](crate::providers) to routes: a call waits for its provider account at one stop, as
 //! it does for any other account.
 
-use super::wait::Delay;
-use super::{AccountRoute, AccountWait, Accounts, Caller, Debits, Stop, Waiter};
+use super::wait::{AccountWait, Delay};
+use super::{AccountRoute, Accounts, Caller, Debits, Stop, Waiter};
 use crate::estimate::{Bounds, Charge};
 use crate::limits::{RISING_ASKS_PER_SECOND, RISING_SLEEP};
 use crate::meters::Start;
@@ -11,22 +11,6 @@ use crate::queue::order::Sums;
 use crate::types::time::Time;
 use crate::types::units::Units;
 use crate::{LimitName, Micros, ProviderAccount, Response, Rules};
-
-/// The value of `Stop::scope`, which is otherwise an index into the target's scopes, that marks the account as one that
-/// follows the provider's limits. No policy has so many scopes that this could be a real index.
-pub(super) const PROVIDER_SCOPE: usize = u16::MAX as usize;
-
-impl Stop {
-    pub(crate) fn is_providers(self) -> bool {
-        self.scope == PROVIDER_SCOPE
-    }
-}
-
-impl AccountRoute {
-    pub(super) fn provider_stop(&self) -> Option<Stop> {
-        self.stops.iter().copied().find(|stop| stop.is_providers())
-    }
-}
 
 /// Methods that read provider accounts.
 impl Accounts {
@@ -204,20 +188,5 @@ impl Accounts {
             self.queues.account_changed(now, key);
         }
         is_noticed
-    }
-}
-
-impl Debits {
-    /// Removes and returns the grant's charge in a provider account, so that it is settled only once; `None` if it has
-    /// none left. `late` is an upper bound on how long after its `start` the call was sent, if known.
-    pub(crate) fn take_sent<'a>(
-        &mut self,
-        start: Start,
-        charge: &'a Charge,
-        late: Option<Micros>,
-    ) -> Option<Sent<'a>> {
-        let sent = self.sample(start, charge, 1)?;
-        self.provider = None;
-        Some(Sent { late, ..sent })
     }
 }

@@ -11,147 +11,21 @@
 //! gap in the log shows that there was none. After a gap, no slot lapses until every live worker has had time to send a
 //! heartbeat.
 
-use super::counter::Counter;
-use super::debit::Debit;
-use super::scope::Scope;
+use super::records::{Counter, Debit, Lease, Scope};
 use super::{AccountRoute, Accounts, Debits};
-use crate::encoding::codec::{canonical, transient};
 use crate::estimate::Holding;
 use crate::invariant::{Checked, ensure};
-use crate::limits::{HEARTBEAT_TTL, HEARTBEATS_PER_TTL};
+use crate::limits::HEARTBEAT_TTL;
 use crate::planted::Bug;
 use crate::types::time::Time;
 use crate::types::units::{Units, at};
-use crate::{GrantId, Micros, Policy, ScopedKind};
+use crate::{GrantId, Policy, ScopedKind};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// How long one granted call keeps its slots, the units of limits on running calls, without a further heartbeat from
-/// its worker.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Lease {
-    grant: GrantId,
-    /// How long each heartbeat keeps the call's slots: the shortest `ttl` among the limits in which it first took
-    /// slots.
-    pub(super) ttl: Micros,
-    /// When the call loses its slots unless a heartbeat comes; `None` once they are freed, because it ended or was
-    /// late.
-    until: Option<Time>,
-}
-
-/// The leases of one target.
-#[derive(Debug, Default)]
-pub(super) struct AllLeases {
-    pub(super) slots: Leases,
-    pub(super) watches: Leases,
-}
-
-/// Tracks when each lease of one kind lapses unless its worker sends a heartbeat.
-#[derive(Debug, Default)]
-pub(super) struct Leases {
-    /// No lease lapses before this time. It is set after a gap in the Raft log, during which heartbeats could not arrive.
-    grace_until: Time,
-    schedule: Schedule,
-}
-
-/// The grants that have a lease, ordered by when it lapses.
-#[derive(Debug, Default)]
-struct Schedule(BTreeSet<(Time, GrantId)>);
-
-canonical!(Lease { grant, ttl, until });
-canonical!(AllLeases { slots; V6: watches });
-canonical!(Leases {
-    grace_until,
-    schedule
-});
-transient!(Schedule);
-
-impl Lease {
-    /// A lease that keeps a grant's slots from `at` for one `ttl`. If the grant already has a `known` lease from other
-    /// limits, the shorter of the two TTLs applies.
-    pub(super) fn shortest(known: Option<Lease>, grant: GrantId, at: Time, ttl: Micros) -> Lease {
-        let ttl = known.map_or(ttl, |known| known.ttl.min(ttl));
-        Lease {
-            grant,
-            ttl,
-            until: Some(at.after(ttl)),
-        }
-    }
-
-    fn listing(self) -> Option<(Time, GrantId)> {
-        Some((self.until?, self.grant))
-    }
-}
-
-impl Leases {
-    pub(super) fn add(&mut self, lease: Option<Lease>) {
-        self.schedule.0.extend(lease.and_then(Lease::listing));
-    }
-
-    pub(super) fn remove(&mut self, lease: Option<Lease>) {
-        if let Some(listing) = lease.and_then(Lease::listing) {
-            self.schedule.0.remove(&listing);
-        }
-    }
-
-    /// Keeps a lease for at least one TTL from `now`.
-    fn renew(&mut self, now: Time, lease: &mut Lease) {
-        self.remove(Some(*lease));
-        lease.until = lease.until.max(Some(now.after(lease.ttl)));
-        self.add(Some(*lease));
-    }
-
-    /// The grant whose heartbeat is most overdue; `None` if none is, and during a grace time.
-    fn next_lapse(&self, now: Time) -> Option<GrantId> {
-        let (until, grant) = self.schedule.0.first()?;
-        (now >= self.grace_until.max(*until)).then_some(*grant)
-    }
-
-    /// After a gap of over half the `ttl`, lets no lease lapse for one heartbeat interval. A gap that begins during such a
-    /// grace time starts no new one, so that a shard that keeps failing still frees the leases of dead workers.
-    fn note_gap(&mut self, (from, now): (Time, Time), ttl: Micros) {
-        if now.since(from) > ttl / 2 && from >= self.grace_until {
-            self.grace_until = now.after(ttl / HEARTBEATS_PER_TTL);
-        }
-    }
-}
-
-impl Debits {
-    pub(crate) fn is_leased_only_to(&self, grant: GrantId) -> bool {
-        self.lease
-            .iter()
-            .chain(&self.watch)
-            .all(|it| it.grant == grant)
-    }
-
-    /// When the grant ends unless a heartbeat comes; `None` unless it is watched.
-    pub(crate) fn silent_at(&self) -> Option<Time> {
-        self.watch?.until
-    }
-
-    /// For how long a watched call has run from its `start` at most, if it has ended with its heartbeats.
-    pub(crate) fn heard_for(&self, start: Time) -> Option<Micros> {
-        let Lease { ttl, until, .. } = self.watch?;
-        Some(
-            until?
-                .since(start)
-                .saturating_sub(ttl)
-                .saturating_add(ttl / HEARTBEATS_PER_TTL),
-        )
-    }
-
-    pub(crate) fn is_watched(&self) -> bool {
-        self.watch.is_some()
-    }
-
-    pub(crate) fn holds_slots(&self) -> bool {
-        self.lease.is_some_and(|lease| lease.until.is_some())
-    }
-}
 
 impl Accounts {
     /// True if any grant of the target holds slots or is watched, so that time has to pass in the log.
     pub(crate) fn has_leases(&self) -> bool {
-        !(self.leases.slots.schedule.0.is_empty() && self.leases.watches.schedule.0.is_empty())
+        !(self.leases.slots.scheduled().is_empty() && self.leases.watches.scheduled().is_empty())
     }
 
     /// Lets a grant that begins at `start` end when its heartbeats stop.
@@ -186,7 +60,7 @@ impl Accounts {
         if let Some(ttl) = slots.map(|it| it.shape.per).min() {
             self.leases.slots.note_gap((from, now), ttl);
         }
-        if !self.leases.watches.schedule.0.is_empty() {
+        if !self.leases.watches.scheduled().is_empty() {
             self.leases.watches.note_gap((from, now), HEARTBEAT_TTL);
         }
     }
@@ -194,10 +68,9 @@ impl Accounts {
     /// Frees the slots that the grant with these `debits` holds in limits on running calls. Does nothing if it holds
     /// none.
     pub(crate) fn free_slots(&mut self, now: Time, debits: &mut Debits) {
-        if let Some(lease) = &mut debits.lease
-            && let Some(until) = lease.until.take()
-        {
-            self.leases.slots.schedule.0.remove(&(until, lease.grant));
+        if let Some(lease) = debits.lease.as_mut().filter(|it| it.until.is_some()) {
+            self.leases.slots.remove(Some(*lease));
+            lease.until = None;
             self.change_slots(now, &debits.list, u64::saturating_sub);
         }
     }
@@ -315,7 +188,7 @@ impl Accounts {
         let debits = Vec::from_iter(debits);
         let watched = debits.iter().filter_map(|it| it.watch?.listing());
         ensure(
-            BTreeSet::from_iter(watched) == self.leases.watches.schedule.0,
+            BTreeSet::from_iter(watched) == *self.leases.watches.scheduled(),
             "watched grants end in time",
         )?;
         for debits in debits.into_iter().filter(|debits| debits.holds_slots()) {
@@ -330,7 +203,7 @@ impl Accounts {
             }
         }
         ensure(
-            leases == self.leases.slots.schedule.0.len(),
+            leases == self.leases.slots.scheduled().len(),
             "slots that are held lapse in time",
         )?;
         let held = self

@@ -3,7 +3,7 @@
 //! A stop is *an upstream's* if its account depends on the label `provider`. A routed call's other stops are the same wherever it
 //! goes, and so are their queues, so that a move keeps its places there.
 
-use super::scope::{Scope, chain, shared_account};
+use super::records::{Scope, chain, shared_account};
 use super::{AccountRoute, Accounts, Stop, Waiter};
 use crate::estimate::{Bounds, Charge};
 use crate::planted::Bug;
@@ -13,23 +13,9 @@ use crate::types::pattern::matches_any;
 use crate::types::time::Time;
 use crate::types::units::{Share, Units, at};
 use crate::{
-    DimensionName, LabelName, LabelValue, Labels, Policy, PriorityName, ScopedKind, ScopedLimit,
-    TenantName, UpstreamUse,
+    DimensionName, LabelValue, Labels, Policy, PriorityName, ScopedKind, ScopedLimit, TenantName,
+    UpstreamUse,
 };
-use std::collections::BTreeSet;
-
-impl Scope {
-    pub(super) fn depends_on_upstream(&self) -> bool {
-        let mut labels = self.each.iter().chain(self.only.iter().map(|it| &it.0));
-        labels.any(|it| it.as_str() == LabelName::PROVIDER)
-    }
-
-    /// The values of the label `provider` whose calls the scope counts for all tenants together, if it is such a scope.
-    fn upstreams(&self) -> Option<&BTreeSet<LabelValue>> {
-        let (label, values) = self.only.as_ref().filter(|_| self.each.is_none())?;
-        (label.as_str() == LabelName::PROVIDER).then_some(values)
-    }
-}
 
 /// Routes.
 impl Accounts {

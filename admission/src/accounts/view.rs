@@ -1,9 +1,7 @@
 //! Builds the read-only views of the accounts that operators and tenants get.
 
-use super::limit::Tracked;
-use super::scope::shared_account;
+use super::records::{AccountTerms, Tracked, Whose, shared_account};
 use super::table::Account;
-use super::tenants::{AccountTerms, Whose};
 use super::{AccountPositions, AccountRoute, Accounts, Caller, Debits, Waiter};
 use crate::estimate::Counting;
 use crate::providers::ProviderAccountState;

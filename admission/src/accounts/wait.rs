@@ -3,10 +3,8 @@
 mod ahead;
 mod costs;
 
-use super::counter::Need;
-use super::limit::Tracked;
+use super::records::{AccountTerms, Need, Tracked};
 use super::table::Account;
-use super::tenants::AccountTerms;
 use super::{AccountPositions, AccountRoute, Accounts, Caller, Stop, Waiter};
 use crate::estimate::{Bounds, Charge};
 use crate::limits::CREDIT_WAIT;

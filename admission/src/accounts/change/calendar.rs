@@ -1,9 +1,7 @@
 //! Keeps fixed windows in step with the wall clock.
 
 use crate::accounts::Accounts;
-use crate::accounts::limit::{Cycle, Shape, Tracked};
-use crate::accounts::scope::shared_account;
-use crate::accounts::window::Rhythm;
+use crate::accounts::records::{Cycle, Rhythm, Shape, Tracked, shared_account};
 use crate::limits::WALL_SKEW;
 use crate::types::time::Time;
 use crate::{Calendar, CalendarPeriod, Policy, ScopedKind};

@@ -1,7 +1,7 @@
 //! Which limit of a new policy continues with the counters of an old one. It then needs no copy of their use, and running calls
 //! correct their charges in it.
 
-use crate::accounts::limit::{Shape, Tracked};
+use crate::accounts::records::{Shape, Tracked};
 use crate::lean::IntoTree as _;
 use crate::policy::Inheritance;
 use crate::types::time::Time;

@@ -13,23 +13,17 @@ mod calendar;
 mod claims;
 mod own_caps;
 mod preview;
-mod reply_windows;
 mod successors;
 
-pub(super) use own_caps::PastCaps;
-pub(crate) use reply_windows::ReplyWindows;
-
-use super::limit::{Shape, Tracked};
-use super::scope::{Scope, shared_account};
+use super::records::{Scope, Setup, Shape, Tracked, shared_account, with_limits};
 use super::table::{Account, Holder};
-use super::{Accounts, Setup};
+use super::{Accounts, ReplyWindows};
 use crate::lean::LeanSort as _;
 use crate::limits::{HORIZON_MAX, SCOPED_LIMITS_MAX, SWEEP_PER_OPERATION_MAX, WINDOW_KNOB_MAX};
 use crate::meters::{Dimensions, Traffic};
 use crate::types::time::Time;
 use crate::{Calendar, Kind, Micros, Policy, Rules, ScopedKind, ScopedLimit};
 use claims::{Unclaimed, claim_all};
-use reply_windows::with_limits;
 use std::cmp::Reverse;
 
 /// In a policy change, the use that a new limit for all tenants inherits from one old scope that counted some of the

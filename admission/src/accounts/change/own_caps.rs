@@ -7,82 +7,10 @@
 //! left in the last change, for the case that the next change brings it back.
 
 use crate::accounts::Accounts;
-use crate::encoding::codec::canonical;
+use crate::accounts::records::{OwnCaps, PastCap, PastCaps};
 use crate::limits::SCOPED_LIMITS_MAX;
 use crate::policy::Inheritance;
-use crate::{DimensionName, LabelName, LimitName, Micros, Policy, ScopedLimit, UpdateTenant};
-use std::collections::BTreeMap;
-
-/// A tenant's own caps, by the names of their limits.
-pub(super) type OwnCaps = BTreeMap<LimitName, u64>;
-
-/// A tenant's own caps in limits that have left the policy.
-#[derive(Clone, Debug, Default)]
-pub(in crate::accounts) struct PastCaps {
-    /// The dormant caps, oldest first.
-    dormant: Vec<PastCap>,
-    /// One for each limit that left or got another period in the last change,
-    /// if the tenant had any cap then and none was set since.
-    before_change: Vec<PastCap>,
-}
-
-/// What a tenant had in a limit that has left the policy.
-#[derive(Clone, Debug)]
-struct PastCap {
-    limit: LimitName,
-    dimension: DimensionName,
-    each: Option<LabelName>,
-    per: Option<Micros>,
-    /// `None` if it had no cap of its own.
-    cap: Option<u64>,
-}
-
-canonical!(PastCaps {
-    dormant,
-    before_change
-});
-canonical!(PastCap {
-    limit,
-    dimension,
-    each,
-    per,
-    cap
-});
-
-impl PastCaps {
-    pub(in crate::accounts) fn is_empty(&self) -> bool {
-        self.dormant.is_empty() && self.before_change.is_empty()
-    }
-
-    /// Those that still hold after an operator's update of the tenant.
-    pub(in crate::accounts) fn after(&self, update: &UpdateTenant) -> PastCaps {
-        let mut past = self.clone();
-        (past.dormant).retain(|it| update.caps.get(&it.limit) != Some(&None));
-        past.before_change.retain(|_| update.caps.is_empty());
-        past
-    }
-}
-
-impl PastCap {
-    fn of(limit: &ScopedLimit, caps: &OwnCaps) -> PastCap {
-        PastCap {
-            limit: limit.name.clone(),
-            dimension: limit.dimension.clone(),
-            each: limit.each.clone(),
-            per: limit.nominal_period(),
-            cap: caps.get(&limit.name).copied(),
-        }
-    }
-
-    fn is_for(&self, limit: &ScopedLimit) -> bool {
-        self.limit == limit.name && self.fits(limit)
-    }
-
-    fn fits(&self, limit: &ScopedLimit) -> bool {
-        (&self.dimension, &self.each) == (&limit.dimension, &limit.each)
-            && (self.cap == Some(0) || self.per == limit.nominal_period())
-    }
-}
+use crate::{LimitName, Policy, ScopedLimit};
 
 /// A limit of a new policy, with its predecessors.
 pub(super) struct Heir<'a> {

@@ -3,9 +3,8 @@
 use super::claims::claim_all;
 use super::own_caps::Heir;
 use super::successors::Inherited;
-use crate::accounts::limit::Tracked;
-use crate::accounts::scope::AccountKey;
-use crate::accounts::{Accounts, Setup};
+use crate::accounts::Accounts;
+use crate::accounts::records::{AccountKey, Setup, Tracked};
 use crate::lean::Tree as _;
 use crate::policy::Inheritance;
 use crate::types::time::Time;

@@ -6,11 +6,10 @@
 
 use super::claims::Unclaimed;
 use crate::accounts::Accounts;
-use crate::accounts::limit::{Shape, Tracked};
-use crate::accounts::notices::Mark;
-use crate::accounts::scope::{AccountKey, Scope, shared_account};
+use crate::accounts::records::{
+    AccountKey, AccountTerms, Mark, Scope, Shape, Tracked, Whose, shared_account,
+};
 use crate::accounts::table::{Account, Holder, Names};
-use crate::accounts::tenants::{AccountTerms, Whose};
 use crate::lean::LeanSort as _;
 use crate::limits::ACCOUNTS_COPIED_MAX;
 use crate::policy::Inheritance;

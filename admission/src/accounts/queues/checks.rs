@@ -1,8 +1,8 @@
 //! Schedules when each account queue is checked for calls that have become eligible or blocked, and drops empty queues.
 
-use super::{Head, QueueId, Queues};
+use super::{Head, Queues};
 use crate::Policy;
-use crate::accounts::scope::AccountKey;
+use crate::accounts::records::{AccountKey, QueueId};
 use crate::types::time::Time;
 use std::collections::BTreeMap;
 

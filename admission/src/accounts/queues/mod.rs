@@ -7,10 +7,7 @@ mod checks;
 mod moves;
 mod tickets;
 
-pub(crate) use moves::Walk;
-
-use super::scope::AccountKey;
-use super::{AccountPositions, Stop};
+use super::records::{AccountKey, AccountPositions, QueueId, Stop};
 use crate::calls::AdmissionKey;
 use crate::collections::digest_map::{DigestMap, Epoch, Record};
 use crate::collections::paged_queue::PagedQueue;
@@ -24,10 +21,6 @@ use crate::types::time::Time;
 use crate::types::units::Units;
 use crate::{Policy, Rules};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// Identifies a queue of calls that wait for one account. It is a hash of that account and of all accounts that the
-/// queue's calls have to pass after it.
-pub(crate) type QueueId = u128;
 
 /// Whether a call in an account's queue fits into that account. A blocked call whose ticket is sleeping has no
 /// standing, and is not looked at until that changes.
@@ -71,6 +64,17 @@ struct AccountQueue {
     members: Members,
     epoch: Epoch,
     walk: Walk,
+}
+
+/// How far the sweep has got in looking for calls that should leave a queue.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Walk {
+    /// The priority and the place after which it goes on; `None` to begin at the front.
+    pub(crate) after: Option<(Rank, OrderKey)>,
+    /// The time before which it does not go on.
+    pub(crate) at: Time,
+    /// True if the queue's upstream was held or down, so that the walk is over all its calls.
+    pub(crate) is_stalled: bool,
 }
 
 /// The number and the order of the calls in one account queue. A snapshot omits this index, which is rebuilt from the
@@ -133,6 +137,12 @@ canonical!(AccountQueue {
     members,
     epoch; V5: walk
 });
+canonical!(Walk {
+    after,
+    at,
+    is_stalled
+});
+canonical!(OrderKey { tag, serial });
 transient!(Members);
 
 impl Record for AccountQueue {

@@ -1,32 +1,14 @@
 //! Finds the routed calls that could move to another upstream, and those that have moved without their callers' knowledge.
 
-use super::{Listed, QueueId, Queues, Standing};
+use super::{Listed, Queues, Standing, Walk};
+use crate::accounts::records::QueueId;
 use crate::calls::AdmissionKey;
-use crate::encoding::codec::canonical;
 use crate::limits::MOVABLE_QUEUES_CHECKED_MAX;
 use crate::queue::Rank;
 use crate::queue::order::OrderKey;
 use crate::queue::ticket::Presence;
 use crate::types::time::Time;
 use std::ops::Bound::{Excluded, Unbounded};
-
-/// How far the sweep has got in looking for calls that should leave a queue.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Walk {
-    /// The priority and the place after which it goes on; `None` to begin at the front.
-    pub(crate) after: Option<(Rank, OrderKey)>,
-    /// The time before which it does not go on.
-    pub(crate) at: Time,
-    /// True if the queue's upstream was held or down, so that the walk is over all its calls.
-    pub(crate) is_stalled: bool,
-}
-
-canonical!(Walk {
-    after,
-    at,
-    is_stalled
-});
-canonical!(OrderKey { tag, serial });
 
 impl Queues {
     /// True if a call that could move is blocked in this queue, and its caller is active.

@@ -1,7 +1,7 @@
 //! Keeps the account queues and their indexes up to date when a ticket is added, changed or removed.
 
-use super::{AccountQueue, Listed, QueueId, Queues};
-use crate::accounts::Stop;
+use super::{AccountQueue, Listed, Queues};
+use crate::accounts::records::{QueueId, Stop};
 use crate::limits::WAKE_GRACE;
 use crate::queue::FairQueue;
 use crate::queue::order::OrderKey;

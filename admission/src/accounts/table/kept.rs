@@ -1,9 +1,6 @@
 //! What one account keeps for one limit: its counter, and what operators and notices have added to that.
 
-use crate::accounts::counter::{Counter, Gauge};
-use crate::accounts::limit::{Cycle, Tracked};
-use crate::accounts::notices::Mark;
-use crate::accounts::tenants::AccountTerms;
+use crate::accounts::records::{AccountTerms, Counter, Cycle, Gauge, Mark, Tracked};
 use crate::encoding::codec::canonical;
 use crate::types::time::Time;
 

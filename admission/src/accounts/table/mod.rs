@@ -4,12 +4,9 @@ mod kept;
 
 pub(super) use kept::Kept;
 
-use super::Setup;
-use super::counter::{Counter, Gauge};
-use super::debit::Debit;
-use super::limit::Tracked;
-use super::scope::{AccountKey, is_shared_account};
-use super::tenants::AccountTerms;
+use super::records::{
+    AccountKey, AccountTerms, Counter, Debit, Gauge, Setup, Tracked, is_shared_account,
+};
 use crate::collections::by_tenant::{ByTenant, Capacity};
 use crate::collections::digest_map::{DigestMap, Epoch, Record};
 use crate::collections::paged_queue::PagedQueue;

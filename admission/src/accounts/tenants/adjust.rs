@@ -1,7 +1,7 @@
 //! Applies top-ups, charges and refunds to the present windows of a tenant's accounts.
 
 use super::update::check_label;
-use crate::accounts::scope::AccountKey;
+use crate::accounts::records::AccountKey;
 use crate::accounts::{Accounts, Caller};
 use crate::lean::Tree as _;
 use crate::types::time::Time;

@@ -3,9 +3,8 @@
 //! A tenant may have a million members, so one operation goes through only some of its accounts, and says where the next has
 //! to go on. A reset of a whole limit visits none: each counter catches up when it is next used.
 
-use super::terms::TenantTerms;
 use super::update::{check_resets, is_reset};
-use crate::accounts::scope::AccountKey;
+use crate::accounts::records::{AccountKey, TenantTerms};
 use crate::accounts::{Accounts, Caller};
 use crate::limits::ACCOUNTS_PER_STEP_MAX;
 use crate::types::time::Time;

@@ -1,6 +1,6 @@
 //! Lists the tenants that have terms or accounts, and the members of one of them.
 
-use super::Whose;
+use crate::accounts::records::Whose;
 use crate::accounts::{Accounts, Caller};
 use crate::lean::Tree as _;
 use crate::types::time::Time;

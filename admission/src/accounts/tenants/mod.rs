@@ -5,8 +5,7 @@
 //! | file | what it has |
 //! |---|---|
 //! | `terms.rs` | which cap and billing day an account has |
-//! | `value_caps.rs` | the caps of single members |
-//! | `update.rs` | how an operator changes these, and resets an account |
+//! | `update.rs` | how an operator changes these and the caps of single members, and resets an account |
 //! | `adjust.rs` | top-ups, charges and refunds |
 //! | `clear.rs` | resets of many accounts, and the deletion of a tenant |
 //! | `list.rs` | pages of tenants and members |
@@ -17,6 +16,3 @@ mod list;
 mod naming;
 mod terms;
 mod update;
-mod value_caps;
-
-pub(super) use terms::{AccountTerms, TermsTable, Whose};

@@ -1,8 +1,7 @@
 //! Applies an operator's update of one tenant.
 
-use super::terms::TenantTerms;
 use crate::accounts::notices::ChangedBy;
-use crate::accounts::scope::AccountKey;
+use crate::accounts::records::{AccountKey, TenantTerms};
 use crate::accounts::{Accounts, Caller};
 use crate::limits::{
     SCOPED_LIMITS_MAX, TENANT_TERMS_MAX, UNITS_MAX, VALUE_CAPS_MAX, VALUE_CAPS_PER_TENANT_MAX,

@@ -1,6 +1,6 @@
 //! What the limits on a call's route say about its cost: what is reserved, how large it may be, and what its tenant pays for.
 
-use crate::accounts::limit::Tracked;
+use crate::accounts::records::Tracked;
 use crate::accounts::{AccountRoute, Accounts, Caller};
 use crate::estimate::Bounds;
 use crate::limits::UNITS_MAX;

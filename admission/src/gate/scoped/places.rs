@@ -1,9 +1,9 @@
 //! Moves tickets along their routes.
 
 use super::{ScopedCall, listed};
+use crate::accounts::wait::{AccountWait, QueueMax};
 use crate::accounts::{
-    AccountPlace, AccountPositions, AccountWait, Caller, Head, QueueId, QueueMax, Routed, Standing,
-    Stop, Waiter,
+    AccountPlace, AccountPositions, Caller, Head, QueueId, Routed, Standing, Stop, Waiter,
 };
 use crate::calls::{AdmissionKey, AdmissionState};
 use crate::gate::Target;

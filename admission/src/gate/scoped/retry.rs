@@ -2,7 +2,8 @@
 
 use super::ScopedCall;
 use crate::Micros;
-use crate::accounts::{AccountWait, Stop};
+use crate::accounts::Stop;
+use crate::accounts::wait::AccountWait;
 use crate::gate::Target;
 use crate::gate::ask::Ask;
 use crate::limits::{AWAITED_SLEEP_MAX, HOLDING_START, RETRY_IN_MIN, WAKE_GRACE};

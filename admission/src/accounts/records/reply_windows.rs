@@ -19,7 +19,7 @@ pub(crate) struct ReplyWindows {
 impl ReplyWindows {
     /// Computes how late after their starts calls may be sent under a policy, by default and at most. `None` if the
     /// policy has neither scoped limits nor a provider.
-    pub(in crate::accounts) fn of(policy: &Policy) -> Option<ReplyWindows> {
+    pub(crate) fn of(policy: &Policy) -> Option<ReplyWindows> {
         if policy.scoped_limits.is_empty() && policy.provider.is_none() {
             return None;
         }
@@ -52,7 +52,7 @@ impl ReplyWindows {
 
 /// A policy that serves only to set up meters. It has these `limits`, the timing settings `reply_window` and
 /// `send_spread` of `policy`, and defaults for the rest.
-pub(super) fn with_limits(policy: &Policy, limits: Vec<Limit>) -> Policy {
+pub(crate) fn with_limits(policy: &Policy, limits: Vec<Limit>) -> Policy {
     Policy {
         limits,
         reply_window: policy.reply_window,

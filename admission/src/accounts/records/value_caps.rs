@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 /// The caps of a tenant's members. No list is empty.
 #[derive(Clone, Debug, Default)]
-pub(in crate::accounts) struct ValueCaps {
+pub(crate) struct ValueCaps {
     lists: BTreeMap<SetIn, BTreeMap<LabelValue, u64>>,
 }
 
@@ -48,27 +48,27 @@ impl SetIn {
 
 impl ValueCaps {
     /// The number of caps, dormant ones included.
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.lists.values().map(BTreeMap::len).sum()
     }
 
     /// The caps that hold in a limit.
-    pub(super) fn of(&self, limit: &ScopedLimit) -> Option<&BTreeMap<LabelValue, u64>> {
+    pub(crate) fn of(&self, limit: &ScopedLimit) -> Option<&BTreeMap<LabelValue, u64>> {
         let mut lists = self.lists.iter();
         lists.find(|(it, _)| it.is(limit)).map(|(_, caps)| caps)
     }
 
-    pub(super) fn get(&self, limit: &ScopedLimit, value: &LabelValue) -> Option<u64> {
+    pub(crate) fn get(&self, limit: &ScopedLimit, value: &LabelValue) -> Option<u64> {
         self.of(limit)?.get(value).copied()
     }
 
-    pub(super) fn set(&mut self, limit: &ScopedLimit, value: &LabelValue, cap: u64) {
+    pub(crate) fn set(&mut self, limit: &ScopedLimit, value: &LabelValue, cap: u64) {
         let caps = self.lists.entry(SetIn::of(limit)).or_default();
         caps.insert(value.clone(), cap);
     }
 
     /// Removes a member's cap under this name, dormant or not.
-    pub(super) fn remove(&mut self, limit: &LimitName, value: &LabelValue) {
+    pub(crate) fn remove(&mut self, limit: &LimitName, value: &LabelValue) {
         self.lists.retain(|it, caps| {
             if it.limit == *limit {
                 caps.remove(value);
@@ -79,7 +79,7 @@ impl ValueCaps {
 
     /// Passes the caps on in a change of the policy. `successions` has each new limit with each of its predecessors. A member
     /// with caps in several of those gets the lowest.
-    pub(in crate::accounts) fn pass_on(&mut self, successions: &[(&ScopedLimit, &ScopedLimit)]) {
+    pub(crate) fn pass_on(&mut self, successions: &[(&ScopedLimit, &ScopedLimit)]) {
         let mut passed = ValueCaps::default();
         for (new, old) in successions {
             for (value, cap) in self.of(old).into_iter().flatten() {

@@ -16,22 +16,22 @@ use crate::{Calendar, CalendarPeriod, Micros, WallTime};
 
 /// The settings of a fixed-window limit that determine when it resets.
 #[derive(Clone, Copy)]
-pub(super) struct Rhythm<'a> {
+pub(crate) struct Rhythm<'a> {
     /// The length of a window. For a calendar window it is the usual length of a day or a month.
-    pub(super) per: Micros,
+    pub(crate) per: Micros,
     /// The calendar unit and time zone of the windows. `None` if they end at multiples of `per` since the Unix epoch.
-    pub(super) calendar: Option<&'a CalendarPeriod>,
+    pub(crate) calendar: Option<&'a CalendarPeriod>,
     /// How long after its boundary on the wall clock a fixed window resets. The delay allows for a provider's clock
     /// that is behind ours, and is 0 for a limit that only Weir enforces.
-    pub(super) delay: Micros,
+    pub(crate) delay: Micros,
 }
 
 /// The current window of one fixed-window limit: its number, and when it began and ends. All accounts of the limit
 /// reset together.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Window {
+pub(crate) struct Window {
     /// The window's sequence number, which rises by one with each reset.
-    pub(super) number: u64,
+    pub(crate) number: u64,
     /// The wall time at which the window ends; `None` until the leader has sent a [`Calendar`] from which that follows.
     boundary: Option<WallTime>,
     /// The cluster time of the reset that began this window; `None` for the limit's first window.
@@ -77,27 +77,27 @@ impl Clock {
 impl Window {
     /// The cluster time at which the window should reset: its boundary on the wall clock, plus `rhythm.delay`. `None`
     /// while that boundary is unknown.
-    pub(super) fn due(&self, rhythm: Rhythm<'_>) -> Option<Time> {
+    pub(crate) fn due(&self, rhythm: Rhythm<'_>) -> Option<Time> {
         let wall = self.boundary?.saturating_add(rhythm.delay);
         Some(self.clock.at.after(wall.saturating_sub(self.clock.wall)))
     }
 
     /// The cluster time at which the window really resets: when the wall clock says that it is [due](Window::due), but
     /// at least half a period after the last reset. `None` while its wall-clock boundary is unknown.
-    pub(super) fn end(&self, rhythm: Rhythm<'_>) -> Option<Time> {
+    pub(crate) fn end(&self, rhythm: Rhythm<'_>) -> Option<Time> {
         let soonest = self.began.map(|began| began.after(rhythm.per / 2));
         Some(self.due(rhythm)?.max(soonest.unwrap_or(Time::ZERO)))
     }
 
     /// True if a call that started at `start` counts in this window: there was no reset yet, or it started after the
     /// last one, or so shortly before it (twice `rhythm.delay`) that the provider's clock may put it after.
-    pub(super) fn has_begun_by(&self, start: Time, rhythm: Rhythm<'_>) -> bool {
+    pub(crate) fn has_begun_by(&self, start: Time, rhythm: Rhythm<'_>) -> bool {
         self.began
             .is_none_or(|began| start.after(rhythm.delay.saturating_mul(2)) >= began)
     }
 
     /// Returns the window that contains `now`, after all resets that have happened by then.
-    pub(super) fn at(mut self, now: Time, rhythm: Rhythm<'_>) -> Window {
+    pub(crate) fn at(mut self, now: Time, rhythm: Rhythm<'_>) -> Window {
         while let Some(end) = self.end(rhythm).filter(|end| *end <= now) {
             let wall_at = |at| self.clock.wall_at(at).saturating_sub(rhythm.delay);
             // Calls that start before a late reset are carried into one further window only, but the provider may see
@@ -120,7 +120,7 @@ impl Window {
     /// Applies the resets up to `now`, and then sets the window's wall clock from a `calendar` that the leader read at
     /// the cluster time `at`, which is `now` or earlier. The window gets a new boundary only if it has no plausible
     /// one. If the calendar `ends_downtime`, a reset that is overdue is made at once.
-    pub(super) fn set_clock(
+    pub(crate) fn set_clock(
         &mut self,
         now: Time,
         (at, calendar): (Time, &Calendar),

@@ -19,49 +19,49 @@ const SLOT_POLLS: u64 = 32;
 /// The inputs that a [`Counter`] needs in order to be read or changed, and does not store: the current time, the
 /// account's cap and the limit's settings.
 #[derive(Clone, Copy)]
-pub(super) struct Gauge {
-    pub(super) now: Time,
-    pub(super) cap: u64,
+pub(crate) struct Gauge {
+    pub(crate) now: Time,
+    pub(crate) cap: u64,
     /// The units that adjustments have added to the cap in the current fixed window.
-    pub(super) added: i64,
+    pub(crate) added: i64,
     /// The limit's period. For a limit on running calls, the time for which a call usually keeps its slot.
-    pub(super) per: Micros,
+    pub(crate) per: Micros,
     /// The depth of a token bucket, as the time in which the cap refills it. The bucket holds `cap * depth / per`
     /// units.
-    pub(super) depth: Micros,
+    pub(crate) depth: Micros,
     /// The sequence number of the current fixed window; 0 for other kinds of limits.
-    pub(super) window: u64,
+    pub(crate) window: u64,
     /// When the current fixed window resets. `None` if that is unknown, or the limit has no fixed window.
-    pub(super) end: Option<Time>,
+    pub(crate) end: Option<Time>,
     /// When the current fixed window should end by the wall clock, which may be before it really resets. A call that
     /// may reach the provider at or after this time counts in the next window too. `None` if unknown, or there is no
     /// window.
-    pub(super) due: Option<Time>,
+    pub(crate) due: Option<Time>,
     /// False for credit, for which waiting longer brings no further caps.
-    pub(super) renews: bool,
+    pub(crate) renews: bool,
 }
 
 impl Gauge {
     /// The cap with its additions, but at least 0.
-    pub(super) fn raised_cap(&self) -> u64 {
+    pub(crate) fn raised_cap(&self) -> u64 {
         self.cap.saturating_add_signed(self.added)
     }
 }
 
 /// The units for which a call needs room under one limit: its own cost, and that of the calls that wait ahead of it.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Need {
+pub(crate) struct Need {
     /// The call's own cost, in units.
-    pub(super) cost: u64,
+    pub(crate) cost: u64,
     /// The total cost, in units, of the calls that wait ahead of this one.
-    pub(super) ahead: u64,
+    pub(crate) ahead: u64,
     /// The number of calls that wait ahead of this one.
-    pub(super) calls_ahead: u64,
+    pub(crate) calls_ahead: u64,
 }
 
 /// How much one account, such as a tenant's, has used of one limit. There is one variant for each [`ScopedKind`].
 #[derive(Clone, Debug)]
-pub(super) enum Counter {
+pub(crate) enum Counter {
     /// A sliding window, divided into time bins. Each entry has the latest start of a call in one bin and the bin's
     /// total units, oldest bin first.
     Sliding(Vec<(Time, u64)>),
@@ -74,7 +74,7 @@ pub(super) enum Counter {
 /// A token bucket, stored as the time at which it will be full again. That time is exactly `full_at` plus `rest / rate`
 /// microseconds, so rounding loses no units.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Bucket {
+pub(crate) struct Bucket {
     full_at: Time,
     rest: u64,
     /// The bucket's refill rate in units per period. Each charge sets it to the cap, or higher if the bucket is deep in
@@ -88,7 +88,7 @@ pub(super) struct Bucket {
 
 /// How much one account has used of a fixed-window limit since the last reset.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Tally {
+pub(crate) struct Tally {
     /// The sequence number of the fixed window whose use this tally holds.
     window: u64,
     used: u64,
@@ -102,7 +102,7 @@ pub(super) struct Tally {
 
 /// Methods that read a counter.
 impl Counter {
-    pub(super) fn empty(kind: ScopedKind) -> Counter {
+    pub(crate) fn empty(kind: ScopedKind) -> Counter {
         match kind {
             ScopedKind::Sliding => Counter::Sliding(Vec::new()),
             ScopedKind::Bucket => Counter::Bucket(Bucket::default()),
@@ -111,7 +111,7 @@ impl Counter {
         }
     }
 
-    pub(super) fn kind(&self) -> ScopedKind {
+    pub(crate) fn kind(&self) -> ScopedKind {
         match self {
             Counter::Sliding(_) => ScopedKind::Sliding,
             Counter::Bucket(_) => ScopedKind::Bucket,
@@ -121,7 +121,7 @@ impl Counter {
     }
 
     /// The units that count against the cap at `gauge.now`.
-    pub(super) fn used(&self, gauge: &Gauge) -> u64 {
+    pub(crate) fn used(&self, gauge: &Gauge) -> u64 {
         match self {
             Counter::Sliding(bins) => {
                 counting(bins, gauge).fold(0, |sum, (_, units)| sum.saturating_add(units))
@@ -133,7 +133,7 @@ impl Counter {
     }
 
     /// The part of the use that running calls may get refunded. Only a fixed window knows it.
-    pub(super) fn refundable(&self, gauge: &Gauge) -> u64 {
+    pub(crate) fn refundable(&self, gauge: &Gauge) -> u64 {
         match self {
             Counter::Fixed(tally) => tally.within(gauge.window).refundable,
             Counter::Sliding(_) | Counter::Bucket(_) | Counter::Slots(_) => 0,
@@ -142,7 +142,7 @@ impl Counter {
 
     /// When all use that the counter has now will have expired; for a fixed window, its next reset. `None` for a limit
     /// on running calls, and for a fixed window whose end is unknown.
-    pub(super) fn resets_at(&self, gauge: &Gauge) -> Option<Time> {
+    pub(crate) fn resets_at(&self, gauge: &Gauge) -> Option<Time> {
         match self {
             Counter::Sliding(bins) => Some(
                 counting(bins, gauge)
@@ -158,7 +158,7 @@ impl Counter {
     /// The earliest time, from `gauge.now` on, at which the counter has room for a call and the calls ahead of it. If
     /// the room depends on running calls, which may free a slot or get a refund, it is only an estimate of when to ask
     /// again.
-    pub(super) fn earliest(&self, gauge: &Gauge, need: Need) -> Time {
+    pub(crate) fn earliest(&self, gauge: &Gauge, need: Need) -> Time {
         let Gauge { now, cap, per, .. } = *gauge;
         let units = need.cost.saturating_add(need.ahead);
         let missing =
@@ -211,7 +211,7 @@ impl Counter {
 impl Counter {
     /// Charges `units` for a call that starts at `at` and may reach the provider as late as `latest`. A fixed window
     /// counts it in the next window too if `latest >= gauge.due`. Returns a mark to pass to [`Counter::correct`].
-    pub(super) fn charge(&mut self, gauge: &Gauge, (at, latest): (Time, Time), units: u64) -> u64 {
+    pub(crate) fn charge(&mut self, gauge: &Gauge, (at, latest): (Time, Time), units: u64) -> u64 {
         match self {
             Counter::Sliding(bins) => {
                 change_bin(bins, gauge, at, |used| used.saturating_add(units));
@@ -240,7 +240,7 @@ impl Counter {
     /// Applies `change` to a fixed window's sum of the units that running calls may get refunded. `mark` is what
     /// [`Counter::charge`] returned. Does nothing if that charge was made in another window, or for other kinds of
     /// counters.
-    pub(super) fn change_refundable(&mut self, mark: u64, change: impl Fn(u64) -> u64) {
+    pub(crate) fn change_refundable(&mut self, mark: u64, change: impl Fn(u64) -> u64) {
         if let Counter::Fixed(tally) = self
             && tally.window == mark / 2
         {
@@ -250,7 +250,7 @@ impl Counter {
 
     /// Replaces the `old` units of a charge by `new` ones, as far as the charge still counts. `at` is the call's start,
     /// and `mark` is what [`Counter::charge`] returned.
-    pub(super) fn correct(&mut self, gauge: &Gauge, (at, mark): (Time, u64), old: u64, new: u64) {
+    pub(crate) fn correct(&mut self, gauge: &Gauge, (at, mark): (Time, u64), old: u64, new: u64) {
         let replace = |used: u64| used.saturating_add(new).saturating_sub(old);
         match self {
             Counter::Sliding(bins) => change_bin(bins, gauge, at, replace),
@@ -400,12 +400,12 @@ impl Tally {
     }
 }
 
-pub(super) fn product(one: u64, other: u64) -> u128 {
+pub(crate) fn product(one: u64, other: u64) -> u128 {
     u128::from(one).saturating_mul(other.into())
 }
 
 /// Divides `value` by `by`, rounds up, and saturates at `u64::MAX`. A divisor of 0 counts as 1.
-pub(super) fn divided_up(value: u128, by: u64) -> u64 {
+pub(crate) fn divided_up(value: u128, by: u64) -> u64 {
     // Divide in 64 bits where the value fits, because that is one instruction and 128-bit division is slow.
     match u64::try_from(value) {
         Ok(value) => value.div_ceil(by.max(1)),
