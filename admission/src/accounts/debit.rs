@@ -5,7 +5,7 @@ use super::{AccountPlace, AccountRoute, Accounts, Caller, Debits, Granted, Stop,
 use crate::estimate::{Charge, Counted, Counting, Uses};
 use crate::limits::WALL_SKEW;
 use crate::meters::{Spacing, Start};
-use crate::providers::{Party, Sent};
+use crate::providers::Sent;
 use crate::queue::order::Sums;
 use crate::types::time::Time;
 use crate::types::units::{Units, at};
@@ -297,21 +297,10 @@ impl Accounts {
                 shared.meters.confirm(now, start, charge, late);
             }
         }
-        if let Some(debit) = debits.provider
-            && let Some(account) = self.providers.debited(debit)
+        if let Some(sent) = debits.sample(start, charge, 1)
+            && let Some(account) = self.providers.debited(sent.debit)
         {
-            account.confirm(
-                now,
-                Sent {
-                    debit,
-                    start,
-                    charge,
-                    late,
-                    stands_for: 1,
-                    is_confined: false,
-                    party: Party::of(debits.digest, &debits.labels),
-                },
-            );
+            account.confirm(now, Sent { late, ..sent });
         }
     }
 

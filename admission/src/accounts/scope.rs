@@ -1,9 +1,9 @@
 //! Finds the accounts that count a call, from its tenant, its priority and its labels.
 
 use super::records::{AccountKey, PROVIDER_SCOPE, Scope, chain, shared_account};
-use super::{AccountRoute, Accounts, Stop};
+use super::{AccountRoute, Accounts, Caller, Stop};
 use crate::collections::hash::keyed;
-use crate::{LabelValue, Labels, PriorityName, TenantName};
+use crate::{LabelValue, Labels, Policy, PriorityName, TenantName};
 
 fn tenant_digest(secret: u128, tenant: &TenantName) -> u128 {
     keyed(secret, b't', [tenant.as_str().as_bytes()])
@@ -12,6 +12,20 @@ fn tenant_digest(secret: u128, tenant: &TenantName) -> u128 {
 impl Accounts {
     pub(crate) fn digest_of(&self, tenant: &TenantName) -> u128 {
         tenant_digest(self.secret(), tenant)
+    }
+
+    pub(crate) fn caller<'a>(
+        &self,
+        policy: &'a Policy,
+        tenant: &'a TenantName,
+        labels: &'a Labels,
+    ) -> Caller<'a> {
+        Caller {
+            policy,
+            tenant,
+            digest: self.digest_of(tenant),
+            labels,
+        }
     }
 
     /// Takes the shard's `secret` unless the target has one, and moves the tenants' terms to their keys. Returns the secret.

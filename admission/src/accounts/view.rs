@@ -109,12 +109,7 @@ impl Accounts {
 
     /// What is left of each enforced limit with `each` that counts an ask.
     pub(crate) fn remaining(&self, now: Time, policy: &Policy, admit: &Admit) -> Vec<LimitLeft> {
-        let caller = Caller {
-            policy,
-            tenant: &admit.tenant,
-            digest: self.digest_of(&admit.tenant),
-            labels: &admit.labels,
-        };
+        let caller = self.caller(policy, &admit.tenant, &admit.labels);
         let limits = self
             .counting(caller, Some(&admit.priority))
             .filter(|(_, limit)| {

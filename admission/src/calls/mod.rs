@@ -22,7 +22,7 @@ mod admission;
 mod attempts;
 mod due;
 
-use crate::GrantId;
+use crate::accounts::{AccountPositions, Routed, Stop};
 use crate::collections::digest_map::DigestMap;
 use crate::collections::paged_queue::PagedQueue;
 use crate::encoding::codec::stored_fields;
@@ -33,6 +33,7 @@ use crate::queue::QueueKey;
 use crate::queue::ticket::Ticket;
 use crate::types::time::Time;
 use crate::types::units::DimensionSet;
+use crate::{GrantId, Labels};
 use due::Due;
 
 pub(crate) use admission::{Admission, AdmissionKey, AdmissionState, AskId};
@@ -73,6 +74,11 @@ impl Calls {
 
     pub(crate) fn ticket(&self, key: AdmissionKey) -> Option<&Ticket> {
         self.get(key)?.ticket()
+    }
+
+    /// The places of a call that waits under a policy with accounts.
+    pub(crate) fn positions(&self, key: AdmissionKey) -> Option<&AccountPositions> {
+        self.ticket(key)?.positions.as_deref()
     }
 
     /// The waiting calls that are to be checked on at or before `until`, in that order.
@@ -130,6 +136,42 @@ impl Calls {
             self.admissions.all(has_grant),
             "granted admissions have their grant",
         )
+    }
+
+    /// The labels of a call that waits under a policy with accounts.
+    pub(crate) fn labels_of(&self, key: AdmissionKey) -> Option<&Labels> {
+        Some(&self.positions(key)?.labels)
+    }
+
+    /// What the ticket of a routed call says of its routing.
+    pub(crate) fn routed_of(&self, key: AdmissionKey) -> Option<&Routed> {
+        self.positions(key)?.routed.as_deref()
+    }
+
+    /// The account at which a waiting call [stands aside](AccountPositions::stands_aside), if it does.
+    pub(crate) fn aside_at(&self, key: AdmissionKey) -> Option<Stop> {
+        self.positions(key)?.aside_at()
+    }
+
+    /// See [`State::is_under_way`](crate::State::is_under_way).
+    pub(crate) fn is_under_way(&self, key: AdmissionKey) -> bool {
+        let call = self.get(key);
+        call.is_some_and(|it| it.ticket().is_some() || it.grant().is_some())
+    }
+
+    pub(crate) fn is_duplicate(&self, id: AskId) -> bool {
+        let known = self.get(id.key);
+        known.is_some_and(|it| it.attempt == id.attempt && it.ask >= id.ask)
+    }
+
+    pub(crate) fn all_waiting(&self) -> Vec<AdmissionKey> {
+        self.due(Time::MAX).collect()
+    }
+
+    pub(crate) fn waiting_by_age(&self) -> Vec<AdmissionKey> {
+        let mut keys = self.all_waiting();
+        keys.sort_by_cached_key(|key| self.ticket(*key).map(|ticket| ticket.place.serial));
+        keys
     }
 }
 

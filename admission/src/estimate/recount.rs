@@ -55,6 +55,15 @@ impl Counting {
     pub(crate) fn follows_after(self, age: Micros) -> bool {
         self.is_own && self.counts_after(age)
     }
+
+    /// The least that the limit counts for a call that has `reserved` these units.
+    pub(crate) fn least(self, reserved: &Units) -> u64 {
+        if self.reserves {
+            at(reserved, self.index)
+        } else {
+            0
+        }
+    }
 }
 
 impl BilledDimensions {

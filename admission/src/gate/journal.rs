@@ -3,6 +3,7 @@
 use super::Target;
 use crate::grants::Grant;
 use crate::ledger::Bill;
+use crate::meters::Dimensions;
 use crate::types::units::{Units, at};
 use crate::{PrepaidCalls, PriorityName, Settlement, TenantName};
 
@@ -19,6 +20,37 @@ impl Settlement {
             }
         }
         self.change.retain(|(_, units)| *units != 0);
+    }
+
+    /// The settlement of one call that has a forecast.
+    pub(super) fn of(
+        dimensions: &Dimensions,
+        (tenant, priority): (&TenantName, &PriorityName),
+        bill: Option<&Bill>,
+        charged: &Units,
+        used: &Units,
+    ) -> Settlement {
+        let mut settlement = Settlement {
+            tenant: tenant.clone(),
+            priority: priority.clone(),
+            priced: bill.and_then(Bill::value).cloned(),
+            charged: Vec::new(),
+            change: Vec::new(),
+            prepaid: None,
+            has_forecast: true,
+        };
+        let signed = |units| i64::try_from(units).unwrap_or(i64::MAX);
+        for (index, dimension) in dimensions.iter() {
+            let charged = at(charged, index);
+            if charged > 0 {
+                settlement.charged.push((dimension.clone(), charged));
+            }
+            let change = signed(at(used, index)).saturating_sub(signed(charged));
+            if change != 0 {
+                settlement.change.push((dimension.clone(), change));
+            }
+        }
+        settlement
     }
 }
 
@@ -42,43 +74,13 @@ impl Target {
         Some(Settlement {
             prepaid: (grant.charge.calls > 0).then(PrepaidCalls::default),
             has_forecast: grant.basis().is_some(),
-            ..self.settlement_of(
+            ..Settlement::of(
+                &self.dimensions,
                 (queue.tenant(), queue.priority()),
                 grant.bill(),
                 charged,
                 used,
             )
         })
-    }
-
-    /// The settlement of one call that has a forecast.
-    pub(super) fn settlement_of(
-        &self,
-        (tenant, priority): (&TenantName, &PriorityName),
-        bill: Option<&Bill>,
-        charged: &Units,
-        used: &Units,
-    ) -> Settlement {
-        let mut settlement = Settlement {
-            tenant: tenant.clone(),
-            priority: priority.clone(),
-            priced: bill.and_then(Bill::value).cloned(),
-            charged: Vec::new(),
-            change: Vec::new(),
-            prepaid: None,
-            has_forecast: true,
-        };
-        let signed = |units| i64::try_from(units).unwrap_or(i64::MAX);
-        for (index, dimension) in self.dimensions.iter() {
-            let charged = at(charged, index);
-            if charged > 0 {
-                settlement.charged.push((dimension.clone(), charged));
-            }
-            let change = signed(at(used, index)).saturating_sub(signed(charged));
-            if change != 0 {
-                settlement.change.push((dimension.clone(), change));
-            }
-        }
-        settlement
     }
 }

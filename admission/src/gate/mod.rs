@@ -12,9 +12,12 @@
 //! | [`FairQueue`] | who is ahead of a call |
 //! | [`MeterSet`], [`Traffic`], [`Dimensions`] | when a cost fits behind those ahead |
 //! | [`Accounts`] | when a cost fits under the scoped limits, and who waits for those |
-//! | [`Ledger`], [`OpenBookings`] | what tenants have spent, and which estimates can be corrected |
+//! | [`Books`] | what tenants have spent, and which estimates can be corrected |
 //! | [`Grants`] | what was charged for a call that may be running |
 //! | [`Loans`] | what branches may start without asking |
+//!
+//! [`Target`] has the steps that change several parts. Three read-only views, each built on the one before, prepare its decisions:
+//! [`Timing`] says when a call can start, [`Planner`] what an ask would get, and `Router` at which upstream.
 //!
 //! # What happens to a call
 //!
@@ -55,18 +58,19 @@ mod view;
 mod waiting;
 mod waits;
 
-use crate::Rules;
 use crate::accounts::Accounts;
 use crate::calls::Calls;
 use crate::grants::Grants;
 use crate::invariant::Checked;
-use crate::ledger::{Adjustments, Ledger, OpenBookings};
+use crate::ledger::Books;
 use crate::loans::Loans;
 use crate::meters::{Dimensions, MeterSet, Traffic};
 use crate::policy::versions::Policies;
 use crate::queue::FairQueue;
 use crate::types::time::Time;
+use crate::{Policy, Rules};
 use checkpoint::Stage;
+use waits::Waits;
 
 pub(crate) use ask::Ask;
 pub(crate) use checkpoint::TargetCopy;
@@ -99,19 +103,53 @@ pub(crate) struct Target {
     loans: Loans,
     /// Scoped limits, their use, and who waits for them.
     accounts: Accounts,
-    /// The money that each tenant has spent.
-    ledger: Ledger,
-    /// The bookings that can still be corrected, and the calls that must not be booked again.
-    bookings: OpenBookings,
-    /// The top-ups, charges and refunds that must not be applied again.
-    adjustments: Adjustments,
+    /// The money that tenants have spent, and the bookings that can still be corrected.
+    books: Books,
     /// Who has reported the waits that end last.
-    waits: Vec<waits::Wait>,
+    waits: Waits,
     /// Calls that were shed from a full queue.
     shed: u64,
-    /// A deleted target is remembered at least until this time, for the sake of its ledger.
-    kept_until: Time,
     checkpoint: Stage,
+}
+
+/// A read-only view of a target that says when a call can start, and when its caller should return.
+pub(crate) struct Timing<'a> {
+    rules: Rules,
+    policy: &'a Policy,
+    version: u64,
+    meters: &'a MeterSet,
+    traffic: &'a Traffic,
+    fair_queue: &'a FairQueue,
+    accounts: &'a Accounts,
+}
+
+/// A read-only view of a target that says what an ask would be charged, how far it would get, and what it would be told.
+pub(crate) struct Planner<'a> {
+    rules: Rules,
+    policy: &'a Policy,
+    version: u64,
+    dimensions: &'a Dimensions,
+    meters: &'a MeterSet,
+    traffic: &'a Traffic,
+    fair_queue: &'a FairQueue,
+    accounts: &'a Accounts,
+    calls: &'a Calls,
+    grants: &'a Grants,
+}
+
+impl<'a> Planner<'a> {
+    #[inline]
+    fn timing(&self) -> Timing<'a> {
+        Timing {
+            rules: self.rules,
+            policy: self.policy,
+            version: self.version,
+            meters: self.meters,
+            traffic: self.traffic,
+            fair_queue: self.fair_queue,
+            accounts: self.accounts,
+        }
+    }
 }
 
 impl Target {
@@ -128,14 +166,32 @@ impl Target {
             grants: Grants::default(),
             loans: Loans::default(),
             accounts: Accounts::new(rules),
-            ledger: Ledger::default(),
-            bookings: OpenBookings::default(),
-            adjustments: Adjustments::default(),
-            waits: Vec::new(),
+            books: Books::default(),
+            waits: Waits::default(),
             shed: 0,
-            kept_until: Time::ZERO,
             checkpoint: Stage::Idle,
         }
+    }
+
+    #[inline]
+    pub(crate) fn planner(&self) -> Planner<'_> {
+        Planner {
+            rules: self.rules,
+            policy: self.policies.settings(),
+            version: self.policies.version(),
+            dimensions: &self.dimensions,
+            meters: &self.meters,
+            traffic: &self.traffic,
+            fair_queue: &self.fair_queue,
+            accounts: &self.accounts,
+            calls: &self.calls,
+            grants: &self.grants,
+        }
+    }
+
+    #[inline]
+    pub(crate) fn timing(&self) -> Timing<'_> {
+        self.planner().timing()
     }
 
     pub(crate) fn rules(&self) -> Rules {
@@ -162,12 +218,8 @@ impl Target {
         &self.accounts
     }
 
-    pub(crate) fn ledger(&self) -> &Ledger {
-        &self.ledger
-    }
-
-    pub(crate) fn adjustments(&self) -> &Adjustments {
-        &self.adjustments
+    pub(crate) fn books(&self) -> &Books {
+        &self.books
     }
 
     pub(crate) fn calls(&self) -> &Calls {
@@ -185,7 +237,7 @@ impl Target {
             .meters
             .retired_until()
             .max(self.accounts.retired_until());
-        used.max(self.loans.until()).max(self.kept_until)
+        used.max(self.loans.until()).max(self.books.kept_until)
     }
 
     /// Number of tenants, calls, grants, accounts and rows of the ledger that are remembered.
@@ -194,9 +246,7 @@ impl Target {
         let others = [
             self.fair_queue.tenant_count(),
             self.accounts.record_count(),
-            self.ledger.len(),
-            self.bookings.len(),
-            self.adjustments.len(),
+            self.books.len(),
         ];
         others.into_iter().fold(calls, usize::saturating_add)
     }

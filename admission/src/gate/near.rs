@@ -1,7 +1,6 @@
 //! Finds tickets whose earliest start is near, to wake their callers.
 
 use super::Target;
-use crate::calls::AdmissionKey;
 use crate::estimate::Charge;
 use crate::lean::IntoTree as _;
 use crate::limits::{DIMENSIONS_MAX, NEAR_PASSES_MAX, NEAR_SKIPS_MAX, SWEEP_PER_OPERATION_MAX};
@@ -42,16 +41,10 @@ impl Target {
     fn gone(&self, now: Time) -> BTreeSet<u64> {
         let due = self.calls.due(now).take(SWEEP_PER_OPERATION_MAX);
         let is_late = |ticket: &&Ticket| {
-            ticket.presence != Presence::Lapsed && ticket.due.after(self.lapse()) <= now
+            ticket.presence != Presence::Lapsed && ticket.due.after(self.timing().lapse()) <= now
         };
         let late = due.filter_map(|key| self.calls.ticket(key)).filter(is_late);
         late.map(|ticket| ticket.place.serial).into_tree()
-    }
-
-    /// See [`State::is_under_way`](crate::State::is_under_way).
-    pub(crate) fn is_under_way(&self, key: AdmissionKey) -> bool {
-        let call = self.calls.get(key);
-        call.is_some_and(|it| it.ticket().is_some() || it.grant().is_some())
     }
 
     /// Serial numbers of up to `most` tickets that would be granted now, in queue order. After them come as many
@@ -61,7 +54,7 @@ impl Target {
         let mut ahead = Sums::default();
         let mut skips = Skips::default();
         let anyone_sleeping = self.fair_queue.is_anyone_sleeping();
-        let gone = self.gone(now);
+        let (gone, timing) = (self.gone(now), self.timing());
         let is_here = |(_, place, _): &(_, QueuePlace, _)| !gone.contains(&place.serial);
         for (rank, place, own) in self.fair_queue.in_order().filter(is_here) {
             if near.len() >= most || skips.passed > NEAR_PASSES_MAX {
@@ -69,19 +62,19 @@ impl Target {
             }
             if !skips.pass(&own.units) {
                 let charge = Charge::exact(own.units);
-                let earliest = self.earliest(now, rank, &charge, &ahead);
+                let earliest = timing.earliest(now, rank, &charge, &ahead);
                 let wait = earliest.start.since(now);
                 let starts = if anyone_sleeping {
                     // Once somebody has stayed away, nobody waits for sleepers.
                     (wait == 0 && !gone.is_empty())
-                        || self.may_start(&self.wait(now, rank, place, &charge), None)
+                        || timing.may_start(&timing.wait(now, rank, place, &charge), None)
                 } else {
-                    wait <= self.reach(now, rank)
+                    wait <= timing.reach(now, rank)
                 };
                 match self.meters.binding(earliest) {
                     _ if starts => near.push(place.serial),
                     // The ticket waits only to leave room for sleepers, or for a higher priority.
-                    _ if wait <= self.farthest_reach() => {
+                    _ if wait <= timing.farthest_reach() => {
                         skips.passed = skips.passed.saturating_add(1)
                     }
                     Some((_, index)) => skips.add(index),

@@ -62,7 +62,7 @@ impl Target {
         self.cross(now, &crossings);
         self.count_loans(now);
         self.resume(now);
-        for key in self.all_waiting() {
+        for key in self.calls.all_waiting() {
             self.requeue(now, key);
         }
         self.enter_accounts(now, &positions_by_call);
@@ -89,7 +89,7 @@ impl Target {
         if self.lost_its_priority(key) {
             return self.drop_ticket(now, key);
         }
-        let (lapse, kept_for) = (self.lapse(), self.kept_for());
+        let (lapse, kept_for) = (self.timing().lapse(), self.timing().kept_for());
         self.calls.change_ticket(key, |queue, ticket| {
             let was = ticket.presence;
             ticket.share = self.meters.share(&ticket.units);
@@ -121,17 +121,13 @@ impl Target {
 
     /// Removes the policy and drops all tickets. Grants can still be released.
     pub(crate) fn delete(&mut self, now: Time) {
-        for key in self.all_waiting() {
+        for key in self.calls.all_waiting() {
             self.drop_ticket(now, key);
         }
         self.policies.retire();
         self.meters.delete(now, &self.dimensions, &self.traffic);
         self.accounts.delete(now, &self.dimensions, &self.traffic);
         self.fair_queue.delete();
-    }
-
-    pub(super) fn all_waiting(&self) -> Vec<AdmissionKey> {
-        self.calls.due(Time::MAX).collect()
     }
 
     /// Ends a hold after a Retry-After, and returns what was left of it.
@@ -165,8 +161,8 @@ impl Target {
         }
         if gains(Rules::gives_all_targets_the_secret) {
             let secret = self.accounts.adopt_secret(secret);
-            self.ledger.rekey(secret);
-            self.adjustments.rekey(Keying { secret, rules });
+            self.books.ledger.rekey(secret);
+            self.books.adjustments.rekey(Keying { secret, rules });
         }
     }
 
@@ -185,8 +181,8 @@ impl Target {
 
     /// All tickets are active or lapsed so far. Each is checked next when its caller would be late.
     fn begin_tracking_presence(&mut self) {
-        let lapse = self.lapse();
-        for key in self.all_waiting() {
+        let lapse = self.timing().lapse();
+        for key in self.calls.all_waiting() {
             // No presence changes, so no queue needs the time.
             self.change_ticket(Time::ZERO, key, |ticket| {
                 (ticket.check_at, ticket.active_from) = (ticket.due.after(lapse), Time::ZERO)

@@ -11,7 +11,7 @@ use crate::meters::{Pace, Passing, Spacing, Start};
 use crate::queue::Member;
 use crate::types::owner::Owner;
 use crate::types::time::Time;
-use crate::types::units::{Units, at};
+use crate::types::units::Units;
 use crate::{
     Amounts, Booked, CallOutcome, EstimateCause, Forecast, GrantId, Labels, Limit, Micros, Policy,
     Refusal, ReleaseOutcome, Report, ReportOutcome, Settlement,
@@ -31,6 +31,19 @@ pub(crate) struct Ungated<'a> {
     pub(crate) age: Micros,
 }
 
+impl Ungated<'_> {
+    /// True if the call was sent to another upstream than the one that the rules chose for the grant with these `debits`.
+    /// Its caller has then never heard of that grant, whose prices and limits are not the call's.
+    fn went_elsewhere(&self, policy: &Policy, debits: &Debits) -> bool {
+        let named = self
+            .scoped
+            .and_then(|it| policy.upstream_of(&it.route.labels));
+        let both = named.zip(debits.upstream());
+        self.end.outcome != CallOutcome::NotSent
+            && both.is_some_and(|(named, granted)| named.name != *granted)
+    }
+}
+
 /// What has just been undone for an unused grant of a reported call's attempt. The default is for an attempt without one.
 #[derive(Clone, Copy, Default)]
 struct Instead {
@@ -41,22 +54,6 @@ struct Instead {
 }
 
 impl Target {
-    /// See [`State::has_ended`](crate::State::has_ended).
-    pub(crate) fn has_ended(&self, now: Time, admission: u128, attempt: u64) -> bool {
-        let attempt = BookingKey::of_attempt(admission, attempt);
-        let key = self.bookings.key_of(attempt);
-        let Some(open) = key.and_then(|it| self.bookings.get(it)) else {
-            return self.bookings.is_finished(attempt);
-        };
-        !open.is_running(now)
-    }
-
-    /// The key of this attempt's booking, if its call is taken to run at `now`.
-    pub(crate) fn running(&self, now: Time, admission: u128, attempt: u64) -> Option<BookingKey> {
-        let key = (self.bookings).key_of(BookingKey::of_attempt(admission, attempt))?;
-        self.bookings.get(key)?.is_running(now).then_some(key)
-    }
-
     /// Reverses the booking of a running call whose attempt has asked again, got this grant, and was sent with it. Its caller has
     /// then never heard that it was let through. The ask alone does not prove that, since it may have been held up on its way.
     pub(super) fn reverse_unheard(
@@ -65,10 +62,13 @@ impl Target {
         (grant, owner): (&Grant, Owner),
         end: &CallEnd<'_>,
     ) -> Option<Settlement> {
-        if self.bookings.open_count() == 0 || end.outcome == CallOutcome::NotSent {
+        if self.books.bookings.open_count() == 0 || end.outcome == CallOutcome::NotSent {
             return None;
         }
-        let key = self.running(grant.start.at, grant.admission, grant.basis()?.attempt)?;
+        let key =
+            self.books
+                .bookings
+                .running(grant.start.at, grant.admission, grant.basis()?.attempt)?;
         let mut reversal = None;
         // The booking of another principal is of another call, and stays.
         (self.correct(now, key, owner, &end.unsent(), Some(&mut reversal))).ok()?;
@@ -90,8 +90,8 @@ impl Target {
     /// The charges of the open booking or the live grant that a report of this attempt would settle.
     fn debits_of_attempt(&self, admission: u128, attempt: u64) -> Option<&Debits> {
         let of_attempt = BookingKey::of_attempt(admission, attempt);
-        if let Some(key) = self.bookings.key_of(of_attempt) {
-            return Some(&self.bookings.get(key)?.debits);
+        if let Some(key) = self.books.bookings.key_of(of_attempt) {
+            return Some(&self.books.bookings.get(key)?.debits);
         }
         let newest = || match self.calls.get(admission)?.state {
             AdmissionState::Granted(id) => Some(id),
@@ -99,7 +99,7 @@ impl Target {
                 None
             }
         };
-        let id = self.bookings.replaced(of_attempt).or_else(newest)?;
+        let id = self.books.bookings.replaced(of_attempt).or_else(newest)?;
         let grant = self.grants.live(id)?;
         (grant.basis()?.attempt == attempt).then_some(grant.debits.as_deref()?)
     }
@@ -115,22 +115,23 @@ impl Target {
             return self.report_recent(now, call, journal);
         }
         let attempt = BookingKey::of_attempt(call.id.key, call.id.attempt);
-        let outcome = if let Some(key) = self.bookings.key_of(attempt) {
+        let outcome = if let Some(key) = self.books.bookings.key_of(attempt) {
             match self.correct_reported(now, key, call, journal)? {
                 ReleaseOutcome::Applied => ReportOutcome::Settled,
                 ReleaseOutcome::Already | ReleaseOutcome::Expired | ReleaseOutcome::Unknown => {
                     ReportOutcome::Already
                 }
             }
-        } else if self.bookings.is_finished(attempt) {
+        } else if self.books.bookings.is_finished(attempt) {
             ReportOutcome::Already
-        } else if let Some(id) = self.bookings.replaced(attempt) {
+        } else if let Some(id) = self.books.bookings.replaced(attempt) {
             self.release_reported(now, id, call, journal)?;
             ReportOutcome::Settled
         } else {
             self.report_recent(now, call, journal)?
         };
-        self.bookings
+        self.books
+            .bookings
             .finish(now, (call.member.tenant, attempt), None);
         Ok(outcome)
     }
@@ -174,18 +175,6 @@ impl Target {
         Ok(ReportOutcome::Charged)
     }
 
-    /// True if a reported call was sent to another upstream than the one that the rules chose for the grant with these `debits`.
-    /// Its caller has then never heard of that grant, whose prices and limits are not the call's.
-    fn went_elsewhere(&self, call: &Ungated<'_>, debits: &Debits) -> bool {
-        let policy = self.policies.settings();
-        let named = call
-            .scoped
-            .and_then(|it| policy.upstream_of(&it.route.labels));
-        let both = named.zip(debits.upstream());
-        call.end.outcome != CallOutcome::NotSent
-            && both.is_some_and(|(named, granted)| named.name != *granted)
-    }
-
     /// Releases the grant of a reported call's attempt. If the call went elsewhere, the grant is refunded and the call charged.
     fn release_reported(
         &mut self,
@@ -196,23 +185,18 @@ impl Target {
     ) -> Result<ReleaseOutcome, Refusal> {
         let unused = self.grants.live(id).filter(|grant| {
             let debits = grant.debits.as_deref();
-            debits.is_some_and(|it| self.went_elsewhere(call, it))
+            debits.is_some_and(|it| call.went_elsewhere(self.policies.settings(), it))
         });
         let Some(refunded) = unused.map(|it| it.charge.units) else {
             let released = self.release(now, id, call.id.owner, call.end, journal)?;
             return Ok(released.outcome);
         };
         self.release(now, id, call.id.owner, call.end.unsent(), None)?;
-        let is_counted = false;
-        self.charge_ungated(
-            now,
-            call,
-            Instead {
-                refunded,
-                is_counted,
-            },
-            journal,
-        );
+        let instead = Instead {
+            refunded,
+            is_counted: false,
+        };
+        self.charge_ungated(now, call, instead, journal);
         Ok(ReleaseOutcome::Applied)
     }
 
@@ -225,28 +209,22 @@ impl Target {
         call: &Ungated<'_>,
         journal: Journal<'_>,
     ) -> Result<ReleaseOutcome, Refusal> {
-        let unused = self.bookings.get(key).filter(|open| {
+        let unused = self.books.bookings.get(key).filter(|open| {
             // A running call is booked under the key of its attempt, which an earlier call with the same id may still have.
             open.booked.estimated == Some(EstimateCause::Expired)
-                && self.went_elsewhere(call, &open.debits)
-                && self.bookings.get(open.attempt).is_none()
+                && call.went_elsewhere(self.policies.settings(), &open.debits)
+                && self.books.bookings.get(open.attempt).is_none()
         });
         let Some(open) = unused else {
             let corrected = self.correct(now, key, call.id.owner, &call.end, journal)?;
             return Ok(corrected.outcome);
         };
-        let refunded = (self.dimensions).each(|it| open.counted.get(it).unwrap_or(0));
-        let is_counted = open.debits.bill.is_some() && self.rules.counts_moved_calls_once();
+        let instead = Instead {
+            refunded: self.dimensions.indexed(&open.counted),
+            is_counted: open.debits.bill.is_some() && self.rules.counts_moved_calls_once(),
+        };
         self.correct(now, key, call.id.owner, &call.end.unsent(), None)?;
-        self.charge_ungated(
-            now,
-            call,
-            Instead {
-                refunded,
-                is_counted,
-            },
-            journal,
-        );
+        self.charge_ungated(now, call, instead, journal);
         Ok(ReleaseOutcome::Applied)
     }
 
@@ -258,7 +236,7 @@ impl Target {
         instead: Instead,
         journal: Journal<'_>,
     ) {
-        let forecast = self.forecast(call.member.queue, &call.bounds);
+        let forecast = self.planner().forecast(call.member.queue, &call.bounds);
         let known = call.end.as_known();
         let mut units = self.counted_by_provider(call, &forecast);
         let mut own = self.dimensions.each(|it| forecast.own_use(it, &known));
@@ -274,8 +252,8 @@ impl Target {
                 entry.calls = u32::from(!instead.is_counted);
                 row = self.book(now, entry);
             }
-            units = self.with_money(&units, booked.micro_usd());
-            own = self.with_money(&own, booked.micro_usd());
+            units = self.dimensions.with_money(&units, booked.micro_usd());
+            own = self.dimensions.with_money(&own, booked.micro_usd());
         }
         let start = now.before(call.age);
         let unlabelled = Labels::NONE;
@@ -301,13 +279,19 @@ impl Target {
         let debits = self.charge_accounts(now, call, forecast, uses);
         let billed = self.dimensions.billed();
         let of_limit = |limit: &Limit, index| uses.counted_by(billed.of_rate(limit, index));
-        self.count_ungated_by(now, start, (&units, of_limit), self.busy());
+        self.count_ungated(now, start, (&units, of_limit), self.timing().busy());
         self.fair_queue
             .serve_ungated(call.member, self.meters.share(&units));
         if let Some(settlement) = journal.filter(|_| self.rules.corrects_bookings()) {
             let names = (call.member.tenant, call.member.priority);
             let recorded = if debits.is_some() { &own } else { &units };
-            *settlement = Some(self.settlement_of(names, bill, &instead.refunded, recorded));
+            *settlement = Some(Settlement::of(
+                &self.dimensions,
+                names,
+                bill,
+                &instead.refunded,
+                recorded,
+            ));
         }
         if let Some(debits) = debits {
             self.keep_report_open(now, call, debits, (booked, row), uses);
@@ -340,7 +324,7 @@ impl Target {
             },
             row,
             counted: self.dimensions.amounts(uses.of_tenant),
-            withheld: self.withheld(uses.of_tenant, uses.own),
+            withheld: self.dimensions.withheld(uses.of_tenant, uses.own),
             reserved: Amounts::default(),
             debits,
             of_provider: match call.end.open_cause() {
@@ -396,19 +380,9 @@ impl Target {
         debits?.for_correction()
     }
 
-    /// Counts a start without a grant against the limits. `busy` is the horizon if other calls wait.
+    /// Counts a start without a grant against the limits. `of_limit` gives the units for each limit and the index of its
+    /// dimension, and `busy` is the horizon if other calls wait.
     pub(super) fn count_ungated(
-        &mut self,
-        now: Time,
-        start: Time,
-        units: &Units,
-        busy: Option<Micros>,
-    ) {
-        self.count_ungated_by(now, start, (units, |_, index| at(units, index)), busy);
-    }
-
-    /// Like [`Target::count_ungated`], where `of_limit` gives the units for each limit and the index of its dimension.
-    fn count_ungated_by(
         &mut self,
         now: Time,
         start: Time,

@@ -6,12 +6,13 @@ use crate::calls::{AskId, Cancelled};
 use crate::estimate::{Counted, Recount, Weights};
 use crate::grants::{Grant, NotOwned};
 use crate::invariant::Certain;
-use crate::limits::{HOLD_MAX_DEFAULT, UNRELEASED_MEMORY_MIN};
+use crate::limits::HOLD_MAX_DEFAULT;
+use crate::meters::Dimensions;
 use crate::queue::ticket::{Presence, Ticket};
 use crate::queue::{Ending, Event, Member};
 use crate::types::owner::Owner;
 use crate::types::time::Time;
-use crate::types::units::{Known, Units, at, is_zero};
+use crate::types::units::{Known, Units, at};
 use crate::{
     Amounts, Billing, Booked, CallOutcome, CancelOutcome, EnforcedBy, EstimateCause, ExtendOutcome,
     GrantId, KnownEnd, Micros, Refusal, ReleaseOutcome, Released, Response, ScopedLimit,
@@ -61,6 +62,19 @@ impl<'a> CallEnd<'a> {
         let cause = self.billing.estimated.filter(|it| it.is_open());
         cause.filter(|_| self.as_known().is_billed())
     }
+
+    /// The reported use of a call whose response broke off, in only those dimensions where it exceeds the charge.
+    fn beyond_charge(&self, grant: &Grant, dimensions: &Dimensions) -> (Known, Amounts) {
+        let mut known = *self.known;
+        for (index, known) in known.iter_mut().enumerate() {
+            *known = known.filter(|units| *units >= at(&grant.charge.units, index));
+        }
+        let actual = self.actual.iter().filter(|(dimension, units)| {
+            *units >= dimensions.units_of(&grant.charge.units, dimension)
+        });
+        let actual = actual.map(|(dimension, units)| (dimension.clone(), units));
+        (known, Amounts::from_sorted(actual.collect()))
+    }
 }
 
 /// The use that a call is billed for.
@@ -83,11 +97,6 @@ pub(super) struct Kept {
 }
 
 impl Target {
-    /// When a grant that is given or extended now ends, unless it is released.
-    pub(super) fn grant_expiry(&self, now: Time) -> Time {
-        now.after(self.meters.longest_period().max(UNRELEASED_MEMORY_MIN))
-    }
-
     /// Settles a grant with the reported outcome.
     pub(crate) fn release(
         &mut self,
@@ -102,13 +111,13 @@ impl Target {
             Err(NotOwned::Foreign) => return Err(Refusal::NotOwner),
             Err(why) => {
                 let late = self.release_late(now, id, owner, &end, journal)?;
-                return late.map_or_else(|| self.not_released(id, why), Ok);
+                return late.map_or_else(|| self.grants.not_released(id, why), Ok);
             }
         };
         if grant.prepaid.is_some() {
             return Ok(self.release_all(now, id, &mut grant, end, journal));
         }
-        self.bookings.forget_replaced(id, &grant);
+        self.books.bookings.forget_replaced(id, &grant);
         let reversal = self.reverse_unheard(now, (&grant, owner), &end);
         let end = CallEnd {
             is_counted: reversal.is_some() && self.rules.forgets_unsent_reports(),
@@ -132,7 +141,7 @@ impl Target {
     ) -> Option<Booked> {
         let ceiling = self.ceiling_of(now, grant, &end);
         let kept = self.kept_by_provider(grant, &end);
-        let believed = ceiling.map(|it| self.believed(grant, &end, it));
+        let believed = ceiling.map(|it| it.believed(&self.dimensions, grant, &end));
         self.follow_response(
             now,
             grant,
@@ -146,7 +155,7 @@ impl Target {
         // What is known of a call that broke off or goes on is only a lower bound for the provider's limits.
         let is_partial = end.response.is_some_and(|it| it.is_partial)
             || (grant.basis().is_some() && end.is_incomplete());
-        let beyond = is_partial.then(|| self.beyond_charge(grant, &end));
+        let beyond = is_partial.then(|| end.beyond_charge(grant, &self.dimensions));
         let (known, actual) = beyond
             .as_ref()
             .map_or((end.known, end.actual), |(known, actual)| (known, actual));
@@ -160,7 +169,7 @@ impl Target {
             return price;
         };
         if let Some(price) = price {
-            used = self.with_money(&used, price.micro_usd());
+            used = self.dimensions.with_money(&used, price.micro_usd());
         }
         let used = Ceiling::bound(ceiling, &used);
         let own = self.own_use(grant.basis(), &end.as_known(), price);
@@ -199,7 +208,7 @@ impl Target {
         end: &CallEnd<'_>,
         (price, ceiling): (Option<Booked>, Option<Ceiling>),
     ) {
-        let reserved = self.reserved_part(grant);
+        let reserved = grant.reserved_part(&self.dimensions);
         let uncertain = grant.charge.uncertain.as_deref();
         if uncertain.is_none() && reserved.is_none() {
             return;
@@ -208,7 +217,8 @@ impl Target {
         // An estimate teaches nothing.
         let known = price.map_or(known, |price| {
             let is_known = matches!(price.estimated, None | Some(EstimateCause::DefaultPrice));
-            self.with_money(&known, is_known.then(|| price.micro_usd()))
+            self.dimensions
+                .with_money(&known, is_known.then(|| price.micro_usd()))
         });
         let weights = Weights::of(grant.start.at, now, |index| self.meters.period_of(index));
         let used = known.map(|units| units.unwrap_or(0));
@@ -217,17 +227,6 @@ impl Target {
             self.fair_queue
                 .learn((grant.queue, teaches_all), uncertain, &known, &weights);
         }
-    }
-
-    /// The answer to the release of a grant that its caller does not have.
-    pub(super) fn not_released(&self, id: GrantId, why: NotOwned) -> Result<Released, Refusal> {
-        let outcome = match why {
-            NotOwned::Released => ReleaseOutcome::Already,
-            NotOwned::Expired => ReleaseOutcome::Expired,
-            NotOwned::Unknown => ReleaseOutcome::Unknown,
-            NotOwned::Foreign => return Err(Refusal::NotOwner),
-        };
-        Ok(Released::new(outcome, self.grants.booked(id)))
     }
 
     /// Holds the target after a 429, or only those of the provider's limits that count the call among some others.
@@ -326,14 +325,7 @@ impl Target {
         if counted != grant.charge.units {
             self.fair_queue.returns_mut().starts_changed();
         }
-        // Both shares are computed with the current caps, so a changed cap alone does not move the tags.
-        let change = if is_zero(&counted) {
-            grant.share.refunded()
-        } else {
-            self.meters
-                .share(&counted)
-                .minus(self.meters.share(&grant.charge.units))
-        };
+        let change = grant.share_change(&self.meters, &grant.charge.units, &counted);
         self.fair_queue
             .end_grant(now, grant.queue, change, Ending::Over);
     }
@@ -426,15 +418,16 @@ impl Target {
         owner: Owner,
         sent_late: Option<Micros>,
     ) -> Result<ExtendOutcome, Refusal> {
-        let (grant, start) = match self
-            .grants
-            .extend(id, owner, self.grant_expiry(now), sent_late)
-        {
-            Ok(extended) => extended,
-            Err(NotOwned::Released | NotOwned::Expired) => return Ok(ExtendOutcome::Ended),
-            Err(NotOwned::Unknown) => return Ok(ExtendOutcome::Unknown),
-            Err(NotOwned::Foreign) => return Err(Refusal::NotOwner),
-        };
+        let (grant, start) =
+            match self
+                .grants
+                .extend(id, owner, self.timing().grant_expiry(now), sent_late)
+            {
+                Ok(extended) => extended,
+                Err(NotOwned::Released | NotOwned::Expired) => return Ok(ExtendOutcome::Ended),
+                Err(NotOwned::Unknown) => return Ok(ExtendOutcome::Unknown),
+                Err(NotOwned::Foreign) => return Err(Refusal::NotOwner),
+            };
         let sent_late = sent_late.filter(|_| grant.start != start);
         self.meters.confirm(now, start, &grant.charge, sent_late);
         if let Some(debits) = &mut grant.debits {

@@ -95,11 +95,11 @@ impl Target {
             grants: self.grants.fields(),
             loans: &self.loans,
             accounts: self.accounts.fields(),
-            ledger: self.ledger.fields(),
+            ledger: self.books.ledger.fields(),
             shed: &self.shed,
-            kept_until: &self.kept_until,
-            bookings: self.bookings.fields(),
-            adjustments: self.adjustments.fields(),
+            kept_until: &self.books.kept_until,
+            bookings: self.books.bookings.fields(),
+            adjustments: self.books.adjustments.fields(),
             waits: &self.waits,
         };
         parts.layout(self.rules)
@@ -116,11 +116,11 @@ impl Target {
             grants: self.grants.fields_mut(),
             loans: &mut self.loans,
             accounts: self.accounts.fields_mut(),
-            ledger: self.ledger.fields_mut(),
+            ledger: self.books.ledger.fields_mut(),
             shed: &mut self.shed,
-            kept_until: &mut self.kept_until,
-            bookings: self.bookings.fields_mut(),
-            adjustments: self.adjustments.fields_mut(),
+            kept_until: &mut self.books.kept_until,
+            bookings: self.books.bookings.fields_mut(),
+            adjustments: self.books.adjustments.fields_mut(),
             waits: &mut self.waits,
         };
         parts.layout(self.rules)

@@ -1,15 +1,11 @@
 //! Views of a target for operators.
 
-use super::{Ask, Target};
+use super::{Ask, Planner, Target};
 use crate::calls::{Admission, AdmissionState};
 use crate::estimate::Bounds;
 use crate::queue::Among;
 use crate::types::time::Time;
-use crate::{
-    Explanation, Holds, KnownAdmission, Policy, PriorityName, TargetName, TargetView, TenantCalls,
-    TenantName,
-};
-use std::collections::BTreeMap;
+use crate::{AccountsView, Explanation, Holds, KnownAdmission, Policy, TargetName, TargetView};
 
 impl Target {
     /// The use at `now`, with what `keep` makes of the policy; `None` without a policy.
@@ -27,9 +23,12 @@ impl Target {
             policy: keep(self.policies.in_force()?),
             limits: self.meters.view(now, |of| self.loans.lent(now, of)),
             loans: self.loans.view(now, &limits),
-            accounts: self.accounts_view(now),
+            accounts: self.books.view(AccountsView {
+                shed: self.shed,
+                ..self.accounts.view(now, self.policies.settings())
+            }),
             provider_accounts: self.accounts.provider_view(now),
-            waits: self.waits_view(now),
+            waits: self.waits.view(now),
             upstreams: (self.accounts).upstreams_view(now, self.policies.settings()),
             tenants: self.fair_queue.tenant_count() as u64,
             grants: self.grants.live_count(),
@@ -37,19 +36,13 @@ impl Target {
             priorities,
             held_for: self.traffic.held_for(now),
             returns_percent: self.fair_queue.returns().percent(),
-            reply_window: self.reply_window(),
-            reply_window_max: self.reply_window_max(),
+            reply_window: self.timing().reply_window(),
+            reply_window_max: self.timing().reply_window_max(),
         })
     }
+}
 
-    /// See [`State::tenant_calls`](crate::State::tenant_calls).
-    pub(crate) fn tenant_calls(
-        &self,
-        only: Option<&TenantName>,
-    ) -> BTreeMap<(&TenantName, &PriorityName), TenantCalls> {
-        self.fair_queue.tenant_calls(only)
-    }
-
+impl Planner<'_> {
     /// The answer to a dry run, and what is ahead of the ask. A call that waits is explained with the cost it was
     /// queued with.
     pub(crate) fn explain(&self, now: Time, ask: &Ask<'_>) -> Explanation {
@@ -77,7 +70,7 @@ impl Target {
             held_for: self.traffic.held_for(now).max(of_provider.unwrap_or(0)),
             limits: self
                 .meters
-                .explain(now, &self.demand(now, rank, &claim.charge, &ahead)),
+                .explain(now, &self.timing().demand(now, rank, &claim.charge, &ahead)),
             priorities: self.fair_queue.explain(rank, claim.place),
             upstreams: Vec::new(),
             returns_percent: self.fair_queue.returns().percent(),

@@ -4,9 +4,9 @@
 //! the caller is due back, *active* until it is late, then *lapsed*, and in the end dropped. A caller that can be woken
 //! is active all along. A ticket that an account blocks may be [*awaited*](Presence::Awaited) before it is active.
 
-use super::Target;
 use super::ask::{Ask, Claim};
 use super::scoped::listed;
+use super::{Target, Timing};
 use crate::Micros;
 use crate::accounts::AccountPositions;
 use crate::calls::{AdmissionKey, AdmissionState, AskId};
@@ -93,7 +93,7 @@ impl Appointment {
     }
 }
 
-impl Target {
+impl Timing<'_> {
     /// Lateness after which a ticket lapses.
     pub(super) fn lapse(&self) -> Micros {
         self.horizon().saturating_mul(LAPSE_HORIZONS)
@@ -102,26 +102,6 @@ impl Target {
     /// How long a lapsed ticket keeps its place.
     pub(super) fn kept_for(&self) -> Micros {
         self.meters.longest_period().clamp(EXPIRE_MIN, EXPIRE_MAX)
-    }
-
-    /// Gives a call a ticket for its claim, or updates the one that it has.
-    pub(super) fn keep_place(&mut self, now: Time, ask: &Ask<'_>, claim: &Claim, back: Return) {
-        self.note_new_queue();
-        let building = || self.meters.time_to_free(claim.charge.certain());
-        let appointment = self.appointment_of(now, ask, claim, back, building);
-        let (key, units) = (ask.id.key, claim.charge.units);
-        let stays = |ticket: &Ticket| ticket.presence != Presence::Lapsed && ticket.units == units;
-        if self.calls.ticket(key).is_some_and(stays) {
-            return self.reschedule(now, key, appointment);
-        }
-        self.add_ticket(now, key, ask.member.queue, appointment.ticket(claim, None));
-    }
-
-    /// Notes that a queue forms, if no call waits yet. Call this before a ticket is added.
-    pub(super) fn note_new_queue(&mut self) {
-        if !self.fair_queue.is_anyone_waiting() && self.accounts.queues().blocked() == 0 {
-            self.fair_queue.returns_mut().queue_forms();
-        }
     }
 
     /// The appointment of a caller that is told to come `back`. `building` is how long before that others leave room for it.
@@ -168,6 +148,30 @@ impl Target {
             presence,
             check_at,
             active_from,
+        }
+    }
+}
+
+impl Target {
+    /// Gives a call a ticket for its claim, or updates the one that it has.
+    pub(super) fn keep_place(&mut self, now: Time, ask: &Ask<'_>, claim: &Claim, back: Return) {
+        self.note_new_queue();
+        let building = || self.meters.time_to_free(claim.charge.certain());
+        let appointment = self
+            .timing()
+            .appointment_of(now, ask, claim, back, building);
+        let (key, units) = (ask.id.key, claim.charge.units);
+        let stays = |ticket: &Ticket| ticket.presence != Presence::Lapsed && ticket.units == units;
+        if self.calls.ticket(key).is_some_and(stays) {
+            return self.reschedule(now, key, appointment);
+        }
+        self.add_ticket(now, key, ask.member.queue, appointment.ticket(claim, None));
+    }
+
+    /// Notes that a queue forms, if no call waits yet. Call this before a ticket is added.
+    pub(super) fn note_new_queue(&mut self) {
+        if !self.fair_queue.is_anyone_waiting() && self.accounts.queues().blocked() == 0 {
+            self.fair_queue.returns_mut().queue_forms();
         }
     }
 
@@ -220,12 +224,14 @@ impl Target {
                 .and_then(TenantQueue::rank)
         {
             // A blocked caller keeps the time that it was told.
-            let wait = (!ticket.is_blocked()).then(|| self.wait_of(now, rank, ticket));
-            let sleep = wait.as_ref().map_or(Micros::MAX, |wait| self.sleep(wait));
+            let wait = (!ticket.is_blocked()).then(|| self.timing().wait_of(now, rank, ticket));
+            let sleep = wait
+                .as_ref()
+                .map_or(Micros::MAX, |wait| self.timing().sleep(wait));
             let due = ticket.due.min(now.after(sleep));
             let is_early = wait.is_some_and(|wait| wait.is_cut_short());
-            let active_from = self.expected_from(Return { due, is_early });
-            self.reschedule(now, key, self.appointment(now, due, active_from));
+            let active_from = self.timing().expected_from(Return { due, is_early });
+            self.reschedule(now, key, self.timing().appointment(now, due, active_from));
         }
     }
 
@@ -245,7 +251,7 @@ impl Target {
         let Some((key, ticket)) = self.calls.next_due(now) else {
             return false;
         };
-        let late_at = ticket.due.after(self.lapse());
+        let late_at = ticket.due.after(self.timing().lapse());
         let is_held_back = ticket.is_blocked() && self.rules.holds_back_blocked_sleepers();
         let next = match ticket.presence {
             Presence::Sleeping if now < ticket.active_from => {
@@ -266,7 +272,9 @@ impl Target {
                 };
                 (
                     Presence::Lapsed,
-                    since.after(self.lapse()).after(self.kept_for()),
+                    since
+                        .after(self.timing().lapse())
+                        .after(self.timing().kept_for()),
                 )
             }
             Presence::Lapsed => {
@@ -280,7 +288,7 @@ impl Target {
 
     /// Takes a call out of all queues before its caller is due. It keeps its places for as long as it was told.
     pub(super) fn lapse_early(&mut self, now: Time, key: AdmissionKey) {
-        let kept_for = self.place_until(0);
+        let kept_for = self.timing().place_until(0);
         self.change_ticket(now, key, |ticket| {
             (ticket.presence, ticket.check_at) =
                 (Presence::Lapsed, ticket.due.max(now).after(kept_for));

@@ -1,7 +1,7 @@
 //! Remembers who has reported the waits that may hold a target, so that an operator can tell who has caused a hold.
 
 use super::Target;
-use crate::encoding::codec::canonical;
+use crate::encoding::codec::{canonical, canonical_newtype};
 use crate::limits::{PROBE_EVERY, REPORTED_WAIT_MIN, REPORTED_WAITS_MAX};
 use crate::types::time::Time;
 use crate::{
@@ -28,6 +28,45 @@ canonical!(Wait {
 impl Wait {
     fn until(&self) -> Time {
         self.at.after(self.wait)
+    }
+}
+
+/// The reported waits that end last, the latest first.
+#[derive(Debug, Default)]
+pub(crate) struct Waits(Vec<Wait>);
+
+canonical_newtype!(Waits);
+
+impl Waits {
+    /// Remembers a wait, if it is among those that end last.
+    pub(crate) fn note(&mut self, new: Wait) {
+        let is_like = |it: &Wait| (&it.principal, &it.model) == (&new.principal, &new.model);
+        if self
+            .0
+            .iter()
+            .any(|it| is_like(it) && it.until() >= new.until())
+        {
+            return;
+        }
+        self.0.retain(|it| it.until() > new.at && !is_like(it));
+        self.0.push(new);
+        self.0.sort_by_key(|it| Reverse(it.until()));
+        self.0.truncate(REPORTED_WAITS_MAX);
+    }
+
+    pub(super) fn view(&self, now: Time) -> Vec<ReportedWait> {
+        let waits = self.0.iter().filter(|it| it.until() > now);
+        let view = |it: &Wait| ReportedWait {
+            principal: it.principal.clone(),
+            model: it.model.clone(),
+            wait: it.wait,
+            age: now.since(it.at),
+        };
+        waits.map(view).collect()
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.0.clear();
     }
 }
 
@@ -63,30 +102,7 @@ impl Target {
         })
     }
 
-    /// Remembers a wait, if it is among those that end last.
-    pub(crate) fn note_wait(&mut self, new: Wait) {
-        let is_like = |it: &Wait| (&it.principal, &it.model) == (&new.principal, &new.model);
-        if self
-            .waits
-            .iter()
-            .any(|it| is_like(it) && it.until() >= new.until())
-        {
-            return;
-        }
-        self.waits.retain(|it| it.until() > new.at && !is_like(it));
-        self.waits.push(new);
-        self.waits.sort_by_key(|it| Reverse(it.until()));
-        self.waits.truncate(REPORTED_WAITS_MAX);
-    }
-
-    pub(super) fn waits_view(&self, now: Time) -> Vec<ReportedWait> {
-        let waits = self.waits.iter().filter(|it| it.until() > now);
-        let view = |it: &Wait| ReportedWait {
-            principal: it.principal.clone(),
-            model: it.model.clone(),
-            wait: it.wait,
-            age: now.since(it.at),
-        };
-        waits.map(view).collect()
+    pub(crate) fn note_wait(&mut self, wait: Wait) {
+        self.waits.note(wait);
     }
 }

@@ -18,6 +18,7 @@ mod record;
 mod schedule;
 mod table;
 
+use crate::accounts::Debits;
 use crate::calls::AdmissionKey;
 use crate::collections::paged_queue::PagedQueue;
 use crate::encoding::codec::stored_fields;
@@ -28,7 +29,7 @@ use crate::queue::QueueKey;
 use crate::types::owner::Owner;
 use crate::types::time::Time;
 use crate::types::units::DimensionSet;
-use crate::{Booked, GrantId, Micros};
+use crate::{Booked, GrantId, Micros, Refusal, ReleaseOutcome, Released};
 use record::{BookedGrant, GrantRecord};
 use schedule::Schedule;
 use table::Table;
@@ -154,6 +155,22 @@ impl Grants {
         )?;
         let ended = self.ended.iter().all(|(_, id)| self.live(*id).is_none());
         ensure(ended, "only ended grants are to be forgotten")
+    }
+
+    /// What each live grant was charged in its accounts, in arbitrary order.
+    pub(crate) fn all_debits(&self) -> impl Iterator<Item = &Debits> {
+        self.all_live().filter_map(|grant| grant.debits.as_deref())
+    }
+
+    /// The answer to the release of a grant that its caller does not have.
+    pub(crate) fn not_released(&self, id: GrantId, why: NotOwned) -> Result<Released, Refusal> {
+        let outcome = match why {
+            NotOwned::Released => ReleaseOutcome::Already,
+            NotOwned::Expired => ReleaseOutcome::Expired,
+            NotOwned::Unknown => ReleaseOutcome::Unknown,
+            NotOwned::Foreign => return Err(Refusal::NotOwner),
+        };
+        Ok(Released::new(outcome, self.booked(id)))
     }
 }
 

@@ -1,17 +1,17 @@
 //! The record of one grant.
 
 use super::{Prepaid, Step};
-use crate::EstimateCause;
 use crate::accounts::{Basis, Debits};
 use crate::calls::AdmissionKey;
 use crate::encoding::codec::{Canonical, DecodeError, Reader, Writer, canonical};
-use crate::estimate::Charge;
+use crate::estimate::{Charge, Uncertain};
 use crate::ledger::Bill;
-use crate::meters::Start;
+use crate::meters::{Dimensions, MeterSet, Start};
 use crate::queue::QueueKey;
 use crate::queue::ticket::QueuePlace;
 use crate::types::time::Time;
-use crate::types::units::Share;
+use crate::types::units::{DimensionSet, Share, Units, is_zero};
+use crate::{DimensionName, EstimateCause, Policy};
 
 /// A live grant.
 #[derive(Debug, PartialEq, Eq)]
@@ -65,6 +65,38 @@ impl Grant {
             prepaid: self.prepaid.take(),
             ..*self
         }
+    }
+
+    /// The part of one call that is open, although its charge is a reservation. Estimates learn from that too.
+    pub(crate) fn reserved_part(&self, dimensions: &Dimensions) -> Option<Uncertain> {
+        let forecast = &self.basis()?.forecast;
+        let mut reserved = DimensionSet::default();
+        for expected in forecast.0.iter().filter(|it| it.is_open) {
+            let index = dimensions.index_of(&expected.dimension);
+            if let Some(index) = index.filter(|index| !self.charge.is_open(*index)) {
+                reserved.insert(index);
+            }
+        }
+        let lower = || dimensions.each(|it| forecast.get(it).map_or(0, |it| it.lower));
+        (!reserved.is_empty()).then(|| Uncertain::of_reserved(lower(), reserved))
+    }
+
+    /// True where a limit of the policy counts the grant's full use, and where that has a price, since a call without usage
+    /// is billed for its estimate.
+    pub(crate) fn learns_full_use(&self, policy: &Policy, dimension: &DimensionName) -> bool {
+        let plain = policy.limits.iter().map(|it| &it.dimension);
+        let scoped = policy.scoped_limits.iter().map(|it| &it.dimension);
+        plain.chain(scoped).any(|it| it == dimension)
+            || self.bill().is_some_and(|it| it.has_price(dimension))
+    }
+
+    /// How the grant's share changes if its charge goes from the `old` units to the `new` ones.
+    pub(crate) fn share_change(&self, meters: &MeterSet, old: &Units, new: &Units) -> Share {
+        if is_zero(new) {
+            return self.share.refunded();
+        }
+        // Both shares are computed with the current caps, so a changed cap alone does not move the tags.
+        meters.share(new).minus(meters.share(old))
     }
 }
 

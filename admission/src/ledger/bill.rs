@@ -1,7 +1,10 @@
 //! The price of one call.
 
 use crate::encoding::codec::canonical;
+use crate::estimate::Bounds;
+use crate::meters::Dimensions;
 use crate::planted::Bug;
+use crate::types::units::Units;
 use crate::{
     Amounts, Booked, DimensionName, EstimateCause, Forecast, KnownEnd, LabelValue, Labels, Policy,
     Refusal, Rules, UnitPrices,
@@ -196,5 +199,27 @@ impl Bill {
                 .saturating_add(line.price.saturating_mul(used.unwrap_or(line.units)));
         }
         price
+    }
+
+    /// Some bounds with what they cost by this bill. Both are the same if the cost `is_exact`.
+    #[inline]
+    pub(crate) fn priced(
+        &self,
+        bounds: &Bounds,
+        dimensions: &Dimensions,
+        is_exact: bool,
+    ) -> Bounds {
+        let priced = |units: &Units| {
+            let price = self.price(|dimension| Some(dimensions.units_of(units, dimension)));
+            // A call that names its use only afterwards must not pass a budget that is spent.
+            dimensions.with_money(units, price.micro_usd().max(u64::from(!self.is_free())))
+        };
+        let lower = priced(&bounds.lower);
+        let upper = if is_exact {
+            lower
+        } else {
+            priced(&bounds.upper)
+        };
+        Bounds { lower, upper }
     }
 }

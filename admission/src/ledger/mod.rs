@@ -18,6 +18,7 @@
 
 mod adjustments;
 mod bill;
+mod books;
 mod open;
 mod row;
 
@@ -40,6 +41,7 @@ use std::collections::BTreeSet;
 
 pub(crate) use adjustments::{Adjustments, Fields as AdjustmentFields, Keying};
 pub(crate) use bill::Bill;
+pub(crate) use books::Books;
 pub(crate) use open::{BookingKey, Fields as BookingFields, OpenBooking, OpenBookings};
 pub(crate) use row::Detail;
 

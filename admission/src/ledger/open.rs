@@ -229,6 +229,22 @@ impl OpenBookings {
         }
         Some(booking)
     }
+
+    /// See [`State::has_ended`](crate::State::has_ended).
+    pub(crate) fn has_ended(&self, now: Time, admission: u128, attempt: u64) -> bool {
+        let attempt = BookingKey::of_attempt(admission, attempt);
+        let key = self.key_of(attempt);
+        let Some(open) = key.and_then(|it| self.get(it)) else {
+            return self.is_finished(attempt);
+        };
+        !open.is_running(now)
+    }
+
+    /// The key of this attempt's booking, if its call is taken to run at `now`.
+    pub(crate) fn running(&self, now: Time, admission: u128, attempt: u64) -> Option<BookingKey> {
+        let key = self.key_of(BookingKey::of_attempt(admission, attempt))?;
+        self.get(key)?.is_running(now).then_some(key)
+    }
 }
 
 /// Replaced grants.

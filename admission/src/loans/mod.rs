@@ -5,7 +5,7 @@
 //! the cap together. The other kinds of limit lend nothing.
 //!
 //! About once a second a branch asks to extend its loan ([`Renew`](crate::Renew)) and says how much of it it has. The
-//! gate answers with an [`Offer`] (`gate/lend.rs`). Any of these messages may be lost, so a loan counts the most that
+//! gate answers with an [`Offer`] (`offer.rs`). Any of these messages may be lost, so a loan counts the most that
 //! its branch may be using, whichever answers have reached it. A loan that is not extended counts until its branch can
 //! no longer use it, and for one period more.
 //!
@@ -20,6 +20,7 @@
 //! grows only into free room, and counts less only once its branch has said that it has less.
 
 mod loan;
+mod offer;
 mod ramp;
 
 use crate::encoding::codec::canonical;

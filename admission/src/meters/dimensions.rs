@@ -79,6 +79,11 @@ impl Dimensions {
         (self.by_index.each_ref()).map(|dimension| dimension.as_ref().map_or(0, &units))
     }
 
+    /// Units by index, with 0 where the `amounts` name none.
+    pub(crate) fn indexed(&self, amounts: &Amounts) -> Units {
+        self.each(|dimension| amounts.get(dimension).unwrap_or(0))
+    }
+
     /// Units by name, without zeros.
     pub(crate) fn amounts(&self, units: &Units) -> Amounts {
         let charged = || {
@@ -131,5 +136,27 @@ impl Dimensions {
         }
         self.sort();
         freed
+    }
+
+    /// A copy of `values` with `money` at the index of `micro_usd`, if the target has that dimension.
+    pub(crate) fn with_money<T: Copy>(
+        &self,
+        values: &[T; DIMENSIONS_MAX],
+        money: T,
+    ) -> [T; DIMENSIONS_MAX] {
+        let mut values = *values;
+        if let Some(value) = self.money().and_then(|index| values.get_mut(index)) {
+            *value = money;
+        }
+        values
+    }
+
+    /// The part of a call's `own` use that shared limits lack; empty if there is none.
+    pub(crate) fn withheld(&self, own: &Units, shared: &Units) -> Amounts {
+        if own == shared {
+            return Amounts::default();
+        }
+        let lacking = |index| at(own, index).saturating_sub(at(shared, index));
+        self.amounts(&std::array::from_fn(lacking))
     }
 }

@@ -88,7 +88,7 @@ impl Dispatch<'_> {
         let mut ask = ask_of(target, secret, digests, admit, scoped.as_ref())?;
         ask.needs_answer = needs_answer;
         if admit.dry_run {
-            return Ok(target.ask_dry(now, &ask));
+            return Ok(target.planner().ask_dry(now, &ask));
         }
         Ok(target.ask(now, id, &ask, journal))
     }

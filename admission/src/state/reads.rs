@@ -77,7 +77,7 @@ impl State {
 
     /// The totals of a target's [bookings](State::bookings); `None` if it is not [remembered](State::remembers).
     pub fn ledger_totals(&self, target: &TargetName) -> Option<LedgerTotals> {
-        Some(self.targets.get(target)?.ledger_totals())
+        Some(self.targets.get(target)?.books().ledger.totals())
     }
 
     /// From when a [tick](crate::SystemOperation::Tick) may book an expired grant, close a booking, or compare accounts with
@@ -108,8 +108,8 @@ impl State {
         attempt: u64,
     ) -> bool {
         let key = admission_key(self.secret(), tenant, id);
-        let target = self.targets.get(target);
-        target.is_some_and(|target| target.has_ended(self.now.into(), key, attempt))
+        let bookings = self.targets.get(target).map(|it| &it.books().bookings);
+        bookings.is_some_and(|it| it.has_ended(self.now.into(), key, attempt))
     }
 
     /// True if this attempt of the call with this id is booked as running, and [has not ended](State::has_ended).
@@ -121,15 +121,15 @@ impl State {
         attempt: u64,
     ) -> bool {
         let key = admission_key(self.secret(), tenant, id);
-        let target = self.targets.get(target);
-        target.is_some_and(|target| target.running(self.now.into(), key, attempt).is_some())
+        let bookings = self.targets.get(target).map(|it| &it.books().bookings);
+        bookings.is_some_and(|it| it.running(self.now.into(), key, attempt).is_some())
     }
 
     /// True if the call with this id has a place in the queue, or a grant that is live or still remembered.
     pub fn is_under_way(&self, target: &TargetName, tenant: &TenantName, id: &[u8]) -> bool {
         let key = admission_key(self.secret(), tenant, id);
         let target = self.targets.get(target);
-        target.is_some_and(|target| target.is_under_way(key))
+        target.is_some_and(|target| target.calls().is_under_way(key))
     }
 
     /// One target at `now`, which may be later than the last stamp; `None` if it has no policy.
@@ -152,7 +152,9 @@ impl State {
         only: Option<&TenantName>,
     ) -> BTreeMap<(&TenantName, &PriorityName), TenantCalls> {
         let target = self.targets.get(target);
-        target.map_or_else(BTreeMap::new, |target| target.tenant_calls(only))
+        target.map_or_else(BTreeMap::new, |target| {
+            target.fair_queue().tenant_calls(only)
+        })
     }
 
     /// Tickets whose earliest start is near: if their callers asked at `now`, the calls would probably start within the
@@ -255,7 +257,7 @@ impl State {
     /// Up to `most` rows of a target's ledger, `from` 0 or from the `next` of an earlier page. `None` if the target is
     /// not [remembered](State::remembers); a deleted one is until its ledger has been taken.
     pub fn ledger(&self, target: &TargetName, from: u128, most: usize) -> Option<LedgerPage> {
-        Some(self.targets.get(target)?.ledger_page(from, most))
+        Some(self.targets.get(target)?.books().ledger.page(from, most))
     }
 
     /// The periods that a [`Calendar`](crate::Calendar) has to have; `None` if no target has a fixed window, or keeps
@@ -314,10 +316,13 @@ impl State {
             .ok_or(Refusal::TargetUnknown)?;
         let secret = self.secret();
         let digests = Digester::new(secret).of_ask(admit).under(self.rules);
-        let waiting = target.labels_of(digests.admission);
+        let waiting = target.calls().labels_of(digests.admission);
         let labels = waiting.unwrap_or(&admit.labels);
         let routing = match waiting {
-            Some(_) => target.routed_of(digests.admission).map(|it| &it.routing),
+            Some(_) => target
+                .calls()
+                .routed_of(digests.admission)
+                .map(|it| &it.routing),
             None => admit.routing.as_deref(),
         };
         if let Some(routing) = routing {
@@ -331,6 +336,6 @@ impl State {
         }
         let scoped = scoped_of(target, admit, labels)?;
         let ask = ask_of(target, secret, digests, admit, scoped.as_ref())?;
-        Ok(target.explain(self.now.into(), &ask))
+        Ok(target.planner().explain(self.now.into(), &ask))
     }
 }

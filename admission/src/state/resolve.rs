@@ -77,7 +77,9 @@ pub(super) fn ask_of<'a>(
         }
     };
     let bounds = scoped.map_or(stated, |scoped| {
-        target.reserve((queue, &admit.tenant), scoped, &stated)
+        target
+            .planner()
+            .reserve((queue, &admit.tenant), scoped, &stated)
     });
     Ok(Ask {
         id,
@@ -94,10 +96,10 @@ pub(super) fn ask_of<'a>(
         is_for_many: admit.is_for_many(),
         deadline: admit.deadline,
         wake: admit.wake,
-        window: target.own_window(admit.answer_within),
+        window: target.timing().own_window(admit.answer_within),
         calls: match admit.calls {
             0 | 1 => 0,
-            2.. => target.calls_to_prepay(admit, &bounds, scoped),
+            2.. => target.planner().calls_to_prepay(admit, &bounds, scoped),
         },
         scoped,
         sends_heartbeats: admit.asker.sends_heartbeats,
@@ -246,7 +248,7 @@ fn scoped_bounds(target: &Target, admit: &Admit, bill: Option<&Bill>) -> Result<
         return Ok(bounds);
     };
     refuse_money(admit)?;
-    Ok(target.priced(&bounds, bill, admit.cost_max.is_empty()))
+    Ok(bill.priced(&bounds, target.dimensions(), admit.cost_max.is_empty()))
 }
 
 /// The bounds that an ask names, with the request that a provider counts in any case.
@@ -281,7 +283,7 @@ pub(super) fn least_of(target: &Target, admit: &Admit, bill: Option<&Bill>) -> O
         let units = settled(target, &admit.cost).map(Option::unwrap_or_default);
         bill.map_or(units, |bill| {
             let price = bill.price(|dimension| admit.cost.get(dimension).or(Some(0)));
-            target.with_money(&units, price.micro_usd())
+            target.dimensions().with_money(&units, price.micro_usd())
         })
     })
 }

@@ -27,11 +27,12 @@ impl RoutedAsk<'_> {
         let stem = self.stem(target, &admit.labels)?;
         let mut ask = ask_of(target, self.secret, self.digests, admit, Some(&stem))?;
         ask.needs_answer = needs_answer;
-        let mut choice = target.choose(now, &target.request(now, (&ask, &stem), self.routing)?)?;
+        let router = target.router();
+        let mut choice = router.choose(now, &router.request(now, (&ask, &stem), self.routing)?)?;
         let scoped = &mut choice.chosen.scoped;
         scoped.least = least_of(target, admit, scoped.bill.as_ref());
         if admit.dry_run {
-            return Ok(target.ask_dry_routed(now, &ask, &choice));
+            return Ok(router.ask_dry_routed(now, &ask, &choice));
         }
         Ok(target.ask_routed(now, id, (&ask, &choice), journal))
     }
@@ -44,13 +45,14 @@ impl RoutedAsk<'_> {
         labels: &Labels,
     ) -> Result<Explanation, Refusal> {
         let mut stem = self.stem(target, labels)?;
-        if let Some(routed) = target.routed_of(self.digests.admission) {
+        if let Some(routed) = target.calls().routed_of(self.digests.admission) {
             stem.stated = routed.stated;
         }
         let mut ask = ask_of(target, self.secret, self.digests, self.admit, Some(&stem))?;
         // The numbers of an ask that is explained mean nothing, so it must not pass for a duplicate.
         ask.id.ask = u32::MAX;
-        target.explain_routed(now, target.request(now, (&ask, &stem), self.routing)?)
+        let router = target.router();
+        router.explain_routed(now, router.request(now, (&ask, &stem), self.routing)?)
     }
 
     /// What the call has at every upstream: no stops, no bill, and the bounds that it names.

@@ -94,7 +94,7 @@ impl State {
         (after, most): (u128, usize),
     ) -> Option<Page<&AdjustTenant>> {
         let (target, ..) = self.in_force(target, self.now)?;
-        Some(target.adjustments().page(tenant, after, most))
+        Some(target.books().adjustments.page(tenant, after, most))
     }
 
     /// Up to `most` of a tenant's rows in the ledger. `from` is 0 or the `next` of an earlier page.
@@ -105,7 +105,7 @@ impl State {
         (from, most): (u128, usize),
     ) -> Option<Page<LedgerRow>> {
         let (target, ..) = self.in_force(target, self.now)?;
-        Some(target.ledger().rows_of(tenant, from, most))
+        Some(target.books().ledger.rows_of(tenant, from, most))
     }
 
     /// The [`REMAINING_LIMITS_MAX`] fullest of the enforced limits with `each` that count an ask, fullest first.

@@ -21,12 +21,7 @@ impl Accounts {
         policy: &Policy,
         walk: &WalkTenant,
     ) -> Result<TenantOutcome, TenantRefusal> {
-        let caller = Caller {
-            policy,
-            tenant: &walk.tenant,
-            digest: self.digest_of(&walk.tenant),
-            labels: &Labels::NONE,
-        };
+        let caller = self.caller(policy, &walk.tenant, &Labels::NONE);
         let (keys, next) = self.step_of(caller, walk.from);
         match &walk.clearing {
             None => {}
@@ -60,12 +55,7 @@ impl Accounts {
         policy: &Policy,
         (tenant, from): (&TenantName, u128),
     ) -> Result<Option<u128>, TenantRefusal> {
-        let caller = Caller {
-            policy,
-            tenant,
-            digest: self.digest_of(tenant),
-            labels: &Labels::NONE,
-        };
+        let caller = self.caller(policy, tenant, &Labels::NONE);
         let (keys, next) = self.step_of(caller, from);
         self.check_no_credit(now, policy, &keys)?;
         let mut credit = policy.scoped_limits.iter().filter(|it| it.is_credit());

@@ -1,7 +1,7 @@
 //! Lists the tenants that have terms or accounts, and the members of one of them.
 
+use crate::accounts::Accounts;
 use crate::accounts::records::Whose;
-use crate::accounts::{Accounts, Caller};
 use crate::lean::Tree as _;
 use crate::types::time::Time;
 use crate::{Labels, LimitLeft, Page, Policy, TenantName, TenantView, ValueCap};
@@ -22,12 +22,7 @@ impl Accounts {
 
     /// See [`State::tenant`](crate::State::tenant).
     pub(crate) fn tenant(&self, now: Time, policy: &Policy, tenant: &TenantName) -> TenantView {
-        let caller = Caller {
-            policy,
-            tenant,
-            digest: self.digest_of(tenant),
-            labels: &Labels::NONE,
-        };
+        let caller = self.caller(policy, tenant, &Labels::NONE);
         let record = self.terms.get(caller.digest);
         let limits = self.setup.limits.iter().zip(&policy.scoped_limits);
         let own = limits.filter(|(_, it)| it.each.is_some() && it.member_label().is_none());

@@ -2,15 +2,15 @@
 
 use super::earliest_start::Wait;
 use crate::estimate::Charge;
-use crate::gate::Target;
+use crate::gate::{Planner, Timing};
 use crate::grants::Grant;
-use crate::limits::{CONFIRM_PART, RETRY_IN_MIN, WAKE_GRACE, WAKE_MARGIN};
+use crate::limits::{CONFIRM_PART, RETRY_IN_MIN, UNRELEASED_MEMORY_MIN, WAKE_GRACE, WAKE_MARGIN};
 use crate::meters::Start;
 use crate::queue::ticket::QueuePlace;
 use crate::types::time::Time;
 use crate::{Admitted, Deferred, EnforcedBy, Extent, GrantId, Micros};
 
-impl Target {
+impl Timing<'_> {
     /// The reply window for a caller that wants this one; `None` for the policy's.
     pub(crate) fn own_window(&self, wanted: Micros) -> Option<Micros> {
         (wanted > 0 && self.rules.has_own_reply_windows())
@@ -48,45 +48,6 @@ impl Target {
         (window.saturating_mul(CONFIRM_PART) > shortest).then_some(shortest / 2)
     }
 
-    /// The answer that gives a grant.
-    pub(in crate::gate) fn granted(&self, now: Time, id: GrantId, grant: &Grant) -> Admitted {
-        let mut admitted = self.admitted(now, grant.start, Some(id), &grant.charge);
-        if let Some(debits) = &grant.debits {
-            debits.tell(&mut admitted);
-            if debits.bill.is_some() && debits.basis.is_some() {
-                admitted.expires_in = grant.expires.since(now);
-            }
-        }
-        if let Some(prepaid) = &grant.prepaid {
-            admitted.validity = prepaid.validity;
-        }
-        admitted
-    }
-
-    pub(in crate::gate) fn admitted(
-        &self,
-        now: Time,
-        start: Start,
-        grant: Option<GrantId>,
-        charge: &Charge,
-    ) -> Admitted {
-        Admitted {
-            grant,
-            start_in: start.at.since(now),
-            // If the start has passed, a part of the window has too.
-            reply_window: self.window_of(start).saturating_sub(now.since(start.at)),
-            confirm_after: self.confirm_after(start).unwrap_or(0),
-            extend_every: 0,
-            would_hold: None,
-            charged: self.dimensions.amounts(&charge.units),
-            policy_version: self.policies.version(),
-            calls: charge.calls,
-            validity: 0,
-            expires_in: 0,
-            upstream: None,
-        }
-    }
-
     pub(in crate::gate) fn deferred(
         &self,
         wait: &Wait,
@@ -103,7 +64,7 @@ impl Target {
                 .and_then(|(limit, _)| (limit.enforced_by == EnforcedBy::Us).then(Extent::default)),
             place_until: self.place_until(retry_in),
             ticket: place.map(|place| place.serial),
-            policy_version: self.policies.version(),
+            policy_version: self.version,
         }
     }
 
@@ -127,14 +88,61 @@ impl Target {
             .max(RETRY_IN_MIN)
     }
 
-    /// When a caller with wakes should return if it gets none.
-    pub(in crate::gate) fn patience(&self, wait: &Wait) -> Micros {
-        if wait.longest <= wait.reach.saturating_add(WAKE_MARGIN) {
+    /// When a deferred caller should return. One that can be woken (`wake`) does so only if it is not.
+    pub(in crate::gate) fn retry_in(&self, wait: &Wait, wake: bool) -> Micros {
+        if !wake || wait.longest <= wait.reach.saturating_add(WAKE_MARGIN) {
             return self.sleep(wait);
         }
         wait.longest
             .saturating_mul(2)
             .saturating_add(WAKE_GRACE)
             .min(wait.return_within)
+    }
+
+    /// When a grant that is given or extended now ends, unless it is released.
+    pub(in crate::gate) fn grant_expiry(&self, now: Time) -> Time {
+        now.after(self.meters.longest_period().max(UNRELEASED_MEMORY_MIN))
+    }
+}
+
+impl Planner<'_> {
+    /// The answer that gives a grant.
+    pub(in crate::gate) fn granted(&self, now: Time, id: GrantId, grant: &Grant) -> Admitted {
+        let mut admitted = self.admitted(now, grant.start, Some(id), &grant.charge);
+        if let Some(debits) = &grant.debits {
+            debits.tell(&mut admitted);
+            if debits.bill.is_some() && debits.basis.is_some() {
+                admitted.expires_in = grant.expires.since(now);
+            }
+        }
+        if let Some(prepaid) = &grant.prepaid {
+            admitted.validity = prepaid.validity;
+        }
+        admitted
+    }
+
+    pub(in crate::gate) fn admitted(
+        &self,
+        now: Time,
+        start: Start,
+        grant: Option<GrantId>,
+        charge: &Charge,
+    ) -> Admitted {
+        let timing = self.timing();
+        Admitted {
+            grant,
+            start_in: start.at.since(now),
+            // If the start has passed, a part of the window has too.
+            reply_window: timing.window_of(start).saturating_sub(now.since(start.at)),
+            confirm_after: timing.confirm_after(start).unwrap_or(0),
+            extend_every: 0,
+            would_hold: None,
+            charged: self.dimensions.amounts(&charge.units),
+            policy_version: self.version,
+            calls: charge.calls,
+            validity: 0,
+            expires_in: 0,
+            upstream: None,
+        }
     }
 }

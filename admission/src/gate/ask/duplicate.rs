@@ -1,7 +1,7 @@
 //! Asks of calls that are known: duplicates and retries are charged once.
 
 use crate::calls::Asked;
-use crate::gate::{Ask, Journal, Target};
+use crate::gate::{Ask, Journal, Planner, Target};
 use crate::limits::RETRY_IN_MIN;
 use crate::queue::Event;
 use crate::queue::ticket::Presence;
@@ -33,13 +33,15 @@ impl Target {
                 if let Some(id) = self.calls.get(ask.id.key).and_then(|it| it.grant())
                     && let Some(grant) = self.grants.live(id)
                 {
-                    self.bookings.note_replaced(id, grant);
+                    self.books.bookings.note_replaced(id, grant);
                 }
                 self.deactivate(now, ask.id.key);
                 Recognised::Open
             }
             Asked::Retry(grant) => self.retry(now, ask, grant, journal),
-            Asked::Duplicate => Recognised::Answered(self.repeat(now, ask).unwrap_or(STALE)),
+            Asked::Duplicate => {
+                Recognised::Answered(self.planner().repeat(now, ask).unwrap_or(STALE))
+            }
             Asked::Stale => Recognised::Answered(STALE),
             Asked::Conflict if self.change_priority(ask) => self.recognise(now, ask, journal),
             Asked::Conflict => Recognised::Answered(AdmitOutcome::Rejected(Rejected::IdConflict)),
@@ -53,6 +55,43 @@ impl Target {
             && self.calls.rename(ask.id, ask.member.queue, ask.body)
     }
 
+    /// Gives an unused grant again if its start is still ahead and it is still what the ask wants. Otherwise it is undone.
+    fn retry(&mut self, now: Time, ask: &Ask<'_>, id: GrantId, journal: Journal<'_>) -> Recognised {
+        let Some(grant) = self.grants.live(id).filter(|it| it.last_step().is_none()) else {
+            return Recognised::Answered(STALE);
+        };
+        let start = grant.start;
+        let wanted = ask
+            .window
+            .map(|window| self.planner().with_validity(window, ask.calls));
+        let is_as_asked = (ask.calls.min(1)..=ask.calls).contains(&grant.charge.calls)
+            && grant.debits.as_ref().and_then(|it| it.upstream())
+                == ask.scoped.and_then(|it| it.route.upstream());
+        if start.at >= now
+            && is_as_asked
+            && wanted.is_none_or(|it| it <= self.timing().window_of(start))
+        {
+            let again = self.planner().granted(now, id, grant);
+            return Recognised::Answered(AdmitOutcome::Admitted(again));
+        }
+        self.undo(now, id, ask.member, journal);
+        if self.rules.counts_late_grants() {
+            let named = ask.window.is_some();
+            self.fair_queue
+                .count(ask.member.rank, Event::Late { named });
+        }
+        // A caller that names no window has just shown how long it needs to get an answer and ask again.
+        let (twice, timing) = (now.since(start.at).saturating_mul(2), self.timing());
+        let measured = timing
+            .own_window(twice)
+            .filter(|window| *window > timing.reply_window());
+        Recognised::Late {
+            window: ask.window.or(measured),
+        }
+    }
+}
+
+impl Planner<'_> {
     /// The last answer again, as long as it can be used.
     fn repeat(&self, now: Time, ask: &Ask<'_>) -> Option<AdmitOutcome> {
         let admission = self.calls.get(ask.id.key)?;
@@ -63,14 +102,14 @@ impl Target {
             {
                 return Some(answer);
             }
-            let wait = self.wait_of(now, ask.member.rank, ticket);
+            let wait = self.timing().wait_of(now, ask.member.rank, ticket);
             let retry_in = match ticket.presence {
-                Presence::Lapsed => self.sleep(&wait),
+                Presence::Lapsed => self.timing().sleep(&wait),
                 Presence::Active | Presence::Sleeping | Presence::Awaited => {
                     ticket.due.since(now).max(RETRY_IN_MIN)
                 }
             };
-            return Some(AdmitOutcome::Deferred(self.deferred(
+            return Some(AdmitOutcome::Deferred(self.timing().deferred(
                 &wait,
                 retry_in,
                 Some(ticket.place),
@@ -78,39 +117,7 @@ impl Target {
         }
         let id = admission.grant()?;
         let grant = self.grants.live(id).filter(|it| it.last_step().is_none())?;
-        let usable = now <= grant.start.at.after(self.window_of(grant.start));
+        let usable = now <= grant.start.at.after(self.timing().window_of(grant.start));
         usable.then(|| AdmitOutcome::Admitted(self.granted(now, id, grant)))
-    }
-
-    /// Gives an unused grant again if its start is still ahead and it is still what the ask wants. Otherwise it is undone.
-    fn retry(&mut self, now: Time, ask: &Ask<'_>, id: GrantId, journal: Journal<'_>) -> Recognised {
-        let Some(grant) = self.grants.live(id).filter(|it| it.last_step().is_none()) else {
-            return Recognised::Answered(STALE);
-        };
-        let start = grant.start;
-        let wanted = ask
-            .window
-            .map(|window| self.with_validity(window, ask.calls));
-        let is_as_asked = (ask.calls.min(1)..=ask.calls).contains(&grant.charge.calls)
-            && grant.debits.as_ref().and_then(|it| it.upstream())
-                == ask.scoped.and_then(|it| it.route.upstream());
-        if start.at >= now && is_as_asked && wanted.is_none_or(|it| it <= self.window_of(start)) {
-            let again = self.granted(now, id, grant);
-            return Recognised::Answered(AdmitOutcome::Admitted(again));
-        }
-        self.undo(now, id, ask.member, journal);
-        if self.rules.counts_late_grants() {
-            let named = ask.window.is_some();
-            self.fair_queue
-                .count(ask.member.rank, Event::Late { named });
-        }
-        // A caller that names no window has just shown how long it needs to get an answer and ask again.
-        let twice = now.since(start.at).saturating_mul(2);
-        let measured = self
-            .own_window(twice)
-            .filter(|window| *window > self.reply_window());
-        Recognised::Late {
-            window: ask.window.or(measured),
-        }
     }
 }

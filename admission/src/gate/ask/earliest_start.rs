@@ -2,7 +2,7 @@
 
 use super::{Ask, Claim};
 use crate::estimate::Charge;
-use crate::gate::Target;
+use crate::gate::Timing;
 use crate::limits::{
     HEADROOM_AUTO_PART, HEADROOM_MEMORY_MIN, HORIZON_MAX, LARGE_GUESS_PART, LEARNING_SLEEP,
     LEARNING_SLEEP_PER_PLACE, RETRY_IN_MAX, SUSPECT_SLEEP_MIN,
@@ -50,8 +50,8 @@ impl Wait {
     }
 }
 
-impl Target {
-    /// A call that [may start](Target::may_start) does so as early as the limits allow: it need not wait for those
+impl Timing<'_> {
+    /// A call that [may start](Timing::may_start) does so as early as the limits allow: it need not wait for those
     /// ahead to ask.
     pub(in crate::gate) fn earliest_start(
         &self,
@@ -93,7 +93,7 @@ impl Target {
         EarliestStart::Later(wait)
     }
 
-    /// A call may start in queue order, if that is within [reach](Target::reach). Unless sleepers have been coming for
+    /// A call may start in queue order, if that is within [reach](Timing::reach). Unless sleepers have been coming for
     /// their starts, it may also take what is free now and needed by nobody ahead who is active.
     pub(in crate::gate) fn may_start(&self, wait: &Wait, deadline: Option<Micros>) -> bool {
         let allowed = deadline.map_or(Micros::MAX, |deadline| deadline.max(self.horizon()));
@@ -122,6 +122,11 @@ impl Target {
             .max(self.horizon())
     }
 
+    /// The wait of an ask with its `claim`.
+    pub(in crate::gate) fn wait_for(&self, now: Time, ask: &Ask<'_>, claim: &Claim) -> Wait {
+        self.wait(now, ask.member.rank, claim.place, &claim.charge)
+    }
+
     /// The wait of a ticket, with the cost that it has in the queue.
     pub(in crate::gate) fn wait_of(&self, now: Time, rank: Rank, ticket: &Ticket) -> Wait {
         self.wait(now, rank, ticket.place, &Charge::exact(ticket.units))
@@ -145,20 +150,22 @@ impl Target {
         } else {
             longest
         };
-        let for_sleepers = self
-            .fair_queue
-            .returns()
-            .expected_part(longest.saturating_sub(shortest));
-        let expected = shortest.saturating_add(for_sleepers);
+
         Wait {
             earliest,
             longest,
             shortest,
             reach,
-            expected,
+            expected: self.expected(shortest, longest),
             return_within: self.return_within(shortest, longest),
             ahead: all.count,
         }
+    }
+
+    /// The wait to expect between the `shortest` and the `longest`, by how many sleepers have been returning.
+    pub(in crate::gate) fn expected(&self, shortest: Micros, longest: Micros) -> Micros {
+        let for_sleepers = longest.saturating_sub(shortest);
+        shortest.saturating_add(self.fair_queue.returns().expected_part(for_sleepers))
     }
 
     /// A caller behind sleepers that may all be dead returns when the first of them have had time to show it: after one
@@ -197,9 +204,8 @@ impl Target {
         charge: &'a Charge,
         ahead: &'a Sums,
     ) -> Demand<'a> {
-        let policy = self.policies.settings();
         let room = self.headroom(now, rank).copied().unwrap_or_default();
-        let unpaced = policy.headroom != Headroom::Off
+        let unpaced = self.policy.headroom != Headroom::Off
             && ahead.count == 0
             && is_zero(&room)
             && self.fair_queue.is_behind(rank);
@@ -207,7 +213,7 @@ impl Target {
             charge,
             ahead: &ahead.units,
             room,
-            sigmas_milli: policy.estimate_sigmas_milli,
+            sigmas_milli: self.policy.estimate_sigmas_milli,
             unpaced,
             spacing: Spacing::of(self.rules),
         }
@@ -220,7 +226,7 @@ impl Target {
             .fair_queue
             .absent_above(rank)
             .find(|(asked, _)| now < asked.after(memory()))?;
-        match self.policies.settings().headroom {
+        match self.policy.headroom {
             Headroom::On => Some(call),
             Headroom::Auto => self
                 .meters
@@ -231,7 +237,7 @@ impl Target {
     }
 
     pub(in crate::gate) fn horizon(&self) -> Micros {
-        self.policies.settings().horizon
+        self.policy.horizon
     }
 
     /// The horizon, if a start has to leave room for others.

@@ -21,7 +21,7 @@ pub(super) mod earliest_start;
 use super::ask::duplicate::Recognised;
 use super::ask::earliest_start::{EarliestStart, Wait};
 use super::waiting::Return;
-use super::{Journal, Scoped, Target};
+use super::{Journal, Planner, Scoped, Target};
 use crate::accounts::Debits;
 use crate::calls::{AdmissionState, AskId};
 use crate::collections::by_tenant::Capacity;
@@ -86,9 +86,9 @@ impl Target {
         let answer = match self.recognise(now, ask, journal) {
             Recognised::Answered(answer) => Ok(answer),
             Recognised::Open if ask.calls == 0 => self.decide(now, id, ask),
-            Recognised::Open => self.decide(now, id, &self.sized(now, ask)),
+            Recognised::Open => self.decide(now, id, &self.planner().sized(now, ask)),
             Recognised::Late { window } => {
-                self.decide(now, id, &self.sized(now, &Ask { window, ..*ask }))
+                self.decide(now, id, &self.planner().sized(now, &Ask { window, ..*ask }))
             }
         };
         let answer = answer.unwrap_or_else(AdmitOutcome::Rejected);
@@ -105,13 +105,13 @@ impl Target {
         if let Some(scoped) = ask.scoped {
             return self.decide_scoped(now, id, ask, scoped);
         }
-        if let Some(never) = self.never_fits(now, ask) {
+        if let Some(never) = self.planner().never_fits(now, ask) {
             self.drop_ticket(now, ask.id.key);
             return Err(never);
         }
         let priority_tag = (ask.deadline).and_then(|_| self.fair_queue.tag_of(ask.member.rank));
         let claim = self.enqueue(now, ask)?;
-        let earliest_start = self.earliest_start(now, ask, &claim);
+        let earliest_start = self.timing().earliest_start(now, ask, &claim);
         // Only now, so that the earliest start is the one that a wake or a dry run has seen.
         if claim.waited
             && let Some(ticket) = self.calls.ticket(ask.id.key)
@@ -142,14 +142,121 @@ impl Target {
         }
     }
 
-    /// The rejection of a call that a limit of the whole target can never admit, or that a confined caller may not make.
+    /// The claim of a call, which gets a place if it has none and the queue has room.
+    fn enqueue(&mut self, now: Time, ask: &Ask<'_>) -> Result<Claim, Rejected> {
+        let claim = self.planner().claim(ask);
+        if !claim.waited {
+            self.planner().check_room(ask.member)?;
+            self.fair_queue.take_place(
+                ask.member,
+                claim.place,
+                claim.share,
+                self.policies.settings(),
+            );
+            self.calls.open(ask.id, ask.member.queue, ask.body);
+        }
+        self.fair_queue
+            .note_ask(now, ask.member.rank, &claim.charge.of_one());
+        Ok(claim)
+    }
+
+    /// Takes the call out of the queue, charges it, and records its grant.
+    // Scoped limits call this too. Unless it stays inline, an ask without any takes more instructions.
+    #[inline(always)]
+    pub(super) fn grant(
+        &mut self,
+        now: Time,
+        id: GrantId,
+        ask: &Ask<'_>,
+        claim: Claim,
+        start: Start,
+        debits: Option<Box<Debits>>,
+    ) -> Admitted {
+        self.set_state(now, ask.id.key, AdmissionState::Granted(id));
+        self.charge(start, &claim.charge);
+        self.fair_queue
+            .serve(ask.member, claim.place, claim.share, self.rules);
+        // Prepaid calls are counted once a step says how many have started.
+        let prepaid = (ask.calls > 0).then(|| self.planner().new_prepaid());
+        if prepaid.is_none() {
+            self.fair_queue.count(ask.member.rank, Event::Admitted);
+        }
+        let grant = Box::new(Grant {
+            admission: ask.id.key,
+            queue: ask.member.queue,
+            owner: ask.id.owner.digest,
+            start,
+            charge: claim.charge,
+            share: claim.share,
+            place: claim.place,
+            expires: self.timing().grant_expiry(now),
+            debits,
+            prepaid,
+        });
+        let answer = if ask.needs_answer {
+            self.planner().granted(now, id, &grant)
+        } else {
+            Admitted::default()
+        };
+        self.grants.add(id, grant);
+        if self.rules.compacts_expiries() {
+            self.grants.compact_schedule();
+        }
+        self.enforce_id_bound(now);
+        answer
+    }
+
+    /// Counts a granted start against the limits.
+    #[inline(always)]
+    fn charge(&mut self, start: Start, charge: &Charge) {
+        self.traffic.record_grant(start.at, &charge.of_one());
+        let pace = Pace {
+            largest: self.traffic.largest(),
+            busy: self.timing().busy(),
+            rules: self.rules,
+            spacing: Spacing::of(self.rules),
+            passing: self.planner().passing(),
+        };
+        self.meters.charge(start, charge, pace);
+    }
+
+    /// Keeps the call's place until its caller is due back.
+    fn defer(&mut self, now: Time, ask: &Ask<'_>, claim: &Claim, wait: &Wait) -> Deferred {
+        let retry_in = self.timing().retry_in(wait, ask.wake);
+        let back = Return {
+            due: now.after(retry_in),
+            is_early: wait.is_cut_short(),
+        };
+        self.keep_place(now, ask, claim, back);
+        self.make_way(&claim.charge.units, back.due);
+        self.fair_queue.count(ask.member.rank, Event::Deferred);
+        self.timing().deferred(wait, retry_in, Some(claim.place))
+    }
+
+    /// Frees the place of a call that will not wait.
+    fn give_up(&mut self, now: Time, ask: &Ask<'_>, claim: &Claim) {
+        if claim.waited {
+            self.drop_ticket(now, ask.id.key);
+        } else {
+            self.fair_queue.give_up_place(ask.member.queue, claim.share);
+            self.deactivate(now, ask.id.key);
+        }
+    }
+}
+
+impl Planner<'_> {
+    /// The rejection of a call that one of its limits can never admit, or that a confined caller may not make.
     #[inline]
-    fn never_fits(&self, now: Time, ask: &Ask<'_>) -> Option<Rejected> {
-        let never = self.meters.never_fits(&ask.bounds, self.policies.version());
-        never.or_else(|| {
-            ask.confined_cost
-                .and_then(|it| self.exceeds_half(now, ask, it))
-        })
+    pub(super) fn never_fits(&self, now: Time, ask: &Ask<'_>) -> Option<Rejected> {
+        let of_accounts = || {
+            let route = &ask.scoped?.route;
+            let caller = route.caller(self.policy, ask.member.tenant);
+            (self.accounts).never_fits(now, (caller, route), &ask.bounds, self.version)
+        };
+        let never = self.meters.never_fits(&ask.bounds, self.version);
+        never
+            .or_else(of_accounts)
+            .or_else(|| self.exceeds_half(now, ask, ask.confined_cost?))
     }
 
     /// The answer to a dry run.
@@ -161,13 +268,15 @@ impl Target {
             return AdmitOutcome::Rejected(never);
         }
         let claim = self.claim(ask);
-        match self.earliest_start(now, ask, &claim) {
+        match self.timing().earliest_start(now, ask, &claim) {
             EarliestStart::WithinReach(start) => {
                 AdmitOutcome::Admitted(self.admitted(now, start, None, &claim.charge))
             }
-            EarliestStart::Later(wait) => {
-                AdmitOutcome::Deferred(self.deferred(&wait, self.sleep(&wait), None))
-            }
+            EarliestStart::Later(wait) => AdmitOutcome::Deferred(self.timing().deferred(
+                &wait,
+                self.timing().sleep(&wait),
+                None,
+            )),
             EarliestStart::AfterDeadline(deadline) => AdmitOutcome::Rejected(deadline),
         }
     }
@@ -185,7 +294,7 @@ impl Target {
                     running: self.grants.live_count(),
                 },
                 usage,
-                (self.rules, self.policies.settings().estimate_sigmas_milli),
+                (self.rules, self.policy.estimate_sigmas_milli),
                 |index| self.largest_fitting(ask, index),
             )
         };
@@ -224,11 +333,7 @@ impl Target {
     /// What the target's limits do for small calls beside large ones.
     #[inline]
     pub(in crate::gate) fn passing(&self) -> Passing {
-        Passing::of(
-            self.rules,
-            self.policies.settings(),
-            self.fair_queue.tenant_count() > 1,
-        )
+        Passing::of(self.rules, self.policy, self.fair_queue.tenant_count() > 1)
     }
 
     /// True if a tenant's call may join `waiting` others under a bound of `most`.
@@ -240,115 +345,22 @@ impl Target {
         Capacity(most as usize).has_room(waiting as usize, held)
     }
 
-    /// The claim of a call, which gets a place if it has none and the queue has room.
-    fn enqueue(&mut self, now: Time, ask: &Ask<'_>) -> Result<Claim, Rejected> {
-        let claim = self.claim(ask);
-        if !claim.waited {
-            let tenant = self
-                .fair_queue
-                .tenant(ask.member.queue)
-                .map_or(0, TenantQueue::tickets)
-                >= TICKETS_PER_TENANT_MAX;
-            if tenant || !self.has_room(self.calls.waiting(), TICKETS_PER_TARGET_MAX, ask.member) {
-                return Err(Rejected::QueueFull { tenant });
-            }
-            self.fair_queue.take_place(
-                ask.member,
-                claim.place,
-                claim.share,
-                self.policies.settings(),
-            );
-            self.calls.open(ask.id, ask.member.queue, ask.body);
-        }
-        self.fair_queue
-            .note_ask(now, ask.member.rank, &claim.charge.of_one());
-        Ok(claim)
+    /// The largest cost in a dimension that all limits of an ask can admit.
+    fn largest_fitting(&self, ask: &Ask<'_>, index: usize) -> u64 {
+        let of_target = self.meters.largest_fitting(index);
+        ask.scoped.map_or(of_target, |Scoped { route, .. }| {
+            let caller = route.caller(self.policy, ask.member.tenant);
+            of_target.min(self.accounts.largest_fitting(caller, route, index))
+        })
     }
 
-    /// Takes the call out of the queue, charges it, and records its grant.
-    // Scoped limits call this too. Unless it stays inline, an ask without any takes more instructions.
-    #[inline(always)]
-    pub(super) fn grant(
-        &mut self,
-        now: Time,
-        id: GrantId,
-        ask: &Ask<'_>,
-        claim: Claim,
-        start: Start,
-        debits: Option<Box<Debits>>,
-    ) -> Admitted {
-        self.set_state(now, ask.id.key, AdmissionState::Granted(id));
-        self.charge(start, &claim.charge);
-        self.fair_queue
-            .serve(ask.member, claim.place, claim.share, self.rules);
-        // Prepaid calls are counted once a step says how many have started.
-        let prepaid = (ask.calls > 0).then(|| self.new_prepaid());
-        if prepaid.is_none() {
-            self.fair_queue.count(ask.member.rank, Event::Admitted);
+    /// Checks that neither a tenant nor the target has too many tickets for one more.
+    pub(super) fn check_room(&self, member: Member<'_>) -> Result<(), Rejected> {
+        let own = self.fair_queue.tenant(member.queue);
+        let tenant = own.map_or(0, TenantQueue::tickets) >= TICKETS_PER_TENANT_MAX;
+        if tenant || !self.has_room(self.calls.waiting(), TICKETS_PER_TARGET_MAX, member) {
+            return Err(Rejected::QueueFull { tenant });
         }
-        let grant = Box::new(Grant {
-            admission: ask.id.key,
-            queue: ask.member.queue,
-            owner: ask.id.owner.digest,
-            start,
-            charge: claim.charge,
-            share: claim.share,
-            place: claim.place,
-            expires: self.grant_expiry(now),
-            debits,
-            prepaid,
-        });
-        let answer = if ask.needs_answer {
-            self.granted(now, id, &grant)
-        } else {
-            Admitted::default()
-        };
-        self.grants.add(id, grant);
-        if self.rules.compacts_expiries() {
-            self.grants.compact_schedule();
-        }
-        self.enforce_id_bound(now);
-        answer
-    }
-
-    /// Counts a granted start against the limits.
-    #[inline(always)]
-    fn charge(&mut self, start: Start, charge: &Charge) {
-        self.traffic.record_grant(start.at, &charge.of_one());
-        let pace = Pace {
-            largest: self.traffic.largest(),
-            busy: self.busy(),
-            rules: self.rules,
-            spacing: Spacing::of(self.rules),
-            passing: self.passing(),
-        };
-        self.meters.charge(start, charge, pace);
-    }
-
-    /// Keeps the call's place until its caller is due back.
-    fn defer(&mut self, now: Time, ask: &Ask<'_>, claim: &Claim, wait: &Wait) -> Deferred {
-        let retry_in = if ask.wake {
-            self.patience(wait)
-        } else {
-            self.sleep(wait)
-        };
-        let back = Return {
-            due: now.after(retry_in),
-            is_early: wait.is_cut_short(),
-        };
-        self.keep_place(now, ask, claim, back);
-        self.make_way(&claim.charge.units, back.due);
-        self.fair_queue.count(ask.member.rank, Event::Deferred);
-        self.deferred(wait, retry_in, Some(claim.place))
-    }
-
-    /// Frees the place of a call that will not wait.
-    fn give_up(&mut self, now: Time, ask: &Ask<'_>, claim: &Claim) {
-        if claim.waited {
-            self.drop_ticket(now, ask.id.key);
-        } else {
-            self.fair_queue.give_up_place(ask.member.queue, claim.share);
-            self.deactivate(now, ask.id.key);
-        }
+        Ok(())
     }
 }

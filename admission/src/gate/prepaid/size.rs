@@ -1,7 +1,7 @@
 //! Which asks are prepaid, for how many calls, and for how long.
 
 use crate::estimate::{Bounds, Charge};
-use crate::gate::{Ask, Scoped, Target};
+use crate::gate::{Ask, Planner, Scoped};
 use crate::grants::Prepaid;
 use crate::limits::{
     PREPAID_CALLS_MAX, PREPAID_UNITS_MAX, PREPAID_VALIDITY_MAX, PREPAID_VALIDITY_MIN,
@@ -11,7 +11,7 @@ use crate::meters::Sizing;
 use crate::types::time::Time;
 use crate::{Admit, AdmitOutcome, LabelName, LabelValue, Micros, Rejected, ScopedLimit};
 
-impl Target {
+impl Planner<'_> {
     /// The most calls that an ask for several can have prepaid, whatever the limits have left; 0 if it gets an ordinary
     /// grant.
     ///
@@ -24,7 +24,7 @@ impl Target {
         bounds: &Bounds,
         scoped: Option<&Scoped>,
     ) -> u32 {
-        let policy = self.policies.settings();
+        let policy = self.policy;
         let first = policy.priorities.first();
         let is_below_strict = first.is_some_and(|it| it.strict && it.name != admit.priority);
         let takes_slots =
@@ -49,7 +49,7 @@ impl Target {
     /// True if a call has only the default price, so that the model which its response names may have a better one. The holder
     /// of a prepaid grant has only one entry.
     fn is_priced_by_response(&self, admit: &Admit) -> bool {
-        let policy = self.policies.settings();
+        let policy = self.policy;
         let tables = policy.price_tables().flat_map(|it| it.prices);
         let by_model = tables.filter(|(it, _)| it.as_str() == LabelName::MODEL);
         let upstream = policy.upstream_of(&admit.labels);
@@ -63,7 +63,7 @@ impl Target {
     }
 
     fn validity(&self) -> Micros {
-        let policy = self.policies.settings();
+        let policy = self.policy;
         let plain = policy.limits.iter().map(|limit| limit.per);
         let scoped = policy
             .scoped_limits
@@ -82,7 +82,7 @@ impl Target {
             0 => window,
             1.. => window
                 .saturating_add(self.validity())
-                .min(self.reply_window_max()),
+                .min(self.timing().reply_window_max()),
         }
     }
 
@@ -100,7 +100,7 @@ impl Target {
         if ask.calls == 0 {
             return Ask { ..*ask };
         }
-        let window = ask.window.unwrap_or_else(|| self.reply_window());
+        let window = ask.window.unwrap_or_else(|| self.timing().reply_window());
         let window = Some(self.with_validity(window, ask.calls));
         let of = |calls| Ask {
             calls,
@@ -110,7 +110,7 @@ impl Target {
         let one = self.claim(&of(0)).charge;
         let sizing = Sizing {
             now,
-            horizon: self.horizon(),
+            horizon: self.timing().horizon(),
             one: &one,
             is_contended: self.fair_queue.is_anyone_waiting(),
         };
@@ -149,7 +149,7 @@ impl Target {
     /// The most calls that all limits of an ask allow one grant.
     fn portion(&self, ask: &Ask<'_>, sizing: Sizing<'_>) -> Option<u64> {
         let of_accounts = ask.scoped.and_then(|Scoped { route, .. }| {
-            let caller = route.caller(self.policies.settings(), ask.member.tenant);
+            let caller = route.caller(self.policy, ask.member.tenant);
             self.accounts.portion(caller, route, sizing)
         });
         let of_target = self.meters.portion(sizing);

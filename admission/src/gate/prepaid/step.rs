@@ -1,6 +1,6 @@
 //! Releases a prepaid grant in steps, and ends it in the other ways.
 
-use super::totals::{Totals, by_name};
+use super::totals::{Totals, by_name, granted_by_name};
 use crate::estimate::{Revision, Tab, Weights};
 use crate::gate::{CallEnd, Journal, Target};
 use crate::grants::{ByName, Grant, Money, Step};
@@ -27,10 +27,10 @@ impl Target {
         (end, told): (CallEnd<'_>, &PrepaidUse),
         journal: Journal<'_>,
     ) -> Result<Released, Refusal> {
-        let expiry = self.grant_expiry(now);
+        let expiry = self.timing().grant_expiry(now);
         let live = match self.grants.owned(id, owner) {
             Ok(live) => live,
-            Err(why) => return self.not_released(id, why),
+            Err(why) => return self.grants.not_released(id, why),
         };
         if live.prepaid.is_none() {
             let (field, rule) = ("prepaid", "must be unset for a grant whose calls were 0");
@@ -76,7 +76,7 @@ impl Target {
             None => (
                 PrepaidCalls::default(),
                 grant.charge.calls,
-                self.granted_by_name(grant),
+                granted_by_name(&self.dimensions, grant),
             ),
         };
         let all = calls.ended.saturating_add(running);
@@ -152,7 +152,9 @@ impl Target {
             each.saturating_mul(calls.into()).saturating_add(ended)
         });
         if let Some(pico_usd) = total {
-            own = self.with_money(&own, total_of(pico_usd).micro_usd());
+            own = self
+                .dimensions
+                .with_money(&own, total_of(pico_usd).micro_usd());
         }
         let new = Tab {
             own: Some(own),
@@ -218,7 +220,7 @@ impl Target {
         };
         let amounts = (settled, booked.saturating_sub(settled));
         self.book_calls(now, grant, new.billed(), amounts, (cause, estimated_calls));
-        let reserved = self.reserved_part(grant);
+        let reserved = grant.reserved_part(&self.dimensions);
         for uncertain in (grant.charge.uncertain.as_deref().into_iter()).chain(&reserved) {
             let weights = Weights::of(grant.start.at, now, |index| self.meters.period_of(index));
             self.fair_queue.learn_with(grant.queue, |usage| {
@@ -267,12 +269,7 @@ impl Target {
         }
         let counted = |tab: &Tab| self.meters.with_reservations(&tab.units(), &tab.reserved);
         let (before, after) = (old.map_or(charge.units, counted), counted(new));
-        // Both shares are computed with the current caps, so a changed cap alone does not move the tags.
-        let change = if is_zero(&after) {
-            grant.share.refunded()
-        } else {
-            self.meters.share(&after).minus(self.meters.share(&before))
-        };
+        let change = grant.share_change(&self.meters, &before, &after);
         if after != before {
             self.fair_queue.returns_mut().starts_changed();
         }
@@ -307,7 +304,7 @@ impl Target {
                     of_calls,
                     ..Entry::of_call(record.tenant(), bill, booked)
                 };
-                (self.ledger).book(
+                self.books.ledger.book(
                     now,
                     (self.accounts.secret(), grant.basis().is_some()),
                     entry,

@@ -7,9 +7,10 @@ use crate::grants::{ByName, Grant, Money, Step};
 use crate::lean::IntoTree as _;
 use crate::ledger::Bill;
 use crate::limits::DIMENSIONS_MAX;
+use crate::meters::Dimensions;
 use crate::planted::Bug;
 use crate::types::units::{Known, Units, at, part_of};
-use crate::{Amounts, Booked, DimensionName, PrepaidBill, PrepaidCalls, PrepaidUse};
+use crate::{Amounts, Booked, DimensionName, Policy, PrepaidBill, PrepaidCalls, PrepaidUse, Rules};
 
 /// Converts amounts into a map from dimension to units.
 pub(super) fn by_name(amounts: &Amounts) -> ByName {
@@ -19,19 +20,19 @@ pub(super) fn by_name(amounts: &Amounts) -> ByName {
         .into_tree()
 }
 
-impl Target {
-    /// The units that a grant was charged, in the dimensions that the policy or the grant's bill has.
-    pub(super) fn granted_by_name(&self, grant: &Grant) -> ByName {
-        let mut granted = by_name(&self.dimensions.amounts(&grant.charge.units));
-        let priced = grant.bill().into_iter().flat_map(Bill::charged);
-        granted.extend(priced.map(|(name, units)| (name.clone(), units)));
-        granted
-    }
+/// The units that a grant was charged, in the dimensions that the policy or the grant's bill has.
+pub(super) fn granted_by_name(dimensions: &Dimensions, grant: &Grant) -> ByName {
+    let mut granted = by_name(&dimensions.amounts(&grant.charge.units));
+    let priced = grant.bill().into_iter().flat_map(Bill::charged);
+    granted.extend(priced.map(|(name, units)| (name.clone(), units)));
+    granted
 }
 
 /// A step of a grant, by dimension.
 pub(super) struct Totals<'a> {
-    target: &'a Target,
+    rules: Rules,
+    policy: &'a Policy,
+    dimensions: &'a Dimensions,
     grant: &'a Grant,
     told: &'a PrepaidUse,
     /// The use of the ended calls plus the charge of the others, in all dimensions of the grant.
@@ -65,12 +66,14 @@ impl<'a> Totals<'a> {
             },
         };
         let mut totals = Totals {
-            target,
+            rules: target.rules,
+            policy: target.policies.settings(),
+            dimensions: &target.dimensions,
             grant,
             told,
             actual,
             running: by_name(&told.running),
-            granted: target.granted_by_name(grant),
+            granted: granted_by_name(&target.dimensions, grant),
             calls,
         };
         totals.fill_up();
@@ -147,7 +150,9 @@ impl<'a> Totals<'a> {
         let money = self.money(old.money);
         // A budget counts what the ledger has, which no later step takes back.
         if let Some(own) = tab.own.as_mut().filter(|_| self.grant.bill().is_some()) {
-            *own = (self.target).with_money(own, total_of(money.booked).micro_usd());
+            *own = self
+                .dimensions
+                .with_money(own, total_of(money.booked).micro_usd());
         }
         let mut units = self.actual.clone();
         for (dimension, running) in &self.running {
@@ -172,11 +177,11 @@ impl<'a> Totals<'a> {
 
     /// Lets estimates learn the provider's lower count wherever they do from a single call.
     fn leave_out_uncounted(&self, sums: &mut [Option<Sums>], old: &Tab, new: &Tab) {
-        for (index, dimension) in self.target.dimensions.iter() {
+        for (index, dimension) in self.dimensions.iter() {
             let uncounted =
                 |tab: &Tab| at(&tab.ended, index).saturating_sub(at(&tab.counted, index));
             if let Some(Some(sums)) = sums.get_mut(index)
-                && !self.target.learns_full_use(self.grant, dimension)
+                && !self.grant.learns_full_use(self.policy, dimension)
             {
                 let more = uncounted(new).saturating_sub(uncounted(old));
                 sums.above = sums.above.saturating_sub_unsigned(uncounted(new));
@@ -193,14 +198,14 @@ impl<'a> Totals<'a> {
     /// Units by index. Money follows from the prices, if there are any and all that is priced is known.
     fn known(&self, units: impl Fn(&DimensionName) -> Option<u64>) -> Known {
         let mut known = [None; DIMENSIONS_MAX];
-        for (index, dimension) in self.target.dimensions.iter() {
+        for (index, dimension) in self.dimensions.iter() {
             if let Some(known) = known.get_mut(index) {
                 *known = units(dimension);
             }
         }
         self.grant.bill().map_or(known, |bill| {
             let price = bill.price(units);
-            self.target
+            self.dimensions
                 .with_money(&known, price.estimated.is_none().then(|| price.micro_usd()))
         })
     }
@@ -256,11 +261,11 @@ impl<'a> Totals<'a> {
                 .or(self.billed(it))
         });
         if let Some(price) = self.ended_price() {
-            ended = self.target.with_money(&ended, price.micro_usd());
-            refused = self.target.with_money(&refused, 0);
+            ended = self.dimensions.with_money(&ended, price.micro_usd());
+            refused = self.dimensions.with_money(&refused, 0);
         }
         let mut counted = ended;
-        for (index, dimension) in self.target.dimensions.iter() {
+        for (index, dimension) in self.dimensions.iter() {
             if let Some((counted, told)) =
                 counted.get_mut(index).zip(self.told.counted.get(dimension))
             {
@@ -271,9 +276,9 @@ impl<'a> Totals<'a> {
             ended,
             counted,
             refused,
-            refused_counts: self.target.policies.settings().rejected_counts,
+            refused_counts: self.policy.rejected_counts,
             running: self.running_charge(),
-            own: self.target.rules.tells_estimates_apart().then_some(own),
+            own: self.rules.tells_estimates_apart().then_some(own),
             ..Tab::default()
         }
     }
@@ -282,7 +287,7 @@ impl<'a> Totals<'a> {
     /// price of their other units.
     fn running_charge(&self) -> Units {
         let running = self.units(|it| self.running.get(it).copied());
-        let (charge, money) = (&self.grant.charge, self.target.dimensions.money());
+        let (charge, money) = (&self.grant.charge, self.dimensions.money());
         let forecast = self.grant.basis().map(|it| &it.forecast);
         let is_open = forecast.is_some_and(|it| it.0.iter().any(|it| it.is_open));
         let Some(index) = money.filter(|index| is_open && !charge.is_open(*index)) else {
@@ -290,7 +295,8 @@ impl<'a> Totals<'a> {
         };
         let calls = self.told.started.saturating_sub(self.told.ended);
         let reserved = self.granted_to(calls, at(&charge.units, index));
-        (self.target).with_money(&running, reserved.max(at(&running, index)))
+        self.dimensions
+            .with_money(&running, reserved.max(at(&running, index)))
     }
 
     /// What the holder has billed, if the grant is one of rules that ask for that.

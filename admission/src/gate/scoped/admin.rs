@@ -1,37 +1,18 @@
 //! What operators and leaders read and set in a target's accounts and ledger.
 
-use crate::accounts::Caller;
-use crate::calls::AdmissionKey;
 use crate::gate::Target;
 use crate::ledger::{Bill, Entry, Keying};
 use crate::types::time::Time;
 use crate::{
-    AccountsView, AdjustTenant, Booking, Calendar, Clearing, EnforcedBy, GrantId, LabelName,
-    LabelValue, Labels, LedgerPage, LedgerTotals, LimitName, Micros, NoticeKey, PriorityName,
-    Quota, TakeLedger, TakeOutcome, TenantName, TenantOutcome, TenantRefusal, UpdateTenant,
-    WalkTenant,
+    AdjustTenant, Booking, Calendar, Clearing, EnforcedBy, GrantId, LabelName, LabelValue, Labels,
+    LimitName, NoticeKey, PriorityName, Quota, TakeLedger, TakeOutcome, TenantName, TenantOutcome,
+    TenantRefusal, UpdateTenant, WalkTenant,
 };
 
 /// What an operation on tenants' accounts has done, or why it has done nothing.
 type Answer = Result<TenantOutcome, TenantRefusal>;
 
-/// How often a deleted target with a ledger is checked for whether that has been taken.
-const LEDGER_CHECK_EVERY: Micros = 60_000_000;
-
 impl Target {
-    pub(in crate::gate) fn accounts_view(&self, now: Time) -> AccountsView {
-        AccountsView {
-            shed: self.shed,
-            ledger_rows: self.ledger.len() as u64,
-            ledger_overflow_calls: self.ledger.overflow_calls(),
-            booked: self.ledger.booked(),
-            reversed: self.ledger.totals().reversed,
-            open_bookings: self.bookings.open_count() as u64,
-            adjustments: self.adjustments.len() as u64,
-            ..self.accounts.view(now, self.policies.settings())
-        }
-    }
-
     /// See [`State::quota`](crate::State::quota).
     pub(crate) fn quota(
         &self,
@@ -40,23 +21,15 @@ impl Target {
         priority: Option<&PriorityName>,
         labels: &Labels,
     ) -> Option<Quota> {
-        let caller = Caller {
-            policy: self.policies.in_force()?,
-            tenant,
-            digest: self.accounts.digest_of(tenant),
-            labels,
-        };
+        let caller = self
+            .accounts
+            .caller(self.policies.in_force()?, tenant, labels);
         let mut quota = self
             .accounts
             .quota(now, caller, priority, self.policies.version());
         let plain = self.meters.left(now, |of| self.loans.lent(now, of));
         quota.limits.splice(..0, plain);
         Some(quota)
-    }
-
-    /// The labels of a call that waits under a policy with accounts.
-    pub(crate) fn labels_of(&self, key: AdmissionKey) -> Option<&Labels> {
-        Some(&self.calls.ticket(key)?.positions.as_ref()?.labels)
     }
 
     /// See [`State::provider_of`](crate::State::provider_of).
@@ -87,7 +60,7 @@ impl Target {
             .find(|it| it.is_credit() && it.each.is_some());
         if let Some(limit) = credit.filter(|_| keeps_credit && walk.from == 0) {
             // A running call may yet give credit back, or leave a debt.
-            let calls = self.tenant_calls(Some(&walk.tenant));
+            let calls = self.fair_queue.tenant_calls(Some(&walk.tenant));
             if calls.values().any(|it| it.grants > 0) {
                 return Err(TenantRefusal::HasCredit(limit.name.clone()));
             }
@@ -101,21 +74,16 @@ impl Target {
             secret,
             rules: self.rules,
         };
-        if !self.adjustments.is_new(keying, adjust)? {
+        if !self.books.adjustments.is_new(keying, adjust)? {
             return Ok(TenantOutcome::Adjusted { is_new: false });
         }
-        let caller = Caller {
-            policy,
-            tenant: &adjust.tenant,
-            digest: self.accounts.digest_of(&adjust.tenant),
-            labels: &adjust.labels,
-        };
+        let caller = self.accounts.caller(policy, &adjust.tenant, &adjust.labels);
         self.accounts.adjust(now, caller, adjust)?;
         if let Some(transfer) = adjust.transfer {
             let bill = Bill::without_prices(policy, &adjust.labels);
             self.book(now, Entry::of_transfer(&adjust.tenant, &bill, transfer));
         }
-        self.adjustments.remember(now, keying, adjust);
+        self.books.adjustments.remember(now, keying, adjust);
         Ok(TenantOutcome::Adjusted { is_new: true })
     }
 
@@ -144,36 +112,19 @@ impl Target {
         }
     }
 
-    pub(crate) fn ledger_page(&self, from: u128, most: usize) -> LedgerPage {
-        self.ledger.page(from, most)
-    }
-
-    pub(crate) fn ledger_totals(&self) -> LedgerTotals {
-        self.ledger.totals()
-    }
-
     /// The bookings since the last call of this method.
     pub(crate) fn take_bookings(&mut self) -> Vec<Booking> {
-        self.ledger.take_recent()
+        self.books.ledger.take_recent()
     }
 
     pub(crate) fn take_ledger(&mut self, now: Time, take: &TakeLedger) -> TakeOutcome {
-        self.ledger.take(now, self.accounts.secret(), take)
+        self.books.ledger.take(now, self.accounts.secret(), take)
     }
 
     /// Remembers a deleted target for a while longer if money in it is not taken, not booked, or may be corrected. True if it does.
     pub(crate) fn keep_for_ledger(&mut self, now: Time) -> bool {
-        let mut debits = self
-            .grants
-            .all_live()
-            .filter_map(|grant| grant.debits.as_ref());
-        let is_kept = self.ledger.is_needed(now)
-            || self.bookings.open_count() > 0
-            || debits.any(|debits| debits.bill.is_some());
-        if is_kept {
-            self.kept_until = now.after(LEDGER_CHECK_EVERY);
-        }
-        is_kept
+        let is_owed = || self.grants.all_debits().any(|it| it.bill.is_some());
+        self.books.keep(now, is_owed)
     }
 
     /// Tells the target's fixed windows the calendar that was proposed at the time `at`.

@@ -4,10 +4,10 @@ use super::places::Progress;
 use super::{Scoped, ScopedCall};
 use crate::accounts::{Basis, Granted};
 use crate::calls::AdmissionKey;
-use crate::gate::Target;
 use crate::gate::ask::earliest_start::{EarliestStart, Wait};
 use crate::gate::ask::{Ask, Claim};
 use crate::gate::waiting::{Appointment, Return};
+use crate::gate::{Planner, Target};
 use crate::limits::RETRY_IN_MIN;
 use crate::meters::Start;
 use crate::queue::Event;
@@ -42,10 +42,11 @@ impl Target {
         ask: &Ask<'_>,
         scoped: &Scoped,
     ) -> Result<AdmitOutcome, Rejected> {
-        let claim = self.claim(ask);
-        let call = self.call(ask.id.key, ask.member, &scoped.route, &claim);
-        let progress = self.progress(now, &call);
-        let plan = self.plan(now, ask, &call, &progress);
+        let planner = self.planner();
+        let claim = planner.claim(ask);
+        let call = planner.call(ask, &scoped.route, &claim);
+        let progress = planner.progress(now, &call);
+        let plan = planner.plan(now, ask, &call, &progress);
         let caller = (call.route).caller(self.policies.settings(), ask.member.tenant);
         if !matches!(plan, Plan::Grant(_)) {
             self.accounts.name_route(caller, call.route);
@@ -72,13 +73,10 @@ impl Target {
                 .note_ask(now, ask.member.rank, &claim.charge.of_one()),
         }
         match plan {
-            Plan::Grant(start) => Ok(AdmitOutcome::Admitted(self.grant_scoped(
-                now,
-                id,
-                (ask, scoped),
-                claim,
-                start,
-            ))),
+            Plan::Grant(start) => {
+                let admitted = self.grant_scoped(now, id, (ask, scoped), claim, start);
+                Ok(AdmitOutcome::Admitted(admitted))
+            }
             Plan::Defer {
                 answer,
                 is_early,
@@ -93,7 +91,9 @@ impl Target {
                     due: now.after(answer.retry_in),
                     is_early,
                 };
-                let appointment = self.appointment_after(now, ask, &call, &progress, back);
+                let appointment = self
+                    .planner()
+                    .appointment_after(now, ask, &call, &progress, back);
                 self.keep_places(now, &call, blocked_at, appointment);
                 self.fair_queue.count(ask.member.rank, Event::Deferred);
                 Ok(AdmitOutcome::Deferred(Deferred {
@@ -108,6 +108,55 @@ impl Target {
         }
     }
 
+    /// Takes the call out of all queues, charges it, and records its grant.
+    fn grant_scoped(
+        &mut self,
+        now: Time,
+        id: GrantId,
+        (ask, scoped): (&Ask<'_>, &Scoped),
+        claim: Claim,
+        start: Start,
+    ) -> Admitted {
+        let call = self.planner().call(ask, &scoped.route, &claim);
+        let old = self.leave_places(now, &call, true);
+        let (granted, waiter) = (
+            Granted {
+                id,
+                start,
+                window: self.timing().window_of(start),
+                least: scoped.least.as_ref(),
+                passing: self.planner().passing(),
+            },
+            call.waiter(self.policies.settings()),
+        );
+        // Where nobody waits, there is no order to keep.
+        let contended = call
+            .route
+            .stops
+            .iter()
+            .filter(|stop| self.accounts.queues().order(stop.queue).is_some());
+        let contended: Vec<_> = contended.copied().collect();
+        let places = self.accounts.take_places(now, &waiter, &contended, &old);
+        let mut debits = self
+            .accounts
+            .charge(now, &waiter, call.route, granted, places);
+        debits.bill.clone_from(&scoped.bill);
+        if let Some(bill) = &mut debits.bill {
+            bill.charge(|dimension| self.dimensions.units_of(&claim.charge.units, dimension));
+        }
+        if ask.sends_heartbeats && ask.calls == 0 && debits.bill.is_some() {
+            self.accounts.watch(id, start.at, &mut debits);
+        }
+        debits.basis = self.rules.tells_estimates_apart().then(|| Basis {
+            policy_version: self.policies.version(),
+            attempt: ask.id.attempt,
+            forecast: self.planner().forecast(ask.member.queue, &scoped.stated),
+        });
+        self.grant(now, id, ask, claim, start, Some(Box::new(debits)))
+    }
+}
+
+impl Planner<'_> {
     /// The appointment of a call that has made this `progress`, and whose caller is told to come `back`.
     fn appointment_after(
         &self,
@@ -121,7 +170,9 @@ impl Target {
             Some((_, wait)) => self.awaited_for(now, call, &wait),
             None => self.meters.time_to_free(call.claim.charge.certain()),
         };
-        let appointment = self.appointment_of(now, ask, call.claim, back, building);
+        let appointment = self
+            .timing()
+            .appointment_of(now, ask, call.claim, back, building);
         if progress.blocked.is_some() && !ask.wake && self.rules.holds_back_blocked_sleepers() {
             return appointment.of_blocked_sleeper(now);
         }
@@ -136,16 +187,12 @@ impl Target {
         scoped: &Scoped,
     ) -> AdmitOutcome {
         let claim = self.claim(ask);
-        let call = self.call(ask.id.key, ask.member, &scoped.route, &claim);
-        match self.plan(
-            now,
-            &Ask {
-                wake: false,
-                ..*ask
-            },
-            &call,
-            &self.progress(now, &call),
-        ) {
+        let call = self.call(ask, &scoped.route, &claim);
+        let ask = Ask {
+            wake: false,
+            ..*ask
+        };
+        match self.plan(now, &ask, &call, &self.progress(now, &call)) {
             Plan::Grant(start) => {
                 AdmitOutcome::Admitted(self.admitted(now, start, None, &claim.charge))
             }
@@ -167,8 +214,8 @@ impl Target {
             .as_ref()
             .filter(|positions| positions.is_blocked || positions.is_shed)?;
         let claim = self.claim(ask);
-        let call = self.call(ask.id.key, ask.member, &scoped.route, &claim);
-        let target_wait = self.wait(now, ask.member.rank, claim.place, &claim.charge);
+        let call = self.call(ask, &scoped.route, &claim);
+        let target_wait = self.timing().wait_for(now, ask, &claim);
         let retry_in = match ticket.presence {
             Presence::Lapsed => RETRY_IN_MIN,
             Presence::Active | Presence::Sleeping | Presence::Awaited => {
@@ -190,36 +237,20 @@ impl Target {
         scoped: &Scoped,
         claim: &Claim,
     ) -> Vec<LimitAhead> {
-        let call = self.call(ask.id.key, ask.member, &scoped.route, claim);
-        let positions = self
-            .calls
-            .ticket(call.key)
-            .and_then(|ticket| ticket.positions.as_deref());
-        self.accounts.explain(
-            now,
-            &call.waiter(self.policies.settings()),
-            call.route,
-            positions,
-        )
-    }
-
-    /// The largest cost in a dimension that all limits of an ask can admit.
-    pub(in crate::gate) fn largest_fitting(&self, ask: &Ask<'_>, index: usize) -> u64 {
-        let of_target = self.meters.largest_fitting(index);
-        ask.scoped.map_or(of_target, |Scoped { route, .. }| {
-            let caller = route.caller(self.policies.settings(), ask.member.tenant);
-            of_target.min(self.accounts.largest_fitting(caller, route, index))
-        })
+        let call = self.call(ask, &scoped.route, claim);
+        let positions = self.calls.positions(call.key);
+        self.accounts
+            .explain(now, &call.waiter(self.policy), call.route, positions)
     }
 
     fn plan(&self, now: Time, ask: &Ask<'_>, call: &ScopedCall<'_>, progress: &Progress) -> Plan {
-        if let Some(rejected) = self.impossible(now, ask, call) {
+        if let Some(rejected) = self.impossible(now, ask) {
             return Plan::Reject(rejected);
         }
+        let timing = self.timing();
         let (answer, is_early) = match progress.blocked {
             Some((_, wait)) => {
-                let target_wait =
-                    self.wait(now, ask.member.rank, call.claim.place, &call.claim.charge);
+                let target_wait = timing.wait_for(now, ask, call.claim);
                 let later = progress
                     .longest
                     .map_or(0, |it| it.shortest.time)
@@ -234,7 +265,7 @@ impl Target {
                     is_early,
                 )
             }
-            None => match self.earliest_start(now, ask, call.claim) {
+            None => match timing.earliest_start(now, ask, call.claim) {
                 EarliestStart::WithinReach(start) => {
                     return Plan::Grant(Start {
                         at: start.at.max(progress.start),
@@ -243,12 +274,8 @@ impl Target {
                 }
                 EarliestStart::AfterDeadline(rejected) => return Plan::Reject(rejected),
                 EarliestStart::Later(wait) => {
-                    let retry_in = if ask.wake {
-                        self.patience(&wait)
-                    } else {
-                        self.sleep(&wait)
-                    };
-                    (self.deferred(&wait, retry_in, None), wait.is_cut_short())
+                    let retry_in = timing.retry_in(&wait, ask.wake);
+                    (timing.deferred(&wait, retry_in, None), wait.is_cut_short())
                 }
             },
         };
@@ -289,11 +316,10 @@ impl Target {
         (ask, call): (&Ask<'_>, &ScopedCall<'_>),
         mut rejected: Rejected,
     ) -> Rejected {
-        let policy = self.policies.settings();
-        let caller = call.route.caller(policy, ask.member.tenant);
+        let caller = call.route.caller(self.policy, ask.member.tenant);
         let unpaid = (self.accounts).unpaid(now, (caller, call.route), &call.claim.charge.units);
         let unpaid = unpaid.and_then(|(position, room_in)| {
-            let name = policy.scoped_limits.get(position)?.name.clone();
+            let name = self.policy.scoped_limits.get(position)?.name.clone();
             Some((name, self.own_extent(now, ask, position, room_in)?))
         });
         let Some((name, extent)) = unpaid else {
@@ -319,37 +345,6 @@ impl Target {
         rejected
     }
 
-    /// The rejection of a call that no wait would help.
-    pub(super) fn impossible(
-        &self,
-        now: Time,
-        ask: &Ask<'_>,
-        call: &ScopedCall<'_>,
-    ) -> Option<Rejected> {
-        let positions = self
-            .calls
-            .ticket(call.key)
-            .and_then(|ticket| ticket.positions.as_ref());
-        if positions.is_some_and(|positions| positions.is_shed) {
-            return Some(Rejected::Shed);
-        }
-        let (caller, version) = (
-            call.route
-                .caller(self.policies.settings(), ask.member.tenant),
-            self.policies.version(),
-        );
-        let of_accounts =
-            || (self.accounts).never_fits(now, (caller, call.route), &ask.bounds, version);
-        let never = self
-            .meters
-            .never_fits(&ask.bounds, version)
-            .or_else(of_accounts);
-        never.or_else(|| {
-            ask.confined_cost
-                .and_then(|it| self.exceeds_half(now, ask, it))
-        })
-    }
-
     /// The answer to a call that waits for the longest of its accounts, or for the target's queue (`target_wait`) after them.
     fn deferred_by(
         &self,
@@ -359,18 +354,17 @@ impl Target {
         target_wait: &Wait,
         retry_in: Micros,
     ) -> Deferred {
-        let by_queue = self.deferred(target_wait, retry_in, None);
+        let by_queue = self.timing().deferred(target_wait, retry_in, None);
         let Some(wait) = progress
             .longest
             .filter(|wait| wait.longest.time >= target_wait.longest)
         else {
             return by_queue;
         };
-        let policy = self.policies.settings();
         let limit = wait
             .longest
             .limit
-            .and_then(|position| policy.scoped_limits.get(position));
+            .and_then(|position| self.policy.scoped_limits.get(position));
         Deferred {
             // A cap that doubles gets to the call far sooner than its present pace would.
             earliest_in: self
@@ -397,7 +391,7 @@ impl Target {
         position: usize,
         room_in: Micros,
     ) -> Option<Extent> {
-        let caller = (ask.scoped?.route).caller(self.policies.settings(), ask.member.tenant);
+        let caller = (ask.scoped?.route).caller(self.policy, ask.member.tenant);
         let extent = self.accounts.own_limit(now, caller, position, room_in)?;
         let reservation = (extent.dimension.as_ref()).and_then(|it| self.reservation_in(ask, it));
         Some(Extent {
@@ -413,50 +407,11 @@ impl Target {
         (reserved > least && self.rules.tells_estimates_apart()).then_some(reserved)
     }
 
-    /// Takes the call out of all queues, charges it, and records its grant.
-    fn grant_scoped(
-        &mut self,
-        now: Time,
-        id: GrantId,
-        (ask, scoped): (&Ask<'_>, &Scoped),
-        claim: Claim,
-        start: Start,
-    ) -> Admitted {
-        let call = self.call(ask.id.key, ask.member, &scoped.route, &claim);
-        let old = self.leave_places(now, &call, true);
-        let (granted, waiter) = (
-            Granted {
-                id,
-                start,
-                window: self.window_of(start),
-                least: scoped.least.as_ref(),
-                passing: self.passing(),
-            },
-            call.waiter(self.policies.settings()),
-        );
-        // Where nobody waits, there is no order to keep.
-        let contended = call
-            .route
-            .stops
-            .iter()
-            .filter(|stop| self.accounts.queues().order(stop.queue).is_some());
-        let contended: Vec<_> = contended.copied().collect();
-        let places = self.accounts.take_places(now, &waiter, &contended, &old);
-        let mut debits = self
-            .accounts
-            .charge(now, &waiter, call.route, granted, places);
-        debits.bill.clone_from(&scoped.bill);
-        if let Some(bill) = &mut debits.bill {
-            bill.charge(|dimension| self.dimensions.units_of(&claim.charge.units, dimension));
+    /// The rejection of a call that no wait would help.
+    pub(super) fn impossible(&self, now: Time, ask: &Ask<'_>) -> Option<Rejected> {
+        match self.calls.positions(ask.id.key) {
+            Some(positions) if positions.is_shed => Some(Rejected::Shed),
+            Some(_) | None => self.never_fits(now, ask),
         }
-        if ask.sends_heartbeats && ask.calls == 0 && debits.bill.is_some() {
-            self.accounts.watch(id, start.at, &mut debits);
-        }
-        debits.basis = self.rules.tells_estimates_apart().then(|| Basis {
-            policy_version: self.policies.version(),
-            attempt: ask.id.attempt,
-            forecast: self.forecast(ask.member.queue, &scoped.stated),
-        });
-        self.grant(now, id, ask, claim, start, Some(Box::new(debits)))
     }
 }

@@ -8,17 +8,16 @@
 //! | is released or reported while its booking is open | the same as if it came in time, with a reversal | the same, in the window that was charged |
 
 use crate::accounts::Basis;
-use crate::estimate::{Bounds, Counted, Counting, Recount, Uncertain};
-use crate::gate::{CallEnd, Target};
+use crate::estimate::{Bounds, Counted, Counting, Recount};
+use crate::gate::{CallEnd, Planner, Target};
 use crate::grants::Grant;
 use crate::invariant::Certain;
 use crate::ledger::{BookingKey, Detail, Entry};
-use crate::limits::OUTPUT_GUESS_MAX;
-use crate::limits::OUTPUT_PER_SECOND;
+use crate::limits::{OUTPUT_GUESS_MAX, OUTPUT_PER_SECOND};
 use crate::meters::Start;
 use crate::queue::QueueKey;
 use crate::types::time::Time;
-use crate::types::units::{DimensionSet, Units, at};
+use crate::types::units::{Units, at};
 use crate::{
     Amounts, Billing, Booked, CallOutcome, EstimateCause, Expected, Forecast, GrantId, KnownEnd,
     Micros, PricingBasis, Stamp,
@@ -34,11 +33,10 @@ pub(in crate::gate) struct Billed {
 
 const SECOND: Micros = 1_000_000;
 
-/// Forecasts.
-impl Target {
+impl Planner<'_> {
     /// What a call of this queue is expected to use within the `bounds` that its caller has given.
     pub(in crate::gate) fn forecast(&self, queue: QueueKey, bounds: &Bounds) -> Forecast {
-        let policy = self.policies.settings();
+        let policy = self.policy;
         let of_tenant = self.fair_queue.usage(queue).map(|it| it.usage);
         let follows_prices = self.dimensions.billed().money;
         let is_alone = self.rules.bills_cut_answers_alone();
@@ -66,21 +64,9 @@ impl Target {
         }
         Forecast(each)
     }
+}
 
-    /// The part of one call of a grant that is open, although its charge is a reservation. Estimates learn from that too.
-    pub(in crate::gate) fn reserved_part(&self, grant: &Grant) -> Option<Uncertain> {
-        let forecast = &grant.basis()?.forecast;
-        let mut reserved = DimensionSet::default();
-        for expected in forecast.0.iter().filter(|it| it.is_open) {
-            let index = self.dimensions.index_of(&expected.dimension);
-            if let Some(index) = index.filter(|index| !grant.charge.is_open(*index)) {
-                reserved.insert(index);
-            }
-        }
-        let lower = || (self.dimensions).each(|it| forecast.get(it).map_or(0, |it| it.lower));
-        (!reserved.is_empty()).then(|| Uncertain::of_reserved(lower(), reserved))
-    }
-
+impl Target {
     /// The use that a call is billed for; `None` if the limits that follow the bill count the same as the others.
     pub(in crate::gate) fn own_use(
         &self,
@@ -93,7 +79,7 @@ impl Target {
             return is_refunded.then(Units::default);
         };
         let own = self.dimensions.each(|it| forecast.own_use(it, end));
-        Some(booked.map_or(own, |it| self.with_money(&own, it.micro_usd())))
+        Some(booked.map_or(own, |it| self.dimensions.with_money(&own, it.micro_usd())))
     }
 
     /// See [`State::pricing_basis`](crate::State::pricing_basis).
@@ -101,7 +87,7 @@ impl Target {
         let (debits, start, end) = match self.grants.live(id) {
             Some(grant) => (grant.debits.as_deref()?, grant.start, grant.expires),
             None => {
-                let booking = self.bookings.get(BookingKey::of_grant(id))?;
+                let booking = self.books.bookings.get(BookingKey::of_grant(id))?;
                 (&booking.debits, booking.start, booking.booked_at)
             }
         };
@@ -115,14 +101,13 @@ impl Target {
             forecast: basis.map(|it| &it.forecast),
         })
     }
-}
 
-/// First bookings.
-impl Target {
     /// Enters an amount in the ledger, and returns in which row.
     pub(in crate::gate) fn book(&mut self, now: Time, entry: Entry<'_>) -> Detail {
         let is_published = self.rules.corrects_bookings();
-        (self.ledger).book(now, (self.accounts.secret(), is_published), entry)
+        self.books
+            .ledger
+            .book(now, (self.accounts.secret(), is_published), entry)
     }
 
     /// Books a call that was released, if it has prices. Providers bill nothing for a call that they refuse. A grant without
@@ -165,7 +150,7 @@ impl Target {
         };
         let mut entry = Entry::of_call(queue.tenant(), bill, booked);
         entry.calls = u32::from(!is_counted);
-        let row = (self.ledger).book(
+        let row = self.books.ledger.book(
             now,
             (self.accounts.secret(), grant.basis().is_some()),
             entry,
@@ -191,7 +176,7 @@ impl Target {
         if grant.prepaid.is_some() {
             return self.abandon_prepaid(now, id, grant);
         }
-        self.bookings.forget_replaced(id, grant);
+        self.books.bookings.forget_replaced(id, grant);
         let Some(debits) = &mut grant.debits else {
             return;
         };

@@ -3,17 +3,17 @@
 use super::ScopedCall;
 use super::places::Progress;
 use crate::calls::AdmissionKey;
-use crate::gate::Target;
 use crate::gate::ask::Ask;
-use crate::limits::{BLOCKED_MAX, TICKETS_PER_TARGET_MAX, TICKETS_PER_TENANT_MAX};
+use crate::gate::{Planner, Target};
+use crate::limits::BLOCKED_MAX;
+use crate::queue::Rank;
 use crate::queue::ticket::Presence;
-use crate::queue::{Rank, TenantQueue};
 use crate::types::time::Time;
 use crate::{Deferred, Rejected, WhenFull};
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 
-impl Target {
+impl Planner<'_> {
     /// Lets a call wait that would get this `answer`. Returns the call that has to be shed for it, if any.
     ///
     /// A call that waits already keeps its place, except where no call may wait.
@@ -24,7 +24,7 @@ impl Target {
         progress: &Progress,
         answer: &Deferred,
     ) -> Result<Option<AdmissionKey>, Rejected> {
-        let (policy, queues) = (self.policies.settings(), self.accounts.queues());
+        let (policy, queues) = (self.policy, self.accounts.queues());
         let full = |limit: Option<usize>, own_limit| Rejected::QueueMax {
             limit: limit
                 .and_then(|position| policy.scoped_limits.get(position))
@@ -49,16 +49,9 @@ impl Target {
             let mut passed = call.route.stops.iter().take(position);
             !wait.stop.is_shared || (wait.is_too_large && passed.any(|it| !it.is_shared))
         });
-        let tenant = self
-            .fair_queue
-            .tenant(call.member.queue)
-            .map_or(0, TenantQueue::tickets)
-            >= TICKETS_PER_TENANT_MAX;
-        if tenant
-            || !self.has_room(self.calls.waiting(), TICKETS_PER_TARGET_MAX, call.member)
-            || (waits_for_own && !self.has_room(queues.blocked_by_own(), BLOCKED_MAX, call.member))
-        {
-            return Err(Rejected::QueueFull { tenant });
+        self.check_room(call.member)?;
+        if waits_for_own && !self.has_room(queues.blocked_by_own(), BLOCKED_MAX, call.member) {
+            return Err(Rejected::QueueFull { tenant: false });
         }
         let bounded = queues
             .backlog()
@@ -73,7 +66,9 @@ impl Target {
             Some(_) | None => Ok(None),
         }
     }
+}
 
+impl Target {
     /// Takes a call out of all queues. Its ticket stays until its caller is due back, to be told.
     pub(super) fn shed(&mut self, now: Time, key: AdmissionKey) {
         let active = self

@@ -12,10 +12,11 @@
 //! proportion that fits the tenant's tightest limit. The tenant's own accounts and the ledger get all that is claimed.
 
 use crate::estimate::Bounds;
-use crate::gate::{Ask, CallEnd, Target};
+use crate::gate::{Ask, CallEnd, Planner, Target};
 use crate::grants::Grant;
 use crate::ledger::Bill;
 use crate::limits::UNITS_MAX;
+use crate::meters::Dimensions;
 use crate::types::time::Time;
 use crate::types::units::{DimensionSet, Proportion, Units, at};
 use crate::{
@@ -34,6 +35,60 @@ pub(in crate::gate) struct Claimed<'a> {
     pub(in crate::gate) withheld: &'a Units,
     /// The use that the call is now billed for.
     pub(in crate::gate) used: &'a Units,
+}
+
+impl Claimed<'_> {
+    /// The claimed units of a dimension that a tenant with limits in the `limited` ones pays for; `None` if it would pay for
+    /// none, whatever the call had used. Those that were `granted` need not be billed their whole price.
+    fn paid(
+        &self,
+        dimensions: &Dimensions,
+        limited: DimensionSet,
+        (dimension, granted): (&DimensionName, u64),
+    ) -> Option<u64> {
+        let is_limited = |it: &DimensionName| {
+            dimensions
+                .index_of(it)
+                .is_some_and(|it| limited.contains(it))
+        };
+        let used = |it: &DimensionName| dimensions.units_of(self.used, it);
+        let by_limits = self.covered(dimensions, dimension, is_limited);
+        let Some((bill, booked)) = self.bill else {
+            return by_limits;
+        };
+        let by_prices = if dimension.as_str() == DimensionName::MICRO_USD {
+            let of_limited = |it: &DimensionName| self.covered(dimensions, it, is_limited);
+            let price = bill.price(|it| Some(of_limited(it).unwrap_or(0)));
+            Some(price.micro_usd().min(used(dimension))).filter(|it| *it > 0)
+        } else {
+            let has_budget = dimensions.money().is_some_and(|it| limited.contains(it));
+            let plain = bill.price(|it| Some(used(it)));
+            let billed = Proportion::WHOLE.at_most(booked.pico_usd, plain.pico_usd);
+            self.covered(dimensions, dimension, |it| has_budget && bill.has_price(it))
+                .map(|units| billed.beyond(granted, units))
+        };
+        by_limits.max(by_prices)
+    }
+
+    /// The used units of a dimension that are also counted in one that `pays`; `None` if none of those can count them.
+    fn covered(
+        &self,
+        dimensions: &Dimensions,
+        dimension: &DimensionName,
+        pays: impl Fn(&DimensionName) -> bool,
+    ) -> Option<u64> {
+        let own = dimensions.units_of(self.used, dimension);
+        if pays(dimension) {
+            return Some(own);
+        }
+        let is_total = |it: &DimensionName| it.as_str() == DimensionName::TOKENS;
+        let overlapping = dimensions.iter().filter(|(_, it)| {
+            dimension.counts_tokens() && it.counts_tokens() && is_total(it) != is_total(dimension)
+        });
+        let paying = overlapping.filter(|(_, it)| pays(it));
+        let sum = (paying.map(|(index, _)| at(self.used, index))).reduce(u64::saturating_add);
+        sum.map(|sum| sum.min(own))
+    }
 }
 
 /// The most that shared limits count for a confined caller's call.
@@ -60,6 +115,42 @@ impl Ceiling {
             std::array::from_fn(|index| at(units, index).min(at(&it.most, index)))
         })
     }
+
+    /// An end by which the provider's account counts no more than this ceiling, whatever usage its response names.
+    pub(in crate::gate) fn believed(
+        self,
+        dimensions: &Dimensions,
+        grant: &Grant,
+        end: &CallEnd<'_>,
+    ) -> Believed {
+        let bounded = |amounts: &Amounts| {
+            let each = dimensions.iter().filter_map(|(index, dimension)| {
+                let most = at(&self.most, index);
+                // Where no number is named, the charge would stand.
+                let refunded = (most < at(&grant.charge.units, index)).then_some(most);
+                let units = amounts.get(dimension).or(refunded)?;
+                Some((dimension.clone(), units.min(most)))
+            });
+            let mut each = Vec::from_iter(each);
+            each.sort();
+            Amounts::from_sorted(each)
+        };
+        let response = end.response.map(|it| Response {
+            counted: bounded(&it.counted),
+            // Either would make the account keep the charge.
+            is_partial: it.is_partial && !self.refunds,
+            verdict: if it.verdict == Verdict::Ok && self.refunds {
+                Verdict::Failed
+            } else {
+                it.verdict
+            },
+            ..it.clone()
+        });
+        Believed {
+            actual: bounded(end.actual),
+            response,
+        }
+    }
 }
 
 /// The end of a call as its provider's account sees it.
@@ -78,7 +169,7 @@ impl Believed {
     }
 }
 
-impl Target {
+impl Planner<'_> {
     /// The rejection of a confined caller's ask for more than half of a limit that other tenants use too. Any smaller share
     /// would reject honest prompts, and protect nobody from a caller that asks again.
     pub(in crate::gate) fn exceeds_half(
@@ -90,12 +181,12 @@ impl Target {
         if !self.fair_queue.has_other_than(ask.member.tenant) {
             return None;
         }
-        let (policy, version) = (self.policies.settings(), self.policies.version());
+        let (policy, version) = (self.policy, self.version);
         let caller = (ask.scoped).map(|it| (it.route.caller(policy, ask.member.tenant), &it.route));
         let limited = caller.map(|(_, route)| self.accounts.limited_for_tenant(policy, route));
         // SDKs set a high maximum by themselves. Only in money does that stay reserved for as long as the call runs.
         let (stated, money) = (
-            self.dimensions.each(|it| cost.get(it).unwrap_or(0)),
+            self.dimensions.indexed(cost),
             self.dimensions.billed().money,
         );
         let doubled: Units = std::array::from_fn(|index| {
@@ -126,7 +217,9 @@ impl Target {
         }
         Some(rejected)
     }
+}
 
+impl Target {
     /// The ceiling of a call with this `end`; `None` unless its caller is confined.
     pub(in crate::gate) fn ceiling(
         &self,
@@ -154,7 +247,7 @@ impl Target {
         for (index, dimension) in self.dimensions.iter() {
             let counted = at(shared, index);
             let granted = if has_failed { 0 } else { counted };
-            let paid = self.paid(claimed, limited, (dimension, granted));
+            let paid = claimed.paid(&self.dimensions, limited, (dimension, granted));
             if let Some((paid, most)) = paid.zip(ceiling.most.get_mut(index)) {
                 // One unit stays, so that a caller cannot repeat failed calls faster than the limit allows.
                 *most = part.beyond(counted, paid).max(granted).max(counted.min(1));
@@ -188,93 +281,5 @@ impl Target {
             self.ceiling(now, end, &claimed)
         };
         (end.billing.is_confined).then(|| by_accounts().unwrap_or(Ceiling::at(shared)))
-    }
-
-    /// The claimed units of a dimension that a tenant with limits in the `limited` ones pays for; `None` if it would pay for
-    /// none, whatever the call had used. Those that were `granted` need not be billed their whole price.
-    fn paid(
-        &self,
-        claimed: &Claimed<'_>,
-        limited: DimensionSet,
-        (dimension, granted): (&DimensionName, u64),
-    ) -> Option<u64> {
-        let is_limited = |it: &DimensionName| {
-            (self.dimensions.index_of(it)).is_some_and(|it| limited.contains(it))
-        };
-        let used = |it: &DimensionName| self.dimensions.units_of(claimed.used, it);
-        let by_limits = self.covered(claimed.used, dimension, is_limited);
-        let Some((bill, booked)) = claimed.bill else {
-            return by_limits;
-        };
-        let by_prices = if dimension.as_str() == DimensionName::MICRO_USD {
-            let of_limited = |it: &DimensionName| self.covered(claimed.used, it, is_limited);
-            let price = bill.price(|it| Some(of_limited(it).unwrap_or(0)));
-            Some(price.micro_usd().min(used(dimension))).filter(|it| *it > 0)
-        } else {
-            let has_budget = (self.dimensions.money()).is_some_and(|it| limited.contains(it));
-            let plain = bill.price(|it| Some(used(it)));
-            let billed = Proportion::WHOLE.at_most(booked.pico_usd, plain.pico_usd);
-            self.covered(claimed.used, dimension, |it| {
-                has_budget && bill.has_price(it)
-            })
-            .map(|units| billed.beyond(granted, units))
-        };
-        by_limits.max(by_prices)
-    }
-
-    /// The `used` units of a dimension that are also counted in one that `pays`; `None` if none of those can count them.
-    fn covered(
-        &self,
-        used: &Units,
-        dimension: &DimensionName,
-        pays: impl Fn(&DimensionName) -> bool,
-    ) -> Option<u64> {
-        let own = self.dimensions.units_of(used, dimension);
-        if pays(dimension) {
-            return Some(own);
-        }
-        let is_total = |it: &DimensionName| it.as_str() == DimensionName::TOKENS;
-        let overlapping = self.dimensions.iter().filter(|(_, it)| {
-            dimension.counts_tokens() && it.counts_tokens() && is_total(it) != is_total(dimension)
-        });
-        let paying = overlapping.filter(|(_, it)| pays(it));
-        let sum = (paying.map(|(index, _)| at(used, index))).reduce(u64::saturating_add);
-        sum.map(|sum| sum.min(own))
-    }
-
-    /// An end by which the provider's account counts no more than the `ceiling`, whatever usage its response names.
-    pub(in crate::gate) fn believed(
-        &self,
-        grant: &Grant,
-        end: &CallEnd<'_>,
-        ceiling: Ceiling,
-    ) -> Believed {
-        let bounded = |amounts: &Amounts| {
-            let each = self.dimensions.iter().filter_map(|(index, dimension)| {
-                let most = at(&ceiling.most, index);
-                // Where no number is named, the charge would stand.
-                let refunded = (most < at(&grant.charge.units, index)).then_some(most);
-                let units = amounts.get(dimension).or(refunded)?;
-                Some((dimension.clone(), units.min(most)))
-            });
-            let mut each = Vec::from_iter(each);
-            each.sort();
-            Amounts::from_sorted(each)
-        };
-        let response = end.response.map(|it| Response {
-            counted: bounded(&it.counted),
-            // Either would make the account keep the charge.
-            is_partial: it.is_partial && !ceiling.refunds,
-            verdict: if it.verdict == Verdict::Ok && ceiling.refunds {
-                Verdict::Failed
-            } else {
-                it.verdict
-            },
-            ..it.clone()
-        });
-        Believed {
-            actual: bounded(end.actual),
-            response,
-        }
     }
 }

@@ -15,8 +15,8 @@ use crate::types::owner::Owner;
 use crate::types::time::Time;
 use crate::types::units::{Units, at};
 use crate::{
-    Amounts, Booked, CallOutcome, EstimateCause, GrantId, HeldUse, KnownEnd, Labels,
-    ProviderCounts, Quota, Refusal, ReleaseOutcome, Released, TenantName,
+    Amounts, Booked, CallOutcome, EstimateCause, GrantId, HeldUse, Labels, ProviderCounts, Quota,
+    Refusal, ReleaseOutcome, Released, Settlement, TenantName,
 };
 
 impl Target {
@@ -49,21 +49,12 @@ impl Target {
             },
             row: billed.row,
             counted: self.dimensions.amounts(own),
-            withheld: self.withheld(own, shared),
+            withheld: self.dimensions.withheld(own, shared),
             reserved: self.reservation_of(grant),
             debits,
             of_provider: Amounts::default(),
         };
         self.add_booking(now, BookingKey::of_grant(id), booking);
-    }
-
-    /// The part of a call's `own` use that shared limits lack; empty if there is none.
-    pub(in crate::gate) fn withheld(&self, own: &Units, shared: &Units) -> Amounts {
-        if own == shared {
-            return Amounts::default();
-        }
-        let lacking = |index| at(own, index).saturating_sub(at(shared, index));
-        self.dimensions.amounts(&std::array::from_fn(lacking))
     }
 
     /// The charge of a grant if any limit counts reservations, and otherwise nothing, which takes no memory.
@@ -79,7 +70,7 @@ impl Target {
     }
 
     pub(in crate::gate) fn add_booking(&mut self, now: Time, key: BookingKey, open: OpenBooking) {
-        self.bookings.insert(key, Box::new(open));
+        self.books.bookings.insert(key, Box::new(open));
         self.close_next_booking(now);
     }
 
@@ -93,11 +84,11 @@ impl Target {
         journal: Journal<'_>,
     ) -> Result<Option<Released>, Refusal> {
         let key = BookingKey::of_grant(id);
-        if self.bookings.get(key).is_some() {
+        if self.books.bookings.get(key).is_some() {
             return self.correct(now, key, owner, end, journal).map(Some);
         }
-        let already = || Released::new(ReleaseOutcome::Already, self.bookings.booked(key));
-        Ok(self.bookings.is_finished(key).then(already))
+        let already = || Released::new(ReleaseOutcome::Already, self.books.bookings.booked(key));
+        Ok(self.books.bookings.is_finished(key).then(already))
     }
 
     /// Replaces the estimate of an open booking by what a release or a report says.
@@ -109,7 +100,7 @@ impl Target {
         end: &CallEnd<'_>,
         journal: Journal<'_>,
     ) -> Result<Released, Refusal> {
-        let Some(open) = self.bookings.get(key) else {
+        let Some(open) = self.books.bookings.get(key) else {
             return Ok(ReleaseOutcome::Unknown.into());
         };
         if !owner.may_act_for(open.owner) {
@@ -121,7 +112,7 @@ impl Target {
             let booked = open.debits.bill.as_ref().map(|_| open.booked);
             return Ok(Released::new(ReleaseOutcome::Already, booked));
         }
-        let Some(mut open) = self.bookings.remove(key) else {
+        let Some(mut open) = self.books.bookings.remove(key) else {
             return Ok(ReleaseOutcome::Unknown.into());
         };
         let known = end.as_known();
@@ -133,15 +124,12 @@ impl Target {
                 row: Some(open.row),
                 age: now.since(open.booked_at),
             });
-            let entry = Entry::of_call(&open.tenant, bill, booked);
-            self.book(
-                now,
-                Entry {
-                    calls: 0,
-                    replaces,
-                    ..entry
-                },
-            );
+            let entry = Entry {
+                calls: 0,
+                replaces,
+                ..Entry::of_call(&open.tenant, bill, booked)
+            };
+            self.book(now, entry);
             booked
         });
         self.recount_booking(now, &mut open, (end, booked), journal);
@@ -150,9 +138,9 @@ impl Target {
                 estimated: cause,
                 ..booked.unwrap_or_default()
             };
-            self.bookings.insert(key, open);
+            self.books.bookings.insert(key, open);
         } else {
-            self.bookings.finish(now, (&open.tenant, key), booked);
+            self.books.bookings.finish(now, (&open.tenant, key), booked);
         }
         Ok(Released::new(ReleaseOutcome::Applied, booked))
     }
@@ -168,14 +156,15 @@ impl Target {
         let Some(own) = self.own_use(open.debits.basis.as_ref(), &end.as_known(), booked) else {
             return;
         };
-        let counted = (self.dimensions).each(|it| open.counted.get(it).unwrap_or(0));
+        let counted = self.dimensions.indexed(&open.counted);
         if let Some(settlement) = journal {
             let (names, bill) = ((&open.tenant, &open.priority), open.debits.bill.as_ref());
-            *settlement = Some(self.settlement_of(names, bill, &counted, &own));
+            let recounted = Settlement::of(&self.dimensions, names, bill, &counted, &own);
+            *settlement = Some(recounted);
         }
-        let reserved = (self.dimensions).each(|it| open.reserved.get(it).unwrap_or(0));
+        let reserved = self.dimensions.indexed(&open.reserved);
         let (age, labels) = (now.since(open.start.at), open.debits.labels.clone());
-        let withheld = (self.dimensions).each(|it| open.withheld.get(it).unwrap_or(0));
+        let withheld = self.dimensions.indexed(&open.withheld);
         let was_shared: Units =
             std::array::from_fn(|it| at(&counted, it).saturating_sub(at(&withheld, it)));
         let claimed = Claimed {
@@ -196,7 +185,7 @@ impl Target {
         };
         let of_provider = std::mem::take(&mut open.of_provider);
         let unsent = (end.outcome == CallOutcome::NotSent && !of_provider.is_empty())
-            .then(|| self.dimensions.each(|it| of_provider.get(it).unwrap_or(0)));
+            .then(|| self.dimensions.indexed(&of_provider));
         if let Some(units) = &unsent {
             let route = self.accounts.route(&open.tenant, &open.priority, &labels);
             self.accounts
@@ -207,11 +196,7 @@ impl Target {
                 let old = Counted::exact(at(units, it.index));
                 return it.counts_after(age).then_some((old, Counted::NONE));
             }
-            let least = if it.reserves {
-                at(&reserved, it.index)
-            } else {
-                0
-            };
+            let least = it.least(&reserved);
             let of = |units: &Units| Counted::exact(at(units, it.index).max(least));
             let (old, new) = if it.is_of_tenant {
                 (&counted, &own)
@@ -235,29 +220,25 @@ impl Target {
         (self.accounts).recount(now, (caller, &mut open.debits), sent, change);
         self.recount_rates(now, sent, change);
         open.counted = self.dimensions.amounts(&own);
-        open.withheld = self.withheld(&own, &shared);
+        open.withheld = self.dimensions.withheld(&own, &shared);
     }
 
     /// Makes the oldest open booking final if that is due, which frees what it had reserved. False if none is due.
     fn close_next_booking(&mut self, now: Time) -> bool {
-        let Some(mut open) = self.bookings.close_next(now) else {
+        let Some(mut open) = self.books.bookings.close_next(now) else {
             return false;
         };
         if open.booked.estimated == Some(EstimateCause::Expired) {
             let booked = open.debits.bill.as_ref().map(|_| open.booked);
             let nothing = Amounts::default();
-            let KnownEnd {
-                outcome,
-                actual,
-                billing,
-            } = unknown_end(&nothing);
+            let unknown = unknown_end(&nothing);
             let end = CallEnd {
                 known: &Default::default(),
-                actual,
-                outcome,
+                actual: unknown.actual,
+                outcome: unknown.outcome,
                 sent_late: None,
                 response: None,
-                billing,
+                billing: unknown.billing,
                 is_counted: false,
             };
             self.recount_booking(now, &mut open, (&end, booked), None);
@@ -272,15 +253,12 @@ impl Target {
         (tenant, labels): (&TenantName, &Labels),
         quota: &mut Quota,
     ) {
-        let caller = Caller {
-            policy: self.policies.settings(),
-            tenant,
-            digest: self.accounts.digest_of(tenant),
-            labels,
-        };
+        let caller = self
+            .accounts
+            .caller(self.policies.settings(), tenant, labels);
         let nothing = Amounts::default();
-        let units = |amounts: &Amounts| self.dimensions.each(|it| amounts.get(it).unwrap_or(0));
-        let (count, newest) = self.bookings.of_tenant(tenant);
+        let units = |amounts: &Amounts| self.dimensions.indexed(amounts);
+        let (count, newest) = self.books.bookings.of_tenant(tenant);
         let expired = (newest.take(HELD_BOOKINGS_MAX))
             .filter(|it| it.booked.estimated == Some(EstimateCause::Expired));
         let expired = Vec::from_iter(expired.filter_map(|open| {
@@ -291,11 +269,7 @@ impl Target {
         for limit in &mut quota.limits {
             let calls = expired.iter().map(|(open, [counted, own, reserved])| {
                 let change = move |it: Counting| {
-                    let least = if it.reserves {
-                        at(reserved, it.index)
-                    } else {
-                        0
-                    };
+                    let least = it.least(reserved);
                     (
                         at(counted, it.index).max(least),
                         at(own, it.index).max(least),
@@ -320,9 +294,12 @@ impl Target {
     /// The part of the sweep that concerns bookings. True if nothing more is due.
     #[inline]
     pub(in crate::gate) fn sweep_bookings(&mut self, now: Time) -> bool {
-        self.bookings.len() == 0
+        self.books.bookings.len() == 0
             || (0..SWEEP_PER_OPERATION_MAX).any(|_| {
-                [self.close_next_booking(now), self.bookings.forget_next(now)] == [false; 2]
+                [
+                    self.close_next_booking(now),
+                    self.books.bookings.forget_next(now),
+                ] == [false; 2]
             })
     }
 
@@ -332,7 +309,7 @@ impl Target {
         let expiry = self.grants.next_expiry_at().filter(|_| may_bill);
         expiry
             .into_iter()
-            .chain(self.bookings.next_close_at())
+            .chain(self.books.bookings.next_close_at())
             .chain(self.accounts.is_reviewing().then_some(Time::ZERO))
             .min()
     }

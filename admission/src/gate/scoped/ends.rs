@@ -2,51 +2,16 @@
 
 use crate::GrantId;
 use crate::accounts::{Accounts, Caller, Debits};
-use crate::estimate::{Bounds, Holding};
+use crate::estimate::Holding;
 use crate::gate::Target;
 use crate::grants::Grant;
 use crate::invariant::Certain;
-use crate::ledger::Bill;
-use crate::limits::{DIMENSIONS_MAX, SLOT_LAPSES_PER_OPERATION_MAX};
+use crate::limits::SLOT_LAPSES_PER_OPERATION_MAX;
 use crate::queue::{Ending, QueueKey};
 use crate::types::time::Time;
 use crate::types::units::Units;
 
 impl Target {
-    /// A copy of `values` with `money` at the index of `micro_usd`, if the target has that dimension.
-    pub(crate) fn with_money<T: Copy>(
-        &self,
-        values: &[T; DIMENSIONS_MAX],
-        money: T,
-    ) -> [T; DIMENSIONS_MAX] {
-        let mut values = *values;
-        if let Some(value) = self
-            .dimensions
-            .money()
-            .and_then(|index| values.get_mut(index))
-        {
-            *value = money;
-        }
-        values
-    }
-
-    /// Some bounds with what they cost by a `bill`. Both are the same if the cost `is_exact`.
-    #[inline]
-    pub(crate) fn priced(&self, bounds: &Bounds, bill: &Bill, is_exact: bool) -> Bounds {
-        let priced = |units: &Units| {
-            let price = bill.price(|dimension| Some(self.dimensions.units_of(units, dimension)));
-            // A call that names its use only afterwards must not pass a budget that is spent.
-            self.with_money(units, price.micro_usd().max(u64::from(!bill.is_free())))
-        };
-        let lower = priced(&bounds.lower);
-        let upper = if is_exact {
-            lower
-        } else {
-            priced(&bounds.upper)
-        };
-        Bounds { lower, upper }
-    }
-
     /// Ends a grant in its accounts, whose charges then only have to be replaced: frees its slots, corrects the order of its
     /// queues by what was `used`, and refunds a charge in a provider account that no response has settled.
     #[inline]

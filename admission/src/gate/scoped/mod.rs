@@ -34,14 +34,14 @@ mod routing;
 
 pub(super) use self::confined::{Ceiling, Claimed};
 
-use super::Target;
-use super::ask::Claim;
+use super::ask::{Ask, Claim};
+use super::{Planner, Target};
 use crate::accounts::{AccountRoute, Listed, Waiter};
 use crate::calls::{AdmissionKey, Calls};
 use crate::estimate::{Bounds, Holding};
 use crate::grants::{Grant, Grants};
 use crate::invariant::{Checked, ensure};
-use crate::ledger::Bill;
+use crate::ledger::{Bill, Keying};
 use crate::limits::SWEEP_PER_OPERATION_MAX;
 use crate::queue::ticket::{Presence, Ticket};
 use crate::queue::{FairQueue, Member, QueueKey, TenantQueue};
@@ -100,27 +100,20 @@ pub(super) fn listed<'a>(
     })
 }
 
-impl Target {
-    fn call<'a>(
-        &self,
-        key: AdmissionKey,
-        member: Member<'a>,
-        route: &'a AccountRoute,
-        claim: &'a Claim,
-    ) -> ScopedCall<'a> {
-        let holding = self
-            .fair_queue
-            .tenant(member.queue)
-            .map(TenantQueue::holding);
+impl Planner<'_> {
+    fn call<'a>(&self, ask: &Ask<'a>, route: &'a AccountRoute, claim: &'a Claim) -> ScopedCall<'a> {
+        let tenant = self.fair_queue.tenant(ask.member.queue);
         ScopedCall {
-            key,
-            member,
+            key: ask.id.key,
+            member: ask.member,
             route,
             claim,
-            holding: holding.unwrap_or_default(),
+            holding: tenant.map(TenantQueue::holding).unwrap_or_default(),
         }
     }
+}
 
+impl Target {
     /// The part of the sweep that concerns accounts. True if nothing more is due.
     pub(super) fn sweep_accounts(&mut self, now: Time) -> bool {
         if self.accounts.advance_providers(now) {
@@ -131,7 +124,7 @@ impl Target {
             self.end_silent_grants(now),
             self.accounts.sweep(now),
             self.sweep_bookings(now),
-            (0..SWEEP_PER_OPERATION_MAX).any(|_| !self.adjustments.forget_next(now)),
+            (0..SWEEP_PER_OPERATION_MAX).any(|_| !self.books.adjustments.forget_next(now)),
             self.accounts.continue_review(now, self.policies.settings()),
             self.balance(now),
         ];
@@ -142,39 +135,25 @@ impl Target {
     pub(super) fn restore_accounts(&mut self) {
         self.accounts
             .restore(self.policies.settings(), &self.dimensions);
-        self.ledger.restore();
-        self.adjustments.restore();
-        (self.bookings).restore(replaced_grants(&self.grants, &self.calls));
+        self.books
+            .restore(replaced_grants(&self.grants, &self.calls));
         for (key, queue, ticket) in self.calls.keyed_tickets() {
             if let Some(listed) = listed(&self.fair_queue, key, queue, ticket) {
                 self.accounts.queues_mut().restore_ticket(listed);
             }
         }
-        for debits in self
-            .grants
-            .all_live()
-            .filter_map(|grant| grant.debits.as_deref())
-        {
+        for debits in self.grants.all_debits() {
             self.accounts.restore_grant(debits);
         }
     }
 
     pub(super) fn check_accounts(&self) -> Checked {
         let policy = self.policies.settings();
-        let debits = self
-            .grants
-            .all_live()
-            .filter_map(|grant| grant.debits.as_deref());
+        let debits = self.grants.all_debits();
         self.accounts.check(policy, &self.dimensions, debits)?;
-        // What was entered before the target had a secret stands at a key without one, until the upgrade moves it.
-        let secrets = [self.accounts.secret(), 0];
-        let secrets = match self.rules.gives_all_targets_the_secret() {
-            true => &secrets[..1],
-            false => &secrets[..],
-        };
-        self.ledger.check(secrets)?;
-        self.adjustments.check(secrets, self.rules)?;
-        (self.bookings).check(replaced_grants(&self.grants, &self.calls))?;
+        let (secret, rules) = (self.accounts.secret(), self.rules);
+        let replaced = replaced_grants(&self.grants, &self.calls);
+        self.books.check(Keying { secret, rules }, replaced)?;
         let owns_its_lease = |id| {
             self.grants
                 .live(id)

@@ -6,9 +6,9 @@ use crate::accounts::{
     AccountPlace, AccountPositions, Caller, Head, QueueId, Routed, Standing, Stop, Waiter,
 };
 use crate::calls::{AdmissionKey, AdmissionState};
-use crate::gate::Target;
 use crate::gate::ask::Claim;
 use crate::gate::waiting::Appointment;
+use crate::gate::{Planner, Target};
 use crate::grants::Grant;
 use crate::invariant::{Certain, Checked, ensure};
 use crate::limits::{OVERTAKING_CHECKED_MAX, SWEEP_PER_OPERATION_MAX};
@@ -40,10 +40,10 @@ enum Move {
     StandAside(AdmissionKey),
 }
 
-impl Target {
+impl Planner<'_> {
     /// Finds the wait at each stop, at the place that the call has there or would get.
     pub(super) fn progress(&self, now: Time, call: &ScopedCall<'_>) -> Progress {
-        let waiter = call.waiter(self.policies.settings());
+        let waiter = call.waiter(self.policy);
         let ticket = self.calls.ticket(call.key);
         let mut progress = Progress {
             blocked: None,
@@ -58,7 +58,7 @@ impl Target {
             (wait, wait.passes(self.trusts_sleepers(ticket, stop.queue)))
         };
         // A call that stands aside would lose its place there if the calls that pass it sent it back to an earlier account.
-        let aside_at = (self.aside_at(call.key))
+        let aside_at = (self.calls.aside_at(call.key))
             .and_then(|aside| call.route.stops.iter().position(|it| *it == aside))
             .filter(|position| {
                 call.route
@@ -113,12 +113,9 @@ impl Target {
         let is_eligible = positions.is_some_and(|it| it.is_eligible_in(queue));
         !is_eligible && self.fair_queue.returns().are_punctual()
     }
+}
 
-    /// The account at which a waiting call [stands aside](AccountPositions::stands_aside), if it does.
-    pub(super) fn aside_at(&self, key: AdmissionKey) -> Option<Stop> {
-        self.calls.ticket(key)?.positions.as_deref()?.aside_at()
-    }
-
+impl Target {
     /// Gives a call a ticket with places up to the stop at which it is blocked, or else up to the target's queue.
     pub(super) fn keep_places(
         &mut self,
@@ -134,7 +131,7 @@ impl Target {
             [_, .., last] if blocked_at.is_some() => {
                 let Waiter { caller, charge, .. } = call.waiter(self.policies.settings());
                 let until = (self.accounts).too_large_until(now, caller, *last, &charge.units);
-                until.is_some() || self.aside_at(call.key) == Some(*last)
+                until.is_some() || self.calls.aside_at(call.key) == Some(*last)
             }
             _ => false,
         };
@@ -267,15 +264,19 @@ impl Target {
         };
         let route = self.accounts.route(&tenant, &priority, labels);
         let claim = Claim {
-            place: self.place_of(member, ticket.share, Some(ticket)),
+            place: self.planner().place_of(member, ticket.share, Some(ticket)),
             charge: ticket.charge(),
             share: ticket.share,
             waited: true,
         };
-        let (call, appointment) = (
-            self.call(key, member, &route, &claim),
-            Appointment::of(ticket),
-        );
+        let call = ScopedCall {
+            key,
+            member,
+            route: &route,
+            claim: &claim,
+            holding: record.holding(),
+        };
+        let appointment = Appointment::of(ticket);
         step(self, &call, appointment);
         Some(())
     }
@@ -293,16 +294,14 @@ impl Target {
         }
         self.with_waiting(key, labels, |target, call, appointment| {
             let blocked_at = target
+                .planner()
                 .progress(now, call)
                 .blocked
                 .map(|(position, _)| position);
             target.keep_places(now, call, blocked_at, appointment);
         });
     }
-}
 
-/// The boundary between eligible and blocked calls.
-impl Target {
     /// Ends an operation: marks the thresholds that it has passed, and checks the queues that are due, in a bounded number
     /// of steps. True if none are left.
     #[inline]
@@ -352,10 +351,7 @@ impl Target {
         match self.next_move(now, id) {
             Ok(Move::StandAside(key)) => self.stand_aside(now, key),
             Ok(Move::Reroute(key)) => {
-                let positions = self
-                    .calls
-                    .ticket(key)
-                    .and_then(|it| it.positions.as_deref());
+                let positions = self.calls.positions(key);
                 let labels = positions.map(|it| it.labels.clone()).unwrap_or_default();
                 let routed = positions.and_then(|it| it.routed.clone());
                 self.reroute(now, key, &labels, routed.as_deref());
@@ -400,7 +396,7 @@ impl Target {
                 if delay.until_grant == 0 {
                     return Ok(Move::Reroute(key));
                 }
-                let positions = (self.calls.ticket(key)).and_then(|it| it.positions.as_deref());
+                let positions = self.calls.positions(key);
                 let has_passed = positions.filter(|it| it.places.len() > 1);
                 if wait.is_too_large && has_passed.is_some_and(|it| !it.stands_aside) {
                     return Ok(Move::StandAside(key));

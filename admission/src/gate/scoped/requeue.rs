@@ -1,5 +1,6 @@
 //! Carries waiting calls from the accounts of one policy to those of the next.
 
+use super::ScopedCall;
 use crate::Labels;
 use crate::accounts::{AccountPositions, Stop};
 use crate::calls::AdmissionKey;
@@ -19,12 +20,8 @@ impl Target {
         if !self.policies.settings().has_accounts() {
             return positions_by_call;
         }
-        for key in self.waiting_by_age() {
-            let Some(positions) = self
-                .calls
-                .ticket(key)
-                .and_then(|it| it.positions.as_deref())
-            else {
+        for key in self.calls.waiting_by_age() {
+            let Some(positions) = self.calls.positions(key) else {
                 continue;
             };
             let positions = positions.clone();
@@ -54,7 +51,7 @@ impl Target {
         if !has_accounts && positions_by_call.is_empty() {
             return;
         }
-        for key in self.waiting_by_age() {
+        for key in self.calls.waiting_by_age() {
             let old = positions_by_call.get(&key);
             if has_accounts {
                 let routed = old.and_then(|it| it.routed.as_deref());
@@ -97,14 +94,11 @@ impl Target {
                 // Its caller's next ask chooses an upstream.
                 routed.is_movable = false;
             }
-            let call = target.call(key, call.member, &route, call.claim);
+            let call = ScopedCall {
+                route: &route,
+                ..*call
+            };
             target.keep_places(now, &call, Some(at), appointment.of_blocked_sleeper(now));
         });
-    }
-
-    fn waiting_by_age(&self) -> Vec<AdmissionKey> {
-        let mut keys = self.all_waiting();
-        keys.sort_by_cached_key(|key| self.calls.ticket(*key).map(|ticket| ticket.place.serial));
-        keys
     }
 }

@@ -9,13 +9,13 @@
 use super::Scoped;
 use crate::accounts::AccountRoute;
 use crate::estimate::Bounds;
-use crate::gate::Target;
+use crate::gate::Planner;
 use crate::queue::QueueKey;
 use crate::types::units::at;
 use crate::{DimensionName, Estimate, ProviderCounts, TenantName};
 use std::cell::LazyCell;
 
-impl Target {
+impl Planner<'_> {
     /// The bounds by which a call is charged, whose caller has given those that are `stated`. Both are the reservation in a
     /// dimension that has one.
     pub(crate) fn reserve(
@@ -24,7 +24,7 @@ impl Target {
         scoped: &Scoped,
         stated: &Bounds,
     ) -> Bounds {
-        let (policy, route) = (self.policies.settings(), &scoped.route);
+        let (policy, route) = (self.policy, &scoped.route);
         let mut bounds = *stated;
         if stated.lower == stated.upper {
             return bounds;
@@ -70,7 +70,7 @@ impl Target {
         route: &AccountRoute,
         (index, dimension): (usize, &DimensionName),
     ) -> Option<u64> {
-        let policy = self.policies.settings();
+        let policy = self.policy;
         let plain = policy.limits.iter().filter(|it| it.dimension == *dimension);
         let scoped = self.accounts.limits_in(policy, route, index);
         let has_cap = policy.estimate == Estimate::Reserve
@@ -96,7 +96,7 @@ impl Target {
         (index, dimension): (usize, &DimensionName),
         units: u64,
     ) -> bool {
-        let policy = self.policies.settings();
+        let policy = self.policy;
         let of_accounts =
             (self.accounts).largest_fitting(route.caller(policy, tenant), route, index);
         let reserves = |counts: ProviderCounts| counts == ProviderCounts::Reservation;

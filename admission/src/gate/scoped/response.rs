@@ -5,8 +5,8 @@ use crate::gate::{CallEnd, Target};
 use crate::grants::Grant;
 use crate::providers::Sent;
 use crate::types::time::Time;
-use crate::types::units::{Known, Units, at, is_zero};
-use crate::{Amounts, CallOutcome, DimensionName, Response, Verdict};
+use crate::types::units::{Known, Units, is_zero};
+use crate::{CallOutcome, DimensionName, Response, Verdict};
 
 impl Target {
     /// Under a policy with a provider, lets a cost have at least one request. The provider counts it whether or not the
@@ -22,37 +22,6 @@ impl Target {
         }
     }
 
-    /// The reported use of a call whose response broke off, in only those dimensions where it exceeds the charge.
-    pub(in crate::gate) fn beyond_charge(
-        &self,
-        grant: &Grant,
-        end: &CallEnd<'_>,
-    ) -> (Known, Amounts) {
-        let mut known = *end.known;
-        for (index, known) in known.iter_mut().enumerate() {
-            *known = known.filter(|units| *units >= at(&grant.charge.units, index));
-        }
-        let actual = end.actual.iter().filter(|(dimension, units)| {
-            *units >= self.dimensions.units_of(&grant.charge.units, dimension)
-        });
-        let actual = actual.map(|(dimension, units)| (dimension.clone(), units));
-        (known, Amounts::from_sorted(actual.collect()))
-    }
-
-    /// True where a limit of the policy counts a grant's full use, and where that has a price, since a call without usage
-    /// is billed for its estimate.
-    pub(in crate::gate) fn learns_full_use(
-        &self,
-        grant: &Grant,
-        dimension: &DimensionName,
-    ) -> bool {
-        let policy = self.policies.settings();
-        let plain = policy.limits.iter().map(|it| &it.dimension);
-        let scoped = policy.scoped_limits.iter().map(|it| &it.dimension);
-        plain.chain(scoped).any(|it| it == dimension)
-            || grant.bill().is_some_and(|it| it.has_price(dimension))
-    }
-
     /// The use that estimates learn from a call. If the provider has counted less, as some do of cached prompts, the full
     /// use would let running calls take room that they do not need.
     pub(in crate::gate) fn use_to_learn(
@@ -63,7 +32,7 @@ impl Target {
     ) -> Known {
         let mut known = *known;
         for (dimension, counted) in response.iter().flat_map(|it| it.counted.iter()) {
-            if self.learns_full_use(grant, dimension) {
+            if grant.learns_full_use(self.policies.settings(), dimension) {
                 continue;
             }
             let index = self.dimensions.index_of(dimension);
@@ -96,7 +65,7 @@ impl Target {
                 is_by_request: false,
             }),
             CallOutcome::Failed if !is_overloaded => Some(Kept {
-                units: self.with_money(&grant.charge.units, 0),
+                units: self.dimensions.with_money(&grant.charge.units, 0),
                 is_by_request: end
                     .response
                     .is_some_and(|it| !it.is_fault && !it.is_partial)

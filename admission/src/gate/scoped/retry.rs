@@ -4,12 +4,12 @@ use super::ScopedCall;
 use crate::Micros;
 use crate::accounts::Stop;
 use crate::accounts::wait::AccountWait;
-use crate::gate::Target;
+use crate::gate::Planner;
 use crate::gate::ask::Ask;
 use crate::limits::{AWAITED_SLEEP_MAX, HOLDING_START, RETRY_IN_MIN, WAKE_GRACE};
 use crate::types::time::Time;
 
-impl Target {
+impl Planner<'_> {
     /// When a blocked caller should return. Only an operation makes its call eligible, and there may be no other than its
     /// own ask. So even one that can be woken comes in time, unless it waits for a release. True if that is
     /// [early](crate::gate::waiting::Return::is_early). `later` is the longest wait anywhere on its route.
@@ -25,7 +25,7 @@ impl Target {
         let sleep = if is_woken {
             longest.time.saturating_mul(2).saturating_add(WAKE_GRACE)
         } else {
-            let expected = self.expected(shortest.time, longest.time);
+            let expected = self.timing().expected(shortest.time, longest.time);
             // A meter grants ahead, so its callers can allow for their usual lateness. Others would come too early.
             let is_paced = longest.until_grant < longest.time;
             expected.saturating_sub(if is_paced {
@@ -45,7 +45,7 @@ impl Target {
             backoff.min(backoff_max)
         };
         let sleep = sleep.max(least);
-        let most = self.return_within(shortest.time, longest.time);
+        let most = self.timing().return_within(shortest.time, longest.time);
         let most = most.min(self.accounts.sleep_while_rising(wait).unwrap_or(most));
         // Half of the time that is left leaves room for another try, unless the call cannot start that soon.
         let deadline =
@@ -72,14 +72,14 @@ impl Target {
         } else {
             0
         };
-        let positions = (self.calls.ticket(call.key)).and_then(|it| it.positions.as_deref());
-        let waiter = call.waiter(self.policies.settings());
+        let positions = self.calls.positions(call.key);
+        let waiter = call.waiter(self.policy);
         if self
             .accounts
             .waits_for_a_grant(now, &waiter, wait.stop, positions)
         {
             // The callers ahead may come at any moment, so this one stays within the lateness that they are allowed.
-            return held.max(self.lapse());
+            return held.max(self.timing().lapse());
         }
         held
     }
@@ -91,8 +91,8 @@ impl Target {
         call: &ScopedCall<'_>,
         wait: &AccountWait,
     ) -> Micros {
-        let positions = (self.calls.ticket(call.key)).and_then(|it| it.positions.as_deref());
-        let waiter = call.waiter(self.policies.settings());
+        let positions = self.calls.positions(call.key);
+        let waiter = call.waiter(self.policy);
         (self.accounts).awaited_for(now, &waiter, wait.stop, positions)
     }
 
@@ -110,22 +110,13 @@ impl Target {
         let building = self.awaited_for(now, call, wait);
         let is_near = wait.shortest.time.saturating_sub(building) < sleep;
         // The accounts that the call has passed keep room for it too, unless it stands aside.
-        let stands_aside = wait.is_too_large || self.aside_at(call.key) == Some(wait.stop);
+        let stands_aside = wait.is_too_large || self.calls.aside_at(call.key) == Some(wait.stop);
         let passed = (call.route.stops.iter()).take_while(|it| **it != wait.stop && !stands_aside);
-        let policy = self.policies.settings();
-        let loses = |stop: &Stop| self.accounts.loses_kept_room(policy, *stop, is_near);
+        let loses = |stop: &Stop| self.accounts.loses_kept_room(self.policy, *stop, is_near);
         if building > AWAITED_SLEEP_MAX && passed.chain([&wait.stop]).any(loses) {
             AWAITED_SLEEP_MAX
         } else {
             sleep
         }
-    }
-
-    fn expected(&self, shortest: Micros, longest: Micros) -> Micros {
-        shortest.saturating_add(
-            self.fair_queue
-                .returns()
-                .expected_part(longest.saturating_sub(shortest)),
-        )
     }
 }

@@ -1,10 +1,11 @@
 //! The order in which a call's upstreams are looked at, and what each of them offers the call.
 
+use super::Router;
 use super::request::{Matching, Request};
 use crate::accounts::Stop;
 use crate::estimate::{Bounds, Charge};
 use crate::gate::ask::Claim;
-use crate::gate::{Ask, Scoped, Target};
+use crate::gate::{Ask, Scoped};
 use crate::ledger::Bill;
 use crate::providers::{Circuit, Fullness, Party};
 use crate::types::time::Time;
@@ -71,7 +72,7 @@ impl Candidate {
     }
 }
 
-impl Target {
+impl Router<'_> {
     /// The matching upstreams by reluctance, then by penalty, then in the policy's order.
     pub(super) fn prospects<'a>(&self, now: Time, request: &Request<'a>) -> Vec<Prospect<'a>> {
         let (home, avoid) = (self.home(request), &request.routing.avoid);
@@ -84,7 +85,7 @@ impl Target {
             let name = &matching.upstream.name;
             let circuit = self.accounts.circuit(now, matching.key, party);
             let away = match home {
-                Some(home) if home != name => self.policies.settings().affinity_wait,
+                Some(home) if home != name => self.policy.affinity_wait,
                 Some(_) | None => 0,
             };
             let prospect = Prospect {
@@ -118,7 +119,7 @@ impl Target {
         request: &Request<'_>,
         prospect: &Prospect<'_>,
     ) -> Option<Candidate> {
-        let (policy, member) = (self.policies.settings(), request.ask.member);
+        let (policy, member) = (self.policy, request.ask.member);
         let scoped = self.scoped_at(request, prospect.matching)?;
         let queued = request.ticket.filter(|ticket| {
             let labels = ticket.positions.as_ref().map(|it| &it.labels);
@@ -129,31 +130,29 @@ impl Target {
                 lower: ticket.units,
                 upper: ticket.units,
             },
-            None => self.reserve((member.queue, member.tenant), &scoped, &scoped.stated),
+            None => self
+                .planner
+                .reserve((member.queue, member.tenant), &scoped, &scoped.stated),
         };
         let ask = Ask {
             bounds,
             scoped: Some(&scoped),
             ..*request.ask
         };
-        let mut claim = self.claim(&ask);
+        let mut claim = self.planner.claim(&ask);
         if request.ticket.is_some() {
             claim.charge = Charge::exact(claim.charge.units);
         }
-        let call = self.call(ask.id.key, member, &scoped.route, &claim);
-        let (fits, progress) = (
-            self.impossible(now, &ask, &call).is_none(),
-            self.progress(now, &call),
-        );
+        let call = self.planner.call(&ask, &scoped.route, &claim);
+        let fits = self.planner.impossible(now, &ask).is_none();
+        let progress = self.planner.progress(now, &call);
         if prospect.is_probe && !(fits && progress.blocked.is_none()) {
             return None;
         }
         let mut wait = progress.longest.map_or(0, |it| it.longest.time);
         if !policy.limits.is_empty() {
             // No upstream saves a call the wait for the limits of the whole target.
-            let of_target = self
-                .wait(now, member.rank, claim.place, &claim.charge)
-                .longest;
+            let of_target = self.planner.timing().wait_for(now, &ask, &claim).longest;
             wait = wait.max(if of_target > policy.horizon {
                 of_target
             } else {
@@ -182,13 +181,14 @@ impl Target {
     fn scoped_at(&self, request: &Request<'_>, matching: Matching<'_>) -> Option<Scoped> {
         let (member, stem) = (request.ask.member, request.stem);
         let labels = request.labels_at(matching.upstream);
-        let bill = Bill::of(self.policies.settings(), &labels, self.rules).ok()?;
+        let bill = Bill::of(self.policy, &labels, self.planner.rules).ok()?;
         let (names, via) = ((member.tenant, member.priority), (labels, matching.key));
         let is_exact = stem.stated.lower == stem.stated.upper;
         Some(Scoped {
             route: (self.accounts).route_via(&stem.route, names, via, request.bits),
-            stated: (bill.as_ref())
-                .map_or(stem.stated, |it| self.priced(&stem.stated, it, is_exact)),
+            stated: (bill.as_ref()).map_or(stem.stated, |it| {
+                it.priced(&stem.stated, self.planner.dimensions, is_exact)
+            }),
             least: None,
             bill,
         })

@@ -6,12 +6,12 @@
 //!    best sum so far cannot win, and its routes are never built.
 //! 4. If the call would miss its deadline there, it goes to the shortest wait of all.
 //!
-//! A call that already waits at an upstream leaves only for one that is [worth the move](Target::is_worth_moving).
+//! A call that already waits at an upstream leaves only for one that is [worth the move](Router::is_worth_moving).
 
+use super::Router;
 use super::candidate::{Candidate, Prospect};
 use super::request::Request;
 use crate::accounts::Routed;
-use crate::gate::Target;
 use crate::limits::MOVE_GAIN_MIN;
 use crate::types::time::Time;
 use crate::{LabelName, Refusal};
@@ -23,11 +23,11 @@ pub(crate) struct Choice {
     pub(super) others: Vec<Candidate>,
 }
 
-impl Target {
+impl Router<'_> {
     /// Chooses a call's upstream. If the call fits none, it gets one at which it will be rejected as any other call is.
     ///
     /// # Errors
-    /// None for a request that [`Target::request`] has made, which has a matching upstream.
+    /// None for a request that [`Router::request`] has made, which has a matching upstream.
     pub(crate) fn choose(&self, now: Time, request: &Request<'_>) -> Result<Choice, Refusal> {
         let prospects = self.prospects(now, request);
         let mut others = Vec::with_capacity(prospects.len());
@@ -131,7 +131,7 @@ impl Target {
     /// Calls that hopped between busy queues for small gains would lose their turns and their caches. So a call joins others
     /// only if its upstream is held, or if that more than halves a long wait, as when a budget there is spent.
     fn is_worth_moving(&self, now: Time, from: &Candidate, to: &Candidate) -> bool {
-        let horizon = self.horizon();
+        let horizon = self.planner.timing().horizon();
         let is_sooner = to.wait.saturating_add(horizon) < from.wait
             && to.cost().saturating_add(horizon) < from.cost();
         is_sooner

@@ -1,29 +1,30 @@
 //! What each upstream of the policy offers a routed call.
 
-use super::naming_upstream;
 use super::request::{Request, mismatch};
-use crate::gate::Target;
+use super::{Router, naming_upstream};
 use crate::types::time::Time;
 use crate::{Explanation, LeftOut, Refusal, Upstream, UpstreamWait};
 
-impl Target {
+impl Router<'_> {
     /// Explains a routed ask at the upstream that it would get. A call that waits is explained with the cost it was queued with.
     ///
     /// # Errors
-    /// Those of [`Target::choose`].
+    /// Those of [`Router::choose`].
     pub(crate) fn explain_routed(
         &self,
         now: Time,
         request: Request<'_>,
     ) -> Result<Explanation, Refusal> {
         let request = Request {
-            ticket: self.calls.ticket(request.ask.id.key),
+            ticket: self.planner.calls.ticket(request.ask.id.key),
             ..request
         };
         let choice = self.choose(now, &request)?;
-        let mut explanation = self.explain(now, &self.at_choice(request.ask, &choice));
+        let mut explanation = self
+            .planner
+            .explain(now, &self.at_choice(request.ask, &choice));
         explanation.outcome = naming_upstream(explanation.outcome, &choice);
-        let (policy, home) = (self.policies.settings(), self.home(&request));
+        let (policy, home) = (self.policy, self.home(&request));
         let prospects = self.prospects(now, &request);
         let prospect_of = |upstream: &Upstream| {
             let mut regular = prospects.iter().filter(|it| !it.is_probe);

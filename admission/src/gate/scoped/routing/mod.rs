@@ -27,12 +27,28 @@ mod moves;
 mod request;
 mod shortlist;
 
-use crate::gate::{Ask, Journal, Target};
+use crate::accounts::Accounts;
+use crate::gate::{Ask, Journal, Planner, Target};
 use crate::types::time::Time;
-use crate::{AdmitOutcome, GrantId, LabelName, Rejected};
+use crate::{AdmitOutcome, GrantId, LabelName, Policy, Rejected};
 use choice::Choice;
 
+/// A read-only view of a target that says which upstream a call should go to.
+pub(crate) struct Router<'a> {
+    planner: Planner<'a>,
+    policy: &'a Policy,
+    accounts: &'a Accounts,
+}
+
 impl Target {
+    pub(crate) fn router(&self) -> Router<'_> {
+        Router {
+            planner: self.planner(),
+            policy: self.policies.settings(),
+            accounts: &self.accounts,
+        }
+    }
+
     /// Answers a routed ask with the upstream of its `choice`. A grant gets the id `id`.
     pub(crate) fn ask_routed(
         &mut self,
@@ -41,8 +57,8 @@ impl Target {
         (ask, choice): (&Ask<'_>, &Choice),
         journal: Journal<'_>,
     ) -> AdmitOutcome {
-        let is_new = !self.is_duplicate(ask);
-        let answer = self.ask(now, id, &self.at_choice(ask, choice), journal);
+        let is_new = !self.calls.is_duplicate(ask.id);
+        let answer = self.ask(now, id, &self.router().at_choice(ask, choice), journal);
         let is_void = matches!(
             answer,
             AdmitOutcome::Rejected(Rejected::Stale | Rejected::IdConflict)
@@ -61,17 +77,22 @@ impl Target {
         for candidate in &choice.others {
             if let Some(stop) = candidate.blocked_at.filter(|_| candidate.fits) {
                 let (route, claim) = (&candidate.scoped.route, &candidate.claim);
-                let call = self.call(ask.id.key, ask.member, route, claim);
+                let call = self.planner().call(ask, route, claim);
                 let waiter = call.waiter(self.policies.settings());
                 self.accounts.note_blocked(now, &waiter, stop);
             }
         }
         answer
     }
+}
 
+impl Router<'_> {
     /// The answer to a routed dry run.
     pub(crate) fn ask_dry_routed(&self, now: Time, ask: &Ask<'_>, choice: &Choice) -> AdmitOutcome {
-        naming_upstream(self.ask_dry(now, &self.at_choice(ask, choice)), choice)
+        naming_upstream(
+            self.planner.ask_dry(now, &self.at_choice(ask, choice)),
+            choice,
+        )
     }
 
     /// An ask as it is at the upstream of its `choice`.
@@ -80,15 +101,10 @@ impl Target {
         Ask {
             bounds,
             is_guess: bounds.lower != bounds.upper
-                && self.fair_queue.usage_of_all().has_to_guess(&bounds),
+                && self.planner.fair_queue.usage_of_all().has_to_guess(&bounds),
             scoped: Some(&choice.chosen.scoped),
             ..*ask
         }
-    }
-
-    fn is_duplicate(&self, ask: &Ask<'_>) -> bool {
-        let known = self.calls.get(ask.id.key);
-        known.is_some_and(|it| it.attempt == ask.id.attempt && it.ask >= ask.id.ask)
     }
 }
 

@@ -1,5 +1,6 @@
 //! Chooses again for routed calls whose callers are away.
 
+use super::Router;
 use super::choice::Choice;
 use super::request::{Anchor, Request};
 use crate::accounts::{QueueId, Routed, Walk};
@@ -22,7 +23,7 @@ impl Target {
         (labels, routed): (&Labels, &Routed),
     ) {
         self.with_waiting(key, labels, |target, call, _| {
-            match target.choose_again(now, call, routed) {
+            match target.router().choose_again(now, call, routed) {
                 Some(choice) => target.follow_choice(now, call, routed, choice),
                 None => target.drop_ticket(now, key),
             }
@@ -38,7 +39,7 @@ impl Target {
     ) -> Result<(), Time> {
         let queues = self.accounts.queues();
         let first = queues.next_movable(id, None);
-        let labels = first.and_then(|(_, key)| self.labels_of(key));
+        let labels = first.and_then(|(_, key)| self.calls.labels_of(key));
         let is_stalled = labels.is_some_and(|it| self.accounts.is_stalled(now, it));
         let mut walk = queues.walk(id);
         if walk.is_stalled != is_stalled {
@@ -86,13 +87,13 @@ impl Target {
     }
 
     fn move_if_better(&mut self, now: Time, key: AdmissionKey) -> bool {
-        let known = self.labels_of(key).zip(self.routed_of(key));
+        let known = self.calls.labels_of(key).zip(self.calls.routed_of(key));
         let Some((labels, routed)) = known.map(|(labels, it)| (labels.clone(), it.clone())) else {
             return false;
         };
         let mut has_moved = false;
         self.with_waiting(key, &labels, |target, call, _| {
-            let choice = target.choose_again(now, call, &routed);
+            let choice = target.router().choose_again(now, call, &routed);
             if let Some(choice) = choice.filter(|it| it.chosen.scoped.route.labels != labels) {
                 target.follow_choice(now, call, &routed, choice);
                 has_moved = true;
@@ -101,6 +102,29 @@ impl Target {
         has_moved
     }
 
+    /// Gives a waiting call its places at the upstream of a choice. If that is another than it `was` at, its caller is woken,
+    /// whose timer was set for the old wait.
+    fn follow_choice(&mut self, now: Time, old: &ScopedCall<'_>, was: &Routed, choice: Choice) {
+        let mut chosen = choice.chosen;
+        let has_moved = chosen.upstream() != old.route.labels.named(LabelName::PROVIDER);
+        if let Some(routed) = &mut chosen.scoped.route.routed {
+            routed.moved_at = has_moved.then_some(now).or(was.moved_at);
+        }
+        let Some(appointment) = self.calls.ticket(old.key).map(Appointment::of) else {
+            return;
+        };
+        let (route, claim) = (&chosen.scoped.route, &chosen.claim);
+        let blocked_at = (route.stops.iter()).position(|it| Some(*it) == chosen.blocked_at);
+        let call = ScopedCall {
+            route,
+            claim,
+            ..*old
+        };
+        self.keep_places(now, &call, blocked_at, appointment);
+    }
+}
+
+impl Router<'_> {
     /// The choice for a waiting call; `None` if no upstream matches it.
     fn choose_again(&self, now: Time, call: &ScopedCall<'_>, routed: &Routed) -> Option<Choice> {
         let (member, labels) = (call.member, &call.route.labels);
@@ -110,7 +134,7 @@ impl Target {
             least: None,
             stated: routed.stated,
         };
-        let admission = self.calls.get(call.key)?;
+        let admission = self.planner.calls.get(call.key)?;
         let ask = Ask {
             // This stands for the caller's next ask.
             id: AskId {
@@ -147,22 +171,5 @@ impl Target {
             ..request
         };
         self.choose(now, &request).ok()
-    }
-
-    /// Gives a waiting call its places at the upstream of a choice. If that is another than it `was` at, its caller is woken,
-    /// whose timer was set for the old wait.
-    fn follow_choice(&mut self, now: Time, old: &ScopedCall<'_>, was: &Routed, choice: Choice) {
-        let mut chosen = choice.chosen;
-        let has_moved = chosen.upstream() != old.route.labels.named(LabelName::PROVIDER);
-        if let Some(routed) = &mut chosen.scoped.route.routed {
-            routed.moved_at = has_moved.then_some(now).or(was.moved_at);
-        }
-        let Some(appointment) = self.calls.ticket(old.key).map(Appointment::of) else {
-            return;
-        };
-        let (route, claim) = (&chosen.scoped.route, &chosen.claim);
-        let blocked_at = (route.stops.iter()).position(|it| Some(*it) == chosen.blocked_at);
-        let call = self.call(old.key, old.member, route, claim);
-        self.keep_places(now, &call, blocked_at, appointment);
     }
 }

@@ -1,7 +1,8 @@
 //! A routed call as the choice sees it: the upstreams that match it, and the one that it is at so far.
 
-use crate::accounts::{AccountPositions, Routed};
-use crate::gate::{Ask, Scoped, Target};
+use crate::accounts::AccountPositions;
+use crate::gate::scoped::routing::Router;
+use crate::gate::{Ask, Scoped};
 use crate::limits::UPSTREAMS_MAX;
 use crate::queue::ticket::{Presence, Ticket};
 use crate::types::time::Time;
@@ -88,7 +89,7 @@ fn refusal(policy: &Policy, labels: &Labels, closest: LeftOut) -> Refusal {
     }
 }
 
-impl Target {
+impl Router<'_> {
     /// The request of a routed ask, whose scope is its `stem`.
     ///
     /// # Errors
@@ -99,7 +100,7 @@ impl Target {
         (ask, stem): (&'a Ask<'a>, &'a Scoped),
         routing: &'a Routing,
     ) -> Result<Request<'a>, Refusal> {
-        let (policy, labels) = (self.policies.settings(), &stem.route.labels);
+        let (policy, labels) = (self.policy, &stem.route.labels);
         let mut matching = Vec::with_capacity(routing.upstreams.len());
         let (mut bits, mut closest) = (0u32, LeftOut::NotListed);
         for (position, upstream) in (0..u32::BITS).zip(&policy.upstreams) {
@@ -114,6 +115,7 @@ impl Target {
         }
         let label = LabelName::new(LabelName::PROVIDER).ok();
         let label = label.filter(|_| !matching.is_empty());
+        let routed = self.planner.calls.routed_of(ask.id.key);
         Ok(Request {
             ask,
             stem,
@@ -121,36 +123,26 @@ impl Target {
             label: label.ok_or_else(|| refusal(policy, labels, closest))?,
             matching,
             bits,
-            asked_at: self.routed_of(ask.id.key).map_or(now, |it| it.asked_at),
+            asked_at: routed.map_or(now, |it| it.asked_at),
             anchor: self.anchor(ask),
             ticket: None,
         })
     }
 
-    /// What the ticket of a routed call says of its routing.
-    pub(crate) fn routed_of(&self, key: u128) -> Option<&Routed> {
-        self.calls
-            .ticket(key)?
-            .positions
-            .as_ref()?
-            .routed
-            .as_deref()
-    }
-
     fn anchor(&self, ask: &Ask<'_>) -> Option<Anchor<'_>> {
-        let admission = self.calls.get(ask.id.key)?;
+        let admission = self.planner.calls.get(ask.id.key)?;
         let Some(ticket) = admission.ticket() else {
             // An unused grant is given again or replaced. Its own charge must not drive the call away from its upstream.
             let id = admission
                 .grant()
                 .filter(|_| admission.attempt == ask.id.attempt)?;
             return Some(Anchor {
-                name: self.grants.live(id)?.debits.as_ref()?.upstream()?,
+                name: self.planner.grants.live(id)?.debits.as_ref()?.upstream()?,
                 is_fixed: true,
             });
         };
         let positions = ticket.positions.as_deref()?;
-        let is_fixed = self.is_duplicate(ask);
+        let is_fixed = self.planner.calls.is_duplicate(ask.id);
         let has_place = ticket.presence != Presence::Lapsed && self.has_reached_upstream(positions);
         let name = positions.labels.named(LabelName::PROVIDER)?;
         (is_fixed || has_place).then_some(Anchor { name, is_fixed })

@@ -5,11 +5,11 @@
 //! as well that the account has room, because one that is passed over for lack of room is told so. In any doubt the candidate
 //! is built, so nothing here changes a decision.
 
+use super::Router;
 use super::candidate::{Candidate, Prospect};
 use super::request::Request;
 use crate::Micros;
 use crate::accounts::Stop;
-use crate::gate::Target;
 use crate::providers::Fullness;
 use crate::types::time::Time;
 
@@ -21,7 +21,7 @@ struct Favourite<'a> {
     key: u128,
 }
 
-impl Target {
+impl Router<'_> {
     /// Adds to `seen` those candidates of a group with equal penalties that matter, in the group's order. The call must have
     /// neither an anchor nor a ticket.
     pub(super) fn shortlist(
@@ -76,7 +76,7 @@ impl Target {
         let loses = |rank: (bool, Micros, Fullness)| rank > best || (rank == best && !is_earlier);
         let fullness = self.accounts.fullness_with_room(
             now,
-            self.policies.settings(),
+            self.policy,
             (prospect.matching.key, favourite.key),
             (&request.stem.stated, &favourite.candidate.claim.charge),
         );
