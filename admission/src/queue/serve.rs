@@ -1,7 +1,7 @@
 //! The way of a call through the queue: it takes a place, may wait there, is served or gives up, and ends.
 
 use super::returns::Returns;
-use super::ticket::{Place, Presence, Ticket};
+use super::ticket::{Presence, QueuePlace, Ticket};
 use super::{
     Ending, Event, FairQueue, HAVE_A_QUEUE, Member, QueueKey, Rank, Tag, TenantQueue, Weight,
 };
@@ -18,7 +18,7 @@ impl FairQueue {
     pub(crate) fn take_place(
         &mut self,
         member: Member<'_>,
-        place: Place,
+        place: QueuePlace,
         share: Share,
         (policy, rules): (&Policy, Rules),
     ) {
@@ -108,7 +108,13 @@ impl FairQueue {
 
     /// Advances the tags for a call that is granted.
     #[inline(always)]
-    pub(crate) fn serve(&mut self, member: Member<'_>, place: Place, share: Share, rules: Rules) {
+    pub(crate) fn serve(
+        &mut self,
+        member: Member<'_>,
+        place: QueuePlace,
+        share: Share,
+        rules: Rules,
+    ) {
         let mut tag = place.tag;
         if let Some(queue) = self.tenants.get_mut(member.queue).certain(HAVE_A_QUEUE) {
             queue.grants = queue.grants.saturating_add(1);
@@ -131,7 +137,9 @@ impl FairQueue {
             return;
         };
         let tag = priority.idle_tag(Tag::NEVER);
-        let before_newcomers = priority.tickets.before(Place { tag, serial: 0 }.into());
+        let before_newcomers = priority
+            .tickets
+            .before(QueuePlace { tag, serial: 0 }.into());
         if !priority.tickets.is_empty() && before_newcomers.count == 0 {
             priority.virtual_time = priority
                 .virtual_time

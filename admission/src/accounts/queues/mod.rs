@@ -7,27 +7,20 @@ mod checks;
 mod moves;
 mod tickets;
 
-pub(crate) use moves::Walk;
-
-use super::scope::AccountKey;
-use super::{AccountPositions, Stop};
+use super::records::{AccountKey, AccountPositions, QueueId, Stop};
 use crate::calls::AdmissionKey;
 use crate::collections::digest_map::{DigestMap, Epoch, Record};
 use crate::collections::paged_queue::PagedQueue;
 use crate::encoding::codec::{canonical, stored_fields, transient};
 use crate::invariant::{Checked, ensure};
 use crate::limits::WAKE_GRACE;
-use crate::queue::order::Key;
+use crate::queue::order::OrderKey;
 use crate::queue::ticket::{Presence, Ticket};
 use crate::queue::{FairQueue, QueueKey, Rank};
 use crate::types::time::Time;
 use crate::types::units::Units;
 use crate::{Policy, Rules};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// Identifies a queue of calls that wait for one account. It is a hash of that account and of all accounts that the
-/// queue's calls have to pass after it.
-pub(crate) type QueueId = u128;
 
 /// Whether a call in an account's queue fits into that account. A blocked call whose ticket is sleeping has no
 /// standing, and is not looked at until that changes.
@@ -73,6 +66,17 @@ struct AccountQueue {
     walk: Walk,
 }
 
+/// How far the sweep has got in looking for calls that should leave a queue.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Walk {
+    /// The priority and the place after which it goes on; `None` to begin at the front.
+    pub(crate) after: Option<(Rank, OrderKey)>,
+    /// The time before which it does not go on.
+    pub(crate) at: Time,
+    /// True if the queue's upstream was held or down, so that the walk is over all its calls.
+    pub(crate) is_stalled: bool,
+}
+
 /// The number and the order of the calls in one account queue. A snapshot omits this index, which is rebuilt from the
 /// calls' tickets.
 #[derive(Debug, Default)]
@@ -82,9 +86,9 @@ struct Members {
     count: u64,
     /// The keys of the queue's calls, ordered by whether they fit into the account, by priority and by place. It omits
     /// calls that have no standing.
-    by_place: BTreeMap<(Standing, Rank, Key), AdmissionKey>,
+    by_place: BTreeMap<(Standing, Rank, OrderKey), AdmissionKey>,
     /// Those of the blocked ones that could move to another upstream.
-    movable: BTreeMap<(Rank, Key), AdmissionKey>,
+    movable: BTreeMap<(Rank, OrderKey), AdmissionKey>,
 }
 
 /// All queues of one account. An account has several if its calls have to pass different accounts after it.
@@ -133,6 +137,12 @@ canonical!(AccountQueue {
     members,
     epoch; V5: walk
 });
+canonical!(Walk {
+    after,
+    at,
+    is_stalled
+});
+canonical!(OrderKey { tag, serial });
 transient!(Members);
 
 impl Record for AccountQueue {
@@ -305,7 +315,7 @@ impl Queues {
         let members = self.by_id.get(id).map(|queue| &queue.members.by_place);
         self.placed_ends(id, Standing::Blocked)
             .filter_map(move |((rank, first), _)| {
-                let [from, to] = [first, Key::LAST].map(|it| (Standing::Blocked, rank, it));
+                let [from, to] = [first, OrderKey::LAST].map(|it| (Standing::Blocked, rank, it));
                 Some(members?.range(from..=to).map(|(_, key)| *key))
             })
     }
@@ -317,7 +327,8 @@ impl Queues {
         let before = move |standing, other| {
             self.placed_ends(id, standing)
                 .filter_map(move |((rank, place), [first, _])| {
-                    let mut ahead = members?.range((other, rank, Key::FIRST)..(other, rank, place));
+                    let mut ahead =
+                        members?.range((other, rank, OrderKey::FIRST)..(other, rank, place));
                     ahead.next().is_none().then_some(first)
                 })
         };
@@ -330,13 +341,15 @@ impl Queues {
         &self,
         id: QueueId,
         standing: Standing,
-    ) -> impl Iterator<Item = ((Rank, Key), [AdmissionKey; 2])> {
+    ) -> impl Iterator<Item = ((Rank, OrderKey), [AdmissionKey; 2])> {
         let members = self.by_id.get(id).map(|queue| &queue.members.by_place);
-        let mut from = std::ops::Bound::Included((standing, Rank::FIRST, Key::FIRST));
+        let mut from = std::ops::Bound::Included((standing, Rank::FIRST, OrderKey::FIRST));
         std::iter::from_fn(move || {
             let mut rest = members?.range((from, std::ops::Bound::Unbounded));
             let (&(_, rank, at), first) = rest.next().filter(|((of, ..), _)| *of == standing)?;
-            let (place, last) = members?.range(..=(standing, rank, Key::LAST)).next_back()?;
+            let (place, last) = members?
+                .range(..=(standing, rank, OrderKey::LAST))
+                .next_back()?;
             from = std::ops::Bound::Excluded(*place);
             Some(((rank, at), [*first, *last]))
         })

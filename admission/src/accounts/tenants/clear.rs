@@ -3,9 +3,8 @@
 //! A tenant may have a million members, so one operation goes through only some of its accounts, and says where the next has
 //! to go on. A reset of a whole limit visits none: each counter catches up when it is next used.
 
-use super::terms::TenantTerms;
 use super::update::{check_resets, is_reset};
-use crate::accounts::scope::AccountKey;
+use crate::accounts::records::{AccountKey, TenantTerms};
 use crate::accounts::{Accounts, Caller};
 use crate::limits::ACCOUNTS_PER_STEP_MAX;
 use crate::types::time::Time;
@@ -22,12 +21,7 @@ impl Accounts {
         policy: &Policy,
         walk: &WalkTenant,
     ) -> Result<TenantOutcome, TenantRefusal> {
-        let caller = Caller {
-            policy,
-            tenant: &walk.tenant,
-            digest: self.digest_of(&walk.tenant),
-            labels: &Labels::NONE,
-        };
+        let caller = self.caller(policy, &walk.tenant, &Labels::NONE);
         let (keys, next) = self.step_of(caller, walk.from);
         match &walk.clearing {
             None => {}
@@ -61,12 +55,7 @@ impl Accounts {
         policy: &Policy,
         (tenant, from): (&TenantName, u128),
     ) -> Result<Option<u128>, TenantRefusal> {
-        let caller = Caller {
-            policy,
-            tenant,
-            digest: self.digest_of(tenant),
-            labels: &Labels::NONE,
-        };
+        let caller = self.caller(policy, tenant, &Labels::NONE);
         let (keys, next) = self.step_of(caller, from);
         self.check_no_credit(now, policy, &keys)?;
         let mut credit = policy.scoped_limits.iter().filter(|it| it.is_credit());

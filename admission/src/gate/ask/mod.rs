@@ -21,7 +21,7 @@ pub(super) mod earliest_start;
 use super::ask::duplicate::Recognised;
 use super::ask::earliest_start::{EarliestStart, Wait};
 use super::waiting::Return;
-use super::{Journal, Scoped, Target};
+use super::{Journal, Planner, Scoped, Target};
 use crate::accounts::Debits;
 use crate::calls::{AdmissionState, AskId};
 use crate::collections::by_tenant::Capacity;
@@ -29,7 +29,7 @@ use crate::estimate::{Bounds, Charge, Experience};
 use crate::grants::Grant;
 use crate::limits::{TICKETS_PER_TARGET_MAX, TICKETS_PER_TENANT_MAX};
 use crate::meters::{Pace, Passing, Spacing, Start};
-use crate::queue::ticket::{Place, Ticket};
+use crate::queue::ticket::{QueuePlace, Ticket};
 use crate::queue::{Event, Member, TenantQueue};
 use crate::types::time::Time;
 use crate::types::units::Share;
@@ -66,7 +66,7 @@ pub(crate) struct Ask<'a> {
 
 /// A call's charge and its place in the queue.
 pub(super) struct Claim {
-    pub(super) place: Place,
+    pub(super) place: QueuePlace,
     pub(super) charge: Charge,
     /// Dominant share of the charge.
     pub(super) share: Share,
@@ -86,9 +86,9 @@ impl Target {
         let answer = match self.recognise(now, ask, journal) {
             Recognised::Answered(answer) => Ok(answer),
             Recognised::Open if ask.calls == 0 => self.decide(now, id, ask),
-            Recognised::Open => self.decide(now, id, &self.sized(now, ask)),
+            Recognised::Open => self.decide(now, id, &self.planner().sized(now, ask)),
             Recognised::Late { window } => {
-                self.decide(now, id, &self.sized(now, &Ask { window, ..*ask }))
+                self.decide(now, id, &self.planner().sized(now, &Ask { window, ..*ask }))
             }
         };
         let answer = answer.unwrap_or_else(AdmitOutcome::Rejected);
@@ -105,13 +105,13 @@ impl Target {
         if let Some(scoped) = ask.scoped {
             return self.decide_scoped(now, id, ask, scoped);
         }
-        if let Some(never) = self.never_fits(now, ask) {
+        if let Some(never) = self.planner().never_fits(now, ask) {
             self.drop_ticket(now, ask.id.key);
             return Err(never);
         }
         let priority_tag = (ask.deadline).and_then(|_| self.fair_queue.tag_of(ask.member.rank));
         let claim = self.enqueue(now, ask)?;
-        let earliest_start = self.earliest_start(now, ask, &claim);
+        let earliest_start = self.timing().earliest_start(now, ask, &claim);
         // Only now, so that the earliest start is the one that a wake or a dry run has seen.
         if claim.waited
             && let Some(ticket) = self.calls.ticket(ask.id.key)
@@ -142,116 +142,11 @@ impl Target {
         }
     }
 
-    /// The rejection of a call that a limit of the whole target can never admit, or that a confined caller may not make.
-    #[inline]
-    fn never_fits(&self, now: Time, ask: &Ask<'_>) -> Option<Rejected> {
-        let never = self.meters.never_fits(&ask.bounds, self.policies.version());
-        never.or_else(|| {
-            ask.confined_cost
-                .and_then(|it| self.exceeds_half(now, ask, it))
-        })
-    }
-
-    /// The answer to a dry run.
-    pub(crate) fn ask_dry(&self, now: Time, ask: &Ask<'_>) -> AdmitOutcome {
-        if let Some(scoped) = ask.scoped {
-            return self.ask_dry_scoped(now, ask, scoped);
-        }
-        if let Some(never) = self.never_fits(now, ask) {
-            return AdmitOutcome::Rejected(never);
-        }
-        let claim = self.claim(ask);
-        match self.earliest_start(now, ask, &claim) {
-            EarliestStart::WithinReach(start) => {
-                AdmitOutcome::Admitted(self.admitted(now, start, None, &claim.charge))
-            }
-            EarliestStart::Later(wait) => {
-                AdmitOutcome::Deferred(self.deferred(&wait, self.sleep(&wait), None))
-            }
-            EarliestStart::AfterDeadline(deadline) => AdmitOutcome::Rejected(deadline),
-        }
-    }
-
-    /// The call's charge, at the place that it has or would get.
-    pub(super) fn claim(&self, ask: &Ask<'_>) -> Claim {
-        let mut charge = if ask.bounds.lower == ask.bounds.upper {
-            Charge::exact(ask.bounds.upper)
-        } else {
-            let usage = self.fair_queue.usage(ask.member.queue);
-            Charge::estimate(
-                &ask.bounds,
-                Experience {
-                    usage: self.fair_queue.usage_of_all(),
-                    running: self.grants.live_count(),
-                },
-                usage,
-                (self.rules, self.policies.settings().estimate_sigmas_milli),
-                |index| self.largest_fitting(ask, index),
-            )
-        };
-        if ask.calls > 0 {
-            charge = charge.times(ask.calls);
-        }
-        let ticket = self.calls.ticket(ask.id.key);
-        let share = self.meters.share(&charge.units);
-        Claim {
-            place: self.place_of(ask.member, share, ticket),
-            share,
-            charge,
-            waited: ticket.is_some(),
-        }
-    }
-
-    /// The place that a call has in the target's queue, or would get. A blocked one keeps only its serial number.
-    pub(super) fn place_of(
-        &self,
-        member: Member<'_>,
-        share: Share,
-        ticket: Option<&Ticket>,
-    ) -> Place {
-        let by_end = (self.passing() != Passing::Never).then(|| (share, self.policies.settings()));
-        let next = || self.fair_queue.next_place(member, by_end, self.rules);
-        match ticket {
-            Some(ticket) if !ticket.is_blocked() => ticket.place,
-            Some(ticket) => Place {
-                serial: ticket.place.serial,
-                ..next()
-            },
-            None => next(),
-        }
-    }
-
-    /// What the target's limits do for small calls beside large ones.
-    #[inline]
-    pub(in crate::gate) fn passing(&self) -> Passing {
-        Passing::of(
-            self.rules,
-            self.policies.settings(),
-            self.fair_queue.tenant_count() > 1,
-        )
-    }
-
-    /// True if a tenant's call may join `waiting` others under a bound of `most`.
-    pub(in crate::gate) fn has_room(&self, waiting: u64, most: u64, member: Member<'_>) -> bool {
-        let held = |few| match self.rules.isolates_tenants() {
-            true => self.fair_queue.tickets_of(member.tenant, few),
-            false => few,
-        };
-        Capacity(most as usize).has_room(waiting as usize, held)
-    }
-
     /// The claim of a call, which gets a place if it has none and the queue has room.
     fn enqueue(&mut self, now: Time, ask: &Ask<'_>) -> Result<Claim, Rejected> {
-        let claim = self.claim(ask);
+        let claim = self.planner().claim(ask);
         if !claim.waited {
-            let tenant = self
-                .fair_queue
-                .tenant(ask.member.queue)
-                .map_or(0, TenantQueue::tickets)
-                >= TICKETS_PER_TENANT_MAX;
-            if tenant || !self.has_room(self.calls.waiting(), TICKETS_PER_TARGET_MAX, ask.member) {
-                return Err(Rejected::QueueFull { tenant });
-            }
+            self.planner().check_room(ask.member)?;
             self.fair_queue.take_place(
                 ask.member,
                 claim.place,
@@ -281,11 +176,11 @@ impl Target {
         self.charge(start, &claim.charge);
         self.fair_queue
             .serve(ask.member, claim.place, claim.share, self.rules);
-        if self.passing() != Passing::Never {
+        if self.planner().passing() != Passing::Never {
             self.fair_queue.age_waiting(ask.member.rank, claim.share);
         }
         // Prepaid calls are counted once a step says how many have started.
-        let prepaid = (ask.calls > 0).then(|| self.new_prepaid());
+        let prepaid = (ask.calls > 0).then(|| self.planner().new_prepaid());
         if prepaid.is_none() {
             self.fair_queue.count(ask.member.rank, Event::Admitted);
         }
@@ -297,12 +192,12 @@ impl Target {
             charge: claim.charge,
             share: claim.share,
             place: claim.place,
-            expires: self.grant_expiry(now),
+            expires: self.timing().grant_expiry(now),
             debits,
             prepaid,
         });
         let answer = if ask.needs_answer {
-            self.granted(now, id, &grant)
+            self.planner().granted(now, id, &grant)
         } else {
             Admitted::default()
         };
@@ -320,21 +215,17 @@ impl Target {
         self.traffic.record_grant(start.at, &charge.of_one());
         let pace = Pace {
             largest: self.traffic.largest(),
-            busy: self.busy(),
+            busy: self.timing().busy(),
             rules: self.rules,
             spacing: Spacing::of(self.rules),
-            passing: self.passing(),
+            passing: self.planner().passing(),
         };
         self.meters.charge(start, charge, pace);
     }
 
     /// Keeps the call's place until its caller is due back.
     fn defer(&mut self, now: Time, ask: &Ask<'_>, claim: &Claim, wait: &Wait) -> Deferred {
-        let retry_in = if ask.wake {
-            self.patience(wait)
-        } else {
-            self.sleep(wait)
-        };
+        let retry_in = self.timing().retry_in(wait, ask.wake);
         let back = Return {
             due: now.after(retry_in),
             is_early: wait.is_cut_short(),
@@ -342,7 +233,7 @@ impl Target {
         self.keep_place(now, ask, claim, back);
         self.make_way(&claim.charge.units, back.due);
         self.fair_queue.count(ask.member.rank, Event::Deferred);
-        self.deferred(wait, retry_in, Some(claim.place))
+        self.timing().deferred(wait, retry_in, Some(claim.place))
     }
 
     /// Frees the place of a call that will not wait.
@@ -353,5 +244,126 @@ impl Target {
             self.fair_queue.give_up_place(ask.member.queue, claim.share);
             self.deactivate(now, ask.id.key);
         }
+    }
+}
+
+impl Planner<'_> {
+    /// The rejection of a call that one of its limits can never admit, or that a confined caller may not make.
+    #[inline]
+    pub(super) fn never_fits(&self, now: Time, ask: &Ask<'_>) -> Option<Rejected> {
+        let of_accounts = || {
+            let route = &ask.scoped?.route;
+            let caller = route.caller(self.policy, ask.member.tenant);
+            (self.accounts).never_fits(now, (caller, route), &ask.bounds, self.version)
+        };
+        let never = self.meters.never_fits(&ask.bounds, self.version);
+        never
+            .or_else(of_accounts)
+            .or_else(|| self.exceeds_half(now, ask, ask.confined_cost?))
+    }
+
+    /// The answer to a dry run.
+    pub(crate) fn ask_dry(&self, now: Time, ask: &Ask<'_>) -> AdmitOutcome {
+        if let Some(scoped) = ask.scoped {
+            return self.ask_dry_scoped(now, ask, scoped);
+        }
+        if let Some(never) = self.never_fits(now, ask) {
+            return AdmitOutcome::Rejected(never);
+        }
+        let claim = self.claim(ask);
+        match self.timing().earliest_start(now, ask, &claim) {
+            EarliestStart::WithinReach(start) => {
+                AdmitOutcome::Admitted(self.admitted(now, start, None, &claim.charge))
+            }
+            EarliestStart::Later(wait) => AdmitOutcome::Deferred(self.timing().deferred(
+                &wait,
+                self.timing().sleep(&wait),
+                None,
+            )),
+            EarliestStart::AfterDeadline(deadline) => AdmitOutcome::Rejected(deadline),
+        }
+    }
+
+    /// The call's charge, at the place that it has or would get.
+    pub(super) fn claim(&self, ask: &Ask<'_>) -> Claim {
+        let mut charge = if ask.bounds.lower == ask.bounds.upper {
+            Charge::exact(ask.bounds.upper)
+        } else {
+            let usage = self.fair_queue.usage(ask.member.queue);
+            Charge::estimate(
+                &ask.bounds,
+                Experience {
+                    usage: self.fair_queue.usage_of_all(),
+                    running: self.grants.live_count(),
+                },
+                usage,
+                (self.rules, self.policy.estimate_sigmas_milli),
+                |index| self.largest_fitting(ask, index),
+            )
+        };
+        if ask.calls > 0 {
+            charge = charge.times(ask.calls);
+        }
+        let ticket = self.calls.ticket(ask.id.key);
+        let share = self.meters.share(&charge.units);
+        Claim {
+            place: self.place_of(ask.member, share, ticket),
+            share,
+            charge,
+            waited: ticket.is_some(),
+        }
+    }
+
+    /// The place that a call has in the target's queue, or would get. A blocked one keeps only its serial number.
+    pub(super) fn place_of(
+        &self,
+        member: Member<'_>,
+        share: Share,
+        ticket: Option<&Ticket>,
+    ) -> QueuePlace {
+        let by_end = (self.passing() != Passing::Never).then_some((share, self.policy));
+        let next = || self.fair_queue.next_place(member, by_end, self.rules);
+        match ticket {
+            Some(ticket) if !ticket.is_blocked() => ticket.place,
+            Some(ticket) => QueuePlace {
+                serial: ticket.place.serial,
+                ..next()
+            },
+            None => next(),
+        }
+    }
+
+    /// What the target's limits do for small calls beside large ones.
+    #[inline]
+    pub(in crate::gate) fn passing(&self) -> Passing {
+        Passing::of(self.rules, self.policy, self.fair_queue.tenant_count() > 1)
+    }
+
+    /// True if a tenant's call may join `waiting` others under a bound of `most`.
+    pub(in crate::gate) fn has_room(&self, waiting: u64, most: u64, member: Member<'_>) -> bool {
+        let held = |few| match self.rules.isolates_tenants() {
+            true => self.fair_queue.tickets_of(member.tenant, few),
+            false => few,
+        };
+        Capacity(most as usize).has_room(waiting as usize, held)
+    }
+
+    /// The largest cost in a dimension that all limits of an ask can admit.
+    fn largest_fitting(&self, ask: &Ask<'_>, index: usize) -> u64 {
+        let of_target = self.meters.largest_fitting(index);
+        ask.scoped.map_or(of_target, |Scoped { route, .. }| {
+            let caller = route.caller(self.policy, ask.member.tenant);
+            of_target.min(self.accounts.largest_fitting(caller, route, index))
+        })
+    }
+
+    /// Checks that neither a tenant nor the target has too many tickets for one more.
+    pub(super) fn check_room(&self, member: Member<'_>) -> Result<(), Rejected> {
+        let own = self.fair_queue.tenant(member.queue);
+        let tenant = own.map_or(0, TenantQueue::tickets) >= TICKETS_PER_TENANT_MAX;
+        if tenant || !self.has_room(self.calls.waiting(), TICKETS_PER_TARGET_MAX, member) {
+            return Err(Rejected::QueueFull { tenant });
+        }
+        Ok(())
     }
 }

@@ -29,7 +29,9 @@ impl Admin {
         let found = self.read_shard(&target, read).await?;
         let mut found = found.ok_or_else(|| self.unknown(&caller, &target))?;
         found.weights = weir_proto::weights::of(&found);
-        Ok(wire::GetTargetResponse { target: Some(found) })
+        Ok(wire::GetTargetResponse {
+            target: Some(found),
+        })
     }
 
     /// Fills a page with the targets that the caller may see, of the shards that this node leads. The result names those
