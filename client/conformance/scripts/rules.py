@@ -60,6 +60,14 @@ def _is_retried_by_gateway(case: Case) -> bool:
     return bool(case.script.dead or (failures and not is_alike) or case.has_reply(lambda it: "event: error" in str(it)))
 
 
+def _follows_a_routed_refusal(case: Case) -> bool:
+    gated = [number for number, it in enumerate(case.script.calls, 1) if not it.in_outage]
+    is_refused = any(
+        case.facts.get(f"call {it}/told/error") in ("deadline", "queue_full", "never_fits") for it in gated
+    )
+    return bool(case.script.upstreams) and is_refused and any(it.in_outage for it in case.calls.values())
+
+
 def _is_invalid_in_outage(case: Case) -> bool:
     return any(it.in_outage and case.facts.get(f"call {n}/told/error") == "invalid" for n, it in case.calls.items())
 
@@ -172,6 +180,13 @@ KNOWN_FAULTS = (
         lambda it: (
             it.script.way == "route" and it.has_reply(lambda reply: bool(reply and reply.body.startswith("event: err")))
         ),
+    ),
+    Rule(
+        "holds_of_routed_calls",
+        "After our own limit has refused a routed call, Rust's core holds other calls or upstreams in an outage.",
+        ("typescript", "go"),
+        "",
+        _follows_a_routed_refusal,
     ),
     Rule(
         "python_does_not_say_that_its_caller_left",
