@@ -5,7 +5,7 @@
 //! the cap together. The other kinds of limit lend nothing.
 //!
 //! About once a second a branch asks to extend its loan ([`Renew`](crate::Renew)) and says how much of it it has. The
-//! gate answers with an [`Offer`] (`offer.rs`). Any of these messages may be lost, so a loan counts the most that
+//! gate answers with an [`Offer`] (`offer.rs` and `gate/lend.rs`). Any of these messages may be lost, so a loan counts the most that
 //! its branch may be using, whichever answers have reached it. A loan that is not extended counts until its branch can
 //! no longer use it, and for one period more.
 //!

@@ -7,6 +7,7 @@ use super::{
 };
 use crate::estimate::{Holding, Uncertain, Usage, Weights};
 use crate::invariant::Certain;
+use crate::limits::TENANT_CREDIT_NS;
 use crate::types::time::Time;
 use crate::types::units::{Known, Share, Units};
 use crate::{Policy, Rules};
@@ -136,15 +137,18 @@ impl FairQueue {
         let Some(priority) = self.priorities.get_mut(rank.0) else {
             return;
         };
-        let tag = priority.idle_tag(Tag::NEVER);
-        let before_newcomers = priority
-            .tickets
-            .before(QueuePlace { tag, serial: 0 }.into());
-        if !priority.tickets.is_empty() && before_newcomers.count == 0 {
-            priority.virtual_time = priority
-                .virtual_time
-                .after(share, Weight { own: 2, unit: 1 });
-        }
+        let Some((first, _)) = priority.tickets.iter().next() else {
+            return;
+        };
+        // No further than puts newcomers behind the first call, since waiting tenants lose what they fall behind.
+        let enough = Tag::from_key(first.tag).after(
+            Share::from_nanos(TENANT_CREDIT_NS.saturating_mul(2)),
+            Weight { own: 1, unit: 1 },
+        );
+        let aged = priority
+            .virtual_time
+            .after(share, Weight { own: 2, unit: 1 });
+        priority.virtual_time = aged.min(enough).max(priority.virtual_time);
     }
 
     /// Advances the tags for a call that started without a place.

@@ -40,3 +40,30 @@ fn a_large_call_starts_among_tenants_that_each_call_once() {
         "{started_after_s:?}"
     );
 }
+
+#[test]
+fn tenants_with_large_and_with_small_calls_get_equal_shares() {
+    let mut world = World::new(paced(true));
+    // Each caller's tenant, cost, number of its call, and asks for that call.
+    let mut callers = Vec::from([("large", 100, 0, 0); 2]);
+    callers.extend([("small", 5, 0, 0); 4]);
+    let mut served = [0u64; 2];
+    for _ in 0..6_000 {
+        world.now += 100 * MILLISECOND;
+        for (number, (tenant, cost, call, asks)) in callers.iter_mut().enumerate() {
+            *asks += 1;
+            if world
+                .ask(tenant, &format!("{number}-{call}"), *asks, *cost)
+                .is_start()
+            {
+                served[usize::from(*tenant == "small")] += *cost;
+                (*call, *asks) = (*call + 1, 0);
+            }
+        }
+    }
+    let [large, small] = served;
+    assert!(
+        large + small > 9_000 && large.abs_diff(small) < 1_000,
+        "{served:?}"
+    );
+}
