@@ -35,15 +35,17 @@ func (g *Grant) ConnectionFailed() { g.Release(Result{ConnectionFailed: true}) }
 // It returns false unless the connection has failed, or the upstream has answered with 401 to 404, 408, 429, 5xx, or a
 // [Result.ErrorBody] about its billing, key, account, load or model. So it does after a timeout, a 504 or a 524, since the upstream
 // may still serve and bill the call. It also does if no other upstream is left, the call would avoid three, or its Deadline has passed.
-// An error in a stream counts like its status if [Grant.Transport] has seen it come before any output. After [Grant.Wait], the
-// cluster's answer decides which errors count.
+// An error in a stream counts like its status if [Grant.Transport] has seen it come before any output. After [Grant.Wait], so
+// does any other error that the cluster blames on the upstream.
 func (g *Grant) Failover(call Call) (Call, bool) {
 	g.call.mu.Lock()
 	isRefused := g.call.isRefused
 	g.call.mu.Unlock()
 	select {
 	case <-g.call.done:
-		isRefused = *cmp.Or(g.call.receipt.FailOver, &isRefused)
+		if failOver := g.call.receipt.FailOver; failOver != nil && *failOver {
+			isRefused = true
+		}
 	default:
 	}
 	avoid := setOf(call.Avoid)

@@ -264,7 +264,7 @@ func TestAGrantsTransportBillsAndFailsOverByWhatItHasSeen(t *testing.T) {
 	}
 }
 
-func TestTheAnswerToAReleaseDecidesOnFailover(t *testing.T) {
+func TestTheAnswerToAReleaseAddsCausesForAFailover(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, strings.Replace(priced, `provider = "any"`, twoUpstreams, 1), Options{})
 	call := r.modelCall("acme")
@@ -274,7 +274,7 @@ func TestTheAnswerToAReleaseDecidesOnFailover(t *testing.T) {
 		grant.Release(Result{Status: status})
 		_, err := grant.Wait(t.Context())
 		// As if the node had a newer rule than this client.
-		grant.call.isRefused = !want
+		grant.call.isRefused = false
 		_, goesOn := grant.Failover(call)
 		same(t, []any{status, err, goesOn}, []any{status, nil, want})
 	}

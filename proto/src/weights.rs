@@ -13,7 +13,11 @@ const TOKENS: &[&str] = &[DimensionName::TOKENS, DimensionName::INPUT_TOKENS];
 const REQUESTS: &[&str] = &[DimensionName::REQUESTS];
 const MILLION: f64 = 1e6;
 
-/// The rows of [`Target::weights`]. A model has one only where it differs from the row for all others.
+/// An upstream's size by each measure, the best first.
+type Sizes = [Option<f64>; 5];
+
+/// The rows of [`Target::weights`]. A model has one only where it differs from the row for all others, unless a pattern
+/// might then match it. Rows are in the order of their names, so the last one that matches a model is the nearest.
 pub fn of(target: &Target) -> Vec<UpstreamWeight> {
     let Some(policy) = &target.policy else {
         return Vec::new();
@@ -24,12 +28,13 @@ pub fn of(target: &Target) -> Vec<UpstreamWeight> {
     let declared = limits.flat_map(|it| it.only.values().flat_map(|it| &it.names));
     let models = followed.chain(declared).map(String::as_str);
     let models: BTreeSet<&str> = models.chain([""]).into_tree();
+    let has_patterns = models.iter().any(|it| it.ends_with('*'));
     let others = rows_for(target, policy, LabelValue::OTHERS);
     let mut rows = others.clone();
     for model in models {
         let numbers = |it: &UpstreamWeight| (it.weight, it.weight_without_tokens, it.tokens_cap);
         let pairs = rows_for(target, policy, model).into_iter().zip(&others);
-        let own = pairs.filter(|(own, usual)| numbers(own) != numbers(usual));
+        let own = pairs.filter(|(own, usual)| has_patterns || numbers(own) != numbers(usual));
         rows.extend(own.map(|(own, _)| own));
     }
     rows
@@ -39,17 +44,22 @@ pub fn of(target: &Target) -> Vec<UpstreamWeight> {
 fn rows_for(target: &Target, policy: &Policy, model: &str) -> Vec<UpstreamWeight> {
     let upstreams = policy.upstreams.iter();
     let all = Vec::from_iter(upstreams.map(|it| Capacity::of(target, policy, it, model)));
+    let sizes = |tokens| Vec::from_iter(all.iter().map(|it| it.sizes(tokens)));
+    let (with_tokens, without_tokens) = (sizes(TOKENS), sizes(&[]));
     let row = |own: &Capacity<'_>| {
-        let is_peer = |it: &&Capacity<'_>| {
+        let is_peer = |it: &Capacity<'_>| {
             it.upstream.spill_after_us == own.upstream.spill_after_us
                 && (it.serves_model || it.upstream.name == own.upstream.name)
         };
-        let peers = Vec::from_iter(all.iter().filter(is_peer));
+        let part = |tokens, sizes: &[Sizes]| {
+            let peers = all.iter().zip(sizes).filter(|it| is_peer(it.0));
+            part_among(own.sizes(tokens), &Vec::from_iter(peers.map(|it| *it.1)))
+        };
         UpstreamWeight {
             upstream: own.upstream.name.clone(),
             model: model.to_owned(),
-            weight: own.part_among(&peers, TOKENS),
-            weight_without_tokens: own.part_among(&peers, &[]),
+            weight: part(TOKENS, &with_tokens),
+            weight_without_tokens: part(&[], &without_tokens),
             tokens_cap: own.tokens_cap(),
         }
     };
@@ -91,8 +101,8 @@ impl<'a> Capacity<'a> {
         HomeCandidate::tokens_cap_of(named.chain(reported))
     }
 
-    /// Its size by each measure, the best first. A cap that only the search has found shows how busy it has been.
-    fn sizes(&self, tokens: &[&str]) -> [Option<f64>; 5] {
+    /// Its sizes for calls that use these dimensions of `tokens`. A cap that only the search has found shows how busy it has been.
+    fn sizes(&self, tokens: &[&str]) -> Sizes {
         [
             self.least_rate(tokens, false),
             self.slots.map(|it| it as f64),
@@ -119,19 +129,18 @@ impl<'a> Capacity<'a> {
         let rates = counted.filter_map(|it| rate(&it.dimension, it.cap, it.per_us));
         rates.reduce(f64::min)
     }
+}
 
-    /// In millionths, for calls that use these dimensions of `tokens`. An upstream that lacks the measure counts as the mean.
-    fn part_among(&self, peers: &[&Capacity<'_>], tokens: &[&str]) -> u32 {
-        let all = Vec::from_iter(peers.iter().map(|it| it.sizes(tokens)));
-        let measures = self.sizes(tokens).into_iter().enumerate().map(|(at, own)| {
-            let known = all.iter().filter_map(|it| *it.get(at)?);
-            (known.clone().count(), known.sum::<f64>(), own)
-        });
-        let usable = measures.filter(|(_, sum, _)| *sum > 0.0);
-        let best = usable.min_by_key(|(count, ..)| std::cmp::Reverse(*count));
-        let of_mean = best.and_then(|(count, sum, own)| Some(own? * count as f64 / sum));
-        (of_mean.unwrap_or(1.0) / peers.len() as f64 * MILLION).round() as u32
-    }
+/// An upstream's part among its peers, in millionths. An upstream that lacks the measure counts as the mean.
+fn part_among(own: Sizes, peers: &[Sizes]) -> u32 {
+    let measures = own.into_iter().enumerate().map(|(at, own)| {
+        let known = peers.iter().filter_map(|it| *it.get(at)?);
+        (known.clone().count(), known.sum::<f64>(), own)
+    });
+    let usable = measures.filter(|(_, sum, _)| *sum > 0.0);
+    let best = usable.min_by_key(|(count, ..)| std::cmp::Reverse(*count));
+    let of_mean = best.and_then(|(count, sum, own)| Some(own? * count as f64 / sum));
+    (of_mean.unwrap_or(1.0) / peers.len() as f64 * MILLION).round() as u32
 }
 
 fn lists(names: &[String], model: &str) -> bool {

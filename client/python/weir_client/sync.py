@@ -73,7 +73,13 @@ class Client(BaseClient):
     def try_admit(
         self, call: Call, ticket: Ticket | str | None = None, *, wait: float | timedelta = 0
     ) -> Grant | Deferral:
-        """Asks whether the call may start now. As `weir_client.Client.try_admit`."""
+        """Asks whether the call may start now, for workers that sleep on their engine's timer. Raises as `admit`.
+
+        Args:
+            call: With the same id, it returns to its place in the queue.
+            ticket: That of the call's last deferral, if there was one.
+            wait: Deferrals that end within this many seconds from now are waited for instead of returned.
+        """
         with AskSpan(call) as span:
             answer = in_thread(self._rust.try_admit(call, ticket, wait, span.traceparent))
             return Grant._or_deferral(self, call, answer, span)
@@ -95,24 +101,55 @@ class Client(BaseClient):
         *,
         service_tier: str | None = None,
     ) -> Settlement:
-        """Ends a grant from `Grant.detach`, or corrects an estimate. As `weir_client.Client.release`."""
+        """Ends a grant from `Grant.detach`, or corrects the estimate of a call that has started a batch.
+
+        `actual` is read as by `Grant.settle`. `service_tier` is the one that has served the call, such as `"batch"`.
+        Raises `Unavailable` after ten seconds without an answer.
+        """
         with self._level_query(target, actual) as query:
             if query is not None:
                 in_thread(query)
         return in_thread(self._release(target, grant, outcome, actual, service_tier))
 
     def resume(self, target: str, grant: str) -> Grant:
-        """Takes up a grant from `Grant.detach`. As `weir_client.Client.resume`."""
+        """Takes up a grant from `Grant.detach` while its call runs, and sends the heartbeats that keep its slots.
+
+        It is released like any other, but is no permission to send: it is never current, and `charged` is empty.
+        """
         return Grant(self, target, self._rust.resume(target, grant), None)
 
     def quota(
         self, target: str, tenant: Name, *, priority: str | None = None, labels: Mapping[str, str] | None = None
     ) -> Quota:
-        """Tells a tenant what it has left. As `weir_client.Client.quota`."""
+        """Tells a tenant each of its limits, with what is used, what remains and when it resets. Charges nothing.
+
+        Args:
+            target: The name of a target.
+            tenant: As in a `Call`.
+            priority: Leaves out the limits that count only other priorities.
+            labels: Select the accounts of limits for each value of a label, and leave out the limits of other values.
+
+        Raises:
+            WeirError: A name is wrong or unknown, or there was no answer in ten seconds.
+        """
         return in_thread(self._rust.quota(query_of(target, tenant, priority, labels)))
 
     def update_tenant(self, target: str, tenant: Name, **changes: Unpack[TenantChanges]) -> Terms:
-        """Sets a tenant's tier or caps, or resets its use. As `weir_client.Client.update_tenant`."""
+        """Sets a tenant's tier or its own caps, or resets its use. All of it happens or nothing.
+
+        Args:
+            target: The name of a target.
+            tenant: As in a `Call`. It need not have called before.
+            changes: `tier` is a tier of the policy, or `None` for the one that the policy gives it. `caps` has, by the
+                name of a limit, units as an integer, dollars as a `Decimal` or as `"$49.99"`, or `None` to remove its
+                own cap. `member_caps` has the same for single members, by limit and then by value. `billing_day` is 1
+                to 31, or `None`. `reset` lists the limits whose use is forgotten, or is `True` for all but slots and
+                credit. `labels` select the accounts to reset, or `all_values` all. Whatever is not mentioned stays.
+
+        Raises:
+            WeirError: The policy has no such tier or limit, dollars are given for a limit of something else, the caller
+                lacks permission, or there was no answer in ten seconds.
+        """
         return in_thread(self._rust.update_tenant(update_of(target, tenant, changes)))
 
     def adjust(
@@ -126,7 +163,25 @@ class Client(BaseClient):
         refund: Amount | None = None,
         labels: Mapping[str, str] | None = None,
     ) -> Adjusted:
-        """Tops a tenant up, and charges or refunds it, once for its `id`. As `weir_client.Client.adjust`."""
+        """Tops a tenant up, and charges or refunds it. All of it happens or nothing, and once for its `id`.
+
+        So it is safe to repeat for 35 days, also after an error. Amounts are dollars as a `Decimal` or as a text such
+        as `"$20"`, or units as an integer, which in a budget are millionths of a dollar.
+
+        Args:
+            target: The name of a target.
+            tenant: As in a `Call`. It need not have called before.
+            id: The idempotency key, such as the id of a payment. It is unique in the target.
+            add: By the name of a fixed window, what its cap rises by until it ends. `"-$20"` lowers it.
+            charge: Booked in the ledger, and in every fixed budget that counts a call with these labels.
+            refund: The reverse of `charge`, and not together with it.
+            labels: Select the accounts of members, and the row of the ledger.
+
+        Raises:
+            IdConflict: An earlier adjustment with this id had other contents.
+            WeirError: The policy has no such limit, dollars are given for a limit of something else, the caller lacks
+                permission, or there was no answer in ten seconds.
+        """
         adjustment = adjustment_of(target, tenant, id, add, {"charge": charge, "refund": refund}, labels)
         with id_conflicts():
             return in_thread(self._rust.adjust(adjustment))
@@ -144,7 +199,15 @@ class Client(BaseClient):
         page_size: int | None = None,
         page_token: str | None = None,
     ) -> TenantPage:
-        """Reads one page of tenants. As `weir_client.Client.tenants`."""
+        """Reads one page of the tenants that have terms or accounts.
+
+        Args:
+            target: The name of a target.
+            prefix: Only tenants whose names begin like this.
+            refused: Only tenants with a `last_refusal`, whether or not they have terms or accounts.
+            page_size: The most tenants in the page, up to 1000; by default 100.
+            page_token: The `next_page_token` of the page before.
+        """
         query = {"prefix": prefix, "refused": refused, "page_size": page_size, "page_token": page_token}
         return in_thread(self._rust.tenants({"target": target, **query}))
 
@@ -153,7 +216,11 @@ class Client(BaseClient):
         return in_thread(self._rust.members(target, name_of(tenant, "tenant")))
 
     def delete_tenant(self, target: str, tenant: Name, *, drop_credit: bool = False) -> bool:
-        """Removes a tenant's terms and accounts. As `weir_client.Client.delete_tenant`."""
+        """Removes a tenant's terms and accounts, and tells whether it had any. Its rows in the ledger stay.
+
+        The name can call again as a new tenant, so revoke its keys too. Raises `Invalid` if the tenant has credit or a
+        debt, unless `drop_credit` allows that to be lost.
+        """
         return in_thread(self._rust.delete_tenant(target, name_of(tenant, "tenant"), drop_credit))
 
     def reset_limit(self, target: str, limit: str) -> None:
@@ -171,7 +238,26 @@ class Client(BaseClient):
         targets: Iterable[str] | None = None,
         expires: Expiry | None = None,
     ) -> Key:
-        """Makes a key for a gateway. As `weir_client.Client.create_key`."""
+        """Makes a key for a gateway. It is drawn in this process, and only its hash is sent.
+
+        If the name has a key already, what is left out stays as it is, and what is given must agree with it. A tenant
+        that differs from the name must be given again. An entry of `tenants`, `models` or `targets` that ends in `*`
+        stands for all names that begin like it.
+
+        Args:
+            name: Such as that of a customer or a program.
+            tenant: The tenant of all its calls; by default its name.
+            tenants: Instead, those that its calls may name in `x-weir-tenant`.
+            models: The models that it may call; by default all.
+            priorities: Those that its calls may name, the default first; by default those of this client.
+            targets: The targets that it may use; by default those of this client.
+            expires: A text such as `"30d"`, a `timedelta`, a `date`, or a `datetime` with a zone; by default never.
+
+        Raises:
+            Invalid: An argument is wrong, or disagrees with the other keys of the name.
+            Denied: This client is no tenant admin, or the key would exceed its targets, tenants or priorities.
+            Full: There is no room for another key.
+        """
         lists = {"tenants": tenants, "models": models, "priorities": priorities, "targets": targets}
         return in_thread(self._rust.create_key(key_of(name, tenant, lists, expires)))
 
@@ -200,11 +286,19 @@ class Grant(BaseGrant):
     """
 
     def renew(self) -> None:
-        """Returns when the call may be sent. As `weir_client.Grant.renew`."""
+        """Returns when the call may be sent: at once if the grant is current, else with a new one in its place.
+
+        Only for a call that was certainly not sent. It keeps its place in the queue and is charged once. Raises as
+        `Client.admit`, and the grant has then ended.
+        """
         self._guard = in_thread(self._guard.renew())
 
     def price(self) -> Decimal | None:
-        """What the ledger has booked for the call, in dollars. As `weir_client.Grant.price`."""
+        """What the ledger has booked for the call, in dollars. Waits for the answer to its release.
+
+        `None` if the policy has no prices, the call was ungated, prepaid or detached, or the cluster did not answer
+        within `answer_within`. Raises `RuntimeError` before the grant has ended.
+        """
         return receipt_of(in_thread(self._receipt())).price
 
     def receipt(self) -> Receipt:
@@ -212,7 +306,10 @@ class Grant(BaseGrant):
         return receipt_of(in_thread(self._receipt()))
 
     def verdict(self) -> Verdict:
-        """What the response of `report` means. As `weir_client.Grant.verdict`."""
+        """What the response of `report` means. Waits for the answer to the release, and also works in an outage.
+
+        After any other release it is `failed`. Raises `RuntimeError` before the grant has ended.
+        """
         return self._verdict_of_stream() or Verdict(*in_thread(self._guard.verdict()))
 
     def extend(self) -> float | None:

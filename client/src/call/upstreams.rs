@@ -94,7 +94,8 @@ impl Guard {
     /// back to an avoided one, or would now avoid three.
     ///
     /// Use it after a failed connection, and then release the guard. After an answer, use its call only if
-    /// [`ResponseReceipt::fail_over`](crate::ResponseReceipt::fail_over) says so. Never use it after a timeout, since the upstream may still serve and bill the call.
+    /// [`ResponseReceipt::fail_over`](crate::ResponseReceipt::fail_over) says so. Never use it after a timeout, since the
+    /// upstream may still serve and bill the call.
     pub fn failover(&self, call: &Call) -> Option<Call> {
         let mut next = call.leaving(self.upstream()?)?;
         next.deadline_at = self.deadline_at().or(next.deadline_at);

@@ -329,7 +329,11 @@ impl LocalShares {
         shares.accounts = followed::accounts_of(read);
         shares.sizes = Sizes {
             upstreams: read.upstreams.clone(),
-            weights: read.weights.clone(),
+            // An older node sends none.
+            weights: match read.weights.is_empty() {
+                true => weir_proto::weights::of(read),
+                false => read.weights.clone(),
+            },
         };
         shares.policy = policy;
         shares.limits = limits;

@@ -94,6 +94,11 @@ test("the draw follows the node's weights, and homes follow its caps or the slot
   ];
   const [withoutTokens = []] = candidatesOf(named({ upstreams: ["a", "b"] }), { policy });
   assert.equal(namesOf(drawn(withoutTokens, { policy, weights: rows(null) }, 0)), "ba");
+  const [ofFamily = []] = candidatesOf(
+    named({ upstreams: ["a", "b"], cost: { tokens: 1 }, labels: { model: "gpt-5" } }),
+    { policy },
+  );
+  assert.equal(namesOf(drawn(ofFamily, { policy, weights: rows(null, "gpt-*") }, 0.5)), "ba");
   const call = named({ upstreams: ["a", "b"], cost: { tokens: 1 } });
   for (const [known, expected, expectedHomes = expected] of cases) {
     const [group = []] = candidatesOf(call, known);

@@ -94,7 +94,7 @@ test("a task is final after a second request on its grant, or once it is too lar
   }
 });
 
-test("the answer to a release decides on failover", async (t) => {
+test("the answer to a release adds causes for a failover, and takes none away", async (t) => {
   const [probe, call] = [new Probe(t), { target: await target([], POLICY), cost: ONE, upstreams }];
   for (const [status, told] of [
     [400, true],
@@ -105,7 +105,7 @@ test("the answer to a release decides on failover", async (t) => {
     const released = grant.release({ status });
     assert.equal(grant.failover(call) !== undefined, !told);
     await released;
-    assert.equal(grant.failover(call) !== undefined, told);
+    assert.notEqual(grant.failover(call), undefined);
     probe.fault = undefined;
   }
 });

@@ -116,12 +116,15 @@ func Drawn(group []*wire.Call, target *wire.Target, point float64) []*wire.Call 
 
 // rowFor returns the weights for the call's model at its upstream. An older node sends none, so all are equal.
 func rowFor(call *wire.Call, target *wire.Target) wire.Weight {
-	for _, model := range [...]string{call.Labels["model"], "*"} {
-		for _, it := range target.Weights {
-			if it.Upstream == call.Provider() && it.Model == model {
-				return it
-			}
+	found, model := wire.Weight{WithTokens: 1, WithoutTokens: 1}, call.Labels["model"]
+	for _, it := range target.Weights {
+		switch {
+		case it.Upstream != call.Provider():
+		case it.Model == model:
+			return it
+		case it.Model == "*" || matches([]string{it.Model}, model):
+			found = it
 		}
 	}
-	return wire.Weight{WithTokens: 1, WithoutTokens: 1}
+	return found
 }

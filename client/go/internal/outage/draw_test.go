@@ -73,6 +73,15 @@ func TestTheDrawFollowsTheNodesWeights(t *testing.T) {
 	}
 }
 
+func TestAModelTakesTheWeightsOfItsPattern(t *testing.T) {
+	target := &wire.Target{Weights: []wire.Weight{{Model: "*", WithTokens: 1}, {Model: "gpt-*", WithTokens: 2}}}
+	for model, want := range map[string]float64{"gpt-5": 2, "other": 1} {
+		if got := rowFor(callOf("t", "1", model, 1), target).WithTokens; got != want {
+			t.Errorf("%s: got %v, want %v", model, got, want)
+		}
+	}
+}
+
 func TestAConversationHasTheClustersHomeAlsoWhileAnotherUpstreamIsAvoided(t *testing.T) {
 	text, err := os.ReadFile("../../../conformance/homes.txt")
 	if err != nil {

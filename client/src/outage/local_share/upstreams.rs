@@ -1,6 +1,6 @@
 //! The upstream of a routed call in an outage, which the client draws in the modes `open` and `local`.
 //!
-//! The draw is among the upstreams with the least `spill_after`, by the weights that a node has last sent, or else evenly. A call with
+//! The draw is among the upstreams with the least `spill_after`, by the target's last known weights, or else evenly. A call with
 //! an affinity goes to the home that the cluster would give it. The TypeScript and Go clients have to draw alike.
 
 use super::scoped::{label, matches, prices_of, selects};
@@ -128,14 +128,17 @@ fn home_in(
 }
 
 impl Sizes {
-    /// The row for the call's model at its upstream. An older node sends none.
+    /// The row for the call's model at its upstream.
     fn row_for(&self, call: &AdmitRequest) -> Option<&UpstreamWeight> {
-        let upstream = label(call, LabelName::PROVIDER);
-        let row = |model: &str| {
-            let mut rows = self.weights.iter();
-            rows.find(|it| it.upstream == upstream && composed(&it.model) == composed(model))
-        };
-        row(label(call, LabelName::MODEL)).or_else(|| row(LabelValue::OTHERS))
+        let (upstream, model) = (
+            label(call, LabelName::PROVIDER),
+            label(call, LabelName::MODEL),
+        );
+        let rows = || self.weights.iter().filter(|it| it.upstream == upstream);
+        let own = rows().find(|it| composed(&it.model) == composed(model));
+        own.or_else(|| {
+            rows().rfind(|it| it.model == LabelValue::OTHERS || matches(&it.model, model))
+        })
     }
 
     fn weight_of(&self, call: &AdmitRequest) -> Option<f64> {

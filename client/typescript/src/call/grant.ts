@@ -138,11 +138,13 @@ export class Grant implements AsyncDisposable {
    * billing, key, account, load or model. So there is none after a timeout, a 504 or a 524, since the upstream may still
    * serve and bill the call. Nor is there if no other upstream is left, the call would avoid three, or its deadline has
    * passed. The new call has what is left of that. An error in a stream counts like its status, unless `Weir.fetchFor`
-   * has seen output before it. Once `release` has resolved, the cluster's answer decides which errors count.
+   * has seen output before it. Once `release` has resolved, so does any other error that the cluster blames on the upstream.
    */
   failover(call: Call): Call | undefined {
-    const [{ upstream }, { ending = {}, failOver }] = [this, this.#running];
-    if (upstream === undefined || !(failOver ?? (blamesUpstream(ending) && !mayGoOn(ending)))) return undefined;
+    const { upstream } = this;
+    const { ending = {}, failOver } = this.#running;
+    const isRefused = failOver === true || (blamesUpstream(ending) && !mayGoOn(ending));
+    if (upstream === undefined || !isRefused) return undefined;
     const avoid = [...new Set(call.avoid), upstream];
     if (!hasOther(call, upstream) || avoid.length >= SENDS_MAX) return undefined;
     // A deadline of zero only says that the call wants no place in the queue.

@@ -127,7 +127,9 @@ export const upstreamOf = (call: Checked, policy: Policy): Upstream | undefined 
 /** The weights for the call's model at its upstream. */
 export function rowFor(call: Checked, { weights = [] }: Target): Weight | undefined {
   const rows = weights.filter((it) => isSame(it.upstream, labelOf(call, PROVIDER)));
-  return rows.find((it) => isSame(it.model ?? "", labelOf(call, "model"))) ?? rows.find((it) => it.model === "*");
+  const asked = labelOf(call, "model");
+  const own = rows.find(({ model = "" }) => isSame(model, asked));
+  return own ?? rows.filter(({ model = "" }) => model === "*" || matches([model], asked)).at(-1);
 }
 
 /** The provider account that counts the call, if it was known when the target was read. */
