@@ -16,9 +16,9 @@ use crate::{Policy, Rules};
 pub(crate) enum Passing {
     /// Nothing: they wait for each pause.
     Never,
-    /// They pass pauses, and get room in the period after the first large call.
+    /// They pass pauses.
     Pauses,
-    /// Large calls always leave them room. That costs some of the cap, so it is only for limits that several tenants use.
+    /// Large calls also leave them room. That costs some of the cap, so it is only for limits that several tenants use.
     PausesWithRoom,
 }
 
@@ -42,14 +42,17 @@ pub(super) struct Pause {
     passes_at: Option<Time>,
     /// The start and the units of the largest call that may still be in the log.
     largest: (Time, u64),
+    /// The start of the first of these large calls.
+    since: Time,
     /// The last start of a small call for which large ones leave room.
-    small_at: Time,
+    small_at: Option<Time>,
 }
 
 canonical!(Pause {
     units,
     passes_at,
     largest,
+    since,
     small_at
 });
 
@@ -65,7 +68,7 @@ impl Pause {
         let mut pause = last.filter(|it| is_paused || is_recent(it.largest.0.after(spec.period)));
         if let Some(pause) = &mut pause {
             if passing == Passing::PausesWithRoom && units <= pause.largest.1 / PASSING_CALL_PART {
-                pause.small_at = start;
+                pause.small_at = Some(start);
             }
             pause.passes_at.take_if(|_| !is_paused);
             if let Some(at) = pause.passes_at.filter(|_| pause.lets_pass(spec, units)) {
@@ -82,8 +85,8 @@ impl Pause {
             units,
             passes_at: Some(start),
             largest: largest.unwrap_or((start, units)),
-            // Nobody has looked for small calls before the first large one, so they are assumed for a period.
-            small_at: pause.map_or(start, |it| it.small_at),
+            since: pause.map_or(start, |it| it.since),
+            small_at: pause.and_then(|it| it.small_at),
         })
     }
 
@@ -97,7 +100,9 @@ impl Pause {
     pub(super) fn room_beside(&self, spec: &Spec, now: Time, need: Need, room: u64) -> u64 {
         let Need { cost, variance, .. } = need;
         let is_recent = |at: Time| now.since(at) < spec.period;
-        if !is_recent(self.small_at) || !is_large(spec, cost) {
+        // Nobody has looked for small calls before the first large one. A burst of estimates must not fill the log meanwhile.
+        let is_too_soon_to_tell = variance > 0 && is_recent(self.since);
+        if !(is_too_soon_to_tell || self.small_at.is_some_and(is_recent)) || !is_large(spec, cost) {
             return 0;
         }
         let (at, largest) = self.largest;

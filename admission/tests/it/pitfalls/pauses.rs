@@ -26,19 +26,16 @@ fn small_calls_pass_a_pause_only_while_the_target_has_a_provider() {
 #[test]
 fn a_large_call_starts_among_tenants_that_each_call_once() {
     let mut world = World::new(paced(true));
-    let started_after_s = (1..=600).find(|second| {
-        world.now += SECOND;
-        let newcomer = format!("t{second}");
-        if !world.ask(&newcomer, "once", 1, 10).is_start() {
+    let started_at = (1..=3_000).find(|tenth| {
+        world.now += SECOND / 10;
+        let newcomer = format!("t{tenth}");
+        if tenth % 10 == 0 && !world.ask(&newcomer, "once", 1, 10).is_start() {
             world.cancel(&newcomer, "once");
         }
-        // By then the newcomers keep 60 % of the cap in use.
-        *second > 60 && world.ask("large", "a", *second, 500).is_start()
+        // After a minute, the newcomers keep 60 % of the cap in use.
+        *tenth > 600 && world.ask("large", "a", *tenth, 500).is_start()
     });
-    assert!(
-        started_after_s.is_some_and(|it| it <= 300),
-        "{started_after_s:?}"
-    );
+    assert!(started_at.is_some());
 }
 
 #[test]
