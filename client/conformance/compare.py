@@ -70,14 +70,15 @@ async def agrees(played: Round, programs: list[Program], jobs: asyncio.Semaphore
     forms = [form for n, (it, _) in enumerate(found) for form in (it.shortened() if n < SHORTENED_MAX else [it])]
     again = await differing(replace(played, scripts=forms), programs, jobs)
     has_passed = True
-    for script, (first, *_) in found:
+    for script, seen in found:
         where = f"seed {played.seed}, script {script.number} ({played.mode} mode, nodes {played.outage})"
-        same = [(form, it) for form, all_ in again if form.number == script.number for it in all_ if it.is_like(first)]
+        replayed = [(form, it) for form, all_ in again if form.number == script.number for it in all_]
+        same = [(form, it) for form, it in replayed if any(map(it.is_like, seen))]
         if same:
             has_passed, smallest = False, min(same, key=lambda it: len(str(it[0].calls)))
             print(f"FAILED {where}\n{textwrap.indent(described(*smallest), '    ')}")
         else:
-            print(f"once   {where}: {' '.join(str(first).split())}")
+            print(f"once   {where}: {' '.join(str(seen[0]).split())}")
     if has_passed:
         calls = sum(len(it.calls) for it in played.scripts)
         print(f"ok     seed {played.seed}: {len(played.scripts)} scripts with {calls} calls")

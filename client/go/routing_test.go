@@ -277,6 +277,9 @@ func TestTheAnswerToAReleaseAddsCausesForAFailover(t *testing.T) {
 		grant.call.isRefused = false
 		_, goesOn := grant.Failover(call)
 		same(t, []any{status, err, goesOn}, []any{status, nil, want})
+		grant.call.isRefused = true
+		_, goesOn = grant.Failover(call)
+		same(t, goesOn, true)
 	}
 }
 

@@ -16,8 +16,8 @@ const MILLION: f64 = 1e6;
 /// An upstream's size by each measure, the best first.
 type Sizes = [Option<f64>; 5];
 
-/// The rows of [`Target::weights`]. A model has one only where it differs from the row for all others, unless a pattern
-/// might then match it. Rows are in the order of their names, so the last one that matches a model is the nearest.
+/// The rows of [`Target::weights`]. A model has one only where it differs from the row for all others, or another name
+/// would match it. Rows are in the order of their names, so the last one that matches a model is the nearest.
 pub fn of(target: &Target) -> Vec<UpstreamWeight> {
     let Some(policy) = &target.policy else {
         return Vec::new();
@@ -28,13 +28,14 @@ pub fn of(target: &Target) -> Vec<UpstreamWeight> {
     let declared = limits.flat_map(|it| it.only.values().flat_map(|it| &it.names));
     let models = followed.chain(declared).map(String::as_str);
     let models: BTreeSet<&str> = models.chain([""]).into_tree();
-    let has_patterns = models.iter().any(|it| it.ends_with('*'));
     let others = rows_for(target, policy, LabelValue::OTHERS);
     let mut rows = others.clone();
-    for model in models {
+    for &model in &models {
+        let fits = |name: &&str| *name != model && matches(name, model);
+        let is_covered = models.iter().any(fits);
         let numbers = |it: &UpstreamWeight| (it.weight, it.weight_without_tokens, it.tokens_cap);
         let pairs = rows_for(target, policy, model).into_iter().zip(&others);
-        let own = pairs.filter(|(own, usual)| has_patterns || numbers(own) != numbers(usual));
+        let own = pairs.filter(|(own, usual)| is_covered || numbers(own) != numbers(usual));
         rows.extend(own.map(|(own, _)| own));
     }
     rows
@@ -144,8 +145,11 @@ fn part_among(own: Sizes, peers: &[Sizes]) -> u32 {
 }
 
 fn lists(names: &[String], model: &str) -> bool {
-    let matches = |name: &String| LabelValue::new(name).is_ok_and(|it| it.matches(model));
-    !model.is_empty() && names.iter().any(matches)
+    !model.is_empty() && names.iter().any(|it| matches(it, model))
+}
+
+fn matches(name: &str, model: &str) -> bool {
+    LabelValue::new(name).is_ok_and(|it| it.matches(model))
 }
 
 /// True if an upstream's `own` limits have one for all models in place of this one of the target. The upstream then says where

@@ -32,7 +32,7 @@ fn a_large_call_starts_among_tenants_that_each_call_once() {
         if tenth % 10 == 0 && !world.ask(&newcomer, "once", 1, 10).is_start() {
             world.cancel(&newcomer, "once");
         }
-        // After a minute, the newcomers keep 60 % of the cap in use.
+        // After a minute, the newcomers keep 60 % of the cap in use. The large call asks often, so that it is never late for its turn.
         *tenth > 600 && world.ask("large", "a", *tenth, 500).is_start()
     });
     assert!(started_at.is_some());
