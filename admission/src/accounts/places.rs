@@ -199,16 +199,16 @@ impl Accounts {
                 }
                 order.serve(
                     member,
-                    QueuePlace {
-                        tag: place.tag,
-                        serial,
-                    },
+                    (
+                        QueuePlace {
+                            tag: place.tag,
+                            serial,
+                        },
+                        is_by_end,
+                    ),
                     place.share,
                     self.rules,
                 );
-                if is_by_end {
-                    order.age_waiting(member.rank, place.share);
-                }
                 order.end_grant(now, member.queue, Share::NONE, Ending::Over);
             }
         }

@@ -107,12 +107,12 @@ impl FairQueue {
         }
     }
 
-    /// Advances the tags for a call that is granted.
+    /// Advances the tags for a call that is granted. `is_by_end` says that its place is [by its end](FairQueue::next_place).
     #[inline(always)]
     pub(crate) fn serve(
         &mut self,
         member: Member<'_>,
-        place: QueuePlace,
+        (place, is_by_end): (QueuePlace, bool),
         share: Share,
         rules: Rules,
     ) {
@@ -126,14 +126,21 @@ impl FairQueue {
                 let weight = queue.weight_among(self.usual_weight);
                 tag = priority.waiting_tag(queue.tag, weight, rules);
                 queue.tag = tag.after(share, weight);
+                if is_by_end {
+                    // Calls that cost more than their estimates must not bring their tenant's next places to the front.
+                    tag = tag.min(place.tag.after(share.refunded(), weight));
+                }
             }
         }
         self.serve_priority(member.rank, tag, share);
+        if is_by_end {
+            self.age_waiting(member.rank, share);
+        }
     }
 
     /// Lets the waiting calls of a queue that is [ordered by their ends](FairQueue::next_place) gain half of a `share` that was
     /// just served. Tenants that call only once do not move the virtual time, and would go before a large call for ever.
-    pub(crate) fn age_waiting(&mut self, rank: Rank, share: Share) {
+    fn age_waiting(&mut self, rank: Rank, share: Share) {
         let Some(priority) = self.priorities.get_mut(rank.0) else {
             return;
         };

@@ -174,11 +174,13 @@ impl Target {
     ) -> Admitted {
         self.set_state(now, ask.id.key, AdmissionState::Granted(id));
         self.charge(start, &claim.charge);
-        self.fair_queue
-            .serve(ask.member, claim.place, claim.share, self.rules);
-        if self.planner().passing() != Passing::Never {
-            self.fair_queue.age_waiting(ask.member.rank, claim.share);
-        }
+        let is_by_end = self.planner().passing() != Passing::Never;
+        self.fair_queue.serve(
+            ask.member,
+            (claim.place, is_by_end),
+            claim.share,
+            self.rules,
+        );
         // Prepaid calls are counted once a step says how many have started.
         let prepaid = (ask.calls > 0).then(|| self.planner().new_prepaid());
         if prepaid.is_none() {

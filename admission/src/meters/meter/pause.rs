@@ -38,8 +38,8 @@ impl Passing {
 pub(super) struct Pause {
     /// The units of the last large call.
     units: u64,
-    /// When the next small call may pass that call's pause; `None` once the pause is over.
-    passes_at: Option<Time>,
+    /// When the next small call may pass a pause. A pause may also begin late, when a call turns out larger than its estimate.
+    passes_at: Time,
     /// The start and the units of the largest call that may still be in the log.
     largest: (Time, u64),
     /// The start of the first of these large calls.
@@ -70,9 +70,13 @@ impl Pause {
             if passing == Passing::PausesWithRoom && units <= pause.largest.1 / PASSING_CALL_PART {
                 pause.small_at = Some(start);
             }
-            pause.passes_at.take_if(|_| !is_paused);
-            if let Some(at) = pause.passes_at.filter(|_| pause.lets_pass(spec, units)) {
-                pause.passes_at = Some(pause.after_passing(spec, at.max(start), units));
+            if pause.lets_pass(spec, units) {
+                let at = if is_paused {
+                    pause.passes_at.max(start)
+                } else {
+                    start
+                };
+                pause.passes_at = pause.after_passing(spec, at, units);
                 return Some(*pause);
             }
         }
@@ -83,17 +87,18 @@ impl Pause {
         let largest = largest.filter(|it| is_recent(it.0) && it.1 > units);
         Some(Pause {
             units,
-            passes_at: Some(start),
+            passes_at: start,
             largest: largest.unwrap_or((start, units)),
             since: pause.map_or(start, |it| it.since),
             small_at: pause.and_then(|it| it.small_at),
         })
     }
 
-    /// When a call may pass; `None` if it is too large, or the pause is over.
+    /// When a call may pass; `None` if it is too large.
     pub(super) fn passes_at(&self, spec: &Spec, need: Need) -> Option<Time> {
-        let at = self.passes_at.filter(|_| self.lets_pass(spec, need.cost))?;
-        Some(self.after_passing(spec, at, need.ahead.saturating_add(need.passing)))
+        let ahead = need.ahead.saturating_add(need.passing);
+        self.lets_pass(spec, need.cost)
+            .then(|| self.after_passing(spec, self.passes_at, ahead))
     }
 
     /// The units that a call has to leave free, of the `room` that the log has for it and them. A full log gets no room back for as long as its largest call took.
