@@ -5,7 +5,7 @@ import json
 import re
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from http.client import HTTPConnection
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
@@ -149,9 +149,10 @@ def test_prices_follow_their_table_but_outlast_its_failure_and_keep_the_users_ow
             assert any("the last prices stay in force" in it.read_text() for it in tmp_path.glob("*/gateway.log"))
             assert typed(shell, export) == refreshed
 
-        # A policy without prices gets the last ones, and their source is not forgotten.
+        # While the table is broken, a policy without prices gets the last ones, and the updates go on.
+        start = replace(reader.steps[0], command=reader.steps[0].command.replace("--budget '$20/month'", ""))
         (tmp_path / "plain.toml").write_text('[[target]]\nname = "llm"\nprovider = "any"\n')
-        with gateway(reader, tmp_path, base, f"{APIS} --policy plain.toml") as (_, shell):
+        with gateway(replace(reader, steps=[start]), tmp_path, base, f"{flags} --policy plain.toml") as (_, shell):
             assert re.search(r'gpt-5\b.*output_tokens = "70', typed(shell, export))
         assert (tmp_path / "weir-data/prices.source").read_text().strip() == table.url
 

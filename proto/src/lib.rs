@@ -34,7 +34,6 @@ pub mod codec;
 mod common;
 pub mod convert;
 pub mod error;
-pub mod failover;
 pub mod frame;
 pub mod limits;
 pub mod money;
@@ -43,12 +42,14 @@ mod name_cache;
 mod operators;
 pub mod region;
 pub mod response;
+mod routing;
 pub mod spelling;
 pub mod stored;
 pub mod waits;
-pub mod weights;
 #[cfg(feature = "zones")]
 pub mod zones;
+
+pub use routing::{failover, weights};
 
 /// The header with which a unary call asks a node to forward it to the leader, instead of answering `NOT_LEADER`. Its value is `1`.
 pub const FORWARD_HEADER: &str = "weir-forward";

@@ -48,9 +48,8 @@ class Rule(NamedTuple):
 
 
 def _may_lack_usage(case: Case) -> bool:
-    return any(
-        not call.in_outage and (call.replies[1:] or "event: error" in str(call.replies)) for call in case.calls.values()
-    )
+    gated = (it for it in case.calls.values() if not it.in_outage)
+    return any(it.replies[1:] or "event: error" in str(it.replies) or it.command.get("end") == "throw" for it in gated)
 
 
 def _is_retried_by_gateway(case: Case) -> bool:
@@ -75,7 +74,7 @@ def _is_invalid_in_outage(case: Case) -> bool:
 RULES = (
     Rule(
         "billed_by_time",
-        "A gated call that breaks off is billed for what its model generates in that time, which no two runs share.",
+        "A gated call that breaks off or fails is billed for the output of its time, which no two runs share.",
         None,
         r"books/(used/tokens|ledger/.*/estimated_pico_usd)",
         _may_lack_usage,
