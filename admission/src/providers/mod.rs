@@ -18,7 +18,6 @@
 //! | `search.rs` | the cap where it reports none or a wrong one: slow start, and a cut after a 429 |
 //! | `backoff.rs` | the pace while it is overloaded |
 //! | `hold.rs` | the pause after a Retry-After, a spent quota or a billing error |
-//! | `account/pause.rs` | the pause after a large call, which other tenants' small calls pass |
 //! | `upstreams/` | whether an upstream is down, and how large and how full it is |
 //!
 //! There are no timers. Instead, the sweep before each operation [advances](Providers::advance) whatever depends on

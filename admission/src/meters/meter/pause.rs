@@ -70,7 +70,8 @@ impl Pause {
             if passing == Passing::PausesWithRoom && units <= pause.largest.1 / PASSING_CALL_PART {
                 pause.small_at = Some(start);
             }
-            if pause.lets_pass(spec, units) {
+            // A large call that has passed nothing begins a pause of its own.
+            if pause.lets_pass(spec, units) && (is_paused || !is_large(spec, units)) {
                 let at = if is_paused {
                     pause.passes_at.max(start)
                 } else {
