@@ -11,7 +11,7 @@ use weir_client::Client;
 use weir_client::wire::Policy;
 
 /// A target and a dimension.
-type Key = (String, String);
+type TargetDimension = (String, String);
 
 /// What a process has found out, with whichever of its clients.
 #[derive(Default)]
@@ -19,11 +19,11 @@ pub(crate) struct Dimensions(Mutex<Known>);
 
 #[derive(Default)]
 struct Known {
-    checking: BTreeSet<Key>,
+    checking: BTreeSet<TargetDimension>,
     /// Emptied when it is full, which costs only more reads.
-    harmless: BTreeSet<Key>,
+    harmless: BTreeSet<TargetDimension>,
     /// Checking ends when it is full, so that no warning is repeated.
-    warned: BTreeSet<Key>,
+    warned: BTreeSet<TargetDimension>,
 }
 
 impl Dimensions {
@@ -78,7 +78,7 @@ fn counted_by(policy: Policy) -> BTreeSet<String> {
 }
 
 impl Known {
-    fn begin(&mut self, key: &Key) -> bool {
+    fn begin(&mut self, key: &TargetDimension) -> bool {
         self.checking.len() < DIMENSION_CHECKS_MAX
             && self.warned.len() < DIMENSIONS_REMEMBERED_MAX
             && !self.harmless.contains(key)
@@ -86,14 +86,14 @@ impl Known {
             && self.checking.insert(key.clone())
     }
 
-    fn pass(&mut self, key: Key) {
+    fn pass(&mut self, key: TargetDimension) {
         if self.harmless.len() >= DIMENSIONS_REMEMBERED_MAX {
             self.harmless.clear();
         }
         self.harmless.insert(key);
     }
 
-    fn warn(&mut self, key: Key, counted: &BTreeSet<String>) {
+    fn warn(&mut self, key: TargetDimension, counted: &BTreeSet<String>) {
         let ((target, dimension), counted) = (&key, Vec::from_iter(counted));
         tracing::warn!(
             "the use of {target}: no limit counts {dimension:?}, so it is ignored; its limits count {counted:?}"

@@ -7,7 +7,7 @@
 //! After a refusal for overload, a key has one ask at a time until one is decided.
 
 use super::demand::Demand;
-use super::{Costs, Key};
+use super::{Costs, PrepaidKey};
 use crate::limits::{
     PREPAID_ASKS_MAX, PREPAID_ASKS_MIN, PREPAID_CALLS_MAX, PREPAID_CONTENDED_US,
     PREPAID_LEAD_MIN_US, PREPAID_PAUSE_MAX_US, PREPAID_PAUSE_US, PREPAID_VALIDITIES_AHEAD_MAX,
@@ -125,7 +125,7 @@ impl Asks {
         self.pending.len() < self.places.unwrap_or(PREPAID_ASKS_MAX)
     }
 
-    pub(super) fn send(&mut self, key: &Key, calls: u64, costs: &Costs, now: Micros) -> Ask {
+    pub(super) fn send(&mut self, key: &PrepaidKey, calls: u64, costs: &Costs, now: Micros) -> Ask {
         let largest = costs.max.into_iter().fold(1, u64::max);
         let calls = u32::try_from(calls.min(UNITS_MAX / largest)).unwrap_or(u32::MAX);
         let calls = calls.clamp(2, PREPAID_CALLS_MAX);

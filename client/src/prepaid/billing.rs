@@ -1,7 +1,7 @@
 //! Bills the calls of one grant one by one, as the leader bills single calls.
 
 use super::key::Units;
-use super::{Costs, End, Key};
+use super::{Costs, End, PrepaidKey};
 use crate::Outcome;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -54,12 +54,12 @@ impl Biller {
     }
 
     /// What the grant expects of each call in the dimensions that the policy adds to those of the key.
-    fn beyond<'a>(&'a self, key: &'a Key) -> impl Iterator<Item = &'a Expected> {
+    fn beyond<'a>(&'a self, key: &'a PrepaidKey) -> impl Iterator<Item = &'a Expected> {
         let all = self.rules.forecast.0.iter();
         all.filter(|it| key.index_of(it.dimension.as_str()).is_none())
     }
 
-    fn forecast_for(&self, key: &Key, costs: &Costs) -> Forecast {
+    fn forecast_for(&self, key: &PrepaidKey, costs: &Costs) -> Forecast {
         let [cost, cost_max] = [costs.cost, costs.max].map(|it| amounts(key.names().zip(it)));
         let mut forecast = self.rules.forecast.for_call(&cost, &cost_max);
         forecast.0.extend(self.beyond(key).cloned());
@@ -68,7 +68,7 @@ impl Biller {
 
     /// By the key's dimensions, what calls are expected to use above their lower bounds. `None` if even a served call without a
     /// response needs [`weir_usage::bill`]: it has prices, or kinds of tokens that also count in their sum.
-    fn excess_if_simple(&self, key: &Key) -> Option<Units> {
+    fn excess_if_simple(&self, key: &PrepaidKey) -> Option<Units> {
         let named = |name: &str| self.dimensions.iter().find(|it| it.as_str() == name);
         let is_no_part =
             |it: &DimensionName| !it.counts_tokens() || it.as_str() == DimensionName::TOKENS;
@@ -104,7 +104,7 @@ pub(super) struct Bill {
 }
 
 impl Bill {
-    pub(super) fn new(biller: Arc<Biller>, key: &Key) -> Bill {
+    pub(super) fn new(biller: Arc<Biller>, key: &PrepaidKey) -> Bill {
         Bill {
             excess: biller.excess_if_simple(key),
             biller,
@@ -116,7 +116,12 @@ impl Bill {
 
     /// Adds a call that has ended, and completes its use from its response. `None` if there is nothing to tell its caller.
     #[inline]
-    pub(super) fn add(&mut self, key: &Key, costs: &Costs, end: &mut End) -> Option<CallBill> {
+    pub(super) fn add(
+        &mut self,
+        key: &PrepaidKey,
+        costs: &Costs,
+        end: &mut End,
+    ) -> Option<CallBill> {
         let outcome = match end.outcome {
             Outcome::Ok => CallOutcome::Ok,
             Outcome::Failed => CallOutcome::Failed,
@@ -141,7 +146,7 @@ impl Bill {
 
     fn add_billed(
         &mut self,
-        key: &Key,
+        key: &PrepaidKey,
         costs: &Costs,
         outcome: CallOutcome,
         end: &mut End,
@@ -195,7 +200,7 @@ impl Bill {
         }
     }
 
-    pub(super) fn totals(&self, key: &Key) -> PrepaidBill {
+    pub(super) fn totals(&self, key: &PrepaidKey) -> PrepaidBill {
         let mut totals = self.totals.clone();
         if self.simple_calls > 0 {
             for (name, units) in key.names().zip(self.simple_use) {

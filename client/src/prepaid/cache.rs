@@ -4,7 +4,7 @@ use super::asks::Asks;
 use super::demand::Demand;
 use super::grants::{Grants, Lack};
 use super::waiters::Waiters;
-use super::{Ask, AskId, CallBill, Costs, End, Granted, Key, Permit, Refusal, WaiterId};
+use super::{Ask, AskId, CallBill, Costs, End, Granted, Permit, PrepaidKey, Refusal, WaiterId};
 use crate::Outcome;
 use crate::limits::{PREPAID_IDLE_US, PREPAID_PAUSE_US, PREPAID_WAITERS_MAX};
 use std::collections::BTreeMap;
@@ -44,7 +44,7 @@ pub enum Action<W> {
 ///
 /// Call [`GrantCache::poll`] at the time that it last returned, and whenever [`GrantCache::wants_poll`] says so after another method.
 pub struct GrantCache<W> {
-    key: Arc<Key>,
+    key: Arc<PrepaidKey>,
     demand: Demand,
     asks: Asks,
     grants: Grants,
@@ -60,7 +60,7 @@ pub struct GrantCache<W> {
 impl<W> GrantCache<W> {
     /// Begins without grants, for a key that has just become hot by a call with the costs `first`. `margin` is the time
     /// that a call may take from its start until it is sent; ask for a reply window that includes it.
-    pub fn new(key: Arc<Key>, first: &Costs, margin: Micros, now: Micros) -> GrantCache<W> {
+    pub fn new(key: Arc<PrepaidKey>, first: &Costs, margin: Micros, now: Micros) -> GrantCache<W> {
         GrantCache {
             key,
             demand: Demand::new(first, now),

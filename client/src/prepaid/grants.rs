@@ -5,7 +5,7 @@
 
 use super::billing::Bill;
 use super::sums::Sums;
-use super::{Biller, CallBill, Costs, Key, Used};
+use super::{Biller, CallBill, Costs, PrepaidKey, Used};
 use crate::Outcome;
 use crate::call::guard::release_of;
 use crate::limits::{PREPAID_EXTEND_EVERY_US, PREPAID_REFUSAL_LEAD_US, PREPAID_STEP_EVERY_US};
@@ -59,7 +59,7 @@ impl Permit {
     }
 
     /// Whether the call may have output; `None` if its costs do not say.
-    pub fn allows_output(&self, key: &Key) -> Option<bool> {
+    pub fn allows_output(&self, key: &PrepaidKey) -> Option<bool> {
         let names = [DimensionName::OUTPUT_TOKENS, DimensionName::OUTPUT];
         let index = names.into_iter().find_map(|it| key.index_of(it))?;
         Some(*self.costs.max.get(index)? > 0)
@@ -153,7 +153,13 @@ impl Grants {
     }
 
     /// Adds a grant for calls that each cost `each`. False if it has come too late for any.
-    pub(super) fn add(&mut self, key: &Key, granted: Granted, each: &Costs, now: Micros) -> bool {
+    pub(super) fn add(
+        &mut self,
+        key: &PrepaidKey,
+        granted: Granted,
+        each: &Costs,
+        now: Micros,
+    ) -> bool {
         // Our clock may be slow.
         let left = granted.reply_window_us.saturating_sub(granted.late_us) / 12 * 11;
         let left = left << (3 * u8::from(Bug::PrepaidOutlivesWindow.is_planted()));
@@ -235,7 +241,7 @@ impl Grants {
         Some(self.live.get(&permit.serial)?.id)
     }
 
-    pub(super) fn charge_of(&self, key: &Key, permit: &Permit) -> BTreeMap<String, u64> {
+    pub(super) fn charge_of(&self, key: &PrepaidKey, permit: &Permit) -> BTreeMap<String, u64> {
         let live = self.live.get(&permit.serial);
         live.map_or_else(BTreeMap::new, |it| it.sums.charge_of(key, 1, &permit.costs))
     }
@@ -244,7 +250,7 @@ impl Grants {
     #[inline]
     pub(super) fn end(
         &mut self,
-        key: &Key,
+        key: &PrepaidKey,
         permit: Permit,
         mut end: End,
     ) -> (u64, Option<CallBill>) {
@@ -345,7 +351,7 @@ impl Grants {
     }
 
     /// Closes the grants whose time is over, and returns the next step that is due.
-    pub(super) fn next_step(&mut self, key: &Key, now: Micros) -> Option<ReleaseRequest> {
+    pub(super) fn next_step(&mut self, key: &PrepaidKey, now: Micros) -> Option<ReleaseRequest> {
         loop {
             let (_, serial) = *self.due.first().filter(|(at, _)| *at <= now)?;
             if !self.live.get(&serial)?.is_open {
@@ -356,7 +362,12 @@ impl Grants {
     }
 
     /// Seals a grant, and returns its step.
-    pub(super) fn step(&mut self, key: &Key, serial: u64, now: Micros) -> Option<ReleaseRequest> {
+    pub(super) fn step(
+        &mut self,
+        key: &PrepaidKey,
+        serial: u64,
+        now: Micros,
+    ) -> Option<ReleaseRequest> {
         self.open.retain(|it| *it != serial);
         let live = self.live.get_mut(&serial)?;
         (live.is_open, live.is_sealed) = (false, true);

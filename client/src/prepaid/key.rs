@@ -12,7 +12,7 @@ pub(super) type Units = [u64; DIMENSIONS_MAX];
 
 /// Target, tenant, priority, labels, and the names of the dimensions in `cost` and in `cost_max`.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Key {
+pub struct PrepaidKey {
     scope: String,
     target: String,
     tenant: String,
@@ -29,9 +29,9 @@ struct Dimension {
     has_cost_max: bool,
 }
 
-impl Key {
+impl PrepaidKey {
     /// The key of a valid call. Calls with another `scope` never share its grants.
-    pub fn new(scope: &str, call: &impl CallTerms) -> Key {
+    pub fn new(scope: &str, call: &impl CallTerms) -> PrepaidKey {
         let mut names = Vec::from_iter(call.cost().chain(call.cost_max()).map(|it| it.0));
         names.sort_unstable();
         names.dedup();
@@ -41,7 +41,7 @@ impl Key {
             has_cost_max: call.cost_max().any(|it| it.0 == name),
         };
         let label = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
-        Key {
+        PrepaidKey {
             scope: scope.to_owned(),
             target: call.target().to_owned(),
             tenant: call.tenant().to_owned(),
@@ -206,7 +206,10 @@ pub(super) struct Further {
 impl Used {
     /// The use of a call with this key. Of a repeated dimension, the last counts.
     #[inline]
-    pub fn new<N: AsRef<str>>(key: &Key, actual: impl IntoIterator<Item = (N, u64)>) -> Used {
+    pub fn new<N: AsRef<str>>(
+        key: &PrepaidKey,
+        actual: impl IntoIterator<Item = (N, u64)>,
+    ) -> Used {
         let mut used = Used::default();
         for (name, units) in actual {
             used.set(key, name.as_ref(), units);
@@ -220,7 +223,7 @@ impl Used {
         both.map(|(is_known, units)| is_known.then_some(*units))
     }
 
-    pub(crate) fn get(&self, key: &Key, dimension: &str) -> Option<u64> {
+    pub(crate) fn get(&self, key: &PrepaidKey, dimension: &str) -> Option<u64> {
         match key.index_of(dimension) {
             Some(index) => self.known().nth(index)?,
             None => self.further.as_ref()?.others.get(dimension).copied(),
@@ -228,7 +231,7 @@ impl Used {
     }
 
     #[inline]
-    pub(crate) fn set(&mut self, key: &Key, dimension: &str, units: u64) {
+    pub(crate) fn set(&mut self, key: &PrepaidKey, dimension: &str, units: u64) {
         let mut slots = self.is_known.iter_mut().zip(&mut self.units);
         if let Some(slot) = key.index_of(dimension).and_then(|it| slots.nth(it)) {
             (*slot.0, *slot.1) = (true, units);
@@ -239,7 +242,7 @@ impl Used {
     }
 
     /// Puts these units in place of all that was reported.
-    pub(super) fn replace(&mut self, key: &Key, actual: &Amounts) {
+    pub(super) fn replace(&mut self, key: &PrepaidKey, actual: &Amounts) {
         self.is_known = Default::default();
         if let Some(further) = &mut self.further {
             further.others.clear();
@@ -257,7 +260,7 @@ impl Used {
     }
 
     /// Forgets what is below the `least` of its dimension.
-    pub(super) fn keep_from(&mut self, key: &Key, least: impl Fn(&str) -> u64) {
+    pub(super) fn keep_from(&mut self, key: &PrepaidKey, least: impl Fn(&str) -> u64) {
         for ((name, units), is_known) in key.names().zip(self.units).zip(&mut self.is_known) {
             *is_known &= units >= least(name);
         }
@@ -275,7 +278,7 @@ impl Used {
         self.further.is_none() && self.units.iter().all(|it| *it <= UNITS_MAX)
     }
 
-    pub(crate) fn to_map(&self, key: &Key) -> BTreeMap<String, u64> {
+    pub(crate) fn to_map(&self, key: &PrepaidKey) -> BTreeMap<String, u64> {
         let known = key.names().zip(self.known());
         let known = known.filter_map(|(name, units)| Some((name.to_owned(), units?)));
         let others = self.further.iter().flat_map(|it| it.others.clone());

@@ -1,6 +1,6 @@
 //! The bookkeeping of a caller that starts many calls on one prepaid grant. No socket, no clock, no randomness.
 //!
-//! Calls that limits cannot tell apart have the same `Key`. A `Table` notices the keys that are hot, and the owner keeps a
+//! Calls that limits cannot tell apart have the same `PrepaidKey`. A `Table` notices the keys that are hot, and the owner keeps a
 //! `GrantCache` for each of them. All other calls ask singly.
 //!
 //! ```text
@@ -41,6 +41,6 @@ pub use self::asks::{Ask, AskId, Refusal};
 pub use self::billing::{Biller, CallBill};
 pub use self::cache::{Action, GrantCache, Miss};
 pub use self::grants::{End, Granted, Permit};
-pub use self::key::{Costs, Key, Used};
+pub use self::key::{Costs, PrepaidKey, Used};
 pub use self::table::{Table, Unknown};
 pub use self::waiters::WaiterId;

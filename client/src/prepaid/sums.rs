@@ -1,7 +1,7 @@
 //! What the calls of one grant have used.
 
 use super::key::Units;
-use super::{Costs, Key, Used};
+use super::{Costs, PrepaidKey, Used};
 use crate::Outcome;
 use crate::limits::PREPAID_OTHER_DIMENSIONS_MAX;
 use std::collections::BTreeMap;
@@ -114,7 +114,7 @@ impl Sums {
     /// Adds a call that has ended to the sums. With `is_partial`, the call may have used more than it says.
     pub(super) fn end(
         &mut self,
-        key: &Key,
+        key: &PrepaidKey,
         costs: &Costs,
         outcome: &Outcome,
         used: &mut Used,
@@ -166,7 +166,7 @@ impl Sums {
     }
 
     /// Notes the use of a throttled call, which is its part of the charge where it has reported none.
-    fn refuse(&mut self, key: &Key, costs: &Costs, used: &mut Used) {
+    fn refuse(&mut self, key: &PrepaidKey, costs: &Costs, used: &mut Used) {
         for (name, part) in self.charge_of(key, 1, costs) {
             if used.get(key, &name).is_none() {
                 used.set(key, &name, part);
@@ -182,7 +182,7 @@ impl Sums {
     }
 
     /// Notes where the provider counts a call differently than its use.
-    fn recount(&mut self, key: &Key, costs: &Costs, used: &Used, is_refused: bool) {
+    fn recount(&mut self, key: &PrepaidKey, costs: &Costs, used: &Used, is_refused: bool) {
         for (name, counted) in used.further.iter().flat_map(|it| &it.counted) {
             let part = self.part_of(key, name, 1, costs);
             let (own, counted) = (used.get(key, name).unwrap_or(part), counted.unwrap_or(part));
@@ -199,13 +199,18 @@ impl Sums {
     }
 
     /// The part of the charge that belongs to `calls` calls with these costs together.
-    pub(super) fn charge_of(&self, key: &Key, calls: u32, costs: &Costs) -> BTreeMap<String, u64> {
+    pub(super) fn charge_of(
+        &self,
+        key: &PrepaidKey,
+        calls: u32,
+        costs: &Costs,
+    ) -> BTreeMap<String, u64> {
         let part = |name: &String| (name.clone(), self.part_of(key, name, calls, costs));
         self.charged.keys().map(part).into_tree()
     }
 
     /// The part of the charge in the dimension `name` that belongs to `calls` calls with these costs together.
-    fn part_of(&self, key: &Key, name: &str, calls: u32, costs: &Costs) -> u64 {
+    fn part_of(&self, key: &PrepaidKey, name: &str, calls: u32, costs: &Costs) -> u64 {
         let index = key.index_of(name);
         let costs = (at(&costs.cost, index), at(&costs.max, index));
         self.part(name, index, calls, costs)
@@ -228,7 +233,7 @@ impl Sums {
     }
 
     /// The total of all ended calls. Charged dimensions come first, if there are more than a release can have.
-    fn actual(&mut self, key: &Key) -> BTreeMap<String, u64> {
+    fn actual(&mut self, key: &PrepaidKey) -> BTreeMap<String, u64> {
         let reported = key.names().chain(self.others.keys().map(String::as_str));
         let uncharged = reported.filter(|it| !self.charged.contains_key(*it));
         let total = |name: &str| {
@@ -247,7 +252,11 @@ impl Sums {
     }
 
     /// The `actual` and `prepaid` of a release.
-    pub(super) fn report(&mut self, key: &Key, step: u32) -> (BTreeMap<String, u64>, PrepaidUse) {
+    pub(super) fn report(
+        &mut self,
+        key: &PrepaidKey,
+        step: u32,
+    ) -> (BTreeMap<String, u64>, PrepaidUse) {
         let actual = self.actual(key);
         let mut report = PrepaidUse {
             step,
@@ -284,7 +293,7 @@ impl Sums {
     }
 
     /// Adds the sums from which estimates learn, and whose price the ledger books as settled.
-    fn add_learned(&self, key: &Key, report: &mut PrepaidUse) {
+    fn add_learned(&self, key: &PrepaidKey, report: &mut PrepaidUse) {
         for ((name, is_bounded), sum) in key.names().zip(key.bounded()).zip(&self.dimensions) {
             let (cost, max, used) = sum.learned;
             if max > 0 {
@@ -328,7 +337,7 @@ mod tests {
             cost_max: [("tokens".into(), max)].into(),
             ..AdmitRequest::default()
         };
-        let key = Key::new("", &call(1, 1));
+        let key = PrepaidKey::new("", &call(1, 1));
         let costs = |cost, max| key.costs_of("", &call(cost, max)).unwrap();
         for (charge, part) in [
             (500, 5),

@@ -1,6 +1,6 @@
 //! Finds the cache of a call, and counts the calls of keys that have none.
 
-use super::{Costs, Key};
+use super::{Costs, PrepaidKey};
 use crate::limits::{PREPAID_COUNTERS, PREPAID_HOT_CALLS, PREPAID_HOT_WITHIN_US, PREPAID_KEYS_MAX};
 use foldhash::quality::FixedState;
 use std::collections::BTreeMap;
@@ -12,7 +12,7 @@ use weir_proto::frame::CallTerms;
 /// The hot keys, each with a `T` that holds its cache. Other keys share a fixed number of counters, and allocate nothing.
 pub struct Table<T> {
     /// The hot keys by their digests. Of two keys with the same digest, the second asks singly.
-    hot: BTreeMap<u64, (Arc<Key>, T)>,
+    hot: BTreeMap<u64, (Arc<PrepaidKey>, T)>,
     counters: Vec<Counter>,
 }
 
@@ -80,7 +80,7 @@ impl<T> Table<T> {
     }
 
     /// Adds the key of a call for which [`Table::count`] has just returned true.
-    pub fn insert(&mut self, call: Unknown, key: Arc<Key>, entry: T) {
+    pub fn insert(&mut self, call: Unknown, key: Arc<PrepaidKey>, entry: T) {
         self.hot.insert(call.digest, (key, entry));
     }
 

@@ -39,7 +39,7 @@ struct Seen {
 }
 
 struct World {
-    key: Arc<Key>,
+    key: Arc<PrepaidKey>,
     cache: GrantCache<(u64, u64)>,
     now: u64,
     due_at: Option<u64>,
@@ -53,7 +53,7 @@ struct World {
 
 impl World {
     fn new() -> World {
-        let key = Arc::new(Key::new("", &call("a", 100)));
+        let key = Arc::new(PrepaidKey::new("", &call("a", 100)));
         let costs = key.costs_of("", &call("a", 100)).unwrap();
         World {
             cache: GrantCache::new(key.clone(), &costs, 0, 0),
@@ -424,7 +424,7 @@ fn only_valid_calls_with_the_same_names_share_a_key() {
         change(&mut call);
         call
     };
-    let key = Key::new("", &call("a", 100));
+    let key = PrepaidKey::new("", &call("a", 100));
     assert!(key.costs_of("", &call("a", 7)).is_some());
     assert!(key.costs_of("other", &call("a", 7)).is_none());
     for other in [
@@ -449,7 +449,7 @@ fn count(table: &mut Table<String>, tenant: String, now: u64) {
     if let Err(unknown) = table.find("", &call)
         && table.count(unknown, now)
     {
-        table.insert(unknown, Arc::new(Key::new("", &call)), tenant);
+        table.insert(unknown, Arc::new(PrepaidKey::new("", &call)), tenant);
     }
 }
 

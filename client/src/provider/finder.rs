@@ -8,7 +8,7 @@ use super::field::{
     CHOICE, Field, GROUNDING, QUERIES, SOURCE, SOURCES, is_about_limits, usage_in_meta,
 };
 use super::lexer::{Container, Sink, Token, unescaped};
-use super::output::{self, Output, Place};
+use super::output::{self, Output, OutputPlace};
 use super::redact::{self, Quotes};
 use super::usage::Usage;
 use super::usage::choices::Choices;
@@ -34,7 +34,7 @@ pub(super) enum Progress {
 #[derive(Clone, Copy, Debug)]
 struct Level {
     field: Field,
-    place: Place,
+    place: OutputPlace,
     is_array: bool,
 }
 
@@ -81,7 +81,7 @@ pub(super) struct Finder {
     field: Field,
     /// The name of that field, if it is an [extra](Field::Extra).
     extra: Vec<u8>,
-    place: Place,
+    place: OutputPlace,
     /// The copy that is being made, and the field that it is of.
     excerpt: Option<(Excerpt, Field)>,
     /// The count of the list of items that is open.
@@ -111,7 +111,7 @@ impl Finder {
             levels: Vec::new(),
             field: Field::Other,
             extra: Vec::new(),
-            place: Place::Elsewhere,
+            place: OutputPlace::Elsewhere,
             excerpt: None,
             searches: None,
         }
@@ -145,7 +145,7 @@ impl Finder {
         self.levels.clear();
         self.searches = None;
         (self.is_in_array, self.is_in_errors) = (false, false);
-        (self.field, self.place) = (Field::Other, Place::Elsewhere);
+        (self.field, self.place) = (Field::Other, OutputPlace::Elsewhere);
     }
 
     /// Gives the error of an event the name that came beside its JSON.
@@ -206,7 +206,7 @@ impl Finder {
         true
     }
 
-    fn open(&mut self, container: Container, field: Field, place: Place) -> bool {
+    fn open(&mut self, container: Container, field: Field, place: OutputPlace) -> bool {
         let (is_array, at_top) = (container == Container::Array, self.levels.is_empty());
         let is_shallow = !is_array && self.is_shallow();
         if field == Field::Extra && is_shallow && !self.is_in_errors {
@@ -237,9 +237,13 @@ impl Finder {
             }
             _ => {
                 // An answer as a whole repeats its output, unless it is Ollama's `message`.
-                let is_whole = field == Field::Answer && place == Place::Generated;
-                let place = if is_whole { Place::Elsewhere } else { place };
-                let leads = place != Place::Elsewhere && self.levels.len() < OUTPUT_DEPTH_MAX;
+                let is_whole = field == Field::Answer && place == OutputPlace::Generated;
+                let place = if is_whole {
+                    OutputPlace::Elsewhere
+                } else {
+                    place
+                };
+                let leads = place != OutputPlace::Elsewhere && self.levels.len() < OUTPUT_DEPTH_MAX;
                 let leads_to_grounding = (field == Field::Grounding && self.is_at(CHOICE))
                     || (matches!(field, Field::Queries | Field::Sources) && self.is_at(GROUNDING))
                     || self.is_at(SOURCES);
@@ -312,20 +316,20 @@ impl Finder {
             key.clone_into(&mut self.extra);
         }
         self.place = match self.levels.last().map(|it| (it.place, it.field)) {
-            None => Place::at_top(key),
-            Some((Place::Elsewhere, _)) => Place::Elsewhere,
-            Some((Place::Whole, _)) => {
+            None => OutputPlace::at_top(key),
+            Some((OutputPlace::Elsewhere, _)) => OutputPlace::Elsewhere,
+            Some((OutputPlace::Whole, _)) => {
                 self.output.add(key);
-                Place::Whole
+                OutputPlace::Whole
             }
-            Some((Place::Generated | Place::Leads, parent)) => {
-                Place::within(key, parent == Field::Delta)
+            Some((OutputPlace::Generated | OutputPlace::Leads, parent)) => {
+                OutputPlace::within(key, parent == Field::Delta)
             }
         };
     }
 
     /// The place of the next value. The items of an array have the array's.
-    fn next_place(&self) -> Place {
+    fn next_place(&self) -> OutputPlace {
         let array = self.levels.last().filter(|it| it.is_array);
         array.map_or(self.place, |it| it.place)
     }
@@ -429,7 +433,7 @@ impl Sink for Finder {
             return true;
         }
         let (field, place) = (std::mem::take(&mut self.field), self.next_place());
-        self.place = Place::Elsewhere;
+        self.place = OutputPlace::Elsewhere;
         match (token, self.document.is_some()) {
             (Token::Open(container), false) => return self.open_at_top(container),
             (Token::Open(container), true) => return self.open(container, field, place),
@@ -437,7 +441,7 @@ impl Sink for Finder {
             (Token::Key(key), true) => self.key(key),
             (Token::Text(text), true) => self.text(field, text),
             (Token::Atom(b"DONE"), false) if self.is_in_array => self.progress = Progress::Finished,
-            (Token::Atom(atom), true) if place == Place::Whole => self.output.add(atom),
+            (Token::Atom(atom), true) if place == OutputPlace::Whole => self.output.add(atom),
             (Token::Atom(atom), true) if field == Field::Index && self.is_at(CHOICE) => {
                 self.choices.set_index(atom);
             }
@@ -451,7 +455,12 @@ impl Sink for Finder {
     }
 
     fn pass(&mut self, piece: &[u8]) {
-        if self.excerpt.is_none() && matches!(self.next_place(), Place::Generated | Place::Whole) {
+        if self.excerpt.is_none()
+            && matches!(
+                self.next_place(),
+                OutputPlace::Generated | OutputPlace::Whole
+            )
+        {
             self.output.add(piece);
         }
     }

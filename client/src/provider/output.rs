@@ -5,7 +5,7 @@
 
 /// What a field's name says about output.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum OutputPlace {
     #[default]
     Elsewhere,
     /// A string here is generated, and a container leads to further places.
@@ -16,33 +16,35 @@ pub(super) enum Place {
     Whole,
 }
 
-impl Place {
+impl OutputPlace {
     /// The place of a field of an event itself.
-    pub(super) fn at_top(key: &[u8]) -> Place {
+    pub(super) fn at_top(key: &[u8]) -> OutputPlace {
         match key {
-            b"delta" | b"text" | b"completion" | b"generation" | b"outputText" => Place::Generated,
+            b"delta" | b"text" | b"completion" | b"generation" | b"outputText" => {
+                OutputPlace::Generated
+            }
             b"choices" | b"candidates" | b"outputs" | b"generations" | b"message" | b"token"
-            | b"contentBlockDelta" => Place::Leads,
+            | b"contentBlockDelta" => OutputPlace::Leads,
             // Ollama has its text here, and others the whole answer as an object.
-            b"response" | b"thinking" => Place::Generated,
-            _ => Place::Elsewhere,
+            b"response" | b"thinking" => OutputPlace::Generated,
+            _ => OutputPlace::Elsewhere,
         }
     }
 
     /// The place of a field in a container that leads to output, whose own name was `delta` or not.
-    pub(super) fn within(key: &[u8], is_in_delta: bool) -> Place {
+    pub(super) fn within(key: &[u8], is_in_delta: bool) -> OutputPlace {
         match key {
             b"content" | b"text" | b"reasoning" | b"reasoning_content" | b"thinking"
             | b"refusal" | b"arguments" | b"partial_json" | b"input" | b"transcript"
-            | b"tool_plan" | b"code" => Place::Generated,
+            | b"tool_plan" | b"code" => OutputPlace::Generated,
             b"delta" | b"parts" | b"tool_calls" | b"function" | b"function_call"
             | b"functionCall" | b"executableCode" | b"toolUse" | b"reasoningContent" | b"audio" => {
-                Place::Leads
+                OutputPlace::Leads
             }
             // Cohere wraps each piece so. Beside a `delta`, Perplexity repeats the whole message.
-            b"message" if is_in_delta => Place::Leads,
-            b"args" => Place::Whole,
-            _ => Place::Elsewhere,
+            b"message" if is_in_delta => OutputPlace::Leads,
+            b"args" => OutputPlace::Whole,
+            _ => OutputPlace::Elsewhere,
         }
     }
 }

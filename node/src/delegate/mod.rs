@@ -30,7 +30,7 @@ mod proxied;
 mod seal;
 mod settle;
 
-pub(crate) use self::admit::{Admission, Call, Permit, Upstreams};
+pub(crate) use self::admit::{Admission, DelegatedCall, Permit, Upstreams};
 pub(crate) use self::identity::Naming;
 pub(crate) use self::outage::carry_over_reports;
 

@@ -1,7 +1,7 @@
 //! What differs for the calls of a proxy: its users choose parts of them, and it never comes back for an answer.
 
 use super::settle::may_succeed_later;
-use super::{Call, Delegate, Naming, Permit, lock};
+use super::{Delegate, DelegatedCall, Naming, Permit, lock};
 use crate::access::Caller;
 use crate::limits::{PROXY_WARNING_EVERY, SETTLE_LATER_FOR};
 use crate::telemetry::metrics::{Protocol, ProxyOutcome};
@@ -58,7 +58,7 @@ impl Delegate {
     ///
     /// Each request is a new attempt. Otherwise a user who repeats an `id` would have the earlier charge taken back, although that
     /// call was sent. Without an id nobody can return to a place, so the call only gets one if it can start within its wait.
-    pub(crate) fn name_proxied(&self, call: &mut Call, id: Option<String>) {
+    pub(crate) fn name_proxied(&self, call: &mut DelegatedCall, id: Option<String>) {
         call.is_proxied = true;
         call.deadline = id.is_none().then_some(call.wait);
         call.naming = Naming {

@@ -6,7 +6,7 @@ use crate::client::Owner;
 use crate::clock::Stopwatch;
 use crate::limits::PREPAID_WARNED_TARGETS_MAX;
 use crate::lock::lock;
-use crate::prepaid::{AskId, Biller, CallBill, End, GrantCache, Key, Permit, Refusal};
+use crate::prepaid::{AskId, Biller, CallBill, End, GrantCache, Permit, PrepaidKey, Refusal};
 use crate::{Call, Guard, Outcome};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,7 +23,7 @@ pub(super) type Waiter = oneshot::Sender<Permit>;
 pub(crate) struct HotKey {
     pub(super) owner: Arc<Owner>,
     pub(super) target: TargetName,
-    key: Arc<Key>,
+    key: Arc<PrepaidKey>,
     clock: Stopwatch,
     cache: Mutex<GrantCache<Waiter>>,
     pub(super) wake_task: Notify,
@@ -41,7 +41,7 @@ impl HotKey {
         owner: Arc<Owner>,
         profiles: Arc<Profiles>,
         target: TargetName,
-        key: Arc<Key>,
+        key: Arc<PrepaidKey>,
         cache: GrantCache<Waiter>,
     ) -> HotKey {
         HotKey {
@@ -189,7 +189,7 @@ impl PrepaidCall {
         &self.key
     }
 
-    pub(crate) fn key(&self) -> &Key {
+    pub(crate) fn key(&self) -> &PrepaidKey {
         &self.key.key
     }
 

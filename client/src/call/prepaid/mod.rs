@@ -17,7 +17,7 @@ use self::usage::Profiles;
 use crate::call::CheckedCall;
 use crate::client::Owner;
 use crate::lock::lock;
-use crate::prepaid::{Costs, GrantCache, Key, Table};
+use crate::prepaid::{Costs, GrantCache, PrepaidKey, Table};
 use crate::{Call, Guard, PrepaidStats};
 use std::sync::{Arc, Mutex};
 use tokio::time::Instant;
@@ -72,7 +72,7 @@ impl Prepaid {
         }
         // Later calls with the same names need no check.
         let target = CheckedCall::new(call, &owner.shared.rng).ok()?.target;
-        let key = Arc::new(Key::new("", call.terms()));
+        let key = Arc::new(PrepaidKey::new("", call.terms()));
         let costs = key.costs_of("", call.terms())?;
         let cache = GrantCache::new(key.clone(), &costs, 0, 0);
         let hot = Arc::new(HotKey::new(

@@ -3,7 +3,7 @@
 use crate::Outcome;
 use crate::limits::PREPAID_PROFILES_MAX;
 use crate::lock::lock;
-use crate::prepaid::{End, Key, Permit};
+use crate::prepaid::{End, Permit, PrepaidKey};
 use crate::provider::{self, local};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -53,7 +53,7 @@ impl Profiles {
 
 impl UsageReader {
     /// Reads the response of a call that ends, as a node does for a single call. Marks a response that has broken off.
-    pub(crate) fn complete(&self, key: &Key, permit: &Permit, end: &mut End) {
+    pub(crate) fn complete(&self, key: &PrepaidKey, permit: &Permit, end: &mut End) {
         let (Some(response), used) = (&mut end.response, &mut end.used) else {
             return;
         };

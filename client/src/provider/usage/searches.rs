@@ -23,7 +23,7 @@ enum Depth {
 
 /// The field whose value comes next.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Key {
+enum ItemField {
     Type,
     Action,
     Environment,
@@ -36,7 +36,7 @@ enum Key {
 pub(in crate::provider) struct Searches {
     counts: Counts,
     depth: Depth,
-    key: Key,
+    field: ItemField,
     /// The position in [`TOOLS`] of the tool that the open item calls.
     tool: Option<usize>,
     /// True if the open item's action is no search. Opening a page and finding text in it have no fee.
@@ -58,14 +58,14 @@ impl Searches {
 
     /// As [`Sink::take`](super::lexer::Sink::take), for all tokens in the list.
     pub(in crate::provider) fn take(&mut self, token: Token<'_>, extras: &mut Extras) -> bool {
-        match (token, self.depth, std::mem::take(&mut self.key)) {
+        match (token, self.depth, std::mem::take(&mut self.field)) {
             (Token::Open(Container::Object), Depth::List, _) => {
                 (self.depth, self.tool, self.is_free) = (Depth::Item, None, false);
             }
-            (Token::Open(Container::Object), Depth::Item, Key::Action) => {
+            (Token::Open(Container::Object), Depth::Item, ItemField::Action) => {
                 self.depth = Depth::Action;
             }
-            (Token::Open(Container::Object), Depth::Item, Key::Environment) => {
+            (Token::Open(Container::Object), Depth::Item, ItemField::Environment) => {
                 self.depth = Depth::Environment
             }
             (Token::Open(_), _, _) => return false,
@@ -76,23 +76,23 @@ impl Searches {
                 }
                 self.depth = Depth::List;
             }
-            (Token::Key(b"type"), _, _) => self.key = Key::Type,
-            (Token::Key(b"action"), _, _) => self.key = Key::Action,
-            (Token::Key(b"environment"), _, _) => self.key = Key::Environment,
+            (Token::Key(b"type"), _, _) => self.field = ItemField::Type,
+            (Token::Key(b"action"), _, _) => self.field = ItemField::Action,
+            (Token::Key(b"environment"), _, _) => self.field = ItemField::Environment,
             // A shell runs at the caller, unless it is in a container.
-            (Token::Text(text), Depth::Environment, Key::Type)
+            (Token::Text(text), Depth::Environment, ItemField::Type)
                 if text.starts_with(b"container") =>
             {
                 extras.add(b"container")
             }
-            (Token::Text(text), Depth::Item, Key::Type) => {
+            (Token::Text(text), Depth::Item, ItemField::Type) => {
                 let name = text.strip_suffix(b"_call");
                 self.tool = TOOLS.iter().position(|it| Some(it.as_bytes()) == name);
                 if self.tool.is_none() && name.is_some_and(|it| it != b"function") {
                     extras.add(text);
                 }
             }
-            (Token::Text(text), Depth::Action, Key::Type) => self.is_free = text != b"search",
+            (Token::Text(text), Depth::Action, ItemField::Type) => self.is_free = text != b"search",
             (Token::Close | Token::Key(_) | Token::Text(_) | Token::Atom(_), _, _) => {}
         }
         true

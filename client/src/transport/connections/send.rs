@@ -9,7 +9,7 @@ use crate::routing::leaders::Address;
 use crate::transport::credentials::Channel;
 use crate::transport::failure::Failure;
 use crate::transport::rpc::{Ask, Rpc};
-use crate::transport::session::{Call, CallFailure, Straggler, TimedAnswer};
+use crate::transport::session::{CallFailure, SessionCall, Straggler, TimedAnswer};
 use crate::transport::shortage;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -27,7 +27,7 @@ const FORWARDING: u64 = u64::MAX;
 
 /// A request between [`Connections::begin`] and [`Connections::finish`].
 pub(crate) enum Sending {
-    InSession(Call, Arc<Channel>),
+    InSession(SessionCall, Arc<Channel>),
     /// Nothing is sent yet.
     Unary(Arc<Channel>),
     Failed(Box<Failure>),

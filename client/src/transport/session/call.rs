@@ -20,7 +20,7 @@ use weir_proto::frame::Answer;
 pub(crate) struct Caller(pub(super) Arc<Shared>);
 
 /// An operation in a session. If it is dropped before its frame is written, it is not sent.
-pub(crate) struct Call {
+pub(crate) struct SessionCall {
     shared: Arc<Shared>,
     id: CallId,
     /// The operation's attempt, if that wants wakes.
@@ -45,7 +45,11 @@ impl Straggler {
 
 impl Caller {
     /// Queues an operation whose time is over at `until`.
-    pub(crate) fn call<R: Rpc>(self, message: &R, until: Instant) -> Result<Call, CallFailure> {
+    pub(crate) fn call<R: Rpc>(
+        self,
+        message: &R,
+        until: Instant,
+    ) -> Result<SessionCall, CallFailure> {
         let Caller(shared) = self;
         let waiter = message.waiter();
         if let Some(attempt) = waiter {
@@ -63,7 +67,7 @@ impl Caller {
         if has_moved_alarm {
             shared.alarm_moved.notify_one();
         }
-        Ok(Call {
+        Ok(SessionCall {
             shared,
             id,
             waiter,
@@ -72,7 +76,7 @@ impl Caller {
     }
 }
 
-impl Call {
+impl SessionCall {
     /// A handle for the answer that may come after this call has timed out.
     pub(crate) fn straggler(&self) -> Straggler {
         Straggler {
@@ -94,12 +98,12 @@ impl Call {
         // Boxed, or the future of every caller would have room for a timer.
         let reply = Box::pin(tokio::time::timeout_at(since + timeout, reply)).await;
         reply.unwrap_or_else(|_| {
-            let failure = Call::unanswered(self.abandoned(since), timeout);
+            let failure = SessionCall::unanswered(self.abandoned(since), timeout);
             Err(CallFailure::Failed(failure))
         })
     }
 
-    /// The decision of an ask, if it comes while the session watches the call. After `None`, [`Call::reply`] has the rest.
+    /// The decision of an ask, if it comes while the session watches the call. After `None`, [`SessionCall::reply`] has the rest.
     #[inline]
     pub(crate) fn poll_decision(&self, context: &Context<'_>) -> Poll<Option<TimedAnswer>> {
         let is_decision =
@@ -152,7 +156,7 @@ impl Call {
     }
 }
 
-impl Drop for Call {
+impl Drop for SessionCall {
     fn drop(&mut self) {
         if lock(&self.shared.queue).call_ended(self.id) {
             self.shared.finished.notify_one();

@@ -16,7 +16,7 @@ mod queue;
 mod run;
 mod slots;
 
-pub(crate) use self::call::{Call, Caller, Straggler};
+pub(crate) use self::call::{Caller, SessionCall, Straggler};
 use self::queue::OperationQueue;
 pub(crate) use self::queue::{CallFailure, TimedAnswer};
 use crate::Channel;

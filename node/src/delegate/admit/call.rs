@@ -12,7 +12,7 @@ use weir_proto::v1;
 
 /// A call, and how its caller waits for it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Call {
+pub(crate) struct DelegatedCall {
     pub(crate) target: String,
     pub(crate) tenant: String,
     /// The call's priority; empty if the policy has only one.
@@ -80,7 +80,7 @@ pub(crate) struct Permit {
 }
 
 /// Refuses the ticket of a routed call without upstreams. The call would be granted for none, and escape their limits.
-pub(super) fn check_ticket(call: &Call, ticket: Option<&Ticket>) -> Result<(), WireError> {
+pub(super) fn check_ticket(call: &DelegatedCall, ticket: Option<&Ticket>) -> Result<(), WireError> {
     if ticket.is_some_and(|it| it.is_routed) && call.upstreams.is_none() {
         let rule = "must be repeated with the ticket of a routed call";
         return Err(malformed("upstreams", rule.into()));
@@ -89,7 +89,7 @@ pub(super) fn check_ticket(call: &Call, ticket: Option<&Ticket>) -> Result<(), W
 }
 
 /// Refuses a call whose times are out of their bounds.
-pub(super) fn check_times(call: &Call) -> Result<(), WireError> {
+pub(super) fn check_times(call: &DelegatedCall) -> Result<(), WireError> {
     if call.wait > LONG_POLL_MAX {
         let most = LONG_POLL_MAX.as_millis();
         let rule = format!("must be at most {most}; to wait longer, ask again with the ticket");

@@ -22,7 +22,7 @@ mod start;
 mod turn;
 mod window;
 
-pub(crate) use self::call::{Admission, Call, Permit, Upstreams};
+pub(crate) use self::call::{Admission, DelegatedCall, Permit, Upstreams};
 
 use self::call::{check_ticket, check_times};
 use self::long_poll::LongPoll;
@@ -102,7 +102,7 @@ impl Delegate {
     pub(crate) async fn admit(
         self: &Arc<Self>,
         caller: &Caller,
-        call: Box<Call>,
+        call: Box<DelegatedCall>,
     ) -> Result<Admission, WireError> {
         let mut admitting =
             Admitting::begin(self, caller, call).inspect_err(|it| self.count_refusal(it))?;
@@ -127,7 +127,7 @@ impl<'a> Admitting<'a> {
     fn begin(
         delegate: &'a Arc<Delegate>,
         caller: &'a Caller,
-        call: Box<Call>,
+        call: Box<DelegatedCall>,
     ) -> Result<Admitting<'a>, WireError> {
         let mut call = *call;
         check_times(&call)?;

@@ -18,7 +18,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 use weir_client::prepaid::{
-    Action, Ask, Biller, Costs, GrantCache, Granted, Key, Refusal, Unknown,
+    Action, Ask, Biller, Costs, GrantCache, Granted, PrepaidKey, Refusal, Unknown,
 };
 use weir_proto::call::{Cancel, Release};
 use weir_proto::convert::admit;
@@ -32,7 +32,7 @@ const LOG: &str = "weir_node::delegate::prepaid::supply";
 pub(super) struct HotKey {
     /// Weak, because the delegate has its keys.
     delegate: Weak<Delegate>,
-    pub(super) key: Arc<Key>,
+    pub(super) key: Arc<PrepaidKey>,
     watch: Arc<Watch>,
     /// The time that the key's callers need from an answer until they send.
     margin: Duration,
@@ -100,7 +100,7 @@ impl HotKey {
     pub(super) fn start(
         call: &Admitting<'_>,
         prepaid: &Prepaid,
-        (entry, key): (Unknown, Arc<Key>),
+        (entry, key): (Unknown, Arc<PrepaidKey>),
         first: &Costs,
     ) -> Arc<HotKey> {
         let cache = GrantCache::new(key.clone(), first, micros(call.send_within), prepaid.now());

@@ -45,7 +45,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::task::TaskTracker;
 use weir_admission::Micros;
 use weir_client::Outcome;
-use weir_client::prepaid::{self, Costs, Key, Miss, Table};
+use weir_client::prepaid::{self, Costs, Miss, PrepaidKey, Table};
 use weir_proto::frame::CallTerms as _;
 use weir_proto::v1;
 
@@ -178,7 +178,7 @@ impl Admitting<'_> {
             ..terms.clone()
         };
         delegate.handler.vet_ask(self.caller, ask.into()).ok()?;
-        let key = Arc::new(Key::new(&scope, terms));
+        let key = Arc::new(PrepaidKey::new(&scope, terms));
         let costs = key.costs_of(&scope, terms)?;
         let hot_key = HotKey::start(self, prepaid, (unknown, key.clone()), &costs);
         keys.insert(unknown, key, hot_key.clone());

@@ -4,7 +4,7 @@
 //! `hits_addend` belongs to its own descriptor. The key `grant` marks the end of a call.
 
 use super::wire::{RateLimitDescriptor, RateLimitRequest};
-use crate::delegate::{Call, DEFAULT_TENANT};
+use crate::delegate::{DEFAULT_TENANT, DelegatedCall};
 use crate::frontend::http::Failure;
 use crate::frontend::texts::{DEFAULT_DIMENSION, millis, shortened, units};
 use crate::limits::SEND_WITHIN_DEFAULT;
@@ -59,7 +59,7 @@ pub(super) enum Question {
 /// A call that is still to be named.
 #[derive(Debug)]
 pub(super) struct Asked {
-    pub(super) call: Call,
+    pub(super) call: DelegatedCall,
     pub(super) id: Option<String>,
 }
 
@@ -244,7 +244,7 @@ impl<'a> Fields<'a> {
         names.filter_map(amount).into_tree()
     }
 
-    fn call(&mut self) -> Call {
+    fn call(&mut self) -> DelegatedCall {
         let (mut cost, cost_max) = (self.amounts("cost"), self.amounts("cost_max"));
         match self.unused_hits {
             hits if cost.is_empty() => {
@@ -259,14 +259,14 @@ impl<'a> Fields<'a> {
             self.refuse("target", rule);
             String::new()
         });
-        Call {
+        DelegatedCall {
             target,
             tenant: self.text("tenant").unwrap_or_else(|| DEFAULT_TENANT.into()),
             priority: self.text("priority").unwrap_or_default(),
             labels: self.texts("label"),
             cost,
             cost_max,
-            ..Call::default()
+            ..DelegatedCall::default()
         }
     }
 

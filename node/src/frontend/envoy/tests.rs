@@ -2,7 +2,7 @@
 
 use super::wire::{Code, Entry, RateLimitDescriptor};
 use super::*;
-use crate::delegate::Call;
+use crate::delegate::DelegatedCall;
 use crate::frontend::texts::{millis, units};
 use crate::telemetry::metrics::{Metrics, SpanMetrics};
 use proptest::prelude::*;
@@ -34,7 +34,7 @@ fn request(text: &str) -> RateLimitRequest {
     }
 }
 
-fn call(message: &RateLimitRequest) -> Call {
+fn call(message: &RateLimitRequest) -> DelegatedCall {
     match descriptors::read(message).unwrap() {
         Question::Asked(asked) => asked.call,
         other => panic!("{other:?}"),

@@ -7,7 +7,7 @@
 use super::shed::overloaded;
 use super::{Api, Failure, Refusal, Request, Response};
 use crate::access::Caller;
-use crate::delegate::{Call, DEFAULT_TENANT, Permit};
+use crate::delegate::{DEFAULT_TENANT, DelegatedCall, Permit};
 use crate::frontend::texts::{DEFAULT_DIMENSION, millis, shortened, units};
 use crate::limits::{PROBLEM_HEADER_BYTES_MAX, SEND_WITHIN_DEFAULT};
 use crate::overload::{Pause, PerPause};
@@ -231,7 +231,7 @@ fn as_forbidden(refusal: http::Response<bytes::Bytes>) -> Response {
 }
 
 /// The call that the headers describe, and its id.
-fn call_of(headers: &HeaderMap) -> Result<(Call, Option<String>), Failure> {
+fn call_of(headers: &HeaderMap) -> Result<(DelegatedCall, Option<String>), Failure> {
     let values = values_of(headers)?;
     let text = |name| values.get(name).map(|it| it.to_string());
     let time = |name| {
@@ -241,7 +241,7 @@ fn call_of(headers: &HeaderMap) -> Result<(Call, Option<String>), Failure> {
     RefusalForm::read(headers)?;
     let unnamed = || Failure::malformed(TARGET, "is required; have the proxy set this header");
     let labels = pairs(LABELS, values.get(LABELS).unwrap_or(&""))?.into_iter();
-    let call = Call {
+    let call = DelegatedCall {
         target: text(TARGET).ok_or_else(unnamed)?,
         tenant: text(TENANT).unwrap_or_else(|| DEFAULT_TENANT.into()),
         priority: text(PRIORITY).unwrap_or_default(),
@@ -249,7 +249,7 @@ fn call_of(headers: &HeaderMap) -> Result<(Call, Option<String>), Failure> {
         labels: labels.map(|(name, it)| (name.into(), it.into())).collect(),
         wait: time(WAIT)?.unwrap_or_default(),
         send_within: time(SEND_WITHIN)?.unwrap_or(SEND_WITHIN_DEFAULT),
-        ..Call::default()
+        ..DelegatedCall::default()
     };
     Ok((call, text(ID)))
 }
@@ -324,7 +324,7 @@ mod tests {
     use proptest::prelude::*;
     use std::time::Duration;
 
-    fn read(lines: &[(&str, &[u8])]) -> Result<(Call, Option<String>), String> {
+    fn read(lines: &[(&str, &[u8])]) -> Result<(DelegatedCall, Option<String>), String> {
         let headers = lines.iter().map(|(name, value)| {
             let name = HeaderName::try_from(*name).unwrap();
             (name, HeaderValue::from_bytes(value).unwrap())

@@ -2,7 +2,7 @@
 
 use super::shed::{overloaded, takes_return};
 use super::{Api, Failure, Request, Response, Worker, body, json, require};
-use crate::delegate::{Call, DEFAULT_TENANT, Naming, Upstreams};
+use crate::delegate::{DEFAULT_TENANT, DelegatedCall, Naming, Upstreams};
 use crate::limits::{BODY_BYTES_MAX, REPORT_BODY_BYTES_MAX, SEND_WITHIN_DEFAULT};
 use crate::telemetry::spans;
 use crate::telemetry::traceparent::TraceParent;
@@ -210,7 +210,7 @@ impl Api {
     }
 }
 
-fn call_of(message: requests::Admit) -> Result<Call, Failure> {
+fn call_of(message: requests::Admit) -> Result<DelegatedCall, Failure> {
     if message.upstreams.as_ref().is_some_and(Vec::is_empty) {
         let rule = "must have a name; leave it out if the caller chooses where the call goes";
         return Err(Failure::malformed("upstreams", rule));
@@ -222,7 +222,7 @@ fn call_of(message: requests::Admit) -> Result<Call, Failure> {
         affinity: (message.affinity.filter(|it| !it.is_empty()))
             .map_or(0, |it| affinity_of(it.as_bytes())),
     };
-    Ok(Call {
+    Ok(DelegatedCall {
         upstreams: (upstreams != Upstreams::default()).then(|| Box::new(upstreams)),
         target: message.target,
         tenant: tenant_of(message.tenant),
@@ -242,7 +242,7 @@ fn call_of(message: requests::Admit) -> Result<Call, Failure> {
             .send_within_ms
             .map_or(SEND_WITHIN_DEFAULT, |it| it.0),
         fails_over: message.failover.unwrap_or_default(),
-        ..Call::default()
+        ..DelegatedCall::default()
     })
 }
 

@@ -36,16 +36,16 @@ impl Stage {
 
 /// Sorts the calls that can share a request together. Those that run come last, which gives them the most time to be released.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct Key {
+struct ReportKey {
     stage: Stage,
     owner: String,
     target: String,
     attempt: u64,
 }
 
-impl Key {
-    fn new(stage: Stage, owner: &str, call: &v1::UngatedCall) -> Key {
-        Key {
+impl ReportKey {
+    fn new(stage: Stage, owner: &str, call: &v1::UngatedCall) -> ReportKey {
+        ReportKey {
             stage,
             owner: owner.to_owned(),
             target: call.target.clone(),
@@ -65,9 +65,9 @@ struct Entry {
 /// The calls of one shard that are still to be reported.
 #[derive(Default)]
 pub(in crate::delegate) struct Queue {
-    entries: BTreeMap<Key, Entry>,
+    entries: BTreeMap<ReportKey, Entry>,
     /// The reports of the request that is on its way.
-    in_flight: BTreeSet<Key>,
+    in_flight: BTreeSet<ReportKey>,
     /// True while a task reports these calls.
     pub(super) is_served: bool,
 }
@@ -84,13 +84,13 @@ impl Queue {
     }
 
     fn has(&self, stage: Stage, ungated: &Ungated) -> bool {
-        let key = Key::new(stage, &ungated.owner, &ungated.call);
+        let key = ReportKey::new(stage, &ungated.owner, &ungated.call);
         self.entries.contains_key(&key)
     }
 
     /// Adds a report, unless one of its kind waits for the same attempt. False if there is no room.
     pub(super) fn insert(&mut self, unsent: Unsent, backlog: &mut Backlog) -> bool {
-        let key = Key::new(Stage::of(&unsent.call), &unsent.owner, &unsent.call);
+        let key = ReportKey::new(Stage::of(&unsent.call), &unsent.owner, &unsent.call);
         if self.entries.contains_key(&key) {
             return true;
         }
@@ -104,11 +104,11 @@ impl Queue {
 
     /// Removes the report which says that an attempt runs. False if that is not here, or on its way.
     pub(super) fn remove_running(&mut self, ungated: &Ungated, backlog: &mut Backlog) -> bool {
-        let key = Key::new(Stage::Running, &ungated.owner, &ungated.call);
+        let key = ReportKey::new(Stage::Running, &ungated.owner, &ungated.call);
         !self.in_flight.contains(&key) && self.remove(&key, backlog)
     }
 
-    fn remove(&mut self, key: &Key, backlog: &mut Backlog) -> bool {
+    fn remove(&mut self, key: &ReportKey, backlog: &mut Backlog) -> bool {
         let removed = self.entries.remove(key);
         removed.map(|it| backlog.remove(it.number)).is_some()
     }
