@@ -4,8 +4,29 @@
 //! fast or slow. That is good enough for a timeout, but the cap depends on how old a grant really is.
 
 use crate::limits::CLOCK_READINGS_MAX;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::Instant;
+
+/// A time in whole microseconds; the largest number if it has more.
+#[inline]
+pub(crate) fn micros(time: Duration) -> u64 {
+    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
+}
+
+/// The time since 1970, by the wall clock.
+pub(crate) fn since_epoch() -> Duration {
+    let now = SystemTime::now();
+    now.duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
+/// True if a warning that was last given at `warned_at` may be given again. It then counts as given.
+pub(crate) fn is_due(warned_at: &mut Option<Instant>, every: Duration, now: Instant) -> bool {
+    let due = warned_at.is_none_or(|at| now.saturating_duration_since(at) >= every);
+    if due {
+        *warned_at = Some(now);
+    }
+    due
+}
 
 /// True if the runtime's time is paused, as in a simulation.
 pub(crate) fn is_simulated() -> bool {

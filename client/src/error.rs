@@ -1,6 +1,7 @@
 //! Errors. Deferrals and rejections are answers, not errors.
 
 use crate::Rejection;
+use weir_admission::Violation;
 
 /// Why a request failed. What to do next depends on [`Error::is_retryable`] and [`Error::may_have_happened`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -65,36 +66,49 @@ pub enum Error {
 }
 
 impl Error {
+    pub(crate) fn invalid(message: impl Into<String>) -> Error {
+        let message = message.into();
+        Error::Invalid { message }
+    }
+
+    /// An [`Error::Invalid`] that tells the fields one by one.
+    pub(crate) fn of_violations(violations: &[Violation]) -> Error {
+        let told = violations
+            .iter()
+            .map(|it| format!("{} {}", it.field, it.description));
+        Error::invalid(Vec::from_iter(told).join("; "))
+    }
+
+    pub(crate) fn internal(message: impl Into<String>) -> Error {
+        let message = message.into();
+        Error::Internal { message }
+    }
+
+    /// An [`Error::Unavailable`] of a request that had no effect.
+    pub(crate) fn unavailable(message: impl Into<String>) -> Error {
+        Error::Unavailable {
+            message: message.into(),
+            may_have_happened: false,
+        }
+    }
+
     /// True if the same request may succeed later.
     pub fn is_retryable(&self) -> bool {
-        match self {
-            Error::Unavailable { .. } | Error::Overloaded | Error::Internal { .. } => true,
-            Error::Invalid { .. }
-            | Error::TargetUnknown { .. }
-            | Error::Denied { .. }
-            | Error::Conflict { .. }
-            | Error::Full { .. }
-            | Error::Rejected(_)
-            | Error::DeadlinePassed => false,
-        }
+        matches!(
+            self,
+            Error::Unavailable { .. } | Error::Overloaded | Error::Internal { .. }
+        )
     }
 
     /// True if the request may have taken effect although it failed. Asks, releases, cancels, reports and
     /// adjustments are still safe to repeat; before repeating the put or delete of a target, read it.
     pub fn may_have_happened(&self) -> bool {
-        match self {
+        matches!(
+            self,
             Error::Unavailable {
-                may_have_happened, ..
-            } => *may_have_happened,
-            Error::Internal { .. } => true,
-            Error::Invalid { .. }
-            | Error::TargetUnknown { .. }
-            | Error::Denied { .. }
-            | Error::Conflict { .. }
-            | Error::Full { .. }
-            | Error::Rejected(_)
-            | Error::DeadlinePassed
-            | Error::Overloaded => false,
-        }
+                may_have_happened: true,
+                ..
+            } | Error::Internal { .. }
+        )
     }
 }

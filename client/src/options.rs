@@ -212,28 +212,16 @@ impl Options {
         }
         let tries = TRY_TIMEOUT_MIN..=TRY_TIMEOUT_MAX;
         if !tries.contains(&self.try_timeout.shortest()) {
-            return Err(OptionsError::Range {
-                option: "try_timeout",
-                range: "1 ms to 10 s",
-            });
+            return Err(must_be("try_timeout", "1 ms to 10 s"));
         }
         if !tries.contains(&self.answer_within.shortest()) {
-            return Err(OptionsError::Range {
-                option: "answer_within",
-                range: "1 ms to 10 s",
-            });
+            return Err(must_be("answer_within", "1 ms to 10 s"));
         }
         if self.ungated_after > UNGATED_AFTER_MAX {
-            return Err(OptionsError::Range {
-                option: "ungated_after",
-                range: "0 to 1 h",
-            });
+            return Err(must_be("ungated_after", "0 to 1 h"));
         }
         if !(1..=1_000_000).contains(&self.local_share_ppm) {
-            return Err(OptionsError::Range {
-                option: "local_share_ppm",
-                range: "1 to 1 000 000",
-            });
+            return Err(must_be("local_share_ppm", "1 to 1 000 000"));
         }
         Ok(())
     }
@@ -280,6 +268,10 @@ fn check_seed(seed: &str) -> Result<(), String> {
         }
         Err(error) => Err(error.to_string()),
     }
+}
+
+pub(crate) fn must_be(option: &'static str, range: &'static str) -> OptionsError {
+    OptionsError::Range { option, range }
 }
 
 /// Why [`crate::Client::new`] rejects its options.

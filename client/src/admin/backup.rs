@@ -32,10 +32,7 @@ impl Client {
 impl Backup {
     /// The next bytes, or `None` at the end. After an error the backup has to be begun anew.
     pub async fn chunk(&mut self) -> Result<Option<Vec<u8>>, Error> {
-        let broken = |why: &str| Error::Unavailable {
-            message: format!("the backup was interrupted: {why}"),
-            may_have_happened: false,
-        };
+        let broken = |why: &str| Error::unavailable(format!("the backup was interrupted: {why}"));
         loop {
             let next = tokio::time::timeout(BACKUP_CHUNK_WITHIN, self.part.message()).await;
             let next = next.map_err(|_| broken("a node sends nothing"))?;

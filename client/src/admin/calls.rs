@@ -1,6 +1,7 @@
 //! The requests of a worker, one at a time and as they are answered, for tools that show them.
 
 use super::target_name;
+use crate::clock::micros;
 use crate::limits::{ANSWER_BYTES_MAX, SHOWN_WINDOW_MARGIN, SHOWN_WINDOW_ROUND_TRIPS};
 use crate::lock::lock;
 use crate::shared::Destination;
@@ -103,7 +104,7 @@ impl Rpc for SingleAsk {
             // A node that hangs or is down is thus never sent the ask.
             Rpc::send(Request::new(wire::RoutesRequest {}), channel.clone()).await?;
             let window = SHOWN_WINDOW_ROUND_TRIPS * begun.elapsed() + SHOWN_WINDOW_MARGIN;
-            ask.answer_within_us = u64::try_from(window.as_micros()).unwrap_or(u64::MAX);
+            ask.answer_within_us = micros(window);
         }
         ask.ask = lock(&numbers).spend();
         let answer = AdmissionServiceClient::new(channel)

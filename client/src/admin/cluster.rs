@@ -53,7 +53,7 @@ impl Client {
         if shard >= shards {
             let last = shards.saturating_sub(1);
             let message = format!("unknown shard {shard}, the cluster has shards 0 to {last}");
-            return Err(Error::Invalid { message });
+            return Err(Error::invalid(message));
         }
         let destination = Destination::Shard(ShardId(shard));
         self.ask(&destination, wire::TransferRequest { shard, to })
@@ -67,9 +67,7 @@ impl Client {
         self.owner
             .shared
             .learn(&routes)
-            .map_err(|error| Error::Internal {
-                message: error.to_string(),
-            })?;
+            .map_err(|error| Error::internal(error.to_string()))?;
         Ok(routes)
     }
 }

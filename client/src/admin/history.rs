@@ -70,10 +70,7 @@ fn merged(answers: Vec<Answered>) -> Result<History, Error> {
         points.add(answer.points);
     }
     if !any_answer {
-        return Err(Error::Unavailable {
-            message: "no node returned its history".into(),
-            may_have_happened: false,
-        });
+        return Err(Error::unavailable("no node returned its history"));
     }
     history.points = points.into_points();
     Ok(history)

@@ -114,9 +114,7 @@ impl Client {
 fn draw_key() -> Result<String, Error> {
     let mut bits = [0_u8; 32];
     let drawn = SystemRandom::new().fill(&mut bits);
-    drawn.map_err(|_| Error::Internal {
-        message: "the system has no random numbers for a key".into(),
-    })?;
+    drawn.map_err(|_| Error::internal("the system has no random numbers for a key"))?;
     let digits = String::from_iter(bits.map(|byte| format!("{byte:02x}")));
     Ok(format!("weir_{digits}"))
 }
@@ -204,7 +202,7 @@ impl NewKey {
         let list = |field: &str, given: &Option<Vec<String>>| {
             if given.as_ref().is_some_and(Vec::is_empty) {
                 let message = format!("{field} must not be empty; leave it out for the default");
-                return Err(Error::Invalid { message });
+                return Err(Error::invalid(message));
             }
             Ok(given.clone().unwrap_or_default())
         };

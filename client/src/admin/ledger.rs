@@ -240,9 +240,9 @@ impl LedgerRow {
 
 fn read_row(row: wire::LedgerRow) -> Result<LedgerRow, Error> {
     let sum = |digits: &str| {
-        digits.parse().map_err(|_| Error::Internal {
-            message: format!("the ledger has {digits:?} for a sum"),
-        })
+        digits
+            .parse()
+            .map_err(|_| Error::internal(format!("the ledger has {digits:?} for a sum")))
     };
     Ok(LedgerRow {
         settled_pico_usd: sum(&row.settled_pico_usd)?,

@@ -85,8 +85,7 @@ impl Client {
     ) -> Result<wire::Membership, Error> {
         // The only node that this client knows may be about to leave.
         self.learn_routes().await?;
-        membership(self.ask_any_node(request).await?).ok_or_else(|| Error::Internal {
-            message: "answer without the members".into(),
-        })
+        membership(self.ask_any_node(request).await?)
+            .ok_or_else(|| Error::internal("answer without the members"))
     }
 }

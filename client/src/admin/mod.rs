@@ -72,7 +72,7 @@ impl Client {
             }
         }
         let message = format!("the pages of the {list} do not end");
-        Err(Error::Internal { message })
+        Err(Error::internal(message))
     }
 
     /// Sends a request once to each node, to all at the same time, so that those that hang cost one timeout together. Each
@@ -175,7 +175,5 @@ impl Client {
 }
 
 fn target_name(target: &str) -> Result<TargetName, Error> {
-    TargetName::new(target).map_err(|error| Error::Invalid {
-        message: format!("target {error}"),
-    })
+    TargetName::new(target).map_err(|error| Error::invalid(format!("target {error}")))
 }

@@ -133,9 +133,9 @@ impl Client {
             target: target.to_owned(),
         };
         let answer = self.ask_leader(target, request).await?;
-        answer.target.ok_or_else(|| Error::Internal {
-            message: "answer without a target".into(),
-        })
+        answer
+            .target
+            .ok_or_else(|| Error::internal("answer without a target"))
     }
 
     /// Lists the targets of all shards, and the shards whose leader did not answer.
@@ -309,6 +309,6 @@ impl Client {
         older.sort_unstable();
         let older = Vec::from_iter(older.iter().map(|node| format!("node {node}"))).join(", ");
         let message = format!("{}: upgrade {older}", needs());
-        Err(Error::Invalid { message })
+        Err(Error::invalid(message))
     }
 }

@@ -80,10 +80,7 @@ impl Deferral {
 
     /// True if the client deferred the call itself, without a decision by the cluster.
     pub fn is_local(&self) -> bool {
-        match self.origin {
-            Origin::Cluster => false,
-            Origin::Overloaded | Origin::LateAnswer | Origin::NoAnswer | Origin::LocalShare => true,
-        }
+        self.origin != Origin::Cluster
     }
 }
 

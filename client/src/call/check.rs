@@ -6,7 +6,6 @@ use crate::Error;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use weir_admission::TargetName;
-use weir_proto::convert::Violations;
 use weir_proto::convert::admit::check_call;
 use weir_proto::convert::session::NameCache;
 use weir_proto::frame::CallTerms;
@@ -40,7 +39,7 @@ fn target_named(name: &str) -> Option<TargetName> {
 fn check_fully(terms: &Terms) -> Result<TargetName, Error> {
     let ask = terms.ask();
     let target = check_call(&mut NameCache::default(), &ask, &ask.admission_id);
-    let target = target.map_err(|violations| invalid(&violations))?;
+    let target = target.map_err(|violations| Error::of_violations(violations.listed()))?;
     // Together they may name too many dimensions for the report of an ungated call.
     check_amounts("cost and cost_max together", &bound_of(terms))?;
     Ok(target)
@@ -51,12 +50,4 @@ pub(super) fn bound_of(terms: &Terms) -> BTreeMap<String, u64> {
     let mut bound = terms.cost.to_map();
     bound.extend(terms.cost_max.to_map());
     bound
-}
-
-fn invalid(violations: &Violations) -> Error {
-    let told = violations.listed().iter();
-    let told = told.map(|it| format!("{} {}", it.field, it.description));
-    Error::Invalid {
-        message: told.collect::<Vec<_>>().join("; "),
-    }
 }

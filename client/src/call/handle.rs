@@ -1,11 +1,12 @@
 //! Names of calls, gated or not, by which any process can correct their bookings.
 
 use super::upstreams::{UpstreamName, from_hexadecimal};
+use crate::clock::since_epoch;
 use crate::{Grant, GrantError};
 use prost::Message as _;
 use std::fmt;
 use std::str::FromStr;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 use weir_proto::v1;
 
 /// What the text of an ungated call begins with, which no grant's does.
@@ -30,16 +31,10 @@ pub(crate) enum Named {
     },
 }
 
-/// The time since 1970.
-pub(crate) fn wall() -> Duration {
-    let now = SystemTime::now();
-    now.duration_since(UNIX_EPOCH).unwrap_or_default()
-}
-
 impl Handle {
     /// The handle of the call in a report that is made now.
     pub(crate) fn of_report(mut call: v1::UngatedCall, upstream: UpstreamName) -> Handle {
-        let sent_at = wall().saturating_sub(Duration::from_micros(call.age_us));
+        let sent_at = since_epoch().saturating_sub(Duration::from_micros(call.age_us));
         (call.age_us, call.running) = (0, false);
         let call = Box::new(call);
         Handle(Named::Ungated {

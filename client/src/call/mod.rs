@@ -307,9 +307,7 @@ impl CheckedCall {
 }
 
 fn check_name<T>(field: impl std::fmt::Display, name: Result<T, NameError>) -> Result<T, Error> {
-    name.map_err(|error| Error::Invalid {
-        message: format!("{field} {error}"),
-    })
+    name.map_err(|error| Error::invalid(format!("{field} {error}")))
 }
 
 /// Checks the name of a dimension, if given.
@@ -330,9 +328,7 @@ pub(crate) fn check_amounts(field: &str, units: &BTreeMap<String, u64>) -> Resul
             *units,
         ));
     }
-    Amounts::new(list).map_err(|error| Error::Invalid {
-        message: format!("{field} {error}"),
-    })
+    Amounts::new(list).map_err(|error| Error::invalid(format!("{field} {error}")))
 }
 
 #[cfg(test)]

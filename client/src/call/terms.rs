@@ -33,7 +33,7 @@ struct Shared {
 }
 
 /// The [`CallTerms`] of a call, not yet checked.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Fields {
     target: String,
     tenant: String,
@@ -181,12 +181,7 @@ impl Fields {
             tenant,
             priority,
             cost: ByName(Vec::with_capacity(DIMENSIONS_USUAL)),
-            cost_max: ByName::default(),
-            labels: ByName::default(),
-            calls: 0,
-            with_remaining: false,
-            sends_heartbeats: false,
-            routing: None,
+            ..Fields::default()
         }
     }
 }

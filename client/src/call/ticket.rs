@@ -1,11 +1,12 @@
 //! Tickets, which keep a caller's place while it waits.
 
+use crate::clock::since_epoch;
 use crate::limits::HOLD_MAX;
 use crate::rng::ClientRng;
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::str::FromStr;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 use tokio::time::Instant;
 
 /// An attempt and the number of its last ask, with which a caller returns to its place in the queue.
@@ -56,12 +57,6 @@ impl HeldUntil {
     pub(crate) fn instant(self) -> Instant {
         self.instant
     }
-}
-
-fn since_epoch() -> Duration {
-    SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default()
 }
 
 /// The attempt and its ask identify a ticket.

@@ -276,10 +276,7 @@ impl Breaker {
 
     /// True while the shard is out.
     pub(crate) fn is_out(&self) -> bool {
-        match self.state {
-            State::Answering | State::Silent { .. } => false,
-            State::Out { .. } => true,
-        }
+        matches!(self.state, State::Out { .. })
     }
 
     /// Forgets an outage if no call has needed the shard for a while, so that probing can stop. The next call

@@ -5,6 +5,7 @@
 //! get no answer, its queue is *stalled*, and sends one at a time at the pace of the probes. Each answer then lets one more be in
 //! flight.
 
+use crate::clock::{is_due, micros};
 use crate::limits::{
     JOBS_IN_FLIGHT_MAX, KEPT_RELEASES_BYTES_MAX, KEPT_RELEASES_MAX, LOSS_WARNING_EVERY, PROBE_IDLE,
     PROBE_IDLE_SLOWDOWN, RETRY_MAX,
@@ -48,7 +49,7 @@ pub fn aged(mut release: wire::ReleaseRequest, age: Duration) -> wire::ReleaseRe
             }
         }
     }
-    release.retry_after_us = u64::try_from(wait.saturating_sub(age).as_micros()).unwrap_or(0);
+    release.retry_after_us = micros(wait.saturating_sub(age));
     release
 }
 
@@ -203,11 +204,7 @@ impl KeptReleases {
 
     /// True if a loss is to be logged now.
     pub(crate) fn is_warning_due(&mut self, now: Instant) -> bool {
-        let is_due = (self.warned_at).is_none_or(|at| now >= at + LOSS_WARNING_EVERY);
-        if is_due {
-            self.warned_at = Some(now);
-        }
-        is_due
+        is_due(&mut self.warned_at, LOSS_WARNING_EVERY, now)
     }
 }
 

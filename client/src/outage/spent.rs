@@ -14,6 +14,7 @@
 mod recent;
 
 use self::recent::Recent;
+use crate::clock::micros;
 use crate::limits::{HOLD_MAX, SPENT_ACCOUNTS_MAX, SPENT_CALLS_MAX, SPENT_SCOPES_MAX};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -86,8 +87,7 @@ impl<'a> Shown<'a> {
     }
 
     fn is_spent(&self) -> bool {
-        let earliest_in_us = u64::try_from(self.earliest_in.as_micros()).unwrap_or(u64::MAX);
-        self.place.is_none() || is_spent(self.extent, earliest_in_us)
+        self.place.is_none() || is_spent(self.extent, micros(self.earliest_in))
     }
 
     /// How long the call cannot start in an outage, in which no running call is refunded.
@@ -122,7 +122,7 @@ pub struct Hold {
 impl Hold {
     /// What any rejection because of this hold says of its limit, as the cluster would. Reason and message are left open.
     pub fn rejected(&self, wait: Duration) -> Rejected {
-        let wait_us = u64::try_from(wait.as_micros()).unwrap_or(u64::MAX);
+        let wait_us = micros(wait);
         let spent_limit = self.own_limit.as_deref().filter(|_| self.is_spent);
         Rejected {
             limit: self.limit.to_string(),

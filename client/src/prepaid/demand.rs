@@ -11,6 +11,7 @@ use crate::limits::{
 use weir_admission::Micros;
 use weir_admission::limits::UNITS_MAX;
 
+#[derive(Default)]
 pub(super) struct Demand {
     /// The time for which calls start on one grant. Arrivals are counted in intervals of this length.
     validity: Micros,
@@ -36,15 +37,12 @@ impl Demand {
         let mut demand = Demand {
             validity: PREPAID_VALIDITY_FIRST_US,
             interval_ends_at: now + PREPAID_VALIDITY_FIRST_US,
-            arrivals: 0,
-            last_arrivals: 0,
             calls: PREPAID_HOT_CALLS.into(),
             busy_until: now + 2 * PREPAID_VALIDITY_FIRST_US,
             mean: *first,
             largest: *first,
             granted: PREPAID_HOT_CALLS.into(),
-            sum: Costs::default(),
-            summed: 0,
+            ..Demand::default()
         };
         demand.set_largest();
         demand

@@ -9,6 +9,7 @@ use weir_admission::lean::IntoTree as _;
 use weir_admission::limits::{DIMENSIONS_MAX, UNITS_MAX};
 use weir_proto::v1::PrepaidUse;
 
+#[derive(Default)]
 pub(super) struct Sums {
     calls: u32,
     /// The costs of all calls that were granted, and what was charged for them.
@@ -66,17 +67,7 @@ impl Sums {
             granted,
             charged,
             left: granted,
-            started: 0,
-            ended: 0,
-            throttled: 0,
-            failed: 0,
-            reported: 0,
-            running: Costs::default(),
-            refused: BTreeMap::new(),
-            dimensions: Default::default(),
-            others: BTreeMap::new(),
-            recounted: BTreeMap::new(),
-            has_overflowed: false,
+            ..Sums::default()
         }
     }
 

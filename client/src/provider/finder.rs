@@ -50,7 +50,7 @@ struct Document {
     is_pending: bool,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Finder {
     pub(super) usage: Usage,
     /// The last error, as a document.
@@ -91,29 +91,9 @@ pub(super) struct Finder {
 impl Finder {
     pub(super) fn new(expects_error: bool, quotes: Quotes) -> Finder {
         Finder {
-            usage: Usage::default(),
-            error: None,
-            progress: Progress::Unknown,
             expects_error,
             quotes,
-            model: String::new(),
-            service_tier: String::new(),
-            output: Output::default(),
-            choices: Choices::default(),
-            documents: 0,
-            is_array: false,
-            is_batch: false,
-            is_detached: false,
-            is_in_array: false,
-            is_in_errors: false,
-            has_stopped: false,
-            document: None,
-            levels: Vec::new(),
-            field: Field::Other,
-            extra: Vec::new(),
-            place: OutputPlace::Elsewhere,
-            excerpt: None,
-            searches: None,
+            ..Finder::default()
         }
     }
 

@@ -70,10 +70,11 @@ const KEY_PREFIXES: [&str; 13] = [
 const RANDOM_RUN_MIN: usize = 16;
 
 /// What becomes of quotations in a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Quotes {
     /// A 429 quotes the names of limits, and does not look at the prompt.
     Keep,
+    #[default]
     Remove,
 }
 

@@ -2,6 +2,7 @@
 
 use super::stream::Stream;
 use super::{endpoint, redact};
+use crate::clock::micros;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use weir_admission::limits::CALLER_DURATION_MAX;
@@ -273,12 +274,11 @@ impl From<Response> for v1::ProviderResponse {
         let in_body = Some(found.service_tier).filter(|it| !it.is_empty());
         let tier = response.tier.or(response.tier_of_path.map(str::to_owned));
         let tier = tier.or(in_body).or(response.tier_in_header);
-        let after_us = u64::try_from(response.headers_after.as_micros()).unwrap_or(u64::MAX);
         let is_served = (200..300).contains(&response.status);
         let goes_on = found.background || response.is_background || response.starts_job;
         v1::ProviderResponse {
             status: response.status.into(),
-            headers_after_us: after_us.min(CALLER_DURATION_MAX),
+            headers_after_us: micros(response.headers_after).min(CALLER_DURATION_MAX),
             headers: response.headers,
             partial: found.partial || response.status == 0,
             service_tier: with_region(tier, response.region),

@@ -15,15 +15,16 @@ use weir_proto::v1::ProviderResponse;
 /// Enough of a line to tell `data:` and `event: error` from all others.
 const LINE_START_BYTES: usize = 16;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Format {
+    #[default]
     Unknown,
     Json,
     Lines,
     Frames,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Stream {
     format: Format,
     /// True if the status says that the body is an error.
@@ -47,16 +48,9 @@ impl Stream {
             _ => Quotes::Remove,
         };
         Stream {
-            format: Format::Unknown,
             is_error: status >= 400,
-            lexer: Lexer::default(),
             finder: Finder::new(status >= 400, quotes),
-            frames: Frames::default(),
-            line_start: Vec::new(),
-            is_in_data: false,
-            follows_return: false,
-            has_events: false,
-            plain: Vec::new(),
+            ..Stream::default()
         }
     }
 

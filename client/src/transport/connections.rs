@@ -46,9 +46,11 @@ pub(crate) struct Connections {
     open: Mutex<Open>,
 }
 
+#[derive(Default)]
 struct Open {
     nodes: BTreeMap<Address, Connection>,
-    next_session: u64,
+    /// The number of the last session that was opened.
+    last_session: u64,
     patience: Patience,
     /// True if a node had a crowd when the client was last failed by one.
     has_met_crowd: bool,
@@ -111,12 +113,7 @@ impl Connections {
             rng,
             wakes,
             hello,
-            open: Mutex::new(Open {
-                nodes: BTreeMap::new(),
-                next_session: 1,
-                patience: Patience::default(),
-                has_met_crowd: false,
-            }),
+            open: Mutex::default(),
         }
     }
 
@@ -139,7 +136,7 @@ impl Connections {
                 new.insert(Connection::new(channel, asked_at))
             }
         };
-        Ok((connection, &mut open.next_session))
+        Ok((connection, &mut open.last_session))
     }
 
     /// A connection that is opened on first use.
@@ -163,7 +160,7 @@ impl Connections {
     }
 
     /// How to send operations over a connection now.
-    fn path(&self, connection: &mut Connection, next_session: &mut u64, now: Instant) -> SendPath {
+    fn path(&self, connection: &mut Connection, last_session: &mut u64, now: Instant) -> SendPath {
         if let Some(session) = &connection.session {
             match session.end() {
                 None => return SendPath::Session(session.caller()),
@@ -181,12 +178,11 @@ impl Connections {
         {
             return SendPath::Closed(failure.clone());
         }
-        let id = *next_session;
-        *next_session += 1;
+        *last_session += 1;
         let channel = Channel::clone(&connection.channel);
         let _inside = self.runtime.enter();
         let (wakes, departure) = (self.wakes.clone(), connection.departure.clone());
-        let session = Session::open(id, channel, self.hello.clone(), wakes, departure);
+        let session = Session::open(*last_session, channel, self.hello.clone(), wakes, departure);
         SendPath::Session(connection.session.insert(session).caller())
     }
 

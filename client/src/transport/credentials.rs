@@ -2,7 +2,7 @@
 
 use crate::limits::TOKEN_BYTES_MAX;
 use crate::lock::lock;
-use crate::options::endpoint_of;
+use crate::options::{endpoint_of, must_be};
 use crate::{Connector, Error, Options, OptionsError};
 use std::fmt;
 use std::net::IpAddr;
@@ -72,10 +72,6 @@ impl Options {
 /// resolved: they may be swapped.
 fn pinned(file: PathBuf) -> PathBuf {
     std::path::absolute(&file).unwrap_or(file)
-}
-
-fn must_be(option: &'static str, range: &'static str) -> OptionsError {
-    OptionsError::Range { option, range }
 }
 
 impl Credentials {
@@ -196,10 +192,7 @@ impl Dialer {
             Some(why) => Error::Denied {
                 message: why.to_string(),
             },
-            None => Error::Unavailable {
-                message: format!("cannot connect to {uri}"),
-                may_have_happened: false,
-            },
+            None => Error::unavailable(format!("cannot connect to {uri}")),
         })?;
         Ok(self.authorized(channel))
     }

@@ -17,18 +17,19 @@ pub(crate) enum Next {
 }
 
 /// Why a request is sent, which decides what overload does to it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// A decision: overload ends it with a deferral, to free the caller's slot.
     Decision,
     /// Something that must be delivered: overload only delays it.
+    #[default]
     Delivery,
     /// A report, which frees nothing: overload ends its delivery, and its calls are kept for a later one.
     Report,
 }
 
 /// Counters of one decision or delivery.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct RetryState {
     purpose: Purpose,
     sends: u32,
@@ -46,12 +47,7 @@ impl RetryState {
         RetryState {
             purpose,
             sends: 1,
-            pauses: 0,
-            hints_in_a_row: 0,
-            late: 0,
-            stale: 0,
-            untrusted: 0,
-            moved: false,
+            ..RetryState::default()
         }
     }
 

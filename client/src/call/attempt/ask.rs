@@ -8,7 +8,7 @@ use super::granted::{EarlyGrant, Exchange};
 use super::{AttemptDriver, NextTry};
 use crate::call::answer::{Deferral, RejectReason, Rejection};
 use crate::call::lateness::given_us;
-use crate::clock::Moment;
+use crate::clock::{Moment, micros};
 use crate::limits::TRY_STRETCH_MAX;
 use crate::routing::leaders::Address;
 use crate::routing::shard_table::Outlook;
@@ -189,21 +189,16 @@ impl AttemptDriver {
         } else {
             self.ticket.ask.checked_add(1)
         };
-        let ask = next.ok_or_else(|| Error::Invalid {
-            message: "the ticket has no ask numbers left: start again without it".to_owned(),
+        let ask = next.ok_or_else(|| {
+            Error::invalid("the ticket has no ask numbers left: start again without it")
         })?;
         self.ticket.ask = ask;
-        let left = self
-            .deadline_at
-            .map(|at| at.saturating_duration_since(Instant::now()).as_micros());
+        let left = (self.deadline_at).map(|at| at.saturating_duration_since(Instant::now()));
         Ok(AskNumbers {
             attempt: self.ticket.attempt,
             ask,
             // Zero would mean no deadline.
-            deadline_us: left.map_or(0, |us| {
-                let us = u64::try_from(us).unwrap_or(u64::MAX);
-                us.clamp(1, CALLER_DURATION_MAX)
-            }),
+            deadline_us: left.map_or(0, |left| micros(left).clamp(1, CALLER_DURATION_MAX)),
             wake: self.waiting.is_some(),
             answer_within_us: given_us(window),
         })
@@ -250,9 +245,7 @@ impl AttemptDriver {
                 Step::Done(Ok(Answer::Deferred(deferral)))
             }
             Some(Decision::Rejected(rejected)) => self.handle_rejection(rejected),
-            None => Step::Done(Err(Error::Internal {
-                message: "answer without a decision".to_owned(),
-            })),
+            None => Step::Done(Err(Error::internal("answer without a decision"))),
         }
     }
 

@@ -89,9 +89,7 @@ impl AttemptDriver {
     pub(super) fn use_grant(&mut self, exchange: &Exchange, admitted: Admitted) -> Step {
         let start_in = Duration::from_micros(admitted.start_in_us);
         let Some(id) = admitted.grant.filter(|_| start_in <= RETRY_IN_MAX) else {
-            return Step::Done(Err(Error::Internal {
-                message: "grant without an id or a valid start".to_owned(),
-            }));
+            return Step::Done(Err(Error::internal("grant without an id or a valid start")));
         };
         if self.call.is_routed() && self.call.listed(&admitted.upstream).is_none() {
             return Step::Done(Err(self.return_unrouted(id)));
@@ -116,11 +114,10 @@ impl AttemptDriver {
         let target = &self.call.target;
         let release = release_of(target.as_str(), id, Outcome::NotSent, BTreeMap::new(), None);
         self.owner.release_later(target.clone(), release, false);
-        Error::Invalid {
-            message: "upstreams need feature level 5, and the node has chosen none; upgrade all nodes and run \
-                      `weir ctl upgrade`, or give the call the label provider instead"
-                .to_owned(),
-        }
+        Error::invalid(
+            "upstreams need feature level 5, and the node has chosen none; upgrade all nodes and run \
+                      `weir ctl upgrade`, or give the call the label provider instead",
+        )
     }
 
     /// Sleeps until the grant's start, and checks it again.

@@ -3,8 +3,9 @@
 use super::heartbeat::{self, Schedule};
 use super::release::{End, collected, release_of, sendable};
 use super::{Guard, Outcome, Receipt, ResponseReceipt, Right, Settlement};
-use crate::call::handle::{Named, wall};
+use crate::call::handle::Named;
 use crate::call::{check_amounts, check_name};
+use crate::clock::{micros, since_epoch};
 use crate::limits::RETRY_MAX;
 use crate::provider::Response;
 use crate::shared::Destination;
@@ -159,7 +160,7 @@ impl Client {
         match handle.0 {
             Named::Granted(grant) => request.grant = Some(grant.into()),
             Named::Ungated { call, sent_at, .. } => {
-                let age = wall().saturating_sub(sent_at);
+                let age = since_epoch().saturating_sub(sent_at);
                 let reported = Box::pin(self.report_end(target, *call, age, request));
                 return Ok((reported.await?, None));
             }
@@ -182,7 +183,7 @@ impl Client {
     ) -> Result<Receipt, Error> {
         if call.target != target.as_str() {
             let message = format!("target must be that of the call, {:?}", call.target);
-            return Err(Error::Invalid { message });
+            return Err(Error::invalid(message));
         }
         let shared = &self.owner.shared;
         // A cluster that has forgotten the call's first report would charge it again.
@@ -196,7 +197,7 @@ impl Client {
         if !shared.bills_calls() {
             return Ok(Receipt::without_price(Settlement::Already));
         }
-        call.age_us = u64::try_from(age.as_micros()).unwrap_or(BOOKING_MEMORY);
+        call.age_us = micros(age);
         (call.outcome, call.actual, call.response) = (end.outcome, end.actual, end.response);
         if let Some(response) = &mut call.response {
             response.headers.retain(|name, _| counts_tokens(name));

@@ -215,10 +215,7 @@ impl Guard {
 
     /// True if the call goes out without a decision by the cluster.
     pub fn is_ungated(&self) -> bool {
-        match self.0.right {
-            Right::Ungated { .. } => true,
-            Right::Granted { .. } | Right::Resumed { .. } | Right::Prepaid(_) => false,
-        }
+        matches!(self.0.right, Right::Ungated { .. })
     }
 
     /// True if the call may still be sent.
@@ -297,10 +294,9 @@ impl Guard {
             }
             Right::Granted { .. } | Right::Ungated { .. } => return Ok(None),
             Right::Resumed { .. } => {
-                return Err(Error::Invalid {
-                    message: "grant was resumed, and cannot be renewed: ask for the call again"
-                        .to_owned(),
-                });
+                return Err(Error::invalid(
+                    "grant was resumed, and cannot be renewed: ask for the call again",
+                ));
             }
         };
         self.0.end = None;

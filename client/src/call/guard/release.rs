@@ -4,6 +4,7 @@ use super::{Guard, Outcome, Receipt, ResponseReceipt, Right, Settlement, prepaid
 use crate::Error;
 use crate::call::check_amounts;
 use crate::call::lateness::given_us;
+use crate::clock::micros;
 use crate::lock::lock;
 use crate::outage::ungated::{Kept, UngatedCall, UngatedEnd};
 use crate::prepaid::Used;
@@ -65,13 +66,12 @@ pub(crate) fn release_of(
         ) => (retry_after, dimension.unwrap_or_default()),
         _ => (Duration::ZERO, String::new()),
     };
-    let retry_after_us = u64::try_from(retry_after.as_micros()).unwrap_or(u64::MAX);
     ReleaseRequest {
         target: target.to_owned(),
         grant: Some(grant),
         actual,
         outcome: told.into(),
-        retry_after_us: retry_after_us.min(CALLER_DURATION_MAX),
+        retry_after_us: micros(retry_after).min(CALLER_DURATION_MAX),
         throttled_dimension,
         response: response.map(|it| *it),
         ..ReleaseRequest::default()
@@ -127,7 +127,7 @@ pub(super) fn sendable(
     let message = format!(
         "service_tier must have at most {RESPONSE_NAME_BYTES_MAX} bytes, and no control characters"
     );
-    (response, outcome, Err(Error::Invalid { message }))
+    (response, outcome, Err(Error::invalid(message)))
 }
 
 /// Queues the end of an ungated call for its report.

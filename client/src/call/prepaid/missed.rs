@@ -4,6 +4,7 @@ use super::HotKey;
 use super::task::note;
 use crate::call::CheckedCall;
 use crate::call::attempt::AttemptDriver;
+use crate::clock::micros;
 use crate::prepaid::{Ask, AskId, Costs, Miss, Permit, Refusal, WaiterId};
 use crate::{Answer, Call, Deferral, Error, Guard, Ticket};
 use std::sync::Arc;
@@ -110,9 +111,8 @@ impl Unserved {
         loop {
             let (sender, receiver) = oneshot::channel();
             let left = deadline_at.map(|at| at.saturating_duration_since(Instant::now()));
-            let left = left.and_then(|it| u64::try_from(it.as_micros()).ok());
             let joined = self.key.with(|cache, now| {
-                let deadline_at = left.map(|left| now.saturating_add(left));
+                let deadline_at = left.map(|left| now.saturating_add(micros(left)));
                 cache.wait(place, self.costs, deadline_at, sender)
             });
             // Only a cache that has ended takes no waiter.

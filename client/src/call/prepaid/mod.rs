@@ -16,6 +16,7 @@ pub(crate) use self::missed::Missed;
 use self::usage::Profiles;
 use crate::call::CheckedCall;
 use crate::client::Owner;
+use crate::clock::micros;
 use crate::lock::lock;
 use crate::prepaid::{Costs, GrantCache, PrepaidKey, Table};
 use crate::{Call, Guard, PrepaidStats};
@@ -66,8 +67,7 @@ impl Prepaid {
             Ok((key, costs)) => return Some((key.clone(), costs)),
             Err(unknown) => unknown,
         };
-        let now = u64::try_from(self.origin.elapsed().as_micros()).ok()?;
-        if !table.count(unknown, now) {
+        if !table.count(unknown, micros(self.origin.elapsed())) {
             return None;
         }
         // Later calls with the same names need no check.

@@ -5,6 +5,7 @@ use super::{HotKey, Prepaid};
 use crate::call::CheckedCall;
 use crate::call::answer::Origin;
 use crate::call::attempt::AttemptDriver;
+use crate::clock::micros;
 use crate::lock::lock;
 use crate::prepaid::{Action, Ask, AskId, GrantCache, Refusal, Unknown};
 use crate::{Deferral, Guard};
@@ -130,7 +131,6 @@ async fn send(key: Arc<HotKey>, Ask { id, request }: Ask) -> AskId {
 
 /// Tells the cache of a deferral by the cluster, or of a pause for overload.
 pub(super) fn note(key: &HotKey, ask: AskId, deferral: &Deferral) {
-    let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
     if deferral.origin == Origin::Overloaded {
         key.with(|cache, now| cache.back_off(micros(deferral.retry_in), now));
     } else if !deferral.is_local() {

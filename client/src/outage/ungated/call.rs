@@ -1,5 +1,6 @@
 //! One ungated call, and the report of it in the form that its cluster reads.
 
+use crate::clock::micros;
 use prost::Message as _;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -149,7 +150,7 @@ impl UngatedCall {
         let Start {
             key, ask, sent_at, ..
         } = &*self.0;
-        let age = now.saturating_duration_since(*sent_at).as_micros();
+        let age = now.saturating_duration_since(*sent_at);
         let mut call = v1::UngatedCall {
             target: key.target.clone(),
             tenant: ask.tenant.clone(),
@@ -157,9 +158,7 @@ impl UngatedCall {
             admission_id: key.id.clone(),
             attempt: key.attempt,
             labels: ask.labels.clone(),
-            age_us: u64::try_from(age)
-                .unwrap_or(u64::MAX)
-                .min(CALLER_DURATION_MAX),
+            age_us: micros(age).min(CALLER_DURATION_MAX),
             ..v1::UngatedCall::default()
         };
         if !is_billed {

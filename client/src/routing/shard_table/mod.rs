@@ -11,6 +11,7 @@ mod silence;
 
 pub(crate) use self::outage::{Probe, ProbeResult};
 use self::records::Records;
+use crate::clock::is_due;
 use crate::limits::{
     LATE_WARNING_EVERY, LOCAL_RETRY_MAX, LOCAL_RETRY_MIN, OUTAGE_NEAR, RESUMED_PER_ANSWER,
 };
@@ -175,15 +176,6 @@ impl ShardRecord {
 /// The shard in log messages: -1 is the cluster as a whole.
 fn shard_number(key: ShardKey) -> i64 {
     key.map_or(-1, |shard| i64::from(shard.0))
-}
-
-/// True if a warning that was last given at `warned_at` may be given again. It then counts as given.
-fn is_due(warned_at: &mut Option<Instant>, every: Duration, now: Instant) -> bool {
-    let due = warned_at.is_none_or(|at| now.saturating_duration_since(at) >= every);
-    if due {
-        *warned_at = Some(now);
-    }
-    due
 }
 
 impl ShardTable {

@@ -1,6 +1,7 @@
 //! The outages of shards: the probes during one, its end, and the pace of reports afterwards.
 
-use super::{LOG, ShardKey, ShardRecord, ShardTable, is_due, shard_number};
+use super::{LOG, ShardKey, ShardRecord, ShardTable, shard_number};
+use crate::clock::is_due;
 use crate::limits::{
     PROBE_DOUBLINGS_MAX, PROBE_IDLE, PROBE_IDLE_SLOWDOWN, PROBE_MAX, PROBE_MIN, REPORT_CALLS_MAX,
     REPORT_COST_MIN_CALLS, REPORT_EVERY, SHORTAGE_WARNING_EVERY, TICK,

@@ -1,6 +1,7 @@
 //! The silences of shards: what begins and ends one, and the liveness check that decides whether it is an outage.
 
-use super::{LOG, ShardKey, ShardRecord, ShardTable, is_due, shard_number};
+use super::{LOG, ShardKey, ShardRecord, ShardTable, shard_number};
+use crate::clock::is_due;
 use crate::limits::{
     LIVENESS_SLACK_FACTOR, LIVENESS_SLACK_MAX, OUTAGE_NEAR, PROBE_MAX, PROBE_MIN,
     ROUND_TRIPS_PER_FIRST_ANSWER, SLOW_WARNING_EVERY,

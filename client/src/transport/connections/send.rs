@@ -93,7 +93,7 @@ impl Connections {
         timeout: Duration,
     ) -> Sending {
         let mut open = lock(&self.open);
-        let (connection, next_session) = match self.connection(&mut open, address, asked_at) {
+        let (connection, last_session) = match self.connection(&mut open, address, asked_at) {
             Ok(found) => found,
             Err(failure) => return Sending::Failed(Box::new(failure)),
         };
@@ -106,7 +106,7 @@ impl Connections {
             }
             SendPath::Unary
         } else {
-            self.path(connection, next_session, asked_at)
+            self.path(connection, last_session, asked_at)
         };
         let channel = connection.channel.clone();
         drop(open);

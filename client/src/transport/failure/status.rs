@@ -60,8 +60,9 @@ impl Failure {
             Reason::Malformed
             | Reason::PriorityUnknown
             | Reason::DimensionUnknown
-            | Reason::RulesTooOld => Failure::fault(Error::Invalid {
-                message: describe(&error),
+            | Reason::RulesTooOld => Failure::fault(match error.violations.as_slice() {
+                [] => Error::invalid(error.message),
+                fields => Error::of_violations(fields),
             }),
             Reason::TargetUnknown => {
                 let target = error
@@ -83,9 +84,7 @@ impl Failure {
             Reason::Full => Failure::fault(Error::Full {
                 message: error.message,
             }),
-            Reason::Internal => Failure::fault(Error::Internal {
-                message: error.message,
-            }),
+            Reason::Internal => Failure::fault(Error::internal(error.message)),
         }
     }
 
@@ -135,20 +134,6 @@ impl Failure {
                 ..Failure::new(Cause::Silent(Silence::Node), message())
             },
         }
-    }
-}
-
-/// The message, or the invalid fields one by one.
-fn describe(error: &WireError) -> String {
-    let fields: Vec<String> = error
-        .violations
-        .iter()
-        .map(|violation| format!("{} {}", violation.field, violation.description))
-        .collect();
-    if fields.is_empty() {
-        error.message.clone()
-    } else {
-        fields.join("; ")
     }
 }
 

@@ -2,12 +2,11 @@
 //! task.
 
 use super::slots::{CallId, Slots};
-use crate::clock::Moment;
+use crate::clock::{Moment, micros};
 use crate::limits::{SESSION_QUEUE_MAX, STRAGGLERS_MAX};
 use crate::transport::failure::{Cause, Failure, Silence};
 use std::collections::{BTreeMap, VecDeque};
 use std::task::Waker;
-use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use weir_proto::frame::{Answer, ClientFrame, Encoded, Operation};
@@ -54,6 +53,7 @@ struct InFlight {
 }
 
 /// The operations of one session, from their submission to their answers.
+#[derive(Default)]
 pub(super) struct OperationQueue {
     queue: VecDeque<Queued>,
     /// The operations that await answers, in order of their sequence numbers, which is mostly that of their answers.
@@ -112,18 +112,8 @@ pub(super) enum Stage {
 impl OperationQueue {
     pub(super) fn new() -> OperationQueue {
         OperationQueue {
-            queue: VecDeque::new(),
-            in_flight: VecDeque::new(),
-            stragglers: BTreeMap::new(),
             next_sequence: 1,
-            limits: None,
-            received_at: None,
-            ended: None,
-            calls: Slots::default(),
-            alarm_at: None,
-            watched_after: 0,
-            retired: false,
-            writer: None,
+            ..OperationQueue::default()
         }
     }
 
@@ -394,8 +384,7 @@ fn without_error(other: Option<Box<session_answer::Answer>>) -> Result<Answer, F
 
 /// The microseconds until `until`, but at least 1, since zero would mean no timeout.
 fn micros_left(until: Instant, now: Instant) -> u64 {
-    let left: Duration = until.saturating_duration_since(now);
-    u64::try_from(left.as_micros()).unwrap_or(u64::MAX).max(1)
+    micros(until.saturating_duration_since(now)).max(1)
 }
 
 #[cfg(test)]
