@@ -5,14 +5,14 @@
 //! are needed or old.
 
 use crate::limits::{
-    DRAIN_MAX, HINTS_IN_A_ROW_MAX, JOBS_IN_FLIGHT_MAX, JOBS_QUEUED_MAX, PROBE_MAX, PROBE_MIN,
-    REFRESH_MAX, REFRESH_MIN, RETRY_IN_MAX, RETRY_MAX, TICK,
+    DRAIN_MAX, JOBS_IN_FLIGHT_MAX, JOBS_QUEUED_MAX, PROBE_MAX, PROBE_MIN, REFRESH_MAX, REFRESH_MIN,
+    RETRY_IN_MAX, RETRY_MAX, TICK,
 };
 use crate::lock::lock;
 use crate::outage::liveness;
 use crate::outage::ungated::Batch;
 use crate::routing::shard_table::{Probe, ProbeResult, ShardKey};
-use crate::shared::{Destination, Shared};
+use crate::shared::{Destination, Shared, follow_hints};
 use crate::transport::failure::{Cause, Failure, Silence};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -36,9 +36,11 @@ pub(crate) struct BackgroundJob {
 }
 
 pub(crate) enum BackgroundJobKind {
-    Release(ReleaseRequest),
-    /// A release that leaves its outcome to the node, and one that names it, for a node from before responses.
-    ReleaseOr(Box<(ReleaseRequest, ReleaseRequest)>),
+    Release {
+        request: ReleaseRequest,
+        /// If the request leaves its outcome to the node: one that names it, for a node from before responses.
+        plain: Option<Box<ReleaseRequest>>,
+    },
     Cancel(CancelRequest),
     /// Sent only once: the next ask undoes the grant anyway.
     CancelOnce(CancelRequest),
@@ -48,12 +50,14 @@ pub(crate) enum BackgroundJobKind {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Subtask {
     Job { shard: ShardKey, delivered: bool },
-    KeptRelease,
-    Probe,
-    Report,
-    Policy,
-    Measurement,
     Routes { learned: bool },
+    Other,
+}
+
+/// A subtask whose end needs no bookkeeping.
+async fn other(work: impl Future<Output = ()>) -> Subtask {
+    work.await;
+    Subtask::Other
 }
 
 struct Background {
@@ -167,19 +171,18 @@ impl Background {
         let now = Instant::now();
         let reports_left = lock(&self.shared.ungated).len() > 0;
         for probe in self.shared.shard_table.due_probes(reports_left, now) {
-            self.work.spawn(send_probe(self.shared.clone(), probe));
+            self.work
+                .spawn(other(send_probe(self.shared.clone(), probe)));
         }
         for (node, shard) in lock(&self.shared.measurements).take_due() {
-            let shared = self.shared.clone();
-            self.work.spawn(async move {
-                shared.ping(&node, shard).await;
-                Subtask::Measurement
-            });
+            self.work
+                .spawn(other(self.shared.clone().ping(node, shard)));
         }
         self.start_kept_releases(now);
         self.start_reports(now, false);
         while let Some(target) = self.next_policy() {
-            self.work.spawn(read_policy(self.shared.clone(), target));
+            self.work
+                .spawn(other(read_policy(self.shared.clone(), target)));
         }
         let wanted = self.shared.routes_wanted.load(Ordering::Relaxed);
         if wanted && !self.fetching_routes && self.fetch_routes_after <= now {
@@ -198,11 +201,8 @@ impl Background {
 
     fn start_kept_releases(&mut self, now: Instant) {
         for (shard, release) in self.shared.due_releases(now) {
-            let shared = self.shared.clone();
-            self.work.spawn(async move {
-                shared.send_kept(shard, release).await;
-                Subtask::KeptRelease
-            });
+            let send = self.shared.clone().send_kept(shard, release);
+            self.work.spawn(other(send));
         }
     }
 
@@ -228,7 +228,8 @@ impl Background {
                 if !is_draining {
                     shard_table.pace_reports(Some(shard), batch.calls.len(), now);
                 }
-                self.work.spawn(send_report(self.shared.clone(), batch));
+                self.work
+                    .spawn(other(send_report(self.shared.clone(), batch)));
             }
         }
     }
@@ -283,14 +284,7 @@ impl Background {
                 };
                 self.fetch_routes_after = Instant::now() + pause;
             }
-            Some(
-                Subtask::KeptRelease
-                | Subtask::Probe
-                | Subtask::Report
-                | Subtask::Policy
-                | Subtask::Measurement,
-            )
-            | None => {}
+            Some(Subtask::Other) | None => {}
         }
         self.shared.progress.notify_waiters();
     }
@@ -324,16 +318,11 @@ async fn run_job(shared: Arc<Shared>, shard: ShardKey, job: BackgroundJob) -> Su
     let until = job.queued_at + RETRY_MAX;
     let try_timeout = shared.options.try_timeout;
     let undelivered = match &job.kind {
-        BackgroundJobKind::Release(request) => shared
-            .deliver_release(&destination, request, until, job.again)
-            .await
-            .err(),
-        BackgroundJobKind::ReleaseOr(requests) => {
-            let (first, plain) = &**requests;
+        BackgroundJobKind::Release { request, plain } => {
             let deliver = |request| shared.deliver_release(&destination, request, until, job.again);
-            match deliver(first).await {
-                Err(failure) if failure.is_invalid() => deliver(plain).await.err(),
-                delivered => delivered.err(),
+            match (deliver(request).await, plain) {
+                (Err(failure), Some(plain)) if failure.is_invalid() => deliver(plain).await.err(),
+                (delivered, _) => delivered.err(),
             }
         }
         BackgroundJobKind::Cancel(request) => shared
@@ -350,24 +339,22 @@ async fn run_job(shared: Arc<Shared>, shard: ShardKey, job: BackgroundJob) -> Su
             None
         }
     };
-    if undelivered.is_some() && shared.keep_release(&job, undelivered.as_ref()) {
-        return Subtask::Job {
-            shard,
-            delivered: false,
-        };
-    }
-    let undelivered = undelivered.map(Failure::into_error);
-    if let Some(error) = &undelivered {
-        tracing::debug!(%error, "a release or cancel was not delivered");
-    }
     let delivered = undelivered.is_none();
-    shared.job_done(delivered);
+    match undelivered {
+        None => shared.job_done(true),
+        Some(failure) if shared.keep_release(&job, Some(&failure)) => {}
+        Some(failure) => {
+            let error = failure.into_error();
+            tracing::debug!(%error, "a release or cancel was not delivered");
+            shared.job_done(false);
+        }
+    }
     Subtask::Job { shard, delivered }
 }
 
 /// Repeats an unanswered ask as a dry run. Follows hints, because it probes the shard, not a node.
-async fn send_probe(shared: Arc<Shared>, probe: Probe) -> Subtask {
-    let timeout = shared.try_timeout(probe.shard);
+async fn send_probe(shared: Arc<Shared>, Probe { shard, ask }: Probe) {
+    let timeout = shared.try_timeout(shard);
     let of = |failure: &Failure| {
         if failure.cause == Cause::Full {
             ProbeResult::Full
@@ -382,7 +369,7 @@ async fn send_probe(shared: Arc<Shared>, probe: Probe) -> Subtask {
             ProbeResult::Missed
         }
     };
-    let result = match probe.ask {
+    let result = match ask {
         None => match shared.learn_routes(timeout).await {
             Ok(()) => ProbeResult::Answered,
             Err(failure) if failure.cause == Cause::Full => ProbeResult::Full,
@@ -397,27 +384,16 @@ async fn send_probe(shared: Arc<Shared>, probe: Probe) -> Subtask {
                 dry_run: true,
                 ..ask
             };
-            let mut result = ProbeResult::Missed;
-            for _ in 0..=HINTS_IN_A_ROW_MAX {
-                let node = shared.node_serving::<AdmitRequest>(probe.shard);
-                match shared
-                    .send_past_breaker(probe.shard, &node, &ask, Instant::now(), timeout)
-                    .await
-                    .inspect_err(|failure| shared.ask_failed(probe.shard, &node, failure))
-                {
-                    Ok(_) => result = ProbeResult::Answered,
-                    Err(failure) if matches!(failure.cause, Cause::NotLeader(Some(_))) => continue,
-                    Err(failure) => result = of(&failure),
-                }
-                break;
-            }
-            result
+            let send = || async {
+                let node = shared.node_serving::<AdmitRequest>(shard);
+                let sent = shared.send_past_breaker(shard, &node, &ask, timeout).await;
+                sent.inspect_err(|failure| shared.ask_failed(shard, &node, failure))
+            };
+            let sent = follow_hints(send).await;
+            sent.map_or_else(|failure| of(&failure), |_| ProbeResult::Answered)
         }
     };
-    shared
-        .shard_table
-        .probed(probe.shard, result, Instant::now());
-    Subtask::Probe
+    shared.shard_table.probed(shard, result, Instant::now());
 }
 
 async fn fetch_routes(shared: Arc<Shared>) -> Subtask {
@@ -425,14 +401,13 @@ async fn fetch_routes(shared: Arc<Shared>) -> Subtask {
     Subtask::Routes { learned }
 }
 
-async fn read_policy(shared: Arc<Shared>, target: TargetName) -> Subtask {
+async fn read_policy(shared: Arc<Shared>, target: TargetName) {
     let request = GetTargetRequest {
         target: target.as_str().to_owned(),
     };
     // A client that misses it has no share in the next outage.
     let until = Instant::now() + RETRY_MAX;
-    let destination = Destination::Target(target.clone());
-    match shared.deliver(&destination, request, until).await {
+    match shared.deliver(&target, &request, until).await {
         Ok(answer) => {
             if let Some(read) = answer.target {
                 let has_patterns = !shared.is_before_billing();
@@ -446,10 +421,9 @@ async fn read_policy(shared: Arc<Shared>, target: TargetName) -> Subtask {
         }
     }
     lock(&shared.shares).read_ended();
-    Subtask::Policy
 }
 
-async fn send_report(shared: Arc<Shared>, batch: Batch) -> Subtask {
+async fn send_report(shared: Arc<Shared>, batch: Batch) {
     let sent_at = Instant::now();
     let answer_by = sent_at + shared.answer_within(shared.shard_of(&batch.target));
     let until = batch.until.map_or(answer_by, |until| until.min(answer_by));
@@ -460,12 +434,7 @@ async fn send_report(shared: Arc<Shared>, batch: Batch) -> Subtask {
     let named = delivered.as_ref().err().and_then(|it| it.retry_in);
     let named = named.unwrap_or_default().min(RETRY_IN_MAX);
     if let Ok(answer) = &delivered {
-        let ignored = Vec::from_iter(answer.ignored.iter().map(String::as_str));
-        for call in &request.calls {
-            shared
-                .ignored_names
-                .warn(&call.target, &call.actual, &ignored);
-        }
+        shared.ignored_names.note_report(&request, answer);
     }
     let now = Instant::now();
     let mut ungated = lock(&shared.ungated);
@@ -491,5 +460,4 @@ async fn send_report(shared: Arc<Shared>, batch: Batch) -> Subtask {
     drop(ungated);
     shared.counters.reports_done.add(reported.done);
     shared.counters.reports_lost.add(reported.lost);
-    Subtask::Report
 }

@@ -9,7 +9,7 @@ use crate::limits::{DRAIN_MAX, JOBS_QUEUED_MAX, RETRY_MAX};
 use crate::lock::lock;
 use crate::rng::ClientRng;
 use crate::routing::leaders::Routes;
-use crate::shared::{Destination, Shared};
+use crate::shared::Shared;
 use crate::stats::{OverloadStats, PrepaidStats, Stats};
 use crate::transport::credentials::{Channel, Dialer};
 use crate::{Answer, Call, Deferral, Error, Guard, Mode, Options, OptionsError, Ticket};
@@ -24,7 +24,7 @@ use tokio::task::coop::consume_budget;
 use tokio::time::Instant;
 use tonic::transport::Endpoint;
 use weir_admission::TargetName;
-use weir_proto::v1::{CancelRequest, CancelStatus, ReleaseRequest};
+use weir_proto::v1::{CancelStatus, ReleaseRequest};
 
 /// A client of one cluster. Cheap to clone: clones share routes, connections and counters.
 ///
@@ -73,15 +73,7 @@ impl Client {
         seeds.rotate_left(first);
         let routes = Routes::new(&seeds).ok_or(OptionsError::Seeds { count: 0 })?;
         let prepaid = options.prepaid.then(|| Arc::new(Prepaid::new()));
-        let shared = Shared::new(
-            runtime.clone(),
-            options,
-            dialer,
-            routes,
-            rng,
-            Instant::now(),
-        );
-        let shared = Arc::new(shared);
+        let shared = Arc::new(Shared::new(runtime.clone(), options, dialer, routes, rng));
         let (jobs, queue) = mpsc::channel(JOBS_QUEUED_MAX);
         let background = runtime.spawn(background::run(shared.clone(), queue));
         Ok(Client {
@@ -234,10 +226,9 @@ impl Client {
     pub async fn cancel(&self, call: &Call, ticket: Ticket) -> Result<Cancellation, Error> {
         let shared = &self.owner.shared;
         let call = CheckedCall::new(call, &shared.rng)?;
-        let destination = Destination::Target(call.target.clone());
         let until = Instant::now() + RETRY_MAX;
         let request = call.cancel(ticket);
-        let answer = shared.deliver(&destination, request, until).await?;
+        let answer = shared.deliver(&call.target, &request, until).await?;
         Ok(match answer.status() {
             CancelStatus::PlaceDropped => Cancellation::PlaceDropped,
             CancelStatus::GrantRefunded => Cancellation::GrantRefunded,
@@ -334,32 +325,12 @@ impl Owner {
 
     /// Queues the release of a grant; `again` if it was sent before.
     pub(crate) fn release_later(&self, target: TargetName, request: ReleaseRequest, again: bool) {
-        self.queue_job(target, BackgroundJobKind::Release(request), again);
+        let plain = None;
+        self.queue_job(target, BackgroundJobKind::Release { request, plain }, again);
     }
 
-    /// Queues a release, and the `plain` one to send if a node refuses it.
-    pub(crate) fn release_later_or(
-        &self,
-        target: TargetName,
-        request: ReleaseRequest,
-        plain: ReleaseRequest,
-        again: bool,
-    ) {
-        let kind = BackgroundJobKind::ReleaseOr(Box::new((request, plain)));
-        self.queue_job(target, kind, again);
-    }
-
-    /// Queues the cancellation of an attempt.
-    pub(crate) fn cancel_later(&self, target: TargetName, request: CancelRequest) {
-        self.queue_job(target, BackgroundJobKind::Cancel(request), false);
-    }
-
-    /// Queues the cancellation of an attempt, sent only once.
-    pub(crate) fn cancel_once_later(&self, target: TargetName, request: CancelRequest) {
-        self.queue_job(target, BackgroundJobKind::CancelOnce(request), false);
-    }
-
-    fn queue_job(&self, target: TargetName, kind: BackgroundJobKind, again: bool) {
+    /// Queues a job; `again` if its request was sent before.
+    pub(crate) fn queue_job(&self, target: TargetName, kind: BackgroundJobKind, again: bool) {
         let job = BackgroundJob {
             target,
             kind,

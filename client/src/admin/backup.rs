@@ -53,7 +53,10 @@ impl Backup {
 
 impl Rpc for wire::BackupRequest {
     type Answer = Streaming<wire::BackupResponse>;
-    const COMMITS: bool = false;
+
+    fn commits(&self) -> bool {
+        false
+    }
 
     async fn send(
         request: Request<Self>,

@@ -1,10 +1,9 @@
 //! The requests of a worker, one at a time and as they are answered, for tools that show them.
 
-use super::target_name;
+use super::leader_of;
 use crate::clock::micros;
 use crate::limits::{ANSWER_BYTES_MAX, SHOWN_WINDOW_MARGIN, SHOWN_WINDOW_ROUND_TRIPS};
 use crate::lock::lock;
-use crate::shared::Destination;
 use crate::transport::failure::Failure;
 use crate::transport::rpc::Rpc;
 use crate::{Channel, Client, Error, wire};
@@ -26,7 +25,7 @@ impl Client {
         &self,
         request: &mut wire::AdmitRequest,
     ) -> Result<wire::AdmitResponse, Error> {
-        let destination = Destination::Target(target_name(&request.target)?);
+        let destination = leader_of(&request.target)?;
         let numbers = Arc::new(Mutex::new(Numbers {
             last: request.ask,
             is_spent: false,
@@ -45,8 +44,7 @@ impl Client {
         &self,
         request: wire::ReleaseRequest,
     ) -> Result<wire::ReleaseResponse, Error> {
-        let destination = Destination::Target(target_name(&request.target)?);
-        self.deliver(&destination, request).await
+        self.deliver(&leader_of(&request.target)?, request).await
     }
 
     /// Sends a cancel. If an earlier try took effect and its answer was lost, the status is `NOTHING`.
@@ -54,8 +52,7 @@ impl Client {
         &self,
         request: wire::CancelRequest,
     ) -> Result<wire::CancelResponse, Error> {
-        let destination = Destination::Target(target_name(&request.target)?);
-        self.deliver(&destination, request).await
+        self.deliver(&leader_of(&request.target)?, request).await
     }
 }
 
@@ -89,7 +86,6 @@ impl Numbers {
 
 impl Rpc for SingleAsk {
     type Answer = wire::AdmitResponse;
-    const COMMITS: bool = true;
     const AT_BRANCH: bool = true;
     const IS_ASK: bool = true;
 

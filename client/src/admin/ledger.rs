@@ -4,10 +4,9 @@
 //! number once. So a take can be repeated, and of two programs that have read the same rows only one can take them. The
 //! other one's take looks to the rules like a repetition; it knows better, because it has not sent that take before.
 
-use super::target_name;
+use super::leader_of;
 use super::tenants::if_set;
 use crate::limits::LEDGER_READS_MAX;
-use crate::shared::Destination;
 use crate::transport::failure::Failure;
 use crate::transport::rpc::Rpc;
 use crate::{Channel, Client, Error, wire};
@@ -80,7 +79,7 @@ impl Client {
                 },
                 open_tries: ledger.open_tries.clone(),
             };
-            let leader = Destination::Target(target_name(target)?);
+            let leader = leader_of(target)?;
             match self.deliver(&leader, take).await {
                 // Nothing but the try that was just answered can have happened.
                 Ok(answer) if answer.already && ledger.open_tries.load(Ordering::Relaxed) <= 1 => {
@@ -277,7 +276,6 @@ struct Take {
 
 impl Rpc for Take {
     type Answer = wire::TakeLedgerResponse;
-    const COMMITS: bool = true;
 
     async fn send(
         request: Request<Self>,

@@ -26,17 +26,17 @@ pub(crate) mod tenants;
 
 pub use self::targets::TargetList;
 
+use crate::call::target_name;
 use crate::limits::{ADMIN_FIRST_TIMEOUTS, ADMIN_TIMEOUT, LIST_PAGES_MAX, RETRY_MAX};
 use crate::options::Timeout;
 use crate::shared::Destination;
 use crate::transport::failure::Failure;
-use crate::transport::operator::{Committing, EncodedRequest, Opaque, OperatorRpc};
+use crate::transport::operator::{EncodedRequest, Opaque, OperatorRpc};
 use crate::transport::rpc::Rpc;
 use crate::{Client, Error, wire};
 use std::pin::Pin;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
-use weir_admission::TargetName;
 
 impl Client {
     async fn ask_leader<R: OperatorRpc>(
@@ -44,8 +44,7 @@ impl Client {
         target: &str,
         request: R,
     ) -> Result<R::Answer, Error> {
-        self.ask(&Destination::Target(target_name(target)?), request)
-            .await
+        self.ask(&leader_of(target)?, request).await
     }
 
     pub(crate) async fn ask_any_node<R: OperatorRpc>(
@@ -109,11 +108,7 @@ impl Client {
         destination: &'a Destination,
         request: EncodedRequest,
     ) -> Pin<Box<dyn Future<Output = Result<Opaque, Failure>> + Send + 'a>> {
-        if request.method.commits {
-            Box::pin(self.try_deliver(destination, Committing::<true>(request)))
-        } else {
-            Box::pin(self.try_deliver(destination, Committing::<false>(request)))
-        }
+        Box::pin(self.try_deliver(destination, request))
     }
 
     /// Like [`Client::ask`], for the few requests that are sent in a way of their own.
@@ -134,19 +129,18 @@ impl Client {
         let shared = &self.owner.shared;
         let started = Instant::now();
         let until = started + RETRY_MAX;
+        let deliver = |timeout, until, again| {
+            shared.deliver_on(
+                destination,
+                &request,
+                Timeout::Exactly(timeout),
+                until,
+                again,
+            )
+        };
         let mut again = false;
         for timeout in ADMIN_FIRST_TIMEOUTS {
-            let next = Instant::now() + timeout;
-            let delivered = shared
-                .deliver_on(
-                    destination,
-                    &request,
-                    Timeout::Exactly(timeout),
-                    next,
-                    again,
-                )
-                .await;
-            match delivered {
+            match deliver(timeout, Instant::now() + timeout, again).await {
                 Ok(answer) => return Ok(answer),
                 // No node has answered for the shard: try again with a longer timeout.
                 Err(failure) if !failure.is_fault() => {
@@ -155,13 +149,7 @@ impl Client {
                 Err(failure) => return Err(failure),
             }
         }
-        let delivered = shared.deliver_on(
-            destination,
-            &request,
-            Timeout::Exactly(ADMIN_TIMEOUT),
-            until,
-            again,
-        );
+        let delivered = deliver(ADMIN_TIMEOUT, until, again);
         delivered.await.map_err(|mut failure| {
             if failure.is_denial() {
                 return failure;
@@ -174,6 +162,7 @@ impl Client {
     }
 }
 
-fn target_name(target: &str) -> Result<TargetName, Error> {
-    TargetName::new(target).map_err(|error| Error::invalid(format!("target {error}")))
+/// The destination of a request about a target.
+fn leader_of(target: &str) -> Result<Destination, Error> {
+    target_name(target).map(Destination::Target)
 }

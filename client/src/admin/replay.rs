@@ -1,9 +1,8 @@
 //! What another policy would have done with a target's recent calls.
 
-use super::target_name;
+use super::leader_of;
 use crate::limits::{ADMIN_TIMEOUT, RETRY_MAX};
 use crate::options::Timeout;
-use crate::shared::Destination;
 use crate::transport::failure::Failure;
 use crate::{Client, Error, wire};
 use tokio::time::Instant;
@@ -19,7 +18,7 @@ impl Client {
         target: &str,
         policy: wire::Policy,
     ) -> Result<wire::ReplayResponse, Error> {
-        let destination = Destination::Target(target_name(target)?);
+        let destination = leader_of(target)?;
         let request = wire::ReplayRequest {
             target: target.to_owned(),
             policy: Some(policy),

@@ -1,9 +1,9 @@
 //! Requests about targets and their policies.
 
-use super::target_name;
+use super::leader_of;
+use crate::call::target_name;
 use crate::limits::{ADMIN_FIRST_TIMEOUTS, ADMIN_TIMEOUT, LIST_PAGES_MAX};
 use crate::routing::leaders::Address;
-use crate::shared::Destination;
 use crate::transport::failure::Failure;
 use crate::transport::operator::OperatorRpc as _;
 use crate::{Client, Error, wire};
@@ -195,8 +195,7 @@ impl Client {
         &self,
         request: wire::ExplainRequest,
     ) -> Result<wire::ExplainResponse, Error> {
-        let target = request.target.clone();
-        self.ask_leader(&target, request).await
+        self.ask_leader(&request.target.clone(), request).await
     }
 
     /// Deletes a target. Its use is remembered for as long as a limit could need it. A target with a limit of credit is
@@ -220,7 +219,7 @@ impl Client {
         &self,
         request: wire::DeleteTargetRequest,
     ) -> Result<(), Error> {
-        let destination = Destination::Target(target_name(&request.target)?);
+        let destination = leader_of(&request.target)?;
         match self.deliver_encoded(&destination, request.encoded()).await {
             Ok(_) => Ok(()),
             // An earlier try deleted it, and its answer was lost.

@@ -42,7 +42,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use tonic::metadata::AsciiMetadataValue;
-use weir_admission::{Amounts, DimensionName, NameError, TargetName};
+use weir_admission::{Amounts, DimensionName, TargetName};
 use weir_proto::frame::{AskNumbers, CallTerms, Operation};
 use weir_proto::spelling::composed;
 use weir_proto::v1::{AdmitRequest, CancelRequest};
@@ -306,27 +306,17 @@ impl CheckedCall {
     }
 }
 
-fn check_name<T>(field: impl std::fmt::Display, name: Result<T, NameError>) -> Result<T, Error> {
-    name.map_err(|error| Error::invalid(format!("{field} {error}")))
-}
-
-/// Checks the name of a dimension, if given.
-pub(crate) fn check_dimension(field: &str, name: Option<&str>) -> Result<(), Error> {
-    match name {
-        None | Some("") => Ok(()),
-        Some(name) => check_name(field, DimensionName::new(name)).map(|_checked| ()),
-    }
+/// Checks the name of a target.
+pub(crate) fn target_name(target: &str) -> Result<TargetName, Error> {
+    TargetName::new(target).map_err(|error| Error::invalid(format!("target {error}")))
 }
 
 /// Checks the units per dimension of a cost or of actual use.
 pub(crate) fn check_amounts(field: &str, units: &BTreeMap<String, u64>) -> Result<Amounts, Error> {
     let mut list = Vec::with_capacity(units.len());
     for (dimension, units) in units {
-        let name = DimensionName::new(dimension);
-        list.push((
-            check_name(format_args!("{field}[{dimension:?}]"), name)?,
-            *units,
-        ));
+        let invalid = |error| Error::invalid(format!("{field}[{dimension:?}] {error}"));
+        list.push((DimensionName::new(dimension).map_err(invalid)?, *units));
     }
     Amounts::new(list).map_err(|error| Error::invalid(format!("{field} {error}")))
 }

@@ -380,11 +380,15 @@ impl Grants {
         if is_error || matches!(outcome, Outcome::Throttled { .. }) {
             live.not_before = now + PREPAID_REFUSAL_LEAD_US;
         }
-        let mut request = release_of(key.target(), live.id, outcome, actual, response);
         // One more for the fractions that the clock's readings have lost.
         let since = (live.last_sent_at - live.received_at).saturating_mul(12) / 11 + 2;
-        request.sent_late_us = (live.late_at_first + since).min(live.window).max(1);
-        request.prepaid = Some(Box::new(report));
+        let request = ReleaseRequest {
+            target: key.target().to_owned(),
+            grant: Some(live.id),
+            sent_late_us: (live.late_at_first + since).min(live.window).max(1),
+            prepaid: Some(Box::new(report)),
+            ..release_of(outcome, actual, response)
+        };
         if live.sums.is_running() {
             self.set_due(serial, now + PREPAID_EXTEND_EVERY_US);
         } else {

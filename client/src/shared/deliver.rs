@@ -2,7 +2,7 @@
 
 use super::Shared;
 use crate::Error;
-use crate::limits::{MOVE_AFTER_MAX, PROBE_MIN, RETRY_MAX, TRY_STRETCH_MAX};
+use crate::limits::{HINTS_IN_A_ROW_MAX, MOVE_AFTER_MAX, PROBE_MIN, RETRY_MAX, TRY_STRETCH_MAX};
 use crate::options::Timeout;
 use crate::routing::leaders::Address;
 use crate::routing::shard_table::ShardKey;
@@ -25,26 +25,37 @@ pub(crate) enum Destination {
     Any,
 }
 
+/// Makes one try with `send`, and a further one at once for each hint to a leader.
+pub(crate) async fn follow_hints<A, F: Future<Output = Result<A, Failure>>>(
+    send: impl Fn() -> F,
+) -> Result<A, Failure> {
+    for _ in 0..HINTS_IN_A_ROW_MAX {
+        match send().await {
+            Err(failure) if matches!(failure.cause, Cause::NotLeader(Some(_))) => {}
+            sent => return sent,
+        }
+    }
+    send().await
+}
+
 impl Shared {
-    /// Sends a request until it is answered, `until` passes, the retry budget is used up or the request turns
-    /// out to be wrong. Only for requests that may be repeated.
+    /// Sends a request to a target's leader until it is answered, `until` passes, the retry budget is used up or the request
+    /// turns out to be wrong. Only for requests that may be repeated.
     ///
     /// Requests that must arrive ([`Rpc::MUST_ARRIVE`]) are retried without budget too, but with twice the
     /// timeout each time: a node that is merely slow has time to answer, and there are at most a dozen such
     /// sends.
     pub(crate) async fn deliver<R: Rpc>(
         &self,
-        destination: &Destination,
-        message: R,
+        target: &TargetName,
+        message: &R,
         until: Instant,
     ) -> Result<R::Answer, Error> {
-        let sent = self.deliver_on(
-            destination,
-            &message,
+        let (leader, timeout) = (
+            Destination::Target(target.clone()),
             self.options.try_timeout,
-            until,
-            false,
         );
+        let sent = self.deliver_on(&leader, message, timeout, until, false);
         sent.await.map_err(Failure::into_error)
     }
 
@@ -154,13 +165,8 @@ impl Shared {
         message: &R,
         timeout: Duration,
     ) -> Result<R::Answer, Failure> {
-        match destination {
-            Destination::Any | Destination::Shard(_) => {}
-            Destination::Target(_) => {
-                if self.shards().is_none() {
-                    Box::pin(self.learn_routes(timeout)).await?;
-                }
-            }
+        if matches!(destination, Destination::Target(_)) && self.shards().is_none() {
+            Box::pin(self.learn_routes(timeout)).await?;
         }
         let shard = self.shard_at(destination);
         let address = self.node_serving::<R>(shard);

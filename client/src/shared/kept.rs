@@ -1,12 +1,13 @@
 //! Sends the releases that are [kept](crate::outage::kept) through an outage.
 
-use super::{Destination, Shared};
+use super::{Destination, Shared, follow_hints};
 use crate::background::{BackgroundJob, BackgroundJobKind};
-use crate::limits::{HINTS_IN_A_ROW_MAX, PROBE_MAX, PROBE_MIN, REPORT_RETRY_MAX, RETRY_IN_MAX};
+use crate::limits::{PROBE_MAX, PROBE_MIN, REPORT_RETRY_MAX, RETRY_IN_MAX};
 use crate::lock::lock;
 use crate::outage::kept::{KeptRelease, aged, without_result};
 use crate::routing::shard_table::ShardKey;
-use crate::transport::failure::{Cause, Failure};
+use crate::transport::failure::Failure;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use weir_proto::v1::{ReleaseRequest, ReleaseResponse};
@@ -14,10 +15,8 @@ use weir_proto::v1::{ReleaseRequest, ReleaseResponse};
 impl Shared {
     /// Keeps the release of a job, after this `failure` if it was sent. False if the job is not worth keeping, or has no room.
     pub(crate) fn keep_release(&self, job: &BackgroundJob, failure: Option<&Failure>) -> bool {
-        let request = match &job.kind {
-            BackgroundJobKind::Release(request) => request,
-            BackgroundJobKind::ReleaseOr(requests) => &requests.0,
-            BackgroundJobKind::Cancel(_) | BackgroundJobKind::CancelOnce(_) => return false,
+        let BackgroundJobKind::Release { request, .. } = &job.kind else {
+            return false;
         };
         // The last step of a prepaid grant has the totals of all earlier ones.
         let has_successor = (request.prepaid.as_ref()).is_some_and(|it| it.ended < it.started);
@@ -62,7 +61,7 @@ impl Shared {
     }
 
     /// Tries a kept release once, and puts it back if it gets no answer.
-    pub(crate) async fn send_kept(&self, shard: ShardKey, release: KeptRelease) {
+    pub(crate) async fn send_kept(self: Arc<Self>, shard: ShardKey, release: KeptRelease) {
         let age = release.ended_at.elapsed();
         if age >= REPORT_RETRY_MAX {
             lock(&self.kept).end(shard, &release, false);
@@ -113,14 +112,7 @@ impl Shared {
     ) -> Result<ReleaseResponse, Failure> {
         // Nobody waits for it, and a slow shard must not get it twice.
         let timeout = self.try_timeout(shard).max(self.options.patience()) * 2;
-        let mut sent = self.send_to(destination, request, timeout).await;
-        for _ in 0..HINTS_IN_A_ROW_MAX {
-            if !matches!(&sent, Err(it) if matches!(it.cause, Cause::NotLeader(Some(_)))) {
-                break;
-            }
-            sent = self.send_to(destination, request, timeout).await;
-        }
-        sent
+        follow_hints(|| self.send_to(destination, request, timeout)).await
     }
 
     fn stall_releases(&self, shard: ShardKey, failure: &Failure) {

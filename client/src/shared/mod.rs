@@ -15,7 +15,7 @@ mod refusal;
 mod region;
 mod send;
 
-pub(crate) use self::deliver::Destination;
+pub(crate) use self::deliver::{Destination, follow_hints};
 use self::refusal::Refusals;
 use crate::Options;
 use crate::call::guard::heartbeat::Heartbeats;
@@ -98,7 +98,6 @@ impl Shared {
         dialer: Dialer,
         routes: Routes,
         rng: ClientRng,
-        now: Instant,
     ) -> Shared {
         let rng = Arc::new(rng);
         let wakes = Arc::new(WakeRegistry::default());
@@ -113,7 +112,7 @@ impl Shared {
             runtime,
             measurements: Mutex::default(),
             counters: Counters::default(),
-            shard_table: ShardTable::new(&options, rng.clone(), now),
+            shard_table: ShardTable::new(&options, rng.clone(), Instant::now()),
             ungated: Mutex::new(Ungated::default()),
             kept: Mutex::default(),
             shares: Mutex::new(LocalShares::new(options.local_share_ppm)),

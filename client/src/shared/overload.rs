@@ -74,8 +74,8 @@ impl Shared {
     }
 
     /// Pings a node, and so measures the round trip to it. See [`crate::routing::distance`].
-    pub(crate) async fn ping(&self, node: &Address, shard: ShardKey) {
-        let (connections, sent_at) = (&self.connections, Instant::now());
+    pub(crate) async fn ping(self: Arc<Self>, node: Address, shard: ShardKey) {
+        let (connections, node, sent_at) = (&self.connections, &node, Instant::now());
         let mut sent = pin!(connections.send(node, &RoutesRequest {}, sent_at, KEEP_ALIVE_WITHIN));
         let within = connections.ping_sent(node, sent_at);
         let answer = timeout(within, &mut sent).await.ok();

@@ -30,15 +30,12 @@ impl Shared {
         message: &R,
         timeout: Duration,
     ) -> Result<R::Answer, Failure> {
-        let sent_at = Instant::now();
-        let sent = self.connections.send(address, message, sent_at, timeout);
-        match sent.await {
-            Ok(timed) => {
-                self.note_answer::<R>(shard, address);
-                Ok(timed.answer)
-            }
-            Err(failure) => Err(self.note_failure::<R>(shard, address, failure, sent_at, timeout)),
+        let sent = self.send_past_breaker(shard, address, message, timeout);
+        let sent = sent.await.inspect_err(|it| self.note_failure(shard, it));
+        if sent.is_ok() && message.commits() && shard.is_some() {
+            self.shard_table.answered(shard, Instant::now());
         }
+        sent
     }
 
     /// Like [`Shared::send`], but an answer does not end an outage.
@@ -47,43 +44,27 @@ impl Shared {
         shard: Option<ShardId>,
         address: &Address,
         message: &R,
-        sent_at: Instant,
         timeout: Duration,
     ) -> Result<R::Answer, Failure> {
+        let sent_at = Instant::now();
         let sent = self.connections.send(address, message, sent_at, timeout);
         match sent.await {
             Ok(timed) => {
-                self.answered(address, R::COMMITS);
+                self.answered(address, message.commits());
                 Ok(timed.answer)
             }
             Err(failure) => Err(self.judge::<R>(shard, address, failure, sent_at, timeout)),
         }
     }
 
-    /// Updates routes and circuit breakers after an answer.
-    fn note_answer<R: Rpc>(&self, shard: Option<ShardId>, address: &Address) {
-        self.answered(address, R::COMMITS);
-        if R::COMMITS && shard.is_some() {
-            self.shard_table.answered(shard, Instant::now());
-        }
-    }
-
-    /// Like [`Shared::note_answer`], for the decision of an ask that came `now`.
+    /// Updates routes and circuit breakers after the decision of an ask that came `now`.
     pub(crate) fn note_decision(&self, shard: ShardKey, address: &Address, now: Instant) {
         self.answered(address, true);
         self.shard_table.decided(shard, now);
     }
 
-    /// Updates routes and circuit breakers after a try that has failed, and returns what that means for its caller.
-    pub(crate) fn note_failure<R: Rpc>(
-        &self,
-        shard: Option<ShardId>,
-        address: &Address,
-        failure: Failure,
-        sent_at: Instant,
-        timeout: Duration,
-    ) -> Failure {
-        let failure = self.judge::<R>(shard, address, failure, sent_at, timeout);
+    /// Updates the circuit breaker after a failure that was [judged](Shared::judge).
+    pub(crate) fn note_failure(&self, shard: ShardKey, failure: &Failure) {
         let now = Instant::now();
         // A client that is denied never learns the routes, and must not stay in an outage for that.
         if failure.is_answer() && (shard.is_some() || failure.is_denial()) {
@@ -93,11 +74,10 @@ impl Shared {
         {
             self.shard_table.excused(shard, now);
         }
-        failure
     }
 
-    /// Like [`Shared::note_failure`], but leaves the circuit breaker alone.
-    fn judge<R: Rpc>(
+    /// Updates the routes after a try that has failed, and returns what that means for its caller.
+    pub(crate) fn judge<R: Rpc>(
         &self,
         shard: Option<ShardId>,
         address: &Address,
@@ -350,10 +330,8 @@ impl Shared {
     pub(crate) async fn learn_routes(&self, timeout: Duration) -> Result<(), Failure> {
         let until = Instant::now() + timeout;
         let known = self.shards().is_some();
-        let turn = match tokio::time::timeout_at(until, self.fetching_routes.lock()).await {
-            Ok(turn) => turn,
-            Err(_) => return Err(Failure::timed_out(timeout)),
-        };
+        let turn = tokio::time::timeout_at(until, self.fetching_routes.lock()).await;
+        let turn = turn.map_err(|_| Failure::timed_out(timeout))?;
         if !known && self.shards().is_some() {
             return Ok(());
         }

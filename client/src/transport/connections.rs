@@ -5,7 +5,7 @@ mod renewal;
 mod send;
 
 use self::renewal::Pings;
-pub(crate) use self::send::{Sending, Timed};
+pub(crate) use self::send::Sending;
 use crate::Transport;
 use crate::call::wake_registry::WakeRegistry;
 use crate::limits::{
@@ -82,14 +82,6 @@ struct Connection {
     departure: Arc<Mutex<Departure>>,
 }
 
-/// How to send an operation.
-enum SendPath {
-    Session(Caller),
-    Unary,
-    /// The operation cannot be sent now.
-    Closed(Failure),
-}
-
 impl Connections {
     pub(crate) fn new(
         runtime: Handle,
@@ -159,11 +151,16 @@ impl Connections {
         self.dialer.channel(endpoint).map_err(Failure::fault)
     }
 
-    /// How to send operations over a connection now.
-    fn path(&self, connection: &mut Connection, last_session: &mut u64, now: Instant) -> SendPath {
+    /// The way into the connection's session, which is opened if necessary. The error says why there is none now.
+    fn caller(
+        &self,
+        connection: &mut Connection,
+        last_session: &mut u64,
+        now: Instant,
+    ) -> Result<Caller, CallFailure> {
         if let Some(session) = &connection.session {
             match session.end() {
-                None => return SendPath::Session(session.caller()),
+                None => return Ok(session.caller()),
                 Some(end) => {
                     connection.session = None;
                     connection.session_ended(end, &self.rng, now);
@@ -171,19 +168,19 @@ impl Connections {
             }
         }
         if connection.unary_until.is_some_and(|until| now < until) {
-            return SendPath::Unary;
+            return Err(CallFailure::Unimplemented);
         }
         if let Some(failure) = &connection.failure
             && now < connection.reopen_at
         {
-            return SendPath::Closed(failure.clone());
+            return Err(CallFailure::Failed(failure.clone()));
         }
         *last_session += 1;
         let channel = Channel::clone(&connection.channel);
         let _inside = self.runtime.enter();
         let (wakes, departure) = (self.wakes.clone(), connection.departure.clone());
         let session = Session::open(*last_session, channel, self.hello.clone(), wakes, departure);
-        SendPath::Session(connection.session.insert(session).caller())
+        Ok(connection.session.insert(session).caller())
     }
 
     /// Makes further requests use new connections. Those in flight finish on the old ones.

@@ -39,7 +39,7 @@ pub(crate) trait OperatorRpc: Message + Clone + 'static {
 #[derive(Clone, Copy)]
 pub(crate) struct Method {
     pub(crate) path: &'static str,
-    /// See [`Rpc::COMMITS`].
+    /// See [`Rpc::commits`].
     pub(crate) commits: bool,
     /// Turns a node's error into the one to report.
     pub(crate) explain: Option<fn(Status) -> Status>,
@@ -52,26 +52,28 @@ pub(crate) struct EncodedRequest {
     bytes: Bytes,
 }
 
-/// An [`EncodedRequest`] as an [`Rpc`], which has to tell by its type whether it commits.
-#[derive(Clone)]
-pub(crate) struct Committing<const COMMITS: bool>(pub(crate) EncodedRequest);
-
-impl<const COMMITS: bool> Rpc for Committing<COMMITS> {
+impl Rpc for EncodedRequest {
     type Answer = Opaque;
-    const COMMITS: bool = COMMITS;
+
+    fn commits(&self) -> bool {
+        self.method.commits
+    }
 
     fn send(
         request: Request<Self>,
         channel: Channel,
     ) -> impl Future<Output = Result<Response<Opaque>, Status>> + Send {
-        call(request.map(|it| it.0), channel)
+        call(request, channel)
     }
 }
 
 /// For single tries at a certain node.
 impl<R: OperatorRpc> Rpc for R {
     type Answer = <R as OperatorRpc>::Answer;
-    const COMMITS: bool = R::METHOD.commits;
+
+    fn commits(&self) -> bool {
+        R::METHOD.commits
+    }
 
     async fn send(
         request: Request<Self>,

@@ -19,9 +19,6 @@ pub(crate) trait Rpc: Clone + Send + Sync + 'static {
     /// The type of the answer.
     type Answer: Send + 'static;
 
-    /// True if an answer proves that the shard can commit, which is what ends an outage.
-    const COMMITS: bool;
-
     /// True if the request returns capacity or charges actual use, so that it is retried even without retry budget.
     const MUST_ARRIVE: bool = false;
 
@@ -45,6 +42,11 @@ pub(crate) trait Rpc: Clone + Send + Sync + 'static {
 
     /// True if the request is an ask that is delivered like other requests.
     const IS_ASK: bool = false;
+
+    /// True if an answer proves that the shard can commit, which is what ends an outage.
+    fn commits(&self) -> bool {
+        true
+    }
 
     /// True if this request stays out of sessions, although its kind can be sent in one.
     fn is_unary(&self) -> bool {
@@ -74,7 +76,6 @@ pub(crate) struct Ask {
 
 impl Rpc for Ask {
     type Answer = AskAnswer;
-    const COMMITS: bool = true;
     const IN_SESSIONS: bool = true;
 
     fn send(
@@ -109,7 +110,6 @@ impl Rpc for Ask {
 
 impl Rpc for v1::AdmitRequest {
     type Answer = AskAnswer;
-    const COMMITS: bool = true;
     const IN_SESSIONS: bool = true;
 
     async fn send(
@@ -137,14 +137,13 @@ impl Rpc for v1::AdmitRequest {
 
 /// Implements [`Rpc`] for requests of the schema, each by a method of a generated client.
 macro_rules! rpc {
-    ($($client:ident . $method:ident ( $request:ident ) -> $answer:ident, commits $commits:literal
+    ($($client:ident . $method:ident ( $request:ident ) -> $answer:ident
         $(, must arrive $must_arrive:literal)?
         $(, urgent $is_urgent:literal)?
         $(, purpose $purpose:ident)?
         $(, in sessions $kind:ident)?;)*) => {$(
         impl $crate::transport::rpc::Rpc for $crate::wire::$request {
             type Answer = $crate::wire::$answer;
-            const COMMITS: bool = $commits;
             $(const MUST_ARRIVE: bool = $must_arrive;)?
             $(const IS_URGENT: bool = $is_urgent;)?
             $(const PURPOSE: Purpose = Purpose::$purpose;)?
@@ -187,8 +186,8 @@ pub(crate) fn too_old(status: Status) -> Status {
 }
 
 rpc! {
-    AdmissionServiceClient.release(ReleaseRequest) -> ReleaseResponse, commits true, must arrive true, in sessions Release;
-    AdmissionServiceClient.cancel(CancelRequest) -> CancelResponse, commits true, must arrive true, in sessions Cancel;
-    AdmissionServiceClient.extend(ExtendRequest) -> ExtendResponse, commits true, urgent true, in sessions Extend;
-    AdmissionServiceClient.report(ReportRequest) -> ReportResponse, commits true, must arrive true, purpose Report;
+    AdmissionServiceClient.release(ReleaseRequest) -> ReleaseResponse, must arrive true, in sessions Release;
+    AdmissionServiceClient.cancel(CancelRequest) -> CancelResponse, must arrive true, in sessions Cancel;
+    AdmissionServiceClient.extend(ExtendRequest) -> ExtendResponse, urgent true, in sessions Extend;
+    AdmissionServiceClient.report(ReportRequest) -> ReportResponse, must arrive true, purpose Report;
 }

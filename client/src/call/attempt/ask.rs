@@ -4,7 +4,7 @@
 //! next ask is sent.
 
 use super::decision::DecisionState;
-use super::granted::{EarlyGrant, Exchange};
+use super::granted::{ArrivedGrant, Exchange};
 use super::{AttemptDriver, NextTry};
 use crate::call::answer::{Deferral, RejectReason, Rejection};
 use crate::call::lateness::given_us;
@@ -13,9 +13,10 @@ use crate::limits::TRY_STRETCH_MAX;
 use crate::routing::leaders::Address;
 use crate::routing::shard_table::Outlook;
 use crate::routing::window::Standing;
-use crate::transport::connections::{Sending, Timed};
+use crate::transport::connections::Sending;
 use crate::transport::failure::{Cause, Failure, Silence};
 use crate::transport::rpc::Ask;
+use crate::transport::session::Timed;
 use crate::{Answer, Error};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -31,7 +32,7 @@ pub(super) enum Step {
     /// Wait for an answer.
     Sent(SentAsk),
     /// Sleep until a grant starts.
-    Early(Box<EarlyGrant>),
+    Early(Box<ArrivedGrant>),
     /// Retry, or give up.
     Failed(Failure),
     Done(Result<Answer, Error>),
@@ -151,8 +152,9 @@ impl AttemptDriver {
         };
         let failure = match answer {
             Ok(timed) => return self.handle_answer(decision, node, sent.window, timed),
-            Err(failure) => shared.note_failure::<Ask>(shard, node, failure, asked_at, timeout),
+            Err(failure) => shared.judge::<Ask>(shard, node, failure, asked_at, timeout),
         };
+        shared.note_failure(shard, &failure);
         shared.ask_failed(shard, node, &failure);
         let is_refused = matches!(failure.cause, Cause::Overloaded | Cause::Expired);
         let was_too_slow = matches!(failure.cause, Cause::Silent(_) | Cause::Crowd(_))
@@ -236,7 +238,7 @@ impl AttemptDriver {
                     took,
                     sample,
                 };
-                self.use_grant(&exchange, admitted)
+                self.use_grant(exchange, admitted)
             }
             Some(Decision::Deferred(deferred)) => {
                 self.state.deferred();

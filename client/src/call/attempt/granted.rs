@@ -28,7 +28,6 @@ use weir_proto::v1;
 const LOG: &str = "weir_client::attempt::granted";
 
 /// An ask that was answered.
-#[derive(Clone, Copy)]
 pub(super) struct Exchange {
     pub(super) shard: ShardKey,
     /// The reply window that the ask requested.
@@ -40,8 +39,8 @@ pub(super) struct Exchange {
     pub(super) sample: SampleId,
 }
 
-/// A grant that came in time, and starts later.
-pub(super) struct EarlyGrant {
+/// A grant that has no guard yet.
+pub(super) struct ArrivedGrant {
     id: v1::Grant,
     exchange: Exchange,
     lateness: Lateness,
@@ -86,7 +85,7 @@ impl AttemptDriver {
     }
 
     /// Goes on with a grant that has just come.
-    pub(super) fn use_grant(&mut self, exchange: &Exchange, admitted: Admitted) -> Step {
+    pub(super) fn use_grant(&mut self, exchange: Exchange, admitted: Admitted) -> Step {
         let start_in = Duration::from_micros(admitted.start_in_us);
         let Some(id) = admitted.grant.filter(|_| start_in <= RETRY_IN_MAX) else {
             return Step::Done(Err(Error::internal("grant without an id or a valid start")));
@@ -95,15 +94,16 @@ impl AttemptDriver {
             return Step::Done(Err(self.return_unrouted(id)));
         }
         let lateness = Lateness::new(exchange.asked_at, exchange.took, exchange.wanted, &admitted);
+        let grant = ArrivedGrant {
+            id,
+            exchange,
+            lateness,
+            admitted,
+        };
         if lateness.was_in_time() && start_in > Duration::ZERO {
-            return Step::Early(Box::new(EarlyGrant {
-                id,
-                exchange: *exchange,
-                lateness,
-                admitted,
-            }));
+            return Step::Early(Box::new(grant));
         }
-        self.hand_out(id, exchange, lateness, admitted)
+        self.hand_out(grant)
     }
 
     /// Refunds the grant of a routed call that names none of its upstreams. A node of version 1.0 ignores the list.
@@ -112,7 +112,8 @@ impl AttemptDriver {
         // The release ends the attempt, so nothing is left to cancel.
         self.state.admitted();
         let target = &self.call.target;
-        let release = release_of(target.as_str(), id, Outcome::NotSent, BTreeMap::new(), None);
+        let mut release = release_of(Outcome::NotSent, BTreeMap::new(), None);
+        (release.target, release.grant) = (target.as_str().to_owned(), Some(id));
         self.owner.release_later(target.clone(), release, false);
         Error::invalid(
             "upstreams need feature level 5, and the node has chosen none; upgrade all nodes and run \
@@ -121,15 +122,10 @@ impl AttemptDriver {
     }
 
     /// Sleeps until the grant's start, and checks it again.
-    pub(super) async fn await_start(&mut self, early: EarlyGrant) -> Step {
-        let EarlyGrant {
-            id,
-            mut exchange,
-            mut lateness,
-            admitted,
-        } = early;
+    pub(super) async fn await_start(&mut self, mut grant: ArrivedGrant) -> Step {
+        let (exchange, lateness) = (&mut grant.exchange, &mut grant.lateness);
         let cleanup = self.state.awaits_start();
-        let start_in = Duration::from_micros(admitted.start_in_us);
+        let start_in = Duration::from_micros(grant.admitted.start_in_us);
         exchange.received_at.sleep_for(start_in).await;
         self.state.cleaned_up_by(cleanup);
         lateness.check(Moment::now());
@@ -137,17 +133,12 @@ impl AttemptDriver {
         exchange.sample = shard_table.latency(exchange.shard, |it| {
             it.used(exchange.sample, lateness.late_by())
         });
-        self.hand_out(id, &exchange, lateness, admitted)
+        self.hand_out(grant)
     }
 
     /// Makes the guard, unless the grant is late. Nothing waits between the last check and the caller, so that one decides.
-    fn hand_out(
-        &mut self,
-        id: v1::Grant,
-        exchange: &Exchange,
-        lateness: Lateness,
-        admitted: Admitted,
-    ) -> Step {
+    fn hand_out(&mut self, grant: ArrivedGrant) -> Step {
+        let (exchange, lateness, admitted) = (grant.exchange, grant.lateness, grant.admitted);
         if !lateness.permits_call() {
             let cause = if lateness.can_grow() {
                 Cause::WindowTooShort
@@ -160,7 +151,7 @@ impl AttemptDriver {
         self.state.admitted();
         self.window_min = Duration::ZERO;
         let grant = LiveGrant {
-            id,
+            id: grant.id,
             shard: exchange.shard,
             calls: admitted.calls,
             validity_us: admitted.validity_us,
@@ -177,7 +168,7 @@ impl AttemptDriver {
         let upstream = self.call.listed(&admitted.upstream);
         let guard = Guard::granted(self.owner.clone(), grant, admitted);
         Step::Done(Ok(Answer::Admitted(
-            guard.at_upstream(upstream).with_deadline(self.deadline_at),
+            guard.bound_for(upstream, self.deadline_at),
         )))
     }
 

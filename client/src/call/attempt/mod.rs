@@ -31,6 +31,7 @@ mod unanswered;
 
 pub(crate) use self::granted::Resumption;
 use self::state::{AttemptState, Cleanup, Start};
+use crate::background::BackgroundJobKind;
 use crate::call::CheckedCall;
 use crate::call::guard::Guard;
 use crate::call::wake_registry::Waiting;
@@ -43,6 +44,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::Instant;
 use weir_admission::planted::Bug;
+use weir_proto::v1::CancelRequest;
 
 /// Sends the asks of one attempt, and sleeps between its decisions.
 pub(crate) struct AttemptDriver {
@@ -176,6 +178,12 @@ impl AttemptDriver {
         self.state.cleaned_up_by(Cleanup::Driver);
     }
 
+    /// Leaves it to the background task to cancel what the asks so far have got.
+    fn cancel_later(&self, kind: fn(CancelRequest) -> BackgroundJobKind) {
+        let kind = kind(self.call.cancel(self.ticket));
+        self.owner.queue_job(self.call.target.clone(), kind, false);
+    }
+
     pub(crate) fn deadline_at(&self) -> Option<Instant> {
         self.deadline_at
     }
@@ -217,8 +225,7 @@ impl AttemptDriver {
 impl Drop for AttemptDriver {
     fn drop(&mut self) {
         if self.state.cancels_on_drop() && self.ticket.ask > self.refused_up_to {
-            self.owner
-                .cancel_later(self.call.target.clone(), self.call.cancel(self.ticket));
+            self.cancel_later(BackgroundJobKind::Cancel);
         }
     }
 }

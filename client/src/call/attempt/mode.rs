@@ -117,7 +117,7 @@ impl AttemptDriver {
         }
         let target = self.call.target.clone();
         let guard = Guard::ungated(self.owner.clone(), target, call, slots);
-        Answer::Admitted(guard.at_upstream(upstream).with_deadline(self.deadline_at))
+        Answer::Admitted(guard.bound_for(upstream, self.deadline_at))
     }
 
     /// Goes on as a new attempt, and reports the present one as not sent if it has asked.

@@ -3,6 +3,7 @@
 use super::decision::DecisionState;
 use super::state::Cleanup;
 use super::{AttemptDriver, LocalPause, PacedBy};
+use crate::background::BackgroundJobKind;
 use crate::call::answer::{Deferral, Origin, Rejection};
 use crate::limits::{BACKOFF_MIN, FULL_PAUSE_MAX, LOCAL_RETRY_MAX, RETRY_IN_MAX, SHORTAGE_WAIT};
 use crate::outage::breaker::Verdict;
@@ -64,8 +65,7 @@ impl AttemptDriver {
             Cause::WindowTooShort => {
                 // The next ask would undo the grant and keep the place, but only if it comes.
                 if self.paced_by == PacedBy::Caller || self.deadline_at == Some(decision.until) {
-                    let cancel = self.call.cancel(self.ticket);
-                    self.owner.cancel_later(self.call.target.clone(), cancel);
+                    self.cancel_later(BackgroundJobKind::Cancel);
                 }
                 Ok(self.defer_locally(Origin::LateAnswer, BACKOFF_MIN))
             }
@@ -137,9 +137,7 @@ impl AttemptDriver {
         if let Answer::Deferred(deferral) = answer
             && deferral.retry_in > LOCAL_RETRY_MAX
         {
-            let cancel = self.call.cancel(self.ticket);
-            self.owner
-                .cancel_once_later(self.call.target.clone(), cancel);
+            self.cancel_later(BackgroundJobKind::CancelOnce);
         }
     }
 

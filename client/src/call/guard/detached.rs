@@ -1,14 +1,13 @@
 //! Grants that were taken out of their guards, and are ended elsewhere.
 
 use super::heartbeat::{self, Schedule};
-use super::release::{End, collected, release_of, sendable};
+use super::release::{collected, release_of, sendable};
 use super::{Guard, Outcome, Receipt, ResponseReceipt, Right, Settlement};
 use crate::call::handle::Named;
-use crate::call::{check_amounts, check_name};
+use crate::call::{check_amounts, target_name};
 use crate::clock::{micros, since_epoch};
 use crate::limits::RETRY_MAX;
 use crate::provider::Response;
-use crate::shared::Destination;
 use crate::{Client, Error, Grant, Handle};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -58,8 +57,8 @@ impl Client {
         outcome: Outcome,
         actual: impl IntoIterator<Item = (N, u64)>,
     ) -> Result<Receipt, Error> {
-        let released = self.release(target, handle, outcome, collected(actual), None);
-        Ok(released.await?.0)
+        let request = checked_release(outcome, collected(actual), None)?;
+        Ok(self.send_end(target, handle, request).await?.0)
     }
 
     /// Like [`Client::settle`], with the provider's response. Within 48 hours, it also corrects the estimate of a call that has
@@ -89,14 +88,8 @@ impl Client {
         let (response, outcome, checked) = sendable(response, &self.owner.shared);
         checked?;
         let unread = ResponseReceipt::unread(&response, &outcome);
-        let released = self.release(
-            target,
-            handle.into(),
-            outcome,
-            collected(actual),
-            Some(Box::new(response)),
-        );
-        let (receipt, answer) = released.await?;
+        let request = checked_release(outcome, collected(actual), Some(Box::new(response)))?;
+        let (receipt, answer) = self.send_end(target, handle.into(), request).await?;
         if needs_billing {
             // A new client has learned the feature level only now.
             self.owner.shared.warn_if_before_billing();
@@ -113,50 +106,21 @@ impl Client {
         target: &str,
         handle: impl Into<Handle>,
     ) -> Result<Settlement, Error> {
-        let (target, handle): (_, Handle) = (
-            check_name("target", TargetName::new(target))?,
-            handle.into(),
-        );
-        let unnamed = v1::Grant::default();
-        let mut request = release_of(
-            target.as_str(),
-            unnamed,
-            Outcome::NotSent,
-            BTreeMap::new(),
-            None,
-        );
+        let handle: Handle = handle.into();
+        let mut request = release_of(Outcome::NotSent, BTreeMap::new(), None);
         request.connection_failed = handle.upstream().is_some() || self.owner.shared.bills_calls();
         Ok(self.send_end(target, handle, request).await?.0.settlement)
     }
 
-    async fn release(
+    /// Sends a release that names no call yet, or for an ungated call the report that stands for it.
+    async fn send_end(
         &self,
         target: &str,
         handle: Handle,
-        outcome: Outcome,
-        actual: BTreeMap<String, u64>,
-        response: Option<Box<v1::ProviderResponse>>,
-    ) -> Result<(Receipt, Option<v1::ReleaseResponse>), Error> {
-        let target = check_name("target", TargetName::new(target))?;
-        check_amounts("actual", &actual)?;
-        outcome.check()?;
-        let request = release_of(
-            target.as_str(),
-            v1::Grant::default(),
-            outcome,
-            actual,
-            response,
-        );
-        self.send_end(target, handle, request).await
-    }
-
-    /// Sends a release that names no grant yet, or for an ungated call the report that stands for it.
-    async fn send_end(
-        &self,
-        target: TargetName,
-        handle: Handle,
         mut request: ReleaseRequest,
     ) -> Result<(Receipt, Option<v1::ReleaseResponse>), Error> {
+        let target = target_name(target)?;
+        request.target = target.as_str().to_owned();
         match handle.0 {
             Named::Granted(grant) => request.grant = Some(grant.into()),
             Named::Ungated { call, sent_at, .. } => {
@@ -167,8 +131,7 @@ impl Client {
         }
         let shared = &self.owner.shared;
         let until = Instant::now() + RETRY_MAX;
-        let destination = Destination::Target(target);
-        let answer = shared.deliver(&destination, request.clone(), until).await?;
+        let answer = shared.deliver(&target, &request, until).await?;
         let ignored = shared.ignored_names.note(&request, &answer);
         Ok((Receipt::of(&answer, &ignored), Some(answer)))
     }
@@ -202,12 +165,9 @@ impl Client {
         if let Some(response) = &mut call.response {
             response.headers.retain(|name, _| counts_tokens(name));
         }
-        let actual = call.actual.clone();
         let request = ReportRequest { calls: vec![call] };
-        let destination = Destination::Target(target.clone());
-        let answer = shared.deliver(&destination, request, until).await?;
-        let ignored = Vec::from_iter(answer.ignored.iter().map(String::as_str));
-        (shared.ignored_names).warn(target.as_str(), &actual, &ignored);
+        let answer = shared.deliver(&target, &request, until).await?;
+        let ignored = shared.ignored_names.note_report(&request, &answer);
         let settlement = match answer.statuses().next() {
             Some(ReportStatus::Charged | ReportStatus::Settled) => Settlement::Applied,
             Some(ReportStatus::Already) => Settlement::Already,
@@ -226,7 +186,7 @@ impl Client {
     /// # Errors
     /// [`Error::Invalid`] if the target's name is malformed.
     pub fn resume(&self, target: &str, grant: Grant) -> Result<Guard, Error> {
-        let target = check_name("target", TargetName::new(target))?;
+        let target = target_name(target)?;
         let id = v1::Grant::from(grant);
         let request = extend_request(&target, id);
         let shared = &self.owner.shared;
@@ -234,10 +194,20 @@ impl Client {
             request.clone()
         });
         let mut guard = Guard::new(self.owner.clone(), target, Right::Resumed { id });
-        guard.0.end = Some(End::unknown());
         guard.0.heartbeats = Some(heartbeats);
-        Ok(guard.at_upstream(grant.upstream().map(Box::from)))
+        Ok(guard.bound_for(grant.upstream().map(Box::from), None))
     }
+}
+
+/// Like [`release_of`], but it refuses what is invalid.
+fn checked_release(
+    mut outcome: Outcome,
+    actual: BTreeMap<String, u64>,
+    response: Option<Box<v1::ProviderResponse>>,
+) -> Result<ReleaseRequest, Error> {
+    check_amounts("actual", &actual)?;
+    outcome.check()?;
+    Ok(release_of(outcome, actual, response))
 }
 
 /// The request that extends a detached grant. It has no `sent_late_us`, since only the process that was granted a call

@@ -57,28 +57,23 @@ pub(super) struct Schedule {
 }
 
 impl Schedule {
+    const fn every(every: Duration) -> Schedule {
+        let first_in = every;
+        Schedule { first_in, every }
+    }
+
     /// The schedule that the cluster asked for with a grant; `None` if the grant has no slots.
     pub(super) fn of_granted(extend_every_us: u64) -> Option<Schedule> {
         let every = Duration::from_micros(extend_every_us);
-        let every =
-            (!every.is_zero()).then(|| every.clamp(HEARTBEAT_EVERY_MIN, HEARTBEAT_EVERY_MAX))?;
-        Some(Schedule {
-            first_in: every,
-            every,
-        })
+        let is_wanted = !every.is_zero();
+        is_wanted.then(|| Schedule::every(every.clamp(HEARTBEAT_EVERY_MIN, HEARTBEAT_EVERY_MAX)))
     }
 
     /// The schedule for a grant without slots, which only must not expire.
-    pub(super) const KEEP_ALIVE: Schedule = Schedule {
-        first_in: EXTEND_EVERY,
-        every: EXTEND_EVERY,
-    };
+    pub(super) const KEEP_ALIVE: Schedule = Schedule::every(EXTEND_EVERY);
 
     /// The schedule for a grant without slots whose ask has promised heartbeats.
-    pub(super) const PROMISED: Schedule = Schedule {
-        first_in: PROMISED_HEARTBEAT_EVERY,
-        every: PROMISED_HEARTBEAT_EVERY,
-    };
+    pub(super) const PROMISED: Schedule = Schedule::every(PROMISED_HEARTBEAT_EVERY);
 
     /// The schedule for a grant whose TTL and last heartbeat are unknown.
     pub(super) const RESUMED: Schedule = Schedule {
@@ -101,29 +96,21 @@ pub(super) fn start(
             sleep_until(due_at).await;
             due_at = Instant::now() + schedule.every;
             // Boxed, because most calls end before their first heartbeat.
-            let sent = Box::pin(beat(&sender, &target, request()));
-            if timeout_at(due_at, sent).await == Ok(Next::Stop) {
+            let has_ended = Box::pin(beat(&sender, &target, request()));
+            if timeout_at(due_at, has_ended).await == Ok(true) {
                 return;
             }
         }
     })
 }
 
-#[derive(PartialEq, Eq)]
-enum Next {
-    GoOn,
-    Stop,
-}
-
-async fn beat(shared: &Arc<Shared>, target: &TargetName, request: ExtendRequest) -> Next {
+/// Sends one heartbeat. True if the cluster says that the grant has ended.
+async fn beat(shared: &Arc<Shared>, target: &TargetName, request: ExtendRequest) -> bool {
     let shard = shared.heartbeats.of(shared.shard_of(target));
     match shard.deliver(shared, target, request).await {
         Ok(answer) => {
             shard.is_refused.store(false, Ordering::Relaxed);
-            match answer.status() {
-                ExtendStatus::Extended | ExtendStatus::Unspecified => Next::GoOn,
-                ExtendStatus::Ended | ExtendStatus::Unknown => Next::Stop,
-            }
+            matches!(answer.status(), ExtendStatus::Ended | ExtendStatus::Unknown)
         }
         // Rights can be given back while the call runs.
         Err(failure) => {
@@ -131,7 +118,7 @@ async fn beat(shared: &Arc<Shared>, target: &TargetName, request: ExtendRequest)
                 let error = failure.into_error();
                 tracing::warn!(target_name = %target, %error, "a heartbeat was refused, so its call may lose its slots");
             }
-            Next::GoOn
+            false
         }
     }
 }

@@ -5,7 +5,7 @@ use crate::lock::lock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Mutex;
 use weir_admission::DimensionName;
-use weir_proto::v1::{ReleaseRequest, ReleaseResponse};
+use weir_proto::v1::{ReleaseRequest, ReleaseResponse, ReportRequest, ReportResponse};
 
 /// The targets and names that a client has warned of.
 #[derive(Default)]
@@ -22,6 +22,19 @@ impl IgnoredNames {
         let ignored = names.filter(|(_, bit)| answer.ignored >> bit & 1 == 1);
         let ignored = Vec::from_iter(ignored.map(|(name, _)| name.as_str()));
         self.warn(&request.target, &request.actual, &ignored);
+        ignored
+    }
+
+    /// Like [`IgnoredNames::note`], for a report.
+    pub(crate) fn note_report<'a>(
+        &self,
+        request: &ReportRequest,
+        answer: &'a ReportResponse,
+    ) -> Vec<&'a str> {
+        let ignored = Vec::from_iter(answer.ignored.iter().map(String::as_str));
+        for call in &request.calls {
+            self.warn(&call.target, &call.actual, &ignored);
+        }
         ignored
     }
 

@@ -30,7 +30,6 @@ use crate::limits::{EXTEND_EVERY, RETRY_MAX};
 use crate::lock::lock;
 use crate::outage::local_share::LocalSlots;
 use crate::outage::ungated::UngatedCall;
-use crate::shared::Destination;
 use crate::{Answer, Error, Grant, Handle};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -116,7 +115,7 @@ impl Guard {
             target,
             right,
             charged: Charged::default(),
-            end: None,
+            end: Some(End::unknown()),
             released: false,
             confirmation: None,
             heartbeats: None,
@@ -133,16 +132,12 @@ impl Guard {
         let target = grant.resumption.target().clone();
         let confirm_after = Duration::from_micros(admitted.confirm_after_us);
         let confirmation = grant.confirm_after(confirm_after, &owner.shared);
-        let heartbeats = Schedule::of_granted(admitted.extend_every_us).map(|schedule| {
-            let grant = grant.clone();
-            let request = move || grant.extend_request();
-            heartbeat::start(&owner.shared, target.clone(), schedule, request)
-        });
         let mut guard = Guard::new(owner, target, Right::Granted { grant });
         guard.0.charged = admitted.charged;
-        guard.0.end = Some(End::unknown());
         guard.0.confirmation = confirmation;
-        guard.0.heartbeats = heartbeats;
+        if let Some(schedule) = Schedule::of_granted(admitted.extend_every_us) {
+            guard.beat(schedule);
+        }
         guard.0.would_hold = (!admitted.would_hold.is_empty()).then(|| admitted.would_hold.into());
         (guard.0.remaining).extend(admitted.remaining.into_iter().map(Remaining::from_wire));
         guard
@@ -165,17 +160,16 @@ impl Guard {
             },
         );
         guard.0.charged = charged.into();
-        guard.0.end = Some(End::unknown());
         guard
     }
 
-    pub(crate) fn at_upstream(mut self, upstream: Option<Box<str>>) -> Guard {
-        self.0.upstream = upstream;
-        self
-    }
-
-    pub(crate) fn with_deadline(mut self, at: Option<Instant>) -> Guard {
-        self.0.deadline_at = at;
+    /// Notes where the call goes, and when its deadline ends.
+    pub(crate) fn bound_for(
+        mut self,
+        upstream: Option<Box<str>>,
+        deadline_at: Option<Instant>,
+    ) -> Guard {
+        (self.0.upstream, self.0.deadline_at) = (upstream, deadline_at);
         self
     }
 
@@ -391,9 +385,8 @@ impl Guard {
             }
         };
         let shared = &self.0.owner.shared;
-        let destination = Destination::Target(self.0.target.clone());
         let until = Instant::now() + RETRY_MAX;
-        let answer = shared.deliver(&destination, request, until).await?;
+        let answer = shared.deliver(&self.0.target, &request, until).await?;
         Ok(match answer.status() {
             ExtendStatus::Extended => Extension::Extended {
                 expires_in: Duration::from_micros(answer.expires_in_us),

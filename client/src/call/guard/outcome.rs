@@ -2,11 +2,10 @@
 
 use super::ignored;
 use crate::Error;
-use crate::call::check_dimension;
 use crate::provider::{Verdict, local};
 use std::time::Duration;
-use weir_admission::EstimateCause;
 use weir_admission::limits::CALLER_DURATION_MAX;
+use weir_admission::{DimensionName, EstimateCause};
 use weir_proto::convert::release::read_cause;
 use weir_proto::v1::{self, ReleaseStatus};
 
@@ -29,20 +28,16 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    pub(super) fn check(&self) -> Result<(), Error> {
-        match self {
-            Outcome::Throttled { dimension, .. } => {
-                check_dimension("dimension", dimension.as_deref())
-            }
-            Outcome::Ok | Outcome::Failed | Outcome::NotSent => Ok(()),
+    /// Checks the name of the dimension, and forgets one that is invalid.
+    pub(super) fn check(&mut self) -> Result<(), Error> {
+        if let Outcome::Throttled { dimension, .. } = self
+            && let Some(name) = dimension.as_deref().filter(|it| !it.is_empty())
+            && let Err(error) = DimensionName::new(name)
+        {
+            *dimension = None;
+            return Err(Error::invalid(format!("dimension {error}")));
         }
-    }
-
-    pub(super) fn forget_dimension(&mut self) {
-        match self {
-            Outcome::Throttled { dimension, .. } => *dimension = None,
-            Outcome::Ok | Outcome::Failed | Outcome::NotSent => {}
-        }
+        Ok(())
     }
 }
 

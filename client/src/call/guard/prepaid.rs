@@ -9,7 +9,6 @@ use crate::clock::Moment;
 use crate::lock::lock;
 use crate::prepaid::{Biller, End, Granted, Used};
 use crate::provider::Verdict;
-use crate::shared::Destination;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -65,18 +64,13 @@ impl Guard {
         self.0.end = None;
     }
 
-    /// Like [`Guard::not_sent`], in the background.
-    pub(crate) fn refund_later(mut self) {
-        let _valid = self.end_with(Outcome::NotSent, BTreeMap::new(), None);
-    }
-
     /// Replaces a prepaid call's permit, which is no longer current. `None` if the call has to ask singly.
     pub(super) async fn renew_prepaid(late: &mut PrepaidCall) -> Result<Option<Guard>, Error> {
         late.not_sent();
         let Some(costs) = late.key().costs_of("", late.call.terms()) else {
             return Ok(None);
         };
-        let missed = Missed::again(late.hot_key().clone(), costs);
+        let missed = Missed::new(late.hot_key().clone(), costs, None);
         missed.wait(&late.call, late.deadline_at).await
     }
 }
@@ -91,9 +85,6 @@ pub(super) fn end(
     response: Option<Box<ProviderResponse>>,
 ) -> (Option<Box<ReleaseRequest>>, Result<Receipt, Error>) {
     let mut checked = outcome.check();
-    if checked.is_err() {
-        outcome.forget_dimension();
-    }
     // Only names that the key lacks can be ignored.
     let mut stated = BTreeMap::new();
     if !used.is_plain() {
@@ -151,10 +142,9 @@ impl Guard {
         if shared.shard_table.is_out(shard) {
             return None;
         }
-        let destination = Destination::Target(self.0.target.clone());
         let until = Instant::now() + shared.answer_within(shard);
         urgent.was_sent = true;
-        let answer = shared.deliver(&destination, step, until).await.ok()?;
+        let answer = shared.deliver(&self.0.target, &step, until).await.ok()?;
         urgent.step = None;
         Some(answer)
     }

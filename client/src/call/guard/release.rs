@@ -2,6 +2,7 @@
 
 use super::{Guard, Outcome, Receipt, ResponseReceipt, Right, Settlement, prepaid};
 use crate::Error;
+use crate::background::BackgroundJobKind;
 use crate::call::check_amounts;
 use crate::call::lateness::given_us;
 use crate::clock::micros;
@@ -47,10 +48,8 @@ impl End {
     }
 }
 
-/// A release that does not say when the call was sent. With a response, `outcome` is only this client's guess.
+/// A release that says neither which call it is for nor when that was sent. With a response, `outcome` is only this client's guess.
 pub(crate) fn release_of(
-    target: &str,
-    grant: v1::Grant,
     outcome: Outcome,
     actual: BTreeMap<String, u64>,
     response: Option<Box<v1::ProviderResponse>>,
@@ -67,8 +66,6 @@ pub(crate) fn release_of(
         _ => (Duration::ZERO, String::new()),
     };
     ReleaseRequest {
-        target: target.to_owned(),
-        grant: Some(grant),
         actual,
         outcome: told.into(),
         retry_after_us: micros(retry_after).min(CALLER_DURATION_MAX),
@@ -326,9 +323,6 @@ impl Guard {
             response: response.map(Box::new),
         };
         let mut checked = end.outcome.check();
-        if checked.is_err() {
-            end.outcome.forget_dimension();
-        }
         match check_amounts("actual", &actual) {
             Ok(_) => end.actual = actual,
             Err(error) => checked = Err(error),
@@ -392,17 +386,17 @@ impl Guard {
             Right::Resumed { id } => (*id, None),
             Right::Ungated { .. } | Right::Prepaid(_) => return None,
         };
-        let (outcome, actual) = (end.outcome.clone(), end.actual.clone());
-        let mut request = release_of(
-            self.0.target.as_str(),
-            id,
-            outcome,
-            actual,
-            end.response.clone(),
-        );
-        request.sent_late_us = sent_late.map_or(0, given_us);
-        request.connection_failed = self.0.connection_failed;
-        Some(request)
+        Some(ReleaseRequest {
+            target: self.0.target.as_str().to_owned(),
+            grant: Some(id),
+            sent_late_us: sent_late.map_or(0, given_us),
+            connection_failed: self.0.connection_failed,
+            ..release_of(
+                end.outcome.clone(),
+                end.actual.clone(),
+                end.response.clone(),
+            )
+        })
     }
 }
 
@@ -416,16 +410,12 @@ impl Drop for Guard {
         let Some(request) = self.release_request() else {
             return;
         };
-        let (target, again) = (self.0.target.clone(), self.0.released);
-        let end = self
-            .0
-            .end
-            .as_mut()
-            .filter(|_| request.outcome() == CallOutcome::Unspecified);
+        let leaves_outcome = request.outcome() == CallOutcome::Unspecified;
+        let end = self.0.end.as_mut().filter(|_| leaves_outcome);
         let has_plain = end.is_some_and(|it| it.read_locally(self.0.charged.get()));
-        match has_plain.then(|| self.release_request()).flatten() {
-            Some(plain) => self.0.owner.release_later_or(target, request, plain, again),
-            None => self.0.owner.release_later(target, request, again),
-        }
+        let plain = has_plain.then(|| self.release_request()).flatten();
+        let (target, plain) = (self.0.target.clone(), plain.map(Box::new));
+        let kind = BackgroundJobKind::Release { request, plain };
+        self.0.owner.queue_job(target, kind, self.0.released);
     }
 }

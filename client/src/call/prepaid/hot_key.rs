@@ -6,7 +6,9 @@ use crate::client::Owner;
 use crate::clock::Stopwatch;
 use crate::limits::PREPAID_WARNED_TARGETS_MAX;
 use crate::lock::lock;
-use crate::prepaid::{AskId, Biller, CallBill, End, GrantCache, Permit, PrepaidKey, Refusal};
+use crate::prepaid::{
+    AskId, Biller, CallBill, Costs, End, GrantCache, Permit, PrepaidKey, Refusal,
+};
 use crate::{Call, Guard, Outcome};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -36,26 +38,26 @@ pub(crate) struct HotKey {
 }
 
 impl HotKey {
-    /// With a cache whose time begins now.
+    /// With a cache whose time begins now, for a key that has become hot by a call with the costs `first`.
     pub(super) fn new(
         owner: Arc<Owner>,
         profiles: Arc<Profiles>,
         target: TargetName,
-        key: Arc<PrepaidKey>,
-        cache: GrantCache<Waiter>,
-    ) -> HotKey {
-        HotKey {
+        key: &Arc<PrepaidKey>,
+        first: &Costs,
+    ) -> Arc<HotKey> {
+        Arc::new(HotKey {
             owner,
             target,
-            key,
+            key: key.clone(),
             clock: Stopwatch::start(),
-            cache: Mutex::new(cache),
+            cache: Mutex::new(GrantCache::new(key.clone(), first, 0, 0)),
             wake_task: Notify::new(),
             flushes: Mutex::default(),
             profiles,
             reader: Mutex::default(),
             was_detached: AtomicBool::new(false),
-        }
+        })
     }
 
     /// Works on the cache. The clock is read under its lock, so that no call starts after a step has told the last start.

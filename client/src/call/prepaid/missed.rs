@@ -5,16 +5,14 @@ use super::task::note;
 use crate::call::CheckedCall;
 use crate::call::attempt::AttemptDriver;
 use crate::clock::micros;
-use crate::prepaid::{Ask, AskId, Costs, Miss, Permit, Refusal, WaiterId};
+use crate::prepaid::{Ask, AskId, Costs, Permit, Refusal, WaiterId};
 use crate::{Answer, Call, Deferral, Error, Guard, Ticket};
 use std::sync::Arc;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 /// Each way on gives `None` if the call has to ask singly after all.
-pub(crate) struct Missed(Box<Unserved>);
-
-struct Unserved {
+pub(crate) struct Missed {
     key: Arc<HotKey>,
     costs: Costs,
     /// The key's first ask, if this call is to send it, until that ask has ended.
@@ -24,50 +22,37 @@ struct Unserved {
 }
 
 impl Missed {
-    pub(super) fn of(key: Arc<HotKey>, costs: Costs, miss: Miss) -> Option<Missed> {
-        match miss {
-            Miss::Single => None,
-            Miss::Dry => Some(Missed::new(key, costs, None)),
-            Miss::First(ask) => Some(Missed::new(key, costs, Some(ask))),
-        }
-    }
-
-    /// Lets a call whose permit came too late wait for another.
-    pub(crate) fn again(key: Arc<HotKey>, costs: Costs) -> Missed {
-        Missed::new(key, costs, None)
-    }
-
-    fn new(key: Arc<HotKey>, costs: Costs, first: Option<Box<Ask>>) -> Missed {
-        Missed(Box::new(Unserved {
+    /// Boxed, since most calls miss nothing and need no room for it.
+    pub(crate) fn new(key: Arc<HotKey>, costs: Costs, first: Option<Box<Ask>>) -> Box<Missed> {
+        Box::new(Missed {
             key,
             costs,
             first,
             place: None,
-        }))
+        })
     }
 
     /// Waits as [`crate::Client::admit_wait`] does.
     pub(crate) async fn wait(
-        mut self,
+        mut self: Box<Self>,
         call: &Call,
         deadline_at: Option<Instant>,
     ) -> Result<Option<Guard>, Error> {
-        let unserved = &mut *self.0;
-        if unserved.first.is_none() {
+        if self.first.is_none() {
             let permit = match deadline_at {
                 Some(at) if at <= Instant::now() => return Err(Error::DeadlinePassed),
-                Some(at) => timeout_at(at, unserved.permit(Some(at))).await,
-                None => Ok(unserved.permit(None).await),
+                Some(at) => timeout_at(at, self.permit(Some(at))).await,
+                None => Ok(self.permit(None).await),
             };
             if let Some(permit) = permit.map_err(|_| Error::DeadlinePassed)? {
-                return Ok(Some(unserved.key.clone().guard(permit, call, deadline_at)));
+                return Ok(Some(self.key.clone().guard(permit, call, deadline_at)));
             }
         }
-        let Some((ask, attempt)) = unserved.first_attempt(call, deadline_at) else {
+        let Some((ask, attempt)) = self.first_attempt(call, deadline_at) else {
             return Ok(None);
         };
-        match attempt.wait_with(|it| note(&unserved.key, ask, it)).await {
-            Ok(guard) => Ok(unserved.granted(ask, guard, call, deadline_at)),
+        match attempt.wait_with(|it| note(&self.key, ask, it)).await {
+            Ok(guard) => Ok(self.granted(ask, guard, call, deadline_at)),
             // The rejection may be due to the size of the ask, so a single call may still be admitted.
             Err(Error::Rejected(_)) => Ok(None),
             Err(error) => Err(error),
@@ -76,17 +61,16 @@ impl Missed {
 
     /// Decides as [`crate::Client::try_admit`] does. Only an ask of its own can give a call a place in the queue.
     pub(crate) async fn decide(
-        mut self,
+        mut self: Box<Self>,
         call: &Call,
         deadline_at: Option<Instant>,
     ) -> Result<Option<Answer>, Error> {
-        let unserved = &mut *self.0;
-        let Some((ask, mut attempt)) = unserved.first_attempt(call, deadline_at) else {
+        let Some((ask, mut attempt)) = self.first_attempt(call, deadline_at) else {
             return Ok(None);
         };
         Ok(match attempt.decide().await? {
             Answer::Admitted(guard) => {
-                let guard = unserved.granted(ask, guard, call, deadline_at);
+                let guard = self.granted(ask, guard, call, deadline_at);
                 guard.map(Answer::Admitted)
             }
             Answer::Rejected(_) => None,
@@ -95,16 +79,13 @@ impl Missed {
                 // Without an answer, the time for one decision is used up.
                 let ticket = Ticket {
                     held: deferral.ticket.held,
-                    ..Ticket::new(&unserved.key.owner.shared.rng)
+                    ..Ticket::new(&self.key.owner.shared.rng)
                 };
                 let is_local = deferral.is_local();
                 is_local.then_some(Answer::Deferred(Deferral { ticket, ..deferral }))
             }
         })
     }
-}
-
-impl Unserved {
     /// Waits for a permit on a prepaid grant. Returns `None` if the call has to ask, singly or as the first.
     async fn permit(&mut self, deadline_at: Option<Instant>) -> Option<Permit> {
         let mut place = None;
@@ -159,7 +140,7 @@ impl Unserved {
                 Some(self.key.clone().guard(permit, call, deadline_at))
             }
             Some(guard) if guard.is_refill() => {
-                guard.refund_later();
+                guard.not_sent_later();
                 None
             }
             Some(guard) => {
@@ -178,7 +159,7 @@ impl Unserved {
     }
 }
 
-impl Drop for Unserved {
+impl Drop for Missed {
     fn drop(&mut self) {
         if let Some(ask) = self.first.take() {
             self.key

@@ -18,7 +18,7 @@ use crate::call::CheckedCall;
 use crate::client::Owner;
 use crate::clock::micros;
 use crate::lock::lock;
-use crate::prepaid::{Costs, GrantCache, PrepaidKey, Table};
+use crate::prepaid::{Costs, GrantCache, Miss, PrepaidKey, Table};
 use crate::{Call, Guard, PrepaidStats};
 use std::sync::{Arc, Mutex};
 use tokio::time::Instant;
@@ -45,11 +45,13 @@ impl Prepaid {
         owner: &Arc<Owner>,
         call: &Call,
         deadline_at: Option<Instant>,
-    ) -> Result<Guard, Option<Missed>> {
+    ) -> Result<Guard, Option<Box<Missed>>> {
         let (key, costs) = self.hot_key(owner, call).ok_or(None)?;
         match key.with(|cache, now| cache.start(&costs, now)) {
             Ok(permit) => Ok(key.guard(permit, call, deadline_at)),
-            Err(miss) => Err(Missed::of(key, costs, miss)),
+            Err(Miss::Single) => Err(None),
+            Err(Miss::Dry) => Err(Some(Missed::new(key, costs, None))),
+            Err(Miss::First(ask)) => Err(Some(Missed::new(key, costs, Some(ask)))),
         }
     }
 
@@ -74,14 +76,7 @@ impl Prepaid {
         let target = CheckedCall::new(call, &owner.shared.rng).ok()?.target;
         let key = Arc::new(PrepaidKey::new("", call.terms()));
         let costs = key.costs_of("", call.terms())?;
-        let cache = GrantCache::new(key.clone(), &costs, 0, 0);
-        let hot = Arc::new(HotKey::new(
-            owner.clone(),
-            self.profiles.clone(),
-            target,
-            key.clone(),
-            cache,
-        ));
+        let hot = HotKey::new(owner.clone(), self.profiles.clone(), target, &key, &costs);
         table.insert(unknown, key, hot.clone());
         // A runtime that has ended drops the task at once, which takes this lock.
         drop(table);

@@ -116,7 +116,7 @@ async fn send(key: Arc<HotKey>, Ask { id, request }: Ask) -> AskId {
         // The policy has changed since the first ask. No call has exactly these costs.
         Ok(guard) => key
             .refill(id, guard)
-            .map(Guard::refund_later)
+            .map(Guard::not_sent_later)
             .map(|()| Refusal::Ordinary),
         Err(error) => {
             tracing::debug!(target: LOG, target_name = %key.target, %error, "no prepaid grant, so calls ask singly");

@@ -1,6 +1,6 @@
 //! One request over a connection: in its session, or as a unary call.
 
-use super::{Connections, SendPath};
+use super::Connections;
 use crate::Transport;
 use crate::clock::Moment;
 use crate::limits::RESUME_SPREAD;
@@ -9,7 +9,7 @@ use crate::routing::leaders::Address;
 use crate::transport::credentials::Channel;
 use crate::transport::failure::Failure;
 use crate::transport::rpc::{Ask, Rpc};
-use crate::transport::session::{CallFailure, SessionCall, Straggler, TimedAnswer};
+use crate::transport::session::{CallFailure, SessionCall, Straggler, Timed};
 use crate::transport::shortage;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,7 +20,7 @@ use tonic::Request;
 use tonic::codegen::Service as _;
 use tonic::metadata::MetadataValue;
 use weir_proto::FORWARD_HEADER;
-use weir_proto::frame::AskAnswer;
+use weir_proto::frame::{Answer, AskAnswer};
 
 /// Stands for the session of an ask that is forwarded instead. Real sessions are numbered from 1.
 const FORWARDING: u64 = u64::MAX;
@@ -53,19 +53,10 @@ impl Sending {
     }
 }
 
-/// An answer, and when its request was handed to the transport: the client rule counts from there.
-#[derive(Debug)]
-pub(crate) struct Timed<A> {
-    pub(crate) handed_at: Moment,
-    pub(crate) answer: A,
-}
-
 impl<A> Timed<A> {
     /// Reads an answer as that to a request of the kind `R`; `None` if it answers another kind.
     #[inline]
-    fn read<R: Rpc<Answer = A>>(
-        TimedAnswer { handed_at, answer }: TimedAnswer,
-    ) -> Option<Timed<A>> {
+    fn read<R: Rpc<Answer = A>>(Timed { handed_at, answer }: Timed<Answer>) -> Option<Timed<A>> {
         R::read(answer).map(|answer| Timed { handed_at, answer })
     }
 }
@@ -98,28 +89,25 @@ impl Connections {
             Err(failure) => return Sending::Failed(Box::new(failure)),
         };
         let fits_session = R::IN_SESSIONS && !message.is_unary();
-        let path = if self.transport != Transport::Session || !fits_session {
-            SendPath::Unary
+        let caller = if self.transport != Transport::Session || !fits_session {
+            None
         } else if self.is_forwarded::<R>() {
             if let Some(attempt) = message.waiter() {
                 self.wakes.set_session(attempt, FORWARDING);
             }
-            SendPath::Unary
+            None
         } else {
-            self.path(connection, last_session, asked_at)
+            Some(self.caller(connection, last_session, asked_at))
         };
         let channel = connection.channel.clone();
         drop(open);
-        let failure = match path {
-            SendPath::Unary => return Sending::Unary(channel),
-            SendPath::Closed(failure) => failure,
-            SendPath::Session(caller) => match caller.call(message, asked_at + timeout) {
-                Ok(call) => return Sending::InSession(call, channel),
-                Err(CallFailure::Unimplemented) => return Sending::Unary(channel),
-                Err(CallFailure::Failed(failure)) => failure,
-            },
-        };
-        Sending::Failed(Box::new(self.explain(failure, address, &channel)))
+        match caller.map(|it| it?.call(message, asked_at + timeout)) {
+            Some(Ok(call)) => Sending::InSession(call, channel),
+            None | Some(Err(CallFailure::Unimplemented)) => Sending::Unary(channel),
+            Some(Err(CallFailure::Failed(failure))) => {
+                Sending::Failed(Box::new(self.explain(failure, address, &channel)))
+            }
+        }
     }
 
     /// The rest, with the same arguments.

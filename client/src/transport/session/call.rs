@@ -1,8 +1,8 @@
 //! A caller's side of a session: queueing one operation, and waiting for its reply.
 
-use super::Shared;
-use super::queue::{CallFailure, Reply, Stage, TimedAnswer};
+use super::queue::{CallFailure, Reply, Stage, Timed};
 use super::slots::CallId;
+use super::{Shared, wake_writer};
 use crate::limits::FAIR_TRY_MIN;
 use crate::lock::lock;
 use crate::transport::failure::{Cause, Failure, Silence};
@@ -59,11 +59,7 @@ impl Caller {
         let mut queue = lock(&shared.queue);
         let id = queue.push(until, |operation| message.write(operation))?;
         let has_moved_alarm = has_set_alarm && queue.set_alarm(until);
-        let writer = queue.writer.take();
-        drop(queue);
-        if let Some(writer) = writer {
-            writer.wake();
-        }
+        wake_writer(queue);
         if has_moved_alarm {
             shared.alarm_moved.notify_one();
         }
@@ -105,7 +101,7 @@ impl SessionCall {
 
     /// The decision of an ask, if it comes while the session watches the call. After `None`, [`SessionCall::reply`] has the rest.
     #[inline]
-    pub(crate) fn poll_decision(&self, context: &Context<'_>) -> Poll<Option<TimedAnswer>> {
+    pub(crate) fn poll_decision(&self, context: &Context<'_>) -> Poll<Option<Timed<Answer>>> {
         let is_decision =
             |reply: &Reply| matches!(reply, Ok(it) if matches!(it.answer, Answer::Ask(_)));
         let reply = self.poll_watched(context, is_decision);

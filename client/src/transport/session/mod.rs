@@ -18,12 +18,12 @@ mod slots;
 
 pub(crate) use self::call::{Caller, SessionCall, Straggler};
 use self::queue::OperationQueue;
-pub(crate) use self::queue::{CallFailure, TimedAnswer};
+pub(crate) use self::queue::{CallFailure, Timed};
 use crate::Channel;
 use crate::call::wake_registry::WakeRegistry;
 use crate::lock::lock;
 use crate::routing::departure::Departure;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::runtime::{self, Handle};
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -107,15 +107,20 @@ impl Session {
 
 impl Drop for Session {
     fn drop(&mut self) {
-        let writer = {
-            let mut queue = lock(&self.shared.queue);
-            if queue.retire() {
-                self.shared.finished.notify_one();
-            }
-            queue.writer.take()
-        };
-        if let Some(writer) = writer {
-            writer.wake();
+        let mut queue = lock(&self.shared.queue);
+        if queue.retire() {
+            self.shared.finished.notify_one();
         }
+        wake_writer(queue);
+    }
+}
+
+/// Unlocks the queue, and then wakes the writer of the stream if that waits for it.
+#[inline]
+fn wake_writer(mut queue: MutexGuard<'_, OperationQueue>) {
+    let writer = queue.writer.take();
+    drop(queue);
+    if let Some(writer) = writer {
+        writer.wake();
     }
 }

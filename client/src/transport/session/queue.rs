@@ -21,15 +21,15 @@ const OPERATION_BYTES: usize = 32;
 /// Overhead of a frame in bytes.
 const FRAME_BYTES: usize = 16;
 
-/// An answer, and when its operation was handed to the stream: the client rule counts from there.
+/// An answer, and when its request was handed to the transport: the client rule counts from there.
 #[derive(Debug)]
-pub(crate) struct TimedAnswer {
+pub(crate) struct Timed<A> {
     pub(crate) handed_at: Moment,
-    pub(crate) answer: Answer,
+    pub(crate) answer: A,
 }
 
 /// The result of a call.
-pub(super) type Reply = Result<TimedAnswer, CallFailure>;
+pub(super) type Reply = Result<Timed<Answer>, CallFailure>;
 
 /// Why a call has no answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -309,9 +309,9 @@ impl OperationQueue {
                 continue;
             };
             let reply = match answer {
-                Answer::Ask(_) => Ok(TimedAnswer { handed_at, answer }),
+                Answer::Ask(_) => Ok(Timed { handed_at, answer }),
                 Answer::Other(other) => without_error(other)
-                    .map(|answer| TimedAnswer { handed_at, answer })
+                    .map(|answer| Timed { handed_at, answer })
                     .map_err(CallFailure::Failed),
             };
             self.calls.reply(call, reply);

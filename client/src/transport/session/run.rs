@@ -1,7 +1,7 @@
 //! The task of a session: frames out, answers in, and the alarm.
 
-use super::Shared;
 use super::queue::CallFailure;
+use super::{Shared, wake_writer};
 use crate::Channel;
 use crate::clock::Moment;
 use crate::limits::{ANSWER_BYTES_MAX, RESUME_SPREAD};
@@ -14,11 +14,14 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::time::Instant;
 use tokio_stream::Stream;
-use tonic::{Code, Status, Streaming};
+use tonic::{Code, Status};
 use weir_proto::frame::service::session_service_client::SessionServiceClient;
-use weir_proto::frame::{Answer, Encoded, Response, unparsable};
+use weir_proto::frame::{Encoded, Response, unparsable};
 use weir_proto::v1::session_request::Message;
-use weir_proto::v1::{ClientHello, Goodbye, GoodbyeReason, SessionRequest, SessionResponse, Wake};
+use weir_proto::v1::{ClientHello, Goodbye, GoodbyeReason, SessionRequest};
+
+/// Why a session ends that this client no longer needs.
+const RETIRED: &str = "the session was retired";
 
 /// Runs one session until it ends, and then fails the calls that are left in it.
 pub(super) async fn run(watch: Watch, channel: Channel, hello: ClientHello) {
@@ -31,39 +34,24 @@ pub(super) async fn run(watch: Watch, channel: Channel, hello: ClientHello) {
         biased;
         // First, so that a steady flow of answers cannot starve it.
         never = watch.ring_alarms() => match never {},
-        ended = listen(shared, channel, outgoing) => ended,
-        () = shared.finished.notified() => Ended::Retired,
+        ended = listen(shared, channel, outgoing) => Some(ended),
+        () = shared.finished.notified() => None,
     };
-    let writer = {
-        let mut queue = lock(&shared.queue);
-        if queue.was_open() && !matches!(ended, Ended::Retired) {
-            lock(&shared.departure).ended(Instant::now());
-        }
-        match &ended {
-            Ended::Unimplemented => queue.end(
-                CallFailure::Unimplemented,
-                "the node does not support sessions",
-            ),
-            Ended::Broken(status) => {
-                let failure = Failure::of(status).unsent();
-                queue.end(CallFailure::Failed(failure), &describe(status));
-            }
-            Ended::Goodbye(goodbye) => {
-                queue.goodbye(goodbye.last_sequence, &failure_of(goodbye.reason()));
-            }
-            Ended::Retired => {
-                let status = Status::cancelled("the session was retired");
-                queue.end(
-                    CallFailure::Failed(Failure::of(&status).unsent()),
-                    "the session was retired",
-                );
-            }
-        }
-        queue.writer.take()
-    };
-    if let Some(writer) = writer {
-        writer.wake();
+    let mut queue = lock(&shared.queue);
+    if queue.was_open() && ended.is_some() {
+        lock(&shared.departure).ended(Instant::now());
     }
+    let unsent = |status: &Status| CallFailure::Failed(Failure::of(status).unsent());
+    match ended {
+        Some(Ok(goodbye)) => queue.goodbye(goodbye.last_sequence, &failure_of(goodbye.reason())),
+        Some(Err(status)) if status.code() == Code::Unimplemented => queue.end(
+            CallFailure::Unimplemented,
+            "the node does not support sessions",
+        ),
+        Some(Err(status)) => queue.end(unsent(&status), &describe(&status)),
+        None => queue.end(unsent(&Status::cancelled(RETIRED)), RETIRED),
+    }
+    wake_writer(queue);
     shared.wakes.session_ended(shared.id, RESUME_SPREAD);
 }
 
@@ -94,14 +82,6 @@ impl Drop for Watch {
     }
 }
 
-/// How a session ended.
-enum Ended {
-    Unimplemented,
-    Broken(Status),
-    Goodbye(Goodbye),
-    Retired,
-}
-
 fn describe(status: &Status) -> String {
     format!(
         "the session ended: {}: {}",
@@ -118,68 +98,35 @@ fn failure_of(reason: GoodbyeReason) -> Failure {
     }
 }
 
-async fn listen(shared: &Shared, channel: Channel, outgoing: Outgoing) -> Ended {
+/// Reads the node's messages until its goodbye, or until the stream breaks.
+async fn listen(shared: &Shared, channel: Channel, outgoing: Outgoing) -> Result<Goodbye, Status> {
     let mut client = SessionServiceClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
-    let mut incoming = match client.session(outgoing).await {
-        Ok(response) => response.into_inner(),
-        Err(status) => return refused(status),
-    };
-    loop {
-        match next(&mut incoming).await {
-            Ok(Some(Response::Hello(hello))) => {
+    let mut incoming = client.session(outgoing).await?.into_inner();
+    while let Some(message) = incoming.message().await? {
+        match Response::read(&message).map_err(unparsable)? {
+            Some(Response::Hello(hello)) => {
                 lock(&shared.departure).opened(Duration::from_micros(hello.move_after_us));
-                let limits = hello.limits.unwrap_or_default();
                 let mut queue = lock(&shared.queue);
-                queue.opened(&limits, Instant::now());
-                let writer = queue.writer.take();
-                drop(queue);
-                if let Some(writer) = writer {
-                    writer.wake();
-                }
+                queue.opened(&hello.limits.unwrap_or_default(), Instant::now());
+                wake_writer(queue);
                 shared.wakes.session_opened(shared.id);
             }
-            Ok(Some(Response::Frame(answers, wakes))) => handle_frame(shared, answers, wakes),
-            Ok(Some(Response::Goodbye(goodbye))) => return Ended::Goodbye(goodbye),
-            Ok(None) => return Ended::Broken(Status::unavailable("the node ended it")),
-            Err(status) => return refused(status),
+            Some(Response::Frame(answers, wakes)) => {
+                let mut queue = lock(&shared.queue);
+                queue.answered(answers, Instant::now());
+                // Answers make room for queued operations.
+                wake_writer(queue);
+                for wake in wakes {
+                    let spread = Duration::from_micros(wake.spread_us);
+                    shared.wakes.wake(wake.attempt, spread);
+                }
+            }
+            Some(Response::Goodbye(goodbye)) => return Ok(goodbye),
+            // Messages that this client does not know are skipped.
+            None => {}
         }
     }
-}
-
-fn refused(status: Status) -> Ended {
-    if status.code() == Code::Unimplemented {
-        Ended::Unimplemented
-    } else {
-        Ended::Broken(status)
-    }
-}
-
-/// The next message. Messages that this client does not know are skipped.
-async fn next(
-    incoming: &mut Streaming<Encoded<SessionResponse>>,
-) -> Result<Option<Response>, Status> {
-    while let Some(message) = incoming.message().await? {
-        if let Some(known) = Response::read(&message).map_err(unparsable)? {
-            return Ok(Some(known));
-        }
-    }
-    Ok(None)
-}
-
-fn handle_frame(shared: &Shared, answers: Vec<(u64, Answer)>, wakes: Vec<Wake>) {
-    let writer = {
-        let mut queue = lock(&shared.queue);
-        queue.answered(answers, Instant::now());
-        // Answers make room for queued operations.
-        queue.writer.take()
-    };
-    if let Some(writer) = writer {
-        writer.wake();
-    }
-    for wake in wakes {
-        let spread = Duration::from_micros(wake.spread_us);
-        shared.wakes.wake(wake.attempt, spread);
-    }
+    Err(Status::unavailable("the node ended it"))
 }
 
 /// The request stream: a frame whenever gRPC can write one and operations are queued.

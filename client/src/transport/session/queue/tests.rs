@@ -6,6 +6,7 @@ use prost::Message;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::Wake;
+use std::time::Duration;
 use weir_proto::error::{Reason, WireError};
 use weir_proto::frame::{AskAnswer, SessionMessage};
 use weir_proto::v1::session_request::Message::Frame;
@@ -374,7 +375,7 @@ proptest! {
         queue.end(CallFailure::Failed(Failure::invalid_answer()), "over");
         for call in waiting {
             match reply(&mut queue, call).unwrap() {
-                Ok(TimedAnswer { answer: Answer::Ask(it), .. }) => prop_assert_eq!(it.policy_version, call.sequence),
+                Ok(Timed { answer: Answer::Ask(it), .. }) => prop_assert_eq!(it.policy_version, call.sequence),
                 other => prop_assert!(other.is_err() && !answered.contains(&call.sequence)),
             }
             queue.call_ended(call);
