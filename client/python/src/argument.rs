@@ -8,6 +8,9 @@ use pyo3::types::{PyBool, PyDelta, PyMapping, PyString};
 use std::path::PathBuf;
 use std::time::Duration;
 
+/// One of the methods that read a value.
+type Read<'py, T> = fn(&Argument<'py>) -> PyResult<T>;
+
 /// An argument, or an item of one.
 pub(crate) struct Argument<'py> {
     field: &'static str,
@@ -44,6 +47,21 @@ impl<'py> Argument<'py> {
 
     pub(crate) fn given(self) -> Option<Argument<'py>> {
         (!self.value.is_none()).then_some(self)
+    }
+
+    /// What `read` makes of the value, unless that is `None`.
+    pub(crate) fn optional<T>(&self, read: Read<'py, T>) -> PyResult<Option<T>> {
+        (!self.value.is_none()).then(|| read(self)).transpose()
+    }
+
+    /// Passes the value to a method of a builder, unless it is `None`.
+    pub(crate) fn apply<B, T>(
+        &self,
+        read: Read<'py, T>,
+        builder: B,
+        set: fn(B, T) -> B,
+    ) -> PyResult<B> {
+        Ok(self.optional(read)?.into_iter().fold(builder, set))
     }
 
     pub(crate) fn text(&self) -> PyResult<String> {
@@ -97,20 +115,18 @@ impl<'py> Argument<'py> {
     }
 
     pub(crate) fn units(&self) -> PyResult<u64> {
-        match self.value.extract::<u64>() {
-            Ok(units) if !self.value.is_instance_of::<PyBool>() => Ok(units),
-            Err(why) if why.is_instance_of::<PyOverflowError>(self.value.py()) => {
-                Err(self.invalid("at least 0 and below 2**64"))
-            }
-            Ok(_) | Err(_) => Err(self.wrong_type("an int")),
-        }
+        self.integer("at least 0 and below 2**64")
     }
 
     pub(crate) fn signed_units(&self) -> PyResult<i64> {
-        match self.value.extract::<i64>() {
+        self.integer("between -2**63 and 2**63")
+    }
+
+    fn integer<T: for<'a> FromPyObject<'a, 'py, Error = PyErr>>(&self, range: &str) -> PyResult<T> {
+        match self.value.extract::<T>() {
             Ok(units) if !self.value.is_instance_of::<PyBool>() => Ok(units),
             Err(why) if why.is_instance_of::<PyOverflowError>(self.value.py()) => {
-                Err(self.invalid("between -2**63 and 2**63"))
+                Err(self.invalid(range))
             }
             Ok(_) | Err(_) => Err(self.wrong_type("an int")),
         }
@@ -138,10 +154,7 @@ impl<'py> Argument<'py> {
     }
 
     /// The items of a mapping with names as keys. `None` has no items.
-    pub(crate) fn items<T>(
-        &self,
-        read: fn(&Argument<'py>) -> PyResult<T>,
-    ) -> PyResult<Vec<(String, T)>> {
+    pub(crate) fn items<T>(&self, read: Read<'py, T>) -> PyResult<Vec<(String, T)>> {
         if self.value.is_none() {
             return Ok(Vec::new());
         }

@@ -3,7 +3,7 @@
 use crate::answer::{self, Decision};
 use crate::argument::Argument;
 use crate::guard::Guard;
-use crate::operation::Operation;
+use crate::operation::{Convert, Operation};
 use crate::provider::Response;
 use crate::runtime::{ProcessLocal, Runtime, spare_descriptors, tracker};
 use crate::tenant::{self, adjustment, list};
@@ -110,6 +110,19 @@ impl Client {
     {
         let client = self.0.get()?.client.clone();
         Ok(Operation::new(self.0.runtime, request(client)))
+    }
+
+    /// Like [`Client::run`], for an answer that becomes a Python object by `convert`.
+    fn run_as<T: 'static, F>(
+        &self,
+        convert: Convert<T>,
+        request: impl FnOnce(weir_client::Client) -> F,
+    ) -> PyResult<Operation>
+    where
+        F: Future<Output = Result<T, Error>> + Send + 'static,
+    {
+        let request = request(self.0.get()?.client.clone());
+        Ok(Operation::converted(self.0.runtime, request, convert))
     }
 }
 
@@ -252,17 +265,22 @@ impl Client {
 
     fn quota(&self, query: &Bound<'_, PyAny>) -> PyResult<Operation> {
         let query = tenant::query(query)?;
-        self.run(|client| async move { client.quota(query).await.map(tenant::Quota) })
+        self.run_as(
+            tenant::quota,
+            |client| async move { client.quota(query).await },
+        )
     }
 
     fn update_tenant(&self, update: &Bound<'_, PyAny>) -> PyResult<Operation> {
         let update = tenant::Update::of(update)?;
-        self.run(|client| update.send(client))
+        self.run_as(tenant::terms, |client| update.send(client))
     }
 
     fn adjust(&self, given: &Bound<'_, PyAny>) -> PyResult<Operation> {
         let given = adjustment::read(given)?;
-        self.run(|client| async move { client.adjust(given).await.map(adjustment::Adjusted) })
+        self.run_as(adjustment::adjusted, |client| async move {
+            client.adjust(given).await
+        })
     }
 
     fn adjustments(
@@ -271,22 +289,23 @@ impl Client {
         tenant: Bound<'_, PyAny>,
     ) -> PyResult<Operation> {
         let (target, tenant) = names(target, tenant)?;
-        self.run(|client| async move {
-            let all = client.adjustments(&target, &tenant).await;
-            all.map(adjustment::Adjustments)
+        self.run_as(adjustment::list, |client| async move {
+            client.adjustments(&target, &tenant).await
         })
     }
 
     fn tenants(&self, query: &Bound<'_, PyAny>) -> PyResult<Operation> {
         let query = list::query(query)?;
-        self.run(|client| async move { client.tenants(query).await.map(list::TenantPage) })
+        self.run_as(
+            list::page,
+            |client| async move { client.tenants(query).await },
+        )
     }
 
     fn members(&self, target: Bound<'_, PyAny>, tenant: Bound<'_, PyAny>) -> PyResult<Operation> {
         let (target, tenant) = names(target, tenant)?;
-        self.run(|client| async move {
-            let members = client.tenant_members(&target, &tenant).await;
-            members.map(list::Members)
+        self.run_as(list::members, |client| async move {
+            client.tenant_members(&target, &tenant).await
         })
     }
 
@@ -313,22 +332,23 @@ impl Client {
 
     fn create_key(&self, given: &Bound<'_, PyAny>) -> PyResult<Operation> {
         let given = key::read(given)?;
-        self.run(|client| async move { client.create_key(&given).await.map(key::Key) })
+        self.run_as(key::created, |client| async move {
+            client.create_key(&given).await
+        })
     }
 
     fn keys(&self) -> PyResult<Operation> {
-        self.run(|client| async move { client.keys().await.map(key::Keys) })
+        self.run_as(key::list, |client| async move { client.keys().await })
     }
 
     fn revoke_key(&self, text: Bound<'_, PyAny>, is_name: bool) -> PyResult<Operation> {
         let text = Argument::new(if is_name { "name" } else { "id" }, text).text()?;
-        self.run(|client| async move {
-            let revoked = if is_name {
+        self.run_as(key::list, |client| async move {
+            if is_name {
                 client.revoke_keys_of(&text).await
             } else {
                 client.revoke_key(&text).await
-            };
-            revoked.map(key::Keys)
+            }
         })
     }
 

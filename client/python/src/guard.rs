@@ -80,6 +80,23 @@ impl Guard {
         }
     }
 
+    /// Waits for the answer to the release, and has `read` take the call's `part` from it.
+    fn answer<T: for<'py> IntoPyObject<'py> + 'static>(
+        &self,
+        part: &str,
+        read: impl FnOnce(Option<&Released>) -> T + Send + 'static,
+    ) -> PyResult<Operation> {
+        let held = self.held.get()?.clone();
+        if !self.released() {
+            let message = format!("the call has no {part} yet: settle it first");
+            return Err(PyRuntimeError::new_err(message));
+        }
+        Ok(Operation::new(self.held.runtime, async move {
+            let _answered = held.guard.read().await;
+            Ok(read(held.answer.get()))
+        }))
+    }
+
     /// Starts the release, and leaves it to the runtime.
     fn end<F: Future<Output = Result<Released, Error>> + Send>(
         &self,
@@ -192,41 +209,22 @@ impl Guard {
 
     /// Waits for the answer to the release. Without a response, or if the release was refused, the call has failed.
     fn verdict(&self) -> PyResult<Operation> {
-        let held = self.held.get()?.clone();
-        if !self.released() {
-            return Err(PyRuntimeError::new_err(
-                "the call has no verdict yet: settle it first",
-            ));
-        }
-        Ok(Operation::new(self.held.runtime, async move {
-            let _answered = held.guard.read().await;
-            let read = held.answer.get().and_then(|(_, read)| *read);
+        self.answer("verdict", |answer| {
+            let read = answer.and_then(|(_, read)| *read);
             let read = read.map(|it| (it.verdict, it.retry_in));
             let (verdict, retry_in) = read.unwrap_or((Verdict::Failed, Duration::ZERO));
-            Ok((verdict.as_str(), retry_in.as_secs_f64()))
-        }))
+            (verdict.as_str(), retry_in.as_secs_f64())
+        })
     }
 
     /// Waits for the answer to the release: the price, why that is an estimate, and the names that were ignored.
     fn receipt(&self) -> PyResult<Operation> {
-        let held = self.held.get()?.clone();
-        if !self.released() {
-            return Err(PyRuntimeError::new_err(
-                "the call has no price yet: settle it first",
-            ));
-        }
-        Ok(Operation::new(self.held.runtime, async move {
-            let _answered = held.guard.read().await;
-            let told = |(it, _): &Released| {
-                let ignored = Vec::from_iter(it.ignored().iter().map(|name| (*name).to_owned()));
-                (
-                    it.price_pico_usd,
-                    it.estimated().map(EstimateCause::as_str),
-                    ignored,
-                )
-            };
-            Ok(held.answer.get().map(told).unwrap_or_default())
-        }))
+        let told = |(it, _): &Released| {
+            let ignored = Vec::from_iter(it.ignored().iter().map(|name| (*name).to_owned()));
+            let estimated = it.estimated().map(EstimateCause::as_str);
+            (it.price_pico_usd, estimated, ignored)
+        };
+        self.answer("price", move |answer| answer.map(told).unwrap_or_default())
     }
 
     /// The guard that succeeds this one, with a new grant unless its own is still current.

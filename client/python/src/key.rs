@@ -11,54 +11,26 @@ use weir_client::{KeyInfo, NewKey};
 pub(crate) fn read(given: &Bound<'_, PyAny>) -> PyResult<NewKey> {
     let field = |name| given.get_item(name).map(|it| Argument::new(name, it));
     let mut key = NewKey::new(field("name")?.name()?);
-    if let Some(tenant) = field("tenant")?.given() {
-        key = key.tenant(tenant.name()?);
-    }
-    if let Some(tenants) = field("tenants")?.given() {
-        key = key.tenants(tenants.texts()?);
-    }
-    if let Some(targets) = field("targets")?.given() {
-        key = key.targets(targets.texts()?);
-    }
-    if let Some(models) = field("models")?.given() {
-        key = key.models(models.texts()?);
-    }
-    if let Some(priorities) = field("priorities")?.given() {
-        key = key.priorities(priorities.texts()?);
-    }
-    if let Some(expires) = field("expires")?.given() {
-        key = key.expires(expires.text()?);
-    }
+    key = field("tenant")?.apply(Argument::name, key, NewKey::tenant)?;
+    key = field("tenants")?.apply(Argument::texts, key, NewKey::tenants)?;
+    key = field("targets")?.apply(Argument::texts, key, NewKey::targets)?;
+    key = field("models")?.apply(Argument::texts, key, NewKey::models)?;
+    key = field("priorities")?.apply(Argument::texts, key, NewKey::priorities)?;
+    key = field("expires")?.apply(Argument::text, key, NewKey::expires)?;
     Ok(key)
 }
 
-pub(crate) struct Key(pub(crate) weir_client::Key);
-
-impl<'py> IntoPyObject<'py> for Key {
-    type Target = PyAny;
-    type Output = Bound<'py, PyAny>;
-    type Error = PyErr;
-
-    fn into_pyobject(self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        let key = instance(py, "Key", self.0.info)?
-            .with("secret", self.0.secret)?
-            .with("warnings", PyTuple::new(py, self.0.warnings)?)?;
-        Ok(key.0)
-    }
+pub(crate) fn created(py: Python<'_>, key: weir_client::Key) -> PyResult<Bound<'_, PyAny>> {
+    let key = instance(py, "Key", key.info)?
+        .with("secret", key.secret)?
+        .with("warnings", PyTuple::new(py, key.warnings)?)?;
+    Ok(key.0)
 }
 
-pub(crate) struct Keys(pub(crate) Vec<KeyInfo>);
-
-impl<'py> IntoPyObject<'py> for Keys {
-    type Target = PyAny;
-    type Output = Bound<'py, PyAny>;
-    type Error = PyErr;
-
-    fn into_pyobject(self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        let all = self.0.into_iter();
-        let all = all.map(|it| instance(py, "KeyInfo", it).map(|key| key.0));
-        all.collect::<PyResult<Vec<_>>>()?.into_bound_py_any(py)
-    }
+pub(crate) fn list(py: Python<'_>, keys: Vec<KeyInfo>) -> PyResult<Bound<'_, PyAny>> {
+    let all = keys.into_iter();
+    let all = all.map(|it| instance(py, "KeyInfo", it).map(|key| key.0));
+    all.collect::<PyResult<Vec<_>>>()?.into_bound_py_any(py)
 }
 
 /// An object of `KeyInfo` or of a subclass, with the fields that they share.

@@ -19,18 +19,12 @@ pub(crate) fn options(seeds: &[String], given: &Bound<'_, PyAny>) -> PyResult<Op
         .mode(option("mode")?.choice(&modes)?)
         .transport(option("transport")?.choice(&transports)?)
         .prepaid(option("prepaid")?.flag()?);
-    if let Some(region) = option("region")?.given() {
-        options = options.region(region.text()?);
-    }
-    if let Some(time) = option("ungated_after")?.given() {
-        options = options.ungated_after(time.duration()?);
-    }
-    if let Some(time) = option("try_timeout")?.given() {
-        options = options.try_timeout(time.duration()?);
-    }
-    if let Some(time) = option("answer_within")?.given() {
-        options = options.answer_within(time.duration()?);
-    }
+    options = option("region")?.apply(Argument::text, options, Options::region)?;
+    options =
+        option("ungated_after")?.apply(Argument::duration, options, Options::ungated_after)?;
+    options = option("try_timeout")?.apply(Argument::duration, options, Options::try_timeout)?;
+    options =
+        option("answer_within")?.apply(Argument::duration, options, Options::answer_within)?;
     if let Some(share) = option("local_share")?.given() {
         let ppm = (share.number()? * 1e6).round();
         if !(1.0..=1e6).contains(&ppm) {
@@ -38,13 +32,10 @@ pub(crate) fn options(seeds: &[String], given: &Bound<'_, PyAny>) -> PyResult<Op
         }
         options = options.local_share_ppm(ppm as u32);
     }
-    let file = |name| option(name)?.given().map(|it| it.file()).transpose();
-    options = file("ca")?.into_iter().fold(options, Options::ca);
-    options = file("cert")?.into_iter().fold(options, Options::cert);
-    options = file("key")?.into_iter().fold(options, Options::key);
-    if let Some(token) = option("token")?.given() {
-        options = options.token(token.text()?);
-    }
+    options = option("ca")?.apply(Argument::file, options, Options::ca)?;
+    options = option("cert")?.apply(Argument::file, options, Options::cert)?;
+    options = option("key")?.apply(Argument::file, options, Options::key)?;
+    options = option("token")?.apply(Argument::text, options, Options::token)?;
     Ok(options)
 }
 
@@ -57,7 +48,7 @@ pub(crate) fn call(
     let field = |name| given.attribute(name, "a Call");
     let (target, tenant) = (field("target")?.text()?, field("tenant")?.name()?);
     // The cluster takes an empty name for the target's only priority.
-    let priority = field("priority")?.given().map(|it| it.text()).transpose()?;
+    let priority = field("priority")?.optional(Argument::text)?;
     let call = Call::new(target, tenant, priority.unwrap_or_default());
     let mut call = match plain::has_drawn_id(&given.value) {
         true => call.drawn_id(field("id")?.name()?),
@@ -79,10 +70,7 @@ pub(crate) fn call(
         call = call.with_remaining();
     }
     call = routed(call, &given)?;
-    let deadline = field("deadline")?
-        .given()
-        .map(|it| it.duration())
-        .transpose()?;
+    let deadline = field("deadline")?.optional(Argument::duration)?;
     if let Some(deadline) = deadline {
         call = call.deadline(deadline);
     }
@@ -139,10 +127,7 @@ pub(crate) fn outcome(given: Bound<'_, PyAny>) -> PyResult<Outcome> {
     let field = |name| given.attribute(name, "an Outcome");
     let throttled = Outcome::Throttled {
         retry_after: field("retry_after")?.duration()?,
-        dimension: field("dimension")?
-            .given()
-            .map(|it| it.text())
-            .transpose()?,
+        dimension: field("dimension")?.optional(Argument::text)?,
     };
     field("kind")?.choice(&[
         ("ok", Outcome::Ok),

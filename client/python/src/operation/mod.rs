@@ -16,6 +16,8 @@ use std::sync::Mutex;
 use std::task::{Context, Poll};
 use weir_client::Error;
 
+/// Turns a value of the client into a Python object.
+pub(crate) type Convert<T> = for<'py> fn(Python<'py>, T) -> PyResult<Bound<'py, PyAny>>;
 /// Turns a result into a Python object.
 type Output = Box<dyn FnOnce(Python<'_>) -> PyResult<Py<PyAny>>>;
 type Work = Pin<Box<dyn Future<Output = Output> + Send>>;
@@ -29,10 +31,21 @@ impl Operation {
         runtime: Runtime,
         future: impl Future<Output = Result<T, Error>> + Send + 'static,
     ) -> Operation {
-        let work: Work = Box::pin(async {
+        Operation::converted(runtime, future, |py, it| it.into_bound_py_any(py))
+    }
+
+    /// An operation whose result becomes a Python object by `convert`.
+    pub(crate) fn converted<T: 'static>(
+        runtime: Runtime,
+        future: impl Future<Output = Result<T, Error>> + Send + 'static,
+        convert: Convert<T>,
+    ) -> Operation {
+        let work: Work = Box::pin(async move {
             let result = future.await;
-            let output: Output =
-                Box::new(|py| result.map_err(|it| error::of(py, it))?.into_py_any(py));
+            let output: Output = Box::new(move |py| {
+                let value = result.map_err(|it| error::of(py, it))?;
+                convert(py, value).map(Bound::unbind)
+            });
             output
         });
         Operation(Some(ProcessLocal::new(runtime, Mutex::new(work))))

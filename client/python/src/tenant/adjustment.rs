@@ -2,7 +2,7 @@
 
 use crate::answer::Instance;
 use crate::argument::Argument;
-use crate::tenant::Quota;
+use crate::tenant::quota;
 use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
@@ -21,45 +21,35 @@ pub(crate) fn read(given: &Bound<'_, PyAny>) -> PyResult<Adjustment> {
             adjustment.add_units(limit, units)
         };
     }
-    if let Some(amount) = field("charge")?.given() {
-        adjustment = adjustment.charge(amount.units()?);
-    }
-    if let Some(amount) = field("refund")?.given() {
-        adjustment = adjustment.refund(amount.units()?);
-    }
+    adjustment = field("charge")?.apply(Argument::units, adjustment, Adjustment::charge)?;
+    adjustment = field("refund")?.apply(Argument::units, adjustment, Adjustment::refund)?;
     for (name, value) in field("labels")?.items(Argument::text)? {
         adjustment = adjustment.label(name, value);
     }
     Ok(adjustment)
 }
 
-pub(crate) struct Adjusted(pub(crate) weir_client::Adjusted);
-
-impl<'py> IntoPyObject<'py> for Adjusted {
-    type Target = PyAny;
-    type Output = Bound<'py, PyAny>;
-    type Error = PyErr;
-
-    fn into_pyobject(self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        let adjusted = Instance::of(py, "Adjusted")?
-            .with("status", if self.0.is_new { "applied" } else { "already" })?
-            .with("quota", Quota(self.0.quota))?
-            .with("warnings", PyTuple::new(py, self.0.warnings)?)?;
-        Ok(adjusted.0)
-    }
+pub(crate) fn adjusted(
+    py: Python<'_>,
+    adjusted: weir_client::Adjusted,
+) -> PyResult<Bound<'_, PyAny>> {
+    let adjusted = Instance::of(py, "Adjusted")?
+        .with(
+            "status",
+            if adjusted.is_new {
+                "applied"
+            } else {
+                "already"
+            },
+        )?
+        .with("quota", quota(py, adjusted.quota)?)?
+        .with("warnings", PyTuple::new(py, adjusted.warnings)?)?;
+    Ok(adjusted.0)
 }
 
-pub(crate) struct Adjustments(pub(crate) Vec<PastAdjustment>);
-
-impl<'py> IntoPyObject<'py> for Adjustments {
-    type Target = PyAny;
-    type Output = Bound<'py, PyAny>;
-    type Error = PyErr;
-
-    fn into_pyobject(self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        let all = self.0.into_iter().map(|it| past(py, it));
-        all.collect::<PyResult<Vec<_>>>()?.into_bound_py_any(py)
-    }
+pub(crate) fn list(py: Python<'_>, adjustments: Vec<PastAdjustment>) -> PyResult<Bound<'_, PyAny>> {
+    let all = adjustments.into_iter().map(|it| past(py, it));
+    all.collect::<PyResult<Vec<_>>>()?.into_bound_py_any(py)
 }
 
 fn past(py: Python<'_>, it: PastAdjustment) -> PyResult<Bound<'_, PyAny>> {

@@ -2,7 +2,7 @@
 
 use crate::answer::Instance;
 use crate::argument::Argument;
-use crate::tenant::{Terms, by_name, limit_left};
+use crate::tenant::{by_name, limit_left, terms};
 use pyo3::prelude::*;
 use weir_client::{LastRefusal, TenantQuery, TenantSummary};
 
@@ -16,26 +16,16 @@ pub(crate) fn query(given: &Bound<'_, PyAny>) -> PyResult<TenantQuery> {
         // The cluster refuses a page that is too large.
         query = query.page_size(size.units()?.try_into().unwrap_or(u32::MAX));
     }
-    if let Some(token) = field("page_token")?.given() {
-        query = query.page_token(token.text()?);
-    }
+    query = field("page_token")?.apply(Argument::text, query, TenantQuery::page_token)?;
     Ok(query)
 }
 
-pub(crate) struct TenantPage(pub(crate) weir_client::TenantPage);
-
-impl<'py> IntoPyObject<'py> for TenantPage {
-    type Target = PyAny;
-    type Output = Bound<'py, PyAny>;
-    type Error = PyErr;
-
-    fn into_pyobject(self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        let tenants = self.0.tenants.into_iter().map(|it| summary(py, it));
-        let page = Instance::of(py, "TenantPage")?
-            .with("tenants", tenants.collect::<PyResult<Vec<_>>>()?)?
-            .with("next_page_token", self.0.next_page_token)?;
-        Ok(page.0)
-    }
+pub(crate) fn page(py: Python<'_>, page: weir_client::TenantPage) -> PyResult<Bound<'_, PyAny>> {
+    let tenants = page.tenants.into_iter().map(|it| summary(py, it));
+    let page = Instance::of(py, "TenantPage")?
+        .with("tenants", tenants.collect::<PyResult<Vec<_>>>()?)?
+        .with("next_page_token", page.next_page_token)?;
+    Ok(page.0)
 }
 
 fn summary(py: Python<'_>, tenant: TenantSummary) -> PyResult<Bound<'_, PyAny>> {
@@ -43,7 +33,7 @@ fn summary(py: Python<'_>, tenant: TenantSummary) -> PyResult<Bound<'_, PyAny>> 
     let summary = Instance::of(py, "TenantSummary")?
         .with("name", tenant.name)?
         .with("tier", tenant.tier)?
-        .with("terms", Terms(tenant.terms))?
+        .with("terms", terms(py, tenant.terms)?)?
         .with("limits", by_name(py, &tenant.limits)?)?
         .with("last_refusal", refusal.transpose()?)?;
     Ok(summary.0)
@@ -60,20 +50,12 @@ fn last_refusal(py: Python<'_>, it: LastRefusal) -> PyResult<Bound<'_, PyAny>> {
     Ok(refusal.0)
 }
 
-pub(crate) struct Members(pub(crate) weir_client::Members);
-
-impl<'py> IntoPyObject<'py> for Members {
-    type Target = PyAny;
-    type Output = Bound<'py, PyAny>;
-    type Error = PyErr;
-
-    fn into_pyobject(self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        let accounts = self.0.accounts.iter();
-        let accounts = accounts.map(|it| limit_left(py, it).map(|left| left.0));
-        let accounts = accounts.collect::<PyResult<Vec<_>>>()?;
-        let members = Instance::of(py, "Members")?
-            .with("accounts", accounts)?
-            .with("caps", self.0.caps)?;
-        Ok(members.0)
-    }
+pub(crate) fn members(py: Python<'_>, members: weir_client::Members) -> PyResult<Bound<'_, PyAny>> {
+    let accounts = members.accounts.iter();
+    let accounts = accounts.map(|it| limit_left(py, it).map(|left| left.0));
+    let accounts = accounts.collect::<PyResult<Vec<_>>>()?;
+    let members = Instance::of(py, "Members")?
+        .with("accounts", accounts)?
+        .with("caps", members.caps)?;
+    Ok(members.0)
 }

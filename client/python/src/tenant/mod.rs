@@ -15,16 +15,14 @@ const MICRO_USD: &str = "micro_usd";
 pub(crate) fn query(given: &Bound<'_, PyAny>) -> PyResult<QuotaQuery> {
     let field = |name| given.get_item(name).map(|it| Argument::new(name, it));
     let mut query = QuotaQuery::new(field("target")?.text()?, field("tenant")?.name()?);
-    if let Some(priority) = field("priority")?.given() {
-        query = query.priority(priority.text()?);
-    }
+    query = field("priority")?.apply(Argument::text, query, QuotaQuery::priority)?;
     let labels = field("labels")?.items(Argument::text)?.into_iter();
     Ok(labels.fold(query, |query, (name, value)| query.label(name, value)))
 }
 
 /// `None` removes a cap.
 fn cap_of(given: &Argument<'_>) -> PyResult<Option<u64>> {
-    (!given.value.is_none()).then(|| given.units()).transpose()
+    given.optional(Argument::units)
 }
 
 /// An update, with the limits whose caps were given in dollars.
@@ -39,9 +37,7 @@ impl Update {
         let field = |name| given.get_item(name).map(|it| Argument::new(name, it));
         let target = field("target")?.text()?;
         let mut update = TenantUpdate::new(&target, field("tenant")?.name()?);
-        if let Some(tier) = field("tier")?.given() {
-            update = update.tier(tier.text()?);
-        }
+        update = field("tier")?.apply(Argument::text, update, TenantUpdate::tier)?;
         for (limit, cap) in field("caps")?.items(cap_of)? {
             update = match cap {
                 Some(units) => update.cap(limit, units),
@@ -81,7 +77,7 @@ impl Update {
     }
 
     /// Refuses dollars for a limit of anything else: "$5" would otherwise allow five million requests.
-    pub(crate) async fn send(self, client: Client) -> Result<Terms, Error> {
+    pub(crate) async fn send(self, client: Client) -> Result<weir_client::Terms, Error> {
         if !self.in_dollars.is_empty() {
             let policy = client
                 .get_target(&self.target)
@@ -100,40 +96,25 @@ impl Update {
                 });
             }
         }
-        client.update_tenant(self.update).await.map(Terms)
+        client.update_tenant(self.update).await
     }
 }
 
-pub(crate) struct Terms(pub(crate) weir_client::Terms);
-
-impl<'py> IntoPyObject<'py> for Terms {
-    type Target = PyAny;
-    type Output = Bound<'py, PyAny>;
-    type Error = PyErr;
-
-    fn into_pyobject(self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        let terms = Instance::of(py, "Terms")?.with("tier", self.0.tier)?;
-        let terms = terms.with("billing_day", self.0.billing_day)?;
-        Ok(terms.with("caps", self.0.caps)?.0)
-    }
+pub(crate) fn terms(py: Python<'_>, terms: weir_client::Terms) -> PyResult<Bound<'_, PyAny>> {
+    let object = Instance::of(py, "Terms")?
+        .with("tier", terms.tier)?
+        .with("billing_day", terms.billing_day)?;
+    Ok(object.with("caps", terms.caps)?.0)
 }
 
-pub(crate) struct Quota(pub(crate) weir_client::Quota);
-
-impl<'py> IntoPyObject<'py> for Quota {
-    type Target = PyAny;
-    type Output = Bound<'py, PyAny>;
-    type Error = PyErr;
-
-    fn into_pyobject(self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
-        let limits = by_name(py, &self.0.limits)?;
-        let quota = Instance::of(py, "Quota")?
-            .with("tier", self.0.tier)?
-            .with("terms", Terms(self.0.terms))?
-            .with("limits", limits)?
-            .with("policy_version", self.0.policy_version)?;
-        Ok(quota.0)
-    }
+pub(crate) fn quota(py: Python<'_>, quota: weir_client::Quota) -> PyResult<Bound<'_, PyAny>> {
+    let limits = by_name(py, &quota.limits)?;
+    let quota = Instance::of(py, "Quota")?
+        .with("tier", quota.tier)?
+        .with("terms", terms(py, quota.terms)?)?
+        .with("limits", limits)?
+        .with("policy_version", quota.policy_version)?;
+    Ok(quota.0)
 }
 
 pub(crate) fn by_name<'py>(py: Python<'py>, limits: &[LimitLeft]) -> PyResult<Bound<'py, PyDict>> {
