@@ -210,7 +210,7 @@ impl Background {
     fn start_reports(&mut self, now: Instant, is_draining: bool) {
         let due = {
             let mut ungated = lock(&self.shared.ungated);
-            self.shared.counters.reports_lost.add(ungated.expire(now));
+            lock(&self.shared.counts).reports_lost += ungated.expire(now);
             ungated.due_targets()
         };
         for target in due {
@@ -458,6 +458,6 @@ async fn send_report(shared: Arc<Shared>, batch: Batch) {
         }
     };
     drop(ungated);
-    shared.counters.reports_done.add(reported.done);
-    shared.counters.reports_lost.add(reported.lost);
+    lock(&shared.counts).reports_done += reported.done;
+    lock(&shared.counts).reports_lost += reported.lost;
 }

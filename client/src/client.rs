@@ -256,10 +256,10 @@ impl Client {
 
     /// Counters of the prepaid grants of this client and its clones.
     pub fn prepaid_stats(&self) -> PrepaidStats {
-        let counters = &self.owner.shared.counters;
+        let shared = &self.owner.shared;
         let mut stats = PrepaidStats {
-            calls: counters.prepaid_calls.get(),
-            grants: counters.prepaid_grants.get(),
+            calls: shared.prepaid_calls.load(Ordering::Relaxed),
+            grants: shared.prepaid_grants.load(Ordering::Relaxed),
             ..PrepaidStats::default()
         };
         if let Some(prepaid) = &self.prepaid {

@@ -1,7 +1,5 @@
 //! Counters of a client.
 
-use std::sync::atomic::{AtomicU64, Ordering};
-
 /// Counts since the client was created. All are monotonic, except those marked as a level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
@@ -79,43 +77,4 @@ pub struct OverloadStats {
     pub liveness_probes: u64,
     /// How often such a probe showed that a shard which did not answer still had its quorum. Calls then wait in every mode.
     pub found_live: u64,
-}
-
-/// The live counters behind [`Stats`]; levels are computed on request.
-#[derive(Debug, Default)]
-pub(crate) struct Counters {
-    pub(crate) admitted: Counter,
-    pub(crate) prepaid_calls: Counter,
-    pub(crate) prepaid_grants: Counter,
-    pub(crate) deferred: Counter,
-    pub(crate) deferred_locally: Counter,
-    pub(crate) rejected: Counter,
-    pub(crate) woken: Counter,
-    pub(crate) asks: Counter,
-    pub(crate) retries: Counter,
-    pub(crate) retries_withheld: Counter,
-    pub(crate) late_answers: Counter,
-    pub(crate) stale_answers: Counter,
-    pub(crate) ungated_open: Counter,
-    pub(crate) ungated_local: Counter,
-    pub(crate) refused: Counter,
-    pub(crate) overloaded: Counter,
-    pub(crate) liveness_probes: Counter,
-    pub(crate) reports_done: Counter,
-    pub(crate) reports_lost: Counter,
-    pub(crate) releases_lost: Counter,
-}
-
-/// A monotonic counter.
-#[derive(Debug, Default)]
-pub(crate) struct Counter(AtomicU64);
-
-impl Counter {
-    pub(crate) fn add(&self, n: u64) {
-        self.0.fetch_add(n, Ordering::Relaxed);
-    }
-
-    pub(crate) fn get(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
-    }
 }

@@ -8,6 +8,7 @@ use crate::limits::{
     KEEP_ALIVE_WITHIN, LIVENESS_GRACE_PART, LIVENESS_STALLS_MAX, LIVENESS_TICK, OUTAGE_NEAR,
     RECENT, TICK,
 };
+use crate::lock::lock;
 use crate::routing::leaders::Address;
 use crate::routing::shard_table::ShardKey;
 use crate::shared::Shared;
@@ -153,7 +154,7 @@ impl Run {
     }
 
     fn send(&mut self, node: Address) {
-        self.shared.counters.liveness_probes.add(1);
+        lock(&self.shared.overload_counts).liveness_probes += 1;
         let (shared, check) = (self.shared.clone(), self.check.clone());
         self.probes.spawn(probe(shared, check, node));
     }

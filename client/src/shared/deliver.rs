@@ -3,6 +3,7 @@
 use super::Shared;
 use crate::Error;
 use crate::limits::{HINTS_IN_A_ROW_MAX, MOVE_AFTER_MAX, PROBE_MIN, RETRY_MAX, TRY_STRETCH_MAX};
+use crate::lock::lock;
 use crate::options::Timeout;
 use crate::routing::leaders::Address;
 use crate::routing::shard_table::ShardKey;
@@ -103,7 +104,7 @@ impl Shared {
                 if R::MUST_ARRIVE {
                     factor = factor.saturating_mul(2);
                 } else {
-                    self.counters.retries_withheld.add(1);
+                    lock(&self.counts).retries_withheld += 1;
                     failure.message += "; not sent again, the retry budget is used up";
                     next = Next::Stop;
                 }
@@ -118,7 +119,7 @@ impl Shared {
                     ..failure
                 });
             }
-            self.counters.retries.add(1);
+            lock(&self.counts).retries += 1;
             reason = Some(failure.message);
         }
     }

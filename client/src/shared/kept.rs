@@ -93,7 +93,7 @@ impl Shared {
                 self.warn_of_loss(&failure.into_error().to_string());
             }
             Err(failure) => {
-                self.counters.retries.add(1);
+                lock(&self.counts).retries += 1;
                 self.stall_releases(shard, &failure);
                 lock(&self.kept).put_back(shard, release);
                 return;

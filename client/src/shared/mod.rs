@@ -33,7 +33,7 @@ use crate::routing::branches::Branches;
 use crate::routing::distance::Measurements;
 use crate::routing::leaders::{Address, Routes};
 use crate::routing::shard_table::{ShardKey, ShardTable};
-use crate::stats::{Counters, OverloadStats, Stats};
+use crate::stats::{OverloadStats, Stats};
 use crate::transport::connections::Connections;
 use crate::transport::credentials::Dialer;
 use std::collections::BTreeSet;
@@ -50,7 +50,12 @@ pub(crate) struct Shared {
     /// The client's own runtime. Callers may be in others, which can end earlier.
     pub(crate) runtime: Handle,
     pub(crate) options: Options,
-    pub(crate) counters: Counters,
+    /// The counters. Their levels, and what the shard table counts, are added on request.
+    pub(crate) counts: Mutex<Stats>,
+    pub(crate) overload_counts: Mutex<OverloadStats>,
+    /// Not under a lock, since a prepaid call does little else.
+    pub(crate) prepaid_calls: AtomicU64,
+    pub(crate) prepaid_grants: AtomicU64,
     pub(crate) shard_table: ShardTable,
     pub(crate) measurements: Mutex<Measurements>,
     pub(crate) ungated: Mutex<Ungated>,
@@ -111,7 +116,10 @@ impl Shared {
         Shared {
             runtime,
             measurements: Mutex::default(),
-            counters: Counters::default(),
+            counts: Mutex::default(),
+            overload_counts: Mutex::default(),
+            prepaid_calls: AtomicU64::new(0),
+            prepaid_grants: AtomicU64::new(0),
             shard_table: ShardTable::new(&options, rng.clone(), Instant::now()),
             ungated: Mutex::new(Ungated::default()),
             kept: Mutex::default(),
@@ -187,14 +195,14 @@ impl Shared {
     /// The timeout of one try, as slow answers have stretched it. Timeouts alone stretch it no further than a decision
     /// takes, or an outage would slow its own probes.
     fn stretched(&self, try_timeout: Timeout, shard: ShardKey) -> Duration {
-        let forecast = self.shard_table.forecast(shard);
+        let forecast = self.shard_table.latency(shard, |it| it.forecast());
         let decision = self.options.answer_within.given(forecast.per_decision);
         try_timeout.given(forecast.per_try.min(decision))
     }
 
     /// How long a caller waits for an answer from a shard, over all tries.
     pub(crate) fn answer_within(&self, shard: ShardKey) -> Duration {
-        let forecast = self.shard_table.forecast(shard);
+        let forecast = self.shard_table.latency(shard, |it| it.forecast());
         self.options.answer_within.given(forecast.per_decision)
     }
 
@@ -202,7 +210,7 @@ impl Shared {
     pub(crate) fn job_done(&self, delivered: bool) {
         self.jobs_pending.fetch_sub(1, Ordering::Relaxed);
         if !delivered {
-            self.counters.releases_lost.add(1);
+            lock(&self.counts).releases_lost += 1;
         }
         self.progress.notify_waiters();
     }
@@ -229,38 +237,25 @@ impl Shared {
 
     /// The counters that concern overload, with the current level.
     pub(crate) fn overload_stats(&self) -> OverloadStats {
+        let counts = *lock(&self.overload_counts);
         OverloadStats {
-            overloaded: self.counters.overloaded.get(),
             parked: self.shard_table.waiting(),
-            liveness_probes: self.counters.liveness_probes.get(),
             found_live: self.shard_table.found_live(),
+            ..counts
         }
     }
 
     /// The counters, with current levels.
     pub(crate) fn stats(&self) -> Stats {
-        let counters = &self.counters;
+        let counts = *lock(&self.counts);
+        let reports_pending = lock(&self.ungated).len() as u64;
         Stats {
-            admitted: counters.admitted.get() + counters.prepaid_calls.get(),
-            deferred: counters.deferred.get(),
-            deferred_locally: counters.deferred_locally.get(),
-            rejected: counters.rejected.get(),
-            woken: counters.woken.get(),
-            asks: counters.asks.get(),
-            retries: counters.retries.get(),
-            retries_withheld: counters.retries_withheld.get(),
-            late_answers: counters.late_answers.get(),
-            stale_answers: counters.stale_answers.get(),
-            ungated_open: counters.ungated_open.get(),
-            ungated_local: counters.ungated_local.get(),
-            refused: counters.refused.get(),
+            admitted: counts.admitted + self.prepaid_calls.load(Ordering::Relaxed),
             outages: self.shard_table.outages(),
             shards_out: self.shard_table.out_count(),
-            reports_pending: lock(&self.ungated).len() as u64,
-            reports_done: counters.reports_done.get(),
-            reports_lost: counters.reports_lost.get(),
+            reports_pending,
             releases_pending: self.jobs_pending.load(Ordering::Relaxed),
-            releases_lost: counters.releases_lost.get(),
+            ..counts
         }
     }
 }

@@ -26,7 +26,7 @@ impl Shared {
         named: Option<Duration>,
     ) {
         let now = Instant::now();
-        self.counters.overloaded.add(1);
+        lock(&self.overload_counts).overloaded += 1;
         let (Some(until), Some(_)) = (self.shard_table.refused(shard, standing, named, now), named)
         else {
             return;

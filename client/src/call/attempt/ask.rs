@@ -10,6 +10,7 @@ use crate::call::answer::{Deferral, RejectReason, Rejection};
 use crate::call::lateness::given_us;
 use crate::clock::{Moment, micros};
 use crate::limits::TRY_STRETCH_MAX;
+use crate::lock::lock;
 use crate::routing::leaders::Address;
 use crate::routing::shard_table::Outlook;
 use crate::routing::window::Standing;
@@ -123,7 +124,7 @@ impl AttemptDriver {
         };
         let shared = &self.owner.shared;
         let node = shared.node_serving::<Ask>(decision.shard);
-        shared.counters.asks.add(1);
+        lock(&shared.counts).asks += 1;
         Ok(SentAsk {
             sending: (shared.connections).begin(&node, &request, decision.asked_at, timeout),
             node,
@@ -260,7 +261,7 @@ impl AttemptDriver {
             v1::RejectReason::IdConflict => RejectReason::IdConflict,
             v1::RejectReason::Unspecified => RejectReason::Other,
             v1::RejectReason::Stale => {
-                self.owner.shared.counters.stale_answers.add(1);
+                lock(&self.owner.shared.counts).stale_answers += 1;
                 if self.state.is_unconfirmed() {
                     // The ticket was used since: by an earlier run of the work, which may have sent the call.
                     self.start_new_attempt();

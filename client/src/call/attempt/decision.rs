@@ -104,15 +104,13 @@ impl AttemptDriver {
             let shared = &self.owner.shared;
             shared.shard_table.usable_answer(self.shard());
         }
-        let counters = &self.owner.shared.counters;
+        let mut counts = lock(&self.owner.shared.counts);
         match answer {
             Answer::Admitted(guard) if guard.is_ungated() || guard.is_refill() => {}
-            Answer::Admitted(_) => counters.admitted.add(1),
+            Answer::Admitted(_) => counts.admitted += 1,
             Answer::Deferred(deferral) => {
-                counters.deferred.add(1);
-                counters
-                    .deferred_locally
-                    .add(u64::from(deferral.is_local()));
+                counts.deferred += 1;
+                counts.deferred_locally += u64::from(deferral.is_local());
                 self.next_try = match deferral.origin {
                     Origin::Cluster | Origin::Overloaded => NextTry::New,
                     Origin::LateAnswer | Origin::NoAnswer | Origin::LocalShare => NextTry::Repeated,
@@ -120,7 +118,7 @@ impl AttemptDriver {
             }
             // The calls of a rejected prepaid ask go on to ask singly, so none of them is rejected yet.
             Answer::Rejected(_) if self.call.is_for_many() => {}
-            Answer::Rejected(_) => counters.rejected.add(1),
+            Answer::Rejected(_) => counts.rejected += 1,
         }
     }
 
@@ -230,10 +228,10 @@ impl AttemptDriver {
             decision.end_turn();
         }
         if decision.retries.costs(&failure) && !self.may_retry(shard, now) {
-            shared.counters.retries_withheld.add(1);
+            lock(&shared.counts).retries_withheld += 1;
             return Step::Done(self.give_up(shard, decision));
         }
-        shared.counters.retries.add(1);
+        lock(&shared.counts).retries += 1;
         tokio::time::sleep(pause).await;
         Step::Ask
     }

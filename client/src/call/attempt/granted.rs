@@ -11,6 +11,7 @@ use crate::call::lateness::Lateness;
 use crate::client::Owner;
 use crate::clock::Moment;
 use crate::limits::{RETRY_IN_MAX, TRY_STRETCH_MAX};
+use crate::lock::lock;
 use crate::routing::latency::SampleId;
 use crate::routing::shard_table::ShardKey;
 use crate::transport::failure::{Cause, Failure};
@@ -174,7 +175,7 @@ impl AttemptDriver {
 
     /// Counts a late grant, and asks for a longer window from now on. Returns a message for people.
     fn note_late(&mut self, lateness: &Lateness) -> String {
-        self.owner.shared.counters.late_answers.add(1);
+        lock(&self.owner.shared.counts).late_answers += 1;
         self.state.mark_in_doubt();
         self.window_min = lateness.next_window();
         let (shared, shard) = (&self.owner.shared, self.shard());

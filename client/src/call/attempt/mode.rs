@@ -51,7 +51,7 @@ impl AttemptDriver {
         if shared.options.mode == Mode::Local {
             return self.decide_by_share(shard, since, &candidates);
         }
-        shared.counters.ungated_open.add(1);
+        lock(&shared.counts).ungated_open += 1;
         Ok(self.go_ungated(shard, first.call.clone(), LocalSlots::default()))
     }
 
@@ -70,7 +70,7 @@ impl AttemptDriver {
                 let taken = lock(&shared.shares).take(target, call, &mut slots, since, now);
                 match taken {
                     Take::Go => {
-                        shared.counters.ungated_local.add(1);
+                        lock(&shared.counts).ungated_local += 1;
                         return Ok(self.go_ungated(shard, call.clone(), slots));
                     }
                     Take::Wait(wait) => waits.push(wait),
@@ -108,7 +108,7 @@ impl AttemptDriver {
         let shared = &self.owner.shared;
         let mut call = self.ungated_call(ask, may_have_grant);
         let is_lost = lock(&shared.ungated).keep(&mut call) == Kept::No;
-        shared.counters.reports_lost.add(u64::from(is_lost));
+        lock(&shared.counts).reports_lost += u64::from(is_lost);
         if shared.shard_table.let_through(shard, is_lost) {
             tracing::warn!(
                 target: LOG,

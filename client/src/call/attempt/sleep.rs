@@ -27,7 +27,7 @@ impl AttemptDriver {
                 let now = Instant::now();
                 let back_at = match reason {
                     WakeReason::Turn(spread) | WakeReason::SessionEnded(spread) => {
-                        shared.counters.woken.add(1);
+                        lock(&shared.counts).woken += 1;
                         now + shared.rng.between(Duration::ZERO, spread)
                     }
                     WakeReason::SessionOpened => self.local_pause.map_or(now, |it| it.not_before),

@@ -6,6 +6,7 @@ use super::{AttemptDriver, LocalPause, PacedBy};
 use crate::background::BackgroundJobKind;
 use crate::call::answer::{Deferral, Origin, Rejection};
 use crate::limits::{BACKOFF_MIN, FULL_PAUSE_MAX, LOCAL_RETRY_MAX, RETRY_IN_MAX, SHORTAGE_WAIT};
+use crate::lock::lock;
 use crate::outage::breaker::Verdict;
 use crate::routing::shard_table::ShardKey;
 use crate::transport::failure::{Cause, Failure};
@@ -166,8 +167,7 @@ impl AttemptDriver {
     }
 
     pub(super) fn refuse(&self, why: &str) -> Error {
-        let refused = &self.owner.shared.counters.refused;
-        refused.add(u64::from(!self.is_refill));
+        lock(&self.owner.shared.counts).refused += u64::from(!self.is_refill);
         Error::Unavailable {
             message: why.to_owned(),
             may_have_happened: self.state.is_in_doubt(),

@@ -86,7 +86,7 @@ impl HotKey {
         deadline_at: Option<Instant>,
     ) -> Guard {
         let (owner, target) = (self.owner.clone(), self.target.clone());
-        owner.shared.counters.prepaid_calls.add(1);
+        owner.shared.prepaid_calls.fetch_add(1, Ordering::Relaxed);
         let call = PrepaidCall {
             key: self,
             permit: Some(permit),
@@ -131,7 +131,10 @@ impl HotKey {
             return Some(guard);
         }
         guard.hand_over();
-        self.owner.shared.counters.prepaid_grants.add(1);
+        self.owner
+            .shared
+            .prepaid_grants
+            .fetch_add(1, Ordering::Relaxed);
         None
     }
 

@@ -5,6 +5,7 @@ use super::task::note;
 use crate::call::CheckedCall;
 use crate::call::attempt::AttemptDriver;
 use crate::clock::micros;
+use crate::lock::lock;
 use crate::prepaid::{Ask, AskId, Costs, Permit, Refusal, WaiterId};
 use crate::{Answer, Call, Deferral, Error, Guard, Ticket};
 use std::sync::Arc;
@@ -106,7 +107,7 @@ impl Missed {
             if self.key.with(|cache, now| cache.check(&permit, now)) {
                 return Some(permit);
             }
-            self.key.owner.shared.counters.late_answers.add(1);
+            lock(&self.key.owner.shared.counts).late_answers += 1;
             self.key.give_back(permit);
         }
     }

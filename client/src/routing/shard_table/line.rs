@@ -127,8 +127,6 @@ impl ShardTable {
 
     /// The calls that wait in line, over all shards.
     pub(crate) fn waiting(&self) -> u64 {
-        let mut shards = lock(&self.shards);
-        let lines = shards.iter_mut().map(|(_, it)| it.window.waiting() as u64);
-        lines.sum()
+        self.sum(|record| record.window.waiting() as u64)
     }
 }

@@ -23,7 +23,6 @@ use crate::routing::shard_backoff::ShardBackoff;
 use crate::routing::window::{Pauses, Window};
 use crate::transport::retry_budget::Budget;
 use crate::{Mode, Options};
-use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
@@ -45,8 +44,6 @@ pub(crate) struct ShardTable {
     has_region: bool,
     rng: Arc<ClientRng>,
     created_at: Instant,
-    outages: AtomicU64,
-    found_live: AtomicU64,
     shards: Mutex<Records>,
     outage_began: Notify,
     timer_moved: Notify,
@@ -82,6 +79,9 @@ struct ShardRecord {
     shortage_warned_at: Option<Instant>,
     slow_warned_at: Option<Instant>,
     dropped_warned: bool,
+    outages: u64,
+    /// Liveness checks that have found evidence of a quorum.
+    found_live: u64,
 }
 
 /// See [`ShardTable::outlook`].
@@ -136,6 +136,8 @@ impl ShardRecord {
             shortage_warned_at: None,
             slow_warned_at: None,
             dropped_warned: false,
+            outages: 0,
+            found_live: 0,
         }
     }
 
@@ -187,8 +189,6 @@ impl ShardTable {
             has_region: options.region.is_some(),
             rng,
             created_at: now,
-            outages: AtomicU64::new(0),
-            found_live: AtomicU64::new(0),
             shards: Mutex::default(),
             outage_began: Notify::new(),
             timer_moved: Notify::new(),
@@ -213,6 +213,11 @@ impl ShardTable {
             key,
             ShardRecord::new(latency, self.has_region, self.created_at),
         );
+    }
+
+    /// Adds up a number over all shards.
+    fn sum(&self, of: fn(&ShardRecord) -> u64) -> u64 {
+        lock(&self.shards).iter_mut().map(|(_, it)| of(it)).sum()
     }
 
     /// What a call that needs the shard has to know before it asks.
@@ -242,11 +247,6 @@ impl ShardTable {
     /// Reads or adds to what was measured of a shard.
     pub(crate) fn latency<T>(&self, key: ShardKey, act: impl FnOnce(&mut Latency) -> T) -> T {
         self.with(key, |record| act(&mut record.latency))
-    }
-
-    /// The times to expect of the next ask to a shard.
-    pub(crate) fn forecast(&self, key: ShardKey) -> Forecast {
-        self.with(key, |record| record.latency.forecast())
     }
 
     /// Counts a try for the retry budget.

@@ -9,7 +9,6 @@ use crate::limits::{
 use crate::lock::lock;
 use crate::outage::breaker::EndedOutage;
 use crate::routing::window::Standing;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
 use weir_proto::v1::AdmitRequest;
@@ -204,15 +203,12 @@ impl ShardTable {
 
     /// Shards that are out now.
     pub(crate) fn out_count(&self) -> u64 {
-        lock(&self.shards)
-            .iter_mut()
-            .filter(|(_, record)| record.breaker.is_out())
-            .count() as u64
+        self.sum(|record| record.breaker.is_out().into())
     }
 
     /// Outages so far.
     pub(crate) fn outages(&self) -> u64 {
-        self.outages.load(Ordering::Relaxed)
+        self.sum(|record| record.outages)
     }
 }
 

@@ -8,7 +8,6 @@ use crate::limits::{
 };
 use crate::outage::liveness::{Check, Finding};
 use std::pin::pin;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
 use weir_proto::v1::AdmitRequest;
@@ -69,7 +68,7 @@ impl ShardTable {
         let Some(since) = record.breaker.open_if_due(now, self.ungated_after) else {
             return;
         };
-        self.outages.fetch_add(1, Ordering::Relaxed);
+        record.outages += 1;
         tracing::warn!(
             target: LOG,
             shard = shard_number(key),
@@ -163,7 +162,7 @@ impl ShardTable {
             match (finding, expired_at) {
                 // Nodes without the probe say `DEADLINE_EXCEEDED` only while they lead.
                 (Finding::Evidence(at), _) | (Finding::Unsupported, Some(at)) => {
-                    self.found_evidence(key, record, at, now);
+                    ShardTable::found_evidence(key, record, at, now);
                 }
                 (Finding::Nothing | Finding::Unsupported, _) => {
                     record.breaker.confirm(check.since, now);
@@ -178,7 +177,7 @@ impl ShardTable {
         })
     }
 
-    fn found_evidence(&self, key: ShardKey, record: &mut ShardRecord, at: Instant, now: Instant) {
+    fn found_evidence(key: ShardKey, record: &mut ShardRecord, at: Instant, now: Instant) {
         let ended = record.breaker.evidence(at, record.has_calls(), now);
         record.ended(key, ended, now);
         if record.breaker.is_out() {
@@ -186,7 +185,7 @@ impl ShardTable {
         }
         record.latency.outlived();
         record.slowed(now);
-        self.found_live.fetch_add(1, Ordering::Relaxed);
+        record.found_live += 1;
         if is_due(&mut record.slow_warned_at, SLOW_WARNING_EVERY, now) {
             tracing::warn!(
                 target: LOG,
@@ -204,6 +203,6 @@ impl ShardTable {
 
     /// Liveness checks that have found evidence of a quorum so far.
     pub(crate) fn found_live(&self) -> u64 {
-        self.found_live.load(Ordering::Relaxed)
+        self.sum(|record| record.found_live)
     }
 }
