@@ -242,6 +242,22 @@ async def test_a_compressed_error_is_understood_and_handed_back_whole(way: Way, 
 
 
 @two_ways
+@pytest.mark.parametrize("status", [429, 500])
+async def test_an_error_that_breaks_off_keeps_its_status(way: Way, provider: Provider, status: int) -> None:
+    def body() -> Iterator[bytes]:
+        yield b'{"error":'
+        raise Broken
+
+    provider.script = [Reply(status, body())]
+    response = await way.post(stream=True)
+    chunks = way.chunks(response)
+    assert (response.status_code, await anext(chunks), len(provider.requests)) == (status, b'{"error":', 1)
+    with pytest.raises(way.library.RemoteProtocolError):
+        await anext(chunks)
+    assert way.llm.charged() == 0
+
+
+@two_ways
 async def test_an_upload_is_left_to_its_sender_to_repeat(way: Way, provider: Provider) -> None:
     provider.script = [throttle()]
     response = await way.post(content={"files": {"file": b"sound"}})

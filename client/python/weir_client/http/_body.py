@@ -3,7 +3,7 @@
 import threading
 import time
 from collections.abc import AsyncIterator, Iterable, Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from typing import Any
 
 from .. import _native
@@ -60,7 +60,10 @@ class Body:
         self._stream, self._scanner, self._status = response.stream, scanner, response.status_code
         self._extend_at = time.monotonic() + EXTEND_EVERY_S
         self._ahead: list[bytes] = []
+        self._room = ERROR_BYTES_MAX
         self._rest: Any = None
+        self._break: Exception | None = None
+        """What has ended the reading ahead. Its reader gets that after the bytes before it."""
         self._is_closed = False
         self._decoder: Decoder | None = None
         if "content-encoding" in response.headers:
@@ -73,7 +76,7 @@ class Body:
 
     def __iter__(self) -> Iterator[bytes]:
         try:
-            yield from self._ahead
+            yield from self._replay()
             for chunk in self._stream if self._rest is None else self._rest:
                 self._arrived(chunk)
                 yield chunk
@@ -88,7 +91,7 @@ class Body:
     async def __aiter__(self) -> AsyncIterator[bytes]:
         chunks = aiter(self._stream) if self._rest is None else self._rest
         try:
-            for chunk in self._ahead:
+            for chunk in self._replay():
                 yield chunk
             async for chunk in chunks:
                 self._arrived(chunk)
@@ -118,25 +121,27 @@ class Body:
 
     def read_error(self, response: Any) -> bool:
         """Reads ahead and releases the grant. True if that was the whole body, and its connection is free."""
-        self._rest, room = iter(self._stream), ERROR_BYTES_MAX
-        for chunk in self._rest:
-            if (room := room - self._keep(chunk)) < 0:
-                break
-        self._error_read(response, ended=room >= 0)
-        if room >= 0:
+        self._rest, is_whole = iter(self._stream), False
+        with self._reading_ahead():
+            is_whole = all(map(self._keep, self._rest))
+        self._error_read(response, ended=is_whole)
+        if is_whole:
             self.close()
-        return room >= 0
+        return is_whole
 
     async def read_error_async(self, response: Any) -> bool:
         """As `read_error`."""
-        self._rest, room = aiter(self._stream), ERROR_BYTES_MAX
-        async for chunk in self._rest:
-            if (room := room - self._keep(chunk)) < 0:
-                break
-        self._error_read(response, ended=room >= 0)
-        if room >= 0:
+        self._rest, is_whole = aiter(self._stream), False
+        with self._reading_ahead():
+            async for chunk in self._rest:
+                if not self._keep(chunk):
+                    break
+            else:
+                is_whole = True
+        self._error_read(response, ended=is_whole)
+        if is_whole:
             await self.aclose()
-        return room >= 0
+        return is_whole
 
     def error_text(self, library: Any, response: Any) -> str:
         """What `read_error` has read, decoded. Empty if it is damaged."""
@@ -150,12 +155,29 @@ class Body:
         status, scanner = self._status, self._scanner
         grant.outcome, grant._end_stream = OK, lambda it: it._report(status, scanner, False)
 
-    def _keep(self, chunk: bytes) -> int:
+    @contextmanager
+    def _reading_ahead(self) -> Iterator[None]:
+        """To raise a break here would keep the error's status from the caller."""
+        try:
+            yield
+        except Exception as error:
+            if is_cancellation(error):
+                raise
+            self._break = error
+
+    def _keep(self, chunk: bytes) -> bool:
+        """False once enough has been read ahead."""
         if chunk:
             self._ahead.append(chunk)
             self._arrived(chunk)
             self._passed(chunk)
-        return len(chunk)
+        self._room -= len(chunk)
+        return self._room >= 0
+
+    def _replay(self) -> Iterator[bytes]:
+        yield from self._ahead
+        if self._break is not None:
+            raise self._break
 
     def _error_read(self, response: Any, *, ended: bool) -> None:
         self._release(ended=ended)
