@@ -1,6 +1,7 @@
 """The HTTP client that sends on the grant of its block, and what a block reports of an SDK's error without it."""
 
 import asyncio
+import gzip
 import json
 from collections.abc import Iterator
 from contextlib import suppress
@@ -123,6 +124,37 @@ def test_an_error_in_a_stream_fails_over(client: Client, provider: Provider, sdk
     with pytest.raises(openai.APIError), client.admit(routed) as grant:
         list(sdk.create(**CHAT, stream=True))
     assert (grant.outcome, grant.failover(routed) is not None) == (Outcome("failed"), True)
+
+
+SERVER_ERROR = event({"error": {"type": "server_error", "message": "No."}})
+
+
+@pytest.mark.parametrize("how", ["identity", "gzip", "report"])
+def test_an_error_before_any_output_fails_over_without_an_sdk(
+    weir: Cluster, client: Client, provider: Provider, how: str
+) -> None:
+    bodies = {
+        SERVER_ERROR: True,
+        b": ping\r\n\r\nevent: error\r\n" + event({"type": "error", "error": {"type": "overloaded_error"}}): True,
+        event({"type": "error", "code": "server_error"}): True,
+        b'[{"error": {"code": 503}}]': True,
+        b'{"error": {"code": 504}}': False,
+        event({"error": {"type": "invalid_request_error"}}): False,
+        event({"error": None, "text": "overloaded"}): False,
+        PIECE + SERVER_ERROR: False,
+    }
+    for body, goes_on in bodies.items():
+        # A target of its own, since some errors hold their upstream.
+        call = Call(weir.routed_target(), cost=COST, upstreams=BOTH)
+        sent = gzip.compress(body) if how == "gzip" else body
+        provider.script = [Reply(200, [sent[:20], sent[20:]], EVENTS | {"content-encoding": how})]
+        with client.admit(call) as grant:
+            if how == "report":
+                grant.report(200, EVENTS, body)
+            else:
+                with http.granted_client(verify=False) as sender:
+                    sender.post(provider.url, json=CHAT)
+        assert (grant.failover(call) is not None) == goes_on, body
 
 
 def test_a_stream_may_be_read_after_its_block(client: Client, provider: Provider, sdk: Any, metered: Call) -> None:

@@ -17,7 +17,7 @@ from . import _boto, _native, _process
 from ._answers import Deferral, EstimateCause, Receipt, Settlement, Stats
 from ._call import Call
 from ._common import SENDS_MAX
-from ._limits import SHORTAGE_PAUSE_S, SHORTAGE_WAIT_S
+from ._limits import HEAD_BYTES_MAX, SHORTAGE_PAUSE_S, SHORTAGE_WAIT_S
 from ._money import price_of
 from ._outcome import (
     THROTTLED_STATUSES,
@@ -30,9 +30,9 @@ from ._outcome import (
 )
 from ._quota import Remaining
 from ._reading import is_read, split
-from ._response import Verdict, response_of, status_of, tier_of
+from ._response import Verdict, bytes_of_body, response_of, status_of, tier_of
 from ._trace import AskSpan, current_span
-from ._upstream import blames_upstream, has_other
+from ._upstream import begins_with_refusal, blames_upstream, has_other
 from ._use import Use, sendable, use_of, warn
 from .errors import Unavailable, WeirError, WrongType
 
@@ -225,6 +225,8 @@ class BaseGrant:
     """That of the reported response, if there was one."""
     _error = ""
     """The body of the error with which the provider has answered, for `failover`."""
+    _head = b""
+    """The start of the body that a routed call has got, likewise."""
     _entered: Token[BaseGrant | None] | None = None
     _sender: object = None
     """Set once a client of `http.granted_client` has taken the grant for its request."""
@@ -301,7 +303,9 @@ class BaseGrant:
         # The 529 of an unrouted call holds its target, which a response with that status would not.
         if answer and outcome == outcome_of_status(*answer) and (answer[0] != 529 or self.upstream is not None):
             status, headers = answer
-            self._report(status, response_of(self._target, status, headers, error_body_of(error), None), True)
+            response = response_of(self._target, status, headers, None)
+            response.feed(bytes_of_body(self._target, error_body_of(error)))
+            self._report(status, response, True)
             self.outcome = outcome
         elif outcome == FAILED and self.upstream is not None and is_unanswered(error):
             self._give_up(has_timed_out=True)
@@ -396,14 +400,15 @@ class BaseGrant:
         `None` unless the connection has failed, or the upstream has answered with 401 to 404, 408, 429, 5xx or an error
         about its billing, key, account, load or model. So it is after a timeout, a 504 or a 524, since the upstream may
         still serve and bill the call. It is also `None` if no other upstream is left, the call would avoid three, or
-        its `deadline` has passed. The new call has the rest of that.
+        its `deadline` has passed. The new call has the rest of that. An error with which the body of a success begins
+        counts like the status that it stands for.
         """
         outcome, upstream, avoid = self.outcome, self.upstream, set(call.avoid or ())
         if outcome is None or upstream is None or not has_other(call, upstream) or len(avoid) + 1 >= SENDS_MAX:
             return None
-        # An error that only an SDK has found in a stream is not in the response that the node has judged.
-        told = self._guard.fail_over if self._status >= 400 else None
-        is_refused = told or blames_upstream(self._status, self._error)
+        # The node may not have answered yet, and an error that only an SDK has found is not in what it has judged.
+        is_refused = self._guard.fail_over or blames_upstream(self._status, self._error)
+        is_refused = is_refused or (200 <= self._status < 300 and begins_with_refusal(self._head))
         if not (outcome.kind == "throttled" or outcome.connection_failed or is_refused):
             return None
         left = call.deadline.total_seconds() if isinstance(call.deadline, timedelta) else call.deadline
@@ -480,7 +485,8 @@ class BaseGrant:
             self._error = str(bytes(body) if isinstance(body, memoryview) else body)
         used = None if actual is None else use_of(self._client._rust, self._target, actual, self.charged)
         key = self._stream_to_follow(body) if isinstance(body, dict) and not partial else None
-        response = response_of(self._target, status, headers, body if key is None else None, headers_after)
+        response = response_of(self._target, status, headers, headers_after)
+        self._scan(response, bytes_of_body(self._target, body if key is None else None))
         response.describe(tier_of(self._target, service_tier), bool(background))
         if key is None or not isinstance(body, dict):
             self._report(status, response, not partial, used)
@@ -508,6 +514,12 @@ class BaseGrant:
     def _verdict_of_stream(self) -> Verdict | None:
         """The verdict while a reported stream is still being read."""
         return Verdict("ok", 0.0) if self._end_stream is not None and not self._guard.released else None
+
+    def _scan(self, response: _native.Response, chunk: bytes) -> None:
+        """Takes the next bytes of the response's body, without content encoding."""
+        response.feed(chunk)
+        if (room := HEAD_BYTES_MAX - len(self._head)) and self.upstream is not None:
+            self._head += chunk[:room]
 
     def _report(self, status: int, response: _native.Response, ended: bool, used: dict[str, int] | None = None) -> None:
         if not self._guard.released:

@@ -40,7 +40,7 @@ def status_of(status: object) -> int:
     return number
 
 
-def response_of(target: str, status: int, headers: Any, body: object, headers_after: object) -> _native.Response:
+def response_of(target: str, status: int, headers: Any, headers_after: object) -> _native.Response:
     """Never raises over a value, for the reason that `_use` gives."""
     try:
         pairs = headers.items() if hasattr(headers, "items") else headers or ()
@@ -52,7 +52,11 @@ def response_of(target: str, status: int, headers: Any, body: object, headers_af
     if seconds is None or not 0 <= seconds <= timedelta.max.total_seconds():
         warn(target, "headers_after is not a number of seconds from 0, so it counts as unknown")
         seconds = 0
-    response = _native.Response(status, raw, float(seconds))
+    return _native.Response(status, raw, float(seconds))
+
+
+def bytes_of_body(target: str, body: object) -> bytes:
+    """A body as its provider has sent it. Empty if it cannot be one."""
     try:
         if isinstance(body, dict) and _boto.is_answer(body):
             body = _boto.unread_json(body) or body
@@ -63,10 +67,10 @@ def response_of(target: str, status: int, headers: Any, body: object, headers_af
             body = json.dumps(body, default=lambda _: None, skipkeys=True)
         if not isinstance(body, str | bytes | bytearray | memoryview | None):
             raise TypeError
-        response.feed(_bytes(body or b""))
+        return _bytes(body or b"")
     except (TypeError, ValueError, RecursionError):
         warn(target, f"a body of the type {type(body).__name__} is not bytes, text or JSON, so the estimate stays")
-    return response
+        return b""
 
 
 def tier_of(target: str, tier: object) -> str | None:

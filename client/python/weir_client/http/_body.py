@@ -2,8 +2,9 @@
 
 import threading
 import time
-from collections.abc import AsyncIterator, Iterable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
+from functools import partial
 from typing import Any
 
 from .. import _native
@@ -20,8 +21,8 @@ class Decoder:
     The response stays as it was sent, for readers of its raw bytes. Neither library has a public way to do that.
     """
 
-    def __init__(self, response: Any, scanner: _native.Response) -> None:
-        self._decoder, self._scanner = response._get_content_decoder(), scanner
+    def __init__(self, response: Any, feed: Callable[[bytes], None]) -> None:
+        self._decoder, self._feed = response._get_content_decoder(), feed
         self.is_used = False
 
     def decode(self, data: bytes) -> Iterable[bytes] | bytes:
@@ -42,13 +43,13 @@ class Decoder:
     def _scanned(self, decoded: Iterable[bytes] | bytes) -> Iterable[bytes] | bytes:
         # httpx returns bytes, and httpx2 yields them.
         if isinstance(decoded, bytes):
-            self._scanner.feed(decoded)
+            self._feed(decoded)
             return decoded
         return self._each(decoded)
 
     def _each(self, chunks: Iterable[bytes]) -> Iterator[bytes]:
         for chunk in chunks:
-            self._scanner.feed(chunk)
+            self._feed(chunk)
             yield chunk
 
 
@@ -58,6 +59,7 @@ class Body:
     def __init__(self, response: Any, grant: BaseGrant, scanner: _native.Response) -> None:
         self._grant: BaseGrant | None = grant
         self._stream, self._scanner, self._status = response.stream, scanner, response.status_code
+        self._feed = scanner.feed if grant.upstream is None else partial(grant._scan, scanner)
         self._extend_at = time.monotonic() + EXTEND_EVERY_S
         self._ahead: list[bytes] = []
         self._room = ERROR_BYTES_MAX
@@ -69,7 +71,7 @@ class Body:
         if "content-encoding" in response.headers:
             # The library raises the same error again when the body is read.
             with suppress(Exception):
-                self._decoder = response._decoder = Decoder(response, scanner)
+                self._decoder = response._decoder = Decoder(response, self._feed)
 
     def __del__(self) -> None:
         self._release(ended=False)
@@ -190,7 +192,7 @@ class Body:
         if self._grant is not None:
             self._grant._is_reading = True
         if self._decoder is None:
-            self._scanner.feed(chunk if type(chunk) is bytes else bytes(chunk))
+            self._feed(chunk if type(chunk) is bytes else bytes(chunk))
         if time.monotonic() > self._extend_at and self._grant is not None:
             self._extend_at = time.monotonic() + EXTEND_EVERY_S
             # In a thread of its own, so that no chunk waits for the cluster.

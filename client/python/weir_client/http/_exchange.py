@@ -216,7 +216,7 @@ def follow(
     scanner = _native.Response(response.status_code, headers, after, request.method, url.path, answers, url.host)
     response.extensions[GRANT] = grant.name
     if response.is_stream_consumed:
-        scanner.feed(getattr(response, "_content", b""))
+        grant._scan(scanner, getattr(response, "_content", b""))
         grant._report(response.status_code, scanner, True)
         return None
     body = response.stream = kind(response, grant, scanner)
