@@ -283,6 +283,11 @@ def test_a_cancelled_call_is_billed_like_one_that_has_timed_out(weir: Cluster, c
     assert all(bills[0])
 
 
+def test_a_gated_function_keeps_its_stop_iteration(client: Client, metered: Call) -> None:
+    with pytest.raises(StopIteration):
+        Gated(lambda: next(iter(())), client, metered, None, 5).try_run("empty", None)
+
+
 def test_a_second_request_ends_a_gated_function_with_a_final_error(client: Client, sdk: Any, metered: Call) -> None:
     gate = Gated(lambda: [sdk.create(**CHAT) for _ in range(2)], client, metered, None, 5)
     with pytest.raises(Invalid, match="give each request an activity") as raised:

@@ -19,7 +19,7 @@ from typing import Any
 import pytest
 from servers import PACKAGE, Cluster, eventually
 
-from weir_client import Call, Client, Invalid, Throttled, WrongType, _asyncio, sync
+from weir_client import Call, Client, Invalid, Throttled, WrongType, _wait, sync
 
 COST = {"requests": 1, "tokens": 100}
 # Enough at once that their calls are frequent also on a slow machine.
@@ -124,7 +124,7 @@ async def test_tasks_start_on_prepaid_grants_without_waiting(
 ) -> None:
     client, waited = Client(busy.weir.seeds, **OPTIONS), set()
     results: list[tuple[bool, bool]] = []
-    in_task = vars(_asyncio)["in_task"]
+    in_task = _wait.in_task
 
     def noting(operation: Any) -> Any:
         waited.add(asyncio.current_task())
@@ -142,7 +142,7 @@ async def test_tasks_start_on_prepaid_grants_without_waiting(
                 grant.settle(tokens=7)
             results.append((grant.prepaid, asyncio.current_task() not in waited))
 
-    monkeypatch.setattr(_asyncio, "in_task", noting)
+    monkeypatch.setattr(_wait, "in_task", noting)
     await asyncio.wait_for(asyncio.gather(*(caller() for _ in range(CALLERS))), PATIENCE_S)
     await client.flush()
     assert busy.used() == (len(results), 7 * len(results))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import time
 from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
@@ -24,7 +23,7 @@ from ._response import Verdict
 from ._tenants import Members, TenantPage
 from ._trace import AskSpan, current_span, traceparent
 from ._use import Use
-from ._wait import in_task
+from ._wait import TASKS, in_task
 
 if TYPE_CHECKING:
     from typing_extensions import Self, Unpack
@@ -58,16 +57,8 @@ class Client(BaseClient):
 
     @asynccontextmanager
     async def _admit(self, call: Call) -> AsyncIterator[Grant]:
-        with await self._grant(call) as grant:
+        with await self._grant(TASKS, Grant, call) as grant:
             yield grant
-
-    async def _grant(self, call: Call) -> Grant:
-        if self._prepaid and (grant := self._start_prepaid(Grant, call)) is not None:
-            return grant
-        with AskSpan(call) as span:
-            for pause in self._pauses_until_started(call):
-                await asyncio.sleep(pause)
-            return Grant(self, call.target, await in_task(self._rust.admit(call, span.traceparent)), span)
 
     async def try_admit(
         self, call: Call, ticket: Ticket | str | None = None, *, wait: float | timedelta = 0
@@ -79,9 +70,7 @@ class Client(BaseClient):
             ticket: That of the call's last deferral, if there was one.
             wait: Deferrals that end within this many seconds from now are waited for instead of returned.
         """
-        with AskSpan(call) as span:
-            answer = await in_task(self._rust.try_admit(call, ticket, wait, span.traceparent))
-            return Grant._or_deferral(self, call, answer, span)
+        return await self._try_admit(TASKS, Grant, call, ticket, wait)
 
     def turn(self, call: Call, ticket: Ticket | str | None = None) -> Turn:
         """Like `try_admit`, for workers that can be notified when the call's turn is near. That saves asks."""
@@ -105,10 +94,7 @@ class Client(BaseClient):
         `actual` is read as by `Grant.settle`. `service_tier` is the one that has served the call, such as `"batch"`.
         Raises `Unavailable` after ten seconds without an answer.
         """
-        with self._level_query(target, actual) as query:
-            if query is not None:
-                await in_task(query)
-        return await in_task(self._release(target, grant, outcome, actual, service_tier))
+        return await self._release(TASKS, target, grant, outcome, actual, service_tier)
 
     def resume(self, target: str, grant: str) -> Grant:
         """Takes up a grant from `Grant.detach` while its call runs, and sends the heartbeats that keep its slots.
@@ -332,8 +318,9 @@ class _PrepaidBlock:
 
     async def __aenter__(self) -> Grant:
         client, call, fields = self._client, self._call, self._fields
-        grant = self._grant = client._start_prepaid(Grant, call, fields) or await client._grant(call_of(call, fields))
-        return grant.__enter__()
+        grant = client._start_prepaid(Grant, call, fields)
+        self._grant = grant or await client._grant(TASKS, Grant, call_of(call, fields))
+        return self._grant.__enter__()
 
     async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         self._grant.__exit__(kind, error, traceback)

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextvars import ContextVar, Token
 from dataclasses import replace
 from datetime import timedelta
@@ -34,6 +33,7 @@ from ._response import Verdict, bytes_of_body, response_of, status_of, tier_of
 from ._trace import AskSpan, current_span
 from ._upstream import begins_with_refusal, blames_upstream, has_other
 from ._use import Use, sendable, use_of, warn
+from ._wait import Way
 from .errors import Unavailable, WeirError, WrongType
 
 if TYPE_CHECKING:
@@ -174,41 +174,49 @@ class BaseClient:
             return None
         return None if guard is None else kind(self, call if isinstance(call, str) else call.target, guard, None)
 
-    def _pauses_until_started(self, call: Call) -> Iterator[float]:
-        """Seconds to sleep, for as long as the Rust client cannot be started. Raises if that goes on for too long."""
-        begun = time.monotonic()
-        while True:
-            try:
-                _ = self._rust
-                return
-            except _process.Shortage:
-                deadline = call.deadline.total_seconds() if isinstance(call.deadline, timedelta) else call.deadline
-                longest = min(SHORTAGE_WAIT_S, deadline) if isinstance(deadline, int | float) else SHORTAGE_WAIT_S
-                if time.monotonic() - begun + SHORTAGE_PAUSE_S > longest:
-                    raise
-            yield SHORTAGE_PAUSE_S
+    async def _grant(self, way: Way, kind: type[G], call: Call) -> G:
+        """Waits for the call's grant, and before that for the resources to start the Rust client."""
+        if self._prepaid and (grant := self._start_prepaid(kind, call)) is not None:
+            return grant
+        with AskSpan(call) as span:
+            while True:
+                try:
+                    rust = self._rust
+                    break
+                except _process.Shortage:
+                    limit = call.deadline.total_seconds() if isinstance(call.deadline, timedelta) else call.deadline
+                    longest = min(SHORTAGE_WAIT_S, limit) if isinstance(limit, int | float) else SHORTAGE_WAIT_S
+                    if time.monotonic() - span.asked_at + SHORTAGE_PAUSE_S > longest:
+                        raise
+                await way.sleep(SHORTAGE_PAUSE_S)
+            return kind(self, call.target, await way.result(rust.admit(call, span.traceparent)), span)
 
-    @contextmanager
-    def _level_query(self, target: str, actual: Use | None) -> Iterator[_native.Operation[list[str]] | None]:
-        """What to wait for before `_release`, if its form depends on a feature level that may not be known yet."""
-        try:
-            yield self._rust.priorities(target) if is_read(actual) and not self._rust.bills_calls() else None
-        except Unavailable:
-            raise
-        except WeirError:
-            # A refusal comes after the routes, which have the level. The release reports its own mistakes.
-            pass
+    async def _try_admit(
+        self, way: Way, kind: type[G], call: Call, ticket: _native.Ticket | str | None, wait: float | timedelta
+    ) -> G | Deferral:
+        with AskSpan(call) as span:
+            answer = await way.result(self._rust.try_admit(call, ticket, wait, span.traceparent))
+            return kind._or_deferral(self, call, answer, span)
 
-    def _release(
-        self, target: str, grant: str, outcome: Outcome, actual: Use | None, service_tier: str | None = None
-    ) -> _native.Operation[Settlement]:
+    async def _release(
+        self, way: Way, target: str, grant: str, outcome: Outcome, actual: Use | None, service_tier: str | None
+    ) -> Settlement:
         rust = self._rust
         if not isinstance(target, str):
             raise WrongType(f"target must be a str, not {type(target).__name__}", field="target")
+        if is_read(actual) and not rust.bills_calls():
+            # The form of the release depends on a feature level that may not be known yet.
+            try:
+                await way.result(rust.priorities(target))
+            except Unavailable:
+                raise
+            except WeirError:
+                # A refusal comes after the routes, which have the level. The release reports its own mistakes.
+                pass
         served, rest = _served(target, outcome, actual, service_tier, is_older=not rust.bills_calls())
         if served is not None:
-            return rust.release_response(target, grant, *served, use_of(rust, target, rest))
-        return rust.release(target, grant, sendable(target, outcome), use_of(rust, target, actual))
+            return await way.result(rust.release_response(target, grant, *served, use_of(rust, target, rest)))
+        return await way.result(rust.release(target, grant, sendable(target, outcome), use_of(rust, target, actual)))
 
     def stats(self) -> Stats:
         """The counters of this client in this process."""

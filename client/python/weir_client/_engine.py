@@ -13,6 +13,7 @@ from ._measure import Measure, settle_with
 from ._outcome import grant_misuse_in, has_status
 from ._place import Place, held_ticket
 from ._upstream import avoiding_failed, moves_on, running
+from ._wait import TASKS, THREADS, Way, finish
 
 _log = logging.getLogger("weir_client")
 # The attribute that marks a provider's error as final. The error keeps its class, by which callers catch it.
@@ -76,55 +77,34 @@ class Gated:
         A call that is too large for its upstream goes to each other one at once, since the engine's next run may be in
         another process. A granted client's refusal is raised as the `Invalid` that it stands for.
         """
-        while True:
-            call = self._describe(key, args, kwargs)
-            answer = self.client.try_admit(call, ticket, wait=self.wait)
-            if isinstance(answer, Deferral):
-                return Deferred(answer.retry_in, Place.of(call, answer), held_ticket(answer))
-            try:
-                with running(answer, self._task(key)):
-                    return self._settle(answer, self.function(*args, **kwargs))
-            except Exception as error:
-                is_too_large = _is_refused(answer, error) and answer.verdict().kind == "too_large"
-                self._raise_unless_moved(key, call, answer, error, is_too_large=is_too_large)
-            ticket = None
+        return finish(self._try_run(THREADS, key, ticket, args, kwargs))
 
     async def try_run_async(self, key: object, ticket: str | None, /, *args: Any, **kwargs: Any) -> Any:
         """As `try_run`."""
+        return await self._try_run(TASKS, key, ticket, args, kwargs)
+
+    async def _try_run(self, way: Way, key: object, ticket: str | None, args: Any, kwargs: Any) -> Any:
+        task = id_of(key if self.task_of is None else self.task_of(key))
         while True:
-            call = self._describe(key, args, kwargs)
-            answer = await self.client.try_admit(call, ticket, wait=self.wait)
+            call = self.call(*args, **kwargs) if callable(self.call) else self.call
+            if not isinstance(call, Call):
+                raise WrongType(f"call must be a Call or return one, not {type(call).__name__}", field="call")
+            call = avoiding_failed(replace(call, id=id_of(key)), task)
+            answer = await way.returned(self.client.try_admit(call, ticket, wait=self.wait))
             if isinstance(answer, Deferral):
                 return Deferred(answer.retry_in, Place.of(call, answer), held_ticket(answer))
             try:
-                with running(answer, self._task(key)):
-                    return self._settle(answer, await self.function(*args, **kwargs))
+                with running(answer, task):
+                    result = await way.returned(self.function(*args, **kwargs))
+                    if self.actual is not None:
+                        settle_with(answer, self.actual, result, _log)
+                    return result
             except Exception as error:
-                is_too_large = _is_refused(answer, error) and (await answer.verdict()).kind == "too_large"
-                self._raise_unless_moved(key, call, answer, error, is_too_large=is_too_large)
+                if (misuse := grant_misuse_in(error)) is not None:
+                    raise misuse from error
+                if not _is_refused(answer, error) or (await way.returned(answer.verdict())).kind != "too_large":
+                    raise
+                if not moves_on(call, answer.upstream, task):
+                    vars(error)[_TOO_LARGE] = True
+                    raise
             ticket = None
-
-    def _raise_unless_moved(
-        self, key: object, call: Call, grant: BaseGrant, error: Exception, *, is_too_large: bool
-    ) -> None:
-        if (misuse := grant_misuse_in(error)) is not None:
-            raise misuse from error
-        if is_too_large:
-            if moves_on(call, grant.upstream, self._task(key)):
-                return
-            vars(error)[_TOO_LARGE] = True
-        raise error
-
-    def _describe(self, key: object, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Call:
-        call = self.call(*args, **kwargs) if callable(self.call) else self.call
-        if not isinstance(call, Call):
-            raise WrongType(f"call must be a Call or return one, not {type(call).__name__}", field="call")
-        return avoiding_failed(replace(call, id=id_of(key)), self._task(key))
-
-    def _task(self, key: object) -> str:
-        return id_of(key if self.task_of is None else self.task_of(key))
-
-    def _settle(self, grant: BaseGrant, result: object) -> object:
-        if self.actual is not None:
-            settle_with(grant, self.actual, result, _log)
-        return result

@@ -8,11 +8,11 @@ from contextlib import suppress
 from dataclasses import astuple, dataclass
 from typing import Any
 
-from . import sync
 from ._answers import Deferral
-from ._asyncio import Client
+from ._base import BaseClient
 from ._call import Call
 from ._names import name_of
+from ._wait import Way
 from .errors import Rejected, WeirError
 
 _log = logging.getLogger("weir_client")
@@ -71,24 +71,12 @@ class Place:
             return cls(*json.loads(text)[:4])
         return None
 
-    def give_up(self, client: sync.Client) -> bool:
+    async def give_up(self, way: Way, client: BaseClient) -> bool:
         """True if the place was still held. Never raises a `WeirError`, because the place lapses by itself too."""
-        try:
-            return client.cancel(self._call(), self.ticket) == "place_dropped"
-        except WeirError as error:
-            return self._kept(error)
-
-    async def give_up_async(self, client: Client) -> bool:
-        """As `give_up`."""
-        try:
-            return await client.cancel(self._call(), self.ticket) == "place_dropped"
-        except WeirError as error:
-            return self._kept(error)
-
-    def _call(self) -> Call:
         # A cancel sends neither priority nor cost.
-        return Call(self.target, tenant=self.tenant, id=self.id, priority="any", cost={"any": 1})
-
-    def _kept(self, error: WeirError) -> bool:
-        _log.info("the place of %s at %s was not given up, and will lapse: %s", self.id, self.target, error)
-        return False
+        call = Call(self.target, tenant=self.tenant, id=self.id, priority="any", cost={"any": 1})
+        try:
+            return await way.result(client._rust.cancel(call, self.ticket)) == "place_dropped"
+        except WeirError as error:
+            _log.info("the place of %s at %s was not given up, and will lapse: %s", self.id, self.target, error)
+            return False

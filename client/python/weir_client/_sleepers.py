@@ -10,7 +10,7 @@ from typing import Generic, TypeVar
 
 from ._base import BaseClient
 from ._place import Place
-from ._slot import as_sync
+from ._wait import THREADS, finish
 
 K = TypeVar("K", bound=Hashable)
 
@@ -84,4 +84,4 @@ class Sleepers(Generic[K]):
         with self._lock:
             if self._sleepers.get(key) is sleeper:
                 del self._sleepers[key]
-        sleeper.place.give_up(as_sync(sleeper.client))
+        finish(sleeper.place.give_up(THREADS, sleeper.client))

@@ -19,11 +19,9 @@ from contextvars import ContextVar
 from dataclasses import replace
 from typing import NamedTuple
 
-from . import _native, sync
-from ._asyncio import Client
 from ._base import BaseClient, BaseGrant
 from ._call import Call
-from ._wait import sleep
+from ._wait import Way
 
 
 class Ask(NamedTuple):
@@ -69,29 +67,19 @@ class Slot(ABC):
         self._has_ended = False
 
     @abstractmethod
-    def _admit_or_leave(self, client: BaseClient, ask: Ask) -> BaseGrant | None:
+    async def _admit_or_leave(self, way: Way, client: BaseClient, ask: Ask) -> BaseGrant | None:
         """Waits only briefly. `None` if that was not enough, and the run may no longer leave."""
-
-    @abstractmethod
-    async def _admit_or_leave_async(self, client: BaseClient, ask: Ask) -> BaseGrant | None: ...
 
     @abstractmethod
     def _leave_if_long(self, ask: Ask, pause: float) -> None:
         """After a 429, for which the call must wait this many seconds."""
 
-    def _stay(self, client: BaseClient, ask: Ask, deadline: float | None) -> BaseGrant:
-        return as_sync(client)._grant(ask.call(deadline))
+    async def _stay(self, way: Way, client: BaseClient, ask: Ask, deadline: float | None) -> BaseGrant:
+        return await client._grant(way, BaseGrant, ask.call(deadline))
 
-    async def _stay_async(self, client: BaseClient, ask: Ask, deadline: float | None) -> BaseGrant:
-        return await as_async(client)._grant(ask.call(deadline))
-
-    def pause(self, ask: Ask, seconds: float) -> None:
+    async def pause(self, way: Way, ask: Ask, seconds: float) -> None:
         """Waits in the slot, after a 429."""
-        sleep(seconds)
-
-    async def pause_async(self, ask: Ask, seconds: float) -> None:
-        """As `pause`."""
-        await asyncio.sleep(seconds)
+        await way.sleep(seconds)
 
     @contextmanager
     def running(self) -> Iterator[None]:
@@ -106,23 +94,14 @@ class Slot(ABC):
             self._has_ended = True
             _current.reset(token)
 
-    def admit(self, client: BaseClient, ask: Ask, deadline: float | None) -> tuple[BaseGrant, bool]:
+    async def admit(self, way: Way, client: BaseClient, ask: Ask, deadline: float | None) -> tuple[BaseGrant, bool]:
         """The grant, and whether the wait was subject to `deadline`. Raises `Leave`, or as `Client.admit`."""
-        while isinstance(turn := self._claim(can_wait=not self._blocks_decision()), Future):
-            turn.result()
+        while isinstance(turn := self._claim(can_wait=not (way.blocks and self._blocks_decision())), Future):
+            await way.future(turn)
         with self._counting(turn):
-            if turn and (grant := self._admit_or_leave(client, ask)) is not None:
+            if turn and (grant := await self._admit_or_leave(way, client, ask)) is not None:
                 return grant, False
-            return self._stay(client, ask, deadline), True
-
-    async def admit_async(self, client: BaseClient, ask: Ask, deadline: float | None) -> tuple[BaseGrant, bool]:
-        """As `admit`."""
-        while isinstance(turn := self._claim(), Future):
-            await asyncio.wrap_future(turn)
-        with self._counting(turn):
-            if turn and (grant := await self._admit_or_leave_async(client, ask)) is not None:
-                return grant, False
-            return await self._stay_async(client, ask, deadline), True
+            return await self._stay(way, client, ask, deadline), True
 
     def not_served(self) -> None:
         """An admitted call has not reached the provider, or was refused by it: to repeat it costs nothing."""
@@ -146,7 +125,7 @@ class Slot(ABC):
         """True if no call could decide while this thread waits."""
         return self._deciding is not None and self._deciding_thread == threading.get_ident()
 
-    def _claim(self, *, can_wait: bool = True) -> bool | Future[None]:
+    def _claim(self, *, can_wait: bool) -> bool | Future[None]:
         """True if this call decides whether the run leaves. While another one does, what to wait for."""
         with self._lock:
             if self.left is not None:
@@ -188,33 +167,3 @@ def current_slot() -> Slot | None:
     """`None` outside a run, and after its end. But tasks that outlive a run that has left must make no calls."""
     slot = _current.get()
     return None if slot is None or (slot._has_ended and slot.left is None) else slot
-
-
-class _View(BaseClient):
-    """Another way to wait for the same Rust client."""
-
-    def __init__(self, client: BaseClient) -> None:
-        vars(self).update(vars(client))
-        self._client = client
-
-    @property
-    def _rust(self) -> _native.Client:
-        return self._client._rust
-
-
-class _SyncView(_View, sync.Client):
-    pass
-
-
-class _AsyncView(_View, Client):
-    pass
-
-
-def as_sync(client: BaseClient) -> sync.Client:
-    """A client of either kind as one for threads."""
-    return client if isinstance(client, sync.Client) else _SyncView(client)
-
-
-def as_async(client: BaseClient) -> Client:
-    """A client of either kind as one for asyncio."""
-    return client if isinstance(client, Client) else _AsyncView(client)

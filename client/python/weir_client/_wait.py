@@ -4,6 +4,9 @@ A grant must not be used late, and the Rust client checks that as the last step 
 polls that future itself, holding the interpreter lock, a busy event loop or a wait for the lock counts as lateness.
 Rust's own thread never enters the interpreter: it only wakes a thread, or makes a file descriptor readable. No waiter
 has a descriptor of its own.
+
+Logic that waits several times is written once, as a coroutine that is given its `Way`. With `TASKS` it is awaited. With
+`THREADS` each wait blocks instead, so the coroutine never suspends, and `finish` runs it without an event loop.
 """
 
 import asyncio
@@ -11,8 +14,10 @@ import contextvars
 import os
 import threading
 import time
+from collections.abc import Coroutine
+from concurrent.futures import CancelledError, Future
 from functools import partial
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from ._dispatch import Callback, dispatcher_of
 from ._green import Hub, current_hub
@@ -71,11 +76,6 @@ def in_thread(operation: Operation[T], *, daemon: bool = False) -> T:
         operation.close()
 
 
-def sleep(seconds: float) -> None:
-    """As `time.sleep`, but other greenlets run meanwhile even if that is not monkey-patched."""
-    (current_hub() or time).sleep(seconds)
-
-
 def _blocking(operation: Operation[T]) -> T:
     wakeups = Wakeups()
     while (ready := operation.poll(wakeups, 0)) is None:
@@ -91,3 +91,52 @@ def _yielding(operation: Operation[T], hub: Hub, daemon: bool) -> T:
     while (ready := operation.poll(dispatcher.wakeups, token)) is None:
         hub.wait(dispatcher, token, daemon=daemon)
     return ready[0]
+
+
+class Way:
+    """How a caller waits: in a task of asyncio, or by blocking its thread or greenlet."""
+
+    def __init__(self, *, blocks: bool) -> None:
+        self.blocks = blocks
+
+    async def result(self, operation: Operation[T]) -> T:
+        return in_thread(operation) if self.blocks else await in_task(operation)
+
+    async def returned(self, value: Any) -> Any:
+        """The result of a function of the caller's kind, which in asyncio has returned an awaitable."""
+        return value if self.blocks else await value
+
+    async def sleep(self, seconds: float) -> None:
+        """Other greenlets run meanwhile, even if `time.sleep` is not monkey-patched."""
+        await self.returned(((current_hub() or time) if self.blocks else asyncio).sleep(seconds))
+
+    async def close(self, stream: Any) -> None:
+        await self.returned(stream.close() if self.blocks else stream.aclose())
+
+    async def future(self, future: Future[T]) -> T:
+        """The result of another thread's work. An interruption cancels that, unless it is marked as running."""
+        try:
+            return future.result() if self.blocks else await asyncio.wrap_future(future)
+        except CancelledError:
+            # Unlike that of `concurrent.futures`, it passes through an SDK.
+            raise asyncio.CancelledError from None
+        finally:
+            future.cancel()
+
+
+TASKS, THREADS = Way(blocks=False), Way(blocks=True)
+
+
+def finish(work: Coroutine[Any, Any, T]) -> T:
+    """The result of a coroutine that was given `THREADS`."""
+    try:
+        work.send(None)
+    except StopIteration as done:
+        result: T = done.value
+        return result
+    except RuntimeError as error:
+        # Python puts this in place of a program's own `StopIteration`.
+        if error.args == ("coroutine raised StopIteration",) and error.__cause__ is not None:
+            raise error.__cause__ from None
+        raise
+    raise RuntimeError("a coroutine that should block has waited for an event loop")

@@ -18,7 +18,7 @@ from celery.utils.functional import maybe_list
 from celery.utils.quorum_queues import detect_quorum_queues
 from celery.worker import state
 
-from . import Call, Deferral, Invalid, Throttled, WrongType, _process, sync
+from . import Deferral, Invalid, Throttled, WrongType, _process, sync
 from ._base import BaseClient, BaseGrant
 from ._engine import Deferred, Describe, Gated, fits_nowhere, id_of
 from ._limits import SECONDS_MAX
@@ -26,7 +26,8 @@ from ._measure import Measure
 from ._names import is_bool
 from ._place import Place, held_ticket
 from ._sleepers import Sleepers
-from ._slot import Ask, Slot, as_async, as_sync, current_slot, transport_clients
+from ._slot import Ask, Slot, current_slot, transport_clients
+from ._wait import THREADS, Way, finish
 
 __all__ = ["Task", "gated"]
 
@@ -127,51 +128,31 @@ class _TaskSlot(Slot):
         self._ticket, throttles = _header_of(task, _TICKET), _header_of(task, _THROTTLES) or ""
         self._place = Place.read((task.request.headers or {}).get(_PLACE))
         self.throttles = int(throttles) if throttles.isdecimal() else 0
-        self.client: sync.Client | None = None
+        self.client: BaseClient | None = None
 
-    def _admit_or_leave(self, client: BaseClient, ask: Ask) -> BaseGrant | None:
-        call, ticket, outdated = self._call(client, ask)
-        if outdated is not None:
-            outdated.give_up(as_sync(client))
-        answer = as_sync(client).try_admit(call, ticket, wait=self._wait)
+    async def _admit_or_leave(self, way: Way, client: BaseClient, ask: Ask) -> BaseGrant | None:
+        ticket, last_place = self._ticket, self._place
+        self.client, self._ticket, self._place = client, None, None
+        # The cluster refuses an id that comes back with another cost, so a request that has changed gets a new one.
+        parts = [sorted(it.items()) if isinstance(it, Mapping) else it for it in ask]
+        call = replace(ask.call(), id=id_of((self._key, parts)))
+        if last_place is not None and last_place.id != call.id:
+            ticket = None
+            await last_place.give_up(way, client)
+        answer = await client._try_admit(way, BaseGrant, call, ticket, self._wait)
         if not isinstance(answer, Deferral):
             return answer
-        if (unused := self._leave_with(call, answer)) is not None:
-            unused.give_up(as_sync(client))
-        return None
-
-    async def _admit_or_leave_async(self, client: BaseClient, ask: Ask) -> BaseGrant | None:
-        call, ticket, outdated = self._call(client, ask)
-        if outdated is not None:
-            await outdated.give_up_async(as_async(client))
-        answer = await as_async(client).try_admit(call, ticket, wait=self._wait)
-        if not isinstance(answer, Deferral):
-            return answer
-        if (unused := self._leave_with(call, answer)) is not None:
-            await unused.give_up_async(as_async(client))
+        place = Place.of(call, answer)
+        self._leave(Deferred(answer.retry_in, place, held_ticket(answer)))
+        # The run stays after all, and does not need that place.
+        if place is not None:
+            await place.give_up(way, client)
         return None
 
     def _leave_if_long(self, ask: Ask, pause: float) -> None:
         if pause > self._wait:
             self.throttles += 1
             self._leave(Deferred(min(pause, _COUNTDOWN_MAX_S), None, None))
-
-    def _call(self, client: BaseClient, ask: Ask) -> tuple[Call, str | None, Place | None]:
-        """The call with the last run's ticket, or else with the place that it no longer needs.
-
-        The cluster refuses an id that comes back with another cost, so a request that has changed gets a new one.
-        """
-        ticket, place = self._ticket, self._place
-        self.client, self._ticket, self._place = as_sync(client), None, None
-        parts = [sorted(it.items()) if isinstance(it, Mapping) else it for it in ask]
-        call = replace(ask.call(), id=id_of((self._key, parts)))
-        return (call, ticket, None) if place is None or place.id == call.id else (call, None, place)
-
-    def _leave_with(self, call: Call, deferral: Deferral) -> Place | None:
-        """If the run stays after all, the place that it does not need."""
-        place = Place.of(call, deferral)
-        self._leave(Deferred(deferral.retry_in, place, held_ticket(deferral)))
-        return place
 
 
 def _seconds_of(wait: object) -> float:
@@ -206,12 +187,12 @@ def _run_in_place(gate: Gated, args: tuple[Any, ...], kwargs: dict[str, Any]) ->
             time.sleep(result.retry_in)
         except BaseException:
             if result.place is not None:
-                result.place.give_up(gate.client)
+                finish(result.place.give_up(THREADS, gate.client))
             raise
     return result
 
 
-def _send_again(task: Any, client: sync.Client | None, deferred: Deferred, throttles: int = 0) -> Retry:
+def _send_again(task: Any, client: BaseClient | None, deferred: Deferred, throttles: int = 0) -> Retry:
     """What `Task.retry` does, without counting a retry."""
     countdown = deferred.retry_in
     if detect_quorum_queues(task.app, task.app.producer_pool.connections.connection.transport.driver_type)[0]:
@@ -229,7 +210,7 @@ def _send_again(task: Any, client: sync.Client | None, deferred: Deferred, throt
         again.apply_async()
     except Exception:
         if deferred.place is not None and client is not None:
-            deferred.place.give_up(client)
+            finish(deferred.place.give_up(THREADS, client))
         raise
     return Retry(f"deferred by Weir for {countdown:.3f} s", sig=again)
 
@@ -275,7 +256,7 @@ def _watch(task: Any, header: object, sleeper: _Sleeper) -> None:
     if (place := Place.read(header)) is None:
         return
     if (client := getattr(task.run, _CLIENT, None) or transport_clients.get(place.target)) is not None:
-        _sleepers.add(sleeper, as_sync(client), place)
+        _sleepers.add(sleeper, client, place)
 
 
 @task_received.connect

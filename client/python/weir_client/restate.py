@@ -11,6 +11,7 @@ from . import Client, Rejected, WeirError
 from ._engine import Deferred, Describe, Gated, fits_nowhere
 from ._measure import Measure
 from ._place import Place, details_of, is_turned_away
+from ._wait import TASKS
 
 __all__ = ["gated"]
 
@@ -106,5 +107,5 @@ async def _until_served(ctx: Context, client: Client, ask: Callable[[str | None]
         # That is how a cancel arrives; a suspension is no `TerminalError`. Giving up a place twice does no harm, so it
         # needs no entry in the journal, which stays as earlier versions wrote it.
         if place is not None:
-            await place.give_up_async(client)
+            await place.give_up(TASKS, client)
         raise

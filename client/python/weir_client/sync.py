@@ -23,7 +23,7 @@ from ._response import Verdict
 from ._tenants import Members, TenantPage
 from ._trace import AskSpan, current_span, traceparent
 from ._use import Use
-from ._wait import in_thread, sleep
+from ._wait import THREADS, finish, in_thread
 
 if TYPE_CHECKING:
     from typing_extensions import Self, Unpack
@@ -59,16 +59,8 @@ class Client(BaseClient):
 
     @contextmanager
     def _admit(self, call: Call) -> Iterator[Grant]:
-        with self._grant(call) as grant:
+        with finish(self._grant(THREADS, Grant, call)) as grant:
             yield grant
-
-    def _grant(self, call: Call) -> Grant:
-        if self._prepaid and (grant := self._start_prepaid(Grant, call)) is not None:
-            return grant
-        with AskSpan(call) as span:
-            for pause in self._pauses_until_started(call):
-                sleep(pause)
-            return Grant(self, call.target, in_thread(self._rust.admit(call, span.traceparent)), span)
 
     def try_admit(
         self, call: Call, ticket: Ticket | str | None = None, *, wait: float | timedelta = 0
@@ -80,9 +72,7 @@ class Client(BaseClient):
             ticket: That of the call's last deferral, if there was one.
             wait: Deferrals that end within this many seconds from now are waited for instead of returned.
         """
-        with AskSpan(call) as span:
-            answer = in_thread(self._rust.try_admit(call, ticket, wait, span.traceparent))
-            return Grant._or_deferral(self, call, answer, span)
+        return finish(self._try_admit(THREADS, Grant, call, ticket, wait))
 
     def turn(self, call: Call, ticket: Ticket | str | None = None) -> Turn:
         """Like `try_admit`, for workers that can be notified when the call's turn is near. That saves asks."""
@@ -106,10 +96,7 @@ class Client(BaseClient):
         `actual` is read as by `Grant.settle`. `service_tier` is the one that has served the call, such as `"batch"`.
         Raises `Unavailable` after ten seconds without an answer.
         """
-        with self._level_query(target, actual) as query:
-            if query is not None:
-                in_thread(query)
-        return in_thread(self._release(target, grant, outcome, actual, service_tier))
+        return finish(self._release(THREADS, target, grant, outcome, actual, service_tier))
 
     def resume(self, target: str, grant: str) -> Grant:
         """Takes up a grant from `Grant.detach` while its call runs, and sends the heartbeats that keep its slots.
@@ -327,8 +314,9 @@ class _PrepaidBlock:
 
     def __enter__(self) -> Grant:
         client, call, fields = self._client, self._call, self._fields
-        grant = self._grant = client._start_prepaid(Grant, call, fields) or client._grant(call_of(call, fields))
-        return grant.__enter__()
+        grant = client._start_prepaid(Grant, call, fields)
+        self._grant = grant or finish(client._grant(THREADS, Grant, call_of(call, fields)))
+        return self._grant.__enter__()
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
         self._grant.__exit__(kind, error, traceback)

@@ -68,7 +68,7 @@ class Agent:
     async def mixed(self, prompt: str) -> Any:
         """Makes a blocking call for another tenant, while its first call is being asked for."""
         slot: Any = current_slot()
-        decide, began = slot._admit_or_leave_async, asyncio.Event()
+        decide, began = slot._admit_or_leave, asyncio.Event()
 
         async def decide_later(*arguments: Any) -> Any:
             # An answer that is there before the task first waits for it would let no other call in.
@@ -76,7 +76,7 @@ class Agent:
             await asyncio.sleep(0)
             return await decide(*arguments)
 
-        slot._admit_or_leave_async = decide_later
+        slot._admit_or_leave = decide_later
         first = asyncio.create_task(self.ask("waits"))
         await began.wait()
         with http.context(tenant="other"):

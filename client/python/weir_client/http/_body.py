@@ -3,14 +3,14 @@
 import threading
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
 from .. import _native
 from .._base import OK, BaseGrant
 from .._outcome import is_cancellation
-from .._wait import in_thread
+from .._wait import Way, in_thread
 from ..errors import WeirError
 from ._limits import DECODE_BYTES, ERROR_BYTES_MAX, EXTEND_EVERY_S
 
@@ -62,7 +62,6 @@ class Body:
         self._feed = scanner.feed if grant.upstream is None else partial(grant._scan, scanner)
         self._extend_at = time.monotonic() + EXTEND_EVERY_S
         self._ahead: list[bytes] = []
-        self._room = ERROR_BYTES_MAX
         self._rest: Any = None
         self._break: Exception | None = None
         """What has ended the reading ahead. Its reader gets that after the bytes before it."""
@@ -121,28 +120,26 @@ class Body:
             await self._stream.aclose()
             self._is_closed = True
 
-    def read_error(self, response: Any) -> bool:
+    async def read_error(self, way: Way, response: Any) -> bool:
         """Reads ahead and releases the grant. True if that was the whole body, and its connection is free."""
-        self._rest, is_whole = iter(self._stream), False
-        with self._reading_ahead():
-            is_whole = all(map(self._keep, self._rest))
-        self._error_read(response, ended=is_whole)
+        self._rest, room = iter(self._stream) if way.blocks else aiter(self._stream), ERROR_BYTES_MAX
+        take: Any = next if way.blocks else anext
+        try:
+            while room >= 0 and (chunk := await way.returned(take(self._rest, None))) is not None:
+                room -= self._keep(chunk)
+        except Exception as error:
+            if is_cancellation(error):
+                raise
+            # To raise it here would keep the error's status from the caller.
+            self._break = error
+        is_whole = room >= 0 and self._break is None
+        self._release(ended=is_whole)
+        if self._decoder is not None:
+            # The caller decodes from the start.
+            self._decoder = None
+            del response._decoder
         if is_whole:
-            self.close()
-        return is_whole
-
-    async def read_error_async(self, response: Any) -> bool:
-        """As `read_error`."""
-        self._rest, is_whole = aiter(self._stream), False
-        with self._reading_ahead():
-            async for chunk in self._rest:
-                if not self._keep(chunk):
-                    break
-            else:
-                is_whole = True
-        self._error_read(response, ended=is_whole)
-        if is_whole:
-            await self.aclose()
+            await way.close(self)
         return is_whole
 
     def error_text(self, library: Any, response: Any) -> str:
@@ -157,36 +154,17 @@ class Body:
         status, scanner = self._status, self._scanner
         grant.outcome, grant._end_stream = OK, lambda it: it._report(status, scanner, False)
 
-    @contextmanager
-    def _reading_ahead(self) -> Iterator[None]:
-        """To raise a break here would keep the error's status from the caller."""
-        try:
-            yield
-        except Exception as error:
-            if is_cancellation(error):
-                raise
-            self._break = error
-
-    def _keep(self, chunk: bytes) -> bool:
-        """False once enough has been read ahead."""
+    def _keep(self, chunk: bytes) -> int:
         if chunk:
             self._ahead.append(chunk)
             self._arrived(chunk)
             self._passed(chunk)
-        self._room -= len(chunk)
-        return self._room >= 0
+        return len(chunk)
 
     def _replay(self) -> Iterator[bytes]:
         yield from self._ahead
         if self._break is not None:
             raise self._break
-
-    def _error_read(self, response: Any, *, ended: bool) -> None:
-        self._release(ended=ended)
-        if self._decoder is not None:
-            # The caller decodes from the start.
-            self._decoder = None
-            del response._decoder
 
     def _arrived(self, chunk: bytes) -> None:
         if self._grant is not None:

@@ -2,18 +2,17 @@
 
 import socket
 from collections.abc import Mapping
-from functools import cache
 from typing import Any
 
 from .._base import BaseClient
 from .._slot import transport_clients
 from ..errors import WrongType
-from ._body import Body
 from ._context import Said
 from ._exchange import Gate
-from ._granted import AsyncGrantedTransport, Granted, GrantedTransport
+from ._granted import Granted
+from ._library import mixed
 from ._limits import CONNECTIONS_MAX, IDLE_CONNECTIONS_MAX, KEEPALIVE
-from ._transport import AsyncTransport, AsyncWrapper, Transport, Wrapper
+from ._transport import AsyncTransport, Transport, Wrapper
 
 _SOCKET_OPTIONS = [
     (socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1),
@@ -30,34 +29,25 @@ def gate_of(library: Any, weir: object, target: object, provider: object, fields
     if not isinstance(provider, str | None):
         raise WrongType(f"provider must be a str, not {type(provider).__name__}", field="provider")
     transport_clients[target] = weir
-    return Gate(weir, target, provider, Said.of(fields), library, body_of(library))
+    return Gate(weir, target, provider, Said.of(fields), library)
 
 
 def granted_client_of(library: Any, options: dict[str, Any], *, asynchronous: bool) -> Any:
     """It follows no redirect by default, since that would be a second request."""
     options = {"follow_redirects": False, **options}
-    return client_of(Granted(library, body_of(library)), options, asynchronous=asynchronous)
-
-
-def body_of(library: Any) -> Any:
-    """The class of this library's gated streams."""
-    return _mixed(Body, library.SyncByteStream, library.AsyncByteStream)
+    return client_of(Granted(library), options, asynchronous=asynchronous)
 
 
 def transport_of(gate: Gate | Granted, inner: Any, *, asynchronous: bool) -> Any:
     """Gates `inner`, or else a new transport of the library."""
     library = gate.library
     base = library.AsyncBaseTransport if asynchronous else library.BaseTransport
-    if isinstance(gate, Granted):
-        own: type = AsyncGrantedTransport if asynchronous else GrantedTransport
-    else:
-        own = AsyncTransport if asynchronous else Transport
     if inner is None:
         inner = _connections(library, asynchronous, {"limits": _limits(library)})
     if not hasattr(inner, "handle_async_request" if asynchronous else "handle_request"):
         message = f"transport must be a {library.__name__}.{base.__name__}, not {type(inner).__name__}"
         raise WrongType(message, field="transport")
-    return _mixed(own, base)(gate, inner)
+    return mixed(AsyncTransport if asynchronous else Transport, base)(gate, inner)
 
 
 def client_of(gate: Gate | Granted, options: dict[str, Any], *, asynchronous: bool) -> Any:
@@ -68,7 +58,7 @@ def client_of(gate: Gate | Granted, options: dict[str, Any], *, asynchronous: bo
         options["mounts"] = {
             pattern: inner and transport_of(gate, inner, asynchronous=asynchronous) for pattern, inner in mounts.items()
         }
-    return _mixed(_Client, library.AsyncClient if asynchronous else library.Client)(gate, asynchronous, options)
+    return mixed(_Client, library.AsyncClient if asynchronous else library.Client)(gate, asynchronous, options)
 
 
 class _Client:
@@ -81,7 +71,7 @@ class _Client:
         self._weir = gate, asynchronous
         super().__init__(**options)
         made = [getattr(self, "_transport", None), *filter(None, getattr(self, "_mounts", {}).values())]
-        if not all(isinstance(it, Wrapper | AsyncWrapper) for it in made):
+        if not all(isinstance(it, Wrapper) for it in made):
             name = gate.library.__name__
             raise RuntimeError(f"this version of {name} is unknown to Weir: give its client an http.transport instead")
 
@@ -107,8 +97,3 @@ def _limits(library: Any) -> Any:
 def _connections(library: Any, asynchronous: bool, options: Mapping[str, Any]) -> Any:
     kind = library.AsyncHTTPTransport if asynchronous else library.HTTPTransport
     return kind(**options, socket_options=_SOCKET_OPTIONS)
-
-
-@cache
-def _mixed(own: type, *bases: type) -> Any:
-    return type(f"Gated{bases[0].__name__}", (own, *bases), {"__module__": __package__})

@@ -1,9 +1,9 @@
-"""One request and its tries: all that does not wait, and so is the same for threads and for asyncio."""
+"""One request and its tries: ask, send, and for an error read the verdict."""
 
 import math
 import random
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -12,10 +12,12 @@ from .._base import BaseClient, BaseGrant
 from .._names import integer_of
 from .._outcome import Outcome, is_cancellation, is_shortage
 from .._slot import Ask, current_slot
+from .._wait import Way
 from ..errors import DeadlinePassed, Rejected, WeirError
 from ._body import Body
 from ._context import Said, said
 from ._form import outline_of_form
+from ._library import mixed
 from ._limits import (
     HOLD_MAX_S,
     OWN_LABELS_MAX,
@@ -28,12 +30,16 @@ from ._limits import (
     WAIT_SHARE,
 )
 from ._refusal import refusal
+from ._write import Late, checking
 
 # Of the libraries' errors, those that come before any byte of the request has left.
 _NOT_SENT = ("ConnectError", "ConnectTimeout", "PoolTimeout", "ProxyError", "UnsupportedProtocol")
 
 GRANT = "weir_grant"
 """The extension of a provider's response that holds the name of its call's grant."""
+
+Send = Callable[[Any], Any]
+"""Sends a request, and returns its response in the caller's `Way`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,14 +51,16 @@ class Gate:
     provider: str | None
     said: Said
     library: Any
-    body: type[Body]
+
+    async def handle(self, way: Way, request: Any, send: Send) -> Any:
+        return await Exchange(self, way, request).carry_out(send)
 
 
 class Exchange:
     """Made in the caller's context. Times are seconds."""
 
-    def __init__(self, gate: Gate, request: Any) -> None:
-        self._gate, self._request = gate, request
+    def __init__(self, gate: Gate, way: Way, request: Any) -> None:
+        self._gate, self._way, self._request = gate, way, request
         self._began = self._sent_at = time.monotonic()
         self._timeouts = request.extensions.get("timeout")
         self._timeout: float | None = self._timeouts.get("read") if self._timeouts else None
@@ -60,14 +68,14 @@ class Exchange:
         self._throttled: Any = None
         self._late: BaseGrant | WeirError | None = None
         self._has_asked_anew = False
-        self.slot = current_slot()
-        self._retries = 0 if self.slot is None else self.slot.throttles
+        self._slot = current_slot()
+        self._retries = 0 if self._slot is None else self._slot.throttles
         own = gate.said if (inner := said.get()) is None else inner.over(gate.said)
         timeout = math.inf if self._timeout is None else self._timeout
         self._wait_max = timeout * WAIT_SHARE if own.max_wait is None else min(own.max_wait, timeout)
         is_signed = request.headers.get("authorization", "").startswith("AWS4-")
         self._signed_until = self._began + SIGNED_WAIT_MAX_S if is_signed else math.inf
-        self.ask = self._estimate(own)
+        self._ask = self._estimate(own)
 
     def _estimate(self, own: Said) -> Ask:
         gate, request = self._gate, self._request
@@ -95,20 +103,64 @@ class Exchange:
                 cost[dimension] = max(min(cost.get(dimension, 0), bound), 0)
         return Ask(gate.target, tenant, priority, labels, cost, {**cost_max, **most}, singly)
 
-    def wait_left(self) -> float | None:
+    async def carry_out(self, send: Send) -> Any:
+        """Asks for a grant for each try. Returns the provider's response, or Weir's refusal."""
+        while True:
+            try:
+                grant = await self._admit()
+            except WeirError as error:
+                if (pause := self._pause_for(error)) is None:
+                    return self.refused(error)
+                await self._pause(pause)
+                continue
+            try:
+                response = await self._send_on(grant, send)
+            except Late:
+                continue
+            body = follow(self._gate.library, grant, self._request, response, self._sent_at, self._answers)
+            if response.status_code < 400:
+                return response
+            try:
+                is_whole = body is None or await body.read_error(self._way, response)
+                pause = self._pause_after(response, *await self._way.result(grant._guard.verdict()), is_whole=is_whole)
+            except BaseException:
+                await self._way.close(response)
+                raise
+            if pause is None:
+                return response
+            await self._pause(pause)
+
+    async def _admit(self) -> BaseGrant:
+        """After a grant that was late at the write, renews that, or raises the error of a renewal that has failed."""
+        late, self._late = self._late, None
+        if isinstance(late, WeirError):
+            raise late
+        if late is not None and await self._renew(late, holds_connection=False):
+            return late
+        if self._slot is None:
+            return await self._gate.client._grant(self._way, BaseGrant, self._ask.call(self._wait_left()))
+        grant, is_timed = await self._slot.admit(self._way, self._gate.client, self._ask, self._wait_left())
+        if not grant.is_current():
+            # It came from another thread or task.
+            grant._guard = await self._way.result(grant._guard.renew())
+        if not is_timed:
+            # The wait so far was the engine's, which has timeouts of its own.
+            self._began = time.monotonic()
+        return grant
+
+    async def _pause(self, seconds: float) -> None:
+        await (self._way.sleep(seconds) if self._slot is None else self._slot.pause(self._way, self._ask, seconds))
+
+    def _wait_left(self) -> float | None:
         """How much longer a try may take to go out. `None` if nothing bounds that."""
         left = min(self._began + self._wait_max, self._signed_until) - time.monotonic()
         return None if left == math.inf else max(left, READ_MIN_S)
 
-    def restart_timeout(self) -> None:
-        """The wait so far was the engine's, which has timeouts of its own."""
-        self._began = time.monotonic()
-
-    def pause_for(self, error: WeirError) -> float | None:
+    def _pause_for(self, error: WeirError) -> float | None:
         """How long to wait before asking again, if only the reservations of running calls have kept the call out."""
         if not isinstance(error, Rejected) or error.ask_again_in is None:
             return None
-        pause, left = error.ask_again_in, self.wait_left()
+        pause, left = error.ask_again_in, self._wait_left()
         return pause if pause < (self._began + PAUSE_MAX_S - time.monotonic() if left is None else left) else None
 
     def refused(self, error: WeirError) -> Any:
@@ -130,66 +182,64 @@ class Exchange:
         if (waited := self._sent_at - self._began) > WAIT_IGNORED_S and self._timeout is not None:
             self._request.extensions["timeout"] = {**self._timeouts, "read": max(self._timeout - waited, READ_MIN_S)}
 
-    def _sent(self) -> None:
-        if self._timeout is not None:
-            self._request.extensions["timeout"] = self._timeouts
+    async def _send_on(self, grant: BaseGrant, send: Send) -> Any:
+        """The response. Raises `Late` if the grant was late at the write, and nothing was sent."""
+        try:
+            self.sending()
+            with checking(self._way, self._request, grant, lambda: self._renew(grant, holds_connection=True)):
+                return await self._way.returned(send(self._request))
+        except Late as late:
+            if grant._guard.released:
+                grant._ended()
+                self._late = late.__cause__ if isinstance(late.__cause__, WeirError) else None
+                self._not_served()
+            else:
+                self._late = grant
+            raise
+        except BaseException as error:
+            if release_unanswered(self._gate.library, grant, error):
+                self._not_served()
+            raise
+        finally:
+            if self._timeout is not None:
+                self._request.extensions["timeout"] = self._timeouts
 
-    def renewal(self, grant: BaseGrant, *, holds_connection: bool) -> _native.Operation[_native.Guard | None]:
-        """Replaces a grant that was late at the write. The result is `None` if that takes too long for a connection."""
-        if self.slot is not None or self.wait_left() != READ_MIN_S or self._has_asked_anew:
-            return grant._guard.renew_within(round(HOLD_MAX_S * 1000)) if holds_connection else grant._guard.renew()
-        # The deadline has passed while the request was connecting, which is no wait. Only a new call can still ask.
-        self._has_asked_anew = True
-        grant._guard.release(Outcome("not_sent"), None)
-        left = min(self._began + self._wait_max - self._sent_at, HOLD_MAX_S)
-        return self._gate.client._rust.admit(self.ask.call(max(left, READ_MIN_S)), None)
+    async def _renew(self, grant: BaseGrant, *, holds_connection: bool) -> bool:
+        """Replaces a grant that was late at the write. False if that takes too long for a connection."""
+        renewal: _native.Operation[_native.Guard | None]
+        if self._slot is not None or self._wait_left() != READ_MIN_S or self._has_asked_anew:
+            renewal = grant._guard.renew_within(round(HOLD_MAX_S * 1000)) if holds_connection else grant._guard.renew()
+        else:
+            # The deadline has passed while the request was connecting, which is no wait. Only a new call can still ask.
+            self._has_asked_anew = True
+            grant._guard.release(Outcome("not_sent"), None)
+            left = min(self._began + self._wait_max - self._sent_at, HOLD_MAX_S)
+            renewal = self._gate.client._rust.admit(self._ask.call(max(left, READ_MIN_S)), None)
+        if (guard := await self._way.result(renewal)) is not None:
+            grant._guard = guard
+            self.sending()
+        return guard is not None
 
-    def stopped(self, grant: BaseGrant, cause: BaseException | None) -> None:
-        """The grant was late at the write, and nothing was sent. `cause` is the error of its renewal, if any."""
-        self._sent()
-        if not grant._guard.released:
-            self._late = grant
-            return
-        grant._ended()
-        self._late = cause if isinstance(cause, WeirError) else None
-        if self.slot is not None:
-            self.slot.not_served()
+    def _not_served(self) -> None:
+        if self._slot is not None:
+            self._slot.not_served()
 
-    def late_grant(self) -> BaseGrant | None:
-        """The grant to renew in place of a new ask, after `stopped`. Raises the error of a renewal that has failed."""
-        late, self._late = self._late, None
-        if isinstance(late, WeirError):
-            raise late
-        return late
-
-    def failed(self, grant: BaseGrant, error: BaseException) -> None:
-        """No response came."""
-        self._sent()
-        if release_unanswered(self._gate.library, grant, error) and self.slot is not None:
-            self.slot.not_served()
-
-    def answered(self, grant: BaseGrant, response: Any) -> Body | None:
-        """Hands the grant to the response's body. `None` if that was read before, and the grant is released."""
-        self._sent()
-        return follow(self._gate.body, grant, self._request, response, self._sent_at, self._answers)
-
-    def pause_after(self, response: Any, verdict: str, retry_in: float, *, is_whole: bool) -> float | None:
+    def _pause_after(self, response: Any, verdict: str, retry_in: float, *, is_whole: bool) -> float | None:
         """How long to wait before the call joins the queue again. `None` if the caller gets this error."""
         if verdict in ("exhausted", "too_large"):
             final(response)
         if verdict != "throttled":
             return None
-        if self.slot is not None:
-            self.slot.not_served()
+        self._not_served()
         if not (self._is_repeatable and is_whole):
             # An SDK may know how to send its upload again.
             return None
         # The queue alone would not do: in an outage, or on one worker's word, the cluster holds nothing.
         pause = retry_in or PAUSE_S * 2**self._retries * random.uniform(0.5, 1)
         self._retries += 1
-        if self._retries <= RETRIES_MAX and self.slot is not None:
-            self.slot.throttled(self.ask, pause)
-        if self._retries > RETRIES_MAX or pause >= (self.wait_left() or PAUSE_MAX_S):
+        if self._retries <= RETRIES_MAX and self._slot is not None:
+            self._slot.throttled(self._ask, pause)
+        if self._retries > RETRIES_MAX or pause >= (self._wait_left() or PAUSE_MAX_S):
             final(response)
             return None
         self._throttled = response
@@ -208,10 +258,11 @@ def release_unanswered(library: Any, grant: BaseGrant, error: BaseException) -> 
     return True
 
 
-def follow(
-    kind: type[Body], grant: BaseGrant, request: Any, response: Any, sent_at: float, answers: int
-) -> Body | None:
-    """As `Exchange.answered`. `sent_at` is monotonic, and `answers` is how many the request has asked for."""
+def follow(library: Any, grant: BaseGrant, request: Any, response: Any, sent_at: float, answers: int) -> Body | None:
+    """Hands the grant to the response's body. `None` if that was read before, and the grant is released.
+
+    `sent_at` is monotonic, and `answers` is how many the request has asked for.
+    """
     after, url, headers = time.monotonic() - sent_at, request.url, response.headers.raw
     scanner = _native.Response(response.status_code, headers, after, request.method, url.path, answers, url.host)
     response.extensions[GRANT] = grant.name
@@ -219,7 +270,8 @@ def follow(
         grant._scan(scanner, getattr(response, "_content", b""))
         grant._report(response.status_code, scanner, True)
         return None
-    body = response.stream = kind(response, grant, scanner)
+    body: Body = mixed(Body, library.SyncByteStream, library.AsyncByteStream)(response, grant, scanner)
+    response.stream = body
     return body
 
 

@@ -38,6 +38,12 @@ def library_of(choice: Library | None, options: Iterable[object]) -> Any:
     return importlib.import_module(name)
 
 
+@cache
+def mixed(own: type, *bases: type) -> Any:
+    """A class of this package that also derives from those of a library."""
+    return type(f"Gated{bases[0].__name__}", (own, *bases), {"__module__": __package__})
+
+
 def _is_installed(name: str) -> bool:
     return sys.modules.get(name) is not None or importlib.util.find_spec(name) is not None
 

@@ -19,6 +19,7 @@ from typing import Any
 import httpx
 
 from .._reading import as_sent
+from .._wait import TASKS
 from ._caller import current_or_own, name_from, note_route, routed
 from ._deployment import Deployment, address_of
 from ._refusal import MARK, as_error
@@ -156,7 +157,7 @@ async def _under_one_grant(context: Any, entry: Callable[[Any], Awaitable[Any]],
     native = _NativeCall(partial(entry, call), announces=is_ocr)
     try:
         # A stream as the body keeps the transport from repeating the call, whose file may have been read.
-        response = await attempt.run(httpx.Request("POST", base or _NO_URL, content=iter(())), native.send)
+        response = await attempt.run(TASKS, httpx.Request("POST", base or _NO_URL, content=iter(())), native.send)
     except httpx.ConnectError:
         if native.error is None:
             raise

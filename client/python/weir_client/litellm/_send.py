@@ -11,6 +11,7 @@ from functools import cache, partial, wraps
 from typing import Any
 
 from .. import _native
+from .._wait import TASKS, THREADS, Way, finish
 from ._caller import Caller, current, name_from
 from ._deployment import address_of
 from ._try import Try
@@ -23,49 +24,35 @@ def install() -> None:
     """LiteLLM uses httpx, and httpx2 through OpenAI's SDK."""
     for name in ("httpx", "httpx2"):
         with suppress(ModuleNotFoundError):
-            library = importlib.import_module(name)
-            _wrap(library)
-            _wrap_blocking(library)
+            _wrap(importlib.import_module(name))
 
 
 def _wrap(library: Any) -> None:
-    inner = library.AsyncClient.send
+    inner, inner_async = library.Client.send, library.AsyncClient.send
 
     @wraps(inner)
-    async def send(client: Any, request: Any, *, stream: bool = False, **options: Any) -> Any:
-        caller = current.get()
-        if caller is None or (attempt := _try_of(library, caller, request)) is None:
-            return await inner(client, request, stream=stream, **options)
-        response = await attempt.run(request, partial(inner, client, stream=True, **options))
-        if not stream:
-            try:
-                await response.aread()
-            except BaseException:
-                await response.aclose()
-                raise
-        return response
+    def send(client: Any, request: Any, **options: Any) -> Any:
+        return finish(_send(THREADS, library, partial(inner, client), request, **options))
 
-    library.AsyncClient.send = send
+    @wraps(inner_async)
+    async def send_async(client: Any, request: Any, **options: Any) -> Any:
+        return await _send(TASKS, library, partial(inner_async, client), request, **options)
+
+    library.Client.send, library.AsyncClient.send = send, send_async
 
 
-def _wrap_blocking(library: Any) -> None:
-    inner = library.Client.send
-
-    @wraps(inner)
-    def send(client: Any, request: Any, *, stream: bool = False, **options: Any) -> Any:
-        caller = current.get()
-        if caller is None or (attempt := _try_of(library, caller, request)) is None:
-            return inner(client, request, stream=stream, **options)
-        response = attempt.run_blocking(request, partial(inner, client, stream=True, **options))
-        if not stream:
-            try:
-                response.read()
-            except BaseException:
-                response.close()
-                raise
-        return response
-
-    library.Client.send = send
+async def _send(way: Way, library: Any, inner: Any, request: Any, *, stream: bool = False, **options: Any) -> Any:
+    caller = current.get()
+    if caller is None or (attempt := _try_of(library, caller, request)) is None:
+        return await way.returned(inner(request, stream=stream, **options))
+    response = await attempt.run(way, request, partial(inner, stream=True, **options))
+    if not stream:
+        try:
+            await way.returned(response.read() if way.blocks else response.aread())
+        except BaseException:
+            await way.close(response)
+            raise
+    return response
 
 
 def _try_of(library: Any, caller: Caller, request: Any) -> Try | None:

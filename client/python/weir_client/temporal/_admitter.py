@@ -12,13 +12,13 @@ from functools import lru_cache, partial
 from temporalio import activity
 from temporalio.exceptions import ApplicationError
 
+from .. import _native
 from .._answers import Deferral
 from .._asyncio import Client, Grant, Turn
 from .._base import BaseClient
 from .._call import Call
 from .._native import Ticket
 from .._place import Place, held_ticket, is_turned_away
-from .._slot import as_async
 from ..errors import DeadlinePassed, Invalid, Rejected, Unavailable, WeirError
 from . import _limits as limits
 from ._attempt import Attempt
@@ -41,6 +41,18 @@ class Patience:
     outage_max: float
 
 
+class _AsyncView(Client):
+    """A client for threads as one for asyncio: another way to wait for the same Rust client."""
+
+    def __init__(self, client: BaseClient) -> None:
+        vars(self).update(vars(client))
+        self._client = client
+
+    @property
+    def _rust(self) -> _native.Client:
+        return self._client._rust
+
+
 class Admitter:
     """What the waiting calls of one worker share."""
 
@@ -57,7 +69,7 @@ class Admitter:
         if client is self.client:
             return self
         admitter = copy.copy(self)
-        admitter.client = as_async(client)
+        admitter.client = client if isinstance(client, Client) else _AsyncView(client)
         admitter._target = lru_cache(limits.TARGETS_MAX)(partial(Target, admitter.client))
         return admitter
 

@@ -22,6 +22,7 @@ from temporalio.service import RPCError, RPCStatusCode
 
 from .._asyncio import Client
 from .._place import Place
+from .._wait import TASKS
 from . import _limits as limits
 from ._messages import Sleep
 
@@ -133,7 +134,7 @@ class Sleepers:
         return sleeper.place
 
     def _give_up(self, place: Place) -> asyncio.Task[bool]:
-        cancel = asyncio.create_task(place.give_up_async(self._clients.get(place.target, self._client)))
+        cancel = asyncio.create_task(place.give_up(TASKS, self._clients.get(place.target, self._client)))
         self._cancels.add(cancel)
         cancel.add_done_callback(self._cancels.discard)
         return cancel

@@ -4,7 +4,6 @@ import asyncio
 import contextvars
 import time
 from collections.abc import Callable, Coroutine
-from concurrent.futures import CancelledError, Future
 from typing import Any, TypeVar
 
 from temporalio import activity
@@ -13,7 +12,8 @@ from temporalio.exceptions import ApplicationError
 from .._base import BaseClient, BaseGrant
 from .._outcome import refusal_of
 from .._place import is_turned_away
-from .._slot import Ask, Slot, as_async, as_sync
+from .._slot import Ask, Slot
+from .._wait import TASKS, Way
 from ..errors import Denied, Invalid, TargetUnknown, WeirError
 from ._admitter import Admitter
 from ._attempt import Attempt
@@ -52,19 +52,13 @@ class ActivitySlot(Slot):
         gate = Gate(target, cost=cost, cost_max=cost_max, tenant=tenant, priority=priority, labels=labels)
         return Attempt(gate, self._header, info=self._info, began=self._began, beat=self._beat)
 
-    def _admit_or_leave(self, client: BaseClient, ask: Ask) -> BaseGrant | None:
-        return self._from_thread(self._first(client, ask))
+    async def _admit_or_leave(self, way: Way, client: BaseClient, ask: Ask) -> BaseGrant | None:
+        return await self._in_loop(way, self._first(client, ask))
 
-    async def _admit_or_leave_async(self, client: BaseClient, ask: Ask) -> BaseGrant | None:
-        return await self._from_task(self._first(client, ask))
-
-    def _stay(self, client: BaseClient, ask: Ask, deadline: float | None) -> BaseGrant:
-        if self._is_in_loop():
-            return self._grant_blocking(client, ask, deadline)
-        return self._from_thread(self._later(client, ask, deadline))
-
-    async def _stay_async(self, client: BaseClient, ask: Ask, deadline: float | None) -> BaseGrant:
-        return await self._from_task(self._later(client, ask, deadline))
+    async def _stay(self, way: Way, client: BaseClient, ask: Ask, deadline: float | None) -> BaseGrant:
+        if way.blocks and self._is_in_loop():
+            return await self._grant(way, client, ask, deadline)
+        return await self._in_loop(way, self._later(client, ask, deadline))
 
     def _leave_if_long(self, ask: Ask, pause: float) -> None:
         attempt = self._attempt(ask)
@@ -75,14 +69,11 @@ class ActivitySlot(Slot):
         # A blocking SDK in an `async def` activity. Nothing that needs the loop can be waited for.
         return self._is_in_loop() or super()._blocks_decision()
 
-    def pause(self, ask: Ask, seconds: float) -> None:
-        if self._is_in_loop():
-            super().pause(ask, seconds)
+    async def pause(self, way: Way, ask: Ask, seconds: float) -> None:
+        if way.blocks and self._is_in_loop():
+            await way.sleep(seconds)
         else:
-            self._from_thread(self._pause(ask, seconds))
-
-    async def pause_async(self, ask: Ask, seconds: float) -> None:
-        await self._from_task(self._pause(ask, seconds))
+            await self._in_loop(way, self._pause(ask, seconds))
 
     async def _pause(self, ask: Ask, seconds: float) -> None:
         attempt, until = self._attempt(ask), time.monotonic() + seconds
@@ -100,13 +91,13 @@ class ActivitySlot(Slot):
             self._final = error
             raise
         if attempt.place is not None:
-            await attempt.place.give_up_async(as_async(client))
+            await attempt.place.give_up(TASKS, client)
         return None
 
     async def _later(self, client: BaseClient, ask: Ask, deadline: float | None) -> BaseGrant:
         """Waits in place for as long as the request may, and heartbeats meanwhile."""
         attempt = self._attempt(ask)
-        admitted = asyncio.create_task(self._grant(client, ask, deadline))
+        admitted = asyncio.create_task(self._grant(TASKS, client, ask, deadline))
         try:
             while not (await asyncio.wait([admitted], timeout=CHECK_EVERY_S))[0]:
                 _still_waiting(attempt)
@@ -116,33 +107,24 @@ class ActivitySlot(Slot):
             raise
         return admitted.result()
 
-    async def _grant(self, client: BaseClient, ask: Ask, deadline: float | None) -> BaseGrant:
+    async def _grant(self, way: Way, client: BaseClient, ask: Ask, deadline: float | None) -> BaseGrant:
         """With the tenant and priority of the activity's keys.
 
         The worker may not know the names of the priorities, as after an outage. It waits for them only once the cluster
         has refused the call for want of one, so that no outage holds a call up for longer than its mode says.
         """
-        admitter, attempt = self._admitter.through(client), self._attempt(ask)
-        ask = ask._replace(tenant=attempt.tenant, priority=await admitter.priority(attempt))
-        try:
-            return await admitter.client._grant(ask.call(deadline))
-        except Invalid as error:
-            if error.field != "priority" or attempt.gate.priority:
-                raise
-        priority = priority_for(attempt.priority_key, await admitter.client.priorities(ask.target))
-        return await admitter.client._grant(ask._replace(priority=priority).call(_left(deadline, attempt)))
-
-    def _grant_blocking(self, client: BaseClient, ask: Ask, deadline: float | None) -> BaseGrant:
-        """As `_grant`, for a call that blocks the loop, in which the worker would read the names."""
-        blocking, attempt = as_sync(client), self._attempt(ask)
+        attempt = self._attempt(ask)
         ask = ask._replace(tenant=attempt.tenant)
+        # A call that blocks the loop cannot ask the worker, which would read the names there.
+        if not way.blocks:
+            ask = ask._replace(priority=await self._admitter.through(client).priority(attempt))
         try:
-            return blocking._grant(ask.call(deadline))
+            return await super()._stay(way, client, ask, deadline)
         except Invalid as error:
             if error.field != "priority" or attempt.gate.priority:
                 raise
-        priority = priority_for(attempt.priority_key, blocking.priorities(ask.target))
-        return blocking._grant(ask._replace(priority=priority).call(_left(deadline, attempt)))
+        priority = priority_for(attempt.priority_key, await way.result(client._rust.priorities(ask.target)))
+        return await super()._stay(way, client, ask._replace(priority=priority), _left(deadline, attempt))
 
     def _is_in_loop(self) -> bool:
         try:
@@ -150,21 +132,11 @@ class ActivitySlot(Slot):
         except RuntimeError:
             return False
 
-    def _start(self, wait: Coroutine[Any, Any, T]) -> Future[T]:
-        return self._context.copy().run(asyncio.run_coroutine_threadsafe, wait, self._loop)
-
-    async def _from_task(self, wait: Coroutine[Any, Any, T]) -> T:
-        return await (wait if self._is_in_loop() else asyncio.wrap_future(self._start(wait)))
-
-    def _from_thread(self, wait: Coroutine[Any, Any, T]) -> T:
-        waiting = self._start(wait)
-        try:
-            return waiting.result()
-        except CancelledError:
-            # Unlike that of `concurrent.futures`, it passes through an SDK.
-            raise asyncio.CancelledError from None
-        finally:
-            waiting.cancel()
+    async def _in_loop(self, way: Way, wait: Coroutine[Any, Any, T]) -> T:
+        """Runs a wait in the worker's loop. A caller that blocks must be in another thread."""
+        if self._is_in_loop():
+            return await wait
+        return await way.future(self._context.copy().run(asyncio.run_coroutine_threadsafe, wait, self._loop))
 
 
 def _left(deadline: float | None, attempt: Attempt) -> float | None:
