@@ -4,7 +4,7 @@ import inspect
 import io
 import json
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from typing import Any
 
 from . import _native
@@ -65,33 +65,30 @@ class Events:
         self._end(False)
 
     def __iter__(self) -> Iterator[Any]:
-        self._begin()
-        try:
+        with self._reading():
             for event in self._stream:
                 self._scanner.feed(as_event(event))
                 yield event
-        except Exception as error:
-            self._failed(error)
-            raise
-        self._end(True)
 
     async def __aiter__(self) -> AsyncIterator[Any]:
-        self._begin()
-        try:
+        with self._reading():
             async for event in self._stream:
                 self._scanner.feed(as_event(event))
                 yield event
-        except Exception as error:
-            self._failed(error)
-            raise
-        self._end(True)
 
     def close(self) -> Any:
         self._end(False)
         return self._stream.close()
 
-    def _failed(self, error: Exception) -> None:
-        response = getattr(error, "response", None)
-        if isinstance(response, dict) and isinstance(told := response.get("Error"), dict):
-            self._scanner.feed(as_event({"exception": {"error": {"type": told.get("Code")}}}))
-        self._end(False)
+    @contextmanager
+    def _reading(self) -> Iterator[None]:
+        self._begin()
+        try:
+            yield
+        except Exception as error:
+            response = getattr(error, "response", None)
+            if isinstance(response, dict) and isinstance(told := response.get("Error"), dict):
+                self._scanner.feed(as_event({"exception": {"error": {"type": told.get("Code")}}}))
+            self._end(False)
+            raise
+        self._end(True)

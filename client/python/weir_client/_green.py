@@ -10,25 +10,17 @@ from contextlib import ExitStack, contextmanager
 from functools import partial
 from typing import Any
 
-from ._dispatch import Callback, Dispatcher
+from ._dispatch import Callback, Dispatcher, Loop
 
 # Any time serves: the waiter only polls once more when it is over.
 _KEEP_RUNNING_S = 3_600.0
 
 
-class Hub(ABC):
+class Hub(Loop, ABC):
     """The event loop of one thread's greenlets."""
 
     def __init__(self, hub: Any) -> None:
         self.hub = hub
-
-    @abstractmethod
-    def watch(self, descriptor: int, callback: Callback) -> Callback:
-        """See `Loop`."""
-
-    @abstractmethod
-    def later(self, seconds: float, callback: Callback) -> Callback:
-        """See `Loop`."""
 
     @abstractmethod
     def sleep(self, seconds: float) -> None:

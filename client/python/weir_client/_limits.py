@@ -14,6 +14,8 @@ POLL_MAX_S = 0.05
 # between two tries.
 SHORTAGE_WAIT_S = 30.0
 SHORTAGE_PAUSE_S = 0.2
+# Seconds between two extensions of a running call's grant, which lasts ten minutes at least: two tries may fail.
+EXTEND_EVERY_S = 180.0
 # Different mistakes in reported use that are warned of. More than a program has, unless it makes names from data.
 WARNINGS_MAX = 1_024
 # Seconds of a Retry-After that are believed: the longest period of a limit.

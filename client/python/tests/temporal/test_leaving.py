@@ -147,7 +147,7 @@ async def test_a_sleeper_keeps_its_place_through_evictions_checks_and_replays(
 ) -> None:
     answers, pending = [], _sleepers._pending
 
-    async def spy(*question: Any) -> set[str] | None:
+    async def spy(*question: Any) -> object:
         answers.append(await pending(*question))
         return answers[-1]
 

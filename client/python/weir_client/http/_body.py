@@ -3,16 +3,17 @@
 import threading
 import time
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any
 
 from .. import _native
 from .._base import OK, BaseGrant
+from .._limits import EXTEND_EVERY_S
 from .._outcome import is_cancellation
 from .._wait import Way, in_thread
 from ..errors import WeirError
-from ._limits import DECODE_BYTES, ERROR_BYTES_MAX, EXTEND_EVERY_S
+from ._limits import DECODE_BYTES, ERROR_BYTES_MAX
 
 
 class Decoder:
@@ -76,34 +77,24 @@ class Body:
         self._release(ended=False)
 
     def __iter__(self) -> Iterator[bytes]:
-        try:
+        with self._reading():
             yield from self._replay()
             for chunk in self._stream if self._rest is None else self._rest:
                 self._arrived(chunk)
                 yield chunk
                 self._passed(chunk)
-            self._release(ended=True)
-        except Exception as error:
-            self._break_off(error)
-            raise
-        finally:
-            self._release(ended=False)
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
         chunks = aiter(self._stream) if self._rest is None else self._rest
         try:
-            for chunk in self._replay():
-                yield chunk
-            async for chunk in chunks:
-                self._arrived(chunk)
-                yield chunk
-                self._passed(chunk)
-            self._release(ended=True)
-        except Exception as error:
-            self._break_off(error)
-            raise
+            with self._reading():
+                for chunk in self._replay():
+                    yield chunk
+                async for chunk in chunks:
+                    self._arrived(chunk)
+                    yield chunk
+                    self._passed(chunk)
         finally:
-            self._release(ended=False)
             # Or the event loop would have to, once the generator is collected.
             if hasattr(chunks, "aclose"):
                 await chunks.aclose()
@@ -181,9 +172,18 @@ class Body:
         if self._decoder is not None and not self._decoder.is_used:
             self._decoder.scan(chunk)
 
-    def _break_off(self, error: Exception) -> None:
-        if self._grant is not None and not is_cancellation(error):
-            self._grant._report_broken(self._status, self._scanner)
+    @contextmanager
+    def _reading(self) -> Iterator[None]:
+        """Releases the grant when the body has ended or broken off, or its reader has left."""
+        try:
+            yield
+            self._release(ended=True)
+        except Exception as error:
+            if self._grant is not None and not is_cancellation(error):
+                self._grant._report_broken(self._status, self._scanner)
+            raise
+        finally:
+            self._release(ended=False)
 
     def _release(self, *, ended: bool) -> None:
         grant, self._grant = self._grant, None

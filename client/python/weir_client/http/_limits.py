@@ -10,8 +10,6 @@ ERROR_BYTES_MAX = 64 * 1024
 """Of an error's body as it was sent, read before the verdict is asked for. The caller gets the rest as it comes."""
 DECODE_BYTES = 1024
 """Compressed bytes that are decoded at a time for nobody but the scanner: gzip makes at most a megabyte of them."""
-EXTEND_EVERY_S = 180.0
-"""How often a stream extends its grant, which lasts ten minutes at least: two tries may fail."""
 WAIT_SHARE = 0.5
 """Of a request's timeout, what its waits may take by default. While demand is above a cap, every call waits as long as
 it may, so without this share each would be sent, paid for and given up before its answer."""

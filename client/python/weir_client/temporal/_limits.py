@@ -35,8 +35,6 @@ THROTTLES_MAX = 10
 """429s of one call that spend no attempt. Some never end, as for an account without credit."""
 CANCEL_MAX_S = 1.0
 """How long a slot is held to give up a place, which would lapse anyway."""
-EXTEND_EVERY_S = 180.0
-"""How often a running call extends its grant, which lasts ten minutes at least: two tries may fail."""
 OPTION_MAX_S = 31 * 86_400.0
 """Longest time in an option: the longest period of a limit."""
 

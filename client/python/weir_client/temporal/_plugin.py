@@ -153,9 +153,7 @@ def _by_name(activities: Mapping[Any, GateOf]) -> dict[str, GateOf]:
         raise WrongType("activities must map each activity to its Gate", field="activities")
     gates = {}
     for key, gate in activities.items():
-        name = key if isinstance(key, str) else _name_of(key)
-        if not name:
-            raise Invalid(f"activities: {key!r} is neither an activity nor its name", field="activities")
+        name = _name_in("activities", key)
         if not (isinstance(gate, Gate) or callable(gate)):
             raise WrongType(f"activities: {name} needs a Gate or a function, not {gate!r}", field="activities")
         gates[name] = gate
@@ -165,12 +163,13 @@ def _by_name(activities: Mapping[Any, GateOf]) -> dict[str, GateOf]:
 def _names(activities: Iterable[Any]) -> list[str]:
     if isinstance(activities, str) or not isinstance(activities, Iterable):
         raise WrongType("deferrable must be a list of activities or their names", field="deferrable")
-    names = []
-    for key in activities:
-        if not (name := key if isinstance(key, str) else _name_of(key)):
-            raise Invalid(f"deferrable: {key!r} is neither an activity nor its name", field="deferrable")
-        names.append(name)
-    return names
+    return [_name_in("deferrable", key) for key in activities]
+
+
+def _name_in(field: str, key: Any) -> str:
+    if not (name := key if isinstance(key, str) else _name_of(key)):
+        raise Invalid(f"{field}: {key!r} is neither an activity nor its name", field=field)
+    return name
 
 
 def _name_of(function: Callable[..., Any]) -> str | None:

@@ -99,7 +99,8 @@ class Sleepers:
             return None
         try:
             temporal = self._temporal()
-            failure = await _last_failure(temporal, info)
+            pending = await _pending(temporal, info.workflow_id, _run_id(info), info.activity_id)
+            failure = (pending or {}).get(info.activity_id)
             sleep = None if failure is None else Sleep.read(await temporal.data_converter.decode_failure(failure))
         except Exception as error:
             self._cannot_check(error)
@@ -198,15 +199,17 @@ class Sleepers:
             )
 
 
-async def _pending(temporal: TemporalClient, workflow_id: str | None, run_id: str, activity_id: str) -> set[str] | None:
-    """The ids of a run's pending activities, or `None` if the run has ended."""
+async def _pending(
+    temporal: TemporalClient, workflow_id: str | None, run_id: str, activity_id: str
+) -> dict[str, Failure] | None:
+    """The last failure of each pending activity of a run by its id, or `None` if the run has ended."""
     try:
         if workflow_id is None:
             request = DescribeActivityExecutionRequest(
                 namespace=temporal.namespace, activity_id=activity_id, run_id=run_id
             )
             info = (await temporal.workflow_service.describe_activity_execution(request, timeout=_TIMEOUT)).info
-            return {activity_id} if info.status in _OPEN_ACTIVITY else None
+            return {activity_id: info.last_failure} if info.status in _OPEN_ACTIVITY else None
         handle = temporal.get_workflow_handle(workflow_id, run_id=run_id)
         described = (await handle.describe(rpc_timeout=_TIMEOUT)).raw_description
     except RPCError as error:
@@ -215,19 +218,7 @@ async def _pending(temporal: TemporalClient, workflow_id: str | None, run_id: st
         raise
     if described.workflow_execution_info.status not in _OPEN_WORKFLOW:
         return None
-    return {pending.activity_id for pending in described.pending_activities}
-
-
-async def _last_failure(temporal: TemporalClient, info: activity.Info) -> Failure | None:
-    if info.workflow_id is None:
-        request = DescribeActivityExecutionRequest(
-            namespace=temporal.namespace, activity_id=info.activity_id, run_id=_run_id(info)
-        )
-        described = await temporal.workflow_service.describe_activity_execution(request, timeout=_TIMEOUT)
-        return described.info.last_failure
-    handle = temporal.get_workflow_handle(info.workflow_id, run_id=_run_id(info))
-    pending = (await handle.describe(rpc_timeout=_TIMEOUT)).raw_description.pending_activities
-    return next((it.last_failure for it in pending if it.activity_id == info.activity_id), None)
+    return {pending.activity_id: pending.last_failure for pending in described.pending_activities}
 
 
 def _run_id(info: activity.Info) -> str:

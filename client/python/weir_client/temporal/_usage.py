@@ -8,12 +8,12 @@ from contextvars import ContextVar
 from decimal import Decimal
 
 from .._asyncio import Grant
+from .._limits import EXTEND_EVERY_S
 from .._measure import Measure, settle_with
 from .._outcome import is_cancellation
 from .._upstream import running
 from ..errors import WeirError
 from ._attempt import Attempt
-from ._limits import EXTEND_EVERY_S
 
 _log = logging.getLogger("weir_client.temporal")
 _held: ContextVar[Grant | None] = ContextVar("weir_grant", default=None)
