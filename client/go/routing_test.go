@@ -137,6 +137,36 @@ func TestAnOutageAvoidsASpentUpstreamAndAHandleKeepsTheDrawnOne(t *testing.T) {
 	same(t, kept.Call.Labels, map[string]string{"provider": "second"})
 }
 
+func TestASpentLimitCountsBeforeWhatACallAvoidsOrLists(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, twoUpstreams, Options{UngatedAfter: soon})
+	call := Call{Target: r.target, Cost: one, Upstreams: both[:1], Deadline: time.Now().Add(patience)}
+	for tenant, only := range map[string]string{"acme": "provider", "globex": ""} {
+		r.inject(func(w http.ResponseWriter, request *http.Request, node http.Handler) {
+			if request.URL.Path != "/v1/admit" {
+				node.ServeHTTP(w, request)
+				return
+			}
+			problem(w, 429, `"reason": "DEADLINE", "limit": "of `+tenant+`", "earliest_in_ms": 3600000,
+				"own_limit": {"each": "tenant", "only": "`+only+`"}`)
+		})
+		call.Tenant = tenant
+		_, err := r.Admit(t.Context(), call)
+		fails(t, err, ErrDeadline)
+	}
+	eventually(t, "read the policy", func() bool { return r.shares.Target(r.target) != nil })
+
+	r.cutOff()
+	call.Tenant, call.Upstreams, call.Avoid = "acme", both, both[1:]
+	grant, err := r.Admit(t.Context(), call)
+	succeeds(t, err)
+	same(t, grant.Upstream(), "second")
+	grant.Settle(nil)
+	call.Tenant, call.Upstreams = "globex", []string{"unknown"}
+	_, err = r.Admit(t.Context(), call)
+	same(t, fails(t, err, ErrDeadline).Limit, "of globex")
+}
+
 func TestACallFailsOverAfterARefusalAndNotAfterATimeout(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, twoUpstreams, Options{})

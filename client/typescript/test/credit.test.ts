@@ -7,8 +7,9 @@ import Anthropic from "@anthropic-ai/sdk";
 import OpenAI from "openai";
 import { DeniedError, refusalOf, RejectedError, UnavailableError, type WeirError } from "weir-client";
 import { checked } from "../dist/call/index.js";
+import type { Parts } from "../dist/call/parts.js";
 import { LocalShare } from "../dist/outage/local-share.js";
-import { ONE, touchy, type Probe } from "./support/index.ts";
+import { ONE, target, touchy, type Probe } from "./support/index.ts";
 
 const CALL = { target: "llm", cost: ONE };
 const CHAT = { model: "m", messages: [], max_tokens: 5 };
@@ -136,6 +137,20 @@ test("an outage names a suspension before spent credit", async (t) => {
   await assert.rejects(probe.weir.admit(CALL), { limit: "plan" });
   probe.cut();
   await assert.rejects(probe.weir.admit(CALL), { reason: "never_fits", limit: "plan", refuseWith: undefined });
+});
+
+test("a spent limit counts before what a routed call avoids or lists", async (t) => {
+  const policy = 'provider = "any"\nupstream = [{ name = "first" }, { name = "second" }]';
+  const [probe, call] = [touchy(t), { target: await target([], policy), cost: ONE, upstreams: ["first"] }];
+  await (probe.weir as unknown as { parts: Parts }).parts.outages.policies.read(call.target);
+  for (const [tenant, only] of Object.entries({ acme: "provider", globex: "" })) {
+    plant(probe, { ...SPENT, limit: tenant, own_limit: { ...OWN, only } });
+    await assert.rejects(probe.weir.admit({ ...call, tenant }), { limit: tenant });
+  }
+  probe.cut();
+  const avoiding = { ...call, tenant: "acme", upstreams: ["first", "second"], avoid: ["second"] };
+  assert.equal(await probe.weir.run(avoiding, (grant) => grant.upstream), "second");
+  await assert.rejects(probe.weir.admit({ ...call, tenant: "globex", upstreams: ["unknown"] }), { limit: "globex" });
 });
 
 test("a local share ignores credit, and spreads a cap over its unit of the calendar", () => {

@@ -142,9 +142,12 @@ export class Outages {
     const refusal = breaker?.refusal(at);
     if (refusal) throw new DeniedError(refusal.reason, refusal.message, { cause: refusal.cause });
     const [since, ticketUntil] = [breaker?.since ?? at, heldUntil > 0 ? at + heldUntil - Date.now() : 0];
-    const groups = candidatesOf(call, target);
+    // The upstreams that the call avoids come last, for when all others are ruled out.
+    const groups = [call, { ...call, avoid: [] }].flatMap((it) => candidatesOf(it, target));
     const shares = mode === "local" ? this.policies.shareOf(call.target) : undefined;
-    const holds = new Map(groups.flat().map((it) => [it, this.spent.hold(it, ticketUntil)]));
+    // A spent account holds its calls even if no known upstream serves them.
+    const holdable = groups.length > 0 ? groups : candidatesOf(call, undefined);
+    const holds = new Map(holdable.flat().map((it) => [it, this.spent.hold(it, ticketUntil)]));
     // A call spills over only if a spent limit or a cap of 0 rules out each upstream of a group.
     for (const group of groups) {
       const [free, waitsMs] = [group.filter((it) => !holds.get(it)), new Array<number>()];
