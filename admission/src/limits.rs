@@ -175,8 +175,8 @@ pub const WAITING_CREDIT_NS: i128 = 2_000_000_000;
 pub(crate) const LARGE_CALL_TAKES: Micros = SECOND;
 /// A call may pass the pause of one that is at least this many times as large.
 pub(crate) const PASSING_CALL_PART: u64 = 4;
-/// The estimate of a call is doubted if fewer than this many such calls fill a cap. A smaller one's error fits into the usual margin.
-pub(crate) const HUGE_CALL_PART: u64 = 8;
+/// A prompt is huge if fewer than this many of its size fill a cap. The error of a smaller prompt's estimate fits into the usual margin.
+pub(crate) const HUGE_PROMPT_PART: u64 = 8;
 /// Takes the place of [`WAITING_CREDIT_NS`] in the queue of a provider account. One call of a language model can take seconds
 /// of such a cap, and so can the errors in the estimates of a backlog.
 pub(crate) const PROVIDER_CREDIT_NS: u64 = 8_000_000_000;

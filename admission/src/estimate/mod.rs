@@ -22,7 +22,7 @@ pub(crate) use prepaid::{Revision, Sums, Tab};
 pub(crate) use recount::{BilledDimensions, Counting, Recount, Uses};
 
 use crate::encoding::codec::{canonical, canonical_newtype};
-use crate::limits::{DIMENSIONS_MAX, UNITS_MAX};
+use crate::limits::{DIMENSIONS_MAX, HUGE_PROMPT_PART, UNITS_MAX};
 use crate::types::time::Time;
 use crate::types::units::{DimensionSet, Known, Units, at};
 use crate::{Micros, Rules};
@@ -210,6 +210,37 @@ impl Charge {
             units,
             uncertain: Some(uncertain),
             calls: 0,
+        }
+    }
+
+    /// Charges a huge prompt for its upper bound. `input` and `sum` are the indices of the dimensions of input and of all tokens, and
+    /// `largest` says what can be admitted in a dimension.
+    ///
+    /// A prompt's bounds grow with its length, but estimates add to the lower bound what earlier calls have added to theirs. A huge
+    /// prompt would count as about half its size, and take the turns and the room of other tenants. What lies beyond twice the lower
+    /// bound stays an estimate, since that is a cached prefix, which may count for nothing.
+    pub(crate) fn cover_huge_prompt(
+        &mut self,
+        bounds: &Bounds,
+        (input, sum): (usize, Option<usize>),
+        largest: impl Fn(usize) -> u64,
+    ) {
+        let lower = at(&bounds.lower, input);
+        let prompt = at(&bounds.upper, input).min(lower.saturating_mul(2));
+        let missing = prompt.saturating_sub(at(&self.units, input));
+        let Some(part) = self.uncertain.as_mut().filter(|_| missing > 0) else {
+            return;
+        };
+        for index in std::iter::once(input).chain(sum) {
+            let largest = largest(index);
+            if prompt <= largest / HUGE_PROMPT_PART || !part.dimensions.contains(index) {
+                continue;
+            }
+            let most = at(&bounds.upper, index).min(largest);
+            let estimates = std::iter::once(&mut self.units).chain(&mut part.running);
+            for units in estimates.filter_map(|it| it.get_mut(index)) {
+                *units = units.saturating_add(missing).min(most);
+            }
         }
     }
 

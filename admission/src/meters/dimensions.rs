@@ -46,10 +46,13 @@ impl Dimensions {
 
     /// The index of [`DimensionName::MICRO_USD`], if the policy has that dimension.
     pub(crate) fn money(&self) -> Option<usize> {
-        let money = self
-            .iter()
-            .find(|(_, name)| name.as_str() == DimensionName::MICRO_USD);
-        money.map(|(index, _)| index)
+        self.named(DimensionName::MICRO_USD)
+    }
+
+    /// The index of the dimension with this name, if the policy has it.
+    pub(crate) fn named(&self, name: &str) -> Option<usize> {
+        let found = self.iter().find(|(_, it)| it.as_str() == name);
+        found.map(|(index, _)| index)
     }
 
     /// Those that count money or tokens.

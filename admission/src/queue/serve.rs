@@ -116,9 +116,10 @@ impl FairQueue {
         share: Share,
         rules: Rules,
     ) {
-        let mut tag = place.tag;
+        let (mut tag, mut is_last) = (place.tag, false);
         if let Some(queue) = self.tenants.get_mut(member.queue).certain(HAVE_A_QUEUE) {
             queue.grants = queue.grants.saturating_add(1);
+            is_last = queue.tickets() == 0;
             if let Some(priority) = self.priorities.get(member.rank.0)
                 && self.rules.credits_waiting()
             {
@@ -133,13 +134,14 @@ impl FairQueue {
             }
         }
         self.serve_priority(member.rank, tag, share);
-        if is_by_end {
+        if is_by_end && is_last {
             self.age_waiting(member.rank, share);
         }
     }
 
-    /// Lets the waiting calls of a queue that is [ordered by their ends](FairQueue::next_place) gain half of a `share` that was
-    /// just served. Tenants that call only once do not move the virtual time, and would go before a large call for ever.
+    /// Lets the waiting calls of a queue that is [ordered by their ends](FairQueue::next_place) gain half of the `share` of a
+    /// tenant's last call. Tenants that call only once do not move the virtual time, and would go before a large call for ever.
+    /// A tenant with more calls does move it, and must not bring its own next call to the front.
     fn age_waiting(&mut self, rank: Rank, share: Share) {
         let Some(priority) = self.priorities.get_mut(rank.0) else {
             return;

@@ -159,11 +159,15 @@ impl World {
     }
 
     fn release(&mut self, grant: GrantId, actual: u64) -> ReleaseOutcome {
+        self.release_with(grant, amounts(&[("units", actual)]))
+    }
+
+    fn release_with(&mut self, grant: GrantId, actual: Amounts) -> ReleaseOutcome {
         let release = Operation::from(Release {
             target: target(TARGET),
             principal: principal(),
             grant,
-            actual: amounts(&[("units", actual)]),
+            actual,
             outcome: CallOutcome::Ok,
             sent_late: None,
             response: None,

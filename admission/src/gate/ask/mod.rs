@@ -33,7 +33,7 @@ use crate::queue::ticket::{QueuePlace, Ticket};
 use crate::queue::{Event, Member, TenantQueue};
 use crate::types::time::Time;
 use crate::types::units::Share;
-use crate::{AdmitOutcome, Admitted, Amounts, Deferred, GrantId, Micros, Rejected};
+use crate::{AdmitOutcome, Admitted, Amounts, Deferred, DimensionName, GrantId, Micros, Rejected};
 
 /// An ask with its names resolved against the policy.
 pub(crate) struct Ask<'a> {
@@ -291,17 +291,7 @@ impl Planner<'_> {
         let mut charge = if ask.bounds.lower == ask.bounds.upper {
             Charge::exact(ask.bounds.upper)
         } else {
-            let usage = self.fair_queue.usage(ask.member.queue);
-            Charge::estimate(
-                &ask.bounds,
-                Experience {
-                    usage: self.fair_queue.usage_of_all(),
-                    running: self.grants.live_count(),
-                },
-                usage,
-                (self.rules, self.policy.estimate_sigmas_milli),
-                |index| self.largest_fitting(ask, index),
-            )
+            self.estimate(ask)
         };
         if ask.calls > 0 {
             charge = charge.times(ask.calls);
@@ -314,6 +304,28 @@ impl Planner<'_> {
             charge,
             waited: ticket.is_some(),
         }
+    }
+
+    /// The charge for one call whose cost is open.
+    fn estimate(&self, ask: &Ask<'_>) -> Charge {
+        let largest = |index| self.largest_fitting(ask, index);
+        let mut charge = Charge::estimate(
+            &ask.bounds,
+            Experience {
+                usage: self.fair_queue.usage_of_all(),
+                running: self.grants.live_count(),
+            },
+            self.fair_queue.usage(ask.member.queue),
+            (self.rules, self.policy.estimate_sigmas_milli),
+            largest,
+        );
+        if self.passing() == Passing::PausesWithRoom
+            && let Some(input) = self.dimensions.named(DimensionName::INPUT_TOKENS)
+        {
+            let sum = self.dimensions.named(DimensionName::TOKENS);
+            charge.cover_huge_prompt(&ask.bounds, (input, sum), largest);
+        }
+        charge
     }
 
     /// The place that a call has in the target's queue, or would get. A blocked one keeps only its serial number.

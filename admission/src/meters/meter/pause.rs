@@ -6,7 +6,7 @@
 
 use super::{Need, Spec};
 use crate::encoding::codec::canonical;
-use crate::limits::{HUGE_CALL_PART, LARGE_CALL_TAKES, PACED_PERIOD_MAX, PASSING_CALL_PART};
+use crate::limits::{LARGE_CALL_TAKES, PACED_PERIOD_MAX, PASSING_CALL_PART};
 use crate::planted::Bug;
 use crate::types::time::{Time, nanos};
 use crate::{Policy, Rules};
@@ -42,8 +42,6 @@ pub(super) struct Pause {
     passes_at: Time,
     /// The start and the units of the largest call that may still be in the log.
     largest: (Time, u64),
-    /// The start of the first of these large calls.
-    since: Time,
     /// The last start of a small call for which large ones leave room.
     small_at: Option<Time>,
 }
@@ -52,7 +50,6 @@ canonical!(Pause {
     units,
     passes_at,
     largest,
-    since,
     small_at
 });
 
@@ -90,7 +87,6 @@ impl Pause {
             units,
             passes_at: start,
             largest: largest.unwrap_or((start, units)),
-            since: pause.map_or(start, |it| it.since),
             small_at: pause.and_then(|it| it.small_at),
         })
     }
@@ -102,13 +98,11 @@ impl Pause {
             .then(|| self.after_passing(spec, self.passes_at, ahead))
     }
 
-    /// The units that a call has to leave free, of the `room` that the log has for it and them. A full log gets no room back for as long as its largest call took.
-    pub(super) fn room_beside(&self, spec: &Spec, now: Time, need: Need, room: u64) -> u64 {
-        let Need { cost, variance, .. } = need;
+    /// The units that a call of this `cost` has to leave free, of the `room` that the log has for it and them. A full log gets no
+    /// room back for as long as its largest call took.
+    pub(super) fn room_beside(&self, spec: &Spec, now: Time, cost: u64, room: u64) -> u64 {
         let is_recent = |at: Time| now.since(at) < spec.period;
-        // Nobody has looked for small calls before the first large one. A burst of estimates must not fill the log meanwhile.
-        let is_too_soon_to_tell = variance > 0 && is_recent(self.since);
-        if !(is_too_soon_to_tell || self.small_at.is_some_and(is_recent)) || !is_large(spec, cost) {
+        if !self.small_at.is_some_and(is_recent) || !is_large(spec, cost) {
             return 0;
         }
         let (at, largest) = self.largest;
@@ -117,10 +111,7 @@ impl Pause {
         } else {
             cost
         };
-        // Estimates are learned from ordinary calls, so a huge prompt may have twice the tokens of its own.
-        let is_doubtful = variance > 0 && cost > spec.limit.cap / HUGE_CALL_PART;
-        let wanted = (largest / PASSING_CALL_PART).max(if is_doubtful { cost } else { 0 });
-        wanted.min(room.saturating_sub(cost) / 2)
+        (largest / PASSING_CALL_PART).min(room.saturating_sub(cost) / 2)
     }
 
     /// True if a call would hold up other passing calls for only a small part of the pause.

@@ -103,7 +103,7 @@ impl Sliding {
         let certain = cap.saturating_sub(allowance);
         let for_small_calls = self
             .pause
-            .map_or(0, |it| it.room_beside(spec, now, need, certain));
+            .map_or(0, |it| it.room_beside(spec, now, need.cost, certain));
         // Headroom never excludes a call that fits alone.
         let room = need
             .room

@@ -64,3 +64,36 @@ fn tenants_with_large_and_with_small_calls_get_equal_shares() {
         "{served:?}"
     );
 }
+
+#[test]
+fn a_huge_prompt_is_charged_for_its_upper_bound_whatever_small_ones_have_taught() {
+    let mut policy = paced(true);
+    policy.limits[0] = Limit {
+        burst: Some(60 * SECOND),
+        ..limit("input_tokens", 100_000, 60 * SECOND)
+    };
+    let prompt = |of: &str, id: &str, (lower, upper)| {
+        let Operation::Worker(WorkerOperation::Admit(mut ask)) = admit(of, id, 1, 1) else {
+            unreachable!()
+        };
+        ask.cost = amounts(&[("input_tokens", lower)]);
+        ask.cost_max = amounts(&[("input_tokens", upper)]);
+        Operation::from(*ask)
+    };
+    let mut world = World::new(policy);
+    for number in 0..100 {
+        let of = ["small", "large"][number % 2];
+        let Outcome::Worker(WorkerOutcome::Admit(AdmitOutcome::Admitted(admitted))) =
+            world.apply(prompt(of, &number.to_string(), (50, 100)))
+        else {
+            panic!("call {number} does not start");
+        };
+        world.now += SECOND;
+        world.release_with(admitted.grant.unwrap(), amounts(&[("input_tokens", 90)]));
+    }
+    world.now += 70 * SECOND;
+    world.apply(prompt("small", "last", (50, 100)));
+    let before = world.used();
+    world.apply(prompt("large", "huge", (20_000, 40_000)));
+    assert_eq!(world.used() - before, 40_000);
+}

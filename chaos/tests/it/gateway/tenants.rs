@@ -398,10 +398,8 @@ fn a_tenant_costs_only_itself_and_pays_what_the_provider_bills() {
     let cases = crate::seeds("TENANT_SEEDS", 0..12).map(Case::draw);
     let found = Vec::from_iter(cases.filter_map(|case| {
         let verdict = case.judge();
-        Some(format!(
-            "{}: {case:?}",
-            verdict.slowdown().or(verdict.breach)?
-        ))
+        let wrong = Vec::from_iter(verdict.slowdown().into_iter().chain(verdict.breach));
+        (!wrong.is_empty()).then(|| format!("{}: {case:?}", wrong.join("; ")))
     }));
     assert!(found.is_empty(), "{}", found.join("\n"));
 }
