@@ -10,9 +10,6 @@ use weir_proto::v1::{self as wire, CalendarUnit};
 
 const BUDGET: &str = "budget";
 const CREDIT: &str = "credit";
-/// The most that a call reserves of a budget, unless its estimate is higher. SDKs ask for a model's largest output, and a few
-/// such calls would otherwise reserve a month's budget.
-const RESERVE_MICRO_USD: u64 = 250_000;
 
 /// Dollars for each period of the calendar.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,10 +72,6 @@ impl Budget {
 
     /// Gives each tenant this budget. A policy's earlier `budget` keeps its other keys, and its period if this names none.
     pub fn set_in(self, policy: &mut wire::Policy) {
-        let has_overdraft = policy
-            .scoped_limits
-            .iter()
-            .any(|it| it.overdraft && is_own_money(it));
         match policy
             .scoped_limits
             .iter_mut()
@@ -88,7 +81,7 @@ impl Budget {
                 limit.cap = self.micro_usd;
                 limit.set_calendar(self.per.unwrap_or(limit.calendar()));
             }
-            None => policy.scoped_limits.push(self.limit(has_overdraft)),
+            None => policy.scoped_limits.push(self.limit()),
         }
     }
 
@@ -111,19 +104,9 @@ impl Budget {
             && ![CalendarUnit::Never, CalendarUnit::Unspecified].contains(&limit.calendar())
     }
 
-    /// Beside a limit that `has_overdraft`, calls reserve their whole upper bound, so the budget needs an overdraft too.
-    fn limit(self, has_overdraft: bool) -> wire::ScopedLimit {
-        let mut limit = own_money(
-            BUDGET,
-            self.micro_usd,
-            self.per.unwrap_or(CalendarUnit::Month),
-        );
-        limit.overdraft = has_overdraft;
-        if !has_overdraft {
-            limit.set_estimate(wire::Estimate::Reserve);
-            limit.reserve_max = Some(RESERVE_MICRO_USD);
-        }
-        limit
+    fn limit(self) -> wire::ScopedLimit {
+        let per = self.per.unwrap_or(CalendarUnit::Month);
+        own_money(BUDGET, self.micro_usd, per)
     }
 }
 
@@ -158,16 +141,8 @@ impl ShortForms {
 
     /// The limits that they stand for, which come after all others.
     pub(crate) fn limits(self) -> Vec<wire::ScopedLimit> {
-        let credit = self.credit.map(|cap| wire::ScopedLimit {
-            overdraft: true,
-            ..own_money(CREDIT, cap, CalendarUnit::Never)
-        });
-        Vec::from_iter(
-            self.budget
-                .map(|it| it.limit(credit.is_some()))
-                .into_iter()
-                .chain(credit),
-        )
+        let credit = (self.credit).map(|cap| own_money(CREDIT, cap, CalendarUnit::Never));
+        Vec::from_iter(self.budget.map(Budget::limit).into_iter().chain(credit))
     }
 
     /// Takes the last `limits` out if short forms give the same, and returns the lines of those.
@@ -218,7 +193,7 @@ impl ShortForms {
         [
             key(
                 BUDGET,
-                Rules::V5,
+                Rules::V6,
                 "dollars for a day, week, month, quarter or year",
                 "A budget for each tenant, as in `\"$20/month\"`. It adds a limit of this name.",
             ),
@@ -250,7 +225,7 @@ fn is_own_money(limit: &wire::ScopedLimit) -> bool {
     limit.dimension == DimensionName::MICRO_USD && limit.each.as_deref() == Some(LabelName::TENANT)
 }
 
-/// A fixed window of money for each tenant, which lets no call wait.
+/// A fixed window of money for each tenant, which refuses calls once it is spent, and which one call at most overdraws.
 fn own_money(name: &str, cap: u64, per: CalendarUnit) -> wire::ScopedLimit {
     wire::ScopedLimit {
         name: name.into(),
@@ -260,6 +235,7 @@ fn own_money(name: &str, cap: u64, per: CalendarUnit) -> wire::ScopedLimit {
         calendar: per.into(),
         each: Some(LabelName::TENANT.into()),
         queue_max: Some(0),
+        overdraft: true,
         ..wire::ScopedLimit::default()
     }
 }

@@ -5,10 +5,10 @@ use crate::{file, target};
 /// The keys of a target, those of its limit beside `per`, and a part of the one warning, if there is one.
 #[rustfmt::skip]
 const CASES: &[(&str, &str, Option<&str>)] = &[
-    ("PRICES", "cap = '$5', each = 'tenant'", Some("can overshoot this budget; set estimate = \"reserve\" and reserve_max")),
+    ("PRICES", "cap = '$5', each = 'tenant'", Some("can overshoot this budget; set overdraft = true")),
     ("PRICES", "BUDGET", None),
     ("PRICES\nestimate = 'reserve'", "cap = '$5', each = 'tenant'", Some("add reserve_max = \"$0.25\"")),
-    ("PRICES\nestimate = 'reserve'", "cap = '$5', each = 'tenant'", Some("if the cluster is still below feature level 5")),
+    ("PRICES\nestimate = 'reserve'", "cap = '$5', each = 'tenant'", Some("if the cluster is still below feature level 6")),
     ("PRICES\nestimate = 'reserve'", "cap = '$5', each = 'tenant', reserve_max = '$5'", None),
     ("PRICES\nestimate = 'learned'", "cap = '$5', each = 'tenant'", None),
     ("PRICES", "cap = '$5', each = 'tenant', estimate = 'learned'", None),
